@@ -22,6 +22,8 @@ use stead_deploy::lab::overlap::Report;
 const NAMED_P50_MS_MAX: u128 = 600;
 /// The median until a provider is asked to route an address to the next server.
 const ROUTED_P50_MS_MAX: u128 = 500;
+/// The median that a name may take to follow with two servers and no witness.
+const TIEBREAKER_P50_MS_MAX: u128 = 7_000;
 /// After so many failed runs of one scenario, the next one is tried.
 const FAILED_MAX: usize = 3;
 
@@ -35,12 +37,14 @@ enum Profile {
     Dns,
     /// The default lease, for a floating IP: how long until the provider is asked to route it to the next holder.
     FloatingIp,
+    /// As `dns`, with two servers and the record of the name as their tiebreaker.
+    Tiebreaker,
 }
 
 impl Profile {
     const fn lease_ms(self) -> u32 {
         match self {
-            Self::Default | Self::Dns | Self::FloatingIp => 350,
+            Self::Default | Self::Dns | Self::FloatingIp | Self::Tiebreaker => 350,
             Self::Lan => 80,
         }
     }
@@ -95,7 +99,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
     for profile in &options.profile {
         reached &= match profile {
             Profile::Default | Profile::Lan => bench(&options, profile.lease_ms(), &directory)?,
-            Profile::Dns => bench_names(&options, profile.lease_ms(), &directory)?,
+            Profile::Dns | Profile::Tiebreaker => bench_names(&options, *profile, &directory)?,
             Profile::FloatingIp => bench_addresses(&options, profile.lease_ms(), &directory)?,
         };
     }
@@ -158,15 +162,30 @@ fn bench(options: &Options, lease_ms: u32, directory: &Path) -> anyhow::Result<b
 }
 
 /// The host of the holder is lost, again and again, beside each kind of name server.
-fn bench_names(options: &Options, lease_ms: u32, directory: &Path) -> anyhow::Result<bool> {
+fn bench_names(options: &Options, profile: Profile, directory: &Path) -> anyhow::Result<bool> {
+    let (lease_ms, nodes) = (profile.lease_ms(), if matches!(profile, Profile::Tiebreaker) { 2 } else { 3 });
     let (program, mut reached) = (std::env::current_exe().context("find this program")?, true);
     for kind in Kind::ALL {
-        let directory = directory.join(format!("{kind:?}"));
+        let directory = directory.join(format!("{kind:?}-{nodes}"));
         std::fs::create_dir(&directory)?;
         let family = if options.ipv6 { Family::Ip6 } else { Family::Ip4 };
         let program = program.clone();
-        let cast = Cast { nodes: 3, lease_ms, program, directory, gate: None, family, judges: true };
+        let cast = Cast { nodes, lease_ms, program, directory, gate: None, family, judges: true };
         let mut mesh = NamedMesh::begin(&cast, kind, "")?;
+        if nodes == 2 {
+            mesh.use_tiebreaker()?;
+            let took = (0..options.runs)
+                .map(|_| mesh.until_the_tiebreaker_is_free().and_then(|()| mesh.lose_holder()));
+            let took = took.collect::<anyhow::Result<Vec<_>>>()?;
+            reached &= print_times(
+                options,
+                &format!("one of two lost, {kind:?}"),
+                lease_ms,
+                &took,
+                TIEBREAKER_P50_MS_MAX,
+            );
+            continue;
+        }
         let took = (0..options.runs).map(|_| mesh.lose_holder()).collect::<anyhow::Result<Vec<_>>>()?;
         reached &= print_times(options, &format!("host lost, {kind:?}"), lease_ms, &took, NAMED_P50_MS_MAX);
         let took = mesh.lose_holder_of_cached_name()?;

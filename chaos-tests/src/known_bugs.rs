@@ -49,9 +49,9 @@ pub struct Hunt {
 /// All of them.
 #[must_use]
 pub fn all() -> Vec<Bug> {
-    use LeaseRule::{P1, P2, P7, P8, P8Record};
+    use LeaseRule::{P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait};
     use TribunalRule::{Abstain, Conclusive, Group, Look, One, Rebuttal, Spread, Strikes, Threshold, Void};
-    let lease = [P1, P2, P7, P8, P8Record].map(Bug::Lease);
+    let lease = [P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait].map(Bug::Lease);
     let tribunal = [Threshold, Conclusive, Void, Spread, Look, Abstain, Rebuttal, Group, Strikes, One]
         .map(Bug::Tribunal);
     let mesh = Flaw::ALL.map(|(_, name)| Bug::Mesh(name));

@@ -24,7 +24,7 @@ fn no_schedule_makes_two_holders_an_older_epoch_or_an_unserved_mesh() {
     assert_eq!(found.schedules, 4_000);
     // The schedules went where it hurts.
     let seen = found.seen;
-    let sometimes = [seen.changes, seen.alone, seen.releases, seen.refreshes, seen.configs];
+    let sometimes = [seen.changes, seen.alone, seen.third_votes, seen.releases, seen.refreshes, seen.configs];
     assert!(sometimes.iter().all(|&times| times > 100), "{seen:?}");
     assert!(seen.gap_ns_min.is_some_and(|gap| gap >= 19_800_000), "the guard of 20 ms, on a clock 1 % fast");
 }
@@ -52,6 +52,26 @@ fn epochs_that_are_not_burned_make_two_holders() {
 #[test]
 fn promises_that_are_not_recorded_make_two_holders() {
     two_holders_without(Rule::P8Record);
+}
+
+#[test]
+fn voters_that_change_beside_a_tiebreaker_make_two_holders() {
+    two_holders_without(Rule::P14Mode);
+}
+
+#[test]
+fn a_third_vote_that_counts_from_its_answer_makes_two_holders() {
+    two_holders_without(Rule::P14Expiry);
+}
+
+#[test]
+fn replacing_a_fresh_ticket_makes_two_holders() {
+    two_holders_without(Rule::P14Wait);
+}
+
+#[test]
+fn emptying_the_record_before_the_last_lease_ends_makes_two_holders() {
+    two_holders_without(Rule::P14Release);
 }
 
 #[test]

@@ -12,13 +12,14 @@ use chaos_tests::providers::{
     TOKEN, Vultr,
 };
 use serde_json::json;
-use stead_node::dns::{Failure, Service, open};
+use stead_node::dns::{Failure, Service, open, swap};
 use stead_node::floating::{Provider as Floating, survey};
 use stead_proto::dns::{Dns, MARK_LABEL, Records, Step, Writer};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::{ClusterId, Name};
+use stead_proto::lease::tiebreaker::{Swap, Swapped, TICKET_PREFIX};
 use stead_proto::plan::Epoch;
-use stead_proto::time::Span;
+use stead_proto::time::{Instant, Span};
 use stead_test_needs::{needs, write_program};
 use tempfile::TempDir;
 
@@ -102,6 +103,20 @@ fn tells_what_is_wrong<C: Company>(name: &str, provider: &Provider<C>) {
     assert!(matches!(service.read(), Err(Failure::Passing(_))));
 }
 
+/// Of two voters that saw an empty record one gets the vote, and the other records stay as they are.
+fn breaks_ties<C: Company>(name: &str, provider: &Provider<C>) {
+    let (dns, _directory) = access(name, provider, TOKEN);
+    let ticket = |node: u8| Some(format!("{TICKET_PREFIX}node={node} at=1"));
+    let ask = |expected, next| swap(&dns, HOST, &Swap { sent: Instant::ZERO, expected, next });
+    let mut late = open(&dns, HOST).unwrap();
+    let before = late.read().unwrap();
+    assert_eq!(ask(None, ticket(1)), Ok(Swapped::Done));
+    assert_eq!(late.replace(&before, &before.with_ticket(ticket(2))), Err(Failure::Changed));
+    assert_eq!(ask(None, ticket(2)), Ok(Swapped::Found(ticket(1))));
+    assert_eq!(ask(ticket(1), None), Ok(Swapped::Done));
+    assert_eq!(late.read(), Ok(before));
+}
+
 #[test]
 fn cloudflare_follows_and_refuses_who_is_late() {
     let provider = Provider::start(Cloudflare::default()).unwrap();
@@ -120,6 +135,7 @@ fn cloudflare_follows_and_refuses_who_is_late() {
     provider.fail([Fault::Lost]);
     assert!(matches!(new.replace(&found, &next), Err(Failure::Passing(_))));
     assert_eq!(new.read().unwrap(), next);
+    breaks_ties("cloudflare", &provider);
     tells_what_is_wrong("cloudflare", &provider);
     assert_eq!(provider.violations(), Vec::<String>::new());
 }
@@ -152,6 +168,7 @@ fn route53_follows_and_refuses_who_is_late() {
     new.replace(&found, &wanted(3, 3, &found)).unwrap();
     assert_eq!(late.replace(&found, &wanted(2, 1, &found)), Err(Failure::Changed));
     assert!(provider.with(|zone| zone.has("A", HOST, "192.0.2.3")));
+    breaks_ties("route53", &provider);
     tells_what_is_wrong("route53", &provider);
     assert_eq!(provider.violations(), Vec::<String>::new());
 }

@@ -181,8 +181,8 @@ impl<'a> Agreement<'a> {
             (None, Some((node, epoch))) if serving.len() == 1 => (Some(*node), Some(*epoch)),
             (None, Some(_) | None) => (None, None),
         };
-        let alone = config.and_then(|config| config.pair);
-        let agreed = holder.is_some_and(|node| promised_to(node) >= majority || alone == Some(node));
+        let alone = |node| config.is_some_and(|config| config.may_hold_alone(node));
+        let agreed = holder.is_some_and(|node| promised_to(node) >= majority || alone(node));
         Holding { holder, epoch, serving: serving.into_keys().collect(), agreed, promises }
     }
 }

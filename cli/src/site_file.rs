@@ -146,6 +146,7 @@ fn charter(table: Table<'_>) -> Charter {
     if let Some(isolate) = table.get("isolate").and_then(|value| value.flag()) {
         charter.isolate = isolate;
     }
+    charter.tiebreaker = table.get("tiebreaker").and_then(|value| value.parse("name", "\"www\""));
     table.finish();
     charter
 }

@@ -25,6 +25,8 @@ happenings! {
     ADDRESS_ASSIGNED = "address-assigned": "the provider routes the floating IP of an endpoint to this server",
     ROUTING_ACTIVE = "routing-active": "new visitors reach this server: all name servers return it, or the provider routes the floating IP to it",
     ROUTING_FAILED = "routing-failed": "a DNS service or a provider does not route visitors to this server, or would not",
+    TIEBREAKER_WON = "tiebreaker-won": "this server has the tiebreaker's vote, and may serve without the other voter",
+    TIEBREAKER_FAILED = "tiebreaker-failed": "the DNS service that is the tiebreaker cannot be asked",
     PAGE_UP = "holding-page-up": "visitors get the error page, because no server can serve the site",
     PAGE_DOWN = "holding-page-down": "visitors no longer get the error page",
     PAGE_MISSING = "holding-page-missing": "the error page cannot be shown",

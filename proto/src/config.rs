@@ -10,9 +10,13 @@
 //! may be on, no change is accepted that would give others a majority without this node: the restriction
 //! binds everybody from the moment of applying it, the permission waits for everybody's confirmation.
 //!
+//! **Invariant (P14).** While a tiebreaker counts, either of the two voters may hold without the other. The only change
+//! then is to leave the mode, and by P2 the one after it waits until both have done so.
+//!
 //! Deliberately absent: signatures. The caller has verified the reports that confirmations come from, and
 //! whether the charter permits the change.
 
+use crate::codec::versions::is_default;
 use crate::id::NodeId;
 use crate::lease::{OUTLIVED, Rules};
 use crate::limits::VOTERS_MAX;
@@ -34,6 +38,9 @@ pub struct Config {
     pub before_index: u64,
     /// The node for which this configuration ended two-voter mode: it has to confirm that it left.
     pub leaving: Option<NodeId>,
+    /// The record that is the third vote of two voters, by its [`crate::dns::fingerprint`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tiebreaker: Option<u64>,
 }
 
 /// One step from a configuration to the next.
@@ -47,6 +54,8 @@ pub enum Change {
     EnterPair(NodeId),
     /// Majorities only, again.
     LeavePair,
+    /// Two-voter mode in which the record with this fingerprint decides who may hold alone.
+    EnterTiebreak(u64),
 }
 
 /// What a node said about itself in a signed report; see [`crate::lease::Lease::confirmation`].
@@ -107,19 +116,42 @@ pub enum ChangeError {
     /// Leaving a mode that is off.
     #[error("two-voter mode is off already")]
     NotPaired,
+    /// P14: a tiebreaker counts.
+    #[error("a tiebreaker is in use: leave two-voter mode first")]
+    Tiebreaker,
 }
 
 impl Config {
     /// The first configuration of a mesh.
     #[must_use]
     pub fn founding(index: u64, voters: BTreeSet<NodeId>) -> Self {
-        Self { index, voters, pair: None, before: BTreeSet::new(), before_index: 0, leaving: None }
+        Self {
+            index,
+            voters,
+            pair: None,
+            before: BTreeSet::new(),
+            before_index: 0,
+            leaving: None,
+            tiebreaker: None,
+        }
     }
 
     /// How many voters are a majority.
     #[must_use]
     pub fn majority(&self) -> usize {
         self.voters.len() / 2 + 1
+    }
+
+    /// Whether `node` may come to hold an endpoint without the other one of two voters.
+    #[must_use]
+    pub fn may_hold_alone(&self, node: NodeId) -> bool {
+        self.pair == Some(node) || (self.tiebreaker.is_some() && self.voters.contains(&node))
+    }
+
+    /// How many voters have to report a takeover before it is recorded. With a tiebreaker, the other one may have missed it.
+    #[must_use]
+    pub fn takeover_quorum(&self) -> usize {
+        if self.tiebreaker.is_some() { 1 } else { self.majority() }
     }
 
     /// Whether epochs of the plan of entry `plan_index` may be agreed to anew. A tenure two configurations ago may
@@ -165,9 +197,21 @@ impl Config {
         if rules.pair {
             self.check_pair(change, confirmations)?;
         }
+        if rules.vote_mode && self.tiebreaker.is_some() && change != Change::LeavePair {
+            return Err(ChangeError::Tiebreaker);
+        }
         let (voters, pair) = self.changed(change)?;
+        let tiebreaker = if let Change::EnterTiebreak(record) = change { Some(record) } else { None };
         let leaving = self.pair.filter(|_| pair != self.pair);
-        Ok(Self { index, voters, pair, before: self.voters.clone(), before_index: self.index, leaving })
+        Ok(Self {
+            index,
+            voters,
+            pair,
+            before: self.voters.clone(),
+            before_index: self.index,
+            leaving,
+            tiebreaker,
+        })
     }
 
     /// P1: whether the node that may hold alone can know that everybody else is restricted by now.
@@ -196,7 +240,7 @@ impl Config {
             return match change {
                 Change::LeavePair => Ok(()),
                 Change::Remove(voter) if voter != alone => Ok(()),
-                Change::Add(_) | Change::Remove(_) | Change::EnterPair(_) => {
+                Change::Add(_) | Change::Remove(_) | Change::EnterPair(_) | Change::EnterTiebreak(_) => {
                     Err(ChangeError::PairMode(alone))
                 }
             };
@@ -217,11 +261,17 @@ impl Config {
             Change::Add(node) if !voters.insert(node) => Err(ChangeError::AlreadyVotes(node)),
             Change::Remove(node) if !voters.remove(&node) => Err(ChangeError::NoVoter(node)),
             Change::Remove(node) if voters.is_empty() => Err(ChangeError::LastVoter(node)),
-            Change::EnterPair(_) if voters.len() != 2 => Err(ChangeError::NotTwo(voters.len())),
+            Change::EnterPair(_) | Change::EnterTiebreak(_) if voters.len() != 2 => {
+                Err(ChangeError::NotTwo(voters.len()))
+            }
             Change::EnterPair(node) if !voters.contains(&node) => Err(ChangeError::NoVoter(node)),
-            Change::LeavePair if self.pair.is_none() => Err(ChangeError::NotPaired),
+            Change::LeavePair if self.pair.is_none() && self.tiebreaker.is_none() => {
+                Err(ChangeError::NotPaired)
+            }
             Change::EnterPair(node) => Ok((voters, Some(node))),
-            Change::Add(_) | Change::Remove(_) | Change::LeavePair => Ok((voters, None)),
+            Change::Add(_) | Change::Remove(_) | Change::LeavePair | Change::EnterTiebreak(_) => {
+                Ok((voters, None))
+            }
         }
     }
 }

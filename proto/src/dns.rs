@@ -9,6 +9,7 @@
 //! Deliberately absent: how a service is talked to. That is the node's work, and so is which services there are.
 
 use crate::id::ClusterId;
+use crate::lease::tiebreaker::TICKET_PREFIX;
 use crate::plan::Epoch;
 use crate::time::Span;
 use alloc::{
@@ -47,6 +48,20 @@ pub struct Dns {
     pub server: Option<String>,
 }
 
+/// The services that refuse a change unless the records are still as they were read. Only these can be a tiebreaker.
+pub const CONDITIONAL: [&str; 3] = ["cloudflare", "rfc2136", "route53"];
+
+/// Tells the records of `host` at one service from all others: two voters must not ask two tiebreakers.
+#[must_use]
+pub fn fingerprint(dns: &Dns, host: &str) -> u64 {
+    let place = format!("{} {} {host} {}", dns.service, dns.zone, dns.server.as_deref().unwrap_or_default());
+    first_eight(&Sha256::digest(place.as_bytes()))
+}
+
+fn first_eight(bytes: &[u8]) -> u64 {
+    bytes.iter().take(8).fold(0, |number, byte| (number << 8) | u64::from(*byte))
+}
+
 /// What stands in for the address of an endpoint that is found by name: leases tell endpoints apart by it. No machine has it: the
 /// prefix is there to be discarded (RFC 6666).
 #[must_use]
@@ -80,8 +95,7 @@ impl Mark {
     /// That of a holder.
     #[must_use]
     pub fn new(mesh: ClusterId, epoch: Epoch) -> Self {
-        let first = mesh.0.iter().take(8).fold(0, |number, byte| (number << 8) | u64::from(*byte));
-        Self { mesh: first, epoch }
+        Self { mesh: first_eight(&mesh.0), epoch }
     }
 
     /// Reads what [`fmt::Display`] wrote.
@@ -109,6 +123,21 @@ pub struct Records {
     pub ttl_s: u32,
     /// The texts at its mark.
     pub marks: BTreeSet<String>,
+}
+
+impl Records {
+    /// The ticket of the [tiebreaker](crate::lease::tiebreaker), which stands beside the mark.
+    #[must_use]
+    pub fn ticket(&self) -> Option<String> {
+        self.marks.iter().find(|text| text.starts_with(TICKET_PREFIX)).cloned()
+    }
+
+    /// The same records with another ticket, or with none.
+    #[must_use]
+    pub fn with_ticket(&self, ticket: Option<String>) -> Self {
+        let others = self.marks.iter().filter(|text| !text.starts_with(TICKET_PREFIX)).cloned();
+        Self { marks: others.chain(ticket).collect(), ..self.clone() }
+    }
 }
 
 /// The holder of an endpoint, which writes its records.
@@ -172,7 +201,8 @@ impl Writer {
 
     /// What to do about `found`, after the lease was held for so long; `servers` are the addresses of all nodes.
     pub fn next(&mut self, found: &Records, held: Span, servers: &BTreeSet<IpAddr>) -> Step {
-        if *found == self.wanted {
+        let wanted = self.wanted.with_ticket(found.ticket());
+        if *found == wanted {
             self.written = true;
             return Step::Rest;
         }
@@ -199,7 +229,7 @@ impl Writer {
             }
             self.repairs += 1;
         }
-        Step::Write(self.wanted.clone())
+        Step::Write(wanted)
     }
 }
 
@@ -249,6 +279,16 @@ mod tests {
         for found in [Records::default(), left(MESH, epoch(9, 0), 1), left(MESH, epoch(8, 4), 3)] {
             assert_eq!(writer.next(&found, NO_TIME, &servers()), Step::Write(wanted.clone()), "{found:?}");
         }
+        assert_eq!(writer.next(&wanted, NO_TIME, &servers()), Step::Rest);
+    }
+
+    #[test]
+    fn a_holder_leaves_the_ticket_of_the_tiebreaker_in_place() {
+        let (mut writer, ticket) = (writer(epoch(9, 1)), Some(format!("{TICKET_PREFIX}node=2")));
+        let wanted = writer.wanted().with_ticket(ticket.clone());
+        assert_eq!((wanted.marks.len(), wanted.ticket()), (2, ticket.clone()));
+        let found = left(MESH, epoch(9, 0), 1).with_ticket(ticket);
+        assert_eq!(writer.next(&found, NO_TIME, &servers()), Step::Write(wanted.clone()));
         assert_eq!(writer.next(&wanted, NO_TIME, &servers()), Step::Rest);
     }
 

@@ -149,7 +149,7 @@ impl Foresight {
         let seats = plan.into_iter().flat_map(|plan| &plan.seats).map(|seat| seat.node);
         // Who was added has no seat yet: the leader gives it one behind the others.
         let order = seats.chain(candidates.iter().copied()).filter(|node| candidates.contains(node));
-        let may = |node: &NodeId| self.decides() || self.state.config.pair == Some(*node);
+        let may = |node: &NodeId| self.decides() || self.state.config.may_hold_alone(*node);
         let able: Vec<NodeId> = order.filter(|node| inventory.is_up(*node) && may(node)).collect();
         let ready = able.iter().copied().find(|node| inventory.is_ready(*node, spec));
         let server = |ready: bool| move |node| Server { node, ready };
@@ -182,7 +182,7 @@ impl Foresight {
             return 0;
         }
         let there = |nodes: &BTreeSet<NodeId>| nodes.iter().filter(|n| self.there.contains_key(n)).count();
-        let voting = there(&self.state.config.voters).saturating_sub(self.state.config.majority());
+        let voting = there(&self.state.config.voters).saturating_sub(self.state.config.takeover_quorum());
         let serving = there(&self.state.candidates()).saturating_sub(1);
         if endpoints.is_empty() { voting } else { voting.min(serving) }
     }

@@ -29,6 +29,7 @@ mod replanning;
 mod reports;
 mod silence;
 mod status;
+mod tiebreak;
 mod upgrading;
 mod withholding;
 
@@ -71,6 +72,7 @@ use probes::Probes;
 use recall::Phase;
 use replanning::Replanning;
 use reports::Reporter;
+use tiebreak::Tiebreak;
 use upgrading::Upgrading;
 
 /// What a mesh core starts from.
@@ -152,6 +154,7 @@ pub struct Mesh {
     notifying: Notifying,
     upgrading: Upgrading,
     places: Places,
+    tiebreak: Tiebreak,
     /// When this node last heard enough voters for a majority.
     in_touch: Instant,
     stopping: bool,
@@ -205,10 +208,12 @@ impl Mesh {
             notifying: Notifying::default(),
             upgrading: Upgrading::new(now, start.ready_when),
             places: Places::default(),
+            tiebreak: Tiebreak::new(start.seed),
             in_touch: now,
             stopping: false,
         };
         mesh.match_leases_to_state(now);
+        mesh.match_tiebreaker_to_state();
         mesh.keep_watch(now);
         mesh
     }
@@ -221,6 +226,7 @@ impl Mesh {
             Phase::Recalling { ask_at, .. } => *ask_at,
             Phase::Rejoining | Phase::CutOff => Instant::NEVER,
             Phase::Running => leases
+                .min(self.tiebreak.deadline())
                 .min(self.election.deadline())
                 .min(self.reporter.deadline())
                 .min(self.judging.deadline())
@@ -279,6 +285,7 @@ impl Mesh {
                 self.take_probe(now.at, &endpoint, address, taken);
                 self.reconsider_all(now.at, out);
             }
+            Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),
             Event::Notified { to, failed } => self.take_notified(now.at, &to, failed),
             Event::Saw(sight) => self.take_sight(now.at, sight),
@@ -300,6 +307,7 @@ impl Mesh {
             return;
         }
         self.tick_leases(now.at, out);
+        self.tick_tiebreaker(now.at, out);
         self.tick_election(now.at, out);
         self.look_if_due(now.at, out);
         self.judge_if_due(now, out);
@@ -352,6 +360,7 @@ impl Mesh {
             }
         }
         let before = core::mem::replace(&mut self.state, state);
+        self.match_tiebreaker_to_state();
         self.trail.follow(&self.state);
         self.mind_replanning(now, &before);
         self.judging.follow(&self.state);

@@ -151,6 +151,9 @@ sentences! {
             = "most voters are still there, and they can decide this by themselves: `stead remove NODE`";
 
         AddressUnseen { seen: usize, needed: usize } = "{seen} nodes see it at this address, where it takes {needed}";
+
+        // Two voters.
+        TiebreakerUnwanted = "the site does not name this tiebreaker";
     }
 }
 

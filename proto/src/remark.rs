@@ -155,6 +155,9 @@ sentences! {
             = "{node} could not take over {host} now: {why}";
         RoutingWorks { host: String } = "new visitors of {host} reach its server, and the other servers could take over";
         RoutingEnded = "no DNS service or provider routes visitors to the endpoint any more";
+
+        // Two voters.
+        TiebreakerDecides { host: String } = "if the two voters lose contact, the DNS record of {host} decides which one serves";
     }
 }
 
@@ -180,6 +183,7 @@ sentences! {
         ThirdVoter = "a third voter is coming";
         EndpointMoves = "the endpoint moves";
         TwoVoters = "there are two voters";
+        TiebreakerChanged = "an operator changed the tiebreaker";
     }
 }
 

@@ -3,6 +3,7 @@
 //! These are *checked* types: a [`Site`] that came out of [`Site::check`] without complaint can be served.
 //! Reading files, lines and units is the command line's work.
 
+use crate::codec::versions::is_default;
 use crate::dns::{self, Dns};
 use crate::fence::FencePolicy;
 use crate::floating_ip::FloatingIp;
@@ -131,11 +132,21 @@ pub struct Charter {
     pub pair: bool,
     /// Whether the nodes may demote and isolate one of theirs without an operator.
     pub isolate: bool,
+    /// The endpoint whose DNS record is the third vote of exactly two voters. It replaces `pair`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tiebreaker: Option<Name>,
 }
 
 impl Default for Charter {
     fn default() -> Self {
-        Self { demote_after_ms: 600_000, promote_after_ms: 30_000, voters_min: 3, pair: true, isolate: true }
+        Self {
+            demote_after_ms: 600_000,
+            promote_after_ms: 30_000,
+            voters_min: 3,
+            pair: true,
+            isolate: true,
+            tiebreaker: None,
+        }
     }
 }
 
@@ -177,10 +188,37 @@ impl Site {
         }
         self.check_overlap(&mut say);
         self.check_ports(&mut say);
+        if let Some(text) = self.tiebreaker_problem() {
+            say("charter.tiebreaker".into(), text);
+        }
         complaints.extend(self.guard.check());
         complaints.extend(self.fence.iter().flat_map(FencePolicy::check));
         complaints.extend(notify::check(&self.notify));
         complaints
+    }
+
+    /// The DNS service and the name whose record is the tiebreaker.
+    #[must_use]
+    pub fn tiebreaker(&self) -> Option<(&Dns, &str)> {
+        self.endpoints.get(self.charter.tiebreaker.as_ref()?)?.domain()
+    }
+
+    fn tiebreaker_problem(&self) -> Option<String> {
+        let name = self.charter.tiebreaker.as_ref()?;
+        let Some((dns, _)) = self.tiebreaker() else {
+            return Some(format!("there is no endpoint {name} with `dns`; write the name of one"));
+        };
+        if !dns::CONDITIONAL.contains(&dns.service.as_str()) {
+            return Some(format!(
+                "{} cannot refuse a late change, so both servers could win; use one of {}, or add a witness instead",
+                dns.service,
+                dns::CONDITIONAL.join(", ")
+            ));
+        }
+        let (other, _) = self.endpoints.iter().find(|(_, spec)| matches!(spec.driver, Driver::Exec(_)))?;
+        Some(format!(
+            "the `exec` command of endpoint {other} needs rising epochs, which a tiebreaker cannot promise; add a witness instead"
+        ))
     }
 
     fn check_overlap(&self, say: &mut impl FnMut(String, String)) {
@@ -231,6 +269,17 @@ impl Site {
 }
 
 impl EndpointSpec {
+    /// The DNS service that points its name to the holder, and that name.
+    #[must_use]
+    pub fn domain(&self) -> Option<(&Dns, &str)> {
+        let dns = match &self.driver {
+            Driver::Vip | Driver::Exec(_) => None,
+            Driver::Dns(dns) => Some(dns),
+            Driver::FloatingIp(floating) => floating.dns.as_ref(),
+        };
+        dns.zip(self.host.as_deref())
+    }
+
     /// Whether visitors arrive at the own addresses of the server that holds it, where its ports tell it from others.
     #[must_use]
     pub fn arrives_at_servers(&self) -> bool {

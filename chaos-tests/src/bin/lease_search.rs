@@ -54,6 +54,18 @@ enum Weakness {
     /// Promises are recorded before they are given (the other half of P8).
     #[value(name = "P8-record")]
     P8Record,
+    /// Voters do not change while the tiebreaker counts.
+    #[value(name = "P14-mode")]
+    P14Mode,
+    /// The third vote counts from its request.
+    #[value(name = "P14-expiry")]
+    P14Expiry,
+    /// Only a stale ticket is replaced.
+    #[value(name = "P14-wait")]
+    P14Wait,
+    /// The record is emptied after the last lease.
+    #[value(name = "P14-release")]
+    P14Release,
 }
 
 fn main() -> anyhow::Result<()> {
@@ -101,6 +113,10 @@ const fn rule(weakness: Weakness) -> Rule {
         Weakness::P7 => Rule::P7,
         Weakness::P8 => Rule::P8,
         Weakness::P8Record => Rule::P8Record,
+        Weakness::P14Mode => Rule::P14Mode,
+        Weakness::P14Expiry => Rule::P14Expiry,
+        Weakness::P14Wait => Rule::P14Wait,
+        Weakness::P14Release => Rule::P14Release,
     }
 }
 

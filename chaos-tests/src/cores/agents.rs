@@ -167,6 +167,7 @@ impl World {
                 let (seen, round) = (self.look(node, look), self.round());
                 self.after(round, Happening::Inner { node, life: reign.life, event: Event::Saw(seen) });
             }
+            Effect::Swap { .. } => unreachable!("these sites name no tiebreaker"),
             Effect::Fence(order) => {
                 let event = Event::Fenced { node: order.node, epoch: order.epoch, failed: None };
                 self.after(SECOND, Happening::Inner { node, life: reign.life, event });

@@ -197,6 +197,7 @@ impl World {
             | Effect::License
             | Effect::Notify(_)
             | Effect::Fence(_)
+            | Effect::Swap { .. }
             | Effect::Look(_)
             | Effect::Forsake(_)
             | Effect::Rebuild

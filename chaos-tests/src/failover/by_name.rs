@@ -14,7 +14,7 @@ use stead_node::dns::Authorities;
 use stead_proto::dns;
 use stead_proto::site::Driver;
 
-use super::{PATIENCE, raise_beside, redirect};
+use super::{PATIENCE, change_site, raise_beside, redirect};
 use crate::flood::scene::everybody;
 use crate::name_servers::{HOST, Kind, NameServer, access};
 
@@ -28,8 +28,7 @@ pub struct NamedMesh {
     stage: Stage,
     _server: NameServer,
     authorities: Authorities,
-    /// For how long a resolver keeps an address.
-    ttl: Duration,
+    records: dns::Dns,
 }
 
 impl NamedMesh {
@@ -50,10 +49,31 @@ impl NamedMesh {
             (spec.host, spec.address) = (Some(HOST.into()), dns::stand_in(HOST));
             spec.driver = Driver::Dns(records.clone());
         })?;
-        let ttl = Duration::from_secs(records.ttl_s.into());
-        let mut mesh = Self { stage, _server: server, authorities, ttl };
+        let mut mesh = Self { stage, _server: server, authorities, records };
         mesh.until_it_leads_to_the_holder()?;
         Ok(mesh)
+    }
+
+    /// Makes the record of the name the tiebreaker of this mesh of two.
+    ///
+    /// # Errors
+    /// What did not come about, with the nodes' logs.
+    pub fn use_tiebreaker(&mut self) -> anyhow::Result<()> {
+        change_site(&self.stage, |site| site.charter.tiebreaker = site.endpoints.keys().next().cloned())?;
+        self.until_the_tiebreaker_is_free()
+    }
+
+    /// Waits until the tiebreaker counts, and neither voter has its vote.
+    ///
+    /// # Errors
+    /// What did not come about, with the nodes' logs.
+    pub fn until_the_tiebreaker_is_free(&mut self) -> anyhow::Result<()> {
+        let read = || stead_node::dns::open(&self.records, HOST)?.read();
+        self.stage.until("the tiebreaker is free", 3 * PATIENCE, |stage| {
+            (0..2).try_for_each(|i| stage.status(i).ok()?.state.config.tiebreaker.map(drop))?;
+            let records = stage.lab.namespace(Place::Visitor).ok()?.run(read).ok()?.ok()?;
+            records.ticket().is_none().then_some(())
+        })
     }
 
     /// The mesh, to interfere with.
@@ -120,19 +140,15 @@ impl NamedMesh {
         let holder = self.until_it_leads_to_the_holder()?;
         let begun = Instant::now();
         self.stage.lose_host(holder)?;
-        let mut to = holder;
+        let (mut to, ttl) = (holder, Duration::from_secs(self.records.ttl_s.into()));
         let took = loop {
             if self.visit(to)? == Ok("200".into()) {
                 break begun.elapsed();
             }
-            if begun.elapsed() > self.ttl {
+            if begun.elapsed() > ttl {
                 to = self.until_it_leads_to_the_holder()?;
             }
-            ensure!(
-                begun.elapsed() < self.ttl + PATIENCE,
-                "the visitor is not answered\n{}",
-                self.stage.logs()
-            );
+            ensure!(begun.elapsed() < ttl + PATIENCE, "the visitor is not answered\n{}", self.stage.logs());
             std::thread::sleep(LOOK_EVERY);
         };
         self.stage.return_host(holder)?;

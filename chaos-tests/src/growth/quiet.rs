@@ -254,6 +254,7 @@ impl World {
             | Effect::License
             | Effect::Notify(_)
             | Effect::Fence(_)
+            | Effect::Swap { .. }
             | Effect::Forsake(_)
             | Effect::Follow { .. }
             | Effect::Admit { .. }

@@ -4,6 +4,7 @@ use super::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};
 use stead_proto::config::Confirmation;
 use stead_proto::id::NodeId;
+use stead_proto::lease::tiebreaker::Tiebreaker;
 use stead_proto::lease::{BootId, Lease, Message, Output, Readiness, Record};
 use stead_proto::time::Instant;
 
@@ -65,6 +66,14 @@ pub struct Host {
     pub record: Option<Record>,
     /// Its lease; what it says counts only while the agent is up.
     pub lease: Lease,
+    /// Its agent's side of the tiebreaker.
+    pub tiebreaker: Tiebreaker,
+    /// From when on its lease needs the third vote.
+    pub needs_vote_at: Instant,
+    /// What overrides that: safety must not depend on it.
+    pub demand: Option<Instant>,
+    /// Whether its requests reach the tiebreaker.
+    pub reaches_tiebreaker: bool,
     /// Its agent.
     pub agent: Agent,
     /// Raised at each start and stop, so that events for an earlier agent are void.

@@ -25,6 +25,10 @@ pub enum Fault {
     Readiness,
     /// The holder's application dies.
     HandOver,
+    /// A host loses the tiebreaker, or reaches it again.
+    Outage,
+    /// Something else than this lease decides whether a node asks for the third vote, or no longer.
+    Demand,
 }
 
 const FAULTS: [Fault; 8] = [
@@ -73,6 +77,8 @@ pub struct Mix {
     pub fault_every: u64,
     /// When the faults end.
     pub horizon: u64,
+    /// The usual one-way delay to the tiebreaker at most, if there is one.
+    pub tiebreaker_delay_max: Option<u64>,
 }
 
 const MS: u64 = 1_000_000;
@@ -80,6 +86,25 @@ const MS: u64 = 1_000_000;
 impl Mix {
     /// The mix of a schedule.
     pub fn draw(rng: &mut Rng) -> Self {
+        let mix = Self::draw_plain(rng);
+        // Drawn from a copy, so that all other schedules stay what their seeds say.
+        if rng.clone().chance(120_000) { mix.with_tiebreaker(rng) } else { mix }
+    }
+
+    /// Two voters, and faults that are slow enough for a vote of half a minute.
+    fn with_tiebreaker(mut self, rng: &mut Rng) -> Self {
+        self.faults.extend([Fault::Cut, Fault::Cut, Fault::Outage, Fault::Demand]);
+        Self {
+            voters: 2,
+            leases_ms: [3_000, rng.pick(&[1_000, 3_000])],
+            tiebreaker_delay_max: Some(rng.pick(&[5 * MS, 800 * MS, 9_000 * MS])),
+            fault_every: rng.pick(&[1_000, 4_000, 10_000]) * MS,
+            horizon: rng.between(40, 200) * 1_000 * MS,
+            ..self
+        }
+    }
+
+    fn draw_plain(rng: &mut Rng) -> Self {
         let mut faults: Vec<Fault> = FAULTS.into_iter().filter(|_| rng.chance(500_000)).collect();
         if faults.contains(&Fault::Config) && rng.chance(500_000) {
             faults.extend([Fault::Config; 3]);
@@ -109,6 +134,7 @@ impl Mix {
             fault_every: rng.pick(&[lease / 8, lease / 3, lease, lease * 2]),
             horizon: if slow { rng.between(6, 30) * 1_000 * MS } else { rng.between(8, 30) * lease },
             faults,
+            tiebreaker_delay_max: None,
         }
     }
 }

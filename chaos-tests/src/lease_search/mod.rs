@@ -2,7 +2,7 @@
 //!
 //! Each schedule is a small mesh under its own mix of faults, in virtual time, with the real state machine of
 //! `stead-proto` on every node ([`world`]) and an oracle in true time ([`oracle`]). A schedule is fixed by its
-//! seed, so what fails can be replayed step by step. With one of the rules P1, P2, P7, P8 switched off the
+//! seed, so what fails can be replayed step by step. With one of the rules P1, P2, P7, P8, P14 switched off the
 //! search has to find a violation: that proves both the rule and the search.
 
 pub mod host;

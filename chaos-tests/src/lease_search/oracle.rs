@@ -2,7 +2,7 @@
 //!
 //! **Invariant (DESIGN §4.1).** The intervals in which the gates of different nodes are open do not overlap, a
 //! gate counting as open until its kernel has surely shut it (expiry plus slack, on the node's clock).
-//! **Invariant (P8).** Epochs rise from tenure to tenure.
+//! **Invariant (P8).** Epochs rise from tenure to tenure, unless a tiebreaker has voted.
 
 use std::fmt;
 use stead_proto::plan::Epoch;
@@ -60,6 +60,8 @@ pub struct Seen {
     pub changes: u64,
     /// Opened under two-voter mode.
     pub alone: u64,
+    /// Opened while the node had the third vote.
+    pub third_votes: u64,
     /// Gates shut before the lease ran out: by a move, a hand-over or a reboot.
     pub releases: u64,
     /// Gates that stayed open under a higher epoch.
@@ -82,6 +84,7 @@ impl Seen {
         opens: 0,
         changes: 0,
         alone: 0,
+        third_votes: 0,
         releases: 0,
         refreshes: 0,
         gap_ns_min: None,
@@ -96,6 +99,7 @@ impl Seen {
         self.opens += other.opens;
         self.changes += other.changes;
         self.alone += other.alone;
+        self.third_votes += other.third_votes;
         self.releases += other.releases;
         self.refreshes += other.refreshes;
         self.events += other.events;
@@ -138,6 +142,11 @@ impl Oracle {
     #[must_use]
     pub fn new(nodes: usize, heed: Heed) -> Self {
         Self { gates: vec![Gate::default(); nodes], last: None, heed, seen: Seen::NOTHING }
+    }
+
+    /// A node has the third vote, which knows no epochs: from now on they need not rise.
+    pub const fn allow_any_epoch(&mut self) {
+        self.heed = Heed::TwoHolders;
     }
 
     /// Whether the gate of `node` is open at `now`.

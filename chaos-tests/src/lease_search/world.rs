@@ -6,6 +6,8 @@
 //! Deliberately absent: Raft. The log is simply there; that nodes apply it with arbitrary lag, and go back after
 //! a restart, is harsher than Raft would be.
 
+mod tiebreaker;
+
 use super::host::{Agent, Clock, Host, boot_id, draw_rate};
 use super::mix::{Fault, Mix};
 use super::oracle::{Heed, Oracle, Seen, Violation};
@@ -15,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use stead_proto::config::{Change, Config, Confirmation};
 use stead_proto::id::NodeId;
+use stead_proto::lease::tiebreaker::{Swap, Swapped, Tiebreaker};
 use stead_proto::lease::{Lease, Message, Output, Readiness, Record, Rules, View};
 use stead_proto::plan::{Epoch, Plan, Seat};
 use stead_proto::time::Instant;
@@ -55,6 +58,8 @@ enum Event {
     Start { host: usize, life: u64 },
     Resume { host: usize, life: u64 },
     Apply { host: usize, upto: usize },
+    Swap { host: usize, swap: Box<Swap> },
+    Swapped { host: usize, swap: Box<Swap>, result: Swapped },
     Fault,
     Reports,
     Calm,
@@ -84,6 +89,8 @@ struct World {
     /// Directed links that are cut.
     cuts: BTreeSet<(NodeId, NodeId)>,
     reports: BTreeMap<NodeId, Confirmation>,
+    /// The record of the tiebreaker.
+    ticket: Option<String>,
     calm_since: Option<u64>,
     served_since: Option<u64>,
     oracle: Oracle,
@@ -110,7 +117,8 @@ impl World {
         let mut rng = Rng::new(seed);
         let mix = Mix::draw(&mut rng);
         let nodes = mix.voters + mix.learners;
-        let config = Config::founding(5, (0..mix.voters).map(NodeId).collect());
+        let tiebreaker = mix.tiebreaker_delay_max.map(|_| tiebreaker::RECORD);
+        let config = Config { tiebreaker, ..Config::founding(5, (0..mix.voters).map(NodeId).collect()) };
         let hosts: Vec<Host> = (0..nodes).map(|node| new_host(NodeId(node), rules, &mix, &mut rng)).collect();
         let oracle = Oracle::new(hosts.len(), heed);
         let mut world = Self {
@@ -127,6 +135,7 @@ impl World {
             now: 0,
             cuts: BTreeSet::new(),
             reports: BTreeMap::new(),
+            ticket: None,
             calm_since: None,
             served_since: None,
             oracle,
@@ -173,6 +182,11 @@ impl World {
             Event::Start { host, life } => self.start(host, life),
             Event::Resume { host, life } => self.resume(host, life),
             Event::Apply { host, upto } => self.apply(host, upto),
+            Event::Swap { host, swap } => {
+                self.swap(host, swap);
+                Ok(())
+            }
+            Event::Swapped { host, swap, result } => self.swapped(host, &swap, result),
             Event::Fault => {
                 if self.calm_since.is_none() {
                     let next = self.rng.below(self.mix.fault_every * 2) + 1;
@@ -230,12 +244,14 @@ impl World {
             plan: self.plans.get(entry.plan),
             readiness: it.readiness,
             pair_confirmed: config.pair_confirmed(&said),
+            third_vote: it.tiebreaker.vote(it.clock.local(self.now)),
             heard: it.heard,
             address: WWW,
             free_at: Instant::ZERO,
         };
         let mut out = Vec::new();
         call(&mut it.lease, it.clock.local(self.now), &view, &mut out);
+        it.needs_vote_at = it.demand.unwrap_or(it.lease.needs_third_vote_at(&view));
         self.carry_out_torn(host, out.into())
     }
 
@@ -244,6 +260,7 @@ impl World {
         let torn = self.calm_since.is_none() && !out.is_empty() && self.rng.chance(self.mix.torn_ppm);
         if !torn {
             self.carry_out(host, out)?;
+            self.ask_tiebreaker(host);
             self.set_timer(host);
             return Ok(());
         }
@@ -276,6 +293,9 @@ impl World {
                     let alone =
                         self.log.get(it.applied.saturating_sub(1)).and_then(|e| self.configs.get(e.config));
                     let alone = alone.is_some_and(|config| config.pair == Some(it.id));
+                    let by_vote =
+                        matches!(output, Output::Open { .. }) && it.tiebreaker.vote(local).is_some();
+                    self.oracle.seen.third_votes += u64::from(by_vote);
                     self.tell(|| format!("#{host} {output:?} until {end} in truth"));
                     self.fold(end);
                     if until > local {
@@ -306,7 +326,11 @@ impl World {
     fn set_timer(&mut self, host: usize) {
         let Some(it) = self.hosts.get_mut(host) else { return };
         it.timer += 1;
-        let (deadline, timer) = (it.lease.deadline(), it.timer);
+        let vote = self
+            .mix
+            .tiebreaker_delay_max
+            .map_or(Instant::NEVER, |_| it.tiebreaker.deadline(it.needs_vote_at));
+        let (deadline, timer) = (it.lease.deadline().min(vote), it.timer);
         if deadline < Instant::NEVER {
             let at = it.clock.truly(deadline).max(self.now);
             let slip = if self.calm_since.is_none() { self.rng.below(self.mix.slip_max + 1) } else { 0 };
@@ -350,6 +374,7 @@ impl World {
         it.applied = it.applied.saturating_sub(back).max(1);
         let local = it.clock.local(self.now);
         it.lease = Lease::start_under(self.rules, boot_id(it.boot), it.record.as_ref(), durable, local);
+        it.tiebreaker = Tiebreaker::new(self.rules, it.id, life);
         it.agent = Agent::Up;
         let applied = it.applied;
         self.tell(|| format!("#{host} starts, {applied} of {upto} entries applied, durable {durable}"));
@@ -484,6 +509,9 @@ impl World {
         let Some(config) = self.configs.get(last.config) else { return };
         let node = self.hosts.get(self.rng.place(self.hosts.len())).map(|host| host.id).unwrap_or_default();
         let change = match self.rng.below(4) {
+            0 if self.mix.tiebreaker_delay_max.is_some() && self.rng.chance(700_000) => {
+                Change::EnterTiebreak(tiebreaker::RECORD)
+            }
             0 => Change::EnterPair(node),
             1 => Change::LeavePair,
             _ if config.voters.contains(&node) => Change::Remove(node),
@@ -529,7 +557,8 @@ impl World {
         let (me, readiness) = (it.id, it.readiness);
         let (pair_confirmed, heard) = (false, Instant::ZERO);
         let (plan, address, free_at) = (None, WWW, Instant::ZERO);
-        let view = View { me, config, plan, readiness, pair_confirmed, heard, address, free_at };
+        let view =
+            View { me, config, plan, readiness, pair_confirmed, third_vote: None, heard, address, free_at };
         Some(it.lease.confirmation(it.clock.local(self.now), &view))
     }
 
@@ -548,6 +577,8 @@ impl World {
                     self.pause(host, VecDeque::new());
                 }
             }
+            Fault::Outage => self.toggle_outage(host),
+            Fault::Demand => self.change_demand(host),
             Fault::Plan => self.commit_plan(0),
             Fault::Config => self.commit_config(),
             Fault::Readiness => {
@@ -600,7 +631,7 @@ impl World {
         let upto = self.log.len();
         for host in 0..self.hosts.len() {
             let Some(it) = self.hosts.get_mut(host) else { continue };
-            it.readiness = Readiness::Ready;
+            (it.readiness, it.demand) = (Readiness::Ready, None);
             let life = it.life;
             self.after(MS, Event::Apply { host, upto });
             self.resume(host, life)?;
@@ -680,6 +711,10 @@ fn new_host(id: NodeId, rules: Rules, mix: &Mix, rng: &mut Rng) -> Host {
         boot: 0,
         record: Some(record),
         lease: Lease::start_under(rules, boot_id(0), Some(&record), 0, clock.local(0)),
+        tiebreaker: Tiebreaker::new(rules, id, 0),
+        needs_vote_at: Instant::NEVER,
+        demand: None,
+        reaches_tiebreaker: true,
         agent: Agent::Up,
         life: 0,
         timer: 0,

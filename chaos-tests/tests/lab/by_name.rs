@@ -2,6 +2,7 @@
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
 use std::io::ErrorKind;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use chaos_tests::bad_input::asked;
@@ -15,10 +16,10 @@ use stead_test_needs::{ROOT, needs};
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 const PATIENCE: Duration = Duration::from_secs(20);
 
-fn play() -> anyhow::Result<()> {
+fn begin(nodes: u8) -> anyhow::Result<(NamedMesh, PathBuf)> {
     let directory = scratch(&std::env::temp_dir())?;
     let cast = Cast {
-        nodes: 3,
+        nodes,
         lease_ms: 350,
         program: STEAD.into(),
         directory: directory.clone(),
@@ -26,7 +27,11 @@ fn play() -> anyhow::Result<()> {
         family: Family::Ip4,
         judges: true,
     };
-    let mut mesh = NamedMesh::begin(&cast, Kind::Bind, "")?;
+    Ok((NamedMesh::begin(&cast, Kind::Bind, "")?, directory))
+}
+
+fn play() -> anyhow::Result<()> {
+    let (mut mesh, directory) = begin(3)?;
     let holder = mesh.until_it_leads_to_the_holder()?;
     for node in 0..3 {
         let expected = if node == holder { Ok("200".into()) } else { Err(ErrorKind::ConnectionRefused) };
@@ -80,4 +85,35 @@ fn play() -> anyhow::Result<()> {
 fn a_name_follows_its_endpoint_and_the_other_servers_refuse_visitors() {
     needs!(ROOT, "named", "nft");
     play().unwrap_or_else(|error| panic!("{error:#}"));
+}
+
+fn play_with_tiebreaker() -> anyhow::Result<()> {
+    let (mut mesh, directory) = begin(2)?;
+    mesh.use_tiebreaker()?;
+    let first = mesh.until_it_leads_to_the_holder()?;
+    let (second, took) = (1 - first, mesh.lose_holder()?);
+    println!("FIGURE with a tiebreaker, the name follows after {} ms", took.as_millis());
+    mesh.until_the_tiebreaker_is_free()?;
+    assert_eq!(mesh.until_it_leads_to_the_holder()?, second, "the site does not move back");
+    assert_eq!(
+        (mesh.visit(first)?, mesh.visit(second)?),
+        (Err(ErrorKind::ConnectionRefused), Ok("200".into()))
+    );
+    mesh.stage().lose_host(first)?;
+    mesh.stage().until("the holder serves alone", PATIENCE, |stage| {
+        let is_alone = stage.status(second).ok()?.peers.iter().all(|peer| peer.heard_ms_ago > Some(2_000));
+        stage.holder().filter(|_| is_alone)
+    })?;
+    assert_eq!(mesh.visit(second)?, Ok("200".into()));
+    let told = asked::start(mesh.stage(), STEAD, &["status"])?.told()?;
+    println!("$ stead status\n{}", told.text);
+    assert!(told.text.contains("serves alone"), "{told:?}");
+    drop(mesh);
+    Ok(std::fs::remove_dir_all(directory)?)
+}
+
+#[test]
+fn two_servers_with_a_tiebreaker_survive_the_loss_of_either() {
+    needs!(ROOT, "named", "nft");
+    play_with_tiebreaker().unwrap_or_else(|error| panic!("{error:#}"));
 }

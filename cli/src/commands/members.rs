@@ -198,7 +198,7 @@ async fn give_away(session: &Session, node: &Name, id: NodeId) -> Result<(), Fai
     let free = |agreement: &Agreement<'_>| {
         // Silent may be busy: then the voters' promises tell, which run out if it is dead. In two-voter mode it needs
         // none.
-        let alone = agreement.state().is_some_and(|state| state.config.pair == Some(id));
+        let alone = agreement.state().is_some_and(|state| state.config.may_hold_alone(id));
         let may_hold_unseen = alone && agreement.status_of(id).is_none();
         agreement.quorum && !may_hold_unseen && holds_nothing(agreement, id)
     };

@@ -27,6 +27,9 @@ pub fn write(site: &Site) -> String {
     lines.say("voters_min", charter.voters_min);
     lines.say("pair", charter.pair);
     lines.say("isolate", charter.isolate);
+    if let Some(endpoint) = &charter.tiebreaker {
+        lines.say("tiebreaker", quoted(endpoint.as_str()));
+    }
     sections.push(lines.0);
     sections.push(guard(&site.guard));
     let mut lines = Lines::under("[watch]");

@@ -16,7 +16,13 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     }
     let mut wrong = Vec::new();
     wrong.extend(mesh.endpoints.iter().filter_map(|endpoint| served(endpoint, &mesh.services)));
-    if !quorum {
+    let served = mesh.endpoints.iter().find(|endpoint| endpoint.state == "served" && endpoint.voters == 2);
+    if let Some(holder) = served.and_then(|endpoint| endpoint.holder.as_ref()).filter(|_| !quorum) {
+        wrong.push(format!(
+            "Only one of two voters answers. While {holder} serves alone, nothing can be changed, and a restart of {holder} takes \
+             the site offline. Start the other server again. If it is lost for good, run `stead recover`."
+        ));
+    } else if !quorum {
         wrong.push(format!(
             "Only {} of {} voters answer, and {} are needed: nothing can be changed, and the site may be offline. \
              Start the others again.",

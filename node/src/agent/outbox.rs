@@ -47,6 +47,7 @@ impl Outbox {
             // A look is wanted again by itself.
             Effect::License
             | Effect::Look(_)
+            | Effect::Swap { .. }
             | Effect::Chronicle(_)
             | Effect::Rebuild
             | Effect::Campaign { .. }

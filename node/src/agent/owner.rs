@@ -163,6 +163,7 @@ impl<D: Door> Owner<D> {
                 | Effect::Notify(_)
                 | Effect::Forsake(_)
                 | Effect::Fence(_)
+                | Effect::Swap { .. }
                 | Effect::Rebuild
                 | Effect::Campaign { .. }
                 | Effect::Propose { .. }

@@ -244,7 +244,10 @@ fn run<D: Door>(
 /// Takes out what would be done to the machine, to people or to strangers.
 async fn beyond_the_machine(effect: Effect, events: &mpsc::Sender<Event>) -> Option<Effect> {
     // A look that nobody answers is wanted again.
-    if matches!(effect, Effect::HoldingPage { .. } | Effect::Chronicle(_) | Effect::Look(_)) {
+    if matches!(
+        effect,
+        Effect::HoldingPage { .. } | Effect::Chronicle(_) | Effect::Look(_) | Effect::Swap { .. }
+    ) {
         return None;
     }
     let answer = if let Effect::Notify(notice) = effect {

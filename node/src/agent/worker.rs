@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
+use stead_proto::dns::Dns;
 use stead_proto::fence::FenceOrder;
 use stead_proto::id::NodeId;
+use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
 use stead_proto::mesh::{Conviction, Effect, Event};
@@ -23,7 +25,7 @@ use super::pages::Pages;
 use crate::clock;
 use crate::consensus::Consensus;
 use crate::happening;
-use crate::{notify, outside, service};
+use crate::{dns, notify, outside, service};
 
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(2);
 /// How long the fence command may take: providers are slow, and another node tries a little later.
@@ -71,6 +73,7 @@ impl Worker {
                     self.consensus.forsake(nodes.into_iter().map(|node| node.0).collect());
                 }
                 Effect::CutOff(member) => self.consensus.distrust(member.id.0),
+                Effect::Swap { dns, host, swap } => self.swap(*dns, host, swap),
                 Effect::Fence(order) => self.fence(order),
                 Effect::Follow { voters, learners } => {
                     let raw =
@@ -196,6 +199,26 @@ impl Worker {
                 }
             }
             let _ = events.send(Event::Notified { to, failed }).await;
+        });
+    }
+
+    fn swap(&self, service: Dns, host: String, swap: Swap) {
+        let events = self.events.clone();
+        tokio::task::spawn_blocking(move || {
+            let result = dns::swap(&service, &host, &swap).unwrap_or_else(|failure| {
+                tracing::warn!(
+                    event = %happening::TIEBREAKER_FAILED,
+                    host, %failure, "cannot ask the tiebreaker: while this lasts, the site needs both voters"
+                );
+                Swapped::Unknown
+            });
+            if result == Swapped::Done && swap.takes_vote() {
+                tracing::warn!(
+                    event = %happening::TIEBREAKER_WON,
+                    host, "the other voter does not confirm the lease: the tiebreaker lets this server serve alone"
+                );
+            }
+            let _ = events.blocking_send(Event::Swapped { swap, result });
         });
     }
 

@@ -15,11 +15,13 @@ mod one_by_one;
 mod rfc2136;
 mod route53;
 mod survey;
+mod tiebreaker;
 mod wire;
 
 pub use crate::api::{Failure, is_safe};
 pub use authorities::{Authorities, Behind};
 pub use survey::survey;
+pub use tiebreaker::swap;
 
 use std::fmt::Debug;
 use std::time::Duration;

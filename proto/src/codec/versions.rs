@@ -9,7 +9,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 3;
+const NEWEST: u8 = 4;
 
 /// The newest version that this build reads and writes; with the feature `next` it is that of an imagined later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -91,6 +91,13 @@ pub const ADDED: &[Added] = &[
     Added { version: 3, to: "Remark", name: "RoutingUnready" },
     Added { version: 3, to: "Remark", name: "RoutingWorks" },
     Added { version: 3, to: "Remark", name: "RoutingEnded" },
+    Added { version: 4, to: "Charter", name: "tiebreaker" },
+    Added { version: 4, to: "Config", name: "tiebreaker" },
+    Added { version: 4, to: "Change", name: "EnterTiebreak" },
+    Added { version: 4, to: "ChangeError", name: "Tiebreaker" },
+    Added { version: 4, to: "Reason", name: "TiebreakerUnwanted" },
+    Added { version: 4, to: "Remark", name: "TiebreakerDecides" },
+    Added { version: 4, to: "Cause", name: "TiebreakerChanged" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

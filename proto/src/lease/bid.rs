@@ -135,7 +135,12 @@ impl Bid {
         self.backed_with(rules, view, None)
     }
 
-    /// The same as if this node's own voter agreed at `own`.
+    /// The same without the third vote; [`Instant::ZERO`] if they do not.
+    pub(crate) fn majority_until(&self, rules: Rules, view: &View<'_>) -> Instant {
+        self.backed_until(rules, &View { third_vote: None, ..*view }).unwrap_or(Instant::ZERO)
+    }
+
+    /// [`Bid::backed_until`] as if this node's own voter agreed at `own`.
     pub(crate) fn backed_with(&self, rules: Rules, view: &View<'_>, own: Option<Instant>) -> Option<Instant> {
         let config = view.config;
         let mut sent: Vec<Instant> = Vec::new();
@@ -151,12 +156,12 @@ impl Bid {
             }
         }
         sent.sort_unstable_by(|a, b| b.cmp(a));
-        let majority = sent.get(config.majority().saturating_sub(1)).copied();
-        let alone = alone.filter(|_| view.may_hold_alone(rules));
+        let majority = sent.get(config.majority().saturating_sub(1)).map(|sent| sent.after(self.lease));
+        let alone = alone.zip(view.alone_until(rules)).map(|(sent, until)| sent.after(self.lease).min(until));
         if alone > majority {
             Mark::HoldsAlone.hit();
         }
-        majority.max(alone).map(|sent| sent.after(self.lease))
+        majority.max(alone)
     }
 
     /// Whether a majority can still agree before `patience`.

@@ -216,7 +216,8 @@ impl Lease {
         self.course.settle();
         let earlier = self.tenure.take();
         let until = earlier.as_ref().map_or(until, |tenure| tenure.until.max(until));
-        self.tenure = Some(Tenure { bid, until, asked: epoch, address: view.address });
+        let majority_until = bid.majority_until(self.rules, view);
+        self.tenure = Some(Tenure { bid, until, majority_until, asked: epoch, address: view.address });
         self.parting = None;
         self.remember(out);
         out.push(match earlier {

@@ -7,6 +7,7 @@
 //! **Invariant.** A candidate asks only under an epoch of its own seat, above everything that it has agreed
 //! to, burned, or heard of.
 
+use super::tiebreaker::HEAD_START;
 use super::voter::{RANK_JUMP_MAX, Voter};
 use super::{Readiness, Rules, View};
 use crate::id::NodeId;
@@ -40,6 +41,8 @@ pub(crate) struct Course {
     others_turn: Option<(Instant, Instant)>,
     /// The last attempt met with silence at that time: nothing more is asked before somebody is heard again.
     unanswered: Option<Instant>,
+    /// This node held last, and its lease ran out.
+    lapsed: bool,
 }
 
 /// A claim to make.
@@ -64,6 +67,7 @@ impl Course {
             holder: None,
             others_turn: None,
             unanswered: None,
+            lapsed: false,
         }
     }
 
@@ -107,6 +111,7 @@ impl Course {
     /// This node's own lease ran out, so too few answered.
     pub(crate) fn lapsed(&mut self, now: Instant) {
         (self.since, self.unanswered, self.duels) = (now, Some(now), 0);
+        self.lapsed = true;
     }
 
     /// Nobody answered what was asked. Who only sends would bind the voters again and again, and never know.
@@ -126,7 +131,7 @@ impl Course {
 
     /// An agreement was given to somebody else: what was tried before no longer matters.
     pub(crate) fn settle(&mut self) {
-        (self.attempts, self.named) = (0, None);
+        (self.attempts, self.named, self.lapsed) = (0, None, false);
         self.retry_at = Instant::ZERO;
     }
 
@@ -147,27 +152,40 @@ impl Course {
         self.named = None;
     }
 
-    /// The claim that this node would make next, if it would.
-    pub(crate) fn claim(&self, rules: Rules, view: &View<'_>, voter: &Voter, now: Instant) -> Option<Claim> {
-        let plan = view.sound_plan()?;
-        let patience = match view.readiness {
-            Readiness::Never => return None,
-            Readiness::Ready => Span::ZERO,
-            Readiness::Reluctant => plan.lease().times(2),
-        };
-        if rules.membership && !view.config.admits(plan.index) {
-            return None;
+    /// From when on a node that does not hold asks for the third vote. One that could not use it leaves it to the other.
+    pub(crate) fn needs_third_vote_at(&self, rules: Rules, view: &View<'_>, voter: &Voter) -> Instant {
+        if self
+            .first_rank(rules, view, voter)
+            .and_then(|first| view.plan?.rank_from(view.me, first))
+            .is_none()
+        {
+            return Instant::NEVER;
         }
-        if self.awaits_word() {
+        let free = voter.promise().map_or(self.since, |promise| promise.end().max(self.since));
+        if self.lapsed { self.since } else { free.after(HEAD_START) }
+    }
+
+    /// The first unused rank of the plan, if this node may ask under that plan.
+    fn first_rank(&self, rules: Rules, view: &View<'_>, voter: &Voter) -> Option<u32> {
+        let plan = view.sound_plan()?;
+        if view.readiness == Readiness::Never || (rules.membership && !view.config.admits(plan.index)) {
             return None;
         }
         let heard = if rules.burning { self.heard } else { Epoch::default() };
         let floor = voter.floor().map_or(heard, |floor| floor.max(heard));
-        let first = match floor.plan.cmp(&plan.index) {
-            core::cmp::Ordering::Less => 0,
-            core::cmp::Ordering::Equal => floor.rank.checked_add(1)?,
-            core::cmp::Ordering::Greater => return None,
-        };
+        match floor.plan.cmp(&plan.index) {
+            core::cmp::Ordering::Less => Some(0),
+            core::cmp::Ordering::Equal => floor.rank.checked_add(1),
+            core::cmp::Ordering::Greater => None,
+        }
+    }
+
+    /// The claim that this node would make next, if it would.
+    pub(crate) fn claim(&self, rules: Rules, view: &View<'_>, voter: &Voter, now: Instant) -> Option<Claim> {
+        let first = self.first_rank(rules, view, voter).filter(|_| !self.awaits_word())?;
+        let plan = view.plan?;
+        let patience =
+            if view.readiness == Readiness::Reluctant { plan.lease().times(2) } else { Span::ZERO };
         let rank = plan.rank_from(view.me, first)?;
         let epoch = plan.epoch(rank);
         if self.knock(view, voter, epoch, now).is_some() {

@@ -20,6 +20,8 @@ const RELEASE_REPEATS: u8 = 2;
 pub(super) struct Tenure {
     pub(super) bid: Bid,
     pub(super) until: Instant,
+    /// Until when it lasts without the third vote.
+    pub(super) majority_until: Instant,
     /// The highest epoch asked for meanwhile.
     pub(super) asked: Epoch,
     pub(super) address: IpAddr,
@@ -29,11 +31,12 @@ impl Tenure {
     /// Goes on with what the agent held before it restarted.
     pub(super) fn resume(held: &Held, now: Instant) -> Self {
         let bid = Bid::new(held.epoch, held.lease, now, false);
-        Self { bid, until: Instant::from_ns(held.until_ns), asked: held.asked, address: held.address }
+        let until = Instant::from_ns(held.until_ns);
+        Self { bid, until, majority_until: until, asked: held.asked, address: held.address }
     }
 
     pub(super) fn to_held(&self) -> Held {
-        let Self { bid, until, asked, address } = self;
+        let Self { bid, until, asked, address, .. } = self;
         Held { epoch: bid.epoch, asked: *asked, address: *address, lease: bid.lease, until_ns: until.as_ns() }
     }
 }
@@ -92,6 +95,7 @@ impl Lease {
     /// Serves for as long as the agreements allow by now.
     pub(super) fn extend(&mut self, view: &View<'_>, out: &mut Vec<Output>) {
         let Some(tenure) = &mut self.tenure else { return };
+        tenure.majority_until = tenure.majority_until.max(tenure.bid.majority_until(self.rules, view));
         let Some(until) = tenure.bid.backed_until(self.rules, view).filter(|&until| until > tenure.until)
         else {
             return;

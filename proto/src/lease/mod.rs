@@ -36,11 +36,15 @@
 //!    one. A plan ends with the address that it was made for, so nobody is agreed to for an address that is not the
 //!    endpoint's; what was promised for it is not renewed, and until it ends no voter of Q agrees to whatever
 //!    endpoint is there now ([`View::free_at`]).
+//! 7. **Tiebreaker.** Of two voters, either may hold by its own agreement and the third vote. Its own agreement is
+//!    part of each majority of two, so 2 holds against those; only one node has the third vote ([`tiebreaker`]); and
+//!    the voters change only after both have left this mode (P14).
 //!
 //! Epochs also rise in the order of tenures. In the same or in adjacent configurations the shared voter agreed to e
 //! before e', and agrees only upwards. Across more changes nobody need know e, but e' belongs to a plan that is
 //! younger than the configuration between, and e to an older one ([`Config::admits`]): so **every change of the
 //! configuration wants a fresh plan soon after**, or nobody can succeed after the next change.
+//! The third vote knows no epochs: a tenure that begins by it may have a lower one than the tenure before.
 //!
 //! **Invariant.** Time enters as arguments only; an agreement is recorded before it is told; `Close` comes
 //! before `Release`; a lapsed or released epoch never opens again.
@@ -58,6 +62,7 @@ mod rules;
 mod span;
 #[cfg(test)]
 mod tests;
+pub mod tiebreaker;
 mod voter;
 
 pub use message::{Message, Verdict};
@@ -102,6 +107,8 @@ pub struct View<'a> {
     pub readiness: Readiness,
     /// [`Config::pair_confirmed`] for `config`, by the reports that this node has.
     pub pair_confirmed: bool,
+    /// Until when this node has the third vote, if it has it now.
+    pub third_vote: Option<Instant>,
     /// When it last heard another voter of `config`, by whatever message.
     pub heard: Instant,
     /// Where the endpoint is, by the site that this node applied last. A plan is never older than this.
@@ -258,6 +265,17 @@ impl Lease {
         self.wake
     }
 
+    /// From when on this node needs the third vote to serve, if nothing changes.
+    #[must_use]
+    pub fn needs_third_vote_at(&self, view: &View<'_>) -> Instant {
+        match &self.tenure {
+            _ if view.config.tiebreaker.is_none() || !view.votes() => Instant::NEVER,
+            // A service that answers within this time saves the tenure.
+            Some(tenure) => tenure.majority_until.before(tenure.bid.lease.part(4)),
+            None => self.course.needs_third_vote_at(self.rules, view, &self.voter),
+        }
+    }
+
     /// Whether [`Lease::tick`] is wanted as soon as any voter is heard: what was asked met with silence.
     #[must_use]
     pub const fn awaits_word(&self) -> bool {
@@ -360,14 +378,17 @@ impl<'a> View<'a> {
         self.config.voters.contains(&self.me)
     }
 
-    /// P1, the permission.
-    fn may_hold_alone(&self, rules: Rules) -> bool {
-        self.config.pair == Some(self.me) && (self.pair_confirmed || !rules.pair)
+    /// Until when this node may hold without the other voter (P1, P14).
+    fn alone_until(&self, rules: Rules) -> Option<Instant> {
+        if self.config.pair == Some(self.me) && (self.pair_confirmed || !rules.pair) {
+            return Some(Instant::NEVER);
+        }
+        self.config.tiebreaker.and(self.third_vote)
     }
 
     /// Whether this node's own vote is all that it takes.
     fn is_enough(&self, rules: Rules) -> bool {
-        self.votes() && (self.config.majority() == 1 || self.may_hold_alone(rules))
+        self.votes() && (self.config.majority() == 1 || self.alone_until(rules).is_some())
     }
 }
 

@@ -15,12 +15,29 @@ pub struct Rules {
     pub(crate) burning: bool,
     /// P8: a promise is recorded before it is given.
     pub(crate) recording: bool,
+    /// P14: voters do not change while the tiebreaker counts.
+    pub(crate) vote_mode: bool,
+    /// P14: the third vote ends a fixed time after it was requested.
+    pub(crate) vote_expiry: bool,
+    /// P14: another agent's ticket is replaced only when it is stale.
+    pub(crate) vote_wait: bool,
+    /// P14: the record is emptied only when no lease depends on it.
+    pub(crate) vote_release: bool,
 }
 
 impl Rules {
     /// Every rule in force.
-    pub const SOUND: Self =
-        Self { pair: true, membership: true, silence: true, burning: true, recording: true };
+    pub const SOUND: Self = Self {
+        pair: true,
+        membership: true,
+        silence: true,
+        burning: true,
+        recording: true,
+        vote_mode: true,
+        vote_expiry: true,
+        vote_wait: true,
+        vote_release: true,
+    };
 }
 
 /// A rule of DESIGN §11 that a test may switch off.
@@ -37,6 +54,14 @@ pub enum Rule {
     P8,
     /// The other half of P8: promises are recorded first.
     P8Record,
+    /// Voters do not change while the tiebreaker counts.
+    P14Mode,
+    /// The third vote counts from its request.
+    P14Expiry,
+    /// Only a stale ticket is replaced.
+    P14Wait,
+    /// The record is emptied after the last lease.
+    P14Release,
 }
 
 #[cfg(feature = "weaken")]
@@ -50,6 +75,10 @@ impl Rules {
             Rule::P7 => Self { silence: false, ..self },
             Rule::P8 => Self { burning: false, ..self },
             Rule::P8Record => Self { recording: false, ..self },
+            Rule::P14Mode => Self { vote_mode: false, ..self },
+            Rule::P14Expiry => Self { vote_expiry: false, ..self },
+            Rule::P14Wait => Self { vote_wait: false, ..self },
+            Rule::P14Release => Self { vote_release: false, ..self },
         }
     }
 }

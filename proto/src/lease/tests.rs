@@ -104,7 +104,17 @@ impl Mesh {
         let (plan, readiness, pair_confirmed, heard) =
             (Some(&*plan), peer.readiness, peer.pair_confirmed, peer.heard);
         let (address, free_at) = (WWW, Instant::ZERO);
-        let view = View { me: id, config, plan, readiness, pair_confirmed, heard, address, free_at };
+        let view = View {
+            me: id,
+            config,
+            plan,
+            readiness,
+            pair_confirmed,
+            third_vote: None,
+            heard,
+            address,
+            free_at,
+        };
         let mut out = Vec::new();
         call(lease, self.now, &view, &mut out);
         for output in out {
@@ -198,7 +208,8 @@ impl Solo {
         let (me, plan) = (node(3), Some(&self.plan));
         let (pair_confirmed, heard) = (false, at);
         let (config, address, free_at) = (&self.config, self.address, self.free_at);
-        let view = View { me, config, plan, readiness, pair_confirmed, heard, address, free_at };
+        let view =
+            View { me, config, plan, readiness, pair_confirmed, third_vote: None, heard, address, free_at };
         let mut out = Vec::new();
         self.lease.receive(at, &view, node(from), message, &mut out);
         out
@@ -698,7 +709,8 @@ fn a_confirmation_ages_with_the_configuration_and_survives_an_agent_restart() {
     let (me, readiness) = (node(3), Readiness::Never);
     let (config, pair_confirmed, heard) = (&voter.config, false, START);
     let (plan, address, free_at) = (None, WWW, Instant::ZERO);
-    let view = View { me, config, plan, readiness, pair_confirmed, heard, address, free_at };
+    let view =
+        View { me, config, plan, readiness, pair_confirmed, third_vote: None, heard, address, free_at };
     let expected = Confirmation { node: me, config_index: 2, age_ms: 700, pair_left: false };
     assert_eq!(restarted.confirmation(ms(700), &view), expected);
     let later = restarted.confirmation(ms(1).after(OUTLIVED), &view);

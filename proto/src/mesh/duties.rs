@@ -57,6 +57,7 @@ impl Mesh {
         self.give_way(now.at, out);
         self.mind_neglect(now, out);
         self.rebuild_if_diverged(now.at, out);
+        self.notify_if_alone(now.at, out);
         // Also without a majority, and then most of all: half of four may have voted above it for somebody who lost.
         // Neither half can elect anybody, and no leader campaigns.
         if self.raft.leader == Some(self.me) {

@@ -2,9 +2,11 @@
 
 use super::{Conviction, Records};
 use crate::command::Command;
+use crate::dns::Dns;
 use crate::fence::FenceOrder;
 use crate::history::Moment;
 use crate::id::{Name, NodeId};
+use crate::lease::tiebreaker::{Swap, Swapped};
 use crate::lookout::TrafficSeen;
 use crate::memory::{Memories, Memory};
 use crate::notify::{Notice, Undelivered};
@@ -113,6 +115,13 @@ pub enum Event {
         address: IpAddr,
         /// Who answered, if somebody did; it may be the mesh's own holder.
         taken: Option<String>,
+    },
+    /// An [`Effect::Swap`] has ended.
+    Swapped {
+        /// The request.
+        swap: Swap,
+        /// What the DNS service answered.
+        result: Swapped,
     },
     /// An [`Effect::Fence`] has ended.
     Fenced {
@@ -247,6 +256,15 @@ pub enum Effect {
     License,
     /// Deliver this; [`Event::Notified`] tells what came of it.
     Notify(Box<Notice>),
+    /// Compare and swap the ticket of the tiebreaker; [`Event::Swapped`] has the result.
+    Swap {
+        /// The service that keeps the record.
+        dns: Box<Dns>,
+        /// The name beside whose mark the ticket stands.
+        host: String,
+        /// The request.
+        swap: Swap,
+    },
     /// Run the operator's fence command; [`Event::Fenced`] tells what came of it.
     Fence(FenceOrder),
     /// Look at something from outside; [`Event::Saw`] tells what was seen.

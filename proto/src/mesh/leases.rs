@@ -12,6 +12,7 @@ use crate::report::{ConfigSeen, Report, ServiceSeen, Unwell};
 use crate::roster::Standing;
 use crate::routing::{Progress, RoutingSeen};
 use crate::site::{Driver, EndpointSpec};
+use crate::state::State;
 use crate::time::Instant;
 use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr};
@@ -69,7 +70,7 @@ impl Mesh {
         let due: Vec<Name> =
             self.leases.iter().filter(|(_, l)| l.deadline() <= now).map(|(name, _)| name.clone()).collect();
         for name in due {
-            self.with_lease(&name, out, |lease, view, outputs| lease.tick(now, view, outputs));
+            self.with_lease(now, &name, out, |lease, view, outputs| lease.tick(now, view, outputs));
         }
     }
 
@@ -81,7 +82,7 @@ impl Mesh {
         let waiting = self.leases.iter().filter(|(_, lease)| lease.awaits_word());
         let waiting: Vec<Name> = waiting.map(|(name, _)| name.clone()).collect();
         for name in waiting {
-            self.with_lease(&name, out, |lease, view, outputs| lease.tick(now, view, outputs));
+            self.with_lease(now, &name, out, |lease, view, outputs| lease.tick(now, view, outputs));
         }
     }
 
@@ -96,32 +97,44 @@ impl Mesh {
         if !matches!(self.phase, Phase::Running) {
             return;
         }
-        self.with_lease(endpoint, out, |lease, view, outputs| {
+        self.with_lease(now, endpoint, out, |lease, view, outputs| {
             lease.receive(now, view, from, message, outputs);
         });
     }
 
+    /// From when on any lease of this node needs the third vote.
+    pub(super) fn needs_third_vote_at(&self, now: Instant) -> Instant {
+        let of = |(name, lease): (&Name, &Lease)| {
+            Some(lease.needs_third_vote_at(&self.view(now, &self.state, name)?))
+        };
+        self.leases.iter().filter_map(of).min().unwrap_or(Instant::NEVER)
+    }
+
+    /// `state` is this node's own. It is passed apart, so that a lease can change while the view lives.
+    fn view<'a>(&self, now: Instant, state: &'a State, name: &Name) -> Option<View<'a>> {
+        let address = self.address_of(name)?;
+        Some(View {
+            me: self.me,
+            config: &state.config,
+            plan: state.plans.get(name),
+            readiness: self.readiness(name),
+            pair_confirmed: self.pair_confirmed(),
+            third_vote: self.tiebreak.vote(now),
+            heard: self.heard_a_voter(),
+            address,
+            free_at: self.free_at(name, address),
+        })
+    }
+
     fn with_lease(
         &mut self,
+        now: Instant,
         name: &Name,
         out: &mut Vec<Effect>,
         act: impl FnOnce(&mut Lease, &View<'_>, &mut Vec<Output>),
     ) {
-        let readiness = self.readiness(name);
-        let (pair_confirmed, heard) = (self.pair_confirmed(), self.heard_a_voter());
-        let Some(address) = self.address_of(name) else { return };
-        let free_at = self.free_at(name, address);
+        let Some(view) = self.view(now, &self.state, name) else { return };
         let Some(lease) = self.leases.get_mut(name) else { return };
-        let view = View {
-            me: self.me,
-            config: &self.state.config,
-            plan: self.state.plans.get(name),
-            readiness,
-            pair_confirmed,
-            heard,
-            address,
-            free_at,
-        };
         let mut outputs = Vec::new();
         let before = (lease.highest(), lease.holding().is_some());
         act(lease, &view, &mut outputs);
@@ -240,7 +253,7 @@ impl Mesh {
         self.improve_placement(now, out);
         let names: Vec<Name> = self.leases.keys().cloned().collect();
         for name in names {
-            self.with_lease(&name, out, |lease, view, outputs| lease.tick(now, view, outputs));
+            self.with_lease(now, &name, out, |lease, view, outputs| lease.tick(now, view, outputs));
         }
     }
 
@@ -249,7 +262,9 @@ impl Mesh {
         let names: Vec<Name> = self.serving.keys().cloned().collect();
         for name in names {
             if let Some(to) = self.better_holder(now, &name) {
-                self.with_lease(&name, out, |lease, view, outputs| lease.hand_over(now, view, to, outputs));
+                self.with_lease(now, &name, out, |lease, view, outputs| {
+                    lease.hand_over(now, view, to, outputs)
+                });
             }
             self.settle_holding_page(&name, out);
         }
@@ -315,7 +330,7 @@ impl Mesh {
         };
         let changed: Vec<Name> = self.serving.iter().filter_map(changed).collect();
         for name in changed {
-            self.with_lease(&name, out, |lease, view, outputs| lease.release(now, view, outputs));
+            self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
             self.cease(&name, out);
         }
         for (name, spec) in &self.state.site.endpoints {
@@ -340,7 +355,7 @@ impl Mesh {
         self.improve_placement(now, out);
         let rest: Vec<Name> = self.serving.keys().cloned().collect();
         for name in rest {
-            self.with_lease(&name, out, |lease, view, outputs| lease.release(now, view, outputs));
+            self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
             self.cease(&name, out);
         }
         // Whatever is being asked for is given back too.
@@ -357,7 +372,17 @@ impl Mesh {
             let (me, readiness, pair_confirmed) = (self.me, Readiness::Never, false);
             let (heard, free_at) = (Instant::ZERO, Instant::ZERO);
             let address = Ipv4Addr::UNSPECIFIED.into();
-            let view = View { me, config, plan, readiness, pair_confirmed, heard, address, free_at };
+            let view = View {
+                me,
+                config,
+                plan,
+                readiness,
+                pair_confirmed,
+                third_vote: None,
+                heard,
+                address,
+                free_at,
+            };
             lease.confirmation(now, &view)
         });
         said.fold(idle, |least, said| ConfigSeen {

@@ -4,6 +4,8 @@
 //! matter again within ten minutes waits for them to be over and is told together. Of many at a time there is one notice. One
 //! that cannot be delivered is tried again, less and less often, for as long as its incident is remembered.
 //!
+//! One of two voters that serves alone has no leader and no log. It sends one notice by itself.
+//!
 //! **Invariant.** At most one notice to a recipient is under way. Nothing is forgotten by a change of leaders but how long
 //! to wait.
 
@@ -29,6 +31,9 @@ const SINGLY_MAX: usize = 3;
 /// Lines of an incident in a notice.
 const LINES_TOLD: usize = 8;
 
+/// How long the other one of two voters may be silent without a notice: a reboot takes less.
+const ALONE_AFTER: Span = Span::from_ms(120_000);
+
 /// What is known of one recipient.
 #[derive(Debug, Default)]
 struct Recipient {
@@ -41,6 +46,16 @@ struct Recipient {
     /// What was delivered and is not in the log yet.
     delivered: BTreeSet<(u64, Phase)>,
     failing: Option<Failing>,
+    alone: Alone,
+}
+
+/// How far the notice is that this node serves alone.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Alone {
+    #[default]
+    Unsent,
+    Sending,
+    Delivered,
 }
 
 #[derive(Debug)]
@@ -65,7 +80,7 @@ impl Mesh {
             let recipient = all.0.entry(name.clone()).or_default();
             let untold = self.state.untold(name);
             recipient.look(now.at, &untold);
-            if !recipient.flying.is_empty() || recipient.failing.as_ref().is_some_and(|f| now.at < f.next) {
+            if recipient.is_busy(now.at) {
                 continue;
             }
             let due = recipient.due(now.at, &untold);
@@ -79,11 +94,48 @@ impl Mesh {
         self.notifying = all;
     }
 
+    /// Says once that this node serves without the other one of two voters.
+    pub(super) fn notify_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let config = &self.state.config;
+        let Some(other) = config.voters.iter().find(|voter| **voter != self.me) else { return };
+        let heard = self.heard.get(other).copied().unwrap_or(self.started);
+        if !config.may_hold_alone(self.me) || now.since(heard) < ALONE_AFTER {
+            let told = self.notifying.0.values_mut().filter(|recipient| recipient.alone == Alone::Delivered);
+            return told.for_each(|recipient| recipient.alone = Alone::Unsent);
+        }
+        for (to, means) in &self.state.site.notify {
+            let recipient = self.notifying.0.entry(to.clone()).or_default();
+            if self.serving.is_empty() || recipient.alone != Alone::Unsent || recipient.is_busy(now) {
+                continue;
+            }
+            recipient.alone = Alone::Sending;
+            let (me, other) = (self.state.name_of(self.me), self.state.name_of(*other));
+            out.push(Effect::Notify(Box::new(Notice {
+                to: to.clone(),
+                means: means.clone(),
+                key: format!("{}-alone-{}", self.short_cluster(), heard.as_ns()),
+                title: format!("{me} serves alone: {other} does not answer"),
+                text: format!(
+                    "The site is served, but it goes offline if {me} or its agent restarts.\n\
+                     Start {other} again. If it is lost for good, run `stead recover`.\n"
+                ),
+                urgent: true,
+            })));
+        }
+    }
+
+    fn short_cluster(&self) -> String {
+        format!("{}", self.state.cluster).chars().take(12).collect()
+    }
+
     /// What an [`Effect::Notify`] came to.
     pub(super) fn take_notified(&mut self, now: Instant, to: &Name, failed: Option<Undelivered>) {
         let Some(recipient) = self.notifying.0.get_mut(to) else { return };
         let flown = core::mem::take(&mut recipient.flying);
         let before = recipient.failing.take();
+        if recipient.alone == Alone::Sending {
+            recipient.alone = if failed.is_some() { Alone::Unsent } else { Alone::Delivered };
+        }
         if let Some(Undelivered { why, wait: wanted }) = failed {
             let (since, wait) = before.map_or((now, NOTICE_RETRY_MIN), |before| {
                 let twice = before.wait.as_ns().saturating_mul(2).min(NOTICE_RETRY_MAX.as_ns());
@@ -161,7 +213,7 @@ impl Mesh {
             _ => writeln!(text, "\n`stead incidents` tells more."),
         };
         let (id, over) = due.last().map_or((0, false), |one| (one.incident.id, one.phase == Phase::Over));
-        let cluster: String = format!("{}", self.state.cluster).chars().take(12).collect();
+        let cluster = self.short_cluster();
         Notice {
             to: to.clone(),
             means: means.clone(),
@@ -174,6 +226,13 @@ impl Mesh {
 }
 
 impl Recipient {
+    /// Whether a notice is under way, or the last one failed a short time ago.
+    fn is_busy(&self, now: Instant) -> bool {
+        !self.flying.is_empty()
+            || self.alone == Alone::Sending
+            || self.failing.as_ref().is_some_and(|failing| now < failing.next)
+    }
+
     /// What is untold, and what of the delivered is in the log by now.
     fn look(&mut self, now: Instant, untold: &[Untold<'_>]) {
         let all: BTreeSet<(u64, Phase)> = untold.iter().map(Untold::key).collect();

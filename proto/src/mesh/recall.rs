@@ -92,7 +92,7 @@ impl Mesh {
         let voters = &self.state.config.voters;
         let heard = voters.iter().filter(|voter| **voter == self.me || self.hears(now, **voter)).count();
         let may_go_on = !voters.contains(&self.me)
-            || self.state.config.pair == Some(self.me)
+            || self.state.config.may_hold_alone(self.me)
             || heard > voters.len() / 2
             || !(Rule::Recall.holds() && Rule::Copy.holds());
         if may_go_on {

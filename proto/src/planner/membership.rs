@@ -32,7 +32,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Option
     // The judges and who is judged, as far as the latter speaks: more of them may not fit one command.
     let subject = match change {
         Change::Add(node) | Change::Remove(node) | Change::EnterPair(node) => Some(node),
-        Change::LeavePair => None,
+        Change::LeavePair | Change::EnterTiebreak(_) => None,
     };
     let heard: BTreeSet<NodeId> = state.config.voters.iter().copied().chain(subject).collect();
     let reports = inventory.evidence(&heard);
@@ -60,10 +60,29 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
         .filter(|node| state.wants_vote(*node) && !config.voters.contains(node) && returned(node))
         .collect();
     changes.extend(missing.iter().map(|node| (Change::Add(*node), Cause::CaughtUp)));
-    changes.extend(pair(state, !missing.is_empty()));
+    let has_tiebreaker = config.tiebreaker.or(state.wanted_tiebreaker()).is_some();
+    let mode = if has_tiebreaker { tiebreak } else { pair };
+    changes.extend(mode(state, !missing.is_empty()));
     let gone = config.voters.iter().filter(|node| !inventory.is_up(**node));
     changes.extend(gone.map(|node| (Change::Remove(*node), Cause::Unreached)));
     changes
+}
+
+/// The tiebreaker counts while exactly two vote, and both go on voting.
+fn tiebreak(state: &State, growing: bool) -> Option<(Change, Cause)> {
+    let (config, wanted) = (&state.config, state.wanted_tiebreaker());
+    let shrinking = config.voters.iter().any(|voter| !state.wants_vote(*voter));
+    let is_on = config.pair.is_some() || config.tiebreaker.is_some();
+    let cause = match is_on {
+        true if growing => Cause::ThirdVoter,
+        true if shrinking => Cause::VoteTaken,
+        true if config.tiebreaker != wanted => Cause::TiebreakerChanged,
+        false if config.voters.len() == 2 && !growing && !shrinking => {
+            return Some((Change::EnterTiebreak(wanted?), Cause::TwoVoters));
+        }
+        true | false => return None,
+    };
+    Some((Change::LeavePair, cause))
 }
 
 /// Two-voter mode: on while exactly two vote and one of them is first everywhere; off when that changes.

@@ -55,8 +55,10 @@ fn succeed(
         let voters = inventory.reports_of_live(&state.config.voters);
         evidence::promised_to(voters, name, plan.index, node)
     };
-    let successor =
-        state.candidates().into_iter().find(|node| witnesses(*node).len() >= state.config.majority())?;
+    let successor = state
+        .candidates()
+        .into_iter()
+        .find(|node| witnesses(*node).len() >= state.config.takeover_quorum())?;
     let witnesses: BTreeSet<NodeId> = witnesses(successor).into_iter().collect();
     let (because, cause) =
         cause(state, inventory, spec, plan).map_or_else(Default::default, |it| stored(state.version, it));

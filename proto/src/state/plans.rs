@@ -80,7 +80,7 @@ impl State {
                 let reports = evidence::verified(self, reports);
                 let voters = reports.values().filter(|r| self.config.voters.contains(&r.from));
                 let witnesses = evidence::promised_to(voters, endpoint, parent.index, first);
-                let (signed, needed) = (witnesses.len(), self.config.majority());
+                let (signed, needed) = (witnesses.len(), self.config.takeover_quorum());
                 if signed < needed {
                     return Err(Reason::NotSucceeded { signed, voters: self.config.voters.len(), needed });
                 }

@@ -1,9 +1,9 @@
 //! Changes of the voters that the charter permits and signed reports justify (DESIGN §11 P1, P2, P5).
 
 use super::State;
+use crate::codec::versions::MeshVersion;
 use crate::command::{Outcome, Refusal};
 use crate::config::{Change, Confirmation};
-use crate::evidence;
 use crate::id::NodeId;
 use crate::incident::Matter;
 use crate::limits::{CAUGHT_UP_ENTRIES, PATIENCE};
@@ -11,7 +11,11 @@ use crate::reason::Reason;
 use crate::remark::{Cause, Remark};
 use crate::report::{Reach, Report};
 use crate::sign::Signed;
+use crate::{dns, evidence};
 use alloc::{collections::BTreeMap, vec::Vec};
+
+/// The first mesh version with tiebreakers.
+const TIEBREAKERS: MeshVersion = MeshVersion(4);
 
 impl State {
     pub(super) fn voters(
@@ -32,6 +36,9 @@ impl State {
             Change::Remove(node) => Remark::VotesNoMore { node: self.name_of(node), cause },
             Change::EnterPair(node) => Remark::MayGoOnAlone { node: self.name_of(node), cause },
             Change::LeavePair => Remark::NobodyAlone { cause },
+            Change::EnterTiebreak(_) => Remark::TiebreakerDecides {
+                host: self.site.tiebreaker().map(|(_, host)| host.into()).unwrap_or_default(),
+            },
         };
         self.note(index, &Matter::Voters, unix_ms, changed);
         Ok(Outcome::Done)
@@ -86,8 +93,18 @@ impl State {
             Change::EnterPair(node) if !charter.pair => {
                 Err(Reason::PairForbidden { node: self.name_of(node) })
             }
-            Change::EnterPair(_) | Change::LeavePair => Ok(()),
+            Change::EnterTiebreak(record) if self.wanted_tiebreaker() != Some(record) => {
+                Err(Reason::TiebreakerUnwanted)
+            }
+            Change::EnterPair(_) | Change::LeavePair | Change::EnterTiebreak(_) => Ok(()),
         }
+    }
+
+    /// The fingerprint of the tiebreaker that the site names, once all members know tiebreakers.
+    #[must_use]
+    pub fn wanted_tiebreaker(&self) -> Option<u64> {
+        let (dns, host) = self.site.tiebreaker().filter(|_| self.version >= TIEBREAKERS)?;
+        Some(dns::fingerprint(dns, host))
     }
 
     /// Whether the operators gave a node a vote, and nobody took it for good.

@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 78] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 79] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -103,10 +103,11 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 78] {
         RecoveryWithout { heir: text() };
         RecoveryNeedless;
         AddressUnseen { seen: 300, needed: 300 };
+        TiebreakerUnwanted;
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, Remark); 82] {
+pub(crate) fn remarks() -> [(&'static str, Remark); 83] {
     every!(Remark:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -190,10 +191,11 @@ pub(crate) fn remarks() -> [(&'static str, Remark); 82] {
         RoutingUnready { host: text(), node: text(), why: text() };
         RoutingWorks { host: text() };
         RoutingEnded;
+        TiebreakerDecides { host: text() };
     )
 }
 
-fn causes() -> [(&'static str, Cause); 14] {
+fn causes() -> [(&'static str, Cause); 15] {
     every!(Cause:
         Said { text: text() };
         Isolated { node: text() };
@@ -209,10 +211,11 @@ fn causes() -> [(&'static str, Cause); 14] {
         ThirdVoter;
         EndpointMoves;
         TwoVoters;
+        TiebreakerChanged;
     )
 }
 
-fn change_errors() -> [(&'static str, ChangeError); 10] {
+fn change_errors() -> [(&'static str, ChangeError); 11] {
     every!(ChangeError:
         Index { index: 300, current: 400 };
         Unsettled { confirmed: 1, needed: 2 };
@@ -224,6 +227,7 @@ fn change_errors() -> [(&'static str, ChangeError); 10] {
         TooManyVoters;
         NotTwo(3);
         NotPaired;
+        Tiebreaker;
     )
 }
 

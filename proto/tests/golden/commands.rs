@@ -118,7 +118,7 @@ fn note(matter: Matter) -> Command {
 }
 
 fn commands() -> [(&'static str, Command); 14] {
-    let [.., (_, change)] = parts::changes();
+    let [_, _, _, (_, change), ..] = parts::changes();
     every!(Command:
         Order(signed_order());
         Plan {

@@ -310,6 +310,7 @@ fn change() -> impl Strategy<Value = Change> {
         node().prop_map(Change::Remove),
         node().prop_map(Change::EnterPair),
         Just(Change::LeavePair),
+        any::<u64>().prop_map(Change::EnterTiebreak),
     ]
 }
 

@@ -97,15 +97,17 @@ pub(crate) fn config() -> Config {
         before: BTreeSet::from([NodeId(1), NodeId(3), NodeId(300)]),
         before_index: 250,
         leaving: Some(NodeId(3)),
+        tiebreaker: None,
     }
 }
 
-pub(crate) fn changes() -> [(&'static str, Change); 4] {
+pub(crate) fn changes() -> [(&'static str, Change); 5] {
     every!(Change:
         Add(NodeId(4));
         Remove(NodeId(300));
         EnterPair(NodeId(1));
         LeavePair;
+        EnterTiebreak(70_000);
     )
 }
 
@@ -139,6 +141,7 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add("plan::Seat", seats()[1], command);
     samples.add("plan::Plan", plan(), command);
     samples.add("config::Config", config(), command);
+    samples.add("config::Config::later", Config { tiebreaker: Some(70_000), ..config() }, command);
     samples.add_all("config::Change", changes(), command);
     let confirmation = Confirmation { node: NodeId(3), config_index: 400, age_ms: 70_000, pair_left: true };
     samples.add("config::Confirmation", confirmation, command);

@@ -20,15 +20,16 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
 /// Why the sample lacks some codes that `apply` can come to: nothing comes to them.
-const UNREACHED: [(&str, &str); 4] = [
+const UNREACHED: [(&str, &str); 5] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
     ("NoRecovery", "only said to the operator, see `State::recovery_in`"),
     ("AddressUnseen", "its command is one of version 2"),
+    ("TiebreakerUnwanted", "its command is one of version 4"),
 ];
 
 /// What leaders propose in the words of their own release, and others write down as it comes.
-const PROPOSED: [&str; 51] = [
+const PROPOSED: [&str; 52] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -80,6 +81,7 @@ const PROPOSED: [&str; 51] = [
     "RoutingUnready",
     "RoutingWorks",
     "RoutingEnded",
+    "TiebreakerDecides",
 ];
 
 /// One command, on the state that it met.

@@ -109,7 +109,14 @@ pub(crate) fn endpoints() -> Vec<EndpointSpec> {
 }
 
 fn charter() -> Charter {
-    Charter { demote_after_ms: 600_000, promote_after_ms: 30_000, voters_min: 3, pair: true, isolate: true }
+    Charter {
+        demote_after_ms: 600_000,
+        promote_after_ms: 30_000,
+        voters_min: 3,
+        pair: true,
+        isolate: true,
+        tiebreaker: None,
+    }
 }
 
 fn fence() -> FencePolicy {
@@ -166,6 +173,7 @@ pub(crate) fn add(samples: &mut Samples) {
     }
     samples.add("site::HoldingText", HoldingText::default(), limit);
     samples.add("site::Charter", charter(), limit);
+    samples.add("site::Charter::later", Charter { tiebreaker: Some(name("www")), ..charter() }, limit);
     samples.add(
         "site::Complaint",
         Complaint { key: "endpoint.www.lease".into(), text: "5 ms".into() },

@@ -26,6 +26,7 @@ mod secrets;
 mod snapshots;
 mod takeover;
 mod testimonies;
+mod tiebreaker;
 mod upgrades;
 mod withholding;
 mod world;

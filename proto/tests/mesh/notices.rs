@@ -20,7 +20,7 @@ fn telling() -> (World, NodeId) {
     (world, holder)
 }
 
-fn name_recipient(world: &mut World, name: &str) {
+pub(crate) fn name_recipient(world: &mut World, name: &str) {
     let before = world.state_at(world.log.len());
     let mut site = before.site.clone();
     let url = Secret::Here("https://ntfy.example.org/me".into());
@@ -28,7 +28,7 @@ fn name_recipient(world: &mut World, name: &str) {
     world.order(Act::Apply { base: before.site_version, site: Box::new(site), text: String::new() });
 }
 
-fn titles(world: &World) -> Vec<&str> {
+pub(crate) fn titles(world: &World) -> Vec<&str> {
     world
         .notices
         .iter()

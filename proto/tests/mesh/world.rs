@@ -183,6 +183,10 @@ pub(crate) struct World {
     pub(crate) courts: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Whether a change of voters was left half done.
     pub(crate) joint: bool,
+    /// The record of the tiebreaker, how often it was changed, and who cannot reach it.
+    pub(crate) ticket: Option<String>,
+    pub(crate) swaps: usize,
+    pub(crate) without_dns: BTreeSet<NodeId>,
 }
 
 /// What becomes of a report before anybody hears it.
@@ -234,6 +238,9 @@ impl World {
             stubborn: BTreeSet::new(),
             courts: BTreeMap::new(),
             joint: false,
+            ticket: None,
+            swaps: 0,
+            without_dns: BTreeSet::new(),
         };
         for id in (1..=nodes).map(NodeId) {
             world.join(id, None);
@@ -538,6 +545,13 @@ impl World {
                         Event::Fenced { node, epoch, failed },
                     );
                 }
+            }
+            Effect::Swap { .. } if self.without_dns.contains(&id) => {}
+            Effect::Swap { swap, .. } => {
+                let before = self.ticket.clone();
+                let result = swap.apply(&mut self.ticket);
+                self.swaps += usize::from(self.ticket != before);
+                self.push(self.now.after(Span::from_ms(800)), id, Event::Swapped { swap, result });
             }
             Effect::Rebuild => {
                 assert!(self.diverged.remove(&id), "{id} has the same state as the others");
