@@ -1,6 +1,9 @@
 //! Each DNS service with an interface of its own, against a stand-in that is held to the service's specification.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[path = "services/fences.rs"]
+mod fences;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,12 +11,12 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use chaos_tests::name_servers::{HOST, ZONE};
 use chaos_tests::providers::{
-    Cloudflare, Company, DigitalOcean, Fault, Hetzner, Linode, Numbered, Provider, READER, Robot, Route53,
-    TOKEN, Vultr,
+    Cloudflare, Company, DigitalOcean, Ec2, Fault, Fleet, Hetzner, Linode, Numbered, Ovh, Provider, READER,
+    Robot, Route53, Scaleway, TOKEN, Vultr,
 };
 use serde_json::json;
 use stead_node::dns::{Failure, Service, open, swap};
-use stead_node::floating::{Provider as Floating, survey};
+use stead_node::floating::{Provider as Floating, REGIONS, survey};
 use stead_proto::dns::{Dns, MARK_LABEL, Records, Step, Writer};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::{ClusterId, Name};
@@ -41,9 +44,12 @@ fn wanted(rank: u32, last: u8, found: &Records) -> Records {
 fn access<C: Company>(service: &str, provider: &Provider<C>, token: &str) -> (Dns, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("token");
-    // AWS' keys have two parts.
-    let rest = if service == "route53" { ":secret" } else { "" };
-    fs::write(&path, format!("{token}{rest}\n")).unwrap();
+    let text = match service {
+        "aws" | "route53" => format!("{token}:secret\n"),
+        "ovh" => format!("application_key=a\napplication_secret=b\nconsumer_key={token}\n"),
+        _ => format!("{token}\n"),
+    };
+    fs::write(&path, text).unwrap();
     let dns = Dns {
         service: service.into(),
         zone: ZONE.into(),
@@ -285,6 +291,23 @@ fn floating<C: Company>(
     open_floating(service, provider, TOKEN, last)
 }
 
+fn region(service: &str) -> Option<String> {
+    REGIONS.iter().find(|(provider, _)| *provider == service).map(|(_, region)| (*region).into())
+}
+
+fn fleet() -> Fleet {
+    Fleet { servers: vec![address(1), address(2)], floating: FLOATING.to_string(), ..Fleet::default() }
+}
+
+/// The right to move the address is checked without moving it.
+fn checks_rights<C: Company>(service: &str, provider: &Provider<C>) {
+    let refused = open_floating(service, provider, READER, 2).unwrap().may_route().unwrap_err();
+    assert!(refused.to_string().contains("may only read"), "{refused}");
+    let mut second = floating(service, provider, 2).unwrap();
+    assert_eq!((second.may_route(), second.is_routed_here()), (Ok(()), Ok(false)));
+    assert_eq!(provider.violations(), Vec::<String>::new());
+}
+
 fn open_floating<C: Company>(
     service: &str,
     provider: &Provider<C>,
@@ -294,7 +317,7 @@ fn open_floating<C: Company>(
     let (dns, _directory) = access(service, provider, token);
     let Dns { service, token_file, server, .. } = dns;
     stead_node::floating::open(
-        &FloatingIp { service, token_file, server, dns: None },
+        &FloatingIp { region: region(&service), service, token_file, server, dns: None },
         FLOATING,
         &[address(last)].into(),
     )
@@ -322,13 +345,15 @@ fn is_led<C: Company>(
     );
     // What is in the way for a moment is tried again.
     for (status, text) in [(423, "locked"), (429, "rate_limit_exceeded"), (503, "unavailable")] {
-        provider.fail([Fault::Says(status, format!("{{\"message\": \"{text}\"}}"))]);
+        provider.fail([Fault::Says(status, C::error(status, "1", text).text())]);
         let failed = second.route_here().unwrap_err();
         assert!(matches!(&failed, Failure::Passing(why) if why.contains(text)), "{service}: {failed:?}");
     }
     let page = "<html><body>Please log in to the hotel's network</body></html>".to_owned();
-    provider
-        .fail([Fault::Says(200, page), Fault::Says(402, r#"{"message": "your card was declined"}"#.into())]);
+    provider.fail([
+        Fault::Says(200, page),
+        Fault::Says(402, C::error(402, "1", "your card was declined").text()),
+    ]);
     assert!(matches!(second.is_routed_here(), Err(Failure::Passing(_))), "{service}");
     let unpaid = second.is_routed_here().unwrap_err();
     assert!(
@@ -374,7 +399,7 @@ fn a_check_names_the_servers_that_a_floating_ip_cannot_reach() {
     });
     let (dns, _directory) = access("hetzner", &provider, TOKEN);
     let Dns { service, token_file, server, .. } = dns.clone();
-    let floating = FloatingIp { service, token_file, server, dns: None };
+    let floating = FloatingIp { service, token_file, server, dns: None, region: None };
     let servers = ["web1", "web2"].into_iter().zip(1..);
     let servers: BTreeMap<Name, BTreeSet<IpAddr>> =
         servers.map(|(name, last)| (name.parse().unwrap(), [address(last)].into())).collect();
@@ -437,6 +462,39 @@ fn a_reserved_ip_of_vultr_is_led_from_one_server_to_another() {
     let failed = second.route_here().unwrap_err();
     assert!(matches!(&failed, Failure::Passing(why) if why.contains("already attached")), "{failed:?}");
     assert_eq!((second.route_here(), second.is_routed_here()), (Ok(()), Ok(true)));
+}
+
+#[test]
+fn an_elastic_ip_moves_between_secondary_addresses() {
+    let provider = Provider::start(Ec2 { fleet: fleet(), lacks_secondary: false }).unwrap();
+    is_led("aws", &provider, 0, |account| account.fleet.routed_to());
+    checks_rights("aws", &provider);
+    assert_eq!(floating("aws", &provider, 1).unwrap().arrives_at(), "10.0.1.0".parse().ok());
+    provider.fail([Fault::Says(400, Ec2::error(400, "RequestExpired", "Request has expired.").text())]);
+    assert!(floating("aws", &provider, 1).unwrap_err().to_string().contains("clock"));
+    provider.with(|account| account.lacks_secondary = true);
+    assert!(
+        floating("aws", &provider, 2).unwrap_err().to_string().contains("no free secondary private address")
+    );
+}
+
+#[test]
+fn a_flexible_ip_of_scaleway_moves_between_instances() {
+    let provider = Provider::start(Scaleway(fleet())).unwrap();
+    is_led("scaleway", &provider, 0, |project| project.0.routed_to());
+    checks_rights("scaleway", &provider);
+}
+
+#[test]
+fn an_additional_ip_of_ovh_moves_by_one_task_at_a_time() {
+    let provider = Provider::start(Ovh { fleet: fleet(), ..Ovh::default() }).unwrap();
+    is_led("ovh", &provider, 2, |account| account.fleet.routed_to());
+    let mut second = floating("ovh", &provider, 2).unwrap();
+    for (is_busy, cause) in [(true, "another move"), (false, "ovhError")] {
+        provider.with(|account| (account.is_busy, account.fails) = (is_busy, !is_busy));
+        assert!(matches!(second.route_here(), Err(Failure::Passing(why)) if why.contains(cause)), "{cause}");
+        assert_eq!(second.is_routed_here(), Ok(false));
+    }
 }
 
 #[test]

@@ -104,12 +104,16 @@ impl SiteFile {
     pub fn unknown_nodes(&self, nodes: &[&Name]) -> Vec<Problem> {
         let known = nodes.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
         let endpoints = self.site.endpoints.iter();
-        let wanted = endpoints.flat_map(|(name, spec)| spec.prefer.iter().map(move |node| (name, node)));
-        wanted
+        let preferred = endpoints.flat_map(|(name, spec)| {
+            spec.prefer.iter().map(move |node| (format!("endpoint.{name}.prefer"), node))
+        });
+        let fencing =
+            self.site.fence.iter().flat_map(|fence| &fence.by).map(|node| ("fence.by".into(), node));
+        preferred
+            .chain(fencing)
             .filter(|(_, node)| !nodes.contains(node))
-            .map(|(endpoint, node)| {
-                let text = format!("there is no node {node:?}; write one of: {known}");
-                self.lines.problem(&format!("endpoint.{endpoint}.prefer"), text)
+            .map(|(key, node)| {
+                self.lines.problem(&key, format!("there is no node {node:?}; write one of: {known}"))
             })
             .collect()
     }

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
 use serde_json::Value;
-use ureq::http::{Method, Request, StatusCode};
+use ureq::http::{Method, Request, StatusCode, request::Builder};
 use zeroize::Zeroizing;
 
 use crate::web;
 
 /// How long one call may take.
-const WITHIN: Duration = Duration::from_secs(8);
+pub(crate) const WITHIN: Duration = Duration::from_secs(8);
 /// A page of records is far below this.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Tokens are short; a file that is longer is another one.
@@ -43,7 +43,28 @@ pub(crate) struct Api {
     name: &'static str,
     url: String,
     token_file: String,
-    authorization: Zeroizing<String>,
+    credentials: Box<dyn Credentials>,
+}
+
+/// How a service tells who is calling.
+pub(crate) trait Credentials: Send {
+    /// Adds the headers for a request with this body.
+    fn sign(&self, request: Builder, body: &str) -> Builder;
+}
+
+impl std::fmt::Debug for dyn Credentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Credentials")
+    }
+}
+
+/// The name and the value of a header that is the same for all requests.
+pub(crate) struct Header(pub(crate) &'static str, pub(crate) Zeroizing<String>);
+
+impl Credentials for Header {
+    fn sign(&self, request: Builder, _: &str) -> Builder {
+        request.header(self.0, self.1.as_str())
+    }
 }
 
 /// What a service answered.
@@ -61,7 +82,8 @@ impl Api {
         url: Option<&str>,
         token_file: &str,
     ) -> Result<Self, Failure> {
-        Self::connect((name, own), url, token_file, WITHIN, |token| format!("Bearer {token}"))
+        let bearer = format!("Bearer {}", *token(token_file).map_err(Failure::Refused)?);
+        Self::connect((name, own), url, token_file, WITHIN, Header("authorization", bearer.into()))
     }
 
     /// The same for a service that wants a user and a password, which its file has as `USER:PASSWORD`, and that may take so long.
@@ -72,29 +94,29 @@ impl Api {
         token_file: &str,
         within: Duration,
     ) -> Result<Self, Failure> {
-        Self::connect((name, own), url, token_file, within, |both| {
-            format!("Basic {}", Base64::encode_string(both.as_bytes()))
-        })
+        let both = token(token_file).map_err(Failure::Refused)?;
+        let basic = format!("Basic {}", Base64::encode_string(both.as_bytes()));
+        Self::connect((name, own), url, token_file, within, Header("authorization", basic.into()))
     }
 
-    fn connect(
+    /// The same with credentials of another kind, which were read from `token_file`.
+    pub(crate) fn connect(
         (name, own): (&'static str, &str),
         url: Option<&str>,
         token_file: &str,
         within: Duration,
-        authorization: impl Fn(&str) -> String,
+        credentials: impl Credentials + 'static,
     ) -> Result<Self, Failure> {
         let url = url.unwrap_or(own).trim_end_matches('/');
         if !is_safe(url) {
             return Err(Failure::Refused(format!("{url} would get the token in clear text: write https://")));
         }
-        let token = token(token_file).map_err(Failure::Refused)?;
         Ok(Self {
             agent: web::client(within),
             name,
             url: url.into(),
             token_file: token_file.into(),
-            authorization: Zeroizing::new(authorization(&token)),
+            credentials: Box::new(credentials),
         })
     }
 
@@ -118,8 +140,8 @@ impl Api {
         let request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.url))
-            .header("authorization", self.authorization.as_str())
             .header("accept", "application/json");
+        let request = self.credentials.sign(request, body.as_ref().map_or("", |(_, body)| body));
         let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(passing)?;
         let body = if text.trim().is_empty() { Ok(Value::Null) } else { serde_json::from_str(&text) };
         let body =
@@ -148,6 +170,20 @@ impl Api {
         Ok(answer)
     }
 
+    /// The body of an answer that is a success. A conflict passes; any other error needs the operator.
+    pub(crate) fn checked(&self, answer: Answer) -> Result<Value, Failure> {
+        match answer.status {
+            status if status.is_success() => Ok(answer.body),
+            StatusCode::CONFLICT => Err(Failure::Passing(self.says(&answer))),
+            _ => Err(Failure::Refused(self.says(&answer))),
+        }
+    }
+
+    /// Asks for something that has to be there.
+    pub(crate) fn read(&self, path: &str) -> Result<Value, Failure> {
+        self.checked(self.get(path)?)
+    }
+
     /// An answer as a sentence, with the service's own words.
     pub(crate) fn says(&self, answer: &Answer) -> String {
         let words = ["/errors/0/message", "/error/message", "/message", "/error"];
@@ -172,8 +208,28 @@ pub fn is_safe(url: &str) -> bool {
     }
 }
 
+/// The text at a JSON pointer.
+pub(crate) fn text<'a>(value: &'a Value, pointer: &str) -> Option<&'a str> {
+    value.pointer(pointer)?.as_str()
+}
+
+/// The items of the list at a JSON pointer.
+pub(crate) fn items<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    value.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
+}
+
+/// The value of a line `key = value` in a file of credentials.
+pub(crate) fn setting<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    let mut pairs = text.trim_start_matches('\u{feff}').lines().filter_map(|line| line.split_once('='));
+    pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(key)).map(|(_, value)| value.trim())
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// The first line of a file, whichever way it was saved.
-fn token(path: &str) -> Result<Zeroizing<String>, String> {
+pub(crate) fn token(path: &str) -> Result<Zeroizing<String>, String> {
     let text = Zeroizing::new(fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?);
     let line = text.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| !line.is_empty());
     let line =

@@ -10,7 +10,7 @@ use ring::{digest, hmac};
 use ureq::http::{Method, Request, StatusCode};
 use zeroize::Zeroizing;
 
-use crate::api::{Failure, is_safe};
+use crate::api::{Failure, hex, is_safe, setting};
 use crate::web;
 
 const WITHIN: Duration = Duration::from_secs(8);
@@ -29,7 +29,7 @@ pub(crate) struct Aws {
 #[derive(Clone, Debug)]
 struct Scope {
     service: &'static str,
-    region: &'static str,
+    region: String,
 }
 
 /// An access key, as AWS hands it out.
@@ -55,18 +55,13 @@ pub(crate) struct Reply {
 
 impl Aws {
     /// The service behind `url`, with the key in `file`.
-    pub(crate) fn open(
-        url: &str,
-        service: &'static str,
-        region: &'static str,
-        file: &str,
-    ) -> Result<Self, Failure> {
+    pub(crate) fn open(url: &str, service: &'static str, region: &str, file: &str) -> Result<Self, Failure> {
         if !is_safe(url) {
             return Err(Failure::Refused(format!("{url} would be spoken to in clear text: write https://")));
         }
         let text = fs::read_to_string(file).map_err(|error| Failure::Refused(format!("{file}: {error}")))?;
         let key = Key::parse(file, &Zeroizing::new(text)).map_err(Failure::Refused)?;
-        let (agent, scope) = (web::client(WITHIN), Scope { service, region });
+        let (agent, scope) = (web::client(WITHIN), Scope { service, region: region.into() });
         Ok(Self { agent, url: url.trim_end_matches('/').into(), scope, key })
     }
 
@@ -75,6 +70,18 @@ impl Aws {
         let query: Vec<String> =
             query.iter().map(|(key, value)| format!("{key}={}", encoded(value))).collect();
         self.call(Method::GET, path, &query.join("&"), String::new())
+    }
+
+    /// Calls an action of a service that takes everything in the query, as EC2 and IAM do.
+    pub(crate) fn action(
+        &self,
+        version: &str,
+        action: &str,
+        arguments: &[(&str, &str)],
+    ) -> Result<Reply, Failure> {
+        let mut query = [&[("Action", action), ("Version", version)], arguments].concat();
+        query.sort_unstable();
+        self.get("/", &query)
     }
 
     /// Has something done.
@@ -97,7 +104,8 @@ impl Aws {
             .header("authorization", authorization);
         let body = (!body.is_empty()).then_some(("application/xml", body));
         let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(passing)?;
-        if !text.trim_start().starts_with("<?xml") {
+        // IAM sends no XML declaration.
+        if !text.trim_start().starts_with("<?xml") && !text.contains("xmlns=\"https://iam.amazonaws.com/") {
             return Err(passing(format!("it answers {status} with something that is not from AWS")));
         }
         Ok(Reply { status, text, key_file: self.key.file.clone() })
@@ -122,15 +130,20 @@ impl Reply {
         let why = format!("AWS says: {message} ({code}, {})", self.status.as_u16());
         if code == "Throttling"
             || self.status.is_server_error()
-            || self.status == StatusCode::TOO_MANY_REQUESTS
+            || [StatusCode::TOO_MANY_REQUESTS, StatusCode::LOCKED].contains(&self.status)
         {
             return Err(Failure::Passing(why));
         }
-        if self.status == StatusCode::FORBIDDEN {
+        if [StatusCode::FORBIDDEN, StatusCode::UNAUTHORIZED].contains(&self.status)
+            || code == "RequestExpired"
+        {
             return Err(Failure::Refused(format!(
                 "{why}: is the key in {} complete, active, and allowed to do this, and this server's clock right?",
                 self.key_file
             )));
+        }
+        if code == "Blocked" || self.status == StatusCode::PAYMENT_REQUIRED {
+            return Err(Failure::Refused(format!("{why}: look after your account")));
         }
         Err(Failure::Refused(why))
     }
@@ -140,11 +153,7 @@ impl Key {
     /// As `~/.aws/credentials` has it, or `ID:SECRET`.
     fn parse(file: &str, text: &str) -> Result<Self, String> {
         let lines = || text.trim_start_matches('\u{feff}').lines().map(str::trim);
-        let value = |key: &str| {
-            let mut pairs = lines().filter_map(|line| line.split_once('='));
-            pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(key)).map(|(_, value)| value.trim())
-        };
-        let pair = value("aws_access_key_id").zip(value("aws_secret_access_key"));
+        let pair = setting(text, "aws_access_key_id").zip(setting(text, "aws_secret_access_key"));
         let pair = pair.or_else(|| lines().find(|line| !line.is_empty())?.split_once(':'));
         let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         let (id, secret) = pair.filter(|(id, secret)| is_word(id) && is_word(secret)).ok_or_else(|| {
@@ -176,7 +185,7 @@ fn authorization(key: &Key, scope: &Scope, time: &str, request: &Signed<'_>) -> 
     let place = format!("{day}/{}/{}/aws4_request", scope.region, scope.service);
     let text = format!("AWS4-HMAC-SHA256\n{time}\n{place}\n{}", hashed(&canonical));
     let first = Zeroizing::new(format!("AWS4{}", *key.secret));
-    let steps = [day, scope.region, scope.service, "aws4_request", &text];
+    let steps = [day, &scope.region, scope.service, "aws4_request", &text];
     let signature = steps.iter().fold(first.as_bytes().to_vec(), |key, step| {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), step.as_bytes()).as_ref().to_vec()
     });
@@ -186,10 +195,6 @@ fn authorization(key: &Key, scope: &Scope, time: &str, request: &Signed<'_>) -> 
 
 fn hashed(text: &str) -> String {
     hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// A value for a query.
@@ -241,7 +246,7 @@ mod tests {
         ];
         let query = "Action=ListUsers&Version=2010-05-08";
         let request = Signed { method: "GET", path: "/", query, headers: &headers, body: "" };
-        let scope = Scope { service: "iam", region: "us-east-1" };
+        let scope = Scope { service: "iam", region: "us-east-1".into() };
         assert_eq!(
             authorization(&key, &scope, time, &request),
             "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/iam/aws4_request, \

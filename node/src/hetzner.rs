@@ -29,6 +29,11 @@ impl Project {
         self.checked(path, self.api.get(path)?)
     }
 
+    /// Requests something, and does not wait for it.
+    pub(crate) fn post(&self, path: &str, body: Option<&Value>) -> Result<(), Failure> {
+        self.checked(path, self.api.send(Method::POST, path, body)?).map(drop)
+    }
+
     /// Has something done, and waits until it is: that it was accepted says nothing.
     pub(crate) fn act(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(), Failure> {
         let mut answer = self.checked(path, self.api.send(method, path, body)?)?;
@@ -75,7 +80,8 @@ impl Project {
                 )))
             }
             (_, Some("uniqueness_error")) => Err(Failure::Changed),
-            (StatusCode::CONFLICT, _) | (_, Some("floating_ip_assigned")) => {
+            (StatusCode::CONFLICT, _)
+            | (_, Some("floating_ip_assigned" | "firewall_already_applied" | "firewall_already_removed")) => {
                 Err(Failure::Passing(self.api.says(&answer)))
             }
             _ => Err(Failure::Refused(self.api.says(&answer))),

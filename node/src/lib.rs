@@ -11,6 +11,7 @@ pub mod clock;
 pub mod config;
 pub mod consensus;
 pub mod dns;
+pub mod fence;
 pub mod floating;
 pub mod guard;
 pub mod happening;

@@ -1,5 +1,6 @@
 //! Addresses that a provider routes to one of its servers, and to another one on request.
 
+use crate::codec::versions::is_default;
 use crate::dns::Dns;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
@@ -15,12 +16,15 @@ pub struct FloatingIp {
     pub server: Option<String>,
     /// The DNS service of the endpoint's name. The name points to the holder itself while the provider cannot route the address to it.
     pub dns: Option<Dns>,
+    /// The provider's region or zone, where its API needs one: `eu-central-1`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub region: Option<String>,
 }
 
 impl FloatingIp {
     /// Whether visitors arrive at the server's own address instead of this one, because the provider translates it on the way.
     #[must_use]
     pub fn is_translated(&self) -> bool {
-        matches!(self.service.as_str(), "digitalocean")
+        matches!(self.service.as_str(), "aws" | "digitalocean")
     }
 }

@@ -191,6 +191,7 @@ impl Site {
         if let Some(text) = self.tiebreaker_problem() {
             say("charter.tiebreaker".into(), text);
         }
+        self.check_fence_tokens(&mut say);
         complaints.extend(self.guard.check());
         complaints.extend(self.fence.iter().flat_map(FencePolicy::check));
         complaints.extend(notify::check(&self.notify));
@@ -201,6 +202,29 @@ impl Site {
     #[must_use]
     pub fn tiebreaker(&self) -> Option<(&Dns, &str)> {
         self.endpoints.get(self.charter.tiebreaker.as_ref()?)?.domain()
+    }
+
+    /// The files with tokens that every server needs that may serve the site.
+    #[must_use]
+    pub fn token_files(&self) -> BTreeSet<&str> {
+        let mut files = BTreeSet::new();
+        for spec in self.endpoints.values() {
+            files.extend(spec.domain().map(|(dns, _)| dns.token_file.as_str()));
+            if let Driver::FloatingIp(floating) = &spec.driver {
+                files.insert(&floating.token_file);
+            }
+        }
+        files
+    }
+
+    fn check_fence_tokens(&self, say: &mut impl FnMut(String, String)) {
+        let (shared, steps) = (self.token_files(), self.fence.iter().flat_map(|fence| &fence.steps));
+        for step in steps.filter(|step| shared.contains(step.token_file.as_str())) {
+            say(
+                format!("fence.{}", step.action.key()),
+                "an endpoint uses this token_file, so it is on every server; give the fence a token of its own".into(),
+            );
+        }
     }
 
     fn tiebreaker_problem(&self) -> Option<String> {

@@ -41,6 +41,8 @@ impl Warrant {
             command: vec![script.display().to_string()],
             nodes_max: 1,
             until_unix_ms: unix_ms() + DAY_MS,
+            steps: Vec::new(),
+            by: Vec::new(),
         };
         let site = Box::new(Site { fence: Some(policy), ..state.site });
         let ordered =

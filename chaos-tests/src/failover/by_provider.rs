@@ -48,8 +48,13 @@ impl FloatingMesh {
         });
         let token_file = directory.join("token").display().to_string();
         std::fs::write(&token_file, TOKEN)?;
-        let floating =
-            FloatingIp { service: "hetzner".into(), token_file, server: Some(provider.url()), dns };
+        let floating = FloatingIp {
+            service: "hetzner".into(),
+            token_file,
+            server: Some(provider.url()),
+            dns,
+            region: None,
+        };
         redirect(&stage, |spec| {
             (spec.host, spec.driver) = (Some(HOST.into()), Driver::FloatingIp(floating.clone()));
         })?;

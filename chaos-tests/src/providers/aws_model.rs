@@ -27,6 +27,9 @@ impl AwsModel {
     }
 
     fn operation(&self, call: &Call) -> Option<&Value> {
+        if let Some(action) = call.query.get("Action") {
+            return self.operations.get(action);
+        }
         let fits = |operation: &&Value| {
             let http = &operation["http"];
             let wanted: Vec<&str> =
@@ -37,6 +40,25 @@ impl AwsModel {
                 && wanted.iter().zip(&parts).all(|(wanted, part)| wanted.starts_with('{') || wanted == part)
         };
         self.operations.values().find(fits)
+    }
+
+    /// Whether a shape has a parameter of EC2's queries, such as `Filter.1.Name`.
+    fn has_parameter(&self, shape: &str, key: &str) -> bool {
+        let (shape, (first, rest)) = (&self.shapes[shape], key.split_once('.').unwrap_or((key, "")));
+        let is_named = |(name, member): &(&String, &Value)| {
+            let (initial, tail) = member["locationName"].as_str().unwrap_or(name).split_at(1);
+            first == initial.to_uppercase() + tail
+        };
+        let member = match shape["type"].as_str() {
+            Some("list") => first.parse::<u8>().ok().map(|_| &shape["member"]),
+            Some("structure") => {
+                shape["members"].as_object().into_iter().flatten().find(is_named).map(|(_, member)| member)
+            }
+            _ => return key.is_empty(),
+        };
+        member
+            .and_then(|member| member["shape"].as_str())
+            .is_some_and(|inner| self.has_parameter(inner, rest))
     }
 
     /// Compares an element with a shape: nothing unknown, nothing missing.
@@ -95,6 +117,9 @@ impl Specified for AwsModel {
         }
         let members = self.shapes[shape("input")]["members"].as_object().cloned().unwrap_or_default();
         let is_known = |key: &str| {
+            if call.query.contains_key("Action") {
+                return matches!(key, "Action" | "Version") || self.has_parameter(&shape("input"), key);
+            }
             members
                 .values()
                 .any(|member| member["location"] == "querystring" && member["locationName"] == key)

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
+use super::machines::{self, Fenced};
 use super::records::Numbered;
 use super::specification::OpenApi;
 use super::{Call, Company, Reply, Specified};
@@ -15,6 +16,8 @@ pub struct DigitalOcean {
     /// The records of its zone.
     pub zone: Numbered,
     droplets: Vec<IpAddr>,
+    /// Power and firewalls of its servers.
+    pub fenced: Fenced,
     reserved: Vec<(IpAddr, Option<usize>)>,
     /// Whether actions are never found, as those of some addresses.
     pub hides_actions: bool,
@@ -44,6 +47,7 @@ impl DigitalOcean {
         let mut shown = specified().sample("droplet");
         let network = json!({ "ip_address": self.droplets[place], "netmask": "255.255.255.0", "gateway": "192.0.2.254", "type": "public" });
         shown["id"] = json!(place);
+        shown["status"] = json!(self.fenced.power(place, "active", "off"));
         shown["networks"] = json!({ "v4": [network], "v6": [] });
         shown
     }
@@ -70,6 +74,28 @@ impl Company for DigitalOcean {
                 let all: Vec<Value> = (0..self.droplets.len()).map(|place| self.droplet(place)).collect();
                 let total = all.len();
                 done(200, json!({ "droplets": all, "links": {}, "meta": { "total": total } }))
+            }
+            ("GET", ["v2", "droplets", id], _) => {
+                done(200, json!({ "droplet": self.droplet(machines::id(id)) }))
+            }
+            ("POST", ["v2", "droplets", id, "actions"], _) if call.body["type"] == "power_off" => {
+                self.fenced.off.insert(machines::id(id));
+                done(201, Self::action("in-progress"))
+            }
+            ("GET", ["v2", "firewalls"], _) => {
+                let shown = |(droplet, id): &(usize, u64)| json!({ "id": id.to_string(), "name": "web", "status": "succeeded", "droplet_ids": [droplet] });
+                let all: Vec<Value> = self.fenced.firewalls.iter().map(shown).collect();
+                done(200, json!({ "firewalls": all, "links": {}, "meta": { "total": all.len() } }))
+            }
+            (method, ["v2", "firewalls", id, "droplets"], _) => {
+                let pair = (machines::id(&call.body["droplet_ids"][0].to_string()), machines::id(id));
+                let all = &mut self.fenced.firewalls;
+                if method == "POST" {
+                    all.insert(pair)
+                } else {
+                    all.remove(&pair)
+                };
+                done(204, Value::Null)
             }
             ("GET", ["v2", "reserved_ips", ip], Some(place)) => {
                 let mut shown = specified().sample("reserved_ip");

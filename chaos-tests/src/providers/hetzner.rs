@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
+use super::machines::{self, Fenced};
 use super::specification::OpenApi;
 use super::{Call, Company, Reply, Specified};
 use crate::name_servers::ZONE;
@@ -26,6 +27,8 @@ pub struct Hetzner {
     /// The floating IPs, each with its server, and the servers by address.
     floating: Vec<(IpAddr, Option<usize>)>,
     servers: Vec<IpAddr>,
+    /// Power and firewalls of its servers.
+    pub fenced: Fenced,
 }
 
 impl Hetzner {
@@ -76,6 +79,9 @@ impl Hetzner {
         let mut shown = specified().sample("server");
         shown["id"] = json!(place);
         shown["public_net"]["ipv4"]["ip"] = json!(self.servers[place]);
+        shown["status"] = json!(self.fenced.power(place, "running", "off"));
+        shown["public_net"]["firewalls"] =
+            self.fenced.firewalls_of(place).map(|id| json!({ "id": id, "status": "applied" })).collect();
         shown
     }
 
@@ -135,6 +141,24 @@ impl Company for Hetzner {
             ("GET", ["servers"]) => {
                 let all: Vec<Value> = (0..self.servers.len()).map(|place| self.shown_server(place)).collect();
                 done(200, json!({ "servers": all, "meta": one_page(all.len()) }))
+            }
+            ("GET", ["servers", id]) => done(200, json!({ "server": self.shown_server(machines::id(id)) })),
+            ("POST", ["servers", id, "actions", "poweroff"]) => {
+                let action = self.act(|project| project.fenced.off.extend([machines::id::<usize>(id)]));
+                done(201, json!({ "action": action }))
+            }
+            ("POST", ["firewalls", id, "actions", change]) => {
+                let server = &call.body[change.trim_end_matches("_resources")][0]["server"]["id"];
+                let pair = (machines::id(&server.to_string()), machines::id(id));
+                let action = self.act(|project| {
+                    let all = &mut project.fenced.firewalls;
+                    if change.starts_with("apply") {
+                        all.insert(pair)
+                    } else {
+                        all.remove(&pair)
+                    };
+                });
+                done(201, json!({ "actions": [action] }))
             }
             ("GET" | "PUT", ["floating_ips", id]) => {
                 match id.parse().ok().filter(|id| *id < self.floating.len()) {

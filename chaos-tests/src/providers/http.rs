@@ -33,6 +33,13 @@ impl Call {
         self.path.split('/').filter(|part| !part.is_empty()).collect()
     }
 
+    /// Whether it asks for a change.
+    #[must_use]
+    pub fn writes(&self) -> bool {
+        let reads = |action: &String| action.starts_with("Describe") || action.starts_with("List");
+        self.method != "GET" || !self.query.get("Action").is_none_or(reads)
+    }
+
     /// A value of the query; empty if there is none.
     #[must_use]
     pub fn asks(&self, key: &str) -> &str {
@@ -50,7 +57,9 @@ pub struct Reply {
 }
 
 impl Reply {
-    pub(super) fn text(&self) -> String {
+    /// The body as it is sent.
+    #[must_use]
+    pub fn text(&self) -> String {
         match &self.body {
             Value::Null => String::new(),
             Value::String(text) => text.clone(),
@@ -75,7 +84,7 @@ pub(super) fn read(stream: &TcpStream) -> io::Result<Call> {
         reader.read_line(&mut line)?;
         let Some((name, value)) = line.trim().split_once(':') else { break };
         match name.to_ascii_lowercase().as_str() {
-            "authorization" => token = secret(value.trim()),
+            "authorization" | "x-auth-token" | "x-ovh-consumer" => token = secret(value.trim()),
             "content-length" => length = value.trim().parse().map_err(io::Error::other)?,
             _ => {}
         }

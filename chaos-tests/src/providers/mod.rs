@@ -13,23 +13,33 @@
 mod aws_model;
 mod cloudflare;
 mod digitalocean;
+mod ec2;
 mod hetzner;
 mod http;
+mod issuer;
 mod linode;
+mod machines;
+mod ovh;
 mod records;
 mod robot;
 mod route53;
+mod scaleway;
 mod specification;
 mod vultr;
 
 pub use cloudflare::Cloudflare;
 pub use digitalocean::DigitalOcean;
+pub use ec2::Ec2;
 pub use hetzner::Hetzner;
 pub use http::{Call, Reply};
+pub use issuer::Issuer;
 pub use linode::Linode;
+pub use machines::{Fenced, Fleet};
+pub use ovh::Ovh;
 pub use records::Numbered;
 pub use robot::Robot;
 pub use route53::Route53;
+pub use scaleway::Scaleway;
 pub use vultr::Vultr;
 
 use std::collections::VecDeque;
@@ -195,7 +205,7 @@ fn serve<C: Company>(
         Some(Fault::Dropped) => return Ok(()),
         Some(Fault::Lost | Fault::Passes) | None => {}
     }
-    let may_only_read = call.token.contains(READER) && call.method != "GET";
+    let may_only_read = call.token.contains(READER) && call.writes();
     let reply = if call.token.contains(TOKEN) || call.token.contains(READER) && !may_only_read {
         inside.company.answer(&call)
     } else if may_only_read {

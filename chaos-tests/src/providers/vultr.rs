@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
+use super::machines::{self, Fenced};
 use super::records::Numbered;
 use super::specification::OpenApi;
 use super::{Call, Company, Reply, Specified};
@@ -15,6 +16,8 @@ pub struct Vultr {
     /// The records of its zone.
     pub zone: Numbered,
     instances: Vec<IpAddr>,
+    /// Power and firewalls of its servers.
+    pub fenced: Fenced,
     reserved: Vec<(IpAddr, Option<usize>)>,
     /// How often an address that was detached is refused to the next server.
     pub slowness: u32,
@@ -51,6 +54,9 @@ impl Vultr {
     fn instance(&self, place: usize) -> Value {
         let mut shown = specified().sample("instance");
         (shown["id"], shown["main_ip"]) = (json!(place.to_string()), json!(self.instances[place]));
+        shown["power_status"] = json!(self.fenced.power(place, "running", "stopped"));
+        shown["firewall_group_id"] =
+            self.fenced.firewalls_of(place).map(|id| id.to_string()).collect::<String>().into();
         shown
     }
 
@@ -108,6 +114,18 @@ impl Company for Vultr {
             ("GET", ["instances"], _) => {
                 let all: Vec<Value> = (0..self.instances.len()).map(|place| self.instance(place)).collect();
                 Reply { status: 200, body: json!({ "instances": all, "meta": whole(all.len()) }) }
+            }
+            ("GET", ["instances", id], _) => {
+                Reply { status: 200, body: json!({ "instance": self.instance(machines::id(id)) }) }
+            }
+            ("PATCH", ["instances", id], _) => {
+                let group = call.body["firewall_group_id"].as_str().unwrap_or_default();
+                self.fenced.replace_firewalls(machines::id(id), machines::id(group));
+                Reply { status: 202, body: json!({ "instance": self.instance(machines::id(id)) }) }
+            }
+            ("POST", ["instances", id, "halt"], _) => {
+                self.fenced.off.insert(machines::id(id));
+                Reply { status: 204, body: Value::Null }
             }
             ("GET", ["reserved-ips"], _) => {
                 let all: Vec<Value> = (0..self.reserved.len()).map(|place| self.reserved_ip(place)).collect();

@@ -34,7 +34,7 @@ use stead_deploy::servers::{
 use stead_node::identity::Identity;
 use stead_proto::id::{Name, PublicKey};
 use stead_proto::roster::OperatorRole;
-use stead_proto::site::{Driver, EndpointSpec, Site};
+use stead_proto::site::Site;
 use tokio::time::{Instant, sleep};
 
 /// How long a mesh may take until it is well, once all agents are started.
@@ -83,7 +83,6 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     let targets = targets(args, &ssh).await?;
     let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
     let site = first_site(args.site.as_deref(), &names)?;
-    let tokens = tokens(&site);
     let begun = Begun::load(&directory)?;
     if let Some(begun) = &begun {
         begun.fits(&targets, &directory)?;
@@ -112,7 +111,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         for line in &todo {
             note(line);
         }
-        look_for(&tokens, &mut servers).await?;
+        look_for_tokens(&site, &mut servers).await?;
         let well = match &begun {
             Some(begun) if todo.is_empty() => {
                 wait(&context(begun, &directory)?, &servers, ASK_WITHIN).await.is_ok()
@@ -133,7 +132,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     let keys = all(keys)?;
     let begun = match begun {
         Some(begun) => begun,
-        None => begin(args, &servers, &keys, site, &directory)?,
+        None => begin(args, &servers, &keys, site.clone(), &directory)?,
     };
     for (server, key) in servers.iter().zip(&keys) {
         let known = begun.genesis.members.iter().find(|member| member.name == server.target.name);
@@ -163,34 +162,22 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
             logs.join("\n")
         )));
     }
-    look_for(&tokens, &mut servers).await?;
+    look_for_tokens(&site, &mut servers).await?;
     let cluster = Some(begun.context.cluster.to_string());
     output.document(&deployed(&servers, cluster, &directory, 0, true, begun_at), render::deployed)?;
     Ok(Exit::Ok)
 }
 
-/// The files with tokens that a site needs on every server that may serve it.
-fn tokens(site: &Site) -> Vec<String> {
-    let of = |spec: &EndpointSpec| match &spec.driver {
-        Driver::Dns(dns) => vec![dns.token_file.clone()],
-        Driver::FloatingIp(floating) => {
-            let beside = floating.dns.iter().map(|dns| dns.token_file.clone());
-            beside.chain([floating.token_file.clone()]).collect()
+/// Notes which tokens each server needs and does not have yet.
+async fn look_for_tokens(site: &Site, servers: &mut [Server]) -> Result<(), Failure> {
+    let looked = servers.iter_mut().map(async |server| {
+        let mut tokens = if server.target.role.serves() { site.token_files() } else { BTreeSet::new() };
+        let fence = site.fence.iter().filter(|fence| fence.by.contains(&server.target.name));
+        tokens.extend(fence.flat_map(|fence| &fence.steps).map(|step| step.token_file.as_str()));
+        let tokens: Vec<String> = tokens.into_iter().map(String::from).collect();
+        if !tokens.is_empty() {
+            server.missing = steps::missing(&server.host, &tokens).await?;
         }
-        Driver::Vip | Driver::Exec(_) => Vec::new(),
-    };
-    let tokens: BTreeSet<String> = site.endpoints.values().flat_map(of).collect();
-    tokens.into_iter().collect()
-}
-
-/// Notes which of them are not there yet.
-async fn look_for(tokens: &[String], servers: &mut [Server]) -> Result<(), Failure> {
-    if tokens.is_empty() {
-        return Ok(());
-    }
-    let serving = servers.iter_mut().filter(|server| server.target.role.serves());
-    let looked = serving.map(async |server| {
-        server.missing = steps::missing(&server.host, tokens).await?;
         Ok(())
     });
     all(join_all(looked).await).map(drop)

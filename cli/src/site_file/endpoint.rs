@@ -4,7 +4,7 @@ use super::super::document::{Table, Value};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 use stead_node::dns::{SERVICES, is_safe, least_ttl_s, words};
-use stead_node::floating::PROVIDERS;
+use stead_node::floating::{PROVIDERS, REGIONS, is_identifier};
 use stead_proto::dns::{self, Dns};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::Name;
@@ -159,7 +159,7 @@ fn dns(table: &Table<'_>) -> Option<Dns> {
 }
 
 /// The interface of a service, if it is not the public one.
-fn url(value: &Value<'_>) -> Option<String> {
+pub(super) fn url(value: &Value<'_>) -> Option<String> {
     let url = value.text()?;
     if !is_safe(url) {
         value.complain("a token would travel there in clear text; write \"https://…\", or leave it out");
@@ -183,8 +183,23 @@ fn floating_ip(table: &Table<'_>) -> Option<FloatingIp> {
     let text = |value: Value<'_>| value.text().map(String::from);
     let token_file = table.require("token_file", "\"/etc/stead/hetzner.token\"").and_then(text);
     let server = table.get("server").and_then(|value| url(&value));
+    let region = region(table, service.as_deref());
     table.finish();
-    Some(FloatingIp { service: service?, token_file: token_file?, server, dns: None })
+    Some(FloatingIp { service: service?, token_file: token_file?, server, dns: None, region })
+}
+
+/// The region, at a provider that needs one.
+pub(super) fn region(table: &Table<'_>, service: Option<&str>) -> Option<String> {
+    let Some((_, example)) = REGIONS.iter().find(|(provider, _)| Some(*provider) == service) else {
+        table.get("region")?.complain(format!("{} needs no region; leave it out", service?));
+        return None;
+    };
+    let value = table.require("region", &format!("{example:?}"))?;
+    let region = value.text()?.trim().to_ascii_lowercase();
+    if !is_identifier(&region) {
+        value.complain(format!("expected a region, such as {example:?}"));
+    }
+    Some(region)
 }
 
 fn driver(table: &Table<'_>, is_routed: bool) -> Option<Driver> {

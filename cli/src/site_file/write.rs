@@ -5,9 +5,10 @@
 use super::super::document::ms_text;
 use super::fence::day_text;
 use super::guard::{prefix_text, rate_text};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use stead_proto::dns::Dns;
-use stead_proto::fence::FencePolicy;
+use stead_proto::fence::{FenceAction, FencePolicy, FenceStep};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::guard::{Allowed, GuardPolicy};
 use stead_proto::id::Name;
@@ -101,11 +102,11 @@ fn endpoint(name: &Name, spec: &EndpointSpec) -> String {
     match &spec.driver {
         Driver::Vip => lines.say("driver", quoted("vip")),
         Driver::Exec(command) => lines.say("exec", list(command)),
-        Driver::FloatingIp(FloatingIp { service, token_file, server, dns: name }) => {
-            let server = server.as_deref().map(|server| format!(", server = {}", quoted(server)));
-            let (service, token_file) = (quoted(service), quoted(token_file));
-            let server = server.unwrap_or_default();
-            lines.say("floating-ip", format!("{{ service = {service}, token_file = {token_file}{server} }}"));
+        Driver::FloatingIp(FloatingIp { service, token_file, server, dns: name, region }) => {
+            lines.say(
+                "floating-ip",
+                account(service, token_file, &[("server", server.as_ref()), ("region", region.as_ref())]),
+            );
             name.iter().for_each(|name| lines.say("dns", dns(name)));
         }
         Driver::Dns(name) => lines.say("dns", dns(name)),
@@ -126,9 +127,29 @@ fn dns(Dns { service, zone, ttl_s, token_file, server }: &Dns) -> String {
     format!("{{ service = {service}, zone = {zone}, ttl = {ttl}, token_file = {token_file}{server} }}")
 }
 
+fn account(service: &str, token_file: &str, more: &[(&str, Option<&String>)]) -> String {
+    let more: String =
+        more.iter().filter_map(|(key, value)| Some(format!(", {key} = {}", quoted((*value)?)))).collect();
+    format!("{{ service = {}, token_file = {}{more} }}", quoted(service), quoted(token_file))
+}
+
 fn fence(policy: &FencePolicy) -> String {
     let mut lines = Lines::under("[fence]");
-    lines.say("exec", list(&policy.command));
+    if !policy.command.is_empty() {
+        lines.say("exec", list(&policy.command));
+    }
+    if !policy.by.is_empty() {
+        lines.say("by", names(policy.by.iter()));
+    }
+    let mut accounts = BTreeMap::<_, Vec<_>>::new();
+    for FenceStep { action, service, token_file, server, region } in &policy.steps {
+        let id = if let FenceAction::Firewall(id) = action { Some(id) } else { None };
+        let more = [("server", server.as_ref()), ("region", region.as_ref()), ("id", id)];
+        accounts.entry(action.key()).or_default().push(account(service, token_file, &more));
+    }
+    for (action, accounts) in accounts {
+        lines.say(action, format!("[{}]", accounts.join(", ")));
+    }
     lines.say("nodes", policy.nodes_max);
     lines.say("until", quoted(&day_text(policy.until_unix_ms)));
     lines.0

@@ -12,6 +12,7 @@ use crate::api::Failure;
 use crate::clock;
 use crate::floating::{self, Provider};
 use crate::happening;
+use crate::vip::own_addresses;
 
 /// One address.
 pub(super) struct Assigning {
@@ -27,7 +28,14 @@ impl Assigning {
 
     fn provider(&mut self, desk: &Desk) -> Result<&mut Box<dyn Provider>, Failure> {
         if self.provider.is_none() {
-            self.provider = Some(floating::open(&self.floating, self.address, &desk.own_addresses())?);
+            let provider = floating::open(&self.floating, self.address, &desk.own_addresses())?;
+            let is_missing = |private: &IpAddr| own_addresses().is_ok_and(|own| !own.contains(private));
+            if let Some(private) = provider.arrives_at().filter(is_missing) {
+                return Err(Failure::Refused(format!(
+                    "visitors would arrive at {private}, which this server does not have: add it to its network interface"
+                )));
+            }
+            self.provider = Some(provider);
         }
         Ok(self.provider.as_mut().expect("it was just opened"))
     }

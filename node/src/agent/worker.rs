@@ -25,10 +25,10 @@ use super::pages::Pages;
 use crate::clock;
 use crate::consensus::Consensus;
 use crate::happening;
-use crate::{dns, notify, outside, service};
+use crate::{dns, fence, notify, outside, service};
 
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(2);
-/// How long the fence command may take: providers are slow, and another node tries a little later.
+/// How long fencing may take: providers are slow, and another node tries a little later.
 const FENCE_WITHIN: Duration = Duration::from_secs(60);
 
 /// The hands of the core on the worker runtime.
@@ -225,17 +225,24 @@ impl Worker {
     fn fence(&self, order: FenceOrder) {
         let events = self.events.clone();
         tokio::spawn(async move {
-            let FenceOrder { node, epoch, command } = order;
+            let (node, epoch, command) = (order.node, order.epoch, order.command.clone());
             tracing::warn!(
                 event = %happening::NODE_FENCED,
-                %node, epoch, ?command, "running the fence command against an isolated server"
+                %node, epoch, ?command, "fencing an isolated server"
             );
             let begun = clock::now();
-            let failed = service::run_to_end(&command, FENCE_WITHIN).await.err();
+            let steps = tokio::task::spawn_blocking(move || fence::run(&order, FENCE_WITHIN));
+            let ran = if command.is_empty() {
+                None
+            } else {
+                service::run_to_end(&command, FENCE_WITHIN).await.err()
+            };
+            let asked = steps.await.unwrap_or_else(|error| Err(error.to_string())).err();
+            let failed = ran.into_iter().chain(asked).reduce(|one, other| format!("{one}; {other}"));
             if let Some(why) = &failed {
                 tracing::error!(
                     event = %happening::FENCE_FAILED,
-                    %node, epoch, why, took_us = clock::us_since(begun), "the fence command failed"
+                    %node, epoch, why, took_us = clock::us_since(begun), "cannot fence the isolated server"
                 );
             }
             let _ = events.send(Event::Fenced { node, epoch, failed }).await;

@@ -11,7 +11,7 @@ use super::Service;
 use super::entries::{Changes, Entries, Found, kind};
 use crate::api::{Answer, Api, Failure};
 
-const URL: &str = "https://api.cloudflare.com/client/v4";
+pub(crate) const URL: &str = "https://api.cloudflare.com/client/v4";
 /// "Record does not exist", and two ways to say that it exists already.
 const CHANGED: [u64; 3] = [81_044, 81_057, 81_058];
 

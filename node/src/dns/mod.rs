@@ -20,6 +20,7 @@ mod wire;
 
 pub use crate::api::{Failure, is_safe};
 pub use authorities::{Authorities, Behind};
+pub(crate) use cloudflare::URL as CLOUDFLARE_URL;
 pub use survey::survey;
 pub use tiebreaker::swap;
 

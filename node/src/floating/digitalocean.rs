@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use stead_proto::floating_ip::FloatingIp;
 use ureq::http::{Method, StatusCode};
 
-use super::{Failure, Provider};
-use crate::api::{Answer, Api};
+use super::{Account, Failure, Machine, Provider};
+use crate::api::{Answer, Api, items, text};
 
 const URL: &str = "https://api.digitalocean.com";
 const PAGES_MAX: u32 = 20;
@@ -34,32 +34,9 @@ impl DigitalOcean {
         address: IpAddr,
         own: &BTreeSet<IpAddr>,
     ) -> Result<Self, Failure> {
-        if address.is_ipv6() {
-            return Err(Failure::Refused(
-                "reserved IPv6 addresses of DigitalOcean are not moved yet: use an IPv4 one".into(),
-            ));
-        }
-        let api = Api::open("DigitalOcean", URL, floating.server.as_deref(), &floating.token_file)?;
-        for page in 1..=PAGES_MAX {
-            let found = checked(&api, api.get(&format!("/v2/droplets?page={page}&per_page=200"))?)?;
-            let droplets = found.get("droplets").and_then(Value::as_array).cloned().unwrap_or_default();
-            let is_here = |droplet: &&Value| {
-                let networks = ["/networks/v4", "/networks/v6"].map(|place| droplet.pointer(place));
-                let networks = networks.into_iter().flatten().filter_map(Value::as_array).flatten();
-                let mut ips =
-                    networks.filter_map(|network| network.get("ip_address")?.as_str()?.parse().ok());
-                ips.any(|ip: IpAddr| own.contains(&ip))
-            };
-            if let Some(droplet) =
-                droplets.iter().find(is_here).and_then(|droplet| droplet.get("id")?.as_u64())
-            {
-                return Ok(Self { api, address, droplet });
-            }
-            if found.pointer("/links/pages/next").is_none() {
-                break;
-            }
-        }
-        Err(super::no_server("DigitalOcean has no droplet", own, "that this token can see"))
+        let Server { api, droplet } = Server::find(Account::of(floating), own)?
+            .ok_or_else(|| super::no_server("DigitalOcean has no droplet", own, "that this token can see"))?;
+        Ok(Self { api, address, droplet })
     }
 }
 
@@ -94,6 +71,82 @@ impl Provider for DigitalOcean {
             Err(Failure::Passing("DigitalOcean has not ended it in time".into()))
         }
     }
+}
+
+pub(super) struct Server {
+    api: Api,
+    droplet: u64,
+}
+
+impl Server {
+    pub(super) fn find(account: Account<'_>, own: &BTreeSet<IpAddr>) -> Result<Option<Self>, Failure> {
+        let api = Api::open("DigitalOcean", URL, account.url, account.token_file)?;
+        let is_here = |droplet: &Value| {
+            let networks = items(droplet, "/networks/v4").chain(items(droplet, "/networks/v6"));
+            networks
+                .filter_map(|network| text(network, "/ip_address")?.parse().ok())
+                .any(|ip: IpAddr| own.contains(&ip))
+        };
+        let droplet = list(&api, "droplets")?.into_iter().find(is_here);
+        Ok(droplet.and_then(|droplet| droplet.get("id")?.as_u64()).map(|droplet| Self { api, droplet }))
+    }
+
+    fn request(&self, method: Method, path: &str, body: &Value) -> Result<bool, Failure> {
+        checked(&self.api, self.api.send(method, path, Some(body))?).map(|_| false)
+    }
+}
+
+impl Machine for Server {
+    fn power_off(&self) -> Result<bool, Failure> {
+        let path = format!("/v2/droplets/{}", self.droplet);
+        if text(&self.api.read(&path)?, "/droplet/status") == Some("off") {
+            return Ok(true);
+        }
+        self.request(Method::POST, &format!("{path}/actions"), &json!({ "type": "power_off" }))
+    }
+
+    fn use_only_firewall(&self, id: &str) -> Result<bool, Failure> {
+        let droplet = self.api.read(&format!("/v2/droplets/{}", self.droplet))?;
+        let by_id = |firewall: &Value| items(firewall, "/droplet_ids").any(|id| *id == self.droplet);
+        let by_tag = |firewall: &Value| {
+            items(firewall, "/tags").any(|tag| items(&droplet, "/droplet/tags").any(|own| own == tag))
+        };
+        let firewalls =
+            list(&self.api, "firewalls")?.into_iter().filter(|firewall| by_id(firewall) || by_tag(firewall));
+        let (wanted, others): (Vec<_>, Vec<_>) =
+            firewalls.partition(|firewall| text(firewall, "/id") == Some(id));
+        let request = |method, firewall: &str| {
+            self.request(
+                method,
+                &format!("/v2/firewalls/{firewall}/droplets"),
+                &json!({ "droplet_ids": [self.droplet] }),
+            )
+        };
+        match (wanted.first(), others.first()) {
+            (None, _) => request(Method::POST, id),
+            (Some(wanted), None) => Ok(text(wanted, "/status") == Some("succeeded")),
+            (Some(_), Some(other)) if by_id(other) => {
+                request(Method::DELETE, text(other, "/id").unwrap_or_default())
+            }
+            (Some(_), Some(other)) => Err(Failure::Refused(format!(
+                "the firewall {} still lets traffic through, because of a tag of the droplet: remove that tag, or use power_off",
+                text(other, "/name").unwrap_or_default()
+            ))),
+        }
+    }
+}
+
+/// All pages of a list.
+fn list(api: &Api, name: &str) -> Result<Vec<Value>, Failure> {
+    let mut all = Vec::new();
+    for page in 1..=PAGES_MAX {
+        let found = api.read(&format!("/v2/{name}?page={page}&per_page=200"))?;
+        all.extend(items(&found, &format!("/{name}")).cloned());
+        if found.pointer("/links/pages/next").is_none() {
+            break;
+        }
+    }
+    Ok(all)
 }
 
 fn checked(api: &Api, answer: Answer) -> Result<Value, Failure> {

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use stead_proto::floating_ip::FloatingIp;
 use ureq::http::Method;
 
-use super::{Failure, Provider};
+use super::{Account, Failure, Machine, Provider};
+use crate::api::{items, text};
 use crate::hetzner::Project;
 
 /// Of a long list, so many pages are read.
@@ -32,12 +33,7 @@ impl Hetzner {
         let floating = find(&project, "floating_ips", is_it)?.ok_or_else(|| {
             Failure::Refused(format!("Hetzner has no floating IP {address} in the project of this token"))
         })?;
-        let is_here = |found: &Value| {
-            let ips =
-                ["/public_net/ipv4/ip", "/public_net/ipv6/ip"].into_iter().filter_map(|ip| found.pointer(ip));
-            ips.into_iter().any(|ip| own.iter().any(|own| has(ip, *own)))
-        };
-        let server = find(&project, "servers", is_here)?
+        let server = server_id(&project, own)?
             .ok_or_else(|| super::no_server("Hetzner has no server", own, "in the project of this token"))?;
         Ok(Self { project, floating, server })
     }
@@ -58,6 +54,53 @@ impl Provider for Hetzner {
         // It changes description and labels, if there are any in it.
         self.project.may(Method::PUT, &format!("/floating_ips/{}", self.floating), Some(&json!({})))
     }
+}
+
+pub(super) struct Server {
+    project: Project,
+    id: u64,
+}
+
+impl Server {
+    pub(super) fn find(account: Account<'_>, own: &BTreeSet<IpAddr>) -> Result<Option<Self>, Failure> {
+        let project = Project::open(account.url, account.token_file)?;
+        Ok(server_id(&project, own)?.map(|id| Self { project, id }))
+    }
+}
+
+impl Machine for Server {
+    fn power_off(&self) -> Result<bool, Failure> {
+        let path = format!("/servers/{}", self.id);
+        if text(&self.project.get(&path)?, "/server/status") == Some("off") {
+            return Ok(true);
+        }
+        self.project.post(&format!("{path}/actions/poweroff"), None).map(|()| false)
+    }
+
+    fn use_only_firewall(&self, id: &str) -> Result<bool, Failure> {
+        let found = self.project.get(&format!("/servers/{}", self.id))?;
+        let firewalls = items(&found, "/server/public_net/firewalls").filter_map(|firewall| {
+            Some((firewall.get("id")?.to_string(), text(firewall, "/status") == Some("applied")))
+        });
+        let (wanted, others): (Vec<_>, Vec<_>) = firewalls.partition(|(firewall, _)| firewall == id);
+        let request = |firewall: &str, change: &str| {
+            let body = json!({ change: [{ "type": "server", "server": { "id": self.id } }] });
+            self.project.post(&format!("/firewalls/{firewall}/actions/{change}_resources"), Some(&body))
+        };
+        match (wanted.first(), others.first()) {
+            (None, _) => request(id, "apply_to").map(|()| false),
+            (Some((_, true)), Some((other, _))) => request(other, "remove_from").map(|()| false),
+            (Some((_, is_applied)), _) => Ok(*is_applied),
+        }
+    }
+}
+
+fn server_id(project: &Project, own: &BTreeSet<IpAddr>) -> Result<Option<u64>, Failure> {
+    find(project, "servers", |found| {
+        let mut ips =
+            ["/public_net/ipv4/ip", "/public_net/ipv6/ip"].into_iter().filter_map(|ip| found.pointer(ip));
+        ips.any(|ip| own.iter().any(|own| has(ip, *own)))
+    })
 }
 
 /// The number of the first one of a list that is wanted.

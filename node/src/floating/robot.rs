@@ -35,11 +35,6 @@ impl Robot {
         address: IpAddr,
         own: &BTreeSet<IpAddr>,
     ) -> Result<Self, Failure> {
-        if address.is_ipv6() {
-            return Err(Failure::Refused(
-                "IPv6 networks of Hetzner Robot are not moved yet: use an IPv4 address".into(),
-            ));
-        }
         let api = Api::with_password(
             "Hetzner Robot",
             URL,
@@ -47,7 +42,7 @@ impl Robot {
             &floating.token_file,
             MOVES_WITHIN,
         )?;
-        let servers = ask(&api, "/server")?;
+        let servers = api.read("/server")?;
         let mains = servers.as_array().into_iter().flatten();
         let mut mains =
             mains.filter_map(|server| server.pointer("/server/server_ip")?.as_str()?.parse().ok());
@@ -73,7 +68,7 @@ impl Provider for Robot {
         if self.routed.is_some_and(|at| at.elapsed() < BELIEVED_FOR) {
             return Ok(true);
         }
-        let found = ask(&self.api, &format!("/failover/{}", self.address))?;
+        let found = self.api.read(&format!("/failover/{}", self.address))?;
         self.routed = self.is_here(&found).then(Instant::now);
         Ok(self.routed.is_some())
     }
@@ -93,9 +88,4 @@ impl Provider for Robot {
             _ => Err(Failure::Refused(self.api.says(&answer))),
         }
     }
-}
-
-fn ask(api: &Api, path: &str) -> Result<Value, Failure> {
-    let answer = api.get(path)?;
-    if answer.status.is_success() { Ok(answer.body) } else { Err(Failure::Refused(api.says(&answer))) }
 }

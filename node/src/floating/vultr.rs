@@ -4,20 +4,18 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use stead_proto::floating_ip::FloatingIp;
 use ureq::http::Method;
 
-use super::{Failure, Provider};
-use crate::api::{Answer, Api};
+use super::{Account, Failure, Machine, Provider};
+use crate::api::{Answer, Api, items, text};
 use crate::vultr::{URL, next_page};
 
 const PAGES_MAX: u32 = 20;
-const POLL_EVERY: Duration = Duration::from_millis(500);
-const POLLS_MAX: usize = 20;
+const MOVES_WITHIN: Duration = Duration::from_secs(10);
 
 /// One address and one server.
 #[derive(Debug)]
@@ -33,18 +31,11 @@ impl Vultr {
         address: IpAddr,
         own: &BTreeSet<IpAddr>,
     ) -> Result<Self, Failure> {
-        let api = Api::open("Vultr", URL, floating.server.as_deref(), &floating.token_file)?;
-        let ip = |found: &Value, key: &str| found.get(key)?.as_str()?.parse::<IpAddr>().ok();
+        let Server { api, instance } = Server::find(Account::of(floating), own)?
+            .ok_or_else(|| super::no_server("Vultr has no server", own, "in this account"))?;
         let is_it = |found: &Value| ip(found, "subnet") == Some(address);
         let reserved = find(&api, "/reserved-ips", "reserved_ips", is_it)?
             .ok_or_else(|| Failure::Refused(format!("Vultr has no reserved IP {address} in this account")))?;
-        let is_here = |found: &Value| {
-            let v6 = found.get("v6_networks").and_then(Value::as_array).into_iter().flatten();
-            let mut ips = v6.chain([found]).filter_map(|holder| ip(holder, "main_ip"));
-            ips.any(|ip| own.contains(&ip))
-        };
-        let instance = find(&api, "/instances", "instances", is_here)?
-            .ok_or_else(|| super::no_server("Vultr has no server", own, "in this account"))?;
         Ok(Self { api, reserved, instance })
     }
 
@@ -72,14 +63,48 @@ impl Provider for Vultr {
             None => {}
         }
         act("attach", Some(&json!({ "instance_id": self.instance })))?;
-        for _ in 0..POLLS_MAX {
-            if self.attached_to()?.as_ref() == Some(&self.instance) {
-                return Ok(());
-            }
-            thread::sleep(POLL_EVERY);
-        }
-        Err(Failure::Passing("Vultr has not ended it in time".into()))
+        super::poll("Vultr", MOVES_WITHIN, || self.is_routed_here())
     }
+}
+
+pub(super) struct Server {
+    api: Api,
+    instance: String,
+}
+
+impl Server {
+    pub(super) fn find(account: Account<'_>, own: &BTreeSet<IpAddr>) -> Result<Option<Self>, Failure> {
+        let api = Api::open("Vultr", URL, account.url, account.token_file)?;
+        let is_here = |found: &Value| {
+            let mut ips =
+                items(found, "/v6_networks").chain([found]).filter_map(|holder| ip(holder, "main_ip"));
+            ips.any(|ip| own.contains(&ip))
+        };
+        Ok(find(&api, "/instances", "instances", is_here)?.map(|instance| Self { api, instance }))
+    }
+}
+
+impl Machine for Server {
+    fn power_off(&self) -> Result<bool, Failure> {
+        let path = format!("/instances/{}", self.instance);
+        if text(&self.api.read(&path)?, "/instance/power_status") == Some("stopped") {
+            return Ok(true);
+        }
+        checked(&self.api, self.api.send(Method::POST, &format!("{path}/halt"), None)?).map(|_| false)
+    }
+
+    fn use_only_firewall(&self, id: &str) -> Result<bool, Failure> {
+        let path = format!("/instances/{}", self.instance);
+        if text(&self.api.read(&path)?, "/instance/firewall_group_id") == Some(id) {
+            return Ok(true);
+        }
+        let body = json!({ "firewall_group_id": id });
+        checked(&self.api, self.api.send(Method::PATCH, &path, Some(&body))?).map(|_| false)
+    }
+}
+
+fn ip(found: &Value, key: &str) -> Option<IpAddr> {
+    found.get(key)?.as_str()?.parse().ok()
 }
 
 /// The number of the first one of a list that is wanted.

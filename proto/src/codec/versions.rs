@@ -98,6 +98,9 @@ pub const ADDED: &[Added] = &[
     Added { version: 4, to: "Reason", name: "TiebreakerUnwanted" },
     Added { version: 4, to: "Remark", name: "TiebreakerDecides" },
     Added { version: 4, to: "Cause", name: "TiebreakerChanged" },
+    Added { version: 4, to: "FloatingIp", name: "region" },
+    Added { version: 4, to: "FencePolicy", name: "steps" },
+    Added { version: 4, to: "FencePolicy", name: "by" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -7,12 +7,13 @@ use super::{Effect, Mesh};
 use crate::fence::{FenceOrder, Fenced};
 use crate::id::NodeId;
 use crate::limits::FENCED_TOLD_MAX;
-use crate::roster::bounded_text;
+use crate::roster::{Member, bounded_text};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     string::{String, ToString},
     vec::Vec,
 };
+use core::net::IpAddr;
 
 /// What was begun, and what came of it.
 #[derive(Debug, Default)]
@@ -52,9 +53,31 @@ impl Mesh {
                 .first()
                 .map_or_else(|| "-".into(), |home| home.ip().to_canonical().to_string());
             let words = ["isolate".into(), member.name.to_string(), address, fencing.epoch.to_string()];
+            let words = words.into_iter().filter(|_| !policy.command.is_empty());
             let command = policy.command.iter().cloned().chain(words).collect();
-            out.push(Effect::Fence(FenceOrder { node: *node, epoch: fencing.epoch, command }));
+            out.push(Effect::Fence(FenceOrder {
+                node: *node,
+                epoch: fencing.epoch,
+                command,
+                steps: policy.steps.clone(),
+                name: member.name.clone(),
+                addresses: self.addresses_of_only(member),
+            }));
         }
+    }
+
+    /// A hostile server can connect from a floating IP or a shared gateway, which would lead the fence to another server.
+    fn addresses_of_only(&self, member: &Member) -> BTreeSet<IpAddr> {
+        let others = self.state.members.values().filter(|other| other.id != member.id);
+        let others = others.flat_map(|other| &other.addresses).map(|home| home.ip().to_canonical());
+        let shared: BTreeSet<IpAddr> =
+            others.chain(self.state.site.endpoints.values().map(|spec| spec.address)).collect();
+        member
+            .addresses
+            .iter()
+            .map(|home| home.ip().to_canonical())
+            .filter(|ip| !shared.contains(ip))
+            .collect()
     }
 
     /// The command has ended.

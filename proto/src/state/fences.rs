@@ -8,7 +8,7 @@ use super::State;
 use crate::command::{Outcome, Refusal};
 use crate::evidence;
 use crate::fence::{ATTEMPT_MS, ATTEMPTS_MAX, Fenced, Fencing};
-use crate::id::NodeId;
+use crate::id::{Name, NodeId};
 use crate::incident::Matter;
 use crate::reason::Reason;
 use crate::remark::Remark;
@@ -59,17 +59,26 @@ impl State {
         if clocks.len() < self.config.majority() {
             return Err(Reason::FenceTooEarly { node: name }.into());
         }
-        let by = self.fencer(node, attempt).ok_or(Reason::FenceByNobody { node: name })?;
+        let by = self.fencer(&policy.by, node, attempt).ok_or(Reason::FenceByNobody { node: name })?;
         // The middle one: no single clock makes the next attempt wait.
         clocks.sort_unstable();
         let since_unix_ms = clocks.get((clocks.len() - 1) / 2).copied().unwrap_or_default();
         Ok(Fencing { attempt, epoch: index, by, since_unix_ms, outcome: None })
     }
 
-    /// Who makes an attempt: each voter in turn, beginning where nobody chooses.
-    fn fencer(&self, node: NodeId, attempt: u32) -> Option<NodeId> {
-        let able: Vec<NodeId> =
-            self.config.voters.iter().copied().filter(|voter| !self.is_isolated(*voter)).collect();
+    /// Who makes an attempt: each of the named voters in turn, beginning where nobody chooses.
+    fn fencer(&self, by: &[Name], node: NodeId, attempt: u32) -> Option<NodeId> {
+        let is_named = |voter: &NodeId| {
+            by.is_empty() || self.members.get(voter).is_some_and(|member| by.contains(&member.name))
+        };
+        let able: Vec<NodeId> = self
+            .config
+            .voters
+            .iter()
+            .copied()
+            .filter(is_named)
+            .filter(|voter| !self.is_isolated(*voter))
+            .collect();
         let turn = node.0.wrapping_add(attempt.into()).checked_rem(u64::try_from(able.len()).ok()?)?;
         able.get(usize::try_from(turn).ok()?).copied()
     }

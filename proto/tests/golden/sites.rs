@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use stead_proto::dns::Dns;
-use stead_proto::fence::{FencePolicy, Fenced, Fencing};
+use stead_proto::fence::{FenceAction, FencePolicy, FenceStep, Fenced, Fencing};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
@@ -54,6 +54,7 @@ fn floating_ip() -> FloatingIp {
         token_file: "/etc/stead/hetzner.token".into(),
         server,
         dns: Some(by_name()),
+        region: None,
     }
 }
 
@@ -124,6 +125,8 @@ fn fence() -> FencePolicy {
         command: vec!["/usr/local/bin/fence".into(), "now".into()],
         nodes_max: 2,
         until_unix_ms: UNIX_MS,
+        steps: Vec::new(),
+        by: Vec::new(),
     }
 }
 
@@ -181,6 +184,27 @@ pub(crate) fn add(samples: &mut Samples) {
     );
     samples.add("outside::Watch", watch(), limit);
     samples.add("fence::FencePolicy", fence(), limit);
+    samples.add_all(
+        "fence::FenceAction",
+        every!(FenceAction: PowerOff; Firewall("38".into()); Revoke;),
+        limit,
+    );
+    let (service, token_file, region) =
+        ("aws".into(), "/etc/stead/fence.key".into(), Some("eu-central-1".to_owned()));
+    let step = FenceStep {
+        action: FenceAction::Firewall("sg-1".into()),
+        service,
+        token_file,
+        server: None,
+        region: region.clone(),
+    };
+    samples.add("fence::FenceStep", step.clone(), limit);
+    samples.add(
+        "fence::FencePolicy::later",
+        FencePolicy { steps: vec![step], by: vec![name("tiny")], ..fence() },
+        limit,
+    );
+    samples.add("floating_ip::FloatingIp::later", FloatingIp { region, ..floating_ip() }, limit);
     samples.add("fence::Fencing", fencing(), limit);
     samples.add("fence::Fenced", fenced(), limit);
     samples.add("site::Site", site(), limit);

@@ -1,7 +1,11 @@
 //! Fencing who was cut off: once, by one node at a time, as far as the warrant goes, and not at all without one.
 
+use crate::codes::raise;
+use crate::world::{home, www};
+use stead_proto::codec::versions::MeshVersion;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::fence::{ATTEMPTS_MAX, FencePolicy, Fenced};
+use stead_proto::fence::{FenceAction, FenceStep};
 use stead_proto::id::NodeId;
 use stead_proto::incident::Matter;
 use stead_proto::mesh::Now;
@@ -30,6 +34,8 @@ fn warrant(world: &mut World, lasts_ms: u64) {
         command: vec!["/usr/local/bin/fence".into()],
         nodes_max: 1,
         until_unix_ms: now + lasts_ms,
+        steps: Vec::new(),
+        by: Vec::new(),
     };
     let site = Site { fence: Some(policy), ..before.site.clone() };
     world.order(Act::Apply { base: before.site_version, site: Box::new(site), text: String::new() });
@@ -179,4 +185,39 @@ fn no_leader_and_no_minority_fences_anybody() {
     assert!(refused(&world, &ended(said(&world, fencing.by.0, done(fencing.epoch - 1)))));
     let (_, after) = outcome(&world, &ended(said(&world, fencing.by.0, done(fencing.epoch))));
     assert!(after.fences[&BAD].outcome.is_some());
+}
+
+/// Has n2 alone power off what is isolated, and isolates [`BAD`].
+fn power_off_by_n2(world: &mut World, change: impl FnOnce(&mut Site)) {
+    raise(world, MeshVersion::NEWEST);
+    let (service, token_file) = ("hetzner".into(), "/etc/stead/fence.token".into());
+    let step = FenceStep { action: FenceAction::PowerOff, service, token_file, server: None, region: None };
+    let State { mut site, site_version, .. } = state(world);
+    let (steps, by) = (vec![step], vec!["n2".parse().unwrap()]);
+    site.fence = Some(FencePolicy { command: Vec::new(), nodes_max: 1, until_unix_ms: u64::MAX, steps, by });
+    change(&mut site);
+    world.order(Act::Apply { base: site_version, site: Box::new(site), text: String::new() });
+    world.run_ms(1);
+    isolate(world, BAD);
+}
+
+#[test]
+fn only_the_server_with_the_token_asks_the_provider() {
+    let (mut world, _) = settled(3);
+    world.fence_fails.insert(NodeId(2));
+    power_off_by_n2(&mut world, |_| ());
+    world.run_ms(30_000);
+    assert_eq!(world.fenced.len(), 5);
+    for (by, order) in &world.fenced {
+        assert_eq!((*by, order.steps.len(), order.command.len()), (NodeId(2), 1, 0));
+        assert_eq!(order.addresses, [home(BAD)].into());
+    }
+}
+
+#[test]
+fn a_server_that_connects_from_the_floating_ip_cannot_have_its_successor_fenced() {
+    let (mut world, _) = settled(3);
+    power_off_by_n2(&mut world, |site| site.endpoints.get_mut(&www()).unwrap().address = home(BAD));
+    world.run_ms(2_000);
+    assert_eq!(world.fenced[0].1.addresses, [].into());
 }

@@ -1,0 +1,59 @@
+//! What the stand-ins of providers keep about their servers. The id of a server is its place in their list.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// Power and firewalls of all servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fenced {
+    /// The servers without power.
+    pub off: BTreeSet<usize>,
+    /// Each server with each of its firewalls.
+    pub firewalls: BTreeSet<(usize, u64)>,
+}
+
+impl Fenced {
+    pub(super) fn firewalls_of(&self, server: usize) -> impl Iterator<Item = u64> {
+        self.firewalls.iter().filter(move |(of, _)| *of == server).map(|(_, firewall)| *firewall)
+    }
+
+    pub(super) fn replace_firewalls(&mut self, server: usize, firewall: u64) {
+        self.firewalls.retain(|(of, _)| *of != server);
+        self.firewalls.insert((server, firewall));
+    }
+
+    /// The provider's word for the state of a server.
+    pub(super) fn power(&self, server: usize, on: &'static str, off: &'static str) -> &'static str {
+        if self.off.contains(&server) { off } else { on }
+    }
+}
+
+/// Servers and one floating IP.
+#[derive(Clone, Debug, Default)]
+pub struct Fleet {
+    /// Their public addresses.
+    pub servers: Vec<IpAddr>,
+    /// The floating IP.
+    pub floating: String,
+    /// The server that has it.
+    pub holder: Option<usize>,
+    /// Their power and firewalls.
+    pub fenced: Fenced,
+}
+
+impl Fleet {
+    /// The server to which the floating IP is routed.
+    #[must_use]
+    pub fn routed_to(&self) -> Option<IpAddr> {
+        Some(self.servers[self.holder?])
+    }
+
+    pub(super) fn with_address(&self, address: &str) -> Option<usize> {
+        self.servers.iter().position(|server| server.to_string() == address)
+    }
+}
+
+/// The number in an id such as `7` or `i-7`.
+pub(super) fn id<T: std::str::FromStr>(text: &str) -> T {
+    text.rsplit('-').next().and_then(|number| number.parse().ok()).expect("an id that this stand-in gave out")
+}
