@@ -161,8 +161,10 @@ proptest! {
         let mut bytes = crate::codec::encode(&certificate(1, &[2, 3]), 10_000).unwrap();
         let at = position.index(bytes.len());
         bytes[at] ^= 1 << bit;
+        // The first byte is the version of the frame: in a later one, the same bytes are the same certificate.
+        let is_same = |read: &Certificate| at == 0 && *read == certificate(1, &[2, 3]);
         let believed = crate::codec::decode::<Certificate>(&bytes, 10_000)
-            .is_ok_and(|altered| judge(3, &[], &altered).is_ok());
+            .is_ok_and(|altered| !is_same(&altered) && judge(3, &[], &altered).is_ok());
         prop_assert!(!believed, "bit {bit} of byte {at}");
     }
 
