@@ -93,7 +93,9 @@ impl Mix {
 
     /// Two voters, and faults that are slow enough for a vote of half a minute.
     fn with_tiebreaker(mut self, rng: &mut Rng) -> Self {
-        self.faults.extend([Fault::Cut, Fault::Cut, Fault::Outage, Fault::Demand]);
+        self.faults.extend([Fault::Outage, Fault::Demand]);
+        self.faults.retain(|_| rng.chance(700_000));
+        self.faults.extend([Fault::Cut; 2]);
         Self {
             voters: 2,
             leases_ms: [3_000, rng.pick(&[1_000, 3_000])],

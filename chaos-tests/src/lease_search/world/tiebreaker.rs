@@ -2,11 +2,12 @@
 
 use super::{Agent, Event, MS, Violation, World};
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
-use stead_proto::time::{Instant, Span};
+use stead_proto::time::Instant;
 
 /// Its fingerprint.
 pub(super) const RECORD: u64 = 1;
-const SLOW: Span = Span::from_ms(7_000);
+/// Just before an agent gives a request up.
+const SLOW: u64 = 9_800 * MS;
 const LATE_MAX: u64 = 60_000 * MS;
 
 impl World {
@@ -21,6 +22,12 @@ impl World {
     pub(super) fn swap(&mut self, host: usize, swap: Box<Swap>) {
         let result = swap.apply(&mut self.ticket);
         self.tell(|| format!("#{host} {swap:?}: {result:?}"));
+        // Services get slow before they fail. A vote that comes late, and that no renewal follows, is the hardest case.
+        let fails = result == Swapped::Done && swap.next.is_some() && self.rng.chance(150_000);
+        if let Some(it) = self.hosts.get_mut(host).filter(|_| fails) {
+            it.reaches_tiebreaker = false;
+            return self.after(SLOW, Event::Swapped { host, swap, result });
+        }
         let result = if self.rng.chance(self.mix.loss_ppm) { Swapped::Unknown } else { result };
         self.transmit(Event::Swapped { host, swap, result });
     }
@@ -28,8 +35,6 @@ impl World {
     pub(super) fn swapped(&mut self, host: usize, swap: &Swap, result: Swapped) -> Result<(), Violation> {
         let Some(it) = self.hosts.get_mut(host).filter(|it| it.agent == Agent::Up) else { return Ok(()) };
         let now = it.clock.local(self.now);
-        // Services get slow before they fail. A late answer that no renewal follows is the hardest case.
-        it.reaches_tiebreaker &= now.since(swap.sent) < SLOW;
         it.tiebreaker.answer(now, swap, result);
         if it.tiebreaker.vote(now).is_some() {
             self.oracle.allow_any_epoch();
