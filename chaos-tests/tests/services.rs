@@ -3,16 +3,17 @@
 
 #[path = "services/fences.rs"]
 mod fences;
+#[path = "services/lexicon.rs"]
+mod lexicon;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::unix::fs::PermissionsExt as _;
 
 use chaos_tests::name_servers::{HOST, ZONE};
 use chaos_tests::providers::{
-    Cloudflare, Company, DigitalOcean, Ec2, Fault, Fleet, Hetzner, Linode, Numbered, Ovh, Provider, READER,
-    Robot, Route53, Scaleway, TOKEN, Vultr,
+    Cloudflare, Company, DigitalOcean, Ec2, Fault, Fleet, Hetzner, Numbered, Ovh, Provider, READER, Robot,
+    Route53, Scaleway, TOKEN, Vultr,
 };
 use serde_json::json;
 use stead_node::dns::{Failure, Service, open, swap};
@@ -23,7 +24,6 @@ use stead_proto::id::{ClusterId, Name};
 use stead_proto::lease::tiebreaker::{Swap, Swapped, TICKET_PREFIX};
 use stead_proto::plan::Epoch;
 use stead_proto::time::{Instant, Span};
-use stead_test_needs::{needs, write_program};
 use tempfile::TempDir;
 
 fn address(last: u8) -> IpAddr {
@@ -225,59 +225,6 @@ fn digitalocean_follows_and_refuses_who_is_late() {
 fn vultr_follows_and_refuses_who_is_late() {
     let provider = Provider::start(Vultr::default()).unwrap();
     follows_one_by_one("vultr", &provider, |account| &mut account.zone);
-}
-
-/// Debian's program, which asks the stand-in where it would ask Linode.
-const LEXICON: &str = r#"#!/usr/bin/python3
-import requests, sys
-from lexicon.cli import main
-ask = requests.Session.request
-def redirected(self, method, url, *more, **named):
-    return ask(self, method, url.replace("https://api.linode.com", "URL"), *more, **named)
-requests.Session.request = redirected
-sys.exit(main())
-"#;
-
-#[test]
-fn any_other_service_follows_by_way_of_lexicon() {
-    needs!("lexicon");
-    let provider = Provider::start(Linode::default()).unwrap();
-    provider.with(|account| {
-        account.zone.add("A", "www", "192.0.2.1", 300);
-        account.zone.add("A", "mail", "192.0.2.77", 300);
-    });
-    // Whoever runs it has no right to files of others.
-    let directory =
-        tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o755)).tempdir().unwrap();
-    let [program, secret] = ["lexicon", "token"].map(|name| directory.path().join(name));
-    write_program(&program, LEXICON.replace("URL", &provider.url()).as_bytes()).unwrap();
-    fs::write(&secret, format!("auth_token: {TOKEN}\n")).unwrap();
-    let dns = Dns {
-        service: "lexicon:linode4".into(),
-        zone: ZONE.into(),
-        ttl_s: 60,
-        token_file: secret.display().to_string(),
-        server: Some(program.display().to_string()),
-    };
-    let mut service = open(&dns, HOST).unwrap();
-    let found = service.read().unwrap();
-    assert_eq!(found, Records { addresses: [address(1)].into(), ttl_s: 60, ..Records::default() });
-    let next = wanted(0, 2, &found);
-    service.replace(&found, &next).unwrap();
-    assert_eq!(service.read().unwrap(), next);
-    assert_eq!(provider.with(|account| account.zone.at("A", "mail")), ["192.0.2.77"]);
-    let after = wanted(1, 1, &next);
-    service.replace(&next, &after).unwrap();
-    assert_eq!(service.read().unwrap(), after);
-    fs::write(&secret, "auth_token: s3cret-and-old\n").unwrap();
-    let refused = open(&dns, HOST).unwrap().read().unwrap_err();
-    assert!(
-        matches!(&refused, Failure::Refused(why) if why.contains(&dns.token_file) && !why.contains("s3cret")),
-        "{refused:?}"
-    );
-    let missing = Dns { server: Some("/nowhere/lexicon".into()), ..dns };
-    let refused = open(&missing, HOST).unwrap().read().unwrap_err();
-    assert!(matches!(&refused, Failure::Refused(why) if why.contains("apt install lexicon")), "{refused:?}");
 }
 
 const FLOATING: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 10));

@@ -11,6 +11,7 @@
 )]
 
 mod aws_model;
+mod by_lexicon;
 mod cloudflare;
 mod digitalocean;
 mod ec2;
@@ -27,6 +28,7 @@ mod scaleway;
 mod specification;
 mod vultr;
 
+pub use by_lexicon::ByLexicon;
 pub use cloudflare::Cloudflare;
 pub use digitalocean::DigitalOcean;
 pub use ec2::Ec2;
@@ -206,7 +208,9 @@ fn serve<C: Company>(
         Some(Fault::Lost | Fault::Passes) | None => {}
     }
     let may_only_read = call.token.contains(READER) && call.writes();
-    let reply = if call.token.contains(TOKEN) || call.token.contains(READER) && !may_only_read {
+    // OVH tells its time to everybody.
+    let is_public = call.path.ends_with("/auth/time");
+    let reply = if is_public || call.token.contains(TOKEN) || call.token.contains(READER) && !may_only_read {
         inside.company.answer(&call)
     } else if may_only_read {
         C::error(403, "forbidden", "the token may only read")

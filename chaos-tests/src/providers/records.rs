@@ -32,6 +32,10 @@ impl Numbered {
         self.records.iter().map(|(number, record)| (*number, record))
     }
 
+    pub(super) fn retain(&mut self, stays: impl Fn(&Value) -> bool) {
+        self.records.retain(|_, record| stays(record));
+    }
+
     pub(super) fn put(&mut self, record: &Value) -> u64 {
         self.last += 1;
         self.records.insert(self.last, record.clone());

@@ -36,6 +36,8 @@ pub(super) struct Lexicon {
     secrets: Vec<(String, Zeroizing<String>)>,
     dns: Dns,
     host: String,
+    /// The marks that were read last, as lexicon prints them: with quotation marks at some services.
+    marks: BTreeSet<String>,
 }
 
 impl Lexicon {
@@ -54,6 +56,7 @@ impl Lexicon {
             secrets,
             dns: dns.clone(),
             host: host.to_ascii_lowercase(),
+            marks: BTreeSet::new(),
         })
     }
 
@@ -70,6 +73,8 @@ impl Lexicon {
             .args(more)
             .env_clear()
             .env("PATH", "/usr/local/bin:/usr/bin:/bin")
+            // Its default is the API that LiveDNS replaced.
+            .env("LEXICON_GANDI_API_PROTOCOL", "rest")
             .envs(self.secrets.iter().map(|(variable, value)| (variable, value.as_str())))
             .current_dir("/")
             .stdin(Stdio::null())
@@ -94,6 +99,12 @@ impl Lexicon {
             return Ok(said);
         }
         let why = complaint.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it does not say why");
+        if why.contains("invalid choice") {
+            return Err(Failure::Refused(format!(
+                "this lexicon does not know {}: check the name with `lexicon --help`, or install a newer one",
+                self.service
+            )));
+        }
         // An address may have the token in it.
         let why = why.split(" for url").next().unwrap_or(why);
         let mut why = format!("{} says: {why}", self.service);
@@ -140,11 +151,11 @@ impl Service for Lexicon {
         }
         let mut addresses = self.list("A", &self.host)?;
         addresses.extend(self.list("AAAA", &self.host)?);
-        let marks = self.list("TXT", &self.mark())?;
+        self.marks = self.list("TXT", &self.mark())?;
         Ok(Records {
             addresses: addresses.iter().filter_map(|address| address.parse().ok()).collect(),
             ttl_s: self.dns.ttl_s,
-            marks: marks.iter().map(|mark| mark.trim_matches('"').into()).collect(),
+            marks: self.marks.iter().map(|mark| mark.trim_matches('"').into()).collect(),
         })
     }
 
@@ -159,7 +170,7 @@ impl Service for Lexicon {
         for mark in next.marks.difference(&found.marks) {
             self.change("create", "TXT", &self.mark(), mark)?;
         }
-        for mark in found.marks.difference(&next.marks) {
+        for mark in self.marks.iter().filter(|mark| !next.marks.contains(mark.trim_matches('"'))) {
             self.change("delete", "TXT", &self.mark(), mark)?;
         }
         Ok(())

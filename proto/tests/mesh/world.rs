@@ -617,7 +617,8 @@ impl World {
             Look::Front { endpoint, holder, at, question } => {
                 // What is found by name is at its holder's own address.
                 let places = ["192.0.2.10".parse().unwrap(), "192.0.2.11".parse().unwrap(), home(holder.0)];
-                assert!(places.contains(&at.ip()));
+                let address = || self.state_at(self.log.len()).site.endpoints[&endpoint].address;
+                assert!(places.contains(&at.ip()) || at.ip() == address());
                 match question {
                     Question::Page { path, .. } => assert!(at.port() == 80 && path.starts_with('/')),
                     Question::Certificate { name } => {
