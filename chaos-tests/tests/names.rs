@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use stead_deploy::lab::namespace::Namespace;
-use stead_node::dns::{Authorities, Failure, open, survey};
+use stead_node::dns::{Authorities, Failure, inspect, open, survey};
 use stead_proto::dns::{Dns, Records, Step, Writer};
 use stead_proto::id::ClusterId;
 use stead_proto::plan::Epoch;
@@ -252,4 +252,19 @@ fn wrong_setups_are_told_with_cause_and_remedy_before_anything_is_changed() {
         matches!(told.as_slice(), [one] if one.contains("ns1.example.org of the zone example.org runs on one of your servers")),
         "{told:?}"
     );
+}
+
+#[test]
+fn a_zone_with_dnssec_keys_gets_a_note() {
+    needs!(ROOT, "ip", "named");
+    for (records, notes) in
+        [("", 0), ("@ IN DNSKEY 257 3 15 mZ1hC8Y0vWdb5z8bT1e5Yk0cQwq3lGHqj1H3m6N2X0s=", 1)]
+    {
+        let (namespace, directory) = (namespace(), tempfile::tempdir().unwrap());
+        let _server =
+            NameServer::primary(Kind::Bind, &namespace, directory.path(), &[PRIMARY], records).unwrap();
+        let dns = access(PRIMARY, directory.path()).unwrap();
+        let found = namespace.run(|| inspect(&dns, HOST, &BTreeSet::new())).unwrap();
+        assert_eq!(found.notes.iter().filter(|note| note.contains("DNSSEC")).count(), notes, "{found:?}");
+    }
 }

@@ -119,7 +119,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Apply(args) => {
             let file = crate::site_file::SiteFile::load(&args.file).map_err(Failure::Problems)?;
             if args.check && !Session::has_mesh(global) {
-                return site::sound(output, &file);
+                return site::sound(output, args, &file);
             }
             on_runtime(session()?, async |s| site::apply(s, args, &file).await)
         }

@@ -398,6 +398,8 @@ pub struct Checked {
     pub diff: String,
     /// What stands in the way outside of the file: of names that endpoints are found by.
     pub warnings: Vec<String>,
+    /// What is good to know: tokens that were not tested, what else they can do, a driver that fits.
+    pub notes: Vec<String>,
 }
 
 /// `site show`: one version of the site.
@@ -457,6 +459,8 @@ pub struct Deployed {
     pub nodes: Vec<DeployedNode>,
     /// On how many servers there is something to be done; with `--check` only.
     pub to_do: usize,
+    /// Whether the site names a tiebreaker for two voters.
+    pub tiebreaker: bool,
     /// Whether everybody answers and nothing is wrong.
     pub well: bool,
     /// How long it took, in milliseconds.

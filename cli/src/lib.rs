@@ -25,6 +25,7 @@ mod live;
 mod operator_key;
 mod output;
 mod passphrase;
+mod preflight;
 mod progress;
 mod render;
 mod report;

@@ -399,6 +399,7 @@ fn answer(id: u64, state: &State) -> Status {
         evidence: Vec::new(),
         recipients: Vec::new(),
         readable: BTreeMap::new(),
+        vendor: String::new(),
     }
 }
 

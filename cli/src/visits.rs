@@ -4,9 +4,10 @@
 
 use std::net::SocketAddr;
 use std::time::Duration;
+use stead_node::dns::Authorities;
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::sync::{oneshot, watch};
+use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant, interval, timeout};
 
 const EVERY: Duration = Duration::from_millis(20);
@@ -27,6 +28,31 @@ pub(crate) struct Visits {
 impl Visits {
     /// Begins, if the address takes connections from here at all.
     pub(crate) async fn begin(to: SocketAddr) -> Option<Self> {
+        Self::follow(watch::channel(to).1).await
+    }
+
+    /// The same for a visitor whose resolver asks the name servers, and keeps each answer for `keep`.
+    pub(crate) async fn by_name(
+        authorities: Authorities,
+        host: &str,
+        port: u16,
+        keep: Duration,
+    ) -> Option<Self> {
+        let host = host.to_owned();
+        let resolve = move || Some(SocketAddr::new(*authorities.look(&host).ok()??.addresses.first()?, port));
+        let (cache, cached) = watch::channel(spawn_blocking(resolve.clone()).await.ok()??);
+        tokio::spawn(async move {
+            while timeout(keep, cache.closed()).await.is_err() {
+                if let Ok(Some(address)) = spawn_blocking(resolve.clone()).await {
+                    cache.send_replace(address);
+                }
+            }
+        });
+        Self::follow(cached).await
+    }
+
+    async fn follow(address: watch::Receiver<SocketAddr>) -> Option<Self> {
+        let to = *address.borrow();
         timeout(PATIENCE, TcpStream::connect(to)).await.ok()?.ok()?;
         let (stop, mut stopped) = oneshot::channel();
         let visiting = tokio::spawn(async move {
@@ -36,7 +62,7 @@ impl Visits {
                     _ = &mut stopped => break,
                     _ = turns.tick() => {}
                 }
-                let begun = first.elapsed();
+                let (begun, to) = (first.elapsed(), *address.borrow());
                 attempts.spawn(async move {
                     let through = matches!(timeout(PATIENCE, TcpStream::connect(to)).await, Ok(Ok(_)));
                     (begun, through.then(|| first.elapsed()))

@@ -166,6 +166,9 @@ pub struct Status {
     /// The mesh version that each node reads by its own word, as far as this one heard it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readable: BTreeMap<NodeId, MeshVersion>,
+    /// The system vendor in its DMI data, which names the hosting provider; empty if there is none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub vendor: String,
 }
 
 /// An open case, as one node has it.

@@ -78,7 +78,11 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
         .replace("\"cloudflare\"", &format!("\"rfc2136\", server = \"{at}\""))
         .replace("restart = { unit = \"nginx.service\" }\n", "");
     fs::write(directory.join("site.toml"), site)?;
-    desk.calls(&["apply", "site.toml", "--check"], 0)?;
+    let check = ["apply", "site.toml", "--check"];
+    ensure!(desk.calls(&check, 0)?.contains("the token was not tested"));
+    fs::write(directory.join("dns.token"), "hmac-sha256:stead:d3Jvbmcgc2VjcmV0")?;
+    ensure!(desk.calls(&check, 0)?.contains("has another secret"));
+    fs::copy(&dns.token_file, directory.join("dns.token"))?;
     let deploy = ["deploy", "web1", "web2", "--witness", "tiny", "--site", "site.toml", "--yes"];
     let said = desk.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &hosts.ssh]].concat(), 0)?;
     for name in ["web1", "web2"] {
@@ -93,6 +97,8 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     desk.calls(&["status"], 0)?;
     let why = desk.calls(&["why", "www"], 0)?;
     ensure!(why.contains(name), "{name} serves: {why}");
+
+    ensure!(desk.calls(&["drill", "www"], 0)?.contains("resolver kept the old address"));
 
     let begun = Instant::now();
     hosts.lab.link_down(Place::Node(holder))?;

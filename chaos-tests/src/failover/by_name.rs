@@ -14,7 +14,7 @@ use stead_node::dns::Authorities;
 use stead_proto::dns;
 use stead_proto::site::Driver;
 
-use super::{PATIENCE, change_site, raise_beside, redirect};
+use super::{PATIENCE, raise_beside, redirect};
 use crate::flood::scene::everybody;
 use crate::name_servers::{HOST, Kind, NameServer, access};
 
@@ -37,7 +37,7 @@ impl NamedMesh {
     /// # Errors
     /// What did not come about, with the logs.
     pub fn begin(cast: &Cast, kind: Kind, more: &str) -> anyhow::Result<Self> {
-        let stage = raise_beside(cast, true)?;
+        let mut stage = raise_beside(cast, true)?;
         let (place, directory) = (Place::Node(cast.nodes), cast.directory.join("names"));
         std::fs::create_dir(&directory)?;
         let at = stage.lab.address(cast.family, place);
@@ -45,7 +45,7 @@ impl NamedMesh {
         let records = access(at, &directory)?;
         let authorities = stage.lab.namespace(Place::Visitor)?.run(|| Authorities::find(&records))?;
         let authorities = authorities.map_err(|why| anyhow!(why))?;
-        redirect(&stage, |spec| {
+        redirect(&mut stage, |spec| {
             (spec.host, spec.address) = (Some(HOST.into()), dns::stand_in(HOST));
             spec.driver = Driver::Dns(records.clone());
         })?;
@@ -59,7 +59,7 @@ impl NamedMesh {
     /// # Errors
     /// What did not come about, with the nodes' logs.
     pub fn use_tiebreaker(&mut self) -> anyhow::Result<()> {
-        change_site(&self.stage, |site| site.charter.tiebreaker = site.endpoints.keys().next().cloned())?;
+        self.stage.change_site(|site| site.charter.tiebreaker = site.endpoints.keys().next().cloned())?;
         self.until_the_tiebreaker_is_free()
     }
 

@@ -36,7 +36,7 @@ impl FloatingMesh {
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
-    pub fn begin(stage: Stage, directory: &Path, dns: Option<Dns>) -> anyhow::Result<Self> {
+    pub fn begin(mut stage: Stage, directory: &Path, dns: Option<Dns>) -> anyhow::Result<Self> {
         let at: IpAddr = stage.lab.ip4(Place::Visitor).into();
         let provider =
             stage.lab.namespace(Place::Visitor)?.run(|| Provider::start_at(Hetzner::default(), at))??;
@@ -55,7 +55,7 @@ impl FloatingMesh {
             dns,
             region: None,
         };
-        redirect(&stage, |spec| {
+        redirect(&mut stage, |spec| {
             (spec.host, spec.driver) = (Some(HOST.into()), Driver::FloatingIp(floating.clone()));
         })?;
         let mesh = Self { stage, provider, homes };

@@ -18,13 +18,9 @@ pub use scenario::{Goal, Scenario};
 
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
 use stead::demo::stage::{Cast, Stage};
 use stead_deploy::lab::Shape;
-use stead_proto::admin::Answer;
-use stead_proto::command::Outcome;
-use stead_proto::order::Act;
-use stead_proto::site::{EndpointSpec, Site};
+use stead_proto::site::EndpointSpec;
 
 use crate::flood::scene::everybody;
 
@@ -44,17 +40,6 @@ pub fn raise_beside(cast: &Cast, routed: bool) -> anyhow::Result<Stage> {
 }
 
 /// Has an operator change every endpoint.
-fn redirect(stage: &Stage, change: impl FnMut(&mut EndpointSpec)) -> anyhow::Result<()> {
-    change_site(stage, |site| site.endpoints.values_mut().for_each(change))
-}
-
-fn change_site(stage: &Stage, change: impl FnOnce(&mut Site)) -> anyhow::Result<()> {
-    let leader = stage.leader().context("no leader")?;
-    let state = stage.status(leader)?.state;
-    let mut site = state.site;
-    change(&mut site);
-    let act = Act::Apply { base: state.site_version, site: Box::new(site), text: String::new() };
-    let answer = stage.order(leader, act)?;
-    ensure!(matches!(answer, Answer::Committed { outcome: Outcome::Site(_), .. }), "{answer:?}");
-    Ok(())
+fn redirect(stage: &mut Stage, change: impl FnMut(&mut EndpointSpec)) -> anyhow::Result<()> {
+    stage.change_site(|site| site.endpoints.values_mut().for_each(change))
 }

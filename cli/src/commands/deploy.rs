@@ -21,7 +21,7 @@ use crate::exit::{Exit, Failure};
 use crate::init::{NewNode, Plan, write};
 use crate::json::{Deployed, DeployedNode, Health};
 use crate::output::{Output, note, text};
-use crate::{operator_key, passphrase, progress, render, view};
+use crate::{operator_key, passphrase, preflight, progress, render, view};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -104,8 +104,12 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         let _locks = all(join_all(servers.iter().map(|server| steps::lock(&server.host))).await)?;
         upgrade::run(&mut servers, &program, begun, &directory).await?;
         let cluster = Some(begun.context.cluster.to_string());
-        output.document(&deployed(&servers, cluster, &directory, 0, true, begun_at), render::deployed)?;
+        output
+            .document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), render::deployed)?;
         return Ok(Exit::Ok);
+    }
+    if begun.is_none() {
+        check_site(args, &site, &servers).await;
     }
     if args.check || todo.is_empty() {
         for line in &todo {
@@ -119,7 +123,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
             Some(_) | None => false,
         };
         let cluster = begun.as_ref().map(|begun| begun.context.cluster.to_string());
-        let done = deployed(&servers, cluster, &directory, todo.len(), well, begun_at);
+        let done = deployed(&servers, &site, cluster, &directory, todo.len(), well, begun_at);
         output.document(&done, render::deployed)?;
         return Ok(if well { Exit::Ok } else { Exit::Degraded });
     }
@@ -164,8 +168,19 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     }
     look_for_tokens(&site, &mut servers).await?;
     let cluster = Some(begun.context.cluster.to_string());
-    output.document(&deployed(&servers, cluster, &directory, 0, true, begun_at), render::deployed)?;
+    output.document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), render::deployed)?;
     Ok(Exit::Ok)
+}
+
+async fn check_site(args: &DeployArgs, site: &Site, servers: &[Server]) {
+    let servers = servers.iter().map(|Server { target, survey, .. }| preflight::Server {
+        name: target.name.clone(),
+        role: target.role,
+        addresses: vec![target.address.clone()],
+        vendor: survey.fact("vendor").into(),
+    });
+    let file = args.site.clone().unwrap_or_default();
+    preflight::print(&preflight::check_with_progress(site, &file, servers.collect()).await);
 }
 
 /// Notes which tokens each server needs and does not have yet.
@@ -387,6 +402,7 @@ async fn wait(way: &Way, servers: &[Server], within: Duration) -> Result<(), Str
 
 fn deployed(
     servers: &[Server],
+    site: &Site,
     cluster: Option<String>,
     directory: &Path,
     to_do: usize,
@@ -406,6 +422,7 @@ fn deployed(
         context: context_file(directory).display().to_string(),
         nodes: servers.iter().map(node).collect(),
         to_do,
+        tiebreaker: site.charter.tiebreaker.is_some(),
         well,
         took_ms: u64::try_from(begun_at.elapsed().as_millis()).unwrap_or(u64::MAX),
     }

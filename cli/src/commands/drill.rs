@@ -17,21 +17,26 @@ use crate::visits::Visits;
 use crate::words::now_unix_ms;
 use crate::{progress, render};
 use std::time::{Duration, Instant};
+use stead_node::dns::Authorities;
+use stead_proto::dns::Dns;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::Matter;
 use stead_proto::order::{self, Act};
 
 /// How long new visitors may take to reach a server where a DNS service or a provider routes them.
 const ROUTED_WITHIN: Duration = Duration::from_secs(60);
+/// How often a visitor without a cache asks the name servers.
+const RESOLVE_EVERY: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Failure> {
     session.orderer()?;
     let (endpoint, answers) = (&args.endpoint, session.ask().await);
-    let Drilled { from, to, at, routed } = view::drilled(&Agreement::of(&answers), endpoint)?;
+    let Drilled { from, to, at, domain, routed } = view::drilled(&Agreement::of(&answers), endpoint)?;
     let within = if routed { session.timeout().unwrap_or(ROUTED_WITHIN) } else { session.order_within() };
-    let visits = match at {
-        Some(at) => Visits::begin(at).await,
-        None => None,
+    let (visits, cached_visits) = match (at, &domain) {
+        (Some(at), _) => (Visits::begin(at).await, None),
+        (None, Some(domain)) => progress::during("asking the name servers", visit(domain)).await.unzip(),
+        (None, None) => (None, None),
     };
     let begun_unix_ms = now_unix_ms();
     let lost = |why: String| {
@@ -68,12 +73,15 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         back = back => back.map_err(|failure: Failure| lost(failure.to_string()))?,
         () = interruption.comes() => return Err(lost("interrupted on the way back".into())),
     };
-    let waited = match visits {
-        Some(visits) => Some(visits.end().await),
-        None => None,
-    };
-    // Without a visitor of its own, the time until others reach the server has to do.
-    let longest = waited.or_else(|| there_ms.max(back_ms).filter(|_| routed).map(Duration::from_millis));
+    if cached_visits.is_some() {
+        // The visitor has to ask the name servers once more to find the way back.
+        tokio::time::sleep(3 * RESOLVE_EVERY).await;
+    }
+    let end = async |visits: Option<Visits>| Some(visits?.end().await);
+    let (waited, cached_waited) = tokio::join!(end(visits), end(cached_visits));
+    // By name, or without a visitor, the limit is on the time until new visitors reach the server.
+    let longest =
+        at.and(waited).or_else(|| there_ms.max(back_ms).filter(|_| routed).map(Duration::from_millis));
     let answers = session.ask_again().await;
     let told = Drill {
         endpoint: endpoint.to_string(),
@@ -82,6 +90,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         there_ms,
         back_ms,
         visitors_waited_ms: waited.map(ms),
+        cached_visitors_waited_ms: cached_waited.map(ms),
         routed,
         unserved_ms: super::report::unserved_ms(session, &answers, endpoint, begun_unix_ms).await,
         passed: !interrupted && there_ms.is_some() && back_ms.is_some() && longest <= args.within.or(longest),
@@ -92,6 +101,14 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     order(session, Act::Drill { endpoint: endpoint.clone(), step: over }, &answers, String::new()).await?;
     session.output.document(&told, render::drill)?;
     Ok(if told.passed { Exit::Ok } else { Exit::Degraded })
+}
+
+/// A visitor whose resolver keeps nothing, and one whose resolver keeps each answer for the whole TTL.
+async fn visit((dns, host, port): &(Dns, String, u16)) -> Option<(Visits, Visits)> {
+    let (ttl, dns) = (Duration::from_secs(dns.ttl_s.into()), dns.clone());
+    let authorities = tokio::task::spawn_blocking(move || Authorities::find(&dns)).await.ok()?.ok()?;
+    let fresh = Visits::by_name(authorities.clone(), host, *port, RESOLVE_EVERY).await?;
+    Some((fresh, Visits::by_name(authorities, host, *port, ttl).await?))
 }
 
 async fn step(

@@ -5,15 +5,25 @@ use crate::exit::{Exit, Failure};
 use crate::init::{InitError, NewNode, Plan, write};
 use crate::json::{Made, MadeNode};
 use crate::output::Output;
-use crate::render;
 use crate::site_file::SiteFile;
+use crate::{preflight, render};
 use std::path::{Path, PathBuf};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::{OperatorRole, Role};
 use stead_proto::site::Site;
 
 pub(super) fn run(args: &InitArgs, output: &Output) -> Result<Exit, Failure> {
-    let written = write(&plan(args)?).map_err(failure)?;
+    let plan = plan(args)?;
+    let written = write(&plan).map_err(failure)?;
+    if let Some(file) = &args.site {
+        let servers = args.all().map(|(name, role, address)| preflight::Server {
+            name: name.clone(),
+            role,
+            addresses: vec![address.into()],
+            vendor: String::new(),
+        });
+        preflight::print(&preflight::check(&plan.site, file, &servers.collect::<Vec<_>>()));
+    }
     let made = |((id, directory), (name, _, address)): (&(NodeId, PathBuf), (&Name, Role, &str))| MadeNode {
         name: name.to_string(),
         id: id.0,

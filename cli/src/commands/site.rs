@@ -11,17 +11,13 @@ use crate::output::Output;
 use crate::site_file::{SiteFile, write};
 use crate::submit::SubmitError;
 use crate::words::now_unix_ms;
-use crate::{progress, render};
+use crate::{preflight, render};
 use similar::TextDiff;
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
-use std::net::IpAddr;
-use stead_node::{dns, floating};
+use stead_node::dns::Findings;
 use stead_proto::command::Refusal;
 use stead_proto::id::Name;
 use stead_proto::order::Act;
-use stead_proto::roster::Member;
-use stead_proto::site::{Driver, EndpointSpec, Site};
 use stead_proto::state::{self as proto, State};
 
 pub(super) async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
@@ -72,66 +68,30 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     if let Some(state) = newest {
         fits(state, file)?;
     }
-    let (servers, site) = (newest.map(servers_of).unwrap_or_default(), file.site.clone());
-    let warnings = tokio::task::spawn_blocking(move || routing(&servers, &site));
-    let warnings = progress::during("asking DNS services and providers", warnings).await;
+    let servers =
+        newest.into_iter().flat_map(|state| state.members.values()).map(|member| preflight::Server {
+            name: member.name.clone(),
+            role: member.role,
+            addresses: member.addresses.iter().map(ToString::to_string).collect(),
+            vendor: agreement.status_of(member.id).map(|status| status.vendor.clone()).unwrap_or_default(),
+        });
+    let Findings { warnings, notes } =
+        preflight::check_with_progress(&file.site, &args.file, servers.collect()).await;
     let checked = Checked {
         newest: newest.map(|state| state.site_version),
         changes: newest.map(|state| differs(state, file)),
         diff: newest.map(|state| difference(state, args, file)).unwrap_or_default(),
-        warnings: warnings.unwrap_or_default(),
+        warnings,
+        notes,
     };
     session.output.document(&checked, render::checked)?;
     Ok(Exit::Ok)
 }
 
-/// The servers that may hold an endpoint, with their addresses.
-fn servers_of(state: &State) -> BTreeMap<Name, BTreeSet<IpAddr>> {
-    let members = state.members.values().filter(|member| member.role.serves());
-    let addresses = |member: &Member| member.addresses.iter().map(|home| home.ip().to_canonical()).collect();
-    members.map(|member| (member.name.clone(), addresses(member))).collect()
-}
-
-/// What is wrong with the names and the floating IPs of a site's endpoints. Without a mesh, no `servers` are known. Blocks; the endpoints
-/// are looked at side by side.
-fn routing(servers: &BTreeMap<Name, BTreeSet<IpAddr>>, site: &Site) -> Vec<String> {
-    std::thread::scope(|scope| {
-        let looks: Vec<_> = site
-            .endpoints
-            .iter()
-            .map(|(name, spec)| (name, scope.spawn(|| warnings(servers, spec))))
-            .collect();
-        let told = looks.into_iter().flat_map(|(name, look)| {
-            let found = look.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            found.into_iter().map(move |found| format!("endpoint {name}: {found}"))
-        });
-        told.collect()
-    })
-}
-
-fn warnings(servers: &BTreeMap<Name, BTreeSet<IpAddr>>, spec: &EndpointSpec) -> Vec<String> {
-    let (mut found, records) = match &spec.driver {
-        Driver::Dns(records) => (Vec::new(), Some(records)),
-        Driver::FloatingIp(floating) => {
-            (floating::survey(floating, spec.address, servers), floating.dns.as_ref())
-        }
-        Driver::Vip | Driver::Exec(_) => return Vec::new(),
-    };
-    if let Some((records, host)) = records.zip(spec.host.as_ref()) {
-        let mut addresses: BTreeSet<IpAddr> = servers.values().flatten().copied().collect();
-        if !addresses.is_empty() {
-            // The name may point to the floating IP already.
-            addresses.insert(spec.address);
-        }
-        found.extend(dns::survey(records, host, &addresses));
-    }
-    found
-}
-
 /// `apply --check` of a file that is sound, where there is no mesh to compare it with.
-pub(super) fn sound(output: &Output, file: &SiteFile) -> Result<Exit, Failure> {
-    let warnings = routing(&BTreeMap::new(), &file.site);
-    let checked = Checked { newest: None, changes: None, diff: String::new(), warnings };
+pub(super) fn sound(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
+    let Findings { warnings, notes } = preflight::check(&file.site, &args.file, &[]);
+    let checked = Checked { newest: None, changes: None, diff: String::new(), warnings, notes };
     output.document(&checked, render::checked)?;
     Ok(Exit::Ok)
 }

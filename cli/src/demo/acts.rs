@@ -30,6 +30,9 @@ pub(super) enum Act {
     AgentKilled,
     /// The last one, of which its node does not come back: played by [`super::night`].
     Malware,
+    /// On another mesh, played by [`super::rented`].
+    RentedServerLost,
+    ProviderLost,
 }
 
 impl Act {
@@ -57,6 +60,8 @@ impl Act {
             Self::PlannedMove => "the operator moves the site: stead move www --to …",
             Self::AgentKilled => "the agent on the serving server is killed (kill -9)",
             Self::Malware => "malware on the server that leads and serves floods a stranger",
+            Self::RentedServerLost => "the server that the domain points to dies",
+            Self::ProviderLost => "the whole network of the next server's provider goes offline",
         }
     }
 
@@ -64,6 +69,8 @@ impl Act {
     pub(super) const fn goal(self) -> Span {
         match self {
             Self::Malware => Span::from_ms(1_000),
+            // The TTL, and a second.
+            Self::RentedServerLost | Self::ProviderLost => Span::from_ms(11_000),
             Self::HostLost | Self::Partition | Self::AgentKilled => Span::from_ms(800),
             Self::ApplicationDies => Span::from_ms(400),
             Self::PlannedMove => Span::from_ms(50),
@@ -156,7 +163,7 @@ fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, 
             Ok((to, true))
         }
         Act::AgentKilled => stage.kill_agent(holder).map(|()| (holder, true)),
-        Act::Malware => bail!("this act is played by itself"),
+        Act::Malware | Act::RentedServerLost | Act::ProviderLost => bail!("this act is played by itself"),
     }
 }
 

@@ -6,8 +6,10 @@
 mod acts;
 mod director;
 mod interrupt;
+mod name_server;
 mod night;
 mod picture;
+mod rented;
 pub mod socket;
 pub mod stage;
 mod timeline;
@@ -128,6 +130,14 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     if let Some(file) = &options.picture {
         std::fs::write(file, picture::draw(&diary, &begun, &arrived))
             .with_context(|| format!("write {}", file.display()))?;
+    }
+    drop(stage);
+    match (options.keep, status.own.gate.rung.starts_with("BPF")) {
+        (true, _) => {}
+        (false, true) => rented::play(&cast, &mut timeline)?,
+        (false, false) => {
+            timeline.say("note: the scene with rented servers and a domain needs BPF: run the demo as root")
+        }
     }
     Ok(timeline.end(&diary))
 }

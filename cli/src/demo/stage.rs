@@ -11,12 +11,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use stead_deploy::lab::overlap::Claim;
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::{Family, Lab, Place, Shape};
 use stead_node::agent::SOCKET_NAME;
 use stead_proto::admin::{Answer, Status};
+use stead_proto::codec::versions::MeshVersion;
+use stead_proto::command::Outcome;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
 use stead_proto::roster::{OperatorRole, Role};
@@ -267,6 +269,24 @@ impl Stage {
     /// That the node does not answer.
     pub fn order(&self, i: usize, act: Act) -> anyhow::Result<Answer> {
         self.director.order(i, act)
+    }
+
+    /// Has the operator change the site, once the mesh writes the newest version.
+    ///
+    /// # Errors
+    /// That there is no leader in time, or the change is refused.
+    pub fn change_site(&mut self, change: impl FnOnce(&mut Site)) -> anyhow::Result<()> {
+        let (leader, mut state) =
+            self.until("a leader writes the newest version", RAISED_WITHIN, |stage| {
+                let leader = stage.leader()?;
+                Some((leader, stage.status(leader).ok()?.state))
+                    .filter(|(_, state)| state.version == MeshVersion::NEWEST)
+            })?;
+        change(&mut state.site);
+        let act = Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() };
+        let answer = self.order(leader, act)?;
+        ensure!(matches!(answer, Answer::Committed { outcome: Outcome::Site(_), .. }), "{answer:?}");
+        Ok(())
     }
 
     /// The operator, for another thread.

@@ -94,7 +94,7 @@ impl Timeline {
             );
         }
         println!(
-            "\n{good} of {asked} requests were answered in {:.0} s; nothing is left behind",
+            "\n{good} of {asked} requests to the shared address were answered. The demo took {:.0} s; nothing is left behind",
             self.begin.elapsed().as_secs_f64()
         );
         passed

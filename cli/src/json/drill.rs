@@ -17,6 +17,8 @@ pub struct Drill {
     pub back_ms: Option<u64>,
     /// How long a visitor from here would have waited at most; `null` if the address cannot be reached from here.
     pub visitors_waited_ms: Option<u64>,
+    /// The same, until the end of the drill, for one whose resolver keeps answers for their TTL; `null` without `dns`.
+    pub cached_visitors_waited_ms: Option<u64>,
     /// Whether a DNS service or a provider routes its visitors: the times above are until new ones reach the server.
     pub routed: bool,
     /// For how long nobody served it, as the node saw that saw most of it.

@@ -46,6 +46,7 @@ fn told_by(status: &Status, report: &Report) -> Status {
         evidence: Vec::new(),
         recipients: Vec::new(),
         readable: Default::default(),
+        vendor: String::new(),
     }
 }
 

@@ -35,11 +35,10 @@ pub(crate) fn wiped(wiped: &Wiped) -> String {
 /// `apply --check`.
 pub(crate) fn checked(checked: &Checked) -> String {
     let mut text = compared(checked);
-    if !checked.warnings.is_empty() {
-        text.push_str("\nWarnings:\n");
-    }
-    for warning in &checked.warnings {
-        let _ = writeln!(text, "- {warning}");
+    for (heading, lines) in [("Warnings", &checked.warnings), ("Notes", &checked.notes)] {
+        if !lines.is_empty() {
+            let _ = writeln!(text, "\n{heading}:\n- {}", lines.join("\n- "));
+        }
     }
     text
 }
@@ -94,7 +93,7 @@ pub(crate) fn deployed(deployed: &Deployed) -> String {
         );
     }
     let _ = writeln!(text, "\nNext:\n  stead --context {} status", deployed.context);
-    if nodes < 3 {
+    if nodes + usize::from(deployed.tiebreaker) < 3 {
         text.push_str(FEW);
     }
     let directory = std::path::Path::new(&deployed.context).parent().unwrap_or(std::path::Path::new("."));

@@ -5,6 +5,7 @@ use crate::agreement::Agreement;
 use crate::exit::Failure;
 use crate::json::Health;
 use std::net::SocketAddr;
+use stead_proto::dns::Dns;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::site::Driver;
 
@@ -14,6 +15,8 @@ pub(crate) struct Drilled {
     pub(crate) to: (NodeId, String),
     /// Where visitors find it, if it has an address and says a port.
     pub(crate) at: Option<SocketAddr>,
+    /// The DNS service, the name and the port, if visitors find it by name alone.
+    pub(crate) domain: Option<(Dns, String, u16)>,
     /// Whether visitors are routed by a DNS service or a provider.
     pub(crate) routed: bool,
 }
@@ -50,11 +53,13 @@ pub(crate) fn drilled(agreement: &Agreement<'_>, endpoint: &Name) -> Result<Dril
     // The address behind a name changes with the drill.
     let has_address = !matches!(spec.driver, Driver::Dns(_));
     let at = spec.ports.first().filter(|_| has_address).map(|port| SocketAddr::new(spec.address, *port));
+    let domain = spec.domain().filter(|_| !has_address).zip(spec.ports.first());
     let routed = !matches!(spec.driver, Driver::Vip | Driver::Exec(_));
     Ok(Drilled {
         from: (holder.id, holder.name.to_string()),
         to: (next.id, next.name.to_string()),
         at,
+        domain: domain.map(|((dns, host), port)| (dns.clone(), host.into(), *port)),
         routed,
     })
 }

@@ -9,6 +9,7 @@ say kernel "$(uname -r)"
 say machine "$(uname -m)"
 say glibc "$(getconf GNU_LIBC_VERSION 2>/dev/null | cut -d ' ' -f 2)"
 say hostname "$(uname -n)"
+say vendor "$(cat /sys/class/dmi/id/sys_vendor 2>/dev/null)"
 say clock "$(date +%s)"
 say uid "$(id -u)"
 root=

@@ -47,6 +47,7 @@ pub(super) struct Admin {
     pub(super) genesis: Arc<[u8]>,
     /// What the kernel of this machine lets the agent do, as the lookout tells it.
     pub(super) rungs: watch::Receiver<Vec<RungSeen>>,
+    pub(super) vendor: String,
     pub(super) chronicle: Chronicle,
     /// What a recovery makes of this node: it ends, to begin anew.
     pub(super) recoveries: mpsc::Sender<Part>,
@@ -101,6 +102,7 @@ impl Admin {
             (Ok(()), Ok(Ok(mut status))) => {
                 status.transport = self.carrier.seen();
                 status.rungs = self.rungs.borrow().clone();
+                status.vendor.clone_from(&self.vendor);
                 Answer::Status(status)
             }
             (Ok(()) | Err(_), _) => unavailable("the agent is busy".into()),

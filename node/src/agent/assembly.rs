@@ -87,6 +87,8 @@ pub(super) struct Parts<D, P> {
     pub(super) driver: DriverHandle,
     pub(super) prober: P,
     pub(super) rungs: watch::Receiver<Vec<RungSeen>>,
+    /// The system vendor in the DMI data of this machine.
+    pub(super) vendor: String,
     pub(super) chronicle: Chronicle,
 }
 
@@ -214,6 +216,7 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
         events: event_sender.clone(),
         genesis: parts.genesis,
         rungs: parts.rungs,
+        vendor: parts.vendor,
         chronicle: chronicle.clone(),
         recoveries: recovery_sender,
     };

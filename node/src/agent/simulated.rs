@@ -196,6 +196,7 @@ impl Agent {
             driver,
             prober: health,
             rungs,
+            vendor: String::new(),
         })?;
         let (mut tasks, worker) = run(agent, host.me, host.witness);
         tasks.spawn(watch_traffic(host.traffic, traffic_events));

@@ -175,6 +175,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         driver: drives.clone(),
         prober: services,
         rungs,
+        vendor: vendor(),
         chronicle: chronicle.clone(),
     })?;
     owner_sender.send((agent.owner, agent.inlets)).map_err(|_| AgentError::Ended("the lease thread"))?;
@@ -449,6 +450,11 @@ fn missing_right(uplink: &str) -> Option<String> {
              AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW"
         )
     })
+}
+
+fn vendor() -> String {
+    let vendor = std::fs::read_to_string("/sys/class/dmi/id/sys_vendor").unwrap_or_default();
+    stead_proto::roster::bounded_text(vendor.trim())
 }
 
 /// The lease gate, for whoever asks how this node stands.

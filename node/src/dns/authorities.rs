@@ -20,6 +20,14 @@ const WITHIN: Duration = Duration::from_millis(1_000);
 const RESOLVERS: &str = "/etc/resolv.conf";
 const RESOLVERS_MAX: usize = 3;
 const SERVERS_MAX: usize = 16;
+/// A part of the names of its name servers, and the service.
+const SERVICE_BY_NAME: [(&str, &str); 5] = [
+    (".ns.cloudflare.com", "cloudflare"),
+    (".digitalocean.com", "digitalocean"),
+    (".ns.hetzner.", "hetzner"),
+    (".awsdns-", "route53"),
+    (".vultr.com", "vultr"),
+];
 
 /// The name servers of one zone, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,6 +74,22 @@ impl Authorities {
         Err(format!("the name servers of {zone} are not known: {why}"))
     }
 
+    /// The service that they belong to, if their names show it.
+    pub(super) fn service(&self) -> Option<&'static str> {
+        let known = SERVICE_BY_NAME
+            .iter()
+            .find(|(part, _)| self.0.keys().all(|name| name.to_ascii_lowercase().contains(part)));
+        known.map(|(_, service)| *service)
+    }
+
+    /// Whether the zone publishes DNSSEC keys, by the first one that answers.
+    pub(super) fn is_signed(&self, zone: &str) -> bool {
+        let Ok(zone) = wire::host(zone) else { return false };
+        let question = wire::question(&zone, Rtype::DNSKEY, false);
+        let ask = |address: &IpAddr| wire::ask(SocketAddr::new(*address, wire::PORT), &question, WITHIN).ok();
+        self.0.values().flatten().find_map(ask).is_some_and(|reply| reply.header_counts().ancount() > 0)
+    }
+
     /// Those that run at one of these addresses.
     pub(super) fn on(&self, servers: &BTreeSet<IpAddr>) -> impl Iterator<Item = (&str, IpAddr)> {
         let all =
@@ -74,7 +98,10 @@ impl Authorities {
     }
 
     /// What the first one that answers returns for `host`; nothing if none does.
-    pub(super) fn look(&self, host: &str) -> Result<Option<Records>, String> {
+    ///
+    /// # Errors
+    /// If `host` is not a name, or is a CNAME.
+    pub fn look(&self, host: &str) -> Result<Option<Records>, String> {
         let name = wire::host(host)?;
         for address in self.0.values().flatten() {
             let ask = |kind| {
@@ -148,4 +175,17 @@ fn returned(addresses: &BTreeSet<IpAddr>, host: &Host) -> Option<BTreeSet<IpAddr
         };
         Some(ask(Rtype::A)?.into_iter().chain(ask(Rtype::AAAA)?).collect())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_is_recognised_only_if_all_name_servers_are_its_own() {
+        let service =
+            |names: [&str; 2]| Authorities(names.map(|name| (name.into(), BTreeSet::new())).into()).service();
+        assert_eq!(service(["ns-1.awsdns-07.org", "NS-2.AWSDNS-11.co.uk"]), Some("route53"));
+        assert_eq!(service(["ada.ns.cloudflare.com", "ns1.example.org"]), None);
+    }
 }

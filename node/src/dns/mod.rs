@@ -21,7 +21,7 @@ mod wire;
 pub use crate::api::{Failure, is_safe};
 pub use authorities::{Authorities, Behind};
 pub(crate) use cloudflare::URL as CLOUDFLARE_URL;
-pub use survey::survey;
+pub use survey::{Findings, inspect, survey};
 pub use tiebreaker::swap;
 
 use std::fmt::Debug;

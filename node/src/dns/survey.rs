@@ -10,17 +10,36 @@ use stead_proto::plan::Epoch;
 use stead_proto::time::Span;
 
 use super::authorities::Authorities;
-use super::open;
+use super::{SERVICES, open};
 
-/// A sentence for each thing, with what to do. `servers` are the addresses of all that may hold the endpoint. Where the token's file is on
-/// this machine, the service is asked with it; otherwise only the name servers are.
+/// What a check found, a sentence each.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// What keeps the site from moving, with the remedy.
+    pub warnings: Vec<String>,
+    /// What is good to know.
+    pub notes: Vec<String>,
+}
+
+/// The warnings of [`inspect`].
 #[must_use]
 pub fn survey(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Vec<String> {
-    let mut found = Vec::new();
+    inspect(dns, host, servers).warnings
+}
+
+/// `servers` are the addresses of all that may hold the endpoint. Where the token's file is on
+/// this machine, the service is asked with it; otherwise only the name servers are.
+#[must_use]
+pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
+    let (mut found, mut notes) = (Vec::new(), Vec::new());
     if Path::new(&dns.token_file).exists() {
-        let asked = open(dns, host).and_then(|mut service| Ok((service.read()?, service.may_change())));
+        let asked = open(dns, host)
+            .and_then(|mut service| Ok((service.read()?, service.may_change(), service.is_proxied())));
         match asked {
-            Ok((records, may_change)) => {
+            Ok((records, may_change, is_proxied)) => {
+                notes.extend(is_proxied.then(|| {
+                    format!("{host} is behind the service's proxy: visitors follow a move whatever the TTL")
+                }));
                 found.extend(stranger(&records, servers));
                 found.extend(may_change.err().map(|failure| failure.to_string()));
             }
@@ -31,9 +50,21 @@ pub fn survey(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Vec<String> 
         Ok(authorities) => authorities,
         Err(why) => {
             found.push(why);
-            return found;
+            return Findings { warnings: found, notes };
         }
     };
+    // With `server`, the name servers may be secondaries of a hidden primary.
+    let is_comparable = dns.server.is_none() && SERVICES.iter().any(|(own, _)| *own == dns.service);
+    if let Some(service) = authorities.service().filter(|service| is_comparable && *service != dns.service) {
+        found.push(format!(
+            "the name servers of {} are those of {service}: write service = \"{service}\"",
+            dns.zone
+        ));
+    }
+    // Hosted services sign changes by themselves.
+    if dns.service == "rfc2136" && authorities.is_signed(&dns.zone) {
+        notes.push(format!("{} uses DNSSEC: its primary has to sign updates itself, or resolvers will reject the new address", dns.zone));
+    }
     found.extend(authorities.on(servers).map(|(name, address)| {
         format!(
             "the name server {name} of the zone {} runs on one of your servers ({address}): if that one dies, fewer visitors find the others. \
@@ -65,7 +96,7 @@ pub fn survey(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Vec<String> 
         Err(why) => found.push(why),
     }
     found.dedup();
-    found
+    Findings { warnings: found, notes }
 }
 
 /// An address at the name that is none of the servers, if these are known.

@@ -101,6 +101,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 4, to: "FloatingIp", name: "region" },
     Added { version: 4, to: "FencePolicy", name: "steps" },
     Added { version: 4, to: "FencePolicy", name: "by" },
+    Added { version: 4, to: "Status", name: "vendor" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -8,7 +8,7 @@ use crate::liveness;
 use alloc::{string::String, vec::Vec};
 
 impl Mesh {
-    /// The answer to `stead status`, but for the transport and the kernel, of which the core knows nothing.
+    /// The answer to `stead status`, but for the transport, the kernel and the vendor, of which the core knows nothing.
     #[must_use]
     pub fn status(&self, now: Now, version: &str) -> Status {
         Status {
@@ -27,6 +27,7 @@ impl Mesh {
             evidence: self.judging.evidence(),
             recipients: self.recipients(now.at),
             readable: self.upgrading.readable(),
+            vendor: String::new(),
         }
     }
 

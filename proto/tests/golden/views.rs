@@ -155,6 +155,7 @@ fn status() -> Status {
         evidence: reports::signed(),
         recipients: notify::seen(),
         readable: BTreeMap::new(),
+        vendor: String::new(),
     }
 }
 
@@ -221,6 +222,11 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add("admin::Status", status(), ADMIN_FRAME_BYTES_MAX);
     let readable = BTreeMap::from([(NodeId(300), MeshVersion(2))]);
     samples.add("admin::Status::of version 2", Status { readable, ..status() }, ADMIN_FRAME_BYTES_MAX);
+    samples.add(
+        "admin::Status::of version 4",
+        Status { vendor: "Hetzner".into(), ..status() },
+        ADMIN_FRAME_BYTES_MAX,
+    );
     for (word, liveness) in reports::liveness() {
         samples.add(&format!("admin::PeerStatus::{word}"), peer(liveness), ADMIN_FRAME_BYTES_MAX);
     }

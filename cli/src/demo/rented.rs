@@ -1,0 +1,113 @@
+//! The last scene of the demo: three rented servers in three networks, a domain, and a visitor whose resolver has a cache.
+//!
+//! **Invariant.** The resolver asks just before each fault, so the outage is the longest that the TTL allows.
+
+use std::io::{Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::time::Duration;
+
+use anyhow::anyhow;
+use base64ct::{Base64, Encoding as _};
+use stead_deploy::lab::{Place, Shape, now};
+use stead_node::dns::Authorities;
+use stead_proto::dns::{self, Dns};
+use stead_proto::site::Driver;
+use stead_proto::time::{Instant, Span};
+
+use super::acts::{Act, all_take_part};
+use super::name_server::{self, KEY_NAME, TTL_S};
+use super::stage::{Cast, SITE_PORT, Stage};
+use super::timeline::{Played, Timeline};
+
+const SERVERS: u8 = 3;
+const ZONE: &str = "example.org";
+const HOST: &str = "www.example.org";
+const SECRET: &[u8] = b"only the lab of this demo uses it";
+const PATIENCE: Duration = Duration::from_secs(30);
+const ANSWER_WITHIN: Duration = Duration::from_millis(200);
+
+pub(super) fn play(cast: &Cast, timeline: &mut Timeline) -> anyhow::Result<()> {
+    timeline.say(&format!(
+        "now {SERVERS} servers at {SERVERS} providers, and a name server for {HOST} with a TTL of {TTL_S} s"
+    ));
+    let (mut stage, authorities) = raise(cast)?;
+    let lost = fault(Act::RentedServerLost, &mut stage, &authorities, timeline, Stage::lose_host)?;
+    stage.return_host(lost)?;
+    timeline.say("it comes back");
+    fault(Act::ProviderLost, &mut stage, &authorities, timeline, |stage, i| stage.cut_off(i, true)).map(drop)
+}
+
+fn raise(cast: &Cast) -> anyhow::Result<(Stage, Authorities)> {
+    let cast = Cast { nodes: SERVERS, directory: cast.directory.join("rented"), ..cast.clone() };
+    std::fs::create_dir(&cast.directory)?;
+    let mut stage = Stage::raise_in(Shape::of(SERVERS + 1).routed(), &cast)?;
+    let (place, key) = (Place::Node(SERVERS), cast.directory.join("dns.key"));
+    let at = stage.lab.ip4(place);
+    name_server::start(stage.lab.namespace(place)?, at, SECRET)?;
+    std::fs::write(&key, format!("hmac-sha256:{KEY_NAME}:{}", Base64::encode_string(SECRET)))?;
+    let (token_file, server) = (key.display().to_string(), Some(at.to_string()));
+    let records = Dns { service: "rfc2136".into(), zone: ZONE.into(), ttl_s: TTL_S, token_file, server };
+    let authorities = stage.lab.namespace(Place::Visitor)?.run(|| Authorities::find(&records))?;
+    stage.change_site(|site| {
+        for spec in site.endpoints.values_mut() {
+            (spec.host, spec.address, spec.driver) =
+                (Some(HOST.into()), dns::stand_in(HOST), Driver::Dns(records.clone()));
+        }
+    })?;
+    Ok((stage, authorities.map_err(|why| anyhow!(why))?))
+}
+
+/// Strikes the server that the name points to, and returns it once the visitor is answered again.
+fn fault(
+    act: Act,
+    stage: &mut Stage,
+    authorities: &Authorities,
+    timeline: &mut Timeline,
+    strike: fn(&mut Stage, usize) -> anyhow::Result<()>,
+) -> anyhow::Result<usize> {
+    stage.until("every server has joined", PATIENCE, all_take_part)?;
+    timeline.curtain(act)?;
+    let mut cache = None;
+    let from =
+        stage.until("the visitor is answered", PATIENCE, |stage| visit(stage, authorities, &mut cache))?;
+    let (begin, old) = (now(), cache.map(|(address, _)| address));
+    strike(stage, from)?;
+    let (new, _) = stage.until("the name follows", PATIENCE, |stage| {
+        resolve(stage, authorities).filter(|(address, _)| Some(*address) != old)
+    })?;
+    timeline.say(&format!(
+        "  ├ after {} ms the name points to {new}; the visitor's resolver still has the old address",
+        now().since(begin).as_ms()
+    ));
+    let to = stage
+        .until("the visitor is answered again", PATIENCE, |stage| visit(stage, authorities, &mut cache))?;
+    let (who, to) = (stage.player(from)?.name.to_string(), stage.player(to)?.name.to_string());
+    timeline.played(Played {
+        act,
+        from: who.clone(),
+        who,
+        to,
+        outage: Some(now().since(begin)),
+        goal: act.goal(),
+    });
+    Ok(from)
+}
+
+/// The address that the name server returns, and until when a resolver may keep it.
+fn resolve(stage: &Stage, authorities: &Authorities) -> Option<(IpAddr, Instant)> {
+    let records = stage.lab.namespace(Place::Visitor).ok()?.run(|| authorities.look(HOST)).ok()?.ok()??;
+    Some((*records.addresses.first()?, now().after(Span::from_ms(1_000 * u64::from(records.ttl_s)))))
+}
+
+/// Requests the page by name; returns the server that delivered it.
+fn visit(stage: &Stage, authorities: &Authorities, cache: &mut Option<(IpAddr, Instant)>) -> Option<usize> {
+    *cache = cache.filter(|(_, until)| now() < *until).or_else(|| resolve(stage, authorities));
+    let (address, _) = (*cache)?;
+    let connect = || TcpStream::connect_timeout(&SocketAddr::new(address, SITE_PORT), ANSWER_WITHIN);
+    let mut stream = stage.lab.namespace(Place::Visitor).ok()?.run(connect).ok()?.ok()?;
+    stream.set_read_timeout(Some(ANSWER_WITHIN)).ok()?;
+    stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;
+    let mut status = [0; "HTTP/1.1 200".len()];
+    stream.read_exact(&mut status).ok().filter(|()| status.ends_with(b"200"))?;
+    stage.players.iter().position(|player| stage.lab.address(stage.family, player.place) == address)
+}

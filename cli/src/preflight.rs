@@ -1,0 +1,142 @@
+//! Checks a site against its providers and DNS services, for `deploy`, `init` and `apply --check`.
+//!
+//! **Invariant.** Nothing is changed, and a token that could not be tested is named as untested.
+
+mod advice;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, ToSocketAddrs as _};
+use std::path::Path;
+
+use stead_node::dns::{self, Findings};
+use stead_node::{fence, floating};
+use stead_proto::fence::FencePolicy;
+use stead_proto::id::Name;
+use stead_proto::roster::Role;
+use stead_proto::site::{Driver, EndpointSpec, Site};
+
+use crate::output::note;
+
+/// A server of the mesh, or of the one to be.
+#[derive(Clone, Debug)]
+pub(crate) struct Server {
+    pub(crate) name: Name,
+    pub(crate) role: Role,
+    /// Each an IP address or a host name, with or without a port.
+    pub(crate) addresses: Vec<String>,
+    /// The system vendor in its DMI data; empty if that is not known.
+    pub(crate) vendor: String,
+}
+
+/// Checks the site that was read from `file`. Blocks; endpoints are checked side by side.
+pub(crate) fn check(site: &Site, file: &Path, servers: &[Server]) -> Findings {
+    let mut all = advice::for_site(site, servers);
+    std::thread::scope(|scope| {
+        let endpoints = site
+            .endpoints
+            .iter()
+            .map(|(name, spec)| (format!("endpoint {name}"), scope.spawn(|| endpoint(spec, file, servers))));
+        let fence =
+            site.fence.iter().map(|policy| ("fence".into(), scope.spawn(|| fencing(policy, file, servers))));
+        for (part, running) in endpoints.chain(fence).collect::<Vec<_>>() {
+            let found = running.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            all.warnings.extend(found.warnings.iter().map(|text| format!("{part}: {text}")));
+            all.notes.extend(found.notes.iter().map(|text| format!("{part}: {text}")));
+        }
+    });
+    all
+}
+
+/// [`check`] from async code, with a progress line.
+pub(crate) async fn check_with_progress(site: &Site, file: &Path, servers: Vec<Server>) -> Findings {
+    let (site, file) = (site.clone(), file.to_owned());
+    let checking = tokio::task::spawn_blocking(move || check(&site, &file, &servers));
+    let checked = crate::progress::during("asking DNS services and providers", checking).await;
+    checked.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+/// Prints findings beside the result of a command that goes on.
+pub(crate) fn print(findings: &Findings) {
+    findings.warnings.iter().for_each(|text| note(&format!("warning: {text}")));
+    findings.notes.iter().for_each(|text| note(&format!("note: {text}")));
+}
+
+fn endpoint(spec: &EndpointSpec, file: &Path, servers: &[Server]) -> Findings {
+    let mut found = Findings::default();
+    if matches!(spec.driver, Driver::Vip | Driver::Exec(_)) {
+        return found;
+    }
+    let serving = resolve(servers.iter().filter(|server| server.role.serves()));
+    if let Driver::FloatingIp(floating) = &spec.driver {
+        let mut floating = floating.clone();
+        if locate(&mut floating.token_file, file, &mut found) && serving.is_empty() {
+            found.notes.push("the floating IP was not tested, because no server is known yet: `stead deploy --check` does that".into());
+        }
+        found.warnings.extend(floating::survey(&floating, spec.address, &serving));
+        found.notes.extend(advice::reach_of(&floating.service));
+    }
+    if let Some((records, host)) = spec.domain() {
+        let mut records = records.clone();
+        locate(&mut records.token_file, file, &mut found);
+        // The name may point to the floating IP already.
+        let addresses = serving.values().flatten().flat_map(|address| [*address, spec.address]).collect();
+        let Findings { warnings, notes } = dns::inspect(&records, host, &addresses);
+        found.warnings.extend(warnings);
+        found.notes.extend(advice::reach_of(&records.service).into_iter().chain(notes));
+    }
+    found
+}
+
+fn fencing(policy: &FencePolicy, file: &Path, servers: &[Server]) -> Findings {
+    let mut found = Findings::default();
+    let learners = servers.iter().filter(|server| policy.by.contains(&server.name) && !server.role.votes());
+    found.warnings.extend(
+        learners
+            .map(|server| format!("{} has no vote, so it never fences: let `by` name a voter", server.name)),
+    );
+    let mut steps = policy.steps.clone();
+    steps.retain_mut(|step| locate(&mut step.token_file, file, &mut found));
+    if !steps.is_empty() && steps.len() == policy.steps.len() {
+        found.warnings.extend(fence::survey(&steps, &policy.by, &resolve(servers.iter())));
+    }
+    found
+}
+
+/// Finds a token on this machine: at its path on the servers, or beside the site file. Returns whether it is there.
+fn locate(token_file: &mut String, site_file: &Path, found: &mut Findings) -> bool {
+    let on_servers = Path::new(token_file);
+    let beside = site_file.with_file_name(on_servers.file_name().unwrap_or_default());
+    let Some(here) = [on_servers, &beside].into_iter().find(|path| path.is_file()) else {
+        found
+            .notes
+            .push(format!("the token was not tested: save a copy as {} to have it tested", beside.display()));
+        return false;
+    };
+    *token_file = here.display().to_string();
+    true
+}
+
+fn resolve<'a>(servers: impl Iterator<Item = &'a Server>) -> BTreeMap<Name, BTreeSet<IpAddr>> {
+    let of = |address: &String| {
+        let found = address.to_socket_addrs().or_else(|_| (address.as_str(), 0).to_socket_addrs());
+        found.into_iter().flatten().map(|at| at.ip().to_canonical())
+    };
+    servers.map(|server| (server.name.clone(), server.addresses.iter().flat_map(of).collect())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_found_beside_the_site_file_or_named_as_untested() {
+        let directory = tempfile::tempdir().unwrap();
+        let [site, copy] = ["site.toml", "dns.token"].map(|name| directory.path().join(name));
+        let (mut token_file, mut found) = ("/nowhere/dns.token".to_owned(), Findings::default());
+        assert!(!locate(&mut token_file, &site, &mut found));
+        assert!(found.notes.concat().contains(copy.to_str().unwrap()), "{found:?}");
+        std::fs::write(&copy, "secret").unwrap();
+        assert!(locate(&mut token_file, &site, &mut found));
+        assert_eq!((Path::new(&token_file), found.notes.len()), (copy.as_path(), 1));
+    }
+}

@@ -1,0 +1,122 @@
+//! Which driver fits the providers of the servers, and what its token can do besides. Pure.
+
+use std::collections::BTreeSet;
+
+use stead_node::dns::Findings;
+use stead_node::floating::REGIONS;
+use stead_proto::dns::CONDITIONAL;
+use stead_proto::site::{Driver, Site};
+
+use super::Server;
+
+/// The system vendor in the DMI data of a provider's virtual servers, and its `service`.
+const VENDORS: [(&str, &str); 5] = [
+    ("Amazon EC2", "aws"),
+    ("DigitalOcean", "digitalocean"),
+    ("Hetzner", "hetzner"),
+    ("Scaleway", "scaleway"),
+    ("Vultr", "vultr"),
+];
+
+pub(super) fn for_site(site: &Site, servers: &[Server]) -> Findings {
+    let serving = || servers.iter().filter(|server| server.role.serves());
+    let known = || serving().filter_map(|server| Some((server, service_of(server)?)));
+    let proposal = proposal(&serving().map(service_of).collect());
+    let mut found = Findings::default();
+    for (name, spec) in &site.endpoints {
+        let unreached = known().find(|(_, service)| match &spec.driver {
+            Driver::Vip => true,
+            // Dedicated servers may name Hetzner as their vendor, too.
+            Driver::FloatingIp(floating) => floating.dns.is_none() && !floating.service.starts_with(service),
+            Driver::Dns(_) | Driver::Exec(_) => false,
+        });
+        found.warnings.extend(unreached.map(|(server, _)| {
+            format!(
+                "endpoint {name}: {} runs at {}, which will probably not route {} to it. Use {proposal}",
+                server.name, server.vendor, spec.address
+            )
+        }));
+    }
+    if site.endpoints.is_empty() && known().next().is_some() {
+        found.notes.push(format!("to move a site between these servers, give its endpoint {proposal}"));
+    }
+    if servers.iter().filter(|server| server.role.votes()).count() == 2 && site.charter.tiebreaker.is_none() {
+        let mut domains = site.endpoints.iter().filter_map(|(name, spec)| Some((name, spec.domain()?.0)));
+        found.notes.extend(domains.find(|(_, dns)| CONDITIONAL.contains(&dns.service.as_str())).map(|(name, _)| {
+            format!(
+                "two voters do not survive the loss of the serving one. Add a witness (takeover within 1 s), or write \
+                 tiebreaker = \"{name}\" under [charter] (about 6 s)"
+            )
+        }));
+    }
+    found
+}
+
+/// What an intruder can do with the token that lies on each server.
+pub(super) fn reach_of(service: &str) -> Option<String> {
+    let reach = match service {
+        "cloudflare" => "change every record of the zone, those for mail included",
+        "digitalocean" => "change every domain or reserved IP of the team, as far as its scopes go",
+        "hetzner" | "scaleway" => "delete every server of its project",
+        "hetzner-robot" | "vultr" => "do everything with every server of the account",
+        "aws" | "ovh" | "rfc2136" | "route53" => "do all that its policy allows: limit that to this endpoint",
+        _ => return None,
+    };
+    Some(format!("an intruder on a server gets the {service} token, which can {reach}"))
+}
+
+fn service_of(server: &Server) -> Option<&'static str> {
+    VENDORS.iter().find(|(vendor, _)| *vendor == server.vendor).map(|(_, service)| *service)
+}
+
+fn proposal(services: &BTreeSet<Option<&str>>) -> String {
+    let (1, Some(Some(service))) = (services.len(), services.first()) else {
+        return "`dns`, which works across providers".into();
+    };
+    let region =
+        if REGIONS.iter().any(|(provider, _)| provider == service) { ", region = \"…\"" } else { "" };
+    format!(
+        "floating-ip = {{ service = \"{service}\"{region}, token_file = \"/etc/stead/{service}.token\" }}, or `dns`"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::site_file::SiteFile;
+    use stead_proto::roster::Role;
+
+    const VIP: &str = "[endpoint.www]\naddress = '203.0.113.10'\nports = [80]\n";
+
+    fn advice(site: &str, vendors: [&str; 2]) -> String {
+        let server = |(name, vendor): (&str, &str)| Server {
+            name: name.parse().unwrap(),
+            role: Role::Voter,
+            addresses: Vec::new(),
+            vendor: vendor.into(),
+        };
+        let servers: Vec<Server> = ["a", "b"].into_iter().zip(vendors).map(server).collect();
+        let found = for_site(&SiteFile::parse("site.toml", site).unwrap().site, &servers);
+        [found.warnings, found.notes].concat().concat()
+    }
+
+    #[test]
+    fn the_driver_that_fits_the_providers_is_proposed() {
+        assert_eq!(advice(VIP, ["QEMU", ""]), "");
+        assert!(
+            advice(VIP, ["Hetzner", "Hetzner"]).contains("floating-ip = { service = \"hetzner\", token_file")
+        );
+        assert!(advice("", ["Amazon EC2", "Amazon EC2"]).contains("service = \"aws\", region"));
+        let floating = format!("{VIP}floating-ip = {{ service = 'hetzner', token_file = '/t' }}");
+        assert_eq!(advice(&floating, ["Hetzner", "Hetzner"]), "");
+        let mixed = advice(&floating, ["Hetzner", "Vultr"]);
+        assert!(mixed.contains("b runs at Vultr") && mixed.contains("across providers"), "{mixed}");
+    }
+
+    #[test]
+    fn two_voters_hear_of_the_tiebreaker_until_they_have_one() {
+        let site = include_str!("../../../deploy/examples/domain.toml");
+        assert!(advice(site, ["", ""]).contains("tiebreaker = \"www\""));
+        assert_eq!(advice(&format!("{site}[charter]\ntiebreaker = 'www'"), ["", ""]), "");
+    }
+}
