@@ -7,7 +7,6 @@
 //! **Invariant.** Nothing is called agreed that less than a majority of the voters has said, and who votes
 //! is read from the configuration that most of the answering nodes share, not from any single one.
 
-use crate::ask::Answers;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::admin::{EndpointStatus, Status};
@@ -267,6 +266,29 @@ fn opinion(status: &Status, basis: &Status, leader: Option<NodeId>) -> Opinion {
         return Opinion::Behind(common.applied - own.applied);
     }
     Opinion::Agrees
+}
+
+/// What one node answered, or why it did not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Heard {
+    /// What people call it.
+    pub name: Name,
+    /// What it sees, or a sentence.
+    pub answer: Result<Box<Status>, String>,
+    /// The node that passed question and answer on, if it was not reached directly.
+    pub via: Option<Name>,
+}
+
+/// What all nodes answered.
+pub type Answers = BTreeMap<NodeId, Heard>;
+
+/// What people call a node.
+pub(crate) fn node_name(agreement: &Agreement<'_>, node: NodeId) -> String {
+    match (agreement.state(), agreement.answers.get(&node)) {
+        (Some(state), _) if state.members.contains_key(&node) => state.name_of(node),
+        (_, Some(heard)) => heard.name.to_string(),
+        (_, None) => node.to_string(),
+    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@ mod link;
 pub(crate) use link::{Link, LinkError};
 
 use crate::agreement::Agreement;
-use crate::context::{Contact, Context};
+pub use crate::agreement::{Answers, Heard};
+use crate::context::{Contact, Context, contact_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,20 +38,6 @@ pub enum Way {
     /// By the socket of the agent on this machine.
     Socket(PathBuf),
 }
-
-/// What one node answered, or why it did not.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
-    /// What people call it.
-    pub name: Name,
-    /// What it sees, or a sentence.
-    pub answer: Result<Box<Status>, String>,
-    /// The node that passed question and answer on, if it was not reached directly.
-    pub via: Option<Name>,
-}
-
-/// What all nodes answered.
-pub type Answers = BTreeMap<NodeId, Heard>;
 
 /// Asks everybody. Takes at most `deadline`.
 pub async fn everybody(way: &Way, deadline: Duration) -> Answers {
@@ -217,16 +204,6 @@ pub(crate) fn roster(answers: &Answers) -> BTreeMap<NodeId, Member> {
     states.sort_by_key(|state| state.applied);
     // The newest word on each node wins.
     states.into_iter().flat_map(|state| state.members.clone()).collect()
-}
-
-/// How to reach a member of the roster.
-pub(crate) fn contact_of(member: &Member) -> Contact {
-    Contact {
-        name: member.name.clone(),
-        id: member.id,
-        key: member.key,
-        addresses: member.addresses.iter().map(ToString::to_string).collect(),
-    }
 }
 
 #[cfg(test)]

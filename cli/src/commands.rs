@@ -18,6 +18,7 @@ mod orders;
 mod pages;
 mod recover;
 mod report;
+mod server;
 mod session;
 mod site;
 mod syn;

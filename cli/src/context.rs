@@ -174,7 +174,7 @@ impl Context {
         let contact = |member: &Member| {
             let known = self.nodes.iter().find(|contact| contact.id == member.id).cloned();
             known.unwrap_or_else(|| {
-                let mut contact = crate::ask::contact_of(member);
+                let mut contact = contact_of(member);
                 if let Some((_, address)) = newcomer.filter(|(id, _)| *id == member.id) {
                     contact.addresses = vec![address.into()];
                 }
@@ -256,6 +256,16 @@ fn contact(value: &Value<'_>) -> Option<Contact> {
     table.finish();
     let id = NodeId(u64::try_from(id?).ok()?);
     Some(Contact { name: name?, id, key: key?, addresses: addresses? })
+}
+
+/// How to reach a member of the roster.
+pub(crate) fn contact_of(member: &Member) -> Contact {
+    Contact {
+        name: member.name.clone(),
+        id: member.id,
+        key: member.key,
+        addresses: member.addresses.iter().map(ToString::to_string).collect(),
+    }
 }
 
 #[cfg(test)]

@@ -554,3 +554,12 @@ pub struct FileProblem {
     /// What is wrong and what to write.
     pub text: String,
 }
+
+/// The word for how a mesh is.
+pub(crate) const fn health_word(health: Health) -> &'static str {
+    match health {
+        Health::Ok => "ok",
+        Health::Degraded => "degraded",
+        Health::NoQuorum => "no quorum",
+    }
+}

@@ -16,6 +16,7 @@ pub mod document;
 pub mod exit;
 pub mod init;
 pub mod json;
+mod releases;
 pub mod site_file;
 
 mod commands;

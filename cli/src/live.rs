@@ -18,7 +18,7 @@ pub(crate) use draw::draw;
 pub(crate) use keys::Key;
 pub(crate) use scene::Asked;
 
-use crate::ask::Answers;
+use crate::agreement::Answers;
 use crate::render::Paint;
 use crate::view::Traces;
 use keys::Step;

@@ -22,9 +22,7 @@ pub(crate) use cases::{cases, evidence};
 pub(crate) use doctor::doctor;
 pub(crate) use drill::drill;
 pub(crate) use foresight::what_if;
-pub(crate) use mesh::{
-    endpoints, health_word, incident, incidents, node_role, node_state, nodes, services, status,
-};
+pub(crate) use mesh::{endpoints, incident, incidents, node_role, node_state, nodes, services, status};
 pub(crate) use operators::operators;
 pub(crate) use order::{admitted, checked, deployed, done, made, wiped};
 pub(crate) use paint::{Paint, Tone, tone};
@@ -39,7 +37,7 @@ pub(crate) use why::why;
 mod tests {
     use super::*;
     use crate::agreement::Agreement;
-    use crate::ask::{Answers, Heard};
+    use crate::agreement::{Answers, Heard};
     use crate::json::{Admitted, Document, Done, Incidents, Made, MadeNode, Nodes, Services};
     use crate::{sample, view};
     use stead_proto::id::NodeId;

@@ -1,7 +1,8 @@
 //! Hand-made answers of a mesh of three, for the tests of comparing and rendering.
 #![allow(clippy::as_conversions)]
 
-use crate::ask::{Answers, Heard, Way};
+use crate::agreement::{Answers, Heard};
+use crate::ask::Way;
 use crate::site_file::SiteFile;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -4,9 +4,9 @@
 //! number, which only this order has. The same signed order may be given to any number of nodes, since that number counts
 //! once. One that was overtaken by a later order of the same key can never be carried out any more, and is signed anew.
 
-use crate::agreement::Agreement;
-use crate::ask::{self, Answers, Link, Way, everybody, roster};
-use crate::view;
+use crate::agreement::{Agreement, Answers};
+use crate::ask::{self, Link, Way, everybody, roster};
+use crate::releases;
 use std::cmp::Ordering::{Equal, Greater, Less};
 use std::ops::RangeBounds;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -239,7 +239,7 @@ fn check_version(signed: &Signed<Order>, answers: &Answers) -> Result<(), Submit
         return Ok(());
     }
     let needed = MeshVersion::of(signed.bytes());
-    let waits_for = match view::mesh_version_waits_for(&agreement) {
+    let waits_for = match releases::waits_for(&agreement) {
         none if none.is_empty() => "upgrade the servers (`stead deploy --upgrade`)".into(),
         reasons => reasons.join(", "),
     };

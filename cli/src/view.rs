@@ -3,6 +3,7 @@
 //! **Invariant.** Pure: the same answers give the same view.
 
 mod advice;
+mod candidates;
 mod cases;
 mod doctor;
 mod drill;
@@ -13,13 +14,13 @@ mod incident;
 mod node;
 mod recipients;
 mod recovery;
-mod releases;
 mod service;
 mod traces;
 mod traffic;
 mod transport;
 mod why;
 
+pub(crate) use candidates::unfit;
 pub(crate) use cases::cases;
 pub(crate) use doctor::doctor;
 pub(crate) use drill::{Drilled, drilled};
@@ -29,14 +30,12 @@ pub(crate) use foresight::what_if;
 pub(crate) use incident::{incident, incidents};
 pub(crate) use recipients::recipients;
 pub(crate) use recovery::{Proposal, check_is_needed as check_recovery_is_needed, proposal as recovery};
-pub(crate) use releases::waits_for as mesh_version_waits_for;
 pub(crate) use traces::{SAMPLES_MAX, Trace, Traces};
 pub(crate) use traffic::{moods, syn};
-pub(crate) use why::{unfit, why};
+pub(crate) use why::why;
 
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, node_name};
 use crate::json::{Endpoint, Health, Mesh, Node, Service};
-use stead_proto::id::NodeId;
 
 /// The mesh as a whole.
 pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
@@ -56,7 +55,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         site_version: state.map(|state| state.site_version),
         applied: state.map(|state| state.applied),
         mesh_version: state.map(|state| state.version.0),
-        mesh_version_waits_for: mesh_version_waits_for(agreement),
+        mesh_version_waits_for: crate::releases::waits_for(agreement),
         nodes,
         endpoints,
         services,
@@ -83,13 +82,4 @@ pub(crate) fn endpoints(agreement: &Agreement<'_>) -> Vec<Endpoint> {
 pub(crate) fn services(agreement: &Agreement<'_>) -> Vec<Service> {
     let services = agreement.state().into_iter().flat_map(|state| state.site.services.values());
     services.map(|service| service::service(agreement, service)).collect()
-}
-
-/// What people call a node.
-fn node_name(agreement: &Agreement<'_>, node: NodeId) -> String {
-    match (agreement.state(), agreement.answers.get(&node)) {
-        (Some(state), _) if state.members.contains_key(&node) => state.name_of(node),
-        (_, Some(heard)) => heard.name.to_string(),
-        (_, None) => node.to_string(),
-    }
 }

@@ -5,7 +5,7 @@
 
 use crate::codec::versions::{FIRST, MeshVersion, is_default};
 use crate::codec::{self, CodecError};
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::history::Series;
 use crate::id::{Name, NodeId};
 use crate::limits::ADMIN_FRAME_BYTES_MAX;
@@ -13,6 +13,7 @@ use crate::liveness::Liveness;
 use crate::notify::RecipientSeen;
 use crate::order::Order;
 use crate::plan::Epoch;
+use crate::reason::Refusal;
 use crate::recovery::{Part, Remains};
 use crate::report::Report;
 use crate::sentences::has_codes;

@@ -17,10 +17,10 @@ use crate::order::Order;
 use crate::outside::HostKey;
 use crate::plan::Seat;
 use crate::readiness::Readiness;
-use crate::reason::Reason;
+pub use crate::reason::Refusal;
 use crate::remark::{Cause, Remark};
 use crate::report::Report;
-use crate::sentences::{has_codes, stored};
+use crate::sentences::stored;
 use crate::sign::Signed;
 use crate::tribunal::Certificate;
 use alloc::{string::String, vec::Vec};
@@ -173,66 +173,6 @@ pub enum Outcome {
     Site(u64),
     /// Nothing changed, and why.
     Refused(Refusal),
-}
-
-/// Why a command changed nothing. A mesh of version 1 stores these words: they never change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
-    /// Not readable by this version.
-    #[error("unreadable command")]
-    Unreadable,
-    /// The signature does not hold.
-    #[error("the signature does not hold")]
-    Signature,
-    /// Signed by nobody whom the mesh knows.
-    #[error("this key belongs to no operator of this mesh")]
-    UnknownOperator,
-    /// The operator may not do that.
-    #[error("this takes the role {needed}, and {name} is {has}: ask an operator with that role")]
-    Role {
-        /// Whose order it was.
-        name: Name,
-        /// The role that he has.
-        has: String,
-        /// The role that it takes.
-        needed: String,
-    },
-    /// Already done, or older than an order that was.
-    #[error("an order with this or a later serial number was carried out already: try again")]
-    Replayed,
-    /// Written against something that has changed since.
-    #[error(
-        "written against version {base}, but version {newest} is the newest: look at the difference and apply again"
-    )]
-    Stale {
-        /// The version it was written against.
-        base: u64,
-        /// The version that there is.
-        newest: u64,
-    },
-    /// The site cannot be served.
-    #[error("{}", .0.join("; "))]
-    Site(Vec<String>),
-    /// Something it names is not there.
-    #[error("there is no {0}")]
-    Unknown(String),
-    /// A rule forbids it.
-    #[error("{0}")]
-    Forbidden(String),
-    /// Any other reason, from version 2 on. In a mesh of version 1 it is one of the three above.
-    #[error(transparent)]
-    Because(#[from] Reason),
-}
-
-impl Refusal {
-    /// As a mesh of `version` stores it, and a reader of that version understands it.
-    #[must_use]
-    pub fn for_version(self, version: MeshVersion) -> Self {
-        if has_codes(version) {
-            return self;
-        }
-        if let Self::Because(reason) = self { reason.in_first_words() } else { self }
-    }
 }
 
 impl Command {

@@ -6,13 +6,13 @@
 //!
 //! **Invariant.** Pure; the state that is asked about does not change. Nobody is counted on who does not report now.
 
-use crate::command::Refusal;
 use crate::config::Confirmation;
 use crate::id::{Name, NodeId};
 use crate::inventory::{Inventory, NodeNow};
 use crate::limits::VOTERS_MAX;
 use crate::liveness::Liveness;
 use crate::planner;
+use crate::reason::Refusal;
 use crate::report::{Reach, Report, ServiceSeen};
 use crate::roster::{Member, Role, Standing};
 use crate::sign::{SecretKey, Signed};

@@ -10,8 +10,8 @@ use crate::codec::{
 use crate::id::{Name, NodeId, PublicKey};
 use crate::limits::{INCIDENT_LINES_MAX, INCIDENTS_MAX, REMARK_BYTES_MAX};
 use crate::remark::Remark;
-use crate::roster::bounded_text;
 use crate::sentences::stored;
+use crate::text::bounded_text;
 use alloc::{collections::BTreeMap, format, string::String, sync::Arc, vec::Vec};
 use core::fmt;
 use serde::{Deserialize, Serialize};

@@ -8,6 +8,7 @@
 //! (DESIGN §11 P3) this node promises nothing, votes for nobody and reports nothing.
 
 mod chains;
+mod check_timer;
 mod chronicle;
 mod confessions;
 mod duties;

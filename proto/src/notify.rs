@@ -6,81 +6,14 @@
 
 use crate::id::{Name, NodeId};
 use crate::incident::{Incident, Matter};
-use crate::limits::{INCIDENTS_MAX, MAILBOXES_MAX, NOTIFY_MAX, NOTIFY_TEXT_BYTES_MAX};
+use crate::limits::INCIDENTS_MAX;
+pub use crate::recipients::{Means, Secret, Security, Style};
 use crate::sign::Statement;
-use crate::site::Complaint;
 use crate::time::Span;
-use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-
-/// A way to somebody.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Means {
-    /// An HTTP request (POST).
-    Webhook {
-        /// Where to; whoever knows it may write there.
-        url: Secret,
-        /// In which form.
-        style: Style,
-    },
-    /// A message by SMTP (RFC 5321).
-    Mail {
-        /// The server that takes it, `host:port`.
-        server: String,
-        /// How the connection is protected.
-        security: Security,
-        /// Who signs in there, and the password.
-        login: Option<(String, Secret)>,
-        /// From whom.
-        from: String,
-        /// To whom.
-        to: Vec<String>,
-    },
-}
-
-/// How a connection to a mail server is protected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Security {
-    /// From the first byte (RFC 8314, port 465).
-    Tls,
-    /// Asked for before anything is said, or nothing is said (RFC 3207, port 587).
-    StartTls,
-    /// Not at all: for a server on the same machine.
-    None,
-}
-
-/// The form of a webhook's request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Style {
-    /// stead's own JSON.
-    Json,
-    /// ntfy: the text, with title and priority as headers.
-    Ntfy,
-    /// Slack and what speaks like it.
-    Slack,
-    /// Discord.
-    Discord,
-    /// Telegram's `sendMessage`, to this chat.
-    Telegram(String),
-}
-
-/// A text that not everybody should read.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Secret {
-    /// In the site itself: every operator reads it, viewers as well.
-    Here(String),
-    /// In this file on each node.
-    File(String),
-}
-
-impl core::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Here(_) => f.write_str("Here(…)"),
-            Self::File(path) => write!(f, "File({path:?})"),
-        }
-    }
-}
 
 /// What of an incident there is to tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -214,112 +147,5 @@ impl Matter {
             | Self::Drill(_)
             | Self::Trial => false,
         }
-    }
-}
-
-/// What is wrong with the recipients of a site.
-pub(crate) fn check(recipients: &BTreeMap<Name, Means>) -> Vec<Complaint> {
-    let mut complaints = Vec::new();
-    if recipients.len() > NOTIFY_MAX {
-        let text = format!("{} recipients; at most {NOTIFY_MAX}", recipients.len());
-        complaints.push(Complaint { key: "notify".into(), text });
-    }
-    for (name, means) in recipients {
-        let mut say = |key: &str, text: String| {
-            complaints.push(Complaint { key: format!("notify.{name}.{key}"), text })
-        };
-        match means {
-            Means::Webhook { url, style } => {
-                check_secret(url, "webhook", &mut say);
-                if let Secret::Here(url) = url
-                    && !(url.starts_with("https://") || url.starts_with("http://"))
-                {
-                    say("webhook", "begin it with https://, or with http:// for a server of your own".into());
-                }
-                if let Style::Telegram(chat) = style {
-                    check_text(chat, "chat", &mut say);
-                }
-            }
-            Means::Mail { server, login, from, to, .. } => {
-                let port = server.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-                if port.is_none_or(|port| port == 0) {
-                    say("server", "write host and port, such as \"smtp.example.org:587\"".into());
-                }
-                check_text(server, "server", &mut say);
-                if let Some((user, password)) = login {
-                    check_text(user, "user", &mut say);
-                    check_secret(password, "password", &mut say);
-                }
-                if to.is_empty() || to.len() > MAILBOXES_MAX {
-                    say("mail", format!("name 1 to {MAILBOXES_MAX} addresses"));
-                }
-                let all = to.iter().map(|to| ("mail", to)).chain([("from", from)]);
-                for (key, address) in all {
-                    check_text(address, key, &mut say);
-                    if !address.contains('@') || address.contains([' ', '<', '>', ',']) {
-                        say(key, format!("{address:?} is no address; write for example \"me@example.org\""));
-                    }
-                }
-            }
-        }
-    }
-    complaints
-}
-
-fn check_secret(secret: &Secret, key: &str, say: &mut impl FnMut(&str, String)) {
-    match secret {
-        Secret::Here(text) => check_text(text, key, say),
-        Secret::File(path) => {
-            let key = format!("{key}_file");
-            check_text(path, &key, say);
-            if !path.starts_with('/') {
-                say(&key, "write an absolute path; the file has to be on every node".into());
-            }
-        }
-    }
-}
-
-fn check_text(text: &str, key: &str, say: &mut impl FnMut(&str, String)) {
-    if text.is_empty() || text.len() > NOTIFY_TEXT_BYTES_MAX || text.chars().any(char::is_control) {
-        say(key, format!("write 1 to {NOTIFY_TEXT_BYTES_MAX} bytes on one line"));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use alloc::string::ToString;
-
-    fn keys(means: Means) -> Vec<String> {
-        let all = BTreeMap::from([("me".parse().unwrap(), means)]);
-        check(&all).into_iter().map(|complaint| complaint.key).collect()
-    }
-
-    #[test]
-    fn what_cannot_be_delivered_is_told_before_it_is_applied() {
-        let hook =
-            |url: &str| keys(Means::Webhook { url: Secret::Here(url.to_string()), style: Style::Ntfy });
-        assert_eq!(hook("https://ntfy.example.org/me"), Vec::<String>::new());
-        assert_eq!(hook("ntfy.example.org/me"), ["notify.me.webhook"]);
-        assert_eq!(hook("https://x\r\nEvil: 1"), ["notify.me.webhook"]);
-        let file = Means::Webhook { url: Secret::File("hook.url".into()), style: Style::Json };
-        assert_eq!(keys(file), ["notify.me.webhook_file"]);
-        let mail = Means::Mail {
-            server: "smtp.example.org".into(),
-            security: Security::StartTls,
-            login: Some((String::new(), Secret::File("/etc/stead/mail".into()))),
-            from: "stead".into(),
-            to: Vec::new(),
-        };
-        assert_eq!(keys(mail), ["notify.me.server", "notify.me.user", "notify.me.mail", "notify.me.from"]);
-    }
-
-    #[test]
-    fn a_secret_is_not_printed() {
-        let means = Means::Webhook {
-            url: Secret::Here("https://hooks.example.org/T0/secret".into()),
-            style: Style::Slack,
-        };
-        assert!(!format!("{means:?}").contains("secret"));
     }
 }

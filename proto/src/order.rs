@@ -6,10 +6,10 @@
 use crate::id::{Name, NodeId, PublicKey};
 use crate::limits::COMMAND_FRAME_BYTES_MAX;
 use crate::outside::HostKey;
-use crate::recovery::Recovery;
 use crate::roster::{Member, OperatorRole, Role};
 use crate::sign::Statement;
 use crate::site::Site;
+use alloc::collections::BTreeSet;
 use alloc::{boxed::Box, string::String};
 use serde::{Deserialize, Serialize};
 
@@ -186,4 +186,19 @@ impl Act {
 impl Statement for Order {
     const CONTEXT: &'static str = "stead order v1";
     const BYTES_MAX: usize = COMMAND_FRAME_BYTES_MAX - 1_024;
+}
+
+/// What an admin signs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    /// Who goes on, as the only voter at first.
+    pub heir: NodeId,
+    /// Who is given up for good.
+    pub lost: BTreeSet<NodeId>,
+    /// The last entry of the heir's log, (term, index): the order stands behind it.
+    pub last: (u64, u64),
+    /// The digest of the state after that entry.
+    pub digest: [u8; 32],
+    /// A term above every one in which a survivor has voted.
+    pub term: u64,
 }

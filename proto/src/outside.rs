@@ -6,6 +6,7 @@
 use crate::id::{Name, NodeId};
 use crate::plan::Epoch;
 use crate::service::StatusRange;
+pub use crate::site::Watch;
 use alloc::{string::String, vec::Vec};
 use base64ct::{Base64Unpadded, Encoding as _};
 use core::{
@@ -40,19 +41,6 @@ impl FromStr for HostKey {
         let mut key = [0; 32];
         let decoded = Base64Unpadded::decode(digits, &mut key).map_err(|_| HostKeyError)?;
         if decoded.len() == 32 { Ok(Self(key)) } else { Err(HostKeyError) }
-    }
-}
-
-/// What the nodes look at. Operator-signed, like all of the site.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Watch {
-    /// Where the servers' SSH listens; 0 = nobody looks.
-    pub ssh_port: u16,
-}
-
-impl Default for Watch {
-    fn default() -> Self {
-        Self { ssh_port: 22 }
     }
 }
 

@@ -48,6 +48,7 @@
 use crate::id::NodeId;
 use crate::limits::RECOVERY_BEGINS_MS_MAX;
 use crate::memory::Memory;
+pub use crate::order::Recovery;
 use crate::roster::Member;
 use crate::sign::Signed;
 use crate::state::State;
@@ -55,21 +56,6 @@ use crate::{order::Order, roster::Role};
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
-
-/// What an admin signs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recovery {
-    /// Who goes on, as the only voter at first.
-    pub heir: NodeId,
-    /// Who is given up for good.
-    pub lost: BTreeSet<NodeId>,
-    /// The last entry of the heir's log, (term, index): the order stands behind it.
-    pub last: (u64, u64),
-    /// The digest of the state after that entry.
-    pub digest: [u8; 32],
-    /// A term above every one in which a survivor has voted.
-    pub term: u64,
-}
 
 /// What a recovery means for one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

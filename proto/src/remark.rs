@@ -2,13 +2,13 @@
 //!
 //! What people and their programs wrote stays a text: the reason of an operator, the output of a command.
 
-use crate::command::Refusal;
 use crate::detect::Detector;
 use crate::id::{Name, NodeId};
 use crate::outside::HostKey;
+use crate::reason::Refusal;
 use crate::report::Unwell;
-use crate::roster::bounded_text;
 use crate::sentences::{Listed, sentences};
+use crate::text::bounded_text;
 use crate::tribunal::Ground;
 use alloc::string::String;
 use core::net::IpAddr;

@@ -1,7 +1,8 @@
 //! The roster: who belongs to the mesh, and who may command it.
 
 use crate::id::{Name, NodeId, PublicKey};
-use alloc::{string::String, vec::Vec};
+pub use crate::text::bounded_text;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
@@ -105,14 +106,4 @@ impl OperatorRole {
             Self::Admin => "admin",
         }
     }
-}
-
-/// A free text for people, cut to what the mesh keeps.
-#[must_use]
-pub fn bounded_text(text: &str) -> String {
-    let mut end = text.len().min(crate::limits::TEXT_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text.get(..end).unwrap_or_default().into()
 }

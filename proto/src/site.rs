@@ -10,8 +10,7 @@ use crate::floating_ip::FloatingIp;
 use crate::guard::GuardPolicy;
 use crate::id::Name;
 use crate::limits::{COMMAND_BYTES_MAX, ENDPOINTS_MAX, LEASE_MAX, LEASE_MIN, SERVICES_MAX, TEXT_BYTES_MAX};
-use crate::notify::{self, Means};
-use crate::outside::Watch;
+use crate::recipients::{self, Means};
 use crate::service::{Service, is_host};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -194,7 +193,7 @@ impl Site {
         self.check_fence_tokens(&mut say);
         complaints.extend(self.guard.check());
         complaints.extend(self.fence.iter().flat_map(FencePolicy::check));
-        complaints.extend(notify::check(&self.notify));
+        complaints.extend(recipients::check(&self.notify));
         complaints
     }
 
@@ -408,6 +407,19 @@ fn check_token_file(of: &str, path: &str, say: &mut impl FnMut(&str, String)) {
 /// Between the slashes of an address on the web.
 fn is_part(text: &str) -> bool {
     text.is_empty() || is_host(text)
+}
+
+/// What the nodes look at. Operator-signed, like all of the site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watch {
+    /// Where the servers' SSH listens; 0 = nobody looks.
+    pub ssh_port: u16,
+}
+
+impl Default for Watch {
+    fn default() -> Self {
+        Self { ssh_port: 22 }
+    }
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 //!
 //! A frame on the socket is a little-endian `u32` length and that many bytes of codec.
 
-use super::{Way, contact_of};
-use crate::context::Contact;
+use super::Way;
+use crate::context::{Contact, contact_of};
 use futures_util::future::select_ok;
 use std::collections::BTreeMap;
 use std::io;

@@ -5,9 +5,9 @@
 
 use super::orders::{order, until_within};
 use super::session::{Session, settled_state};
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, Answers};
 use crate::args::AdmitArgs;
-use crate::ask::{Answers, Link, roster};
+use crate::ask::{Link, roster};
 use crate::exit::{Exit, Failure};
 use crate::init::{InitError, NewNode, join};
 use crate::json::Admitted;

@@ -10,18 +10,18 @@
 
 use super::init::first_site;
 use super::members::confirm;
+use super::server::{Server, context};
 use super::upgrade;
 use crate::agreement::Agreement;
 use crate::args::DeployArgs;
 use crate::ask::{Way, everybody};
-use crate::context::Context;
 use crate::deployment::program::{Program, hash};
 use crate::deployment::{Begun, Target, context_file, directory, targets};
 use crate::exit::{Exit, Failure};
 use crate::init::{NewNode, Plan, write};
 use crate::json::{Deployed, DeployedNode, Health};
 use crate::output::{Output, note, text};
-use crate::{operator_key, passphrase, preflight, progress, render, view};
+use crate::{preflight, progress, render, view};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -63,16 +63,6 @@ pub(super) fn run(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     });
     runtime.shutdown_background();
     ended
-}
-
-/// A server at work.
-pub(super) struct Server {
-    pub(super) target: Target,
-    pub(super) host: Host,
-    pub(super) survey: Survey,
-    pub(super) changed: Vec<&'static str>,
-    /// Tokens that the site needs and that are not there.
-    pub(super) missing: Vec<String>,
 }
 
 async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
@@ -367,13 +357,6 @@ async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<
         note(&format!("{name}: the agent is started"));
     }
     Ok(())
-}
-
-pub(super) fn context(begun: &Begun, directory: &Path) -> Result<Way, Failure> {
-    let context: Context = begun.context.clone();
-    let operator = operator_key::load(&context.operator_key, passphrase::of)
-        .map_err(|error| Failure::Failed(format!("{}: {error}", context_file(directory).display())))?;
-    Ok(Way::Network { context, operator: Arc::new(operator) })
 }
 
 /// Waits until a majority agrees, everybody answers, and nothing is wrong.

@@ -6,9 +6,8 @@
 
 use super::orders::{order, until_within};
 use super::session::{Interruption, Session};
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, Answers};
 use crate::args::DrillArgs;
-use crate::ask::Answers;
 use crate::exit::{Exit, Failure};
 use crate::json::Drill;
 use crate::output::note;

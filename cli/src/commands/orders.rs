@@ -2,8 +2,7 @@
 
 use super::look::{no_such_endpoint, no_such_node};
 use super::session::{Session, state};
-use crate::agreement::Agreement;
-use crate::ask::Answers;
+use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
 use crate::json::Done;
 use crate::submit::{Committed, SubmitError};

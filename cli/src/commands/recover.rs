@@ -6,8 +6,8 @@
 use super::members::confirm;
 use super::orders::{failure, until_within};
 use super::session::Session;
-use crate::agreement::Agreement;
-use crate::ask::{Answers, Link, roster};
+use crate::agreement::{Agreement, Answers};
+use crate::ask::{Link, roster};
 use crate::exit::{Exit, Failure};
 use crate::json::Recovery;
 use crate::render;

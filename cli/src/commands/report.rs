@@ -70,7 +70,7 @@ pub(super) async fn run(session: &Session, args: &ReportArgs) -> Result<Exit, Fa
 async fn histories(
     session: &Session,
     nodes: Vec<NodeId>,
-    answers: &crate::ask::Answers,
+    answers: &crate::agreement::Answers,
     since_unix_ms: u64,
 ) -> BTreeMap<NodeId, Series> {
     let mut tasks = JoinSet::new();
@@ -98,7 +98,7 @@ async fn histories(
 /// For how long nobody served an endpoint since then, as the node saw that saw most of it.
 pub(super) async fn unserved_ms(
     session: &Session,
-    answers: &crate::ask::Answers,
+    answers: &crate::agreement::Answers,
     endpoint: &Name,
     since_unix_ms: u64,
 ) -> Option<u64> {

@@ -1,8 +1,8 @@
 //! What every command that speaks to a mesh has: a way to it, a deadline, an output.
 
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, Answers};
 use crate::args::Global;
-use crate::ask::{Answers, Way, everybody};
+use crate::ask::{Way, everybody};
 use crate::context::{Contact, Context, Found, Places};
 use crate::exit::{Exit, Failure};
 use crate::output::Output;
@@ -155,7 +155,7 @@ impl Session {
     fn all_contacts(&self, state: &State) -> Vec<Contact> {
         match &self.way {
             Way::Network { context, .. } => context.following(state, None).nodes,
-            Way::Socket(_) => state.members.values().map(crate::ask::contact_of).collect(),
+            Way::Socket(_) => state.members.values().map(crate::context::contact_of).collect(),
         }
     }
 

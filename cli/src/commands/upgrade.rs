@@ -3,10 +3,10 @@
 //! **Invariant.** One server at a time, who holds an endpoint last and only after he gave it away. The next one is touched when
 //! this one is well again; one that is not goes back to the program before, and there it ends.
 
-use super::deploy::{Server, context};
 use super::orders::holds_nothing;
-use crate::agreement::Agreement;
-use crate::ask::{Answers, Way, everybody};
+use super::server::{Server, context};
+use crate::agreement::{Agreement, Answers};
+use crate::ask::{Way, everybody};
 use crate::deployment::Begun;
 use crate::deployment::program::{Program, hash};
 use crate::exit::Failure;

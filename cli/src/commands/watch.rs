@@ -6,8 +6,7 @@
 mod screen;
 
 use super::session::Session;
-use crate::agreement::Agreement;
-use crate::ask::Answers;
+use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
 use crate::json::Mesh;
 use crate::live::{Asked, Key, Live};

@@ -10,7 +10,6 @@ use stead_proto::order::Act as Order;
 use stead_proto::time::{Instant, Span};
 
 use super::stage::Stage;
-use super::timeline::Played;
 
 /// How long an act may take until the site is served again.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -194,4 +193,22 @@ pub(super) fn longest_outage(visitor: &Visitor, begin: Instant) -> Option<Span> 
     let gaps = outage::outages(&visitor.so_far().visits);
     let since_begin = gaps.iter().filter(|gap| gap.until.is_none_or(|until| until >= begin));
     since_begin.map(|gap| gap.length().unwrap_or_else(|| now().since(begin))).max()
+}
+
+/// An act that was played.
+#[derive(Clone, Debug)]
+pub(super) struct Played {
+    pub(super) act: Act,
+    pub(super) who: String,
+    pub(super) from: String,
+    pub(super) to: String,
+    /// The longest outage at the visitor; `None` if every request was answered.
+    pub(super) outage: Option<Span>,
+    pub(super) goal: Span,
+}
+
+impl Played {
+    pub(super) fn passed(&self) -> bool {
+        self.outage.is_none_or(|outage| outage <= self.goal)
+    }
 }

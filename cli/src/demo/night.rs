@@ -13,9 +13,8 @@ use stead_proto::id::NodeId;
 use stead_proto::order::Act as Order;
 use stead_proto::time::{Instant, Span};
 
-use super::acts::{self, Act};
+use super::acts::{self, Act, Played};
 use super::stage::Stage;
-use super::timeline::Played;
 
 const PATIENCE: Duration = Duration::from_secs(15);
 const PER_S: u32 = 1_000;

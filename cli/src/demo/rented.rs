@@ -14,10 +14,10 @@ use stead_proto::dns::{self, Dns};
 use stead_proto::site::Driver;
 use stead_proto::time::{Instant, Span};
 
-use super::acts::{Act, all_take_part};
+use super::acts::{Act, Played, all_take_part};
 use super::name_server::{self, KEY_NAME, TTL_S};
 use super::stage::{Cast, SITE_PORT, Stage};
-use super::timeline::{Played, Timeline};
+use super::timeline::Timeline;
 
 const SERVERS: u8 = 3;
 const ZONE: &str = "example.org";

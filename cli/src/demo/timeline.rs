@@ -7,25 +7,7 @@ use stead_deploy::lab::outage;
 use stead_deploy::lab::visitor::Diary;
 use stead_proto::time::Span;
 
-use super::acts::Act;
-
-/// An act that was played.
-#[derive(Clone, Debug)]
-pub(super) struct Played {
-    pub(super) act: Act,
-    pub(super) who: String,
-    pub(super) from: String,
-    pub(super) to: String,
-    /// The longest outage at the visitor; `None` if every request was answered.
-    pub(super) outage: Option<Span>,
-    pub(super) goal: Span,
-}
-
-impl Played {
-    fn passed(&self) -> bool {
-        self.outage.is_none_or(|outage| outage <= self.goal)
-    }
-}
+use super::acts::{Act, Played};
 
 /// The running account.
 #[derive(Debug)]

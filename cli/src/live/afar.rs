@@ -1,6 +1,6 @@
 //! Whom a bad line keeps from answering here, the others hear: they hold a report of him that is half a second old.
 
-use crate::ask::Answers;
+use crate::agreement::Answers;
 use stead_proto::admin::{EndpointStatus, Status, TransportSeen};
 use stead_proto::limits::PATIENCE;
 use stead_proto::report::{LeaseSeen, Report, ServiceSeen};

@@ -3,8 +3,8 @@
 use super::grid::{Row, faint, style, width};
 use super::scene::{Hearing, Scene};
 use super::{Canvas, Item, Live, Page, detail, overview};
-use crate::json::Health;
-use crate::render::{Tone, health_word, tone};
+use crate::json::{Health, health_word};
+use crate::render::{Tone, tone};
 use crate::words::{date, span};
 use ratatui_core::buffer::Buffer;
 use ratatui_core::style::{Modifier, Style};

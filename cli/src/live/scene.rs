@@ -1,8 +1,7 @@
 //! How it was when somebody last answered, and how well that was heard.
 
 use super::afar;
-use crate::agreement::Agreement;
-use crate::ask::{Answers, Heard};
+use crate::agreement::{Agreement, Answers, Heard};
 use crate::json::{Incident, Mesh, Syn, Why};
 use crate::view::{self, Trace, Traces};
 

@@ -2,18 +2,9 @@
 
 use super::paint::{Paint, tone};
 use super::table::Table;
-use crate::json::{Endpoint, Health, Incident, Mesh, Node, Service};
+use crate::json::{Endpoint, Incident, Mesh, Node, Service, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
-
-/// The word for how a mesh is.
-pub(crate) const fn health_word(health: Health) -> &'static str {
-    match health {
-        Health::Ok => "ok",
-        Health::Degraded => "degraded",
-        Health::NoQuorum => "no quorum",
-    }
-}
 
 /// `stead status`.
 pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {

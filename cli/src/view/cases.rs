@@ -1,7 +1,6 @@
 //! Cases and isolations, with names instead of numbers.
 
-use super::node_name;
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, node_name};
 use crate::json::{Accused, Cases, CutOff, Fence, Testimony};
 use crate::words::harmless;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,9 +2,9 @@
 //!
 //! **Invariant.** A server that does not answer is never reported as healthy.
 
-use super::{advice, node::node, node_name};
-use crate::agreement::Agreement;
-use crate::ask::Heard;
+use super::advice;
+use super::node::node;
+use crate::agreement::{Agreement, Heard, node_name};
 use crate::json::{Checkup, Doctor, Node, Part};
 use crate::words::{harmless, span};
 use std::collections::BTreeMap;

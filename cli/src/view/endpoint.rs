@@ -1,8 +1,7 @@
 //! One endpoint.
 
-use super::node_name;
-use super::why::candidates;
-use crate::agreement::Agreement;
+use super::candidates::candidates;
+use crate::agreement::{Agreement, node_name};
 use crate::json::{Endpoint, Routing, Trouble};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::routing::Progress;

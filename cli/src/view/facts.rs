@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) fn facts(mesh: &Mesh) -> BTreeMap<String, String> {
     let mut facts = BTreeMap::new();
     let mut say = |key: String, value: &dyn ToString| drop(facts.insert(key, value.to_string()));
-    say("mesh.health".into(), &crate::render::health_word(mesh.health));
+    say("mesh.health".into(), &crate::json::health_word(mesh.health));
     say("mesh.leader".into(), &mesh.leader.as_deref().unwrap_or("nobody"));
     if let Some(version) = mesh.site_version {
         say("site.version".into(), &version);

@@ -1,7 +1,6 @@
 //! `stead what-if`: the mesh's own foresight, with names instead of numbers.
 
-use super::node_name;
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, node_name};
 use crate::exit::Failure;
 use crate::json::{Added, Prospect, Served, WhatIf};
 use std::collections::{BTreeMap, BTreeSet};

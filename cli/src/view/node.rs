@@ -1,8 +1,7 @@
 //! One node.
 
-use super::{node_name, transport};
-use crate::agreement::{Agreement, Opinion};
-use crate::ask::Heard;
+use super::transport;
+use crate::agreement::{Agreement, Heard, Opinion, node_name};
 use crate::json::{self, Node};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

@@ -1,6 +1,6 @@
 //! What is left of a mesh that lost its majority, who of it goes on, and what cannot be excluded. Pure.
 
-use crate::ask::Answers;
+use crate::agreement::Answers;
 use crate::exit::Failure;
 use crate::json::{LostNode, Recovery, Survivor};
 use crate::words::{list, span};

@@ -1,8 +1,7 @@
 //! The traffic of all nodes, as each says of itself, or as the others last heard it say.
 
-use super::{node::node, node_name};
-use crate::agreement::Agreement;
-use crate::ask::Heard;
+use super::node::node;
+use crate::agreement::{Agreement, Heard, node_name};
 use crate::json::{
     DetectorSays, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };

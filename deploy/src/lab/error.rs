@@ -1,6 +1,6 @@
 //! What can go wrong in the lab, and what to do about it.
 
-use super::topology::Place;
+use super::place::Place;
 use std::{io, path::PathBuf};
 
 /// Why the lab could not do something. None of these is a verdict on the product under test.

@@ -11,9 +11,10 @@
 
 use super::error::LabError;
 use super::filter::{self, Instruction};
+use super::place::Place;
 use super::ready;
 use super::route::{self, State};
-use super::topology::{Lab, PREFIX_IP4, PREFIX_IP6, Place, UPLINK};
+use super::topology::{Lab, PREFIX_IP4, PREFIX_IP6, UPLINK};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 

@@ -219,7 +219,8 @@ impl Program {
 mod tests {
     use super::*;
     use crate::lab::frame::tests::{OTHER4, VIP4, advert_frame, arp_frame, tcp4_frame, vip6};
-    use crate::lab::topology::{NODES_MAX, Place};
+    use crate::lab::place::Place;
+    use crate::lab::topology::NODES_MAX;
 
     /// What the kernel would do: load, compare, return; a load beyond the frame returns 0.
     fn run(program: &[Instruction], frame: &[u8], packet_type: u32) -> u32 {

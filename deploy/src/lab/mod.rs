@@ -19,8 +19,10 @@ pub mod malware;
 pub mod namespace;
 pub mod outage;
 pub mod overlap;
+mod place;
 pub mod process;
 mod ready;
+mod relay;
 mod route;
 pub mod sample_site;
 pub mod stamped;
@@ -31,7 +33,8 @@ pub mod visitor;
 pub mod weather;
 
 pub use error::LabError;
-pub use topology::{Family, Lab, Place, Shape};
+pub use place::Place;
+pub use topology::{Family, Lab, Shape};
 
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use stead_proto::time::Instant;

@@ -6,9 +6,10 @@
 
 use super::error::LabError;
 use super::namespace::Namespace;
+use super::place::Place;
 use super::ready;
 use super::tap::Clock;
-use super::topology::{Lab, Place, UPLINK};
+use super::topology::{Lab, UPLINK};
 use crate::sys;
 use socket2::{Domain, SockFilter, Socket, Type};
 use std::io;

@@ -8,11 +8,11 @@
 
 use super::error::LabError;
 use super::namespace::Namespace;
+pub use super::place::Place;
 use super::ready;
+use super::relay::Relay;
 use super::route::{self, CableEnd, State};
-use super::weather::Relay;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::thread;
 
@@ -26,7 +26,6 @@ pub const PREFIX_IP6: u8 = 64;
 pub(crate) const BRIDGE: u32 = 2;
 /// The index of `eth0` in the namespaces of nodes and visitor.
 pub(crate) const UPLINK: u32 = 2;
-const VISITOR_HOST: u8 = 200;
 /// The last numbers of the two addresses in a subnet between a place and the router.
 const ROUTER: u8 = 1;
 const BEHIND_ROUTER: u8 = 2;
@@ -39,45 +38,6 @@ pub enum Family {
     Ip4,
     /// IPv6.
     Ip6,
-}
-
-/// Somebody at the switch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
-    /// A node, counted from 0.
-    Node(u8),
-    /// The visitor: a client of the site, outside the mesh.
-    Visitor,
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node(node) => write!(f, "node {node}"),
-            Self::Visitor => f.write_str("the visitor"),
-        }
-    }
-}
-
-impl Place {
-    /// The last number of its first addresses.
-    const fn host(self) -> u8 {
-        match self {
-            Self::Node(node) => 10_u8.saturating_add(node),
-            Self::Visitor => VISITOR_HOST,
-        }
-    }
-
-    /// The MAC address of its `eth0`: locally administered, the last byte is the place.
-    #[must_use]
-    pub const fn mac(self) -> [u8; 6] {
-        [0x02, b's', b't', b'e', 0, self.host()]
-    }
-
-    /// The index of its port in the switch's namespace.
-    pub(crate) fn port(self) -> u32 {
-        100 + u32::from(self.host())
-    }
 }
 
 /// How large a lab is and which addresses it has.

@@ -8,7 +8,8 @@
 
 use super::error::LabError;
 use super::now;
-use super::topology::{Lab, Place};
+use super::place::Place;
+use super::topology::Lab;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -9,53 +9,11 @@
 //! [tap](super::tap) sees the frames of a place as they were sent, before the weather. Without weather there is no relay.
 
 use super::error::LabError;
+use super::place::Place;
+use super::relay::Relay;
+pub use super::relay::{FRAMES_MAX, Weather};
 use super::route::{self, CableEnd, State};
-use super::topology::{BRIDGE, Lab, Place};
-use crate::sys;
-use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
-use socket2::{Domain, Socket, Type};
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
-use std::os::fd::{AsFd, OwnedFd};
-use std::time::{Duration, Instant};
-use std::{fmt, io, thread};
-
-/// The most frames that are under way through one relay: a second of a busy mesh.
-pub const FRAMES_MAX: usize = 8_192;
-/// The longest frame: 64 KiB of segments that are still to be cut, and the headers before them.
-const FRAME_BYTES_MAX: usize = (64 << 10) + 64;
-const MILLION: u64 = 1_000_000;
-
-/// What befalls each frame, in either direction.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weather {
-    /// How late it is at least.
-    pub delay: Duration,
-    /// How much later it may be; frames that are sent closer together than that overtake one another.
-    pub jitter: Duration,
-    /// How many of a million are lost.
-    pub lost_ppm: u32,
-    /// How many of a million arrive twice.
-    pub doubled_ppm: u32,
-}
-
-impl Weather {
-    /// How late each copy of a frame arrives that is sent now; none if it is lost.
-    fn fate(&self, random: &mut dyn FnMut() -> u64) -> impl Iterator<Item = Duration> + use<> {
-        let lost = random() % MILLION < self.lost_ppm.into();
-        let doubled = random() % MILLION < self.doubled_ppm.into();
-        let jitter_ns = u64::try_from(self.jitter.as_nanos()).unwrap_or(u64::MAX).saturating_add(1);
-        let mut late = || self.delay.saturating_add(Duration::from_nanos(random() % jitter_ns));
-        let copies = [(!lost).then(&mut late), (!lost && doubled).then(&mut late)];
-        copies.into_iter().flatten()
-    }
-}
-
-/// The weather of one place. It ends when dropped.
-pub(crate) struct Relay {
-    stop: OwnedFd,
-    thread: Option<thread::JoinHandle<Result<(), LabError>>>,
-}
+use super::topology::{BRIDGE, Lab};
 
 impl Lab {
     /// Puts weather between a place and the switch; what was there before ends. `random` gives the chances, so a seeded
@@ -85,7 +43,7 @@ impl Lab {
         ];
         route::apply(self.switch(), changes)?;
         route::wait_until_ready(self.switch(), &[inner, outer])?;
-        let relay = Relay::start(self, [place.port(), outer], weather, Box::new(random))?;
+        let relay = Relay::start(self.switch(), [place.port(), outer], weather, Box::new(random))?;
         self.weather.insert(place, relay);
         Ok(())
     }
@@ -117,157 +75,4 @@ fn outer(place: Place) -> u32 {
 const fn outer_mac(place: Place) -> [u8; 6] {
     let [a, b, c, d, _, host] = place.mac();
     [a, b, c, d, 1, host]
-}
-
-impl Relay {
-    fn start(
-        lab: &Lab,
-        interfaces: [u32; 2],
-        weather: Weather,
-        random: Box<dyn FnMut() -> u64 + Send>,
-    ) -> Result<Self, LabError> {
-        let [port, air] = interfaces;
-        let sockets = lab.switch().run(|| -> io::Result<_> { Ok([open(port)?, open(air)?]) })?;
-        let sockets = sockets.map_err(LabError::system("open the sockets of a relay"))?;
-        let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK);
-        let stop = stop.map_err(LabError::system("make an event descriptor"))?;
-        let stopped = stop.try_clone().map_err(LabError::system("duplicate an event descriptor"))?;
-        let air = Air { sockets, weather, random, under_way: BinaryHeap::new(), count: 0 };
-        let thread = thread::Builder::new().name("lab-weather".into()).spawn(move || air.until(&stopped));
-        Ok(Self { stop, thread: Some(thread.map_err(LabError::system("start a thread"))?) })
-    }
-}
-
-impl fmt::Debug for Relay {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Relay")
-    }
-}
-
-impl Drop for Relay {
-    fn drop(&mut self) {
-        let told = rustix::io::write(&self.stop, &1_u64.to_ne_bytes()).is_ok();
-        let ended = self.thread.take().filter(|_| told).map(thread::JoinHandle::join);
-        match ended {
-            Some(Ok(Ok(()))) => {}
-            Some(Ok(Err(error))) => tracing::warn!(%error, "the weather ended badly"),
-            Some(Err(_)) | None => tracing::warn!("the weather did not end in order"),
-        }
-    }
-}
-
-fn open(interface: u32) -> io::Result<Socket> {
-    // Protocol 0 receives nothing before the bind.
-    let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
-    socket.set_nonblocking(true)?;
-    sys::relay_frames(socket.as_fd())?;
-    sys::bind_packet(socket.as_fd(), interface)?;
-    Ok(socket)
-}
-
-/// A frame under way: when it is due, its number, the side that it goes to, its bytes. The number keeps the order of
-/// those that are due at once.
-type Parcel = (Instant, u64, usize, Box<[u8]>);
-
-struct Air {
-    sockets: [Socket; 2],
-    weather: Weather,
-    random: Box<dyn FnMut() -> u64 + Send>,
-    under_way: BinaryHeap<Reverse<Parcel>>,
-    count: u64,
-}
-
-impl Air {
-    fn until(mut self, stopped: &OwnedFd) -> Result<(), LabError> {
-        let mut buffer = vec![0; FRAME_BYTES_MAX];
-        loop {
-            let next = self.under_way.peek().map(|Reverse((due, ..))| *due);
-            let wait = next.map(|due| due.saturating_duration_since(Instant::now()));
-            let wait = wait.and_then(|wait| Timespec::try_from(wait).ok());
-            let [port, air] = &self.sockets;
-            let mut ready = [
-                PollFd::new(stopped, PollFlags::IN),
-                PollFd::new(port, PollFlags::IN),
-                PollFd::new(air, PollFlags::IN),
-            ];
-            match poll(&mut ready, wait.as_ref()) {
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
-                Err(errno) => return Err(LabError::system("wait for frames")(errno)),
-            }
-            let [ending, from_port, from_air] = ready.map(|polled| !polled.revents().is_empty());
-            if ending {
-                return Ok(());
-            }
-            for (side, _) in [from_port, from_air].into_iter().enumerate().filter(|(_, ready)| *ready) {
-                self.take_in(side, &mut buffer).map_err(LabError::system("read frames"))?;
-            }
-            self.send_due();
-        }
-    }
-
-    /// Reads what has come, at most as much as may be under way: a flood on one side must not keep the other waiting.
-    fn take_in(&mut self, side: usize, buffer: &mut [u8]) -> io::Result<()> {
-        for _ in 0..FRAMES_MAX {
-            let Some(mut socket) = self.sockets.get(side) else { return Ok(()) };
-            let length = match io::Read::read(&mut socket, buffer) {
-                Ok(length) => length,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                // A pulled cable is told once on each packet socket.
-                Err(error) if error.raw_os_error() == Some(libc::ENETDOWN) => continue,
-                Err(error) => return Err(error),
-            };
-            let (frame, sent) = (buffer.get(..length).unwrap_or_default(), Instant::now());
-            for late in self.weather.fate(&mut self.random) {
-                if self.under_way.len() < FRAMES_MAX {
-                    self.count += 1;
-                    self.under_way.push(Reverse((sent + late, self.count, 1 - side, frame.into())));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn send_due(&mut self) {
-        let now = Instant::now();
-        while let Some(Reverse((due, ..))) = self.under_way.peek()
-            && *due <= now
-        {
-            let Some(Reverse((_, _, side, frame))) = self.under_way.pop() else { return };
-            // No room in the other side's queue, or its cable is out: the frame is lost, as anywhere.
-            let _lost = self.sockets.get(side).map(|socket| socket.send(&frame));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn fates(weather: Weather) -> Vec<Vec<Duration>> {
-        let mut state = 1_u64;
-        // Knuth's MMIX generator; its upper bits are good enough for a share.
-        let mut random = move || {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            state >> 20
-        };
-        (0..10_000).map(|_| weather.fate(&mut random).collect()).collect()
-    }
-
-    #[test]
-    fn fine_weather_lets_each_frame_pass_once_and_at_once() {
-        assert!(fates(Weather::default()).iter().all(|copies| copies == &[Duration::ZERO]));
-    }
-
-    #[test]
-    fn frames_are_lost_doubled_and_late_as_often_and_as_much_as_asked() {
-        let (delay, jitter) = (Duration::from_millis(20), Duration::from_millis(10));
-        let fates = fates(Weather { delay, jitter, lost_ppm: 200_000, doubled_ppm: 500_000 });
-        let share = |copies: usize| fates.iter().filter(|fate| fate.len() == copies).count();
-        assert!((1_800..2_200).contains(&share(0)), "{} of 10000 lost", share(0));
-        assert!((3_700..4_300).contains(&share(2)), "{} of 10000 doubled", share(2));
-        let late: Vec<Duration> = fates.into_iter().flatten().collect();
-        assert!(late.iter().all(|late| (delay..=delay + jitter).contains(late)));
-        assert!(late.iter().any(|late| *late < delay + jitter / 10));
-        assert!(late.iter().any(|late| *late > delay + jitter * 9 / 10));
-    }
 }

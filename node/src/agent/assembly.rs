@@ -35,6 +35,7 @@ use super::inbox::Inbox;
 use super::inlets::{Inlets, StatusQuery};
 use super::keeper;
 use super::licence::Leave;
+use super::machine::{INCARNATION_KEY, MACHINE_KEY, META_DEADLINE, Machine};
 use super::orders::DriverHandle;
 use super::outbox::Outbox;
 use super::outlook::Outlook;
@@ -48,9 +49,6 @@ use crate::clock::Clock;
 use crate::consensus::Consensus;
 use crate::transport::{Datagram, Directory, Inbound};
 
-const INCARNATION_KEY: &str = "incarnation";
-/// How long the disk may take for what this node has to know of itself.
-pub(super) const META_DEADLINE: std::time::Duration = std::time::Duration::from_secs(10);
 pub(super) const EVENTS_MAX: usize = 512;
 const EFFECTS_MAX: usize = 128;
 const QUERIES_MAX: usize = 16;
@@ -112,11 +110,6 @@ pub(super) struct Assembled<D> {
     pub(super) recoveries: mpsc::Receiver<Part>,
 }
 
-/// The hardware address of a machine's uplink: a copy of its disk that boots elsewhere has another one.
-pub(super) type Machine = [u8; 6];
-/// The local fact that holds on which machine this node took part last.
-pub(super) const MACHINE_KEY: &str = "machine";
-
 /// Reads what this node's own store knows, and counts this start in it.
 pub(super) async fn begin_incarnation(consensus: &Consensus) -> Result<Memory, AgentError> {
     let status = consensus.status();
@@ -126,21 +119,6 @@ pub(super) async fn begin_incarnation(consensus: &Consensus) -> Result<Memory, A
     let written = timeout(META_DEADLINE, consensus.meta_put(INCARNATION_KEY, &bytes)).await;
     written.map_err(|_| AgentError::Ended("the disk"))??;
     Ok(own)
-}
-
-/// Records that this server was restored from an old image, and may have forgotten votes and log entries up to this point.
-pub(super) async fn rejoin(consensus: &Consensus, beyond: Memory) -> Result<(), AgentError> {
-    let bytes = |number: u64| codec::encode(&number, COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
-    let steps = async {
-        // An unknown machine: so the next start waits until no other machine with this node's key is connected.
-        let nowhere = codec::encode(&Machine::default(), COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
-        consensus.meta_put(MACHINE_KEY, &nowhere).await?;
-        consensus.forget_up_to(beyond.term, beyond.durable).await?;
-        // Last: until this is written, the store still counts as old.
-        consensus.meta_put(INCARNATION_KEY, &bytes(beyond.incarnation)).await
-    };
-    timeout(META_DEADLINE, steps).await.map_err(|_| AgentError::Ended("the disk"))??;
-    Ok(())
 }
 
 fn read_meta<T: serde::de::DeserializeOwned>(

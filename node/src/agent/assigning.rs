@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::routing::Progress;
 
-use super::routing::{Desk, Held, Outcome, Router};
+use super::router::{Desk, Held, Outcome, Router};
 use crate::api::Failure;
 use crate::clock;
 use crate::floating::{self, Provider};

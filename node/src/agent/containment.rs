@@ -13,7 +13,7 @@ use stead_proto::site::EndpointSpec;
 use stead_proto::state::State;
 use stead_proto::time::{Instant, Span};
 
-use super::owner::arrivals;
+use super::addresses::arrivals;
 use super::shielding::{Shielding, Wish};
 use crate::guard::limiter::{Counters, Found, Guard, GuardError};
 use crate::guard::rules::Rung;

@@ -19,10 +19,11 @@ use stead_proto::site::Driver;
 use stead_proto::time::{Instant, Span};
 use tokio::sync::{mpsc, oneshot};
 
+use super::addresses::has_address;
 use super::command;
 use super::orders::{self, Drive, DriverHandle, Orders};
-use super::owner::has_address;
-use super::routing::{Desk, Routing};
+use super::router::Desk;
+use super::routing::Routing;
 use crate::clock;
 use crate::happening;
 use crate::vip::Vip;

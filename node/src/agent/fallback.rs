@@ -7,7 +7,7 @@ use stead_proto::plan::Epoch;
 
 use super::assigning::Assigning;
 use super::naming::Naming;
-use super::routing::{Desk, Held, Outcome, PATIENCE, Router};
+use super::router::{Desk, Held, Outcome, PATIENCE, Router};
 use crate::api::Failure;
 
 /// Both methods.

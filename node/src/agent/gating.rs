@@ -12,7 +12,7 @@ use stead_proto::limits::LEASE_MAX;
 use stead_proto::mesh::{Event, Serving};
 use stead_proto::time::{Instant, Span};
 
-use super::owner::{gated_ports, is_gated};
+use super::addresses::{gated_ports, is_gated};
 use crate::kernel::gate::{Gate, GateError};
 
 /// How soon a gate that did not open is tried again: it may take a while to fail.

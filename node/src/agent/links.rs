@@ -11,8 +11,8 @@ use stead_proto::mesh::Event;
 use stead_proto::report::Unwell;
 use tokio::sync::mpsc;
 
+use super::events::tell_unwell;
 use super::orders::{Drive, DriverHandle};
-use super::owner::tell_unwell;
 use crate::happening;
 use crate::vip::rtnl::{Link, Rtnl};
 use crate::vip::watch::{Event as Change, Watch};

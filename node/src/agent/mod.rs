@@ -10,6 +10,7 @@
 //!
 //! **Invariant.** The owner's thread shares no task, lock or queue with a disk, a name server or a check.
 
+mod addresses;
 mod admin;
 mod assembly;
 mod assigning;
@@ -21,6 +22,7 @@ mod command;
 mod containment;
 mod driver;
 mod error;
+mod events;
 mod fallback;
 mod gating;
 mod herald;
@@ -35,6 +37,7 @@ mod leadership;
 mod licence;
 mod links;
 mod lookout;
+mod machine;
 mod naming;
 mod orders;
 mod outbox;
@@ -48,6 +51,7 @@ mod realtime;
 mod records_file;
 mod recovering;
 mod replica;
+mod router;
 mod routing;
 mod shielding;
 pub mod simulated;

@@ -8,7 +8,7 @@ use stead_proto::plan::Epoch;
 use stead_proto::routing::Progress;
 use stead_proto::time::Instant;
 
-use super::routing::{Desk, Held, Outcome, PATIENCE, Router};
+use super::router::{Desk, Held, Outcome, PATIENCE, Router};
 use crate::clock;
 use crate::dns::{self, Authorities, Behind, Failure, Service};
 use crate::happening;

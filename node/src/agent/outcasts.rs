@@ -28,7 +28,7 @@ use stead_proto::report::Unwell;
 use stead_proto::state::State;
 use tokio::sync::{mpsc, watch};
 
-use super::owner::tell_unwell;
+use super::events::tell_unwell;
 use crate::nft;
 use crate::transport::{Directory, Plane, Standing, Transport};
 

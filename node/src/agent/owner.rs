@@ -7,21 +7,19 @@
 //! is sent, served or extended: nothing is promised that a restarted agent would not know. And nothing
 //! behind a [`Effect::Cease`] is sent before the gate is closed, if need be by waiting for its lease to end.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::IpAddr;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Effect, Event, Mesh, Now, Records, Serving};
-use stead_proto::report::Unwell;
 use stead_proto::roster::Member;
-use stead_proto::site::{Driver, EndpointSpec};
 use stead_proto::state::State;
 use stead_proto::time::Instant;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
+use super::addresses::gated;
 use super::backing::Backing;
 use super::carrier::Carrier;
 use super::gating::{Door, Gating};
@@ -34,8 +32,6 @@ use super::systemd::Systemd;
 use crate::clock::Clock;
 use crate::happening;
 use crate::transport::Directory;
-use crate::vip::own_addresses;
-use crate::vip::rtnl::RtnlError;
 
 /// The version that a status shows.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -276,59 +272,4 @@ impl<D: Door> Owner<D> {
         }
         self.driver.tell(Drive::Cease { endpoint, serving: Box::new(serving) });
     }
-}
-
-/// The addresses that the `vip` driver moves.
-pub(super) fn vips(state: &State) -> BTreeMap<Name, IpAddr> {
-    let endpoints = state.site.endpoints.iter();
-    endpoints
-        .filter(|(_, spec)| spec.driver == Driver::Vip)
-        .map(|(name, spec)| (name.clone(), spec.address))
-        .collect()
-}
-
-/// What the kernel's gate guards: addresses, or in place of one that no machine has, ports.
-pub(super) fn gated(state: &State, me: NodeId) -> BTreeMap<IpAddr, Vec<u16>> {
-    // A witness may well have a site of its own.
-    let serves = state.members.get(&me).is_none_or(|member| member.role.serves());
-    let endpoints = state.site.endpoints.values().filter(|spec| is_gated(spec));
-    let ports = |spec: &EndpointSpec| if serves { gated_ports(spec).to_vec() } else { Vec::new() };
-    endpoints.map(|spec| (spec.address, ports(spec))).collect()
-}
-
-/// Whether the kernel's gate is what ends it.
-pub(super) const fn is_gated(spec: &EndpointSpec) -> bool {
-    match spec.driver {
-        Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) => true,
-        Driver::Exec(_) => false,
-    }
-}
-
-/// Whether its holder puts the address on the uplink.
-pub(super) fn has_address(spec: &EndpointSpec) -> bool {
-    match &spec.driver {
-        Driver::Vip => true,
-        Driver::FloatingIp(floating) => !floating.is_translated(),
-        Driver::Exec(_) | Driver::Dns(_) => false,
-    }
-}
-
-/// Where visitors of an endpoint arrive on its holder.
-pub(super) fn arrivals(spec: &EndpointSpec) -> Result<BTreeSet<IpAddr>, RtnlError> {
-    if spec.arrives_at_servers() { own_addresses() } else { Ok(BTreeSet::from([spec.address])) }
-}
-
-/// The ports of every server's own addresses that belong to an endpoint.
-pub(super) fn gated_ports(spec: &EndpointSpec) -> &[u16] {
-    if spec.arrives_at_servers() { &spec.ports } else { &[] }
-}
-
-/// Tells the owner that something is wrong with this node, or is not any more.
-pub(super) async fn tell_unwell(events: &mpsc::Sender<Event>, what: Unwell, on: bool) {
-    let _ = events.send(Event::Unwell { what, on }).await;
-}
-
-/// The state as an event.
-pub(super) fn state_event(state: &Arc<State>) -> Event {
-    Event::State(state.clone())
 }

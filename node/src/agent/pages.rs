@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use stead_proto::id::Name;
 use stead_proto::site::EndpointSpec;
 
-use super::owner::arrivals;
+use super::addresses::arrivals;
 use crate::happening;
 use crate::holding::{Holding, Page, serve};
 

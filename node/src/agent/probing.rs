@@ -13,7 +13,7 @@ use stead_proto::mesh::Event;
 use stead_proto::state::State;
 use tokio::sync::{mpsc, watch};
 
-use super::owner::vips;
+use super::addresses::vips;
 use crate::vip::probe::{Probe, probe};
 use crate::vip::rtnl::Link;
 

@@ -9,26 +9,23 @@
 //! **Invariant.** No change is requested after the lease has ended, as far as this node knows. The service refuses a request that arrives
 //! later, or the next holder corrects it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use stead_proto::id::{Name, NodeId};
+use stead_proto::id::Name;
 use stead_proto::mesh::Event;
 use stead_proto::plan::Epoch;
-use stead_proto::roster::{Member, bounded_text};
+use stead_proto::roster::bounded_text;
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::site::{Driver, EndpointSpec};
-use stead_proto::state::State;
-use stead_proto::time::{Instant, Span};
-use tokio::sync::{mpsc, watch};
 
 use super::assigning::Assigning;
 use super::fallback::Fallback;
 use super::naming::Naming;
+use super::router::{Desk, Held, Outcome, PATIENCE, Router};
 use crate::clock;
 use crate::happening;
 
@@ -40,80 +37,6 @@ const REHEARSE_EVERY: Duration = Duration::from_secs(300);
 const REHEARSE_AGAIN: Duration = Duration::from_secs(30);
 /// The first and the longest pause of a holder before it tries again.
 const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(10)];
-/// A change may take this long before a problem is reported.
-pub(super) const PATIENCE: Span = Span::from_ms(10_000);
-
-/// What every thread needs.
-#[derive(Clone, Debug)]
-pub(super) struct Desk {
-    pub(super) me: NodeId,
-    /// Where visitors reach this server, if it is not where the roster has it.
-    pub(super) public: Vec<IpAddr>,
-    pub(super) states: watch::Receiver<Arc<State>>,
-    pub(super) events: mpsc::Sender<Event>,
-}
-
-impl Desk {
-    /// Where visitors find this node.
-    pub(super) fn own_addresses(&self) -> BTreeSet<IpAddr> {
-        if !self.public.is_empty() {
-            return self.public.iter().copied().collect();
-        }
-        homes(self.states.borrow().members.get(&self.me))
-    }
-
-    /// Where visitors find any, floating IPs included.
-    pub(super) fn all_addresses(&self) -> BTreeSet<IpAddr> {
-        let state = self.states.borrow().clone();
-        let shared = state.site.endpoints.values().map(|spec| spec.address);
-        homes(state.members.values()).into_iter().chain(self.own_addresses()).chain(shared).collect()
-    }
-}
-
-fn homes<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeSet<IpAddr> {
-    members.into_iter().flat_map(|member| &member.addresses).map(|home| home.ip().to_canonical()).collect()
-}
-
-/// A tenure of this node.
-#[derive(Clone, Debug)]
-pub(super) struct Held {
-    pub(super) epoch: Epoch,
-    pub(super) since: Instant,
-    lease: Arc<AtomicU64>,
-}
-
-impl Held {
-    /// For how long already.
-    pub(super) fn for_long(&self) -> Span {
-        clock::now().since(self.since)
-    }
-
-    /// Whether anything may be changed now.
-    pub(super) fn is_on(&self) -> bool {
-        self.lease.load(Ordering::Relaxed) > clock::now().as_ns()
-    }
-}
-
-/// What came of one look.
-pub(super) enum Outcome {
-    /// All is as it should be.
-    Done(Progress),
-    /// The change is requested.
-    Waits,
-    /// The service or the provider failed.
-    Failed(String),
-    /// Something else prevents it, on every node.
-    Blocked(String),
-}
-
-/// One method to route visitors to this node.
-pub(super) trait Router: Send {
-    /// Checks whether visitors are routed to this node, and requests it if not.
-    fn route(&mut self, desk: &Desk, held: &Held) -> Outcome;
-
-    /// Checks whether that would work, and collects what it needs.
-    fn rehearse(&mut self, desk: &Desk) -> Outcome;
-}
 
 /// The one that an endpoint needs, if any.
 fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {

@@ -13,25 +13,27 @@ use stead_proto::memory::Memory;
 use stead_proto::mesh::{Event, Uplink};
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::recovery::Part;
-use stead_proto::report::GateSeen;
-use stead_proto::report::Unwell;
+use stead_proto::report::{GateSeen, Unwell};
 use stead_proto::seed::Seed;
 use stead_proto::state::State;
 use stead_proto::time::Span;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::assembly::{EVENTS_MAX, META_DEADLINE, Parts, assemble, begin_incarnation};
+use super::addresses::gated;
+use super::assembly::{EVENTS_MAX, Parts, assemble, begin_incarnation};
 use super::chronicle::Chronicle;
 use super::error::AgentError;
+use super::events::tell_unwell;
 use super::gating::Door;
 use super::herald::Herald;
 use super::inlets::Inlets;
+use super::machine::META_DEADLINE;
 use super::outlook::Outlook;
-use super::owner::{Owner, gated, tell_unwell};
+use super::owner::Owner;
 use super::peer::PeerCourier;
 use super::replica::{StateElectors, StateReplica};
-use super::routing::Desk;
+use super::router::Desk;
 use super::watch::accepted_keys;
 use super::{
     Reload, driver, hints, homes, links, lookout, outcasts, probing, realtime, recovering, socket,

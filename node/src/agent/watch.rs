@@ -18,9 +18,9 @@ use tokio::sync::{mpsc, watch};
 
 use super::Reload;
 use super::carrier::Carrier;
+use super::events::{state_event, tell_unwell};
 use super::leadership::Leadership;
 use super::outlook::Outlook;
-use super::owner::{state_event, tell_unwell};
 use crate::clock::Clock;
 use crate::consensus::{Consensus, Disk, Role, Status};
 use crate::happening;

@@ -19,8 +19,8 @@ use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::{mpsc, watch};
 
-use super::assembly::{MACHINE_KEY, Machine, rejoin};
 use super::chronicle::Chronicle;
+use super::machine::{MACHINE_KEY, Machine, rejoin};
 use super::pages::Pages;
 use crate::clock;
 use crate::consensus::Consensus;

@@ -9,8 +9,7 @@
 
 use super::Compaction;
 use super::flusher::Flusher;
-use super::machine::SharedReplica;
-use super::types::Image;
+use super::types::{Image, SharedReplica};
 use super::wire::{EntryId, SnapshotImage};
 use crate::storage::{Op, Store, StoreError, Tree};
 use openraft::{EmptyNode, LogId, StoredMembership};

@@ -4,6 +4,7 @@
 //! for them; and a leader in fresh contact with a majority is not deposed by a candidate.
 
 use super::Consensus;
+use super::error::HandleError;
 use super::gate::{self, GateError};
 use super::members::Lists;
 use super::types::TypeConfig;
@@ -14,54 +15,13 @@ use openraft::{EffectiveMembership, EmptyNode, Entry, LogId, Snapshot, Vote};
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use stead_proto::codec::{self, CodecError};
-use stead_proto::election::{CertificateError, ElectionCertificate};
+use stead_proto::election::ElectionCertificate;
 use stead_proto::id::NodeId;
 use stead_proto::limits::{RAFT_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 use stead_proto::time::Span;
 
 /// Requests under way at once: each peer has one or two.
 pub(super) const REQUESTS_MAX: usize = 64;
-
-/// Why a frame got no answer.
-#[derive(Debug, thiserror::Error)]
-pub enum HandleError {
-    /// Not a frame of ours.
-    #[error("unreadable frame: {0}")]
-    Unreadable(#[from] CodecError),
-    /// The sender is broken or hostile.
-    #[error("refused: {0}")]
-    Gate(#[from] GateError),
-    /// An election certificate that proves nothing.
-    #[error("refused an election certificate: {0}")]
-    Certificate(#[from] CertificateError),
-    /// A snapshot that is no state.
-    #[error("refused a snapshot: {0}")]
-    Snapshot(String),
-    /// A snapshot that nobody else has like that.
-    #[error(
-        "{given} of the {needed} nodes that it takes have the same image of entry {index} as this snapshot"
-    )]
-    Unvouched {
-        /// Which checkpoint.
-        index: u64,
-        /// How many have it, with the leader.
-        given: usize,
-        /// How many it takes.
-        needed: usize,
-    },
-    /// No room for it here; the leader tries again by itself.
-    #[error("the disk is full")]
-    DiskFull,
-    /// Too many requests wait.
-    #[error("too many requests at once")]
-    Busy,
-    /// The disk is too slow.
-    #[error("not done in time")]
-    Timeout,
-    /// Consensus has ended on this node.
-    #[error("consensus has ended on this node")]
-    Stopped,
-}
 
 impl Consensus {
     /// Answers a frame that arrived on an authenticated connection from node `from`.

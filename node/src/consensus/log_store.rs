@@ -332,9 +332,10 @@ pub(super) fn unreadable(key: &[u8], error: CodecError) -> StoreError {
 mod tests {
     use super::super::Compaction;
     use super::super::checkpoints::Checkpoints;
-    use super::super::machine::{Machine, SharedReplica};
+    use super::super::machine::Machine;
     use super::super::types::Replica;
     use super::*;
+    use crate::consensus::types::SharedReplica;
     use crate::storage::{Create, SimDisk, SledStore};
     use openraft::testing::{StoreBuilder, Suite};
     use stead_proto::id::ClusterId;

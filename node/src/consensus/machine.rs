@@ -7,7 +7,7 @@
 
 use super::checkpoints::{self, Checkpoints};
 use super::gate::snapshot_name;
-use super::types::{Command, Image, Outcome, Replica, TypeConfig};
+use super::types::{Command, Image, Outcome, SharedReplica, TypeConfig};
 use super::wire::SnapshotImage;
 use crate::storage::{Store, StoreError};
 use openraft::storage::{RaftStateMachine, Snapshot};
@@ -15,26 +15,12 @@ use openraft::{
     AnyError, EmptyNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, SnapshotMeta,
     StorageError, StorageIOError, StoredMembership,
 };
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use stead_proto::codec;
 use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 
 const RETRY_EVERY: Duration = Duration::from_millis(200);
-
-/// The replicated state, shared with whoever checks a snapshot before it is installed.
-#[derive(Clone)]
-pub(super) struct SharedReplica(Arc<Mutex<Box<dyn Replica>>>);
-
-impl SharedReplica {
-    pub(super) fn new(replica: impl Replica) -> Self {
-        Self(Arc::new(Mutex::new(Box::new(replica))))
-    }
-
-    pub(super) fn lock(&self) -> MutexGuard<'_, Box<dyn Replica>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// The state machine.
 pub(super) struct Machine {

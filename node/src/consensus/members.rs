@@ -15,8 +15,8 @@
 //! **Invariant.** Total and pure; the same for leader and follower.
 
 use super::Consensus;
+use super::error::HandleError;
 use super::gate::GateError;
-use super::inbound::HandleError;
 use super::types::Wanted;
 use super::wire::{EntryId, LogEntry, Members, Payload};
 use openraft::{EffectiveMembership, EmptyNode};

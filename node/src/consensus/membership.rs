@@ -6,9 +6,8 @@
 //! Deliberately absent: whether a change is allowed. The agent knows the charter.
 
 use super::Consensus;
-use super::machine::SharedReplica;
 use super::status::{Metrics, Role};
-use super::types::Wanted;
+use super::types::{SharedReplica, Wanted};
 use openraft::{ChangeMembers, EmptyNode, LogId, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;

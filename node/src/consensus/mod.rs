@@ -15,7 +15,10 @@ mod checkpoints;
 mod contact;
 mod courier;
 mod elections;
+mod error;
 mod flusher;
+#[cfg(feature = "hostile")]
+mod fuzz;
 mod gate;
 mod inbound;
 mod log_store;
@@ -35,17 +38,17 @@ mod wire;
 
 pub use courier::{Courier, CourierError};
 pub use elections::Electors;
+pub use error::HandleError;
 pub use flusher::Disk;
+#[cfg(feature = "hostile")]
+pub use fuzz::reads;
 pub use gate::GateError;
-pub use inbound::HandleError;
 pub use membership::{MembershipError, Progress};
 pub use propose::ProposeError;
 pub use rebuild::RebuildError;
 pub use regroup::{Regrouped, Regrouping, has_begun, has_regrouped, regroup};
 pub use status::{Role, Status};
 pub use types::{Replica, STATE_BYTES_MAX, Wanted};
-#[cfg(feature = "hostile")]
-pub use wire::reads;
 
 use self::checkpoints::Checkpoints;
 use self::contact::Contact;
@@ -53,10 +56,10 @@ use self::courier::{Admitted, Peers};
 use self::elections::Elections;
 use self::flusher::{Durability, Flusher};
 use self::log_store::LogStore;
-use self::machine::{Machine, SharedReplica};
+use self::machine::Machine;
 use self::status::Source;
 use self::terms::Terms;
-use self::types::TypeConfig;
+use self::types::{SharedReplica, TypeConfig};
 use self::wire::Ballot;
 use crate::clock::Clock;
 use crate::storage::{Create, Op, SledStore, Store, StoreError, Tree};

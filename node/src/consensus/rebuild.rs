@@ -10,7 +10,7 @@
 //! [`Replica::marks`]: super::Replica::marks
 
 use super::checkpoints::digest;
-use super::inbound::HandleError;
+use super::error::HandleError;
 use super::types::Image;
 use super::wire::{Answer, Bytes, EntryId, Frame, SnapshotImage};
 use super::{Consensus, ConsensusError, SNAPSHOT_DEADLINE};

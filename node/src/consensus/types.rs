@@ -4,6 +4,7 @@
 
 use openraft::EmptyNode;
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 
 /// A command of the mesh, encoded.
@@ -87,5 +88,19 @@ pub trait Replica: Send + 'static {
             self.apply(*index, command);
         }
         Ok(())
+    }
+}
+
+/// The replicated state, shared with whoever checks a snapshot before it is installed.
+#[derive(Clone)]
+pub(super) struct SharedReplica(Arc<Mutex<Box<dyn Replica>>>);
+
+impl SharedReplica {
+    pub(super) fn new(replica: impl Replica) -> Self {
+        Self(Arc::new(Mutex::new(Box::new(replica))))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Box<dyn Replica>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

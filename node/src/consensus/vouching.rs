@@ -6,7 +6,7 @@
 
 use super::Consensus;
 use super::checkpoints::digest;
-use super::inbound::HandleError;
+use super::error::HandleError;
 use super::wire::{Answer, Frame};
 use futures_util::future::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt as _};

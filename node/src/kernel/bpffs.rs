@@ -5,6 +5,7 @@
 //! removed outside stead's own directory.
 
 use rustix::mount::{MountFlags, mount};
+use std::net::IpAddr;
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -72,4 +73,43 @@ fn mounts_are_private() -> io::Result<bool> {
 
 fn is_bpffs(path: &Path) -> bool {
     rustix::fs::statfs(path).is_ok_and(|stat| u64::try_from(stat.f_type) == Ok(MAGIC))
+}
+
+pub(super) type Key = [u8; 16];
+
+pub(super) fn key(address: IpAddr) -> Key {
+    match address {
+        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
+        IpAddr::V6(address) => address.octets(),
+    }
+}
+
+/// An error with all its causes: aya's outer messages alone say too little.
+pub(super) fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        let cause_text = cause.to_string();
+        if !text.contains(&cause_text) {
+            text = format!("{text}: {cause_text}");
+        }
+        source = cause.source();
+    }
+    text
+}
+
+/// The pin of the sensor that limits raw SYNs.
+pub(crate) const SENSOR_LINK: &str = "sensor_egress";
+
+/// Removes the sensors that agents of `instance` left, and did not take over again.
+pub(crate) fn remove_sensor(instance: &str) -> Result<(), String> {
+    let instance = format!("{instance}-sensor");
+    for ifindex in interfaces(&instance) {
+        let directory = path(&instance, ifindex);
+        unpin(&directory.join(SENSOR_LINK))
+            .and_then(|()| std::fs::remove_dir(&directory))
+            .map_err(|error| format!("removing {}: {error}", directory.display()))?;
+    }
+    sweep(&instance);
+    Ok(())
 }

@@ -9,11 +9,10 @@
 //! **Invariant.** An address's slot never changes while it is gated, and its expiry is overwritten in
 //! place: see `bpf/gate.bpf.c` for why.
 
-use super::{
-    bpffs,
-    gate::{ADDRESSES_MAX, GateConfig, GateError, Rung},
-    homes::Homes,
-};
+use super::bpffs;
+use super::bpffs::{Key, chain, key};
+use super::gate_config::{ADDRESSES_MAX, GateConfig, GateError, Rung};
+use super::homes::Homes;
 use crate::sys::{TCX_EGRESS, TCX_INGRESS, attached_programs};
 use crate::vip::rtnl::Link;
 use aya::{
@@ -48,8 +47,6 @@ const PRIORITY: u16 = 1;
 const HANDLE: TcHandle = TcHandle::new(0, 0x5ead);
 const SIDES: [(TcAttachType, &str); 2] =
     [(TcAttachType::Ingress, "stead_ingress"), (TcAttachType::Egress, "stead_egress")];
-
-pub(super) type Key = [u8; 16];
 
 pub(super) struct BpfGate {
     slots: HashMap<MapData, Key, u32>,
@@ -326,25 +323,4 @@ fn empty(slots: &Path) -> Result<(), String> {
 
 fn map_path(directory: &Path, map: &str) -> PathBuf {
     directory.join(format!("{map}_v{LAYOUT}"))
-}
-
-pub(super) fn key(address: IpAddr) -> Key {
-    match address {
-        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
-        IpAddr::V6(address) => address.octets(),
-    }
-}
-
-/// An error with all its causes: aya's outer messages alone say too little.
-pub(super) fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text = format!("{text}: {cause_text}");
-        }
-        source = cause.source();
-    }
-    text
 }

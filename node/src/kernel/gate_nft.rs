@@ -8,7 +8,7 @@
 //! nft took longer than [`Rung::slack_ms`] the element is replaced at once: an address is never open for
 //! longer than its lease and the slack. (What is left: helper *and* nft frozen together in between.)
 
-use super::gate::{ADDRESSES_MAX, GateConfig, GateError, Rung};
+use super::gate_config::{ADDRESSES_MAX, GateConfig, GateError, Rung};
 use crate::{
     nft::{list, run},
     sys::now,

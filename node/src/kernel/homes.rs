@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** An address that is not known here is not guarded. So the table is updated every second.
 
-use super::gate_bpf::{Key, chain, key};
+use super::bpffs::{Key, chain, key};
 use aya::maps::{HashMap, MapData};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -9,6 +9,7 @@
 pub(crate) mod bpffs;
 pub mod gate;
 mod gate_bpf;
+mod gate_config;
 mod gate_nft;
 pub mod homes;
 pub mod refusal;

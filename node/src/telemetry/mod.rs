@@ -53,11 +53,6 @@ use std::{collections::BTreeSet, net::IpAddr};
 use stead_proto::{telemetry::Sample, time::Instant};
 use uplink::UplinkCounters;
 
-/// Takes out of the kernel what agents of `instance` left there: for who uninstalls the agent.
-pub(crate) fn uninstall(instance: &str) -> Result<(), String> {
-    outliving::remove(instance)
-}
-
 /// The open sensors of one uplink. Dropping them takes everything out of the kernel.
 #[derive(Debug)]
 pub struct Sensors {

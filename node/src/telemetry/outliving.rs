@@ -5,10 +5,9 @@
 //! there none, and what was left on another interface goes with it. Dropping it removes it, unless it is [left](Outliving::leave).
 
 use crate::kernel::bpffs;
+use crate::kernel::bpffs::SENSOR_LINK;
 use aya::programs::links::{FdLink, PinnedLink};
 use std::path::PathBuf;
-
-const NAME: &str = "sensor_egress";
 
 /// A place in the BPF file system, made ready.
 pub(super) struct Place {
@@ -27,7 +26,7 @@ impl Place {
 
     /// Keeps `link`, which is attached already, in place of what an earlier agent left here.
     pub(super) fn keep(self, link: FdLink) -> Result<Outliving, String> {
-        let path = self.directory.join(NAME);
+        let path = self.directory.join(SENSOR_LINK);
         bpffs::unpin(&path).map_err(|error| error.to_string())?;
         let link = link.pin(&path).map_err(|error| super::chain(&error))?;
         self.sweep_others();
@@ -39,7 +38,8 @@ impl Place {
         for ifindex in bpffs::interfaces(&self.instance) {
             let other = bpffs::path(&self.instance, ifindex);
             if other != self.directory
-                && let Err(error) = bpffs::unpin(&other.join(NAME)).and_then(|()| std::fs::remove_dir(&other))
+                && let Err(error) =
+                    bpffs::unpin(&other.join(SENSOR_LINK)).and_then(|()| std::fs::remove_dir(&other))
             {
                 tracing::debug!(%error, "an earlier sensor's link stays");
             }
@@ -58,19 +58,6 @@ impl Outliving {
     pub(super) fn leave(mut self) {
         self.link = None;
     }
-}
-
-/// Removes what agents of `instance` left, and did not take over again.
-pub(crate) fn remove(instance: &str) -> Result<(), String> {
-    let instance = format!("{instance}-sensor");
-    for ifindex in bpffs::interfaces(&instance) {
-        let directory = bpffs::path(&instance, ifindex);
-        bpffs::unpin(&directory.join(NAME))
-            .and_then(|()| std::fs::remove_dir(&directory))
-            .map_err(|error| format!("removing {}: {error}", directory.display()))?;
-    }
-    bpffs::sweep(&instance);
-    Ok(())
 }
 
 impl Drop for Outliving {

@@ -23,8 +23,8 @@ pub use seen::{
 
 use crate::detect::window::Window;
 use crate::detect::{Detector, Detectors, Findings, Inbound, Integrity, Level};
-use crate::roster::bounded_text;
 use crate::telemetry::Sample;
+use crate::text::bounded_text;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, string::String};
 use core::net::IpAddr;

@@ -7,7 +7,8 @@ use super::{Effect, Mesh};
 use crate::fence::{FenceOrder, Fenced};
 use crate::id::NodeId;
 use crate::limits::FENCED_TOLD_MAX;
-use crate::roster::{Member, bounded_text};
+use crate::roster::Member;
+use crate::text::bounded_text;
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     string::{String, ToString},

@@ -14,16 +14,16 @@
 //! agent is heard: a flood or a broken way has it moved once, and a hostile holder could else keep it for ever.
 
 use super::Mesh;
-use super::outside::{Rhythm, TIMES};
+use super::check_timer::{Rhythm, TIMES};
 use crate::id::{Name, NodeId};
 use crate::inventory::serves;
 use crate::outside::{Front, Look, Question};
 use crate::plan::Epoch;
 use crate::remark::Remark;
 use crate::report::LeaseSeen;
-use crate::roster::bounded_text;
 use crate::service::{Check, Service};
 use crate::site::{Driver, EndpointSpec, Site, TLS_PORTS};
+use crate::text::bounded_text;
 use crate::time::{Instant, Span};
 use crate::tribunal::Probe;
 use alloc::{

@@ -14,8 +14,9 @@ use crate::command::Command;
 use crate::id::Name;
 use crate::incident::Matter;
 use crate::limits::{NOTICE_AFTER, NOTICE_QUIET, NOTICE_RETRY_MAX, NOTICE_RETRY_MIN};
-use crate::notify::{Delivery, Means, Notice, Phase, RecipientSeen, Undelivered, Untold};
-use crate::roster::bounded_text;
+use crate::notify::{Delivery, Notice, Phase, RecipientSeen, Undelivered, Untold};
+use crate::recipients::Means;
+use crate::text::bounded_text;
 use crate::time::{Instant, Span};
 use alloc::{
     boxed::Box,

@@ -14,6 +14,7 @@
 //!
 //! **Invariant.** At most one look at a thing is under way, and nothing is looked at more often than every two seconds.
 
+use super::check_timer::{CONFIRM_EVERY, Rhythm};
 use super::fronts::Fronts;
 use super::{Effect, Mesh};
 use crate::id::NodeId;
@@ -30,14 +31,6 @@ use core::net::{IpAddr, SocketAddr};
 const SSH_EVERY: Span = Span::from_ms(180_000);
 /// Before whose turn it is next looks, too: time for the first one's report.
 const TURN: Span = Span::from_ms(3_000);
-/// How soon something that looks wrong is looked at again.
-const AGAIN: Span = Span::from_ms(2_000);
-/// How soon, once it counts.
-const CONFIRM_EVERY: Span = Span::from_ms(10_000);
-/// How often in a row something has to look wrong.
-pub(super) const TIMES: u32 = 3;
-/// How long something counts that was seen.
-const COUNTS_FOR: Span = Span::from_ms(30_000);
 /// How many turns it is reported what an SSH server showed, besides one for each node.
 const TURNS_REPORTED: u64 = 2;
 /// After a start, nobody is looked at before this.
@@ -58,45 +51,6 @@ struct Host {
     looked: Option<(Instant, Option<IpAddr>)>,
     /// Whether its agent was silent already at the last look.
     was_silent: bool,
-}
-
-/// When to look, and how often in a row it looked wrong.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Rhythm {
-    pub(super) due: Instant,
-    seen: Instant,
-    pub(super) wrong: u32,
-}
-
-impl Rhythm {
-    /// Whether this is the look with which it begins to count.
-    pub(super) fn saw(&mut self, now: Instant, wrong: bool, every: Span) -> bool {
-        self.wrong = if wrong { self.wrong.saturating_add(1) } else { 0 };
-        self.seen = now;
-        self.due = now.after(match self.wrong {
-            0 => every,
-            1..TIMES => AGAIN,
-            TIMES.. => CONFIRM_EVERY,
-        });
-        self.wrong == TIMES
-    }
-
-    pub(super) fn counts(&self, now: Instant) -> bool {
-        self.wrong >= TIMES && now.since(self.seen) < COUNTS_FOR
-    }
-
-    /// Whether it is time to look; then the next time is set.
-    pub(super) fn take(&mut self, now: Instant, every: Span) -> bool {
-        let due = self.due <= now;
-        if due {
-            self.due = now.after(every);
-        }
-        due
-    }
-
-    pub(super) fn hurry(&mut self, now: Instant) {
-        self.due = self.due.min(now.max(self.seen.after(AGAIN)));
-    }
 }
 
 impl Outside {

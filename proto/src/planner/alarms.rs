@@ -10,8 +10,8 @@ use crate::inventory::{Inventory, NodeNow};
 use crate::liveness::Liveness;
 use crate::lookout::{Attacked, Flood, Posture, TrafficSeen};
 use crate::remark::Remark;
-use crate::roster::bounded_text;
 use crate::state::State;
+use crate::text::bounded_text;
 use alloc::{string::String, vec::Vec};
 use core::net::IpAddr;
 

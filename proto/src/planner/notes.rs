@@ -9,9 +9,9 @@ use crate::limits::NOTE_AFTER;
 use crate::liveness::Liveness;
 use crate::remark::Remark;
 use crate::report::Report;
-use crate::roster::bounded_text;
 use crate::sentences::{Listed, has_codes};
 use crate::state::State;
+use crate::text::bounded_text;
 use alloc::vec::Vec;
 
 /// The lines that are missing.

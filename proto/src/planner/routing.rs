@@ -6,10 +6,10 @@ use crate::incident::Matter;
 use crate::inventory::Inventory;
 use crate::remark::Remark;
 use crate::report::Report;
-use crate::roster::bounded_text;
 use crate::routing::{Progress, RoutingSeen};
 use crate::site::Driver;
 use crate::state::State;
+use crate::text::bounded_text;
 use alloc::string::{String, ToString as _};
 
 /// The failures, those of holders first. A mesh of an older version has no such endpoints.

@@ -8,10 +8,10 @@ use crate::limits::{GATE_SLACK_MAX, REORDER_AFTER};
 use crate::plan::{Plan, Seat};
 use crate::remark::Cause;
 use crate::report::{LeaseSeen, Report};
-use crate::roster::bounded_text;
 use crate::sentences::stored;
 use crate::site::EndpointSpec;
 use crate::state::State;
+use crate::text::bounded_text;
 use alloc::{collections::BTreeSet, vec::Vec};
 
 /// The plans that are missing, outdated, or overtaken by a succession.

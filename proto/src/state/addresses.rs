@@ -6,11 +6,11 @@
 
 use super::State;
 use crate::codec::versions::MeshVersion;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::evidence;
 use crate::id::NodeId;
 use crate::incident::Matter;
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::report::Report;
 use crate::sign::Signed;

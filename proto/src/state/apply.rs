@@ -6,9 +6,10 @@
 
 use super::State;
 use crate::codec;
-use crate::command::{Command, Outcome, Refusal};
+use crate::command::{Command, Outcome};
 use crate::incident::{Line, Matter};
 use crate::limits::COMMAND_FRAME_BYTES_MAX;
+use crate::reason::Refusal;
 use crate::remark::{Cause, Remark};
 use alloc::vec::Vec;
 use sha2::{Digest, Sha256};

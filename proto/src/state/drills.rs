@@ -4,14 +4,15 @@
 //! operator never came back to end it stands in the way for [`DRILL_MS_MAX`], by the operators' clocks.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::id::Name;
 use crate::incident::Matter;
 use crate::limits::DRILL_MS_MAX;
 use crate::order::Drill;
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
-use crate::roster::{Operator, bounded_text};
+use crate::roster::Operator;
+use crate::text::bounded_text;
 
 impl State {
     pub(super) fn drill(

@@ -5,16 +5,16 @@
 //! or uses a warrant that is over; and a budget that is spent is spent for all.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::evidence;
 use crate::fence::{ATTEMPT_MS, ATTEMPTS_MAX, Fenced, Fencing};
 use crate::id::{Name, NodeId};
 use crate::incident::Matter;
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::report::Report;
-use crate::roster::bounded_text;
 use crate::sign::Signed;
+use crate::text::bounded_text;
 use alloc::vec::Vec;
 
 impl State {

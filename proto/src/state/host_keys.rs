@@ -6,12 +6,12 @@
 //! **Invariant.** So many peers have signed that they saw a first key that one of them at least is honest.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::evidence;
 use crate::id::NodeId;
 use crate::incident::Matter;
 use crate::outside::HostKey;
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::report::Report;
 use crate::roster::Operator;

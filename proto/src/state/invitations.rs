@@ -8,13 +8,13 @@
 //! nobody: no leader can hurry that, and a hostile one can leave it undone for as long as it leads.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::evidence;
 use crate::id::{Name, PublicKey};
 use crate::incident::Matter;
 use crate::limits::{INVITED_MS_MAX, LEAVES_AFTER_MS, OPERATORS_MAX};
 use crate::order::Act;
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::report::Report;
 use crate::roster::{Member, Operator, OperatorRole, Role, Standing};

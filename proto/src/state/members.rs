@@ -5,11 +5,11 @@
 //! for people and free again after a removal.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::id::NodeId;
 use crate::incident::Matter;
 use crate::limits::{ADDRESSES_MAX, FORMER_KEYS_MAX, NODE_ID_JUMP_MAX, NODES_MAX, VOTERS_MAX};
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::roster::{Member, Operator, Role, Standing};
 use crate::sign;

@@ -1,11 +1,11 @@
 //! What was told to whom.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::id::{Name, NodeId};
 use crate::incident::{Incident, Line, Matter};
 use crate::notify::{Delivery, Mark, Phase, Untold};
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::roster::Operator;
 use crate::sign::Signed;

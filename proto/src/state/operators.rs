@@ -4,11 +4,11 @@
 //! that no order counts which was signed with that key before, in an earlier time of the same person.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::id::{Name, PublicKey};
 use crate::incident::Matter;
 use crate::limits::OPERATORS_MAX;
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::roster::{Operator, OperatorRole};
 use crate::sign;

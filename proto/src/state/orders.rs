@@ -1,18 +1,19 @@
 //! Operators' orders, verified and carried out.
 
 use super::{Invitation, SiteVersion, State};
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::id::{Name, NodeId};
 use crate::incident::Matter;
 use crate::limits::{COMPLAINTS_MAX, COMPLAINTS_NAMED_MAX, SERIAL_MAX, SITE_HISTORY_MAX};
 use crate::order::{Act, Order};
 use crate::plan::Plan;
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
-use crate::roster::{Operator, OperatorRole, Standing, bounded_text};
+use crate::roster::{Operator, OperatorRole, Standing};
 use crate::sentences::{Listed, has_codes};
 use crate::sign::Signed;
 use crate::site::{Complaint, Site};
+use crate::text::bounded_text;
 use alloc::{
     format,
     string::{String, ToString},

@@ -1,13 +1,13 @@
 //! Plans: who may hold an endpoint, changed only for a reason that every node can verify.
 
 use super::State;
-use crate::command::{Ground, Outcome, Refusal};
+use crate::command::{Ground, Outcome};
 use crate::evidence;
 use crate::id::Name;
 use crate::incident::Matter;
 use crate::limits::GATE_SLACK_MAX;
 use crate::plan::{Plan, Seat};
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::{Cause, Remark};
 use alloc::{collections::BTreeSet, vec::Vec};
 

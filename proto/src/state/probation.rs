@@ -9,12 +9,12 @@
 //! they hear it: nobody has to be there, and no leader can hurry it.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::evidence;
 use crate::id::NodeId;
 use crate::incident::Matter;
 use crate::limits::PATIENCE;
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::report::Report;
 use crate::roster::{Member, Operator, Role, Standing};

@@ -5,9 +5,10 @@
 
 use super::State;
 use crate::codec::versions::MeshVersion;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::limits::READY_ENTRIES_MAX;
 use crate::readiness::Readiness;
+use crate::reason::Refusal;
 use crate::sign::{SignError, Signed, Statement};
 use alloc::{collections::BTreeMap, vec::Vec};
 

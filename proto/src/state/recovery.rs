@@ -3,17 +3,18 @@
 //! **Invariant.** It is accepted in one place of one log: right behind the entry that it names, on the state that it names.
 
 use super::State;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::config::Config;
 use crate::id::NodeId;
 use crate::incident::Matter;
 use crate::limits::RECOVERIES_MAX;
-use crate::order::{Act, Order};
-use crate::reason::Reason;
-use crate::recovery::{Recovered, Recovery};
+use crate::order::{Act, Order, Recovery};
+use crate::reason::{Reason, Refusal};
+use crate::recovery::Recovered;
 use crate::remark::Remark;
-use crate::roster::{Member, Operator, Role, Standing, bounded_text};
+use crate::roster::{Member, Operator, Role, Standing};
 use crate::sign::Signed;
+use crate::text::bounded_text;
 use alloc::{string::String, vec::Vec};
 
 impl State {

@@ -2,12 +2,12 @@
 
 use super::State;
 use crate::codec::versions::MeshVersion;
-use crate::command::{Outcome, Refusal};
+use crate::command::Outcome;
 use crate::config::{Change, Confirmation};
 use crate::id::NodeId;
 use crate::incident::Matter;
 use crate::limits::{CAUGHT_UP_ENTRIES, PATIENCE};
-use crate::reason::Reason;
+use crate::reason::{Reason, Refusal};
 use crate::remark::{Cause, Remark};
 use crate::report::{Reach, Report};
 use crate::sign::Signed;

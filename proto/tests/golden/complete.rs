@@ -1,5 +1,6 @@
 //! Whether every type has its sample, by reading the sources.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -10,10 +11,11 @@ fn every_serialised_type_has_a_sample() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let types: Vec<String> = sources(&src).iter().flat_map(|file| serialised(&src, file)).collect();
     assert!(types.len() > 60, "the search finds too little: {types:?}");
-    let names: Vec<String> = samples().into_iter().map(|sample| sample.name).collect();
+    // A sample keeps its name when its type moves. So there have to be as many samples of each name as there are types.
+    let sampled: BTreeSet<String> = samples().iter().filter_map(|sample| type_of(&sample.name)).collect();
     let is_sampled = |path: &String| {
-        let rest = |name: &String| name.strip_prefix(path.as_str()).map(String::from);
-        names.iter().filter_map(rest).any(|rest| rest.is_empty() || rest.starts_with([':', '<']))
+        let is_namesake = |other: &&String| other.rsplit("::").next() == path.rsplit("::").next();
+        sampled.iter().filter(is_namesake).count() >= types.iter().filter(is_namesake).count()
     };
     let missing: Vec<&String> = types.iter().filter(|path| !is_sampled(path)).collect();
     assert_eq!(missing, Vec::<&String>::new(), "add samples of these to tests/golden");
@@ -36,6 +38,12 @@ fn the_search_sees_derives_of_several_lines_and_full_names_and_no_tests() {
                 sentences! {\n    /// Why.\n    pub enum G {}\n}\n\
                 #[cfg(test)]\nmod tests {\n    #[derive(Serialize)]\n    struct E;\n}\n";
     assert_eq!(found_in(text), ["A", "C", "F", "D", "G"]);
+}
+
+/// `module::Type` of `module::Type::Variant`.
+fn type_of(sample: &str) -> Option<String> {
+    let (module, rest) = sample.split_at(sample.find(char::is_uppercase)?);
+    Some(format!("{module}{}", word(rest)))
 }
 
 fn sources(dir: &Path) -> Vec<PathBuf> {

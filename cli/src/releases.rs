@@ -1,7 +1,6 @@
 //! Servers of two releases in one mesh: whom a higher mesh version waits for.
 
-use super::node_name;
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, node_name};
 use crate::words::span;
 use stead_proto::admin::Status;
 use stead_proto::codec::versions::MeshVersion;

@@ -1,0 +1,105 @@
+//! Which servers could take an endpoint over, and what keeps the others from it.
+
+use crate::agreement::Agreement;
+use crate::json::Candidate;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::limits::PATIENCE;
+use stead_proto::report::{Report, ServiceSeen, Unwell};
+use stead_proto::roster::{Member, Role, Standing};
+use stead_proto::site::EndpointSpec;
+use stead_proto::state::State;
+
+const SILENT: &str = "does not answer";
+
+/// All nodes in the order of succession: those of the plan from the holder on, then the rest.
+pub(super) fn candidates(
+    agreement: &Agreement<'_>,
+    state: &State,
+    name: &Name,
+    spec: &EndpointSpec,
+    holder: Option<NodeId>,
+) -> Vec<Candidate> {
+    let seats: Vec<NodeId> =
+        state.plans.get(name).into_iter().flat_map(|plan| &plan.seats).map(|seat| seat.node).collect();
+    let start = seats.iter().position(|node| Some(*node) == holder).unwrap_or(0);
+    let mut order: Vec<NodeId> = seats.iter().cycle().skip(start).take(seats.len()).copied().collect();
+    order.extend(state.members.keys().filter(|id| !seats.contains(id)));
+    let mut next_taken = false;
+    let judge = |id: &NodeId| {
+        let member = state.members.get(id)?;
+        let mut against = against(agreement, member, spec);
+        if !seats.is_empty() && !seats.contains(id) && against.is_empty() {
+            against.push("is not in the plan yet: the leader adds it shortly".into());
+        }
+        let verdict = match (Some(*id) == holder, against.is_empty(), next_taken) {
+            (true, _, _) => "holds",
+            (false, false, _) => "unable",
+            (false, true, true) => "able",
+            (false, true, false) => {
+                next_taken = true;
+                "next"
+            }
+        };
+        let reasons =
+            if against.is_empty() { vec!["is up, and all its services are healthy".into()] } else { against };
+        Some(Candidate { node: member.name.to_string(), verdict, reasons })
+    };
+    order.iter().filter_map(judge).collect()
+}
+
+/// What keeps a node from serving an endpoint, as far as the mesh knows: that it does not answer here counts only
+/// if it is silent for the others as well.
+pub(crate) fn unfit(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> Vec<String> {
+    let heard_lately = agreement.report_of(member.id).is_some_and(|(age_ms, _)| age_ms <= PATIENCE.as_ms());
+    let mut reasons = against(agreement, member, spec);
+    if heard_lately {
+        reasons.retain(|reason| !reason.starts_with(SILENT));
+    }
+    reasons
+}
+
+/// Everything that speaks against a node as the holder.
+fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> Vec<String> {
+    let mut reasons = Vec::new();
+    if member.role == Role::Witness {
+        reasons.push("is a witness: it votes and never holds".into());
+        return reasons;
+    }
+    if agreement.state().is_some_and(|state| state.is_isolated(member.id)) {
+        reasons.push("was cut off: `stead cases` says by whom".into());
+        return reasons;
+    }
+    if member.standing == Standing::Drained {
+        reasons.push(format!("is drained: `stead undrain {}` lets it hold again", member.name));
+    }
+    if let Standing::Probation { .. } = member.standing {
+        reasons.push(format!("is on probation: `stead undrain {}` ends that", member.name));
+    }
+    let Some((age_ms, report)) = agreement.report_of(member.id) else {
+        reasons.push("is not reached, and nobody has heard of it since the agents started".into());
+        return reasons;
+    };
+    if agreement.status_of(member.id).is_none() {
+        reasons.push(format!("{SILENT}; the others heard it {} ago", crate::words::span(age_ms)));
+    }
+    reasons.extend(spec.services.iter().filter_map(|service| service_reason(report, service)));
+    for unwell in &report.unwell {
+        match unwell {
+            Unwell::UplinkMissing | Unwell::AddressTaken | Unwell::Stalled => {
+                reasons.push(format!("is unwell: {}", unwell.as_str()));
+            }
+            Unwell::DiskFull | Unwell::StoreFailed | Unwell::OutcastLetIn => {}
+        }
+    }
+    reasons
+}
+
+fn service_reason(report: &Report, service: &Name) -> Option<String> {
+    match report.services.iter().find(|(name, _)| name == service).map(|(_, seen)| seen) {
+        Some(ServiceSeen::Healthy) => None,
+        Some(ServiceSeen::Ailing(why)) => Some(format!("{service} fails and is being restarted: {why}")),
+        Some(ServiceSeen::Down(why)) => Some(format!("{service} is down: {why}")),
+        Some(ServiceSeen::Unknown) => Some(format!("{service} was not probed long enough yet")),
+        None => Some(format!("it does not report on {service} yet")),
+    }
+}

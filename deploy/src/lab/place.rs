@@ -1,0 +1,43 @@
+//! The hosts of a lab.
+
+use std::fmt;
+
+const VISITOR_HOST: u8 = 200;
+/// Somebody at the switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Place {
+    /// A node, counted from 0.
+    Node(u8),
+    /// The visitor: a client of the site, outside the mesh.
+    Visitor,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(node) => write!(f, "node {node}"),
+            Self::Visitor => f.write_str("the visitor"),
+        }
+    }
+}
+
+impl Place {
+    /// The last number of its first addresses.
+    pub(super) const fn host(self) -> u8 {
+        match self {
+            Self::Node(node) => 10_u8.saturating_add(node),
+            Self::Visitor => VISITOR_HOST,
+        }
+    }
+
+    /// The MAC address of its `eth0`: locally administered, the last byte is the place.
+    #[must_use]
+    pub const fn mac(self) -> [u8; 6] {
+        [0x02, b's', b't', b'e', 0, self.host()]
+    }
+
+    /// The index of its port in the switch's namespace.
+    pub(crate) fn port(self) -> u32 {
+        100 + u32::from(self.host())
+    }
+}

@@ -1,0 +1,40 @@
+//! The fuzz target for consensus frames.
+
+use super::gate;
+use super::types::TypeConfig;
+use super::wire::{Answer, Frame, LogEntry};
+use openraft::Entry;
+use stead_proto::codec::{decode, encode};
+use stead_proto::limits::SNAPSHOT_BYTES_MAX;
+
+/// Whether these bytes of a peer, a request or an answer, can be read; for searches after some that are too much for it.
+///
+/// # Panics
+/// If what can be read has no written form of its own, or a request that the gate lets through is too much for openraft.
+#[must_use]
+pub fn reads(frame: &[u8]) -> bool {
+    if let Ok(answer) = decode::<Answer>(frame, SNAPSHOT_BYTES_MAX) {
+        let written = encode(&answer, 2 * SNAPSHOT_BYTES_MAX).expect("what can be read can be written");
+        assert_eq!(decode(&written, 2 * SNAPSHOT_BYTES_MAX), Ok(answer));
+    }
+    let Ok(request) = decode::<Frame>(frame, SNAPSHOT_BYTES_MAX) else { return false };
+    let written = encode(&request, 2 * SNAPSHOT_BYTES_MAX).expect("what can be read can be written");
+    assert_eq!(decode(&written, 2 * SNAPSHOT_BYTES_MAX).as_ref(), Ok(&request));
+    let ballot = match &request {
+        Frame::Append { ballot, .. } | Frame::Vote { ballot, .. } | Frame::Snapshot { ballot, .. } => *ballot,
+        Frame::Elected { .. } | Frame::Vouch { .. } | Frame::Image { .. } => return true,
+    };
+    if gate::request(ballot.node, ballot.term, |_| true, &request).is_err() {
+        return true;
+    }
+    match request {
+        Frame::Append { entries, .. } => {
+            for entry in entries {
+                assert_eq!(LogEntry::from(Entry::<TypeConfig>::from(entry.clone())), entry);
+            }
+        }
+        Frame::Snapshot { name, image, .. } => drop(image.meta(name)),
+        Frame::Vote { .. } | Frame::Elected { .. } | Frame::Vouch { .. } | Frame::Image { .. } => {}
+    }
+    true
+}

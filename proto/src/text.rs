@@ -1,0 +1,13 @@
+//! Texts of limited length, for reports and the log.
+
+use alloc::string::String;
+
+/// A free text for people, cut to what the mesh keeps.
+#[must_use]
+pub fn bounded_text(text: &str) -> String {
+    let mut end = text.len().min(crate::limits::TEXT_BYTES_MAX);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    text.get(..end).unwrap_or_default().into()
+}
