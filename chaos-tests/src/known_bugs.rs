@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
+use stead_proto::isolation::{self, rules::Rule as TribunalRule};
 use stead_proto::lease::{self, Rule as LeaseRule};
-use stead_proto::tribunal::{self, rules::Rule as TribunalRule};
 
 use crate::cores;
 use crate::lease_search::oracle::Heed;
@@ -89,7 +89,7 @@ impl Bug {
                 Ok(Hunt { found, cpu: cpu().saturating_sub(begun) })
             }
             Self::Tribunal(rule) => {
-                let rules = tribunal::Rules::SOUND.without(rule);
+                let rules = isolation::Rules::SOUND.without(rule);
                 let found =
                     [5, 3, 7, 4].into_iter().any(|n| trials::search(TRIALS, 1, n, rules).failure.is_some());
                 Ok(Hunt { found, cpu: cpu().saturating_sub(begun) })

@@ -123,7 +123,7 @@ fn the_manual_has_every_command_and_every_key() {
         let row = format!("\n| `{}` | ", command.get_name());
         assert!(commands.contains(&row), "docs/commands.md has no row for {}", command.get_name());
     }
-    let example = read("cli/src/site_file/example.toml");
+    let example = read("cli/src/files/site_file/example.toml");
     let set = example.lines().filter_map(|line| line.split_once(" = "));
     for (key, _) in set.filter(|(key, _)| key.chars().all(|c| c.is_ascii_lowercase() || c == '_')) {
         assert!(keys.contains(&format!("`{key}`")), "docs/site-toml.md does not explain {key}");

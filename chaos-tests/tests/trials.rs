@@ -2,10 +2,10 @@
 //! `cargo run --release -p chaos-tests --bin trials`.
 
 use chaos_tests::trials::{Found, search};
+use stead_proto::isolation::Rules;
+use stead_proto::isolation::rules::Rule;
 use stead_proto::marks::Mark;
 use stead_proto::sign::mock;
-use stead_proto::tribunal::Rules;
-use stead_proto::tribunal::rules::Rule;
 
 const SEED: u64 = 1;
 

@@ -5,39 +5,30 @@
 //! **Invariant.** What people read and what `--json` prints are two renderings of one value from [`json`];
 //! nothing is computed while printing.
 
-pub mod agent_file;
-pub mod agreement;
 pub mod args;
-pub mod ask;
 pub mod bundle;
-pub mod context;
+mod client;
 pub mod demo;
-pub mod document;
 pub mod exit;
-pub mod init;
-pub mod json;
-mod releases;
-pub mod site_file;
+mod files;
+mod show;
 
 mod commands;
 mod deployment;
-mod file;
 mod live;
-mod operator_key;
-mod output;
-mod passphrase;
 mod preflight;
-mod progress;
-mod render;
 mod report;
 #[cfg(test)]
 mod sample;
-mod submit;
-mod ticket;
-mod uplink;
-mod view;
-mod visits;
 mod words;
+
+// Each module has a short path, whichever folder it is in.
+pub use client::{agreement, ask};
+use client::{operator_key, passphrase, progress, releases, submit, ticket, visits};
+pub use files::{agent_file, context, document, init, site_file};
+use files::{file, uplink};
+pub use show::json;
+use show::{output, render, view};
 
 use args::Cli;
 use clap::FromArgMatches as _;

@@ -4,34 +4,34 @@
 //! done becomes a system call, a datagram or a proposal. See [`agent`] for the way through.
 
 pub mod agent;
-mod api;
-mod aws;
 pub mod ciphers;
 pub mod clock;
 pub mod config;
 pub mod consensus;
-pub mod dns;
-pub mod fence;
-pub mod floating;
-pub mod guard;
-pub mod happening;
-mod hetzner;
+pub mod flood;
 pub mod holding;
 pub mod identity;
 pub mod kernel;
-pub mod metrics;
-mod nfnetlink;
-mod nft;
 pub mod notify;
+mod observe;
 pub mod outside;
-mod seat;
+mod providers;
 pub mod service;
-pub mod shield;
-mod sock_diag;
 pub mod storage;
 pub mod sys;
-pub mod telemetry;
 pub mod transport;
 pub mod vip;
-mod vultr;
 pub mod web;
+
+// Each module has a short path, whichever folder it is in.
+use kernel::{instance_lock, nfnetlink, nft, sock_diag};
+pub use observe::{log_events, metrics};
+use providers::{api, aws, hetzner, vultr};
+pub use providers::{dns, fence, floating};
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use {
+    flood::sensors as telemetry, flood::syn_limit as guard, flood::syn_proxy as shield,
+    log_events as happening,
+};

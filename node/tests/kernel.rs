@@ -570,7 +570,7 @@ fn without_privileges_every_better_rung_is_a_shortfall() {
 #[test]
 fn the_committed_objects_are_what_their_sources_compile_to() {
     needs!("clang-14");
-    for object in ["src/kernel/bpf/gate.bpf.o", "src/telemetry/bpf/sensor.bpf.o"] {
+    for object in ["src/kernel/bpf/gate.bpf.o", "src/flood/sensors/bpf/sensor.bpf.o"] {
         let committed = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(object);
         let build = committed.with_file_name("build");
         let rebuilt = tempfile::NamedTempFile::new().unwrap();

@@ -23,7 +23,7 @@ use std::{
     sync::{PoisonError, RwLock},
     time::{Duration, Instant},
 };
-use stead_node::shield::{
+use stead_node::flood::syn_proxy::{
     Counts, Notice, ShieldError,
     cookies::{self, CookieNotice},
     counts,

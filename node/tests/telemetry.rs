@@ -28,7 +28,7 @@ use std::{
     process::Command,
     time::Duration,
 };
-use stead_node::telemetry::{Hook, Sensor, Sensors, sockets};
+use stead_node::flood::sensors::{Hook, Sensor, Sensors, sockets};
 use stead_proto::telemetry::{BySource, Egress, KernelTcp, Sample, Uplink};
 
 const COUNT: u16 = 500;

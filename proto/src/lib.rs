@@ -11,57 +11,36 @@
 
 extern crate alloc;
 
-pub mod admin;
-pub mod bans;
-pub mod codec;
-pub mod command;
-pub mod config;
-pub mod detect;
-pub mod dns;
+mod base;
 pub mod election;
-pub mod evidence;
-pub mod fence;
-pub mod floating_ip;
-pub mod foresight;
-pub mod genesis;
-pub mod guard;
-pub mod health;
-pub mod history;
-pub mod id;
-pub mod incident;
-pub mod inventory;
+pub mod flood;
+pub mod isolation;
 pub mod lease;
-pub mod limits;
-pub mod liveness;
-pub mod lookout;
-#[cfg(feature = "weaken")]
-pub mod marks;
-#[cfg(not(feature = "weaken"))]
-mod marks;
-pub mod memory;
 pub mod mesh;
-pub mod message;
-pub mod notify;
-pub mod order;
-pub mod outside;
-pub mod plan;
 pub mod planner;
-pub mod readiness;
-pub mod reason;
-mod recipients;
-pub mod recovery;
-pub mod remark;
 pub mod report;
-pub mod roster;
-pub mod routing;
-pub mod rules;
-pub mod seed;
-pub mod sentences;
-pub mod service;
-pub mod sign;
 pub mod site;
 pub mod state;
-pub mod telemetry;
-mod text;
-pub mod time;
-pub mod tribunal;
+
+// Each module has a short path, whichever folder it is in.
+#[cfg(feature = "weaken")]
+pub use base::marks;
+#[cfg(not(feature = "weaken"))]
+use base::marks;
+use base::text;
+pub use base::{codec, id, limits, rules, sentences, sign, time};
+pub use flood::{detect, telemetry};
+pub use lease::{config, plan};
+pub use mesh::{admin, message};
+pub use planner::{foresight, inventory, liveness};
+pub use report::{history, outside, routing};
+use site::recipients;
+pub use site::{bans, dns, fence, floating_ip, guard, health, service};
+pub use state::{
+    command, evidence, genesis, incident, memory, notify, order, readiness, reason, recovery, remark, roster,
+    seed,
+};
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use {flood::monitor as lookout, isolation as tribunal};

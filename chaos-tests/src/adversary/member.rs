@@ -12,10 +12,10 @@ use stead::agent_file::PORT;
 use stead::demo::stage::Stage;
 use stead_node::transport::Plane;
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
+use stead_proto::isolation::{Ground, Place, Probe, Sanction, Subject, Testimony};
 use stead_proto::message::Message;
 use stead_proto::sign::SecretKey;
 use stead_proto::time::Span;
-use stead_proto::tribunal::{Ground, Place, Probe, Sanction, Subject, Testimony};
 use zeroize::Zeroizing;
 
 use super::audience::Audience;

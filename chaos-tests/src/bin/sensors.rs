@@ -13,7 +13,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
-use stead_node::telemetry::Sensors;
+use stead_node::flood::sensors::Sensors;
 use stead_proto::telemetry::Sample;
 
 #[allow(

@@ -4,7 +4,7 @@ use anyhow::bail;
 use chaos_tests::trials::{Found, search};
 use clap::Parser;
 use std::io::{Write, stdout};
-use stead_proto::tribunal::Rules;
+use stead_proto::isolation::Rules;
 
 /// Tries the tribunal among as many liars as a mesh has to bear.
 #[derive(Debug, Parser)]

@@ -4,9 +4,9 @@
 use super::world::{Happening, World};
 use stead_proto::codec;
 use stead_proto::id::NodeId;
+use stead_proto::isolation::{Ground, Place, Sanction, Subject, Testimony};
 use stead_proto::limits::LEASE_FRAME_BYTES_MAX;
 use stead_proto::message::Message;
-use stead_proto::tribunal::{Ground, Place, Sanction, Subject, Testimony};
 
 use crate::vopr::world::key;
 

@@ -7,8 +7,8 @@ use super::road::UPLINK;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use std::fmt;
-use stead_node::guard::{limiter::Guard, rules::Rung};
-use stead_node::telemetry::{ForgedLimit, Sensors};
+use stead_node::flood::sensors::{ForgedLimit, Sensors};
+use stead_node::flood::syn_limit::{limiter::Guard, rules::Rung};
 use stead_proto::guard::{GuardPolicy, LICENCE_MS_MAX};
 
 /// What watches and holds the uplink.

@@ -12,7 +12,7 @@ use aya::Ebpf;
 use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
 use serde::Serialize;
 
-static OBJECT: &[u8] = aya::include_bytes_aligned!("../../../node/src/telemetry/bpf/sensor.bpf.o");
+static OBJECT: &[u8] = aya::include_bytes_aligned!("../../../node/src/flood/sensors/bpf/sensor.bpf.o");
 /// Extension headers that the sensor follows.
 const EXTENSIONS: usize = 8;
 

@@ -15,7 +15,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
-use stead_node::guard::limiter::Found;
+use stead_node::flood::syn_limit::limiter::Found;
 use stead_node::sys::packet_address;
 
 /// Connections that are begun through the router meanwhile.

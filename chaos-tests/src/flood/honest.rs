@@ -20,7 +20,7 @@ use stead_deploy::lab::now;
 use stead_deploy::lab::process::Process;
 use stead_proto::admin::Status;
 use stead_proto::detect::{Detector, Level};
-use stead_proto::lookout::Posture;
+use stead_proto::flood::monitor::Posture;
 use stead_proto::time::{Instant, Span};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;

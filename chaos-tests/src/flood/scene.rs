@@ -14,9 +14,9 @@ use stead_deploy::lab::namespace::Namespace;
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::visitor::{Outcome, Route, Visit, Visitor};
 use stead_deploy::lab::{Family, Place, now, outage};
+use stead_proto::flood::monitor::Posture;
 use stead_proto::guard::{GuardPolicy, Rate};
 use stead_proto::incident::Matter;
-use stead_proto::lookout::Posture;
 use stead_proto::time::{Instant, Span};
 
 use super::flooder::{self, Order, Sent};

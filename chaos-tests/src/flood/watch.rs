@@ -12,9 +12,9 @@ use std::time::Duration;
 use stead::demo::stage::Director;
 use stead_deploy::lab::now;
 use stead_proto::admin::Status;
+use stead_proto::flood::monitor::{Posture, TrafficSeen};
 use stead_proto::id::NodeId;
 use stead_proto::incident::Matter;
-use stead_proto::lookout::{Posture, TrafficSeen};
 use stead_proto::time::Instant;
 
 use super::incident;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::codec;
 use stead_proto::election::{self, ElectionCertificate, Grant};
 use stead_proto::id::NodeId;
+use stead_proto::isolation::{Certificate, Court, Rules, Testimony};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_proto::tribunal::{Certificate, Court, Rules, Testimony};
 
 /// Who is elected has the votes of most nodes, by their own word.
 pub(super) fn election(frame: &[u8]) -> bool {

@@ -10,7 +10,7 @@ pub mod world;
 
 use crate::lease_search::schedule_seed;
 use oracle::{Fault, Oracle};
-use stead_proto::tribunal::Rules;
+use stead_proto::isolation::Rules;
 
 /// A trial that ended badly.
 #[derive(Clone, Copy, Debug)]

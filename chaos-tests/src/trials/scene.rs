@@ -5,7 +5,7 @@
 //! ([`Trouble::Coincidence`]) it has to bear only with one liar fewer.
 
 use crate::lease_search::rng::Rng;
-use stead_proto::tribunal::Probe;
+use stead_proto::isolation::Probe;
 
 /// How long a trial lasts, in ms.
 pub const LASTS_MS: u64 = 300_000;

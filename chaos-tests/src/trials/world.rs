@@ -9,12 +9,12 @@ use crate::lease_search::rng::Rng;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use stead_proto::id::{ClusterId, NodeId};
-use stead_proto::sign::{SecretKey, Signed};
-use stead_proto::time::{Instant, Span};
-use stead_proto::tribunal::{
+use stead_proto::isolation::{
     Certificate, Electorate, Facts, Ground, Output, Place, Probe, Rules, Sanction, Subject, Testimony,
     Tribunal,
 };
+use stead_proto::sign::{SecretKey, Signed};
+use stead_proto::time::{Instant, Span};
 use zeroize::Zeroizing;
 
 const CLUSTER: ClusterId = ClusterId([9; 32]);

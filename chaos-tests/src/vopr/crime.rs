@@ -11,9 +11,9 @@ use std::time::Duration;
 use stead_node::agent::simulated::Carrier as _;
 use stead_proto::codec;
 use stead_proto::detect::{Detector, Level};
+use stead_proto::flood::monitor::{Flood, TrafficSeen};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::limits::REPORT_FRAME_BYTES_MAX;
-use stead_proto::lookout::{Flood, TrafficSeen};
 use stead_proto::report::Report;
 use stead_proto::sign::{SecretKey, Signed};
 

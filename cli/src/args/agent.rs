@@ -2,7 +2,7 @@
 
 use clap::Args;
 use std::path::PathBuf;
-use stead_node::happening;
+use stead_node::log_events;
 
 const HELP: &str = "\
 Examples:
@@ -29,7 +29,7 @@ OTEL_EXPORTER_OTLP_HEADERS (for example for an API key), OTEL_SERVICE_NAME and O
 /// The help behind the arguments, with all names.
 pub(super) fn help() -> String {
     let line = |(name, meaning): &(&str, &str)| format!("\n  {name:22}{meaning}");
-    HELP.to_string() + &happening::ALL.iter().map(line).collect::<String>() + TRACES
+    HELP.to_string() + &log_events::ALL.iter().map(line).collect::<String>() + TRACES
 }
 
 /// `agent`.

@@ -1,6 +1,6 @@
 //! Reads a testimony from its signed bytes, without the mesh's own code: a second path to the same answer.
 //!
-//! The format is that of `proto/src/codec.rs`, written down once more: a version byte, then fields in order; numbers of
+//! The format is that of `proto/src/base/codec`, written down once more: a version byte, then fields in order; numbers of
 //! several bytes in bincode's variable width (below 251 as they are; 251, 252, 253 before 2, 4, 8 bytes, little
 //! endian); arrays as they are; lists after their length; variants by their number.
 

@@ -3,10 +3,10 @@
 //!
 //! | rule | of |
 //! |---|---|
-//! | the genesis hashes to the mesh under whose name everything was signed | `proto/src/genesis.rs` |
+//! | the genesis hashes to the mesh under whose name everything was signed | `proto/src/state/genesis.rs` |
 //! | more than half of those who judge, each once, none of them the accused | DESIGN §8 |
 //! | about one node under one key, of one electorate, within a minute by clocks or by the accused's reports | DESIGN §8 |
-//! | it signed against itself: a contradiction, or a confession with anything beside it that is no flood | `proto/src/tribunal/testimony.rs` |
+//! | it signed against itself: a contradiction, or a confession with anything beside it that is no flood | `proto/src/isolation/testimony.rs` |
 //! | a confession is the accused's own signed report, and that report convicts it | DESIGN §11 P11 |
 //! | a contradiction is two of its signed reports that no honest chain holds | DESIGN §11 P4 |
 //!

@@ -3,12 +3,12 @@
 use super::*;
 use crate::bundle::Named;
 use serde_json::Value;
+use stead_proto::flood::monitor::{Flood, Posture, TrafficSeen};
 use stead_proto::id::NodeId;
-use stead_proto::lookout::{Flood, Posture, TrafficSeen};
+use stead_proto::isolation::{Certificate, Ground as Found, Place, Probe, Sanction, Subject, Testimony};
 use stead_proto::report::link;
 use stead_proto::sign::{SecretKey, Signed};
 use stead_proto::state::{Authority, Isolation, State};
-use stead_proto::tribunal::{Certificate, Ground as Found, Place, Probe, Sanction, Subject, Testimony};
 use zeroize::Zeroizing;
 
 const BAD: u64 = 2;

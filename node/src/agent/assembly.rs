@@ -26,25 +26,26 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::admin::Admin;
-use super::backing::Backing;
-use super::carrier::Carrier;
-use super::chronicle::Chronicle;
+use super::admin::inbox::Inbox;
+use super::endpoint::driver_queue::DriverHandle;
+use super::endpoint::gate_control::{Door, Gating};
+use super::endpoint::holding_pages::Pages;
 use super::error::AgentError;
-use super::gating::{Door, Gating};
-use super::inbox::Inbox;
-use super::inlets::{Inlets, StatusQuery};
-use super::keeper;
-use super::licence::Leave;
-use super::machine::{INCARNATION_KEY, MACHINE_KEY, META_DEADLINE, Machine};
-use super::orders::DriverHandle;
-use super::outbox::Outbox;
-use super::outlook::Outlook;
-use super::owner::Owner;
-use super::pages::Pages;
+use super::event_loop::effect_queue::Outbox;
+use super::event_loop::event_queue::{Inlets, StatusQuery};
+use super::event_loop::owner::Owner;
+use super::event_loop::promise_log::Backing;
+use super::event_loop::systemd::Systemd;
+use super::event_loop::worker::Worker;
+use super::flood::dead_man_timer::Leave;
+use super::peers::carrier::Carrier;
+use super::peers::state_sync as watching;
+use super::peers::state_sync::{CONVICTIONS_KEY, MEMORIES_KEY, Prober};
 use super::records_file::{self, RecordsFile};
-use super::systemd::Systemd;
-use super::watch::{self as watching, CONVICTIONS_KEY, MEMORIES_KEY, Prober};
-use super::worker::Worker;
+use super::stored::history::Chronicle;
+use super::stored::machine::{INCARNATION_KEY, MACHINE_KEY, META_DEADLINE, Machine};
+use super::stored::overrides::Outlook;
+use super::stored::persist;
 use crate::clock::Clock;
 use crate::consensus::Consensus;
 use crate::transport::{Datagram, Directory, Inbound};
@@ -222,9 +223,9 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
         event_sender.clone(),
     ));
     let (memories, newest_memories) = watch::channel(Memories::default());
-    tasks.spawn(keeper::run(consensus.clone(), MEMORIES_KEY, newest_memories));
+    tasks.spawn(persist::run(consensus.clone(), MEMORIES_KEY, newest_memories));
     let (convictions, newest_convictions) = watch::channel(Vec::new());
-    tasks.spawn(keeper::run(consensus.clone(), CONVICTIONS_KEY, newest_convictions));
+    tasks.spawn(persist::run(consensus.clone(), CONVICTIONS_KEY, newest_convictions));
     let worker = Worker {
         consensus,
         events: event_sender,

@@ -10,62 +10,24 @@
 //!
 //! **Invariant.** The owner's thread shares no task, lock or queue with a disk, a name server or a check.
 
-mod addresses;
 mod admin;
 mod assembly;
-mod assigning;
-mod backing;
-mod bans;
-mod carrier;
-mod chronicle;
-mod command;
-mod containment;
-mod driver;
+mod endpoint;
 mod error;
+mod event_loop;
 mod events;
-mod fallback;
-mod gating;
-mod herald;
-mod hints;
-mod homes;
+mod flood;
 #[cfg(feature = "hostile")]
 pub mod hostile;
-mod inbox;
-mod inlets;
-mod keeper;
-mod leadership;
-mod licence;
-mod links;
-mod lookout;
-mod machine;
-mod naming;
-mod orders;
-mod outbox;
-mod outcasts;
-mod outlook;
-mod owner;
-mod pages;
-mod peer;
-mod probing;
-mod realtime;
+mod peers;
 mod records_file;
-mod recovering;
-mod replica;
-mod router;
-mod routing;
-mod shielding;
 pub mod simulated;
-mod socket;
 mod start;
-mod submission;
-mod systemd;
-mod vigil;
-mod watch;
-mod worker;
+mod stored;
 
+pub use admin::socket::SOCKET_NAME;
 pub use error::AgentError;
-pub use owner::VERSION;
-pub use socket::SOCKET_NAME;
+pub use event_loop::owner::VERSION;
 
 use crate::config::Config;
 

@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
+use stead_proto::flood::monitor::TrafficSeen;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::lease::BootId;
-use stead_proto::lookout::TrafficSeen;
 use stead_proto::memory::Memory;
 use stead_proto::mesh::{Effect, Event, Uplink};
 use stead_proto::readiness::ReadyWhen;
@@ -27,15 +27,15 @@ use tokio::task::{JoinHandle, JoinSet};
 use zeroize::Zeroizing;
 
 use super::assembly::{Assembled, EVENTS_MAX, Parts, assemble, begin_incarnation};
-pub use super::carrier::Carrier;
-use super::chronicle::Chronicle;
+use super::endpoint::driver_queue;
+pub use super::endpoint::gate_control::Door;
 use super::error::AgentError;
-pub use super::gating::Door;
-use super::orders;
-use super::outlook::Outlook;
-use super::peer::PeerCourier;
-use super::replica::{StateElectors, StateReplica};
-use super::watch::{Prober, accepted_keys};
+pub use super::peers::carrier::Carrier;
+use super::peers::rpc::PeerCourier;
+use super::peers::state_sync::{Prober, accepted_keys};
+use super::stored::history::Chronicle;
+use super::stored::overrides::Outlook;
+use super::stored::replica::{StateElectors, StateReplica};
 use crate::clock::Clock;
 use crate::consensus::{Compaction, Consensus, Replica, Settings, Timing, Wanted};
 use crate::service::{Fronts, ServiceError};
@@ -163,7 +163,7 @@ impl Agent {
         let (event_sender, events) = mpsc::channel::<Event>(EVENTS_MAX);
         let (_, rungs) = watch::channel(Vec::new());
         // Nobody carries out what the driver is told: the gate alone says who answers.
-        let (driver, _) = orders::channel();
+        let (driver, _) = driver_queue::channel();
         let health =
             Health { healthy: host.healthy.clone(), probed: BTreeMap::new(), events: event_sender.clone() };
         let traffic_events = event_sender.clone();

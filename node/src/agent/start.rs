@@ -20,33 +20,35 @@ use stead_proto::time::Span;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::addresses::gated;
+use super::Reload;
+use super::admin::{recovery, socket};
 use super::assembly::{EVENTS_MAX, Parts, assemble, begin_incarnation};
-use super::chronicle::Chronicle;
+use super::endpoint::addresses::gated;
+use super::endpoint::gate_control::Door;
+use super::endpoint::routing::router::Desk;
+use super::endpoint::{address_conflicts, driver, link_changes, own_addresses};
 use super::error::AgentError;
+use super::event_loop::event_queue::Inlets;
+use super::event_loop::owner::Owner;
+use super::event_loop::realtime;
 use super::events::tell_unwell;
-use super::gating::Door;
-use super::herald::Herald;
-use super::inlets::Inlets;
-use super::machine::META_DEADLINE;
-use super::outlook::Outlook;
-use super::owner::Owner;
-use super::peer::PeerCourier;
-use super::replica::{StateElectors, StateReplica};
-use super::router::Desk;
-use super::watch::accepted_keys;
-use super::{
-    Reload, driver, hints, homes, links, lookout, outcasts, probing, realtime, recovering, socket,
-    watch as watching,
-};
+use super::flood::monitor;
+use super::peers::recovery_notifier::Herald;
+use super::peers::rpc::PeerCourier;
+use super::peers::state_sync::accepted_keys;
+use super::peers::{isolation_firewall, peer_addresses, state_sync as watching};
+use super::stored::history::Chronicle;
+use super::stored::machine::META_DEADLINE;
+use super::stored::overrides::Outlook;
+use super::stored::replica::{StateElectors, StateReplica};
 use crate::clock::{self, MachineClock};
 use crate::config::Config;
 use crate::consensus::{Compaction, Consensus, Settings, Timing};
-use crate::happening;
 use crate::identity::Identity;
 use crate::kernel::gate::{Gate, GateConfig, Rung};
 use crate::kernel::homes::Homes;
 use crate::kernel::refusal::Refusal;
+use crate::log_events;
 use crate::metrics;
 use crate::service::Services;
 use crate::storage::{Create, SledStore, Store};
@@ -121,7 +123,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let transport = transport.await.map_err(|_| AgentError::Ended("the lease thread"))??;
 
     let store = open_store(config, cluster, me).await?;
-    outlook.recovery = recovering::resume(store.as_ref(), config, (cluster, me))?;
+    outlook.recovery = recovery::resume(store.as_ref(), config, (cluster, me))?;
     let electors = StateElectors { states: states.clone(), outlook: outlook.clone() };
     let consensus = open_consensus(store, config, (cluster, me), (replica, electors), &transport).await?;
     consensus.believe_terms_after(outlook.seed.as_ref().map_or(0, |seed| seed.term));
@@ -182,7 +184,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     })?;
     owner_sender.send((agent.owner, agent.inlets)).map_err(|_| AgentError::Ended("the lease thread"))?;
 
-    let post = lookout::Post {
+    let post = monitor::Post {
         me,
         uplink: config.uplink.clone(),
         instance: instance(config, cluster),
@@ -194,7 +196,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         gate_rung,
         rungs: rung_sender,
     };
-    let (lookout, lookout_ended) = lookout::start(post).map_err(AgentError::Threads)?;
+    let (lookout, lookout_ended) = monitor::start(post).map_err(AgentError::Threads)?;
 
     let herald = Herald {
         me,
@@ -215,30 +217,34 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     tasks.spawn(herald.run(agent.knocks));
     tasks.spawn(socket::serve(listener, agent.admin));
     if let Some(uplink) = kernel.uplink {
-        tasks.spawn(probing::run(me, uplink, states.clone(), event_sender.clone()));
+        tasks.spawn(address_conflicts::run(me, uplink, states.clone(), event_sender.clone()));
     }
     if let Some((homes, refusal)) = kernel.homes {
-        tasks.spawn(homes::run(me, homes, refusal, states.clone()));
+        tasks.spawn(own_addresses::run(me, homes, refusal, states.clone()));
     }
     tasks.spawn(watching::services(service_events, event_sender.clone()));
     let (peer_sender, peers) = watch::channel(config.peers.clone());
     tasks.spawn(watching::reload(reload, peer_sender));
-    tasks.spawn(hints::run(transport.clone(), peers, agent.followed));
-    let doors =
-        outcasts::Doors { port: config.listen.port(), transport, directory, events: event_sender.clone() };
-    tasks.spawn(outcasts::run(agent.outcasts, states.clone(), instance(config, cluster), doors));
+    tasks.spawn(peer_addresses::run(transport.clone(), peers, agent.followed));
+    let doors = isolation_firewall::Doors {
+        port: config.listen.port(),
+        transport,
+        directory,
+        events: event_sender.clone(),
+    };
+    tasks.spawn(isolation_firewall::run(agent.outcasts, states.clone(), instance(config, cluster), doors));
     tasks.spawn(chronicle.clone().keep());
     tasks.spawn(driver_ended);
     tasks.spawn(lookout_ended);
     let worker = tokio::spawn(agent.worker.run(agent.effects));
     tracing::info!(
-        event = %happening::AGENT_STARTED,
+        event = %log_events::AGENT_STARTED,
         node = %me, name = %config.name, cluster = ?cluster, version = super::VERSION, "agent started"
     );
 
     let outgrown = outgrown(states.clone());
-    let found = links::Uplink { name: config.uplink.clone(), ifindex: kernel.ifindex };
-    let another_uplink = links::run(found, drives, event_sender.clone());
+    let found = link_changes::Uplink { name: config.uplink.clone(), ifindex: kernel.ifindex };
+    let another_uplink = link_changes::run(found, drives, event_sender.clone());
     let ended = wait_for_end(worker, agent.tasks, another_uplink, agent.recoveries, outgrown, config).await;
     let _ = event_sender.send(Event::Stop).await;
     let thread = tokio::task::spawn_blocking(move || (thread.join(), driver_thread.join(), lookout.join()));
@@ -259,8 +265,8 @@ async fn wait_for_end(
     let mut terminate = signal(SignalKind::terminate()).map_err(AgentError::Threads)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(AgentError::Threads)?;
     tokio::select! {
-        _ = terminate.recv() => tracing::info!(event = %happening::AGENT_STOPPED, "asked to stop"),
-        _ = interrupt.recv() => tracing::info!(event = %happening::AGENT_STOPPED, "interrupted"),
+        _ = terminate.recv() => tracing::info!(event = %log_events::AGENT_STOPPED, "asked to stop"),
+        _ = interrupt.recv() => tracing::info!(event = %log_events::AGENT_STOPPED, "interrupted"),
         ended = worker => {
             return Err(match ended {
                 Ok(Some(_)) => AgentError::Rejoins,
@@ -360,7 +366,7 @@ fn boot_id() -> Result<BootId, AgentError> {
 }
 
 fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &State) -> Kernel {
-    let uplink = links::find(&config.uplink);
+    let uplink = link_changes::find(&config.uplink);
     let vip = Vip::open()
         .inspect_err(|error| tracing::warn!(%error, "cannot configure addresses: netlink is not available"))
         .ok();

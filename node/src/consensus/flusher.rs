@@ -7,7 +7,7 @@
 //! disk is no error here: the writer waits for room and goes on, for openraft never recovers from a failed
 //! write. Only a disk that is broken is reported, and then for ever.
 
-use crate::happening;
+use crate::log_events;
 use crate::storage::{Op, Space, Store, StoreError};
 use std::io;
 use std::sync::Arc;
@@ -217,12 +217,12 @@ impl Worker {
                 match now {
                     Disk::Full => {
                         tracing::warn!(
-                            event = %happening::DISK_FULL,
+                            event = %log_events::DISK_FULL,
                             "the disk is full: new writes are refused until there is room"
                         )
                     }
                     Disk::Ok | Disk::Failed => tracing::info!(
-                        event = %happening::DISK_OK,
+                        event = %log_events::DISK_OK,
                         "the disk has space again"
                     ),
                 }

@@ -30,7 +30,7 @@ mod steer;
 pub use page::{Page, RETRY_AFTER_S};
 pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX, HEAD_BYTES_MAX};
 
-use crate::happening;
+use crate::log_events;
 use keep::Kept;
 use page::Answer;
 use server::Listener;
@@ -139,7 +139,7 @@ pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<Holdin
         None
     });
     tracing::info!(
-        event = %happening::PAGE_UP,
+        event = %log_events::PAGE_UP,
         %address, ?ports, means = ?holding.means(), "the error page is shown"
     );
     Ok(holding)

@@ -12,4 +12,8 @@ mod gate_bpf;
 mod gate_config;
 mod gate_nft;
 pub mod homes;
+pub(crate) mod instance_lock;
+pub(crate) mod nfnetlink;
+pub(crate) mod nft;
 pub mod refusal;
+pub(crate) mod sock_diag;

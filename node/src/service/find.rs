@@ -11,8 +11,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use stead_proto::site::{Driver, Site};
 
+use crate::flood::sensors::sockets::socket_inode;
 use crate::sock_diag::Diag;
-use crate::telemetry::sockets::socket_inode;
 use crate::vip::{Presence, Vip};
 
 /// The ports that visitors use, each with the addresses at which they come; these addresses move from server to server.

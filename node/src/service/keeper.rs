@@ -7,7 +7,7 @@
 
 use super::process::{GRACE, Group};
 use super::{Children, unit};
-use crate::happening;
+use crate::log_events;
 use std::time::Duration;
 use stead_proto::id::Name;
 use stead_proto::service::RestartHow;
@@ -98,7 +98,7 @@ impl Kept {
         match Group::start(&command, &self.service) {
             Ok(group) => {
                 tracing::info!(
-                    event = %happening::SERVICE_RESTARTED,
+                    event = %log_events::SERVICE_RESTARTED,
                     service = %self.service, attempt, ?command, "restarting the service"
                 );
                 self.group = Some((group, Instant::now()));

@@ -5,7 +5,7 @@ use super::glance::{Glance, Place};
 use super::keeper::{Keeper, Wish};
 use super::probe::{Outcome, asked, probe};
 use super::{Children, ServiceEvent, now};
-use crate::happening;
+use crate::log_events;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -202,14 +202,14 @@ impl Runner {
             Verdict::Healthy => {
                 let took_us = self.unwell_since.take().map(|since| at.since(since).as_ns() / 1_000);
                 tracing::info!(
-                    event = %happening::SERVICE_HEALTHY,
+                    event = %log_events::SERVICE_HEALTHY,
                     service = %self.service.name, %verdict, took_us
                 );
             }
             Verdict::Ailing { .. } | Verdict::Down { .. } => {
                 self.unwell_since.get_or_insert(at);
                 tracing::warn!(
-                    event = %happening::SERVICE_FAILING,
+                    event = %log_events::SERVICE_FAILING,
                     service = %self.service.name, %verdict, asked
                 );
             }

@@ -9,7 +9,7 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
-use stead_node::guard::{
+use stead_node::flood::syn_limit::{
     limiter::{Counters, Found, Guard, GuardError},
     rules::Rung,
 };

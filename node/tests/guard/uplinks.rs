@@ -5,7 +5,7 @@ use std::{
     process::Command,
     time::{Duration, Instant},
 };
-use stead_node::guard::{
+use stead_node::flood::syn_limit::{
     limiter::{Found, Guard},
     rules::Rung,
 };

@@ -1,7 +1,7 @@
 //! The cut of SYNs made by hand: in the kernel, while nobody reads anything.
 
 use super::*;
-use stead_node::telemetry::ForgedLimit;
+use stead_node::flood::sensors::ForgedLimit;
 use stead_proto::guard::{Prefix, Rate};
 
 const RATE: Rate = Rate { per_second: 10, burst: 20 };

@@ -10,7 +10,7 @@ struct Program {
 impl Program {
     fn load() -> Self {
         let mut object =
-            aya::Ebpf::load(aya::include_bytes_aligned!("../../src/telemetry/bpf/sensor.bpf.o")).unwrap();
+            aya::Ebpf::load(aya::include_bytes_aligned!("../../src/flood/sensors/bpf/sensor.bpf.o")).unwrap();
         for name in ["sensor_ingress", "sensor_egress"] {
             let program: &mut SchedClassifier = object.program_mut(name).unwrap().try_into().unwrap();
             program.load().unwrap();

@@ -16,7 +16,7 @@ use std::{
     os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd},
     process::Command,
 };
-use stead_node::telemetry::{Hook, Sensor, Sensors};
+use stead_node::flood::sensors::{Hook, Sensor, Sensors};
 
 const SIDES: [TcAttachType; 2] = [TcAttachType::Ingress, TcAttachType::Egress];
 
@@ -40,7 +40,7 @@ struct Theirs {
 impl Theirs {
     fn put() -> Self {
         let mut object =
-            Ebpf::load(aya::include_bytes_aligned!("../../src/telemetry/bpf/sensor.bpf.o")).unwrap();
+            Ebpf::load(aya::include_bytes_aligned!("../../src/flood/sensors/bpf/sensor.bpf.o")).unwrap();
         let program: &mut SchedClassifier = object.program_mut("sensor_egress").unwrap().try_into().unwrap();
         program.load().unwrap();
         let id = program.attach("uplink", TcAttachType::Egress).unwrap();

@@ -7,7 +7,7 @@ use super::{
     senders::send_frames,
 };
 use std::process::{Child, Command};
-use stead_node::telemetry::{Hook, Sensor, Sensors};
+use stead_node::flood::sensors::{Hook, Sensor, Sensors};
 
 /// What each of them tells of a hundred SYNs, by BPF and by nft.
 fn told_by(bench: &Bench, sensors: &mut [&mut Sensors]) -> Vec<(u64, u64)> {

@@ -10,7 +10,7 @@ use super::{
     senders::{self, CLOSED, Inner, send_frames, send_raw},
 };
 use std::net::{IpAddr, SocketAddr};
-use stead_node::telemetry::{Sensor, Sensors};
+use stead_node::flood::sensors::{Sensor, Sensors};
 use stead_proto::telemetry::BySource;
 
 /// This host's addresses move from the cable to a device above it, which from then on is the uplink.

@@ -54,9 +54,11 @@
 
 mod bid;
 mod claiming;
+pub mod config;
 mod course;
 mod holding;
 mod message;
+pub mod plan;
 mod record;
 mod rules;
 mod span;

@@ -4,11 +4,11 @@
 //! as many can be told as a record names targets and programs.
 
 use crate::detect::Level;
+use crate::flood::monitor::{Attacked, Flood, Posture, TrafficSeen};
 use crate::id::NodeId;
 use crate::incident::Matter;
 use crate::inventory::{Inventory, NodeNow};
 use crate::liveness::Liveness;
-use crate::lookout::{Attacked, Flood, Posture, TrafficSeen};
 use crate::remark::Remark;
 use crate::state::State;
 use crate::text::bounded_text;

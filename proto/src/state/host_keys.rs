@@ -10,13 +10,13 @@ use crate::command::Outcome;
 use crate::evidence;
 use crate::id::NodeId;
 use crate::incident::Matter;
+use crate::isolation::Sanction;
 use crate::outside::HostKey;
 use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::report::Report;
 use crate::roster::Operator;
 use crate::sign::Signed;
-use crate::tribunal::Sanction;
 
 impl State {
     /// How many of `reports` show `key` as a node's, of those who judge here and are not that node.

@@ -10,13 +10,13 @@ use super::State;
 use crate::command::Outcome;
 use crate::id::{Name, NodeId};
 use crate::incident::Matter;
+use crate::isolation::{Certificate, Court, Electorate, Rules, Sanction, Testimony, Verdict};
 use crate::reason::{Reason, Refusal};
 use crate::remark::Remark;
 use crate::roster::{Member, Operator};
 use crate::rules::Rule;
 use crate::sentences::Listed;
 use crate::text::bounded_text;
-use crate::tribunal::{Certificate, Court, Electorate, Rules, Sanction, Testimony, Verdict};
 use alloc::{collections::BTreeSet, string::String};
 use serde::{Deserialize, Serialize};
 

@@ -7,6 +7,7 @@ use stead_proto::config::ChangeError;
 use stead_proto::detect::Detector;
 use stead_proto::id::NodeId;
 use stead_proto::incident::{Line, Matter};
+use stead_proto::isolation::{Disbelief, Ground};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::outside::HostKey;
 use stead_proto::plan::PlanError;
@@ -14,7 +15,6 @@ use stead_proto::reason::Reason;
 use stead_proto::remark::{Cause, Remark};
 use stead_proto::report::Unwell;
 use stead_proto::sentences::Listed;
-use stead_proto::tribunal::{Disbelief, Ground};
 
 use crate::parts::{UNIX_MS, changes, name};
 use crate::sample::{Samples, every};

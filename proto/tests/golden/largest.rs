@@ -8,17 +8,18 @@ use stead_proto::codec;
 use stead_proto::command::{Command, Ground};
 use stead_proto::detect::{Detector, Inbound, Level};
 use stead_proto::fence::Fenced;
+use stead_proto::flood::monitor::{
+    Attacked, Flood, InSeen, OutSeen, Posture, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX,
+    TrafficSeen,
+};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::{Incident, Line, Matter};
+use stead_proto::isolation::{Certificate, Ground as Found, Place, Sanction, Subject, Testimony};
 use stead_proto::lease::{Message as Lease, Verdict};
 use stead_proto::limits::{
     COMMAND_FRAME_BYTES_MAX, ENDPOINTS_MAX, FENCED_TOLD_MAX, FORMER_KEYS_MAX, GROUNDS_MAX,
     INCIDENT_LINES_MAX, INCIDENTS_MAX, LEASE_FRAME_BYTES_MAX, NAME_BYTES_MAX, NODES_MAX, NOTIFY_MAX,
     REPORT_FRAME_BYTES_MAX, SERVICES_MAX, SITE_HISTORY_MAX, SNAPSHOT_BYTES_MAX, TEXT_BYTES_MAX, VOTERS_MAX,
-};
-use stead_proto::lookout::{
-    Attacked, Flood, InSeen, OutSeen, Posture, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX,
-    TrafficSeen,
 };
 use stead_proto::memory::Memory;
 use stead_proto::message::Message;
@@ -31,7 +32,6 @@ use stead_proto::report::{GateSeen, Head, LeaseSeen, Reach, Report, ServiceSeen}
 use stead_proto::roster::Member;
 use stead_proto::sign::{Signed, Statement};
 use stead_proto::state::{SiteVersion, State};
-use stead_proto::tribunal::{Certificate, Ground as Found, Place, Sanction, Subject, Testimony};
 
 use crate::parts::{CLUSTER, genesis, key, made_of, member};
 use crate::reports;

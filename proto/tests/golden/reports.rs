@@ -1,10 +1,11 @@
 //! Samples of what a node says about itself and remembers of others, and of its signature.
 
+use stead_proto::flood::monitor::TrafficSeen;
 use stead_proto::health::Reason;
 use stead_proto::id::NodeId;
+use stead_proto::isolation::Place;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, LEASE_FRAME_BYTES_MAX, REPORT_FRAME_BYTES_MAX};
 use stead_proto::liveness::Liveness;
-use stead_proto::lookout::TrafficSeen;
 use stead_proto::memory::{Memories, Memory, Trail};
 use stead_proto::outside::{HostKey, Looked, Ssh};
 use stead_proto::report::{
@@ -12,7 +13,6 @@ use stead_proto::report::{
 };
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::sign::{Signed, Statement};
-use stead_proto::tribunal::Place;
 
 use crate::parts::{CLUSTER, UNIX_MS, epoch, key, name};
 use crate::sample::{Samples, every};

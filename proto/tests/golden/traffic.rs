@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use stead_proto::codec;
 use stead_proto::detect::{Detector, Inbound, Level};
+use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, Posture, QueueSeen, TrafficSeen};
 use stead_proto::guard::{Allowed, GuardPolicy, Prefix, Rate};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_proto::lookout::{Attacked, Flood, InSeen, OutSeen, Posture, QueueSeen, TrafficSeen};
 use stead_proto::report::Report;
 use stead_proto::sign::Statement;
 

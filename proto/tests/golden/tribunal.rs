@@ -2,11 +2,11 @@
 
 use stead_proto::admin::CaseSeen;
 use stead_proto::id::NodeId;
+use stead_proto::isolation::{Certificate, Ground, Place, Probe, Sanction, Subject, Testimony};
 use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, COMMAND_FRAME_BYTES_MAX, LEASE_FRAME_BYTES_MAX};
 use stead_proto::mesh::Conviction;
 use stead_proto::sign::{Signed, Statement};
 use stead_proto::state::{Authority, Isolation};
-use stead_proto::tribunal::{Certificate, Ground, Place, Probe, Sanction, Subject, Testimony};
 
 use crate::parts::{CLUSTER, UNIX_MS, key, name, public};
 use crate::reports;

@@ -2,10 +2,10 @@
 //! packets he swallows, no honest node is cut off for it, and the site goes on.
 
 use stead_proto::id::NodeId;
+use stead_proto::isolation::{Ground, Probe, Sanction, Subject, Testimony};
 use stead_proto::mesh::Event;
 use stead_proto::message::Message;
 use stead_proto::outside::Front;
-use stead_proto::tribunal::{Ground, Probe, Sanction, Subject, Testimony};
 
 use crate::judging::{others, refused_by};
 use crate::outside::{NEW, demoted, known};

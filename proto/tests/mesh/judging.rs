@@ -1,16 +1,16 @@
 //! A node that confesses a flood is cut off by all others, whatever it is: follower, holder or leader.
 
 use stead_proto::detect::{Detector, Level};
+use stead_proto::flood::monitor::{Flood, InSeen, Posture, TrafficSeen};
 use stead_proto::id::NodeId;
 use stead_proto::incident::Matter;
-use stead_proto::lookout::{Flood, InSeen, Posture, TrafficSeen};
+use stead_proto::isolation::{Ground, Sanction, Subject, Testimony};
 use stead_proto::mesh::{Event, Now};
 use stead_proto::message::Message;
 use stead_proto::order::Act;
 use stead_proto::roster::{Member, Role};
 use stead_proto::seed::Seed;
 use stead_proto::state::Authority;
-use stead_proto::tribunal::{Ground, Sanction, Subject, Testimony};
 
 use crate::world::{World, home, key, member, settled, unjudged};
 

@@ -1,9 +1,9 @@
 //! What peers see from outside: host keys and pages, right, wrong, and not to be seen.
 
 use stead_proto::command::Command;
+use stead_proto::flood::monitor::{InSeen, TrafficSeen};
 use stead_proto::id::NodeId;
 use stead_proto::incident::{Incident, Matter};
-use stead_proto::lookout::{InSeen, TrafficSeen};
 use stead_proto::mesh::{Event, Now};
 use stead_proto::order::Act;
 use stead_proto::outside::{Front, HostKey, Ssh};

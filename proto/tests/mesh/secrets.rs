@@ -1,11 +1,11 @@
 //! Nodes that keep something from the others: that tell each something else, or serve and report no more.
 
 use stead_proto::id::NodeId;
+use stead_proto::isolation::{Ground, Place};
 use stead_proto::mesh::{Event, Now};
 use stead_proto::report::{self, Head, Reach, Report};
 use stead_proto::sign::Signed;
 use stead_proto::state::Authority;
-use stead_proto::tribunal::{Ground, Place};
 use stead_proto::{codec, limits::REPORT_FRAME_BYTES_MAX};
 
 use crate::judging::{others, refused_by, until_refused};

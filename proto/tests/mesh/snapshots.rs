@@ -3,9 +3,9 @@
 
 use stead_proto::codec;
 use stead_proto::detect::{Detector, Level};
+use stead_proto::flood::monitor::{Flood, Posture, TrafficSeen};
 use stead_proto::id::NodeId;
 use stead_proto::limits::SNAPSHOT_BYTES_MAX;
-use stead_proto::lookout::{Flood, Posture, TrafficSeen};
 use stead_proto::mesh::Event;
 use stead_proto::order::Act;
 use stead_proto::roster::Role;

@@ -1,14 +1,14 @@
 //! What hostile or broken members say against others: refused or merged, bounded, and never more than it is.
 
 use stead_proto::detect::{Detector, Level};
+use stead_proto::flood::monitor::{Flood, Posture, TrafficSeen};
 use stead_proto::id::NodeId;
+use stead_proto::isolation::{Ground, Sanction, Subject, Testimony};
 use stead_proto::limits::LEASE_FRAME_BYTES_MAX;
-use stead_proto::lookout::{Flood, Posture, TrafficSeen};
 use stead_proto::mesh::Event;
 use stead_proto::message::Message;
 use stead_proto::order::Act;
 use stead_proto::roster::Role;
-use stead_proto::tribunal::{Ground, Sanction, Subject, Testimony};
 
 use crate::judging::others;
 use crate::neglect::give_order;

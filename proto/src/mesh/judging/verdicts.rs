@@ -7,12 +7,12 @@ use crate::command::Command;
 use crate::id::{Name, NodeId};
 use crate::incident::Matter;
 use crate::inventory::serves;
+use crate::isolation::Certificate;
 use crate::lease::Readiness;
 use crate::marks::Mark;
 use crate::remark::Remark;
 use crate::roster::Member;
 use crate::time::Instant;
-use crate::tribunal::Certificate;
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 impl Mesh {

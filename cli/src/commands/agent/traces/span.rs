@@ -5,7 +5,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
 use std::fmt::{Debug, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use stead_node::happening;
+use stead_node::log_events;
 use tracing::Level;
 use tracing::field::{Field, Visit};
 
@@ -58,7 +58,7 @@ impl Line {
 
     /// The trace that every node comes to which logs the same, if others have a part in it.
     fn trace(&self, mesh: &Mesh) -> Option<[u8; 16]> {
-        let shared = happening::shared_fields(self.name.as_ref()?);
+        let shared = log_events::shared_fields(self.name.as_ref()?);
         let mut text = mesh.0.clone();
         for key in shared {
             let (_, value) = self.fields.iter().find(|(field, _)| field == key)?;

@@ -1,0 +1,440 @@
+//! `stead deploy`: servers that ssh reaches become a mesh.
+//!
+//! ```text
+//! connect ─ look at all ─ anything in the way? stop ─▶ program and key, on all ─▶ genesis, here ─▶ files and start, on all
+//!                                                                                       └─▶ wait until the mesh is well
+//! ```
+//!
+//! **Invariant.** Nothing is changed on any server while anything stands in the way on one. The genesis is made once, when
+//! every server has told its key; whoever runs the command again goes on with it.
+
+pub(super) mod server;
+pub(super) mod upgrade;
+
+use super::init::first_site;
+use super::members::confirm;
+use crate::agreement::Agreement;
+use crate::args::DeployArgs;
+use crate::ask::{Way, everybody};
+use crate::deployment::program::{Program, hash};
+use crate::deployment::{Begun, Target, context_file, directory, targets};
+use crate::exit::{Exit, Failure};
+use crate::init::{NewNode, Plan, write};
+use crate::json::{Deployed, DeployedNode, Health};
+use crate::output::{Output, note, text};
+use crate::{preflight, progress, render, view};
+use futures_util::future::join_all;
+use server::{Server, context};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_deploy::servers::steps::{self, Change, File};
+use stead_deploy::servers::{
+    CONFIG_DIR, Finding, Host, PROGRAM, RemoteError, Ssh, Survey, UNIT_TEXT, Wanted,
+};
+use stead_node::identity::Identity;
+use stead_proto::id::{Name, PublicKey};
+use stead_proto::roster::OperatorRole;
+use stead_proto::site::Site;
+use tokio::time::{Instant, sleep};
+
+/// How long a mesh may take until it is well, once all agents are started.
+const WELL_WITHIN: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+const ASK_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// `host-key`, on a server.
+pub(super) fn host_key(file: &Path) -> Result<Exit, Failure> {
+    let identity = if file.exists() { Identity::load(file) } else { Identity::create(file) };
+    let identity = identity.map_err(|error| Failure::Failed(error.to_string()))?;
+    text(&format!("{}\n", identity.public()))?;
+    Ok(Exit::Ok)
+}
+
+pub(super) fn run(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
+    let ended = runtime.block_on(async {
+        tokio::select! {
+            ended = deploy(args, output) => ended,
+            _ = tokio::signal::ctrl_c() => Err(Failure::Failed(
+                "interrupted; run the same command again to continue".into(),
+            )),
+        }
+    });
+    runtime.shutdown_background();
+    ended
+}
+
+async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
+    let begun_at = Instant::now();
+    let ssh =
+        Ssh::new(&args.ssh).map_err(|error| Failure::Failed(format!("no room for sockets: {error}")))?;
+    let (program, directory) = (Program::load(args.program.as_deref())?, directory(args)?);
+    let targets = targets(args, &ssh).await?;
+    let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
+    let site = first_site(args.site.as_deref(), &names)?;
+    let begun = Begun::load(&directory)?;
+    if let Some(begun) = &begun {
+        begun.fits(&targets, &directory)?;
+    }
+    let mut servers = look(&ssh, targets).await?;
+    let todo = judge(args, &servers, &program, begun.as_ref())?;
+    if args.upgrade {
+        let Some(begun) = &begun else {
+            return Err(Failure::Usage(format!(
+                "there is no mesh in {} that could be upgraded",
+                directory.display()
+            )));
+        };
+        confirm(
+            "This program is installed on one server after the other, and the agent restarted.",
+            args.yes,
+        )
+        .await?;
+        let _locks = all(join_all(servers.iter().map(|server| steps::lock(&server.host))).await)?;
+        upgrade::run(&mut servers, &program, begun, &directory).await?;
+        let cluster = Some(begun.context.cluster.to_string());
+        output
+            .document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), render::deployed)?;
+        return Ok(Exit::Ok);
+    }
+    if begun.is_none() {
+        check_site(args, &site, &servers).await;
+    }
+    if args.check || todo.is_empty() {
+        for line in &todo {
+            note(line);
+        }
+        look_for_tokens(&site, &mut servers).await?;
+        let well = match &begun {
+            Some(begun) if todo.is_empty() => {
+                wait(&context(begun, &directory)?, &servers, ASK_WITHIN).await.is_ok()
+            }
+            Some(_) | None => false,
+        };
+        let cluster = begun.as_ref().map(|begun| begun.context.cluster.to_string());
+        let done = deployed(&servers, &site, cluster, &directory, todo.len(), well, begun_at);
+        output.document(&done, render::deployed)?;
+        return Ok(if well { Exit::Ok } else { Exit::Degraded });
+    }
+    let question = format!("This would be done:\n  {}", todo.join("\n  "));
+    confirm(&question, args.yes).await?;
+    let locked = join_all(servers.iter().map(|server| steps::lock(&server.host))).await;
+    let _locks = all(locked)?;
+
+    let keys = join_all(servers.iter_mut().map(|server| prepare(server, &program))).await;
+    let keys = all(keys)?;
+    let begun = match begun {
+        Some(begun) => begun,
+        None => begin(args, &servers, &keys, site.clone(), &directory)?,
+    };
+    for (server, key) in servers.iter().zip(&keys) {
+        let known = begun.genesis.members.iter().find(|member| member.name == server.target.name);
+        if known.is_some_and(|member| member.key != *key) {
+            return Err(Failure::Failed(format!(
+                "{} has another key than it had when the mesh began: it was set up anew. Take the old one out \
+                 (`stead remove {}`) and admit it again (`stead admit`)",
+                server.target.name, server.target.name
+            )));
+        }
+    }
+    let started = join_all(servers.iter_mut().map(|server| start(server, &begun.bytes, &directory))).await;
+    all(started)?;
+    let way = context(&begun, &directory)?;
+    let waited = wait(&way, &servers, WELL_WITHIN);
+    let waited = progress::during("waiting until the mesh is healthy", waited).await;
+    if let Err(why) = waited {
+        let logs =
+            join_all(servers.iter().map(async |s| (s.target.name.clone(), steps::journal(&s.host).await)))
+                .await;
+        let logs =
+            logs.iter().map(|(name, log)| format!("--- {name}\n{}", log.trim_end())).collect::<Vec<_>>();
+        return Err(Failure::Failed(format!(
+            "all agents run, but the mesh is still unhealthy after {} s: {why}. Does a firewall block UDP port 7832 between the \
+             servers, or from here?\n{}",
+            WELL_WITHIN.as_secs(),
+            logs.join("\n")
+        )));
+    }
+    look_for_tokens(&site, &mut servers).await?;
+    let cluster = Some(begun.context.cluster.to_string());
+    output.document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), render::deployed)?;
+    Ok(Exit::Ok)
+}
+
+async fn check_site(args: &DeployArgs, site: &Site, servers: &[Server]) {
+    let servers = servers.iter().map(|Server { target, survey, .. }| preflight::Server {
+        name: target.name.clone(),
+        role: target.role,
+        addresses: vec![target.address.clone()],
+        vendor: survey.fact("vendor").into(),
+    });
+    let file = args.site.clone().unwrap_or_default();
+    preflight::print(&preflight::check_with_progress(site, &file, servers.collect()).await);
+}
+
+/// Notes which tokens each server needs and does not have yet.
+async fn look_for_tokens(site: &Site, servers: &mut [Server]) -> Result<(), Failure> {
+    let looked = servers.iter_mut().map(async |server| {
+        let mut tokens = if server.target.role.serves() { site.token_files() } else { BTreeSet::new() };
+        let fence = site.fence.iter().filter(|fence| fence.by.contains(&server.target.name));
+        tokens.extend(fence.flat_map(|fence| &fence.steps).map(|step| step.token_file.as_str()));
+        let tokens: Vec<String> = tokens.into_iter().map(String::from).collect();
+        if !tokens.is_empty() {
+            server.missing = steps::missing(&server.host, &tokens).await?;
+        }
+        Ok(())
+    });
+    all(join_all(looked).await).map(drop)
+}
+
+/// Connects to all and looks at them; everything that failed, on whichever server, at once.
+async fn look(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Server>, Failure> {
+    let mut hosts = Vec::new();
+    // One after the other, for ssh may ask something.
+    for target in &targets {
+        let connected = Host::connect(ssh.clone(), &target.destination);
+        hosts.push(progress::during(&format!("connecting to {}", target.destination), connected).await);
+    }
+    let mut hosts = untouched(hosts)?;
+    let surveys = progress::during("looking at the servers", join_all(hosts.iter().map(Survey::of))).await;
+    let surveys = untouched(surveys)?;
+    for (host, survey) in hosts.iter_mut().zip(&surveys) {
+        if survey.needs_sudo() {
+            host.use_sudo();
+        }
+    }
+    let servers = targets.into_iter().zip(hosts).zip(surveys);
+    Ok(servers
+        .map(|((target, host), survey)| Server {
+            target,
+            host,
+            survey,
+            changed: Vec::new(),
+            missing: Vec::new(),
+        })
+        .collect())
+}
+
+/// What would be done, a line each; or everything that stands in the way.
+fn judge(
+    args: &DeployArgs,
+    servers: &[Server],
+    program: &Program,
+    begun: Option<&Begun>,
+) -> Result<Vec<String>, Failure> {
+    let genesis = begun.map(|begun| hash(&begun.bytes));
+    let wanted = Wanted {
+        machine: program.machine.into(),
+        glibc: program.glibc,
+        genesis: genesis.clone(),
+        names_uplink: args.uplink.is_some(),
+    };
+    let (mut stops, mut todo) = (Vec::new(), Vec::new());
+    for server in servers {
+        let name = &server.target.name;
+        for finding in server.survey.findings(&wanted) {
+            match finding {
+                Finding::Stop(text) => stops.push(format!("{name} ({}): {text}", server.target.destination)),
+                Finding::Note(text) => note(&format!("{name}: {text}")),
+            }
+        }
+        let missing = missing(server, program, genesis.as_deref());
+        if !missing.is_empty() {
+            let (role, address) = (server.target.role.as_str(), &server.target.address);
+            todo.push(format!("{name} ({role}, {address}): {}", missing.join(", ")));
+        }
+    }
+    if stops.is_empty() {
+        Ok(todo)
+    } else {
+        Err(Failure::Failed(format!("{}\nNothing was changed.", stops.join("\n"))))
+    }
+}
+
+fn missing(server: &Server, program: &Program, genesis: Option<&str>) -> Vec<&'static str> {
+    let survey = &server.survey;
+    let mut missing = Vec::new();
+    if survey.fact("program") != program.hash {
+        match survey.runs_stead() {
+            true => note(&format!(
+                "{}: runs another program than this one; --upgrade replaces it",
+                server.target.name
+            )),
+            false => missing.push("put stead there"),
+        }
+    }
+    if survey.fact("key") != "yes" {
+        missing.push("make a key");
+    }
+    if genesis.is_none_or(|genesis| survey.fact("genesis") != genesis) {
+        missing.push("configure it");
+    }
+    if !survey.runs_stead() {
+        missing.push("start the agent");
+    }
+    missing
+}
+
+/// The program and the key of one server.
+async fn prepare(server: &mut Server, program: &Program) -> Result<PublicKey, RemoteError> {
+    let host = &server.host;
+    if !server.survey.runs_stead() {
+        let file = File { path: PROGRAM, bytes: &program.bytes, hash: &program.hash, mode: "755" };
+        if steps::place(host, &file).await? == Change::Made {
+            server.changed.push("program");
+        }
+        let version = steps::try_program(host, PROGRAM).await?;
+        note(&format!("{}: {version} is there", server.target.name));
+    }
+    let key = steps::key(host).await?;
+    if server.survey.fact("key") != "yes" {
+        server.changed.push("key");
+    }
+    key.parse().map_err(|_| RemoteError {
+        destination: host.destination().into(),
+        step: "read the node's key".into(),
+        why: format!("{key:?} is none"),
+        advice: None,
+    })
+}
+
+/// Makes the mesh: its genesis and the operator's key, here.
+fn begin(
+    args: &DeployArgs,
+    servers: &[Server],
+    keys: &[PublicKey],
+    site: Site,
+    directory: &Path,
+) -> Result<Begun, Failure> {
+    if let Some(parent) = directory.parent() {
+        std::fs::create_dir_all(parent)
+            .map_err(|error| Failure::Failed(format!("cannot make {}: {error}", parent.display())))?;
+    }
+    let node = |(server, key): (&Server, &PublicKey)| {
+        let Target { name, role, address, .. } = &server.target;
+        let node = NewNode { key: Some(*key), ..NewNode::new(name.clone(), *role, address) };
+        match &args.uplink {
+            Some(uplink) => node.with("uplink", uplink.as_str()),
+            None => node,
+        }
+    };
+    let plan = Plan {
+        nodes: servers.iter().zip(keys).map(node).collect(),
+        operators: vec![(args.operator.clone(), OperatorRole::Admin)],
+        site,
+        out: directory.into(),
+    };
+    write(&plan).map_err(|error| Failure::Failed(error.to_string()))?;
+    Begun::load(directory)?.ok_or_else(|| Failure::Failed("what was just written is gone".into()))
+}
+
+/// The files of one server, and its agent.
+async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<(), RemoteError> {
+    let (host, name) = (&server.host, &server.target.name);
+    let own = directory.join(name.as_str()).join("agent.toml");
+    let config = std::fs::read(&own).map_err(|error| RemoteError {
+        destination: host.destination().into(),
+        step: format!("read {}", own.display()),
+        why: error.to_string(),
+        advice: None,
+    })?;
+    let (genesis_path, config_path) =
+        (format!("{CONFIG_DIR}/genesis.bin"), format!("{CONFIG_DIR}/agent.toml"));
+    let genesis_hash = hash(genesis);
+    let genesis = File { path: &genesis_path, bytes: genesis, hash: &genesis_hash, mode: "600" };
+    let mut configured = steps::place_for_good(host, &genesis).await?;
+    let config_hash = hash(&config);
+    let config = File { path: &config_path, bytes: &config, hash: &config_hash, mode: "600" };
+    if steps::place_once(host, &config).await? == Change::Made {
+        configured = Change::Made;
+    }
+    if configured == Change::Made {
+        server.changed.push("configuration");
+    }
+    if steps::start(host, &hash(UNIT_TEXT.as_bytes())).await? == Change::Made {
+        server.changed.push("agent");
+        note(&format!("{name}: the agent is started"));
+    }
+    Ok(())
+}
+
+/// Waits until a majority agrees, everybody answers, and nothing is wrong.
+async fn wait(way: &Way, servers: &[Server], within: Duration) -> Result<(), String> {
+    let end = Instant::now() + within;
+    loop {
+        let answers = everybody(way, ASK_WITHIN).await;
+        let agreement = Agreement::of(&answers);
+        let silent = |server: &&Server| {
+            !answers.values().any(|heard| heard.name == server.target.name && heard.answer.is_ok())
+        };
+        let silent: Vec<&str> = servers.iter().filter(silent).map(|s| s.target.name.as_str()).collect();
+        let mesh = view::mesh(&agreement);
+        if silent.is_empty() && mesh.health == Health::Ok {
+            return Ok(());
+        }
+        if Instant::now() >= end {
+            return Err(match silent.is_empty() {
+                true => mesh.advice.join("; "),
+                false => format!("no answer from {}", silent.join(", ")),
+            });
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+fn deployed(
+    servers: &[Server],
+    site: &Site,
+    cluster: Option<String>,
+    directory: &Path,
+    to_do: usize,
+    well: bool,
+    begun_at: Instant,
+) -> Deployed {
+    let node = |server: &Server| DeployedNode {
+        name: server.target.name.to_string(),
+        role: server.target.role.as_str().into(),
+        destination: server.target.destination.clone(),
+        address: server.target.address.clone(),
+        changed: server.changed.iter().map(ToString::to_string).collect(),
+        missing: server.missing.clone(),
+    };
+    Deployed {
+        cluster,
+        context: context_file(directory).display().to_string(),
+        nodes: servers.iter().map(node).collect(),
+        to_do,
+        tiebreaker: site.charter.tiebreaker.is_some(),
+        well,
+        took_ms: u64::try_from(begun_at.elapsed().as_millis()).unwrap_or(u64::MAX),
+    }
+}
+
+/// All values, or everything that failed while something may have been done elsewhere.
+fn all<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
+    gather(results, "The other servers are done. Run the same command again to continue.")
+}
+
+/// All values, or everything that failed before anything was done.
+fn untouched<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
+    gather(results, "Nothing was changed.")
+}
+
+fn gather<T>(results: Vec<Result<T, RemoteError>>, then: &str) -> Result<Vec<T>, Failure> {
+    let mut values = Vec::new();
+    let mut errors = Vec::new();
+    for result in results {
+        match result {
+            Ok(value) => values.push(value),
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+    if errors.is_empty() {
+        return Ok(values);
+    }
+    errors.push(then.into());
+    Err(Failure::Failed(errors.join("\n")))
+}

@@ -1,0 +1,184 @@
+//! `stead deploy --upgrade`: another program on every server, one after the other.
+//!
+//! **Invariant.** One server at a time, who holds an endpoint last and only after he gave it away. The next one is touched when
+//! this one is well again; one that is not goes back to the program before, and there it ends.
+
+use super::server::{Server, context};
+use crate::agreement::{Agreement, Answers};
+use crate::ask::{Way, everybody};
+use crate::commands::orders::holds_nothing;
+use crate::deployment::Begun;
+use crate::deployment::program::{Program, hash};
+use crate::exit::Failure;
+use crate::output::note;
+use crate::progress;
+use crate::submit::Orderer;
+use crate::words::now_unix_ms;
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+use stead_deploy::servers::steps::{self, File};
+use stead_deploy::servers::{PROGRAM_NEW, UNIT_TEXT};
+use stead_proto::id::NodeId;
+use stead_proto::order::Act;
+use tokio::time::{Instant, sleep};
+
+/// How long a server may take until it is well with another program.
+const WELL_WITHIN: Duration = Duration::from_secs(30);
+/// How long it has to stay so.
+const STAYS_WELL: Duration = Duration::from_secs(2);
+/// An agent that ended so often with the new program will not get well.
+const RESTARTS_MAX: u64 = 3;
+/// How long giving an endpoint away may take.
+const GIVEN_WITHIN: Duration = Duration::from_secs(20);
+const ORDER_WITHIN: Duration = Duration::from_secs(10);
+const ASK_WITHIN: Duration = Duration::from_millis(1_500);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// Rolls the program out.
+pub(crate) async fn run(
+    servers: &mut [Server],
+    program: &Program,
+    begun: &Begun,
+    directory: &Path,
+) -> Result<(), Failure> {
+    let way = context(begun, directory)?;
+    let mut left: Vec<&mut Server> =
+        servers.iter_mut().filter(|server| server.survey.fact("program") != program.hash).collect();
+    if let Some(stopped) = left.iter().find(|server| !server.survey.runs_stead()) {
+        return Err(Failure::Failed(format!(
+            "no agent runs on {}: start it first (`stead deploy` without --upgrade)",
+            stopped.target.name
+        )));
+    }
+    if let Some(packaged) = left.iter().find(|server| server.survey.fact("program").is_empty()) {
+        return Err(Failure::Failed(format!(
+            "{} has its program from a package: upgrade that there (`apt install ./stead.deb`)",
+            packaged.target.name
+        )));
+    }
+    while !left.is_empty() {
+        let answers = everybody(&way, ASK_WITHIN).await;
+        let agreement = Agreement::of(&answers);
+        if !agreement.quorum {
+            return Err(Failure::NoQuorum(
+                "less than a majority of the voters answers, so the upgrade stops".into(),
+            ));
+        }
+        let idle = left
+            .iter()
+            .position(|server| id(&agreement, server).is_some_and(|id| holds_nothing(&agreement, id)));
+        let server = left.remove(idle.unwrap_or(0));
+        one(server, program, &way, &answers).await?;
+    }
+    Ok(())
+}
+
+/// One server.
+async fn one(server: &mut Server, program: &Program, way: &Way, answers: &Answers) -> Result<(), Failure> {
+    let name = server.target.name.clone();
+    let agreement = Agreement::of(answers);
+    let node = id(&agreement, server)
+        .ok_or_else(|| Failure::Failed(format!("{name} is not in the roster any more")))?;
+    let holds = !holds_nothing(&agreement, node);
+    if holds {
+        note(&format!(
+            "{name}: moving its endpoints away; if this is interrupted, run `stead undrain {name}`"
+        ));
+        drain(way, node, true).await?;
+        let given = until(way, GIVEN_WITHIN, |agreement| holds_nothing(agreement, node)).await;
+        if !given {
+            drain(way, node, false).await?;
+            return Err(Failure::Failed(format!(
+                "no other server can take over the endpoints of {name}. Nothing was changed on it"
+            )));
+        }
+    }
+    let file = File { path: PROGRAM_NEW, bytes: &program.bytes, hash: &program.hash, mode: "755" };
+    let put = steps::upgrade(&server.host, &file, &hash(UNIT_TEXT.as_bytes())).await;
+    let well = match &put {
+        Ok(()) => is_well(way, node, server).await,
+        Err(_) => false,
+    };
+    if well {
+        server.changed.push("program");
+        note(&format!("{name}: upgraded"));
+        return if holds { drain(way, node, false).await } else { Ok(()) };
+    }
+    let why = match put {
+        Err(error) => error.to_string(),
+        Ok(()) => format!(
+            "{name} is unhealthy with the new program:\n{}",
+            steps::journal(&server.host).await.trim_end()
+        ),
+    };
+    let back = steps::go_back(&server.host, server.survey.fact("program")).await;
+    let back = match back {
+        Err(error) => format!("the rollback failed, too: {error}"),
+        Ok(()) if is_well(way, node, server).await => {
+            if holds {
+                drain(way, node, false).await?;
+            }
+            format!("{name} runs the old program again, and is healthy")
+        }
+        Ok(()) => format!("{name} runs the old program again, but is still unhealthy: check that server"),
+    };
+    Err(Failure::Failed(format!("{why}\n{back}. No other server was touched.")))
+}
+
+async fn drain(way: &Way, node: NodeId, drained: bool) -> Result<(), Failure> {
+    let Way::Network { context, operator } = way else {
+        return Err(Failure::Usage("changes need an operator key".into()));
+    };
+    let under_way = AtomicBool::new(false);
+    let orderer = Orderer { way, cluster: context.cluster, operator, under_way: &under_way };
+    let answers = everybody(way, ASK_WITHIN).await;
+    let ordered = orderer.submit(Act::Drain { node, drained }, &answers, now_unix_ms(), ORDER_WITHIN).await;
+    ordered.map(drop).map_err(|error| Failure::Failed(error.to_string()))
+}
+
+/// Whether a server comes to agree with the others, and stays so for a while. One that ends again and again does not.
+async fn is_well(way: &Way, node: NodeId, server: &Server) -> bool {
+    let (end, mut since) = (Instant::now() + WELL_WITHIN, None);
+    let agrees = |agreement: &Agreement<'_>| {
+        let unwell =
+            |status: &stead_proto::admin::Status| !status.own.unwell.is_empty() || status.waiting.is_some();
+        agreement.quorum
+            && agreement.agreeing.contains(&node)
+            && agreement.status_of(node).is_some_and(|status| !unwell(status))
+    };
+    let look = async {
+        while Instant::now() < end {
+            let answers = everybody(way, ASK_WITHIN).await;
+            if !agrees(&Agreement::of(&answers)) {
+                since = None;
+                if steps::restarts(&server.host).await >= RESTARTS_MAX {
+                    return false;
+                }
+            } else if since.get_or_insert_with(Instant::now).elapsed() >= STAYS_WELL {
+                return true;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        false
+    };
+    progress::during(&format!("waiting until {} is well", server.target.name), look).await
+}
+
+async fn until(way: &Way, within: Duration, holds: impl Fn(&Agreement<'_>) -> bool) -> bool {
+    let end = Instant::now() + within;
+    loop {
+        let answers = everybody(way, ASK_WITHIN).await;
+        if holds(&Agreement::of(&answers)) {
+            return true;
+        }
+        if Instant::now() >= end {
+            return false;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+fn id(agreement: &Agreement<'_>, server: &Server) -> Option<NodeId> {
+    Some(agreement.state()?.member_named(server.target.name.as_str())?.id)
+}

@@ -1,0 +1,278 @@
+//! `[endpoint.NAME]`.
+
+use crate::files::document::{Table, Value};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv6Addr};
+use stead_node::dns::{SERVICES, is_safe, least_ttl_s, words};
+use stead_node::floating::{PROVIDERS, REGIONS, is_identifier};
+use stead_proto::dns::{self, Dns};
+use stead_proto::floating_ip::FloatingIp;
+use stead_proto::id::Name;
+use stead_proto::limits::{LEASE_MAX, LEASE_MIN};
+use stead_proto::site::{Driver, EndpointSpec, HoldingText};
+
+/// The leases of the two profiles, in milliseconds.
+pub(super) const PROFILES: [(&str, u32); 2] = [("default", 350), ("lan", 80)];
+
+/// Reads the one at `place` in the file; what is wrong with it is noted, and stood in for by something
+/// harmless.
+pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
+    let dns = table.get("dns").map(|value| value.table().map(|table| dns(&table)));
+    let ports = table.require("ports", "[80, 443]").and_then(|value| ports(&value));
+    let host = table.get("host").and_then(|value| host(&value));
+    let services = table.get("services").and_then(|value| value.parse_all::<Name>("name", "[\"web\"]"));
+    let prefer = table.get("prefer").and_then(|value| value.parse_all::<Name>("name", "[\"a\"]"));
+    let floating = table.get("floating-ip").map(|value| value.table().map(|table| floating_ip(&table)));
+    let driver = driver(&table, dns.is_some() || floating.is_some());
+    let address = match &dns {
+        _ if floating.is_some() => {
+            table.require("address", "\"203.0.113.10\"").and_then(|value| address_of(&value))
+        }
+        None => table.require("address", "\"192.0.2.10\"").and_then(|value| address_of(&value)),
+        Some(_) => {
+            if let Some(value) = table.get("address") {
+                value.complain("leave it out: with dns, visitors come to the address of the server that holds the endpoint");
+            }
+            host.as_deref().map(stead_proto::dns::stand_in)
+        }
+    };
+    let (dns, floating) = (dns.flatten().flatten(), floating.flatten().flatten());
+    let driver = match (floating, dns) {
+        (Some(floating), dns) => Some(Driver::FloatingIp(FloatingIp { dns, ..floating })),
+        (None, Some(dns)) => Some(Driver::Dns(dns)),
+        (None, None) => driver,
+    };
+    let lease_ms = lease(&table);
+    let holding = table.get("holding").and_then(|value| value.table()).map(holding);
+    table.finish();
+    EndpointSpec {
+        address: address.unwrap_or_else(|| stand_in(place)),
+        ports: ports.unwrap_or_else(|| vec![80]),
+        host,
+        services: services.map(BTreeSet::from_iter).unwrap_or_default(),
+        driver: driver.unwrap_or(Driver::Vip),
+        lease_ms,
+        prefer: prefer.unwrap_or_default(),
+        holding: holding.unwrap_or_default(),
+    }
+}
+
+/// The name that visitors use; a dot behind it says no more.
+fn host(value: &Value<'_>) -> Option<String> {
+    let text = value.text()?;
+    let host = text.strip_suffix('.').unwrap_or(text);
+    if !host.is_ascii() {
+        value.complain(
+            "write it as name servers do: each part with other letters than a to z begins with \"xn--\"",
+        );
+    } else if host.contains("..") {
+        value.complain("has an empty part; write for example \"www.example.org\"");
+    }
+    Some(host.into())
+}
+
+/// One address. Whoever writes several, as for keepalived, needs an endpoint for each: they move one by one.
+fn address_of(value: &Value<'_>) -> Option<IpAddr> {
+    const EXAMPLE: &str = "\"192.0.2.10\"";
+    if !value.is_list() {
+        return value.parse("address", EXAMPLE);
+    }
+    let addresses: Vec<IpAddr> = value.parse_all("address", EXAMPLE)?;
+    let [first, others @ ..] = addresses.as_slice() else {
+        value.complain(format!("names no address; write for example {EXAMPLE}"));
+        return None;
+    };
+    if others.is_empty() {
+        return Some(*first);
+    }
+    let endpoint = value.key().trim_end_matches(".address");
+    let more =
+        others.iter().zip(2..).map(|(other, place)| format!("[{endpoint}-{place}] address = \"{other}\""));
+    let more: Vec<String> = more.collect();
+    value.complain(format!(
+        "an endpoint has one address; write address = \"{first}\" here, and another endpoint with the same ports and services \
+         for each other one: {}",
+        more.join(", ")
+    ));
+    None
+}
+
+/// An address that nobody else has, so that one mistake does not look like two.
+fn stand_in(place: usize) -> IpAddr {
+    let place = u16::try_from(place).unwrap_or(u16::MAX);
+    Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0xffff, 0xffff, 0xffff, place).into()
+}
+
+fn ports(value: &Value<'_>) -> Option<Vec<u16>> {
+    let items = value.list("[80, 443]")?;
+    let ports: Vec<Option<u16>> = items.iter().map(|item| item.number(1..=u16::MAX)).collect();
+    if ports.is_empty() {
+        value.complain("name the ports that visitors use, such as [80, 443]");
+        return None;
+    }
+    ports.into_iter().collect()
+}
+
+/// The records of the endpoint's name, and where they are kept.
+fn dns(table: &Table<'_>) -> Option<Dns> {
+    let service = table.require("service", "\"rfc2136\"").and_then(|value| {
+        let word = value.text()?.to_ascii_lowercase();
+        let least_s = least_ttl_s(&word);
+        if least_s.is_none() {
+            value.complain(format!("{word:?} is no DNS service that is known; write one of: {}", words()));
+        }
+        Some((word, least_s?))
+    });
+    let text = |value: Value<'_>| value.text().map(String::from);
+    let zone = table.require("zone", "\"example.org\"").and_then(text);
+    let ttl = table.get("ttl").and_then(|value| {
+        let (least, most) = (dns::TTL_S.start() * 1_000, dns::TTL_S.end() * 1_000);
+        let ms = value.ms(least..=most, "60s")?;
+        if ms % 1_000 != 0 {
+            value.complain("a TTL is in whole seconds; write for example \"60s\"");
+        }
+        if let Some((word, least_s)) = service.as_ref().filter(|(_, least_s)| ms < least_s * 1_000) {
+            value.complain(format!("{word} takes {least_s} s at least; write \"{least_s}s\""));
+        }
+        Some(ms / 1_000)
+    });
+    let token_file = table.require("token_file", "\"/etc/stead/dns.key\"").and_then(text);
+    let server = match service.as_ref().map(|(word, _)| word.as_str()) {
+        Some("rfc2136") => table.require("server", "\"ns1.example.org\"").and_then(text),
+        Some(word) if SERVICES.iter().any(|(own, _)| *own == word) => {
+            table.get("server").and_then(|value| url(&value))
+        }
+        Some(_) => table.get("server").and_then(|value| {
+            value.complain("leave it out: lexicon knows where the service is");
+            None
+        }),
+        None => table.get("server").and_then(text),
+    };
+    table.finish();
+    Some(Dns {
+        service: service?.0,
+        zone: zone?.trim_end_matches('.').into(),
+        ttl_s: ttl.unwrap_or(dns::TTL_S_DEFAULT),
+        token_file: token_file?,
+        server,
+    })
+}
+
+/// The interface of a service, if it is not the public one.
+pub(super) fn url(value: &Value<'_>) -> Option<String> {
+    let url = value.text()?;
+    if !is_safe(url) {
+        value.complain("a token would travel there in clear text; write \"https://…\", or leave it out");
+    }
+    Some(url.into())
+}
+
+/// A provider that routes the address to one of its servers.
+fn floating_ip(table: &Table<'_>) -> Option<FloatingIp> {
+    let service = table.require("service", "\"hetzner\"").and_then(|value| {
+        let word = value.text()?.to_ascii_lowercase();
+        let is_known = PROVIDERS.contains(&word.as_str());
+        if !is_known {
+            let known = PROVIDERS.join(", ");
+            value.complain(format!(
+                "{word:?} is no provider whose floating IPs are known; write one of: {known}"
+            ));
+        }
+        is_known.then_some(word)
+    });
+    let text = |value: Value<'_>| value.text().map(String::from);
+    let token_file = table.require("token_file", "\"/etc/stead/hetzner.token\"").and_then(text);
+    let server = table.get("server").and_then(|value| url(&value));
+    let region = region(table, service.as_deref());
+    table.finish();
+    Some(FloatingIp { service: service?, token_file: token_file?, server, dns: None, region })
+}
+
+/// The region, at a provider that needs one.
+pub(super) fn region(table: &Table<'_>, service: Option<&str>) -> Option<String> {
+    let Some((_, example)) = REGIONS.iter().find(|(provider, _)| Some(*provider) == service) else {
+        table.get("region")?.complain(format!("{} needs no region; leave it out", service?));
+        return None;
+    };
+    let value = table.require("region", &format!("{example:?}"))?;
+    let region = value.text()?.trim().to_ascii_lowercase();
+    if !is_identifier(&region) {
+        value.complain(format!("expected a region, such as {example:?}"));
+    }
+    Some(region)
+}
+
+fn driver(table: &Table<'_>, is_routed: bool) -> Option<Driver> {
+    let named = table.get("driver").and_then(|value| Some((value.text()?, value)));
+    let command = table.get("exec").and_then(|value| value.texts("[\"/usr/local/bin/move\"]"));
+    if is_routed {
+        for key in ["driver", "exec"] {
+            if let Some(value) = table.get(key) {
+                value.complain("an endpoint is moved in one way; leave out this one, or dns or floating-ip");
+            }
+        }
+        return None;
+    }
+    match (named, command) {
+        (None, None) | (Some(("vip", _)), None) => Some(Driver::Vip),
+        (None | Some(("exec", _)), Some(command)) => Some(Driver::Exec(command)),
+        (Some(("exec", value)), None) => {
+            value.complain("needs its command beside it; write for example exec = [\"/usr/local/bin/move\"]");
+            None
+        }
+        (Some(("vip", value)), Some(_)) => {
+            value.complain("\"vip\" runs no command; leave out driver or exec");
+            None
+        }
+        (Some((other, value)), _) => {
+            value.complain(format!(
+                "{other:?} is no driver; write \"vip\", or exec = [\"/usr/local/bin/move\"] instead"
+            ));
+            None
+        }
+    }
+}
+
+fn lease(table: &Table<'_>) -> u32 {
+    let allowed = |ms: u64| u32::try_from(ms).unwrap_or(u32::MAX);
+    let lease = table.get("lease");
+    let profile = table.get("profile").and_then(|value| profile(&value));
+    if let (Some(value), Some(_)) = (&lease, &profile) {
+        value.complain("says the same as profile; leave one of them out");
+    }
+    lease
+        .and_then(|value| value.ms(allowed(LEASE_MIN.as_ms())..=allowed(LEASE_MAX.as_ms()), "350ms"))
+        .or(profile)
+        .unwrap_or(PROFILES[0].1)
+}
+
+fn profile(value: &Value<'_>) -> Option<u32> {
+    let text = value.text()?;
+    let known = PROFILES.iter().find(|(name, _)| *name == text).map(|(_, ms)| *ms);
+    if known.is_none() {
+        value.complain(format!(
+            "{text:?} is no profile; write \"default\" (350 ms), \"lan\" (80 ms), or lease = \"500ms\" instead"
+        ));
+    }
+    known
+}
+
+fn holding(table: Table<'_>) -> HoldingText {
+    let mut holding = HoldingText::default();
+    if let Some(title) = table.get("title").and_then(|value| value.text()) {
+        holding.title = title.into();
+    }
+    if let Some(message) = table.get("message").and_then(|value| value.text()) {
+        holding.message = message.into();
+    }
+    if let Some(value) = table.get("retry_after")
+        && let Some(ms) = value.ms(1_000..=86_400_000, "2m")
+    {
+        holding.retry_after_s = ms / 1_000;
+        if ms % 1_000 != 0 {
+            value.complain("Retry-After counts whole seconds; write for example \"2m\"");
+        }
+    }
+    table.finish();
+    holding
+}

@@ -1,0 +1,86 @@
+//! `[fence]`: the warrant to have servers that were cut off fenced.
+
+use super::endpoint::{region, url};
+use crate::files::document::{Table, Value};
+use crate::words::{date, midnight};
+use stead_node::fence::services;
+use stead_node::floating::is_identifier;
+use stead_proto::fence::{FenceAction, FencePolicy, FenceStep};
+
+const EXEC_EXAMPLE: &str = "[\"/usr/local/bin/fence\"]";
+const UNTIL_EXAMPLE: &str = "\"2027-03-01\"";
+
+/// Reads it; nothing if something that it needs is missing, which is noted.
+pub(super) fn read(table: &Table<'_>) -> Option<FencePolicy> {
+    let actions = [FenceAction::PowerOff, FenceAction::Firewall(String::new()), FenceAction::Revoke];
+    let steps: Vec<Option<FenceStep>> = actions.iter().flat_map(|action| steps(table, action)).collect();
+    let command = if steps.is_empty() { table.require("exec", EXEC_EXAMPLE) } else { table.get("exec") };
+    let command = command.map_or((!steps.is_empty()).then(Vec::new), |value| value.texts(EXEC_EXAMPLE));
+    let by = table.get("by").map_or(Some(Vec::new()), |value| value.parse_all("name", "[\"tiny\"]"));
+    let nodes_max = match table.get("nodes") {
+        Some(value) => value.number(1..=u8::MAX),
+        None => Some(1),
+    };
+    let until_unix_ms = table.require("until", UNTIL_EXAMPLE).and_then(|value| until(&value));
+    table.finish();
+    Some(FencePolicy {
+        command: command?,
+        nodes_max: nodes_max?,
+        until_unix_ms: until_unix_ms?,
+        steps: steps.into_iter().collect::<Option<_>>()?,
+        by: by?,
+    })
+}
+
+/// The steps of one action: a table for one account, or a list of such tables.
+fn steps(table: &Table<'_>, action: &FenceAction) -> Vec<Option<FenceStep>> {
+    let Some(value) = table.get(action.key()) else { return Vec::new() };
+    let accounts = if value.is_list() { value.list("").unwrap_or_default() } else { vec![value] };
+    accounts.iter().map(|account| step(&account.table()?, action)).collect()
+}
+
+fn step(table: &Table<'_>, action: &FenceAction) -> Option<FenceStep> {
+    let known = services(action);
+    let service = table.require("service", &format!("{:?}", known.first()?)).and_then(|value| {
+        let service = Some(value.text()?.to_ascii_lowercase()).filter(|word| known.contains(&word.as_str()));
+        if service.is_none() {
+            value.complain(format!(
+                "{} works with {}; for others, use `exec`",
+                action.key(),
+                known.join(", ")
+            ));
+        }
+        service
+    });
+    let token_file = table.require("token_file", "\"/etc/stead/fence.token\"").and_then(|value| value.text());
+    let server = table.get("server").and_then(|value| url(&value));
+    let region = region(table, service.as_deref());
+    let action = match action {
+        FenceAction::Firewall(_) => table.require("id", "\"38\"").and_then(|value| firewall(&value)),
+        FenceAction::PowerOff | FenceAction::Revoke => Some(action.clone()),
+    };
+    table.finish();
+    Some(FenceStep { action: action?, service: service?, token_file: token_file?.into(), server, region })
+}
+
+fn firewall(value: &Value<'_>) -> Option<FenceAction> {
+    let id = if value.is_number() { value.number(1..=i64::MAX)?.to_string() } else { value.text()?.into() };
+    if !is_identifier(&id) {
+        value.complain("expected the id of a firewall, as the provider shows it");
+    }
+    Some(FenceAction::Firewall(id))
+}
+
+fn until(value: &Value<'_>) -> Option<u64> {
+    let text = value.text()?;
+    let unix_ms = midnight(text);
+    if unix_ms.is_none() {
+        value.complain(format!("{text:?} is no day from 1970 to 2999; write for example {UNTIL_EXAMPLE}"));
+    }
+    unix_ms
+}
+
+/// The day as it is written.
+pub(super) fn day_text(unix_ms: u64) -> String {
+    date(unix_ms).split(' ').next().unwrap_or_default().into()
+}

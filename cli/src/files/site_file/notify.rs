@@ -1,0 +1,115 @@
+//! `[notify.NAME]`: who is told of incidents, and how.
+
+use crate::files::document::{Table, Value};
+use stead_proto::notify::{Means, Secret, Security, Style};
+
+const TO_EXAMPLE: &str = "[\"me@example.org\"]";
+const SERVER_EXAMPLE: &str = "\"smtp.example.org:587\"";
+/// The port on which mail servers speak TLS from the first byte (RFC 8314).
+const TLS_PORT: &str = ":465";
+
+/// Reads one; nothing if something that it needs is missing, which is noted.
+pub(super) fn read(table: &Table<'_>) -> Option<Means> {
+    let hook = secret(table, "webhook", "webhook_file");
+    let means = match (hook, table.get("mail")) {
+        (Some(hook), None) => webhook(table, hook),
+        (None, Some(mail)) => mail_to(table, &mail),
+        (Some(_), Some(mail)) => {
+            mail.complain("one recipient has one way; give the webhook a section of its own");
+            None
+        }
+        (None, None) => {
+            table.complain(
+                "",
+                format!(
+                    "say how: webhook = \"https://ntfy.sh/your-topic\", webhook_file, or mail = {TO_EXAMPLE}"
+                ),
+            );
+            None
+        }
+    };
+    table.finish();
+    means
+}
+
+fn webhook(table: &Table<'_>, url: Option<Secret>) -> Option<Means> {
+    let chat = table.get("chat").and_then(|value| value.text().map(|text| (value, text.to_owned())));
+    let style = match table.get("style").and_then(|value| Some((value.text()?, value))) {
+        None => Style::Json,
+        Some((word, value)) => match (word, chat.as_ref()) {
+            ("json", None) => Style::Json,
+            ("ntfy", None) => Style::Ntfy,
+            ("slack", None) => Style::Slack,
+            ("discord", None) => Style::Discord,
+            ("telegram", Some((_, chat))) => Style::Telegram(chat.clone()),
+            ("telegram", None) => {
+                value.complain("needs the chat beside it; write for example chat = \"-1001234567890\"");
+                return None;
+            }
+            ("json" | "ntfy" | "slack" | "discord", Some((chat, _))) => {
+                chat.complain("only telegram has chats; leave it out");
+                return None;
+            }
+            (other, _) => {
+                value.complain(format!(
+                    "{other:?} is no style; write \"ntfy\", \"slack\", \"discord\", \"telegram\" or \"json\""
+                ));
+                return None;
+            }
+        },
+    };
+    Some(Means::Webhook { url: url?, style })
+}
+
+fn mail_to(table: &Table<'_>, mail: &Value<'_>) -> Option<Means> {
+    let to = mail.texts(TO_EXAMPLE);
+    let text = |key: &'static str, example: &str| {
+        table.require(key, example).and_then(|value| value.text().map(str::to_owned))
+    };
+    let from = text("from", "\"stead@example.org\"");
+    let server = text("server", SERVER_EXAMPLE);
+    let security = match table.get("security").and_then(|value| Some((value.text()?, value))) {
+        None => server
+            .as_ref()
+            .map(|server| if server.ends_with(TLS_PORT) { Security::Tls } else { Security::StartTls }),
+        Some(("tls", _)) => Some(Security::Tls),
+        Some(("starttls", _)) => Some(Security::StartTls),
+        Some(("none", _)) => Some(Security::None),
+        Some((other, value)) => {
+            value.complain(format!("{other:?} protects nothing; write \"tls\", \"starttls\" or \"none\""));
+            None
+        }
+    };
+    let user = table.get("user").and_then(|value| value.text().map(|text| (value, text.to_owned())));
+    let login = match (user, secret(table, "password", "password_file")) {
+        (None, None) => None,
+        (Some((_, user)), Some(password)) => Some((user, password?)),
+        (Some((value, _)), None) => {
+            value.complain("needs password_file beside it, a file on every node");
+            return None;
+        }
+        (None, Some(_)) => {
+            table.complain("password", "says nothing without user; write for example user = \"stead\"");
+            return None;
+        }
+    };
+    if let (Some(Security::None), Some(_)) = (security, &login) {
+        table.complain("security", "\"none\" would send the password in the clear; write \"starttls\"");
+        return None;
+    }
+    Some(Means::Mail { server: server?, security: security?, login, from: from?, to: to? })
+}
+
+/// Under one of two keys, as itself or as the file that has it: nothing if neither is there.
+fn secret(table: &Table<'_>, here: &'static str, file: &'static str) -> Option<Option<Secret>> {
+    let text = |value: Value<'_>| value.text().map(str::to_owned);
+    match (table.get(here), table.get(file)) {
+        (None, None) => None,
+        (Some(value), None) => Some(text(value).map(Secret::Here)),
+        (None, Some(value)) => Some(text(value).map(Secret::File)),
+        (Some(_), Some(value)) => {
+            value.complain(format!("says the same as {here}; leave one of them out"));
+            Some(None)
+        }
+    }
+}

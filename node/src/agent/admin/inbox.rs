@@ -1,0 +1,127 @@
+//! What comes in from peers and operators, other than lease datagrams.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use stead_proto::admin::{Answer, Request};
+use stead_proto::codec::{self, versions::MeshVersion};
+use stead_proto::id::NodeId;
+use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
+use stead_proto::mesh::Event;
+use tokio::sync::mpsc;
+
+use super::{Admin, Asker, unavailable};
+use crate::agent::peers::rpc::PeerRequest;
+use crate::consensus::Consensus;
+use crate::log_events;
+use crate::transport::{Inbound, Reply, Who};
+
+/// A copy comes again and again, for as long as it runs. After a pause of this length it is told anew.
+const COPIES_TOLD_EVERY: Duration = Duration::from_secs(60);
+
+/// Turns what comes in into events and answers.
+#[derive(Clone)]
+pub(crate) struct Inbox {
+    pub(crate) consensus: Arc<Consensus>,
+    pub(crate) admin: Admin,
+    pub(crate) events: mpsc::Sender<Event>,
+    /// Whether the recall is complete; before that this node answers nothing of consensus.
+    pub(crate) joined: Arc<AtomicBool>,
+    /// For the herald.
+    pub(crate) knocks: mpsc::Sender<SocketAddr>,
+}
+
+impl Inbox {
+    /// Serves until the transport is gone.
+    pub(crate) async fn run(self, mut messages: mpsc::Receiver<Inbound>) {
+        let mut copies_told = BTreeMap::new();
+        let mut is_news = |peer| {
+            let told = copies_told.insert(peer, Instant::now());
+            told.is_none_or(|at| at.elapsed() >= COPIES_TOLD_EVERY)
+        };
+        while let Some(message) = messages.recv().await {
+            match message {
+                Inbound::Report { from, at, bytes } => {
+                    let _ = self.events.send(Event::Report { from, at, bytes }).await;
+                }
+                Inbound::Raft { from, bytes, reply } => {
+                    let inbox = self.clone();
+                    tokio::spawn(async move { inbox.peer(from, &bytes, reply).await });
+                }
+                Inbound::Admin { from, bytes, reply, .. } => {
+                    let inbox = self.clone();
+                    tokio::spawn(async move { inbox.operator(from, &bytes, reply).await });
+                }
+                Inbound::Connected { peer } => {
+                    tracing::info!(event = %log_events::PEER_REACHED, %peer, "connected");
+                    let _ = self.events.send(Event::Reached).await;
+                }
+                Inbound::Lost { peer } => tracing::info!(event = %log_events::PEER_LOST, %peer, "lost"),
+                Inbound::Copied { peer, at } => {
+                    if is_news(peer) {
+                        tracing::warn!(
+                            event = %log_events::COPY_SEEN, %peer, %at,
+                            "another machine uses the key of this server, probably a copy of its disk. It is refused. Switch it off"
+                        );
+                    }
+                    let _ = self.events.send(Event::Copied { node: peer, at }).await;
+                }
+                Inbound::Refused { peer } => {
+                    if is_news(peer) {
+                        tracing::warn!(
+                            event = %log_events::COPY_REFUSED, %peer,
+                            "refused by another server: it is connected to a different machine with the key of this one. If this \
+                             machine is the copy, switch it off"
+                        );
+                    }
+                    let _ = self.events.send(Event::Refused).await;
+                }
+                // One that is not heard for a full queue knocks again.
+                Inbound::Knocked { at } => drop(self.knocks.try_send(at)),
+            }
+        }
+    }
+
+    async fn peer(&self, from: NodeId, bytes: &[u8], reply: Reply) {
+        match PeerRequest::decode(bytes) {
+            Ok(PeerRequest::Consensus(frame)) => {
+                if !self.joined.load(Ordering::Acquire) {
+                    return;
+                }
+                match self.consensus.handle(from.0, frame).await {
+                    Ok(answer) => reply.send(answer),
+                    Err(error) => return tracing::debug!(%from, %error, "refused a frame of consensus"),
+                }
+                if self.consensus.status().leader == Some(from.0) {
+                    let _ = self.events.try_send(Event::LeaderHeard);
+                }
+            }
+            Ok(PeerRequest::Admin(reader, request)) => {
+                send(reply, reader, self.admin.answer(Asker::Peer, *request).await);
+            }
+            Err(error) => tracing::debug!(%from, %error, "unreadable frame"),
+        }
+    }
+
+    async fn operator(&self, from: Who, bytes: &[u8], reply: Reply) {
+        let asker = match from {
+            Who::Operator => Asker::Operator,
+            Who::Node(_) => Asker::Peer,
+        };
+        let answer = match codec::decode::<Request>(bytes, COMMAND_FRAME_BYTES_MAX) {
+            Ok(request) => self.admin.answer(asker, request).await,
+            Err(error) => unavailable(format!("unreadable request: {error}")),
+        };
+        send(reply, MeshVersion::of(bytes), answer);
+    }
+}
+
+fn send(reply: Reply, reader: MeshVersion, answer: Answer) {
+    match answer.encode_for(reader) {
+        Ok(bytes) => reply.send(bytes),
+        Err(error) => tracing::error!(%error, "an answer is too long"),
+    }
+}

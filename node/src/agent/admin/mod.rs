@@ -1,0 +1,120 @@
+//! Answers operators: over QUIC by their key, over the local socket as root, or passed on by a peer.
+//!
+//! **Invariant.** Nothing is changed for who asks, only for what is signed: an order goes into the log with
+//! its operator's signature and is judged by `apply` on every node. What cannot be somebody's order at all
+//! (unknown key, broken signature, carried out already) never reaches the log, so that it cannot be filled
+//! from outside.
+
+pub(super) mod inbox;
+pub(super) mod recovery;
+pub(super) mod socket;
+pub(super) mod submission;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stead_proto::admin::{Answer, Request, RungSeen};
+use stead_proto::codec::versions::MeshVersion;
+use stead_proto::id::NodeId;
+use stead_proto::mesh::Event;
+use stead_proto::recovery::Part;
+use stead_proto::state::State;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::event_loop::event_queue::StatusQuery;
+use super::peers::carrier::Carrier;
+use super::peers::rpc;
+use super::stored::history::Chronicle;
+use crate::consensus::Consensus;
+use crate::metrics;
+
+const STATUS_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Who asks decides whether a request may be passed on once more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Asker {
+    /// An operator, or root on this machine.
+    Operator,
+    /// A peer that passes on; it is not passed on again.
+    Peer,
+}
+
+/// What answering takes.
+#[derive(Clone)]
+pub(super) struct Admin {
+    pub(super) me: NodeId,
+    pub(super) consensus: Arc<Consensus>,
+    pub(super) carrier: Arc<dyn Carrier>,
+    pub(super) state: watch::Receiver<Arc<State>>,
+    pub(super) queries: mpsc::Sender<StatusQuery>,
+    pub(super) events: mpsc::Sender<Event>,
+    /// The encoded genesis.
+    pub(super) genesis: Arc<[u8]>,
+    /// What the kernel of this machine lets the agent do, as the lookout tells it.
+    pub(super) rungs: watch::Receiver<Vec<RungSeen>>,
+    pub(super) vendor: String,
+    pub(super) chronicle: Chronicle,
+    /// What a recovery makes of this node: it ends, to begin anew.
+    pub(super) recoveries: mpsc::Sender<Part>,
+}
+
+impl Admin {
+    /// Answers one request.
+    pub(super) async fn answer(&self, asker: Asker, request: Request) -> Answer {
+        match request {
+            Request::Status => self.status().await,
+            Request::StatusOf(node) if node == self.me => self.status().await,
+            Request::StatusOf(node) if asker == Asker::Operator => {
+                let request = (&Request::Status, self.version());
+                let passed = rpc::pass_on(&*self.carrier, node, request, STATUS_DEADLINE);
+                passed.await.unwrap_or_else(|error| unavailable(format!("{node} does not answer: {error}")))
+            }
+            Request::StatusOf(node) => unavailable(format!("{node} is another node")),
+            Request::Genesis => Answer::Genesis(self.genesis.to_vec()),
+            Request::History(since_unix_ms) => Answer::History(self.chronicle.since(since_unix_ms)),
+            Request::Submit(signed) => self.submit(asker, signed).await,
+            Request::Witness(signed) if asker == Asker::Peer => self.witness(signed).await,
+            Request::Witness(_) => unavailable("only nodes ask one another for that".into()),
+            Request::Remains => self.remains(),
+            Request::Recover(signed) => self.recover(signed).await,
+        }
+    }
+
+    /// What all members read.
+    pub(super) fn version(&self) -> MeshVersion {
+        self.state.borrow().version
+    }
+
+    /// What collectors on this machine are told; nothing while the agent is busy.
+    pub(super) async fn metrics(&self) -> Option<String> {
+        match self.status().await {
+            Answer::Status(status) => Some(metrics::of_node(&status)),
+            Answer::Committed { .. }
+            | Answer::Refused(_)
+            | Answer::Unavailable { .. }
+            | Answer::Genesis(_)
+            | Answer::Remains(_)
+            | Answer::Recovers(_)
+            | Answer::History(_) => None,
+        }
+    }
+
+    pub(super) async fn status(&self) -> Answer {
+        let (reply, answer) = oneshot::channel();
+        let asked = self.queries.try_send(StatusQuery { reply });
+        let answer = tokio::time::timeout(STATUS_DEADLINE, answer);
+        match (asked, answer.await) {
+            (Ok(()), Ok(Ok(mut status))) => {
+                status.transport = self.carrier.seen();
+                status.rungs = self.rungs.borrow().clone();
+                status.vendor.clone_from(&self.vendor);
+                Answer::Status(status)
+            }
+            (Ok(()) | Err(_), _) => unavailable("the agent is busy".into()),
+        }
+    }
+}
+
+pub(super) fn unavailable(why: String) -> Answer {
+    Answer::Unavailable { why, unknown: false }
+}

@@ -1,0 +1,216 @@
+//! What a recovery makes of this node (`stead_proto::recovery`): kept in the store when it is told, done before the next
+//! start.
+//!
+//! **Invariant.** Nothing is done for who tells it: the order is an admin's, and it is on the disk before the agent ends
+//! because of it. A node that was given up never takes part again, whoever starts it.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use stead_proto::admin::{Answer, Status};
+use stead_proto::codec;
+use stead_proto::command::{Command, Refusal};
+use stead_proto::id::{ClusterId, NodeId};
+use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
+use stead_proto::memory::{Memories, Memory, Trail};
+use stead_proto::order::{Act, Order};
+use stead_proto::recovery::{Part, Recovery, Remains};
+use stead_proto::sign::Signed;
+use stead_proto::state::State;
+
+use super::{Admin, unavailable};
+use crate::agent::error::{AgentError, WayBack};
+use crate::agent::peers::state_sync::MEMORIES_KEY;
+use crate::clock;
+use crate::config::Config;
+use crate::consensus::{ConsensusError, Regrouped, Regrouping, has_begun, has_regrouped, regroup};
+use crate::storage::{Op, Store, StoreError, Tree};
+
+/// The local fact that holds the order.
+const RECOVERY_KEY: &str = "recovery";
+const KEEP_DEADLINE: Duration = Duration::from_secs(5);
+
+/// What is kept of it.
+#[derive(Serialize, Deserialize)]
+struct Kept {
+    order: Signed<Order>,
+    /// Whether this node was the only one that could hold an endpoint when it was told.
+    alone: bool,
+    /// The names of the admin and of the heir, for whoever asks why.
+    by: String,
+    heir: String,
+    /// When it was told, by this node's clock.
+    told_unix_ms: u64,
+}
+
+impl Admin {
+    /// What is left of the log here.
+    pub(crate) fn remains(&self) -> Answer {
+        match self.look_through() {
+            Ok((remains, _)) => Answer::Remains(remains),
+            Err(error) => unavailable(error.to_string()),
+        }
+    }
+
+    /// With the state as it is once everything counts that the log holds.
+    fn look_through(&self) -> Result<(Remains, State), ConsensusError> {
+        let status = self.consensus.status();
+        let mut state = State::clone(&self.state.borrow());
+        let mut digests = vec![(state.applied, state.digest)];
+        for (index, command) in self.consensus.commands_after(state.applied)? {
+            state.apply(index, &command);
+            digests.push((index, state.digest));
+        }
+        let last = status.durable_log.unwrap_or_default();
+        Ok((Remains { node: self.me, term: status.vote_term, last, digests }, state))
+    }
+
+    /// An admin's word that this mesh goes on without most of its voters.
+    pub(crate) async fn recover(&self, signed: Signed<Order>) -> Answer {
+        let state = self.state.borrow().clone();
+        let recovery = match state.recovery_in(&signed) {
+            Ok(recovery) => recovery,
+            Err(refusal) => return Answer::Refused(refusal),
+        };
+        let part = recovery.part_of(self.me);
+        let checked = match part {
+            Part::Heir => self.check_inheritance(&recovery, &signed).await,
+            Part::Follower | Part::Lost => self.check_was_done(&recovery).await,
+        };
+        if let Err(answer) = checked {
+            return answer;
+        }
+        let by = state.operators.get(&signed.claimed_signer()).map(|admin| admin.name.to_string());
+        let kept = Kept {
+            order: signed,
+            alone: state.config.pair == Some(self.me),
+            by: by.unwrap_or_default(),
+            heir: state.name_of(recovery.heir),
+            told_unix_ms: clock::unix_ms(),
+        };
+        let Ok(bytes) = codec::encode(&kept, COMMAND_FRAME_BYTES_MAX) else {
+            return unavailable("the order is too long".into());
+        };
+        match tokio::time::timeout(KEEP_DEADLINE, self.consensus.meta_put(RECOVERY_KEY, &bytes)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => return unavailable(error.to_string()),
+            Err(_) => return unavailable("the disk does not take the order: is it full?".into()),
+        }
+        tracing::warn!(?part, heir = %recovery.heir, lost = ?recovery.lost, "an admin recovers this mesh");
+        // Told twice, it ends all the same.
+        let _ = self.recoveries.try_send(part);
+        Answer::Recovers(part)
+    }
+
+    /// Somebody may have kept an order that came to nothing.
+    async fn check_was_done(&self, recovery: &Recovery) -> Result<(), Answer> {
+        let kept = self.consensus.meta_get(MEMORIES_KEY).map_err(|error| unavailable(error.to_string()))?;
+        let kept = kept.map(|bytes| codec::decode::<Memories>(&bytes, COMMAND_FRAME_BYTES_MAX));
+        let kept = kept.and_then(Result::ok).and_then(|memories| memories.of(recovery.heir));
+        // What it showed a moment ago may not be on the disk yet.
+        let shown = if let Answer::Status(status) = self.status().await {
+            shown_by(recovery.heir, &status)
+        } else {
+            None
+        };
+        if kept.into_iter().chain(shown).any(|heir| recovery.is_void(&heir)) {
+            let why = "this recovery was never carried out: the mesh has gone on since, and its heir with it";
+            return Err(Answer::Refused(Refusal::Forbidden(why.into())));
+        }
+        Ok(())
+    }
+
+    async fn check_inheritance(&self, recovery: &Recovery, signed: &Signed<Order>) -> Result<(), Answer> {
+        if matches!(self.status().await, Answer::Status(status) if status.leader_fresh) {
+            return Err(unavailable(
+                "most voters answer: they can decide everything by themselves, also whom to remove".into(),
+            ));
+        }
+        let (remains, state) = self.look_through().map_err(|error| unavailable(error.to_string()))?;
+        if remains.last != recovery.last {
+            let why = "the log has gone on since this was signed: run `stead recover` again";
+            return Err(Answer::Refused(Refusal::Forbidden(why.into())));
+        }
+        state.check_order_at(recovery.index(), signed).map_err(Answer::Refused)
+    }
+}
+
+fn shown_by(node: NodeId, status: &Status) -> Option<Memory> {
+    let peer = status.peers.iter().find(|peer| peer.node == node)?;
+    let (_, report) = peer.report.as_ref()?;
+    Some(Memory::of(report, &Trail::from(&status.state)))
+}
+
+/// What was told before this start, done if it is not yet. The recovery to go by until the log has come so far.
+pub(crate) fn resume(
+    store: &dyn Store,
+    config: &Config,
+    (cluster, me): (ClusterId, NodeId),
+) -> Result<Option<Recovery>, AgentError> {
+    let Some(bytes) = store.get(Tree::Meta, RECOVERY_KEY.as_bytes()).map_err(failed)? else {
+        return Ok(None);
+    };
+    let Kept { order, alone, by, heir, told_unix_ms } = codec::decode(&bytes, COMMAND_FRAME_BYTES_MAX)
+        .map_err(|source| AgentError::Fact { key: RECOVERY_KEY.into(), source })?;
+    // It was verified before it was kept.
+    let Ok(Order { act: Act::Recover(recovery), .. }) = order.verify(cluster) else { return Ok(None) };
+    match recovery.part_of(me) {
+        Part::Follower => Ok(Some(*recovery)),
+        Part::Lost => Err(AgentError::GivenUp { by, heir, way_back: WayBack::of(config) }),
+        Part::Heir
+            if !Recovery::may_begin(told_unix_ms, clock::unix_ms())
+                && !has_begun(store, recovery.last).map_err(failed)? =>
+        {
+            tracing::warn!(
+                "the recovery has expired, because this agent was started too late. If the other servers are still lost, run `stead \
+                  recover` again"
+            );
+            forget(store).map_err(failed)?;
+            Ok(None)
+        }
+        Part::Heir => {
+            if !alone && !has_regrouped(store, recovery.last).map_err(failed)? {
+                forget_promises(config)?;
+            }
+            let command = codec::encode(&Command::Order(order), COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
+            let how = Regrouping {
+                me: me.0,
+                last: recovery.last,
+                term: recovery.term,
+                lost: recovery.lost.iter().map(|node| node.0).collect(),
+                command,
+            };
+            match regroup(store, &how).map_err(failed)? {
+                Regrouped::Now => tracing::warn!(index = recovery.index(), "this node goes on alone"),
+                Regrouped::Before => {}
+                Regrouped::Overtaken => {
+                    tracing::warn!("the mesh worked again before the recovery, so the recovery is ignored");
+                    forget(store).map_err(failed)?;
+                }
+            }
+            Ok(None)
+        }
+    }
+}
+
+/// An order that is void is of use to nobody but a thief.
+fn forget(store: &dyn Store) -> Result<(), StoreError> {
+    store.write(&[Op::Remove(Tree::Meta, RECOVERY_KEY.into())])?;
+    store.sync()
+}
+
+/// As after a reboot, this node agrees to nothing until every lease of the old voters has run out.
+fn forget_promises(config: &Config) -> Result<(), AgentError> {
+    let path: PathBuf = config.run_dir.join(crate::agent::records_file::NAME);
+    match std::fs::remove_file(&path) {
+        Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
+            Err(AgentError::File { path, source })
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+fn failed(error: StoreError) -> AgentError {
+    ConsensusError::Store(error).into()
+}

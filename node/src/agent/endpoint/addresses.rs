@@ -1,0 +1,54 @@
+//! Which addresses and ports of this server belong to an endpoint, for each driver.
+
+use crate::vip::own_addresses;
+use crate::vip::rtnl::RtnlError;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::site::{Driver, EndpointSpec};
+use stead_proto::state::State;
+
+/// The addresses that the `vip` driver moves.
+pub(crate) fn vips(state: &State) -> BTreeMap<Name, IpAddr> {
+    let endpoints = state.site.endpoints.iter();
+    endpoints
+        .filter(|(_, spec)| spec.driver == Driver::Vip)
+        .map(|(name, spec)| (name.clone(), spec.address))
+        .collect()
+}
+
+/// What the kernel's gate guards: addresses, or in place of one that no machine has, ports.
+pub(crate) fn gated(state: &State, me: NodeId) -> BTreeMap<IpAddr, Vec<u16>> {
+    // A witness may well have a site of its own.
+    let serves = state.members.get(&me).is_none_or(|member| member.role.serves());
+    let endpoints = state.site.endpoints.values().filter(|spec| is_gated(spec));
+    let ports = |spec: &EndpointSpec| if serves { gated_ports(spec).to_vec() } else { Vec::new() };
+    endpoints.map(|spec| (spec.address, ports(spec))).collect()
+}
+
+/// Whether the kernel's gate is what ends it.
+pub(crate) const fn is_gated(spec: &EndpointSpec) -> bool {
+    match spec.driver {
+        Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) => true,
+        Driver::Exec(_) => false,
+    }
+}
+
+/// Whether its holder puts the address on the uplink.
+pub(crate) fn has_address(spec: &EndpointSpec) -> bool {
+    match &spec.driver {
+        Driver::Vip => true,
+        Driver::FloatingIp(floating) => !floating.is_translated(),
+        Driver::Exec(_) | Driver::Dns(_) => false,
+    }
+}
+
+/// Where visitors of an endpoint arrive on its holder.
+pub(crate) fn arrivals(spec: &EndpointSpec) -> Result<BTreeSet<IpAddr>, RtnlError> {
+    if spec.arrives_at_servers() { own_addresses() } else { Ok(BTreeSet::from([spec.address])) }
+}
+
+/// The ports of every server's own addresses that belong to an endpoint.
+pub(crate) fn gated_ports(spec: &EndpointSpec) -> &[u16] {
+    if spec.arrives_at_servers() { &spec.ports } else { &[] }
+}

@@ -1,0 +1,161 @@
+//! The holding pages of this node: one for each endpoint whose application has failed while we hold it.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use stead_proto::id::Name;
+use stead_proto::site::EndpointSpec;
+
+use super::addresses::arrivals;
+use crate::holding::{Holding, Page, serve};
+use crate::log_events;
+
+/// How often a page that could not be shown is tried again.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// What shall stand, and what does.
+#[derive(Debug, Default)]
+pub(crate) struct Pages {
+    wanted: BTreeMap<Name, EndpointSpec>,
+    /// One at each address where visitors come.
+    standing: BTreeMap<Name, Vec<Holding>>,
+    /// Why some do not, as it was told.
+    told: BTreeMap<Name, String>,
+    tried: Option<Instant>,
+}
+
+impl Pages {
+    /// Puts a page in front of visitors, or takes it away; a page whose words or ports changed is shown anew.
+    pub(crate) async fn set(&mut self, endpoint: Name, spec: EndpointSpec, on: bool) {
+        if on && self.wanted.get(&endpoint) == Some(&spec) && self.standing.contains_key(&endpoint) {
+            return;
+        }
+        self.take_away(&endpoint).await;
+        if on {
+            self.wanted.insert(endpoint, spec);
+            self.tend().await;
+        }
+    }
+
+    async fn take_away(&mut self, endpoint: &Name) {
+        self.wanted.remove(endpoint);
+        self.told.remove(endpoint);
+        if let Some(pages) = self.standing.remove(endpoint) {
+            let served: u64 = pages.iter().map(Holding::served).sum();
+            tracing::info!(event = %log_events::PAGE_DOWN, %endpoint, served, "the error page is no longer shown");
+            stop(pages).await;
+        }
+    }
+
+    /// Shows what should stand and does not, if it is time to.
+    pub(crate) async fn retry(&mut self) {
+        if self.retry_after().is_zero() {
+            self.tend().await;
+        }
+    }
+
+    async fn tend(&mut self) {
+        self.tried = Some(Instant::now());
+        for (endpoint, spec) in &self.wanted {
+            if self.standing.contains_key(endpoint) {
+                continue;
+            }
+            let page = Page {
+                title: spec.holding.title.clone(),
+                message: spec.holding.message.clone(),
+                retry_after_s: spec.holding.retry_after_s,
+            };
+            match serve_everywhere(spec, &page).await {
+                Ok(pages) => drop(self.standing.insert(endpoint.clone(), pages)),
+                Err(why) => {
+                    if self.told.get(endpoint) != Some(&why) {
+                        tracing::error!(
+                            event = %log_events::PAGE_MISSING,
+                            %endpoint, why, "cannot show the error page"
+                        );
+                        self.told.insert(endpoint.clone(), why);
+                    }
+                }
+            }
+        }
+    }
+
+    /// How long until something should be tried again, however much else there is to do meanwhile.
+    pub(crate) fn retry_after(&self) -> Duration {
+        if self.wanted.len() == self.standing.len() {
+            return Duration::MAX;
+        }
+        self.tried.map_or(Duration::ZERO, |tried| RETRY_AFTER.saturating_sub(tried.elapsed()))
+    }
+
+    /// Takes all pages away.
+    pub(crate) async fn clear(&mut self) {
+        self.wanted.clear();
+        for (_, pages) in std::mem::take(&mut self.standing) {
+            stop(pages).await;
+        }
+    }
+}
+
+/// At the address of an endpoint; if it has none of its own, at those of this host.
+async fn serve_everywhere(spec: &EndpointSpec, page: &Page) -> Result<Vec<Holding>, String> {
+    let mut pages = Vec::new();
+    for address in arrivals(spec).map_err(|error| error.to_string())? {
+        match serve(address, &spec.ports, page).await {
+            Ok(page) => pages.push(page),
+            Err(error) => {
+                stop(pages).await;
+                return Err(error.to_string());
+            }
+        }
+    }
+    Ok(pages)
+}
+
+async fn stop(pages: Vec<Holding>) {
+    for page in pages {
+        page.stop().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+    use stead_proto::site::{Driver, HoldingText};
+
+    /// There is no page on a port that speaks TLS.
+    fn without_a_page() -> EndpointSpec {
+        EndpointSpec {
+            address: std::net::Ipv4Addr::LOCALHOST.into(),
+            ports: vec![443],
+            host: None,
+            services: BTreeSet::new(),
+            driver: Driver::Vip,
+            lease_ms: 350,
+            prefer: Vec::new(),
+            holding: HoldingText::default(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_page_that_could_not_be_shown_is_tried_again_in_time_whatever_else_happens() {
+        let mut pages = Pages::default();
+        assert_eq!(pages.retry_after(), Duration::MAX);
+        pages.set("www".parse().unwrap(), without_a_page(), true).await;
+
+        // Effects of other kinds come and go, and each time it is looked whether it is time.
+        let lately = Instant::now().checked_sub(RETRY_AFTER / 2);
+        pages.tried = lately;
+        pages.retry().await;
+        assert_eq!(pages.tried, lately);
+        assert!(pages.retry_after() <= RETRY_AFTER / 2, "they put nothing off");
+        let long_ago = Instant::now().checked_sub(RETRY_AFTER);
+        pages.tried = long_ago;
+        pages.retry().await;
+        assert!(pages.tried > long_ago);
+
+        pages.set("www".parse().unwrap(), without_a_page(), false).await;
+        assert_eq!(pages.retry_after(), Duration::MAX);
+    }
+}

@@ -1,0 +1,66 @@
+//! Tells the gate what it has to know of endpoints that are found by name: this host's own addresses, where it guards their ports, and
+//! the other servers, which get through to look whether the site works there.
+//!
+//! A site without such endpoints costs nothing here.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stead_proto::id::NodeId;
+use stead_proto::site::EndpointSpec;
+use stead_proto::state::State;
+use tokio::sync::watch;
+
+use crate::kernel::homes::Homes;
+use crate::kernel::refusal::Refusal;
+use crate::vip::own_addresses;
+
+/// How soon the ports of an address are guarded that this host has got.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Keeps both until the core is gone.
+pub(crate) async fn run(
+    me: NodeId,
+    homes: Homes,
+    mut refusal: Refusal,
+    mut states: watch::Receiver<Arc<State>>,
+) {
+    let (mut homes, mut told) = (Some(homes), None);
+    loop {
+        let state = states.borrow_and_update().clone();
+        let is_named = state.site.endpoints.values().any(EndpointSpec::arrives_at_servers);
+        if let Some(mut table) = homes.take() {
+            let friends = if is_named { addresses_of_others(me, &state) } else { BTreeSet::new() };
+            let done = tokio::task::spawn_blocking(move || {
+                let done = if is_named {
+                    let own = own_addresses().map_err(|error| error.to_string());
+                    own.and_then(|own| table.follow(&own, &friends)).and_then(|()| refusal.stand())
+                } else {
+                    table.follow(&BTreeSet::new(), &friends)
+                };
+                (table, refusal, done)
+            });
+            let Ok((table, again, done)) = done.await else { return std::future::pending().await };
+            (homes, refusal) = (Some(table), again);
+            if let Some(why) = done.as_ref().err().filter(|why| told.as_ref() != Some(*why)) {
+                tracing::error!(why, "cannot protect the ports of endpoints that use DNS");
+            }
+            told = done.err();
+        }
+        let changed = match tokio::time::timeout(EVERY, states.changed()).await {
+            Ok(changed) => changed,
+            Err(_) if is_named => continue,
+            Err(_) => states.changed().await,
+        };
+        if changed.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+fn addresses_of_others(me: NodeId, state: &State) -> BTreeSet<IpAddr> {
+    let others = state.members.values().filter(|member| member.id != me && !state.is_isolated(member.id));
+    others.flat_map(|member| &member.addresses).map(|home| home.ip().to_canonical()).collect()
+}

@@ -1,0 +1,150 @@
+//! Points the name of an endpoint to its holder: the records at a DNS service, until every name server of the zone returns them.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use stead_proto::dns::{Dns, Records, Step, Writer};
+use stead_proto::plan::Epoch;
+use stead_proto::routing::Progress;
+use stead_proto::time::Instant;
+
+use super::router::{Desk, Held, Outcome, PATIENCE, Router};
+use crate::clock;
+use crate::dns::{self, Authorities, Behind, Failure, Service};
+use crate::log_events;
+
+/// One name.
+pub(crate) struct Naming {
+    dns: Dns,
+    host: String,
+    service: Option<Box<dyn Service>>,
+    authorities: Option<Authorities>,
+    tenure: Option<Tenure>,
+}
+
+/// What belongs to one epoch.
+struct Tenure {
+    epoch: Epoch,
+    writer: Writer,
+    /// For how long resolvers may keep what was there before, in seconds.
+    old_ttl_s: u32,
+    /// When the service had taken the records.
+    written: Option<Instant>,
+}
+
+impl Naming {
+    pub(crate) const fn new(dns: Dns, host: String) -> Self {
+        Self { dns, host, service: None, authorities: None, tenure: None }
+    }
+
+    fn service(&mut self) -> Result<&mut Box<dyn Service>, Failure> {
+        if self.service.is_none() {
+            self.service = Some(dns::open(&self.dns, &self.host)?);
+        }
+        Ok(self.service.as_mut().expect("it was just opened"))
+    }
+
+    fn know_authorities(&mut self) {
+        match Authorities::find(&self.dns) {
+            Ok(found) => self.authorities = Some(found),
+            Err(why) => {
+                tracing::warn!(
+                    host = self.host,
+                    why,
+                    "cannot check whether all name servers return this server"
+                );
+            }
+        }
+    }
+
+    fn replace(&mut self, held: &Held, found: &Records, next: &Records) -> Outcome {
+        if !held.is_on() {
+            return Outcome::Waits;
+        }
+        let begun = clock::now();
+        match self.service().and_then(|service| service.replace(found, next)) {
+            Ok(()) => {
+                tracing::info!(
+                    event = %log_events::DNS_UPDATED,
+                    host = self.host, addresses = ?next.addresses, took_us = clock::us_since(begun),
+                    "the records point to this server"
+                );
+                if let Some(tenure) = &mut self.tenure {
+                    (tenure.old_ttl_s, tenure.written) = (found.ttl_s, None);
+                }
+                Outcome::Waits
+            }
+            Err(Failure::Changed) => Outcome::Waits,
+            Err(failure) => Outcome::Failed(failure.to_string()),
+        }
+    }
+
+    /// The service has the records: whether all name servers return them, too.
+    fn spread(&mut self, held: &Held, records: &Records) -> Outcome {
+        if self.authorities.is_none() {
+            self.know_authorities();
+        }
+        let is_proxied = self.service.as_ref().is_some_and(|service| service.is_proxied());
+        let authorities = self.authorities.as_ref().filter(|_| !is_proxied);
+        let behind = authorities.map(|all| all.behind(&self.host, &records.addresses));
+        let Some(tenure) = &mut self.tenure else { return Outcome::Waits };
+        match behind {
+            Some(Ok(behind)) if behind.iter().any(|one| counts(held, one)) => {
+                Outcome::Blocked(behind.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+            }
+            Some(Err(why)) => Outcome::Blocked(why),
+            // Where they are not known, the service's word has to do.
+            Some(Ok(_)) | None => {
+                let at = *tenure.written.get_or_insert_with(clock::now);
+                let since_unix_ms = clock::unix_ms().saturating_sub(clock::now().since(at).as_ms());
+                let old_ttl_s = if is_proxied { 0 } else { tenure.old_ttl_s };
+                let old_until_unix_ms = since_unix_ms + 1_000 * u64::from(old_ttl_s);
+                let took_ms = at.since(held.since).as_ms();
+                Outcome::Done(Progress::Active { since_unix_ms, took_ms, old_until_unix_ms })
+            }
+        }
+    }
+
+    /// Has the name point to these addresses, by which visitors reach this node.
+    pub(crate) fn point(&mut self, desk: &Desk, held: &Held, addresses: &BTreeSet<IpAddr>) -> Outcome {
+        let found = match self.service().and_then(|service| service.read()) {
+            Ok(found) => found,
+            Err(failure) => return Outcome::Failed(failure.to_string()),
+        };
+        let servers = desk.all_addresses();
+        let fits =
+            |tenure: &Tenure| tenure.epoch == held.epoch && tenure.writer.wanted().addresses == *addresses;
+        if !self.tenure.as_ref().is_some_and(fits) {
+            let mesh = desk.states.borrow().cluster;
+            let writer = Writer::new(mesh, held.epoch, addresses.clone(), self.dns.ttl_s);
+            self.tenure = Some(Tenure { epoch: held.epoch, writer, old_ttl_s: 0, written: None });
+        }
+        let tenure = self.tenure.as_mut().expect("it was just made");
+        match tenure.writer.next(&found, held.for_long(), &servers) {
+            Step::Rest => self.spread(held, &found),
+            Step::Write(next) => self.replace(held, &found, &next),
+            Step::Stop(obstacle) => Outcome::Blocked(obstacle.to_string()),
+        }
+    }
+}
+
+impl Router for Naming {
+    fn route(&mut self, desk: &Desk, held: &Held) -> Outcome {
+        self.point(desk, held, &desk.own_addresses())
+    }
+
+    fn rehearse(&mut self, _: &Desk) -> Outcome {
+        // Its token may have been replaced.
+        self.service = None;
+        if let Err(failure) = self.service().and_then(|service| service.read().and(service.may_change())) {
+            return Outcome::Failed(failure.to_string());
+        }
+        self.know_authorities();
+        Outcome::Done(Progress::Ready)
+    }
+}
+
+/// Whether a name server still returns something else. One that does not answer counts for a limited time only: resolvers ask the others.
+fn counts(held: &Held, behind: &Behind) -> bool {
+    behind.returns.is_some() || held.for_long() < PATIENCE
+}

@@ -1,0 +1,96 @@
+//! An endpoint with a floating IP and a name: the name points to the floating IP while the provider can route that to the holder, and to the
+//! holder's own address otherwise. So the site survives the loss of the provider, of its API, or of the account there.
+
+use std::collections::BTreeSet;
+
+use stead_proto::plan::Epoch;
+
+use super::domain::Naming;
+use super::floating_ip::Assigning;
+use super::router::{Desk, Held, Outcome, PATIENCE, Router};
+use crate::api::Failure;
+
+/// Both methods.
+pub(crate) struct Fallback {
+    assigning: Assigning,
+    naming: Naming,
+    /// The epoch under which the provider has routed the floating IP to this node.
+    routed: Option<Epoch>,
+    /// What the name points to.
+    target: Target,
+}
+
+/// What the name should point to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Target {
+    /// The change is requested, or may still succeed.
+    Undecided,
+    FloatingIp,
+    OwnAddress,
+}
+
+impl Fallback {
+    pub(crate) const fn new(assigning: Assigning, naming: Naming) -> Self {
+        Self { assigning, naming, routed: None, target: Target::Undecided }
+    }
+}
+
+/// Decides by the provider's answer. An outage of its API does not end a route that exists.
+fn target(answer: &Result<bool, Failure>, was_routed: bool, is_new: bool) -> Target {
+    match answer {
+        Ok(true) => Target::FloatingIp,
+        Err(Failure::Passing(_) | Failure::Changed) if was_routed => Target::FloatingIp,
+        Ok(false) => Target::Undecided,
+        Err(Failure::Passing(_) | Failure::Changed) if is_new => Target::Undecided,
+        Err(_) => Target::OwnAddress,
+    }
+}
+
+impl Router for Fallback {
+    fn route(&mut self, desk: &Desk, held: &Held) -> Outcome {
+        let answer = self.assigning.assign(desk, held);
+        if let Ok(is_routed) = answer {
+            self.routed = is_routed.then_some(held.epoch);
+        }
+        let before = self.target;
+        self.target = target(&answer, self.routed == Some(held.epoch), held.for_long() < PATIENCE);
+        if let (Target::OwnAddress, Err(failure)) = (self.target, answer)
+            && before != Target::OwnAddress
+        {
+            tracing::warn!(%failure, "the provider does not route the floating IP, so the domain points to this server instead");
+        }
+        let addresses = match self.target {
+            Target::Undecided => return Outcome::Waits,
+            Target::FloatingIp => BTreeSet::from([self.assigning.address()]),
+            Target::OwnAddress => desk.own_addresses(),
+        };
+        self.naming.point(desk, held, &addresses)
+    }
+
+    /// A server of another company has no floating IP to check.
+    fn rehearse(&mut self, desk: &Desk) -> Outcome {
+        self.naming.rehearse(desk)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_points_to_the_server_only_while_the_provider_cannot_route() {
+        let outage = || Err(Failure::Passing("no answer".into()));
+        let refused = || Err(Failure::Refused("no such server".into()));
+        for (answer, was_routed, is_new, expected) in [
+            (Ok(true), true, false, Target::FloatingIp),
+            (Ok(false), false, true, Target::Undecided),
+            (outage(), false, true, Target::Undecided),
+            (outage(), false, false, Target::OwnAddress),
+            (outage(), true, false, Target::FloatingIp),
+            (refused(), false, true, Target::OwnAddress),
+            (refused(), true, false, Target::OwnAddress),
+        ] {
+            assert_eq!(target(&answer, was_routed, is_new), expected, "{answer:?} {was_routed} {is_new}");
+        }
+    }
+}

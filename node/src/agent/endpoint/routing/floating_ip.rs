@@ -1,0 +1,87 @@
+//! Has a provider route the address of an endpoint to its holder.
+//!
+//! No provider takes a condition: a former holder's request that arrives late is corrected at the next check of the holder.
+
+use std::net::IpAddr;
+
+use stead_proto::floating_ip::FloatingIp;
+use stead_proto::routing::Progress;
+
+use super::router::{Desk, Held, Outcome, Router};
+use crate::api::Failure;
+use crate::clock;
+use crate::floating::{self, Provider};
+use crate::log_events;
+use crate::vip::own_addresses;
+
+/// One address.
+pub(crate) struct Assigning {
+    floating: FloatingIp,
+    address: IpAddr,
+    provider: Option<Box<dyn Provider>>,
+}
+
+impl Assigning {
+    pub(crate) const fn new(floating: FloatingIp, address: IpAddr) -> Self {
+        Self { floating, address, provider: None }
+    }
+
+    fn provider(&mut self, desk: &Desk) -> Result<&mut Box<dyn Provider>, Failure> {
+        if self.provider.is_none() {
+            let provider = floating::open(&self.floating, self.address, &desk.own_addresses())?;
+            let is_missing = |private: &IpAddr| own_addresses().is_ok_and(|own| !own.contains(private));
+            if let Some(private) = provider.arrives_at().filter(is_missing) {
+                return Err(Failure::Refused(format!(
+                    "visitors would arrive at {private}, which this server does not have: add it to its network interface"
+                )));
+            }
+            self.provider = Some(provider);
+        }
+        Ok(self.provider.as_mut().expect("it was just opened"))
+    }
+
+    pub(crate) const fn address(&self) -> IpAddr {
+        self.address
+    }
+
+    /// Whether the provider routes the address to this node; requests it if not.
+    pub(crate) fn assign(&mut self, desk: &Desk, held: &Held) -> Result<bool, Failure> {
+        let begun = clock::now();
+        let provider = self.provider(desk)?;
+        if provider.is_routed_here()? {
+            return Ok(true);
+        }
+        if held.is_on() {
+            provider.route_here()?;
+            tracing::info!(
+                event = %log_events::ADDRESS_ASSIGNED,
+                address = %self.address, took_us = clock::us_since(begun), "the provider routes the floating IP to this server"
+            );
+        }
+        Ok(false)
+    }
+}
+
+impl Router for Assigning {
+    fn route(&mut self, desk: &Desk, held: &Held) -> Outcome {
+        match self.assign(desk, held) {
+            Ok(true) => {
+                let (since_unix_ms, took_ms) = (clock::unix_ms(), held.for_long().as_ms());
+                Outcome::Done(Progress::Active { since_unix_ms, took_ms, old_until_unix_ms: since_unix_ms })
+            }
+            Ok(false) => Outcome::Waits,
+            Err(failure) => Outcome::Failed(failure.to_string()),
+        }
+    }
+
+    fn rehearse(&mut self, desk: &Desk) -> Outcome {
+        // Its token may have been replaced.
+        self.provider = None;
+        let checked =
+            self.provider(desk).and_then(|provider| provider.is_routed_here().and(provider.may_route()));
+        match checked {
+            Ok(()) => Outcome::Done(Progress::Ready),
+            Err(failure) => Outcome::Failed(failure.to_string()),
+        }
+    }
+}

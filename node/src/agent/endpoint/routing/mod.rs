@@ -1,0 +1,218 @@
+//! Routes visitors to this node where a DNS service or a provider has to do it. Each such endpoint has a thread of its own, because a
+//! service may take seconds to answer.
+//!
+//! | this node | the thread | every |
+//! |---|---|---|
+//! | holds the endpoint | requests the change until it is complete, then checks it | 20 s |
+//! | does not hold it | checks that the service answers and accepts the token | 5 min; 30 s after a failure |
+//!
+//! **Invariant.** No change is requested after the lease has ended, as far as this node knows. The service refuses a request that arrives
+//! later, or the next holder corrects it.
+
+pub(crate) mod domain;
+pub(crate) mod fallback;
+pub(crate) mod floating_ip;
+pub(crate) mod router;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+use stead_proto::id::Name;
+use stead_proto::mesh::Event;
+use stead_proto::plan::Epoch;
+use stead_proto::roster::bounded_text;
+use stead_proto::routing::{Progress, RoutingSeen};
+use stead_proto::site::{Driver, EndpointSpec};
+
+use crate::clock;
+use crate::log_events;
+use domain::Naming;
+use fallback::Fallback;
+use floating_ip::Assigning;
+use router::{Desk, Held, Outcome, PATIENCE, Router};
+
+/// How often a holder checks a complete change.
+const LOOK_EVERY: Duration = Duration::from_secs(20);
+/// How often another node checks whether it could take over.
+const REHEARSE_EVERY: Duration = Duration::from_secs(300);
+/// How soon another node tries again after a failure: its token may be on the way.
+const REHEARSE_AGAIN: Duration = Duration::from_secs(30);
+/// The first and the longest pause of a holder before it tries again.
+const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(10)];
+
+/// The one that an endpoint needs, if any.
+fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
+    match &spec.driver {
+        Driver::Vip | Driver::Exec(_) => None,
+        Driver::Dns(dns) => Some(Box::new(Naming::new(dns.clone(), spec.host.clone()?))),
+        Driver::FloatingIp(floating) => {
+            let assigning = Assigning::new(floating.clone(), spec.address);
+            Some(match floating.dns.clone().zip(spec.host.clone()) {
+                Some((dns, host)) => Box::new(Fallback::new(assigning, Naming::new(dns, host))),
+                None => Box::new(assigning),
+            })
+        }
+    }
+}
+
+/// The threads, by endpoint.
+#[derive(Debug)]
+pub(crate) struct Routing {
+    desk: Desk,
+    threads: BTreeMap<Name, Sender<Option<Epoch>>>,
+}
+
+impl Routing {
+    pub(crate) const fn new(desk: Desk) -> Self {
+        Self { desk, threads: BTreeMap::new() }
+    }
+
+    /// Has a thread for each endpoint that needs one, and no other.
+    pub(crate) fn follow(&mut self, lease: impl Fn(&Name) -> Arc<AtomicU64>) {
+        let state = self.desk.states.borrow().clone();
+        let needs_one = |name: &Name| {
+            let spec = state.site.endpoints.get(name);
+            spec.is_some_and(|spec| !matches!(spec.driver, Driver::Vip | Driver::Exec(_)))
+        };
+        // Without a sender it ends.
+        self.threads.retain(|name, _| needs_one(name));
+        for name in state.site.endpoints.keys().filter(|name| needs_one(name)) {
+            if !self.threads.contains_key(name) {
+                self.begin(name, lease(name));
+            }
+        }
+    }
+
+    /// From now on this node holds the endpoint under this epoch, or does not.
+    pub(crate) fn tell(&mut self, endpoint: &Name, epoch: Option<Epoch>, lease: Arc<AtomicU64>) {
+        if epoch.is_some() && !self.threads.contains_key(endpoint) {
+            self.begin(endpoint, lease);
+        }
+        if let Some(thread) = self.threads.get(endpoint) {
+            // It only ends without its sender.
+            let _ = thread.send(epoch);
+        }
+    }
+
+    fn begin(&mut self, endpoint: &Name, lease: Arc<AtomicU64>) {
+        let (sender, orders) = channel();
+        let thread = Thread {
+            desk: self.desk.clone(),
+            endpoint: endpoint.clone(),
+            lease,
+            router: None,
+            held: None,
+            told: None,
+            failed: 0,
+        };
+        match std::thread::Builder::new().name("stead-routing".into()).spawn(move || thread.run(&orders)) {
+            Ok(_) => drop(self.threads.insert(endpoint.clone(), sender)),
+            Err(error) => tracing::error!(%endpoint, %error, "cannot start the thread that routes visitors"),
+        }
+    }
+}
+
+/// One endpoint's.
+struct Thread {
+    desk: Desk,
+    endpoint: Name,
+    /// When the lease ends, on this node's clock in nanoseconds.
+    lease: Arc<AtomicU64>,
+    /// For the site as it was then.
+    router: Option<(EndpointSpec, Box<dyn Router>)>,
+    held: Option<Held>,
+    told: Option<RoutingSeen>,
+    /// So many attempts in a row.
+    failed: u32,
+}
+
+impl Thread {
+    fn run(mut self, orders: &Receiver<Option<Epoch>>) {
+        let mut pause = Duration::ZERO;
+        loop {
+            match orders.recv_timeout(pause) {
+                Ok(epoch) => {
+                    // Only the last of several counts.
+                    let epoch = orders.try_iter().last().unwrap_or(epoch);
+                    let (since, lease) = (clock::now(), &self.lease);
+                    self.held = epoch.map(|epoch| Held { epoch, since, lease: lease.clone() });
+                    self.failed = 0;
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            pause = self.look();
+        }
+    }
+
+    /// Looks once; how long until the next time.
+    fn look(&mut self) -> Duration {
+        let Some(spec) = self.desk.states.borrow().site.endpoints.get(&self.endpoint).cloned() else {
+            return REHEARSE_EVERY;
+        };
+        if self.router.as_ref().is_none_or(|(known, _)| *known != spec) {
+            self.router = router_of(&spec).map(|router| (spec, router));
+        }
+        let Some((_, router)) = &mut self.router else { return REHEARSE_EVERY };
+        let outcome = match &self.held {
+            Some(held) => router.route(&self.desk, held),
+            None => router.rehearse(&self.desk),
+        };
+        let again = |failed: u32| (AGAIN_AFTER[0] * 2_u32.saturating_pow(failed)).min(AGAIN_AFTER[1]);
+        match outcome {
+            Outcome::Done(progress) => {
+                self.failed = 0;
+                self.tell(progress);
+                if self.held.is_some() { LOOK_EVERY } else { REHEARSE_EVERY }
+            }
+            Outcome::Waits => {
+                self.tell(Progress::Pending);
+                self.failed = self.failed.saturating_add(1);
+                again(self.failed)
+            }
+            Outcome::Failed(_) | Outcome::Blocked(_) => {
+                // A holder has more to lose than a line in the log, and tries on before it is told.
+                let is_new = self.held.as_ref().is_some_and(|held| held.for_long() < PATIENCE);
+                self.tell(match outcome {
+                    _ if is_new => Progress::Pending,
+                    Outcome::Failed(why) => Progress::Unable(bounded_text(&why)),
+                    Outcome::Blocked(why) => Progress::Blocked(bounded_text(&why)),
+                    Outcome::Done(_) | Outcome::Waits => Progress::Pending,
+                });
+                self.failed = self.failed.saturating_add(1);
+                if self.held.is_some() { again(self.failed) } else { REHEARSE_AGAIN }
+            }
+        }
+    }
+
+    /// Says how it stands, if that is news.
+    fn tell(&mut self, progress: Progress) {
+        let epoch = self.held.as_ref().map(|held| held.epoch);
+        let seen = RoutingSeen { endpoint: self.endpoint.clone(), epoch, progress };
+        let is_told = |told: &RoutingSeen| match (&told.progress, &seen.progress) {
+            // With the numbers of the moment when it began to be so.
+            (Progress::Active { .. }, Progress::Active { .. }) => told.epoch == seen.epoch,
+            _ => *told == seen,
+        };
+        if self.told.as_ref().is_some_and(is_told) {
+            return;
+        }
+        match &seen.progress {
+            Progress::Active { took_ms, .. } => tracing::info!(
+                event = %log_events::ROUTING_ACTIVE,
+                endpoint = %self.endpoint, took_ms, "new visitors of the endpoint reach this server"
+            ),
+            Progress::Blocked(why) | Progress::Unable(why) => tracing::warn!(
+                event = %log_events::ROUTING_FAILED,
+                endpoint = %self.endpoint, why, "cannot route visitors of the endpoint to this server"
+            ),
+            Progress::Ready | Progress::Pending => {}
+        }
+        self.told = Some(seen.clone());
+        // No other thread waits for this one, so it may block. An error means that the core has ended.
+        let _ = self.desk.events.blocking_send(Event::Routing(seen));
+    }
+}

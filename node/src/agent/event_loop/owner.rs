@@ -1,0 +1,275 @@
+//! The owner of the mesh core: one thread, one loop, nothing in it that waits for a disk, a name or a check.
+//!
+//! It runs on a real-time thread together with the QUIC endpoint, so that a busy machine does not cost the
+//! lease. What takes time is handed to the endpoint driver's thread and to the worker runtime.
+//!
+//! **Invariant.** Effects are carried out in their order. While the lease records cannot be written, nothing
+//! is sent, served or extended: nothing is promised that a restarted agent would not know. And nothing
+//! behind a [`Effect::Cease`] is sent before the gate is closed, if need be by waiting for its lease to end.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::mesh::{Effect, Event, Mesh, Now, Records, Serving};
+use stead_proto::roster::Member;
+use stead_proto::state::State;
+use stead_proto::time::Instant;
+use tokio::sync::watch;
+
+use super::effect_queue::{self, Outbox};
+use super::event_queue::{Inlets, Work};
+use super::promise_log::Backing;
+use super::systemd::Systemd;
+use crate::agent::endpoint::addresses::gated;
+use crate::agent::endpoint::driver_queue::{Drive, DriverHandle};
+use crate::agent::endpoint::gate_control::{Door, Gating};
+use crate::agent::flood::dead_man_timer::Leave;
+use crate::agent::peers::carrier::Carrier;
+use crate::agent::records_file::RecordsFile;
+use crate::clock::Clock;
+use crate::log_events;
+use crate::transport::Directory;
+
+/// The version that a status shows.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The core and its hands.
+pub(crate) struct Owner<D> {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) me: NodeId,
+    pub(crate) mesh: Mesh,
+    pub(crate) records: RecordsFile,
+    pub(crate) gate: Gating<D>,
+    pub(crate) driver: DriverHandle,
+    pub(crate) carrier: Arc<dyn Carrier>,
+    /// Whom this node backs, to tell it.
+    pub(crate) backing: Backing,
+    /// For what takes time.
+    pub(crate) worker: Outbox,
+    pub(crate) peers: Vec<NodeId>,
+    /// The newest lease records, if they could not be written yet.
+    pub(crate) unwritten: Option<Records>,
+    /// Endpoints that wait for them.
+    pub(crate) withheld: BTreeSet<Name>,
+    /// For the lookout, which renews the licence.
+    pub(crate) leave: Leave,
+    /// Who may talk to this node.
+    pub(crate) directory: Directory,
+    /// Who was cut off, for the firewall.
+    pub(crate) outcasts: watch::Sender<BTreeSet<NodeId>>,
+    /// Who restarts this agent if it stands still.
+    pub(crate) systemd: Systemd,
+}
+
+impl<D: Door> Owner<D> {
+    /// Runs until the agent was told to stop and has given back what it held.
+    pub(crate) async fn run(mut self, mut inlets: Inlets) {
+        let mut effects = Vec::new();
+        loop {
+            // Whatever else happens: what waits does not wait for a quiet moment.
+            self.worker.retry();
+            self.systemd.turned(self.clock.now());
+            let again = self.worker.waits().then_some(effect_queue::RETRY_AFTER);
+            let event = match inlets.next(self.mesh.deadline(), again).await {
+                Work::Event(event) => event,
+                Work::Query(query) => {
+                    let status = self.mesh.status(self.now(), VERSION);
+                    let _ = query.reply.send(Box::new(status));
+                    continue;
+                }
+                Work::Retry => continue,
+            };
+            if let Event::State(state) = &event {
+                self.follow(state);
+            }
+            let stops = matches!(event, Event::Stop);
+            self.mesh.handle(self.now(), event, &mut effects);
+            let mut news = VecDeque::from(self.carry_out(&mut effects));
+            while let Some(event) = news.pop_front() {
+                self.mesh.handle(self.now(), event, &mut effects);
+                news.extend(self.carry_out(&mut effects));
+            }
+            if stops {
+                return;
+            }
+        }
+    }
+
+    /// Both clocks.
+    fn now(&self) -> Now {
+        Now { at: self.clock.now(), unix_ms: self.clock.unix_ms() }
+    }
+
+    /// The gate guards every address of the site, also those that others hold.
+    fn follow(&mut self, state: &State) {
+        let outcasts = self.outcasts.borrow();
+        self.peers = state.trusted().filter(|id| *id != self.me && !outcasts.contains(id)).collect();
+        drop(outcasts);
+        let wanted = gated(state, self.me);
+        let serving = self.mesh.serving();
+        self.gate.follow(&wanted, |address| serving.values().any(|s| s.spec.address == address));
+    }
+
+    /// Carries out effects in their order; says what the core has to know of it at once.
+    fn carry_out(&mut self, effects: &mut Vec<Effect>) -> Vec<Event> {
+        let mut news = Vec::new();
+        self.gate.forget_troubles(self.clock.now(), &mut news);
+        if let Some(records) = self.unwritten.clone() {
+            self.remember(records);
+        }
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::Remember(records) => self.remember(records),
+                Effect::Serve { endpoint, .. } if self.unwritten.is_some() => {
+                    self.withheld.insert(endpoint);
+                }
+                Effect::Send { .. } | Effect::Report(_) | Effect::Exhibit(_) | Effect::Extend { .. }
+                    if self.unwritten.is_some() => {}
+                Effect::Send { to, bytes } => {
+                    if let Err(error) = self.carrier.send_datagram(to, bytes.into()) {
+                        tracing::trace!(%to, %error, "datagram not sent");
+                    }
+                }
+                Effect::Report(bytes) => self.report(&Bytes::from(bytes)),
+                Effect::Exhibit(bytes) => self.exhibit(&Bytes::from(bytes)),
+                Effect::Serve { endpoint, serving } => self.serve(endpoint, *serving, &mut news),
+                Effect::Extend { endpoint, until } => self.extend(&endpoint, until, &mut news),
+                Effect::Cease { endpoint, serving } => self.cease(endpoint, *serving),
+                Effect::License => self.leave.give(self.clock.now()),
+                Effect::CutOff(member) => {
+                    self.cut_off(&member);
+                    self.worker.give(Effect::CutOff(member));
+                }
+                Effect::Quarantine => {
+                    tracing::error!(
+                        event = %log_events::CUT_OFF,
+                        "the other servers have isolated this one. It neither votes nor serves, and its kernel blocks outgoing \
+                         connections except to the allow-list of [guard]. `stead incidents` on another server shows why"
+                    );
+                    self.leave.end();
+                }
+                effect @ (Effect::Join
+                | Effect::Withdraw
+                | Effect::HoldingPage { .. }
+                | Effect::Look(_)
+                | Effect::Chronicle(_)
+                | Effect::Notify(_)
+                | Effect::Forsake(_)
+                | Effect::Fence(_)
+                | Effect::Swap { .. }
+                | Effect::Rebuild
+                | Effect::Campaign { .. }
+                | Effect::Propose { .. }
+                | Effect::Follow { .. }
+                | Effect::Admit { .. }
+                | Effect::KeepMemories(_)
+                | Effect::KeepConvictions(_)
+                | Effect::Rejoin(_)) => {
+                    if matches!(effect, Effect::Join) {
+                        self.systemd.joined();
+                    }
+                    let dropped = self.worker.give(effect);
+                    news.extend(dropped.map(|ticket| Event::Proposed { ticket, done: false }));
+                }
+            }
+        }
+        self.serve_withheld(&mut news);
+        self.backing.tell();
+        news
+    }
+
+    /// Closes what is open with a node and refuses its key, from now on; the firewall follows a moment later.
+    fn cut_off(&mut self, member: &Member) {
+        tracing::warn!(
+            event = %log_events::NODE_CUT_OFF,
+            node = %member.id, name = %member.name, "isolated a server, by a decision of the mesh or an operator"
+        );
+        self.directory.ban(member.key);
+        self.peers.retain(|peer| *peer != member.id);
+        self.outcasts.send_modify(|outcasts| {
+            outcasts.insert(member.id);
+        });
+    }
+
+    fn remember(&mut self, records: Records) {
+        match self.records.write(&records) {
+            Ok(()) => {
+                self.unwritten = None;
+                self.backing.follow(&records, self.clock.now());
+            }
+            Err(error) => {
+                if self.unwritten.replace(records).is_none() {
+                    tracing::error!(
+                        %error,
+                        "cannot write the lease records, so this server neither votes on leases nor serves: free space in the run \
+                         directory"
+                    );
+                }
+            }
+        }
+    }
+
+    fn serve_withheld(&mut self, news: &mut Vec<Event>) {
+        if self.unwritten.is_some() {
+            return;
+        }
+        for endpoint in std::mem::take(&mut self.withheld) {
+            if let Some(serving) = self.mesh.serving().get(&endpoint).cloned() {
+                self.serve(endpoint, serving, news);
+            }
+        }
+    }
+
+    fn report(&self, bytes: &Bytes) {
+        #[cfg(feature = "hostile")]
+        if crate::agent::hostile::is_mute() {
+            return;
+        }
+        for peer in &self.peers {
+            if let Err(error) = self.carrier.send_report(*peer, bytes.clone()) {
+                tracing::trace!(%peer, %error, "report not sent");
+            }
+        }
+    }
+
+    fn exhibit(&self, bytes: &Bytes) {
+        for peer in &self.peers {
+            if let Err(error) = self.carrier.send_exhibit(*peer, bytes.clone()) {
+                tracing::trace!(%peer, %error, "exhibit not sent");
+            }
+        }
+    }
+
+    fn serve(&mut self, endpoint: Name, serving: Serving, news: &mut Vec<Event>) {
+        // Before the gate: the journal's time is never later than the first frame.
+        let at_ns = self.clock.now().as_ns();
+        tracing::info!(%endpoint, address = %serving.spec.address, epoch = %serving.epoch, at_ns, "the gate opens");
+        if self.gate.open(&endpoint, &serving, self.clock.now(), news) {
+            let silent_since = self.backing.silent_since(&endpoint);
+            self.driver.tell(Drive::Serve { endpoint, serving: Box::new(serving), silent_since });
+        }
+    }
+
+    fn extend(&mut self, endpoint: &Name, until: Instant, news: &mut Vec<Event>) {
+        let Some(serving) = self.mesh.serving().get(endpoint) else { return };
+        if self.gate.extend(endpoint, serving, until, self.clock.now(), news) {
+            let serving = Box::new(serving.clone());
+            let silent_since = self.backing.silent_since(endpoint);
+            self.driver.tell(Drive::Serve { endpoint: endpoint.clone(), serving, silent_since });
+        }
+        self.driver.extend(endpoint, until);
+    }
+
+    fn cease(&mut self, endpoint: Name, serving: Serving) {
+        // The driver repairs what disappears: not this.
+        self.driver.extend(&endpoint, Instant::ZERO);
+        if let Some(left) = self.gate.close(&endpoint, &serving, self.clock.now()) {
+            // What follows tells the others that this gate is closed: it has to be true by then.
+            std::thread::sleep(Duration::from_nanos(left.as_ns()));
+        }
+        self.driver.tell(Drive::Cease { endpoint, serving: Box::new(serving) });
+    }
+}

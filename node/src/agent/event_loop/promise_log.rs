@@ -1,0 +1,78 @@
+//! Whom this node backs as the holder of each endpoint: to tell when that becomes somebody else, and how long nobody was heard.
+//!
+//! **Invariant.** It only tells. What this node may agree to is decided in `stead_proto::lease`, by the records that are read here.
+
+use std::collections::BTreeMap;
+
+use stead_proto::id::{Name, NodeId};
+use stead_proto::lease::Promise;
+use stead_proto::mesh::Records;
+use stead_proto::plan::Epoch;
+use stead_proto::time::Instant;
+
+use crate::log_events;
+
+/// Whom this node backs, by endpoint.
+#[derive(Debug, Default)]
+pub(crate) struct Backing(BTreeMap<Name, Backed>);
+
+#[derive(Debug)]
+struct Backed {
+    promise: Promise,
+    heard: Instant,
+    /// When his predecessor was heard last.
+    silent_since: Option<Instant>,
+    agreed_at: Instant,
+    told: bool,
+}
+
+impl Backing {
+    /// With what was promised before this start, which is no news.
+    pub(crate) fn resume(records: &Records, now: Instant) -> Self {
+        let mut backing = Self::default();
+        backing.follow(records, now);
+        backing.0.values_mut().for_each(|backed| backed.told = true);
+        backing
+    }
+
+    /// Takes note of promises that were just made or renewed.
+    pub(crate) fn follow(&mut self, records: &Records, now: Instant) {
+        for (endpoint, promise) in records.promises() {
+            match self.0.get_mut(endpoint) {
+                Some(backed) if backed.promise == *promise => {}
+                Some(backed) if is_same(&backed.promise, promise) => {
+                    (backed.promise, backed.heard) = (*promise, now);
+                }
+                before => {
+                    let silent_since = before.map(|backed| backed.heard);
+                    let backed =
+                        Backed { promise: *promise, heard: now, silent_since, agreed_at: now, told: false };
+                    self.0.insert(endpoint.clone(), backed);
+                }
+            }
+        }
+    }
+
+    /// When the former holder of an endpoint was heard last, if there was one.
+    pub(crate) fn silent_since(&self, endpoint: &Name) -> Option<Instant> {
+        self.0.get(endpoint)?.silent_since
+    }
+
+    /// Tells what is new: after the agreement has left, which waits for nothing.
+    pub(crate) fn tell(&mut self) {
+        for (endpoint, new) in self.0.iter_mut().filter(|(_, backed)| !backed.told) {
+            new.told = true;
+            let (epoch, holder): (Epoch, NodeId) = (new.promise.epoch, new.promise.to);
+            let took_us = new.silent_since.map(|since| new.agreed_at.since(since).as_ns() / 1_000);
+            tracing::info!(
+                event = %log_events::ENDPOINT_AGREED,
+                %endpoint, %epoch, %holder, took_us, "this server agreed that another server serves the endpoint"
+            );
+        }
+    }
+}
+
+/// Whether a promise goes on, perhaps under a newer epoch.
+fn is_same(old: &Promise, new: &Promise) -> bool {
+    (old.to, old.first) == (new.to, new.first)
+}

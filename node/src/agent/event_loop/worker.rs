@@ -1,0 +1,293 @@
+//! What the core wants done that takes time: proposals, elections, membership, the holding page.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use stead_proto::codec;
+use stead_proto::command::{Command, Outcome};
+use stead_proto::dns::Dns;
+use stead_proto::fence::FenceOrder;
+use stead_proto::id::NodeId;
+use stead_proto::lease::tiebreaker::{Swap, Swapped};
+use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
+use stead_proto::memory::{Memories, Memory};
+use stead_proto::mesh::{Conviction, Effect, Event};
+use stead_proto::notify::{Notice, Undelivered};
+use stead_proto::outside::Look;
+use stead_proto::state::State;
+use stead_proto::time::Instant;
+use tokio::sync::{mpsc, watch};
+
+use crate::agent::endpoint::holding_pages::Pages;
+use crate::agent::stored::history::Chronicle;
+use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
+use crate::clock;
+use crate::consensus::Consensus;
+use crate::log_events;
+use crate::{dns, fence, notify, outside, service};
+
+const PROPOSAL_DEADLINE: Duration = Duration::from_secs(2);
+/// How long fencing may take: providers are slow, and another node tries a little later.
+const FENCE_WITHIN: Duration = Duration::from_secs(60);
+
+/// The hands of the core on the worker runtime.
+pub(crate) struct Worker {
+    pub(crate) consensus: Arc<Consensus>,
+    pub(crate) events: mpsc::Sender<Event>,
+    pub(crate) states: watch::Receiver<Arc<State>>,
+    pub(crate) joined: Arc<AtomicBool>,
+    /// On which machine it runs, if that can be told.
+    pub(crate) machine: Option<Machine>,
+    /// When the agent had read its store.
+    pub(crate) started: Instant,
+    pub(crate) pages: Pages,
+    pub(crate) chronicle: Chronicle,
+    /// For the [`keeper`](crate::agent::stored::persist).
+    pub(crate) memories: watch::Sender<Memories>,
+    pub(crate) convictions: watch::Sender<Vec<Conviction>>,
+}
+
+impl Worker {
+    /// Carries out effects until the owner ends, or until this server has to restart because it was restored from an old image: then
+    /// it returns what was recorded.
+    pub(crate) async fn run(mut self, mut effects: mpsc::Receiver<Effect>) -> Option<Memory> {
+        loop {
+            self.pages.retry().await;
+            let effect = match tokio::time::timeout(self.pages.retry_after(), effects.recv()).await {
+                Ok(Some(effect)) => effect,
+                Ok(None) => break,
+                Err(_) => continue,
+            };
+            match effect {
+                Effect::Propose { ticket, command } => self.propose(ticket, *command),
+                Effect::Campaign { told } => self.campaign(told),
+                Effect::Rebuild => self.rebuild(),
+                Effect::Look(look) => self.look(look),
+                Effect::Notify(notice) => self.notify(*notice),
+                Effect::Chronicle(moment) => self.chronicle.add(&moment),
+                Effect::Forsake(nodes) => {
+                    if !nodes.is_empty() {
+                        tracing::warn!(?nodes, "these servers are not accepted as leaders for now");
+                    }
+                    self.consensus.forsake(nodes.into_iter().map(|node| node.0).collect());
+                }
+                Effect::CutOff(member) => self.consensus.distrust(member.id.0),
+                Effect::Swap { dns, host, swap } => self.swap(*dns, host, swap),
+                Effect::Fence(order) => self.fence(order),
+                Effect::Follow { voters, learners } => {
+                    let raw =
+                        |ids: std::collections::BTreeSet<NodeId>| ids.into_iter().map(|id| id.0).collect();
+                    match self.consensus.set_membership(&raw(voters), &raw(learners)) {
+                        Ok(progress) => tracing::debug!(?progress, "membership"),
+                        Err(error) => tracing::debug!(%error, "membership"),
+                    }
+                }
+                Effect::Admit { term, node } => {
+                    tracing::info!(%node, term, "another voter is at a higher term: a new election follows");
+                    self.consensus.admit(term, node.0);
+                }
+                Effect::HoldingPage { endpoint, spec, on } => self.pages.set(endpoint, *spec, on).await,
+                Effect::KeepMemories(memories) => drop(self.memories.send_replace(memories)),
+                Effect::KeepConvictions(convictions) => {
+                    drop(self.convictions.send_replace(convictions));
+                }
+                Effect::Join => {
+                    tracing::info!(
+                        event = %log_events::AGENT_JOINED, took_us = clock::us_since(self.started),
+                        "the other servers confirm that the data of this one is current: it has joined"
+                    );
+                    self.joined.store(true, Ordering::Release);
+                    self.remember_machine();
+                }
+                Effect::Withdraw => {
+                    tracing::warn!(
+                        event = %log_events::AGENT_WITHDRAWN,
+                        "cannot reach a majority of the servers: this one neither votes nor serves until it can"
+                    );
+                    self.joined.store(false, Ordering::Release);
+                }
+                Effect::Rejoin(beyond) => match rejoin(&self.consensus, beyond).await {
+                    Ok(()) => {
+                        tracing::warn!(
+                            event = %log_events::AGENT_RESTORED,
+                            "this server was restored from an old image, or lost data: restarting, to copy what is missing from the \
+                              others"
+                        );
+                        return Some(beyond);
+                    }
+                    Err(error) => {
+                        tracing::error!(%error, "cannot record that this server was restored from an old image");
+                        break;
+                    }
+                },
+                Effect::Remember(_)
+                | Effect::Send { .. }
+                | Effect::Report(_)
+                | Effect::Exhibit(_)
+                | Effect::Serve { .. }
+                | Effect::Extend { .. }
+                | Effect::Cease { .. }
+                | Effect::Quarantine
+                | Effect::License => tracing::error!("an effect of the owner's reached the worker"),
+            }
+        }
+        self.pages.clear().await;
+        None
+    }
+
+    /// From now on this node is this machine, and no copy of its disk.
+    fn remember_machine(&self) {
+        let (consensus, machine) = (self.consensus.clone(), self.machine);
+        let Some(bytes) = machine.and_then(|it| codec::encode(&it, COMMAND_FRAME_BYTES_MAX).ok()) else {
+            return;
+        };
+        tokio::spawn(async move {
+            if let Err(error) = consensus.meta_put(MACHINE_KEY, &bytes).await {
+                tracing::warn!(%error, "cannot store on which machine this server runs");
+            }
+        });
+    }
+
+    fn propose(&self, ticket: u64, command: Command) {
+        let (consensus, events) = (self.consensus.clone(), self.events.clone());
+        let version = self.states.borrow().version;
+        tokio::spawn(async move {
+            #[cfg(feature = "hostile")]
+            if crate::agent::hostile::censor().is_some() {
+                let _ = events.send(Event::Proposed { ticket, done: false }).await;
+                return;
+            }
+            let done = match command.encode_for(version) {
+                Err(error) => {
+                    tracing::error!(%error, ?command, "cannot encode a change; report this as a bug");
+                    false
+                }
+                Ok(bytes) => match consensus.propose(bytes, PROPOSAL_DEADLINE).await {
+                    Ok((index, outcome)) => is_carried_out(index, &command, &outcome),
+                    Err(error) => {
+                        tracing::debug!(%error, "a proposal failed");
+                        false
+                    }
+                },
+            };
+            let _ = events.send(Event::Proposed { ticket, done }).await;
+        });
+    }
+
+    fn look(&self, look: Look) {
+        let events = self.events.clone();
+        tokio::spawn(async move {
+            let _ = events.send(Event::Saw(outside::look(look).await)).await;
+        });
+    }
+
+    fn notify(&self, notice: Notice) {
+        let events = self.events.clone();
+        tokio::spawn(async move {
+            let (to, title, key) = (notice.to.clone(), notice.title.clone(), notice.key.clone());
+            let begun = clock::now();
+            let failed = notify::deliver(notice).await.err();
+            let took_us = clock::us_since(begun);
+            match &failed {
+                None => tracing::info!(event = %log_events::NOTICE_SENT, %to, title, key, took_us, "told"),
+                Some(Undelivered { why, .. }) => {
+                    tracing::warn!(
+                        event = %log_events::NOTICE_FAILED,
+                        %to, title, key, why, took_us, "could not be told"
+                    )
+                }
+            }
+            let _ = events.send(Event::Notified { to, failed }).await;
+        });
+    }
+
+    fn swap(&self, service: Dns, host: String, swap: Swap) {
+        let events = self.events.clone();
+        tokio::task::spawn_blocking(move || {
+            let result = dns::swap(&service, &host, &swap).unwrap_or_else(|failure| {
+                tracing::warn!(
+                    event = %log_events::TIEBREAKER_FAILED,
+                    host, %failure, "cannot ask the tiebreaker: while this lasts, the site needs both voters"
+                );
+                Swapped::Unknown
+            });
+            if result == Swapped::Done && swap.takes_vote() {
+                tracing::warn!(
+                    event = %log_events::TIEBREAKER_WON,
+                    host, "the other voter does not confirm the lease: the tiebreaker lets this server serve alone"
+                );
+            }
+            let _ = events.blocking_send(Event::Swapped { swap, result });
+        });
+    }
+
+    fn fence(&self, order: FenceOrder) {
+        let events = self.events.clone();
+        tokio::spawn(async move {
+            let (node, epoch, command) = (order.node, order.epoch, order.command.clone());
+            tracing::warn!(
+                event = %log_events::NODE_FENCED,
+                %node, epoch, ?command, "fencing an isolated server"
+            );
+            let begun = clock::now();
+            let steps = tokio::task::spawn_blocking(move || fence::run(&order, FENCE_WITHIN));
+            let ran = if command.is_empty() {
+                None
+            } else {
+                service::run_to_end(&command, FENCE_WITHIN).await.err()
+            };
+            let asked = steps.await.unwrap_or_else(|error| Err(error.to_string())).err();
+            let failed = ran.into_iter().chain(asked).reduce(|one, other| format!("{one}; {other}"));
+            if let Some(why) = &failed {
+                tracing::error!(
+                    event = %log_events::FENCE_FAILED,
+                    %node, epoch, why, took_us = clock::us_since(begun), "cannot fence the isolated server"
+                );
+            }
+            let _ = events.send(Event::Fenced { node, epoch, failed }).await;
+        });
+    }
+
+    fn rebuild(&self) {
+        let consensus = self.consensus.clone();
+        tokio::spawn(async move {
+            match consensus.rebuild().await {
+                Ok(from) => tracing::warn!(
+                    event = %log_events::STATE_REBUILT, from,
+                    "this node had come to another state than most of the others, and has taken theirs"
+                ),
+                Err(error) => {
+                    tracing::warn!(%error, "the data of this server differs from that of the others, and could not be replaced yet")
+                }
+            }
+        });
+    }
+
+    fn campaign(&self, told: u64) {
+        let consensus = self.consensus.clone();
+        tokio::spawn(async move {
+            tracing::info!(event = %log_events::ELECTION, "a majority does not hear the leader: asking for votes");
+            if let Err(error) = consensus.campaign(told).await {
+                tracing::error!(%error, "cannot ask for votes");
+            }
+        });
+    }
+}
+
+fn is_carried_out(index: u64, command: &Command, outcome: &[u8]) -> bool {
+    match codec::decode::<Outcome>(outcome, COMMAND_FRAME_BYTES_MAX) {
+        Ok(Outcome::Done | Outcome::Site(_)) => {
+            tracing::debug!(index, ?command, "committed");
+            true
+        }
+        Ok(Outcome::Refused(refusal)) => {
+            tracing::warn!(index, %refusal, ?command, "the mesh refused a change that this server proposed");
+            false
+        }
+        Err(error) => {
+            tracing::error!(index, %error, "unreadable outcome");
+            false
+        }
+    }
+}

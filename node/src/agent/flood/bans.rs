@@ -1,0 +1,76 @@
+//! What on this server may ban the other servers from it, for whoever asks how the server stands.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use stead_proto::admin::RungSeen;
+use stead_proto::bans::{BANNERS, spares};
+use stead_proto::id::NodeId;
+use stead_proto::state::State;
+
+/// Where systemd has the processes of a service that runs, with either version of control groups.
+const SERVICES: [&str; 2] = ["/sys/fs/cgroup/system.slice", "/sys/fs/cgroup/systemd/system.slice"];
+
+/// The first program that runs here and does not spare every other server.
+pub(crate) fn rung(state: &State, me: NodeId) -> Option<RungSeen> {
+    let others = state.members.values().filter(|member| member.id != me);
+    let addresses = others.flat_map(|member| &member.addresses).map(|at| at.ip().to_canonical());
+    found(Path::new("/"), &addresses.collect())
+}
+
+fn found(root: &Path, others: &BTreeSet<IpAddr>) -> Option<RungSeen> {
+    let under = |path: &str| root.join(path.trim_start_matches('/'));
+    let runs =
+        |name: &str| SERVICES.iter().any(|slice| under(slice).join(format!("{name}.service")).exists());
+    BANNERS.iter().filter(|banner| runs(banner.name)).find_map(|banner| {
+        let texts: Vec<String> = banner.files.iter().flat_map(|file| texts(&under(file))).collect();
+        let is_spared = |address: &IpAddr| texts.iter().any(|text| spares(text, *address));
+        let missing: Vec<String> =
+            others.iter().filter(|at| !is_spared(at)).map(ToString::to_string).collect();
+        (!missing.is_empty()).then(|| RungSeen {
+            part: "bans".into(),
+            rung: banner.name.into(),
+            remedy: stead_proto::roster::bounded_text(&format!(
+                "{} may ban the other servers: put their addresses {} ({})",
+                banner.name,
+                banner.place,
+                missing.join(" ")
+            )),
+            ..RungSeen::default()
+        })
+    })
+}
+
+/// The text of a file, or of those in a directory.
+fn texts(path: &Path) -> Vec<String> {
+    let inside = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let files: Vec<PathBuf> = std::iter::once(path.to_owned()).chain(inside).collect();
+    files
+        .iter()
+        .filter_map(|file| fs::read(file).ok())
+        .map(|it| String::from_utf8_lossy(&it).into())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_bans_is_named_until_it_spares_every_other_server() {
+        let root = tempfile::tempdir().unwrap();
+        let others: BTreeSet<IpAddr> = ["192.0.2.1", "192.0.2.2"].map(|at| at.parse().unwrap()).into();
+        assert_eq!(found(root.path(), &others), None);
+        let jails = root.path().join("etc/fail2ban/jail.d");
+        fs::create_dir_all(&jails).unwrap();
+        fs::create_dir_all(root.path().join("sys/fs/cgroup/system.slice/fail2ban.service")).unwrap();
+        let told = || found(root.path(), &others).map(|rung| rung.remedy).unwrap_or_default();
+        assert!(told().ends_with("(192.0.2.1 192.0.2.2)"), "{}", told());
+        fs::write(jails.join("own.conf"), "[DEFAULT]\nignoreip = 192.0.2.1\n").unwrap();
+        assert!(told().ends_with("(192.0.2.2)"), "{}", told());
+        fs::write(root.path().join("etc/fail2ban/jail.local"), "[sshd]\nignoreip = 192.0.2.0/28\n").unwrap();
+        assert_eq!(told(), "");
+    }
+}

@@ -1,0 +1,144 @@
+//! The sensors as the lookout wants them: one [`Watched`] a tick, and what they could not see.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+
+use stead_proto::admin::RungSeen;
+use stead_proto::detect::Integrity;
+use stead_proto::flood::monitor::Watched;
+use stead_proto::state::State;
+
+use crate::flood::sensors::{ForgedLimit, Hook, Missing, Sensors};
+
+/// Addresses that the sensor counts one by one, as in `flood/sensors/bpf/sensor.bpf.c`.
+const MEMBERS_MAX: usize = 256;
+/// What the mesh itself sends and receives in half a second, and a visitor or two. A flood is a multiple of it in one tick.
+const QUIET_PACKETS: u64 = 150;
+
+/// The open sensors, and what they were when they were looked at last.
+pub(crate) struct Vigil {
+    sensors: Sensors,
+    missing: Vec<Missing>,
+    forged: ForgedLimit,
+    members: BTreeSet<IpAddr>,
+    /// The address of another server that knocks most, and how often a second.
+    loudest: Option<(IpAddr, u32)>,
+    program: Option<Program>,
+}
+
+/// The file that this agent runs, to notice that somebody put another one in its place.
+struct Program {
+    path: PathBuf,
+    was: Option<(u64, u64, i64)>,
+}
+
+impl Vigil {
+    pub(crate) fn open(uplink: &str, instance: &str, state: &State) -> Self {
+        let forged = ForgedLimit::from(&state.site.guard);
+        let (mut sensors, missing) = Sensors::open_limiting(uplink, Hook::Tcx, Some(forged.clone()));
+        sensors.outlive(instance);
+        for lacking in &missing {
+            tracing::warn!("{lacking}");
+        }
+        let members = members(state);
+        sensors.follow_members(members.clone());
+        Self { sensors, missing, forged, members, loudest: None, program: Program::running() }
+    }
+
+    /// What the agent's end leaves behind: the cut of SYNs made by hand, as the limit.
+    pub(crate) fn leave(self) {
+        self.sensors.leave();
+    }
+
+    /// Site and roster may have changed.
+    pub(crate) fn follow(&mut self, state: &State) {
+        let members = members(state);
+        if members != self.members {
+            self.sensors.follow_members(members.clone());
+            self.members = members;
+        }
+        let forged = ForgedLimit::from(&state.site.guard);
+        if forged != self.forged {
+            self.sensors.limit_forged(forged.clone());
+            self.forged = forged;
+        }
+    }
+
+    /// Whether so little passed the uplink since the last look that nothing can have begun.
+    pub(crate) fn is_quiet(&mut self) -> bool {
+        self.missing.is_empty() && self.sensors.passed().is_some_and(|packets| packets < QUIET_PACKETS)
+    }
+
+    /// One tick; `slow` when what costs more is due, too.
+    pub(crate) fn watch(&mut self, slow: bool) -> Watched {
+        let sample = self.sensors.read();
+        let top = self.sensors.top().map(|top| (top.address, top.per_mille()));
+        if slow {
+            self.loudest = self.sensors.loudest_member();
+        }
+        let lost = self.newly_missing();
+        let replaced = if slow { self.program.as_mut().and_then(Program::replaced) } else { None };
+        let meddled = lost.or(replaced);
+        let integrity = if meddled.is_some() { Integrity::Changed } else { Integrity::Ours };
+        Watched {
+            sample,
+            top,
+            integrity: Some(integrity),
+            meddled,
+            loudest: self.loudest,
+            ..Watched::default()
+        }
+    }
+
+    pub(crate) fn rungs(&self) -> Vec<RungSeen> {
+        self.sensors.rungs()
+    }
+
+    fn newly_missing(&mut self) -> Option<String> {
+        if self.sensors.missing() == self.missing {
+            return None;
+        }
+        let now = self.sensors.missing().to_vec();
+        let new = now.iter().find(|lacking| !self.missing.contains(lacking)).map(ToString::to_string);
+        if let Some(text) = &new {
+            tracing::warn!("{text}");
+        } else {
+            tracing::info!("a sensor has input again");
+        }
+        self.missing = now;
+        new
+    }
+}
+
+/// Where SYNs of the mesh's servers come from; this one's own never arrive on its uplink.
+fn members(state: &State) -> BTreeSet<IpAddr> {
+    let addresses = state.members.values().flat_map(|member| &member.addresses);
+    addresses.map(|address| address.ip().to_canonical()).take(MEMBERS_MAX).collect()
+}
+
+impl Program {
+    fn running() -> Option<Self> {
+        let path = std::env::current_exe().ok()?;
+        let was = identity(&path);
+        Some(Self { path, was })
+    }
+
+    /// That another file lies where this agent was started from; told once for each.
+    fn replaced(&mut self) -> Option<String> {
+        let is = identity(&self.path);
+        if is == self.was {
+            return None;
+        }
+        self.was = is;
+        let path = self.path.display();
+        Some(format!("the agent's program {path} was replaced; if that was an upgrade, restart the agent"))
+    }
+}
+
+fn identity(path: &PathBuf) -> Option<(u64, u64, i64)> {
+    let metadata = fs::metadata(path).ok()?;
+    Some((metadata.ino(), metadata.len(), metadata.mtime()))
+}

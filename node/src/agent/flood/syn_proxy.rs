@@ -1,0 +1,186 @@
+//! The shield on a thread of its own: raising it looks at every connection of the endpoint, which may take seconds on
+//! a busy host, and no licence waits for that.
+//!
+//! **Invariant.** The newest wish is the one that is carried out. A shield that cannot be moved is tried again, and
+//! told once.
+
+use std::net::IpAddr;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use stead_proto::admin::RungSeen;
+use stead_proto::flood::monitor::QueueSeen;
+use stead_proto::roster::bounded_text;
+
+use crate::flood::syn_proxy::proxy::{Shield, State};
+use crate::flood::syn_proxy::queues::queues;
+use crate::flood::syn_proxy::{Notice, ShieldError};
+use crate::log_events;
+
+/// How often it is looked after, and the listeners' queues are read.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// What shall stand in front of what.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Wish {
+    pub(crate) raised: bool,
+    pub(crate) endpoints: Vec<(IpAddr, Vec<u16>)>,
+}
+
+/// What the thread says of itself.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Told {
+    pub(crate) raised: bool,
+    pub(crate) fullest: Option<QueueSeen>,
+    pub(crate) rung: RungSeen,
+}
+
+/// The thread, as the lookout sees it.
+#[derive(Debug)]
+pub(crate) struct Shielding {
+    wishes: Option<SyncSender<Wish>>,
+    last: Wish,
+    told: Arc<Mutex<Told>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Shielding {
+    pub(crate) fn start(uplink: &str) -> Self {
+        let (wishes, orders) = sync_channel(1);
+        let told = Arc::new(Mutex::new(Told::default()));
+        let (uplink, teller) = (uplink.to_owned(), told.clone());
+        let spawned = std::thread::Builder::new()
+            .name("stead-shield".into())
+            .spawn(move || Guardsman::open(&uplink, teller).run(&orders));
+        let thread = spawned
+            .inspect_err(|error| tracing::error!(%error, "cannot start the protection against SYN floods"))
+            .ok();
+        Self { wishes: Some(wishes), last: Wish::default(), told, thread }
+    }
+
+    /// Carried out as soon as possible; nothing waits for it.
+    pub(crate) fn wish(&mut self, wish: &Wish) {
+        let sent = |wishes: &SyncSender<Wish>| wishes.try_send(wish.clone()).is_ok();
+        if *wish != self.last && self.wishes.as_ref().is_some_and(sent) {
+            self.last = wish.clone();
+        }
+    }
+
+    pub(crate) fn told(&self) -> Told {
+        self.told.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Lowers the shield and ends.
+    pub(crate) fn end(mut self) {
+        self.wishes = None;
+        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!(
+                "the protection against SYN floods has crashed; restart the agent, and check `nft list table inet stead_shield`"
+            );
+        }
+    }
+}
+
+struct Guardsman {
+    shield: Shield,
+    notices: Vec<Notice>,
+    wish: Wish,
+    complaint: Option<String>,
+    told: Arc<Mutex<Told>>,
+}
+
+impl Guardsman {
+    fn open(uplink: &str, told: Arc<Mutex<Told>>) -> Self {
+        let (shield, notices) = Shield::open(uplink);
+        for notice in &notices {
+            tracing::warn!("{notice}");
+        }
+        Self { shield, notices, wish: Wish::default(), complaint: None, told }
+    }
+
+    fn run(mut self, wishes: &Receiver<Wish>) {
+        loop {
+            self.tell();
+            match wishes.recv_timeout(ROUND) {
+                Ok(wish) => self.wish = wish,
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+            let moved = self.obey();
+            self.hear(moved);
+            let tended = self.shield.tend().map(drop);
+            self.hear(tended);
+        }
+        match self.shield.close() {
+            Ok(State::Draining { connections }) => {
+                tracing::info!(
+                    connections,
+                    "the SYN proxy stays for open connections; the next start of the agent removes it"
+                );
+            }
+            Ok(State::Lowered | State::Raised) => {}
+            Err(error) => tracing::warn!(%error, "the shield is left behind"),
+        }
+    }
+
+    fn obey(&mut self) -> Result<(), ShieldError> {
+        match (self.wish.raised, self.shield.is_raised()) {
+            (true, was) => {
+                self.shield.raise(&self.wish.endpoints)?;
+                if !was {
+                    tracing::warn!(
+                        event = %log_events::SHIELD_UP,
+                        "a SYN flood arrives: a SYN proxy protects the site's ports"
+                    );
+                }
+            }
+            (false, true) => {
+                self.shield.lower()?;
+                tracing::info!(event = %log_events::SHIELD_DOWN, "the SYN proxy is removed");
+            }
+            (false, false) => {}
+        }
+        Ok(())
+    }
+
+    fn hear(&mut self, done: Result<(), ShieldError>) {
+        match done {
+            Ok(()) => self.complaint = None,
+            Err(error) => {
+                let text = error.to_string();
+                if self.complaint.as_ref() != Some(&text) {
+                    tracing::warn!("{text}");
+                    self.complaint = Some(text);
+                }
+            }
+        }
+    }
+
+    fn tell(&self) {
+        let mut ports: Vec<u16> = self.wish.endpoints.iter().flat_map(|(_, ports)| ports.clone()).collect();
+        ports.sort_unstable();
+        ports.dedup();
+        let queues = queues(&ports).unwrap_or_default();
+        let fullest =
+            queues.iter().max_by_key(|queue| u64::from(queue.used) * 1_000 / u64::from(queue.max.max(1)));
+        let fullest = fullest.map(|queue| QueueSeen { port: queue.port, used: queue.used, max: queue.max });
+        let told = Told { raised: self.shield.is_raised(), fullest, rung: self.rung() };
+        *self.told.lock().unwrap_or_else(PoisonError::into_inner) = told;
+    }
+
+    fn rung(&self) -> RungSeen {
+        let complaint = self.complaint.clone().map(|complaint| ("", complaint));
+        let shortfalls = self.notices.iter().filter_map(Notice::shortfall).chain(complaint);
+        let (costs, remedies): (Vec<&str>, Vec<String>) = shortfalls.unzip();
+        let proxy = !self.notices.iter().any(|notice| matches!(notice, Notice::NoProxy { .. }));
+        RungSeen {
+            part: "inbound shield".into(),
+            rung: if proxy { "SYN cookies and nft synproxy" } else { "SYN cookies" }.into(),
+            best: proxy && remedies.is_empty(),
+            cost: bounded_text(&costs.concat()),
+            remedy: bounded_text(&remedies.join("; ")),
+        }
+    }
+}

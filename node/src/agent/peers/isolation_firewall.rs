@@ -1,0 +1,334 @@
+//! Who was cut off, in this host's firewall: nothing comes from or goes to his addresses.
+//!
+//! Behind the transport, which refuses his key, and quicker to say no: a host that floods its peers meets a rule, not
+//! a handshake. Whoever moved to another address still has no accepted key.
+//!
+//! | an address | is dropped |
+//! |---|---|
+//! | that the roster gives him, and from which his sessions came | yes |
+//! | that the roster gives him, while none of the same family came from anywhere | but for the mesh's port and SSH |
+//! | that the roster gives him, while they came from elsewhere | no: he has moved, and somebody else may have it by now |
+//! | from which only his sessions came | no: whoever has his key would choose whom this host refuses |
+//!
+//! The second is so after a start of this agent, when nobody has been seen yet: whoever shares his address (a home has one for
+//! all) has to get through to be known for it.
+//!
+//! **Invariant.** No address is dropped that somebody else has as well: another node by the roster or by its sessions, an
+//! operator who came from there lately (his home may have a node, too), an endpoint, this machine. The rules stay when the
+//! agent ends; the next one replaces or removes them. What a stranger takes away comes back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stead_proto::id::NodeId;
+use stead_proto::mesh::Event;
+use stead_proto::report::Unwell;
+use stead_proto::state::State;
+use tokio::sync::{mpsc, watch};
+
+use crate::agent::events::tell_unwell;
+use crate::nft;
+use crate::transport::{Directory, Plane, Standing, Transport};
+
+/// How often it is looked whether they are out indeed.
+const AUDIT_EVERY: Duration = Duration::from_secs(10);
+
+/// What the audit asks, and what is known of who comes from where.
+pub(crate) struct Doors {
+    /// The mesh's port here.
+    pub(crate) port: u16,
+    pub(crate) transport: Transport,
+    pub(crate) directory: Directory,
+    pub(crate) events: mpsc::Sender<Event>,
+}
+
+/// Keeps the rules as the core and the state want them, until the core is gone, and looks again and again whether
+/// whoever was cut off is out: a revocation that is only written down is none.
+pub(crate) async fn run(
+    mut outcasts: watch::Receiver<BTreeSet<NodeId>>,
+    mut states: watch::Receiver<Arc<State>>,
+    instance: String,
+    doors: Doors,
+) {
+    let table = table(&instance);
+    let (mut dropped, mut audits) = (None, false);
+    let mut audit = tokio::time::interval(AUDIT_EVERY);
+    loop {
+        let (state, out) = (states.borrow_and_update().clone(), outcasts.borrow_and_update().clone());
+        let ports = Ports { mesh: doors.port, ssh: state.site.watch.ssh_port };
+        let wanted = Wanted { addresses: addresses(&state, &doors.seen(&out)), ports };
+        let gone = std::mem::take(&mut audits) && !stands(&table, &wanted).await;
+        if gone || dropped.as_ref() != Some(&wanted) {
+            let (name, set) = (table.clone(), wanted.clone());
+            let done = tokio::task::spawn_blocking(move || put(&name, &set)).await;
+            match done {
+                Ok(Ok(())) => {}
+                // What does not work is said once, not every ten seconds.
+                Ok(Err(_)) if dropped.as_ref() == Some(&wanted) => {}
+                Ok(Err(why)) => tracing::warn!(
+                    ?wanted,
+                    why,
+                    "the firewall does not drop who was cut off; his key is refused all the same"
+                ),
+                Err(_) => tracing::error!("cannot set the firewall rules for isolated servers"),
+            }
+            dropped = Some(wanted);
+        }
+        // The roster counts, too: a server that was admitted anew has its old address under a new key.
+        let changed = tokio::select! {
+            changed = outcasts.changed() => changed,
+            changed = states.changed() => changed,
+            _ = audit.tick(), if !out.is_empty() => {
+                audits = true;
+                doors.audit(&state, &out).await;
+                Ok(())
+            }
+        };
+        if changed.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+/// What the firewall shall do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Wanted {
+    addresses: BTreeMap<IpAddr, Barred>,
+    ports: Ports,
+}
+
+/// The ports of this host that stay open where somebody else may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Ports {
+    mesh: u16,
+    ssh: u16,
+}
+
+/// Whether an address is dropped altogether.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Barred {
+    /// But for the [`Ports`]: the roster alone says that he is there.
+    Mostly,
+    /// He was seen there.
+    Wholly,
+}
+
+/// Where everybody is, as far as this host's connections tell.
+#[derive(Debug, Default)]
+struct Seen {
+    /// Those who were cut off, and where their sessions came from.
+    outcasts: BTreeMap<NodeId, BTreeSet<IpAddr>>,
+    /// Where the others are, and operators were lately.
+    others: BTreeSet<IpAddr>,
+}
+
+impl Doors {
+    fn seen(&self, out: &BTreeSet<NodeId>) -> Seen {
+        let outcasts = out.iter().map(|node| (*node, self.transport.seen_at(*node))).collect();
+        Seen { outcasts, others: self.transport.others_at(out) }
+    }
+
+    /// Whether the keys of those who are out are refused, and nothing is connected with them any more.
+    async fn audit(&self, state: &State, out: &BTreeSet<NodeId>) {
+        let members = out.iter().filter_map(|node| state.members.get(node));
+        let open: Vec<&str> = members
+            .filter(|member| {
+                let accepted = matches!(self.directory.standing(&member.key), Standing::Accepted(_));
+                let planes = [Plane::Raft, Plane::Report];
+                accepted || planes.iter().any(|plane| self.transport.connections(member.id, *plane) > 0)
+            })
+            .map(|member| member.name.as_str())
+            .collect();
+        if !open.is_empty() {
+            tracing::error!(
+                ?open,
+                "an isolated server is still connected: restart this agent, and report this as a bug"
+            );
+        }
+        tell_unwell(&self.events, Unwell::OutcastLetIn, !open.is_empty()).await;
+    }
+}
+
+/// Whether the kernel has the rules still; where nft is missing there is nothing to look at.
+async fn stands(table: &str, wanted: &Wanted) -> bool {
+    if wanted.addresses.is_empty() {
+        return true;
+    }
+    let (table, wanted) = (table.to_owned(), wanted.clone());
+    let listed = tokio::task::spawn_blocking(move || {
+        let listed = nft::list(&["list", "table", "inet", &table])?;
+        Ok::<bool, String>(wanted.addresses.keys().all(|address| listed.contains(&address.to_string())))
+    });
+    listed.await.is_ok_and(|listed| listed.unwrap_or_default())
+}
+
+/// The addresses that outcasts have, and nobody else.
+fn addresses(state: &State, seen: &Seen) -> BTreeMap<IpAddr, Barred> {
+    let (mut theirs, mut shared) = (BTreeMap::new(), seen.others.clone());
+    for member in state.members.values() {
+        let listed = member.addresses.iter().map(|address| address.ip().to_canonical());
+        let Some(sessions) = seen.outcasts.get(&member.id) else {
+            shared.extend(listed);
+            continue;
+        };
+        for (ip, barred) in listed.filter_map(|ip| Some((ip, barred_at(sessions, ip)?))) {
+            let known = theirs.entry(ip).or_insert(barred);
+            *known = barred.max(*known);
+        }
+    }
+    shared.extend(state.site.endpoints.values().map(|spec| spec.address));
+    theirs.retain(|ip, _| !shared.contains(ip) && !ip.is_loopback() && !ip.is_unspecified());
+    theirs
+}
+
+/// How to treat an address that the roster gives to a node whose sessions came from these; not at all if it has moved.
+fn barred_at(sessions: &BTreeSet<IpAddr>, listed: IpAddr) -> Option<Barred> {
+    let mut same_family = sessions.iter().filter(|at| at.is_ipv4() == listed.is_ipv4()).peekable();
+    if same_family.peek().is_none() {
+        return Some(Barred::Mostly);
+    }
+    same_family.any(|at| *at == listed).then_some(Barred::Wholly)
+}
+
+/// The same for each start of this agent, and for no other agent of this host.
+fn table(instance: &str) -> String {
+    let name: String = instance.chars().filter(char::is_ascii_alphanumeric).collect();
+    format!("stead_outcasts_{}", name.to_lowercase())
+}
+
+fn put(table: &str, wanted: &Wanted) -> Result<(), String> {
+    if !wanted.addresses.is_empty() {
+        return nft::run(&ruleset(table, wanted));
+    }
+    match nft::list(&["list", "table", "inet", table]) {
+        Ok(_) => nft::run(&format!("delete table inet {table}\n")),
+        // There is none, or nft is missing: nothing to do in either case.
+        Err(_) => Ok(()),
+    }
+}
+
+/// One transaction that replaces whatever there was.
+fn ruleset(table: &str, wanted: &Wanted) -> String {
+    let set = |v4: bool, most: Barred| {
+        let all = wanted.addresses.iter().filter(|(ip, barred)| ip.is_ipv4() == v4 && **barred <= most);
+        all.map(|(ip, _)| ip.to_string()).collect::<Vec<_>>().join(", ")
+    };
+    let Ports { mesh, ssh } = wanted.ports;
+    let rules = |address: &str, port: &str| {
+        let mut rules = String::new();
+        for (family, v4) in [("ip", true), ("ip6", false)] {
+            let mut rule = |set: String, then: String| {
+                if !set.is_empty() {
+                    rules.push_str(&format!("    {family} {address} {{ {set} }} {then}\n"));
+                }
+            };
+            rule(set(v4, Barred::Mostly), format!("udp {port} {mesh} accept"));
+            if ssh != 0 {
+                rule(set(v4, Barred::Mostly), format!("tcp {port} {ssh} accept"));
+            }
+            rule(set(v4, Barred::Wholly), "counter drop".into());
+        }
+        rules
+    };
+    format!(
+        "table inet {table}\ndelete table inet {table}\ntable inet {table} {{\n  chain from {{\n    type filter hook \
+         prerouting priority raw; policy accept;\n{}  }}\n  chain to {{\n    type filter hook output priority raw; policy \
+         accept;\n{}  }}\n}}\n",
+        rules("saddr", "dport"),
+        rules("daddr", "sport")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+    use stead_proto::genesis::Genesis;
+    use stead_proto::id::{ClusterId, PublicKey};
+    use stead_proto::roster::{Member, Role, Standing};
+    use stead_proto::site::Site;
+
+    fn member(id: u8, addresses: &[&str]) -> Member {
+        Member {
+            id: NodeId(id.into()),
+            name: format!("n{id}").parse().unwrap(),
+            key: PublicKey([id; 32]),
+            addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),
+            role: Role::Voter,
+            standing: Standing::Active,
+        }
+    }
+
+    /// What is dropped of three nodes once these are out, and the others are at `others`.
+    fn dropped(outcasts: &[(u64, &[&str])], others: &[&str]) -> Vec<String> {
+        let members = vec![
+            member(1, &["192.0.2.1:7832", "[2001:db8::1]:7832"]),
+            member(2, &["192.0.2.1:7833", "198.51.100.2:7832"]),
+            member(3, &["127.0.0.1:7832", "[::ffff:198.51.100.3]:7832"]),
+        ];
+        let (operators, site) = (BTreeMap::new(), Site::default());
+        let genesis = Genesis { nonce: [0; 16], members, operators, site };
+        let state = State::begin(ClusterId([0; 32]), &genesis);
+        let ips = |all: &[&str]| all.iter().map(|ip| ip.parse().unwrap()).collect::<BTreeSet<IpAddr>>();
+        let outcasts = outcasts.iter().map(|(node, sessions)| (NodeId(*node), ips(sessions))).collect();
+        let seen = Seen { outcasts, others: ips(others) };
+        let show = |(ip, barred): (&IpAddr, &Barred)| match barred {
+            Barred::Wholly => ip.to_string(),
+            Barred::Mostly => format!("most of {ip}"),
+        };
+        addresses(&state, &seen).iter().map(show).collect()
+    }
+
+    #[test]
+    fn an_address_that_the_roster_gives_to_somebody_else_as_well_is_not_dropped() {
+        assert_eq!(dropped(&[], &[]), Vec::<String>::new());
+        assert_eq!(dropped(&[(1, &["2001:db8::1"])], &[]), ["2001:db8::1"], "the other one is node 2's, too");
+        let both: [(u64, &[&str]); 2] = [(1, &["192.0.2.1"]), (2, &["198.51.100.2"])];
+        assert_eq!(dropped(&both, &[]), ["192.0.2.1", "198.51.100.2", "most of 2001:db8::1"]);
+        assert_eq!(dropped(&[(3, &["198.51.100.3"])], &[]), ["198.51.100.3"], "never this machine");
+        assert_eq!(dropped(&[(9, &[])], &[]), Vec::<String>::new(), "who was removed from the roster");
+    }
+
+    #[test]
+    fn an_address_where_another_node_or_an_operator_is_now_is_not_dropped() {
+        assert_eq!(dropped(&[(2, &["198.51.100.2"])], &["192.0.2.1", "203.0.113.7"]), ["198.51.100.2"]);
+        assert_eq!(dropped(&[(2, &["198.51.100.2"])], &["198.51.100.2"]), Vec::<String>::new());
+    }
+
+    #[test]
+    fn who_has_moved_leaves_his_old_address_to_others_and_chooses_none_that_is_dropped() {
+        let moved = &["203.0.113.9"][..];
+        assert_eq!(dropped(&[(3, moved)], &[]), Vec::<String>::new());
+        assert_eq!(dropped(&[(1, moved)], &[]), ["most of 2001:db8::1"], "nothing is known of his IPv6");
+    }
+
+    #[test]
+    fn after_a_restart_whoever_shares_an_outcasts_address_can_show_himself() {
+        assert_eq!(dropped(&[(2, &[])], &[]), ["most of 198.51.100.2"]);
+        let addresses = [("198.51.100.2".parse().unwrap(), Barred::Mostly)].into();
+        let rules = ruleset("t", &Wanted { addresses, ports: Ports { mesh: 7832, ssh: 22 } });
+        let place = |rule: &str| rules.find(rule).unwrap_or_else(|| panic!("{rule} is not in {rules}"));
+        for (way, port) in [("saddr", "dport"), ("daddr", "sport")] {
+            let of = format!("ip {way} {{ 198.51.100.2 }}");
+            let dropped = place(&format!("{of} counter drop"));
+            for open in ["udp {port} 7832", "tcp {port} 22"] {
+                assert!(place(&format!("{of} {} accept", open.replace("{port}", port))) < dropped, "{rules}");
+            }
+        }
+        assert_eq!(dropped(&[(2, &[])], &["198.51.100.2"]), Vec::<String>::new(), "and is let in altogether");
+    }
+
+    #[test]
+    fn the_rules_name_each_address_in_both_directions() {
+        let addresses = ["192.0.2.1", "2001:db8::1"].map(|ip| (ip.parse().unwrap(), Barred::Wholly)).into();
+        let wanted = Wanted { addresses, ports: Ports { mesh: 7832, ssh: 22 } };
+        let rules = ruleset(&table("Cluster(ab01)-n1"), &wanted);
+        for rule in ["ip saddr { 192.0.2.1 }", "ip daddr { 192.0.2.1 }", "ip6 daddr { 2001:db8::1 }"] {
+            assert!(rules.contains(rule), "{rules}");
+        }
+        assert!(!rules.contains("7832"), "{rules}");
+        assert!(rules.starts_with("table inet stead_outcasts_clusterab01n1\ndelete table"), "{rules}");
+    }
+}

@@ -1,0 +1,9 @@
+//! The other nodes: how they are reached, which ones may connect, and what they are told.
+
+pub(super) mod carrier;
+pub(super) mod isolation_firewall;
+pub(super) mod leadership;
+pub(super) mod peer_addresses;
+pub(super) mod recovery_notifier;
+pub(super) mod rpc;
+pub(super) mod state_sync;

@@ -1,0 +1,86 @@
+//! What agents ask each other on the Raft plane: consensus itself, and what they pass on for operators.
+//!
+//! One kind byte, then the frame, so that consensus' frames are not copied into an envelope.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
+use stead_proto::admin;
+use stead_proto::codec::{self, CodecError, versions::MeshVersion};
+use stead_proto::id::NodeId;
+use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
+
+use super::carrier::Carrier;
+use crate::consensus::{Courier, CourierError};
+use crate::transport::CallError;
+
+const CONSENSUS: u8 = 0;
+const ADMIN: u8 = 1;
+
+/// A request of a peer.
+#[derive(Debug)]
+pub(crate) enum PeerRequest<'a> {
+    /// A frame of consensus.
+    Consensus(&'a [u8]),
+    /// An operator's request that the peer passes on, and what the peer reads.
+    Admin(MeshVersion, Box<admin::Request>),
+}
+
+impl<'a> PeerRequest<'a> {
+    /// Reads one.
+    pub(crate) fn decode(frame: &'a [u8]) -> Result<Self, CodecError> {
+        match frame.split_first() {
+            Some((&CONSENSUS, body)) => Ok(Self::Consensus(body)),
+            Some((&ADMIN, body)) => {
+                Ok(Self::Admin(MeshVersion::of(body), codec::decode(body, ADMIN_FRAME_BYTES_MAX)?))
+            }
+            Some(_) | None => Err(CodecError::Malformed),
+        }
+    }
+}
+
+/// Passes an operator's request on to a peer, which answers in the version of the mesh.
+pub(crate) async fn pass_on(
+    carrier: &dyn Carrier,
+    to: NodeId,
+    (request, version): (&admin::Request, MeshVersion),
+    deadline: Duration,
+) -> Result<admin::Answer, CallError> {
+    let body = codec::encode_at(version.0, request, ADMIN_FRAME_BYTES_MAX - 1).unwrap_or_default();
+    let answer = carrier.call(to, frame(ADMIN, &body), deadline, ADMIN_FRAME_BYTES_MAX).await?;
+    Ok(codec::decode(&answer, ADMIN_FRAME_BYTES_MAX).unwrap_or_else(|error| admin::Answer::Unavailable {
+        why: format!("unreadable answer of {to}: {error}"),
+        unknown: true,
+    }))
+}
+
+/// Carries consensus.
+#[derive(Debug)]
+pub(crate) struct PeerCourier(pub(crate) Arc<dyn Carrier>);
+
+impl Courier for PeerCourier {
+    fn call(
+        &self,
+        to: u64,
+        body: Vec<u8>,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
+        let call = self.0.call(NodeId(to), frame(CONSENSUS, &body), deadline, SNAPSHOT_BYTES_MAX);
+        call.map_err(|error| match error {
+            CallError::TimedOut => CourierError::Timeout,
+            CallError::Send(_) | CallError::Lost | CallError::Refused | CallError::AnswerTooLong(_) => {
+                CourierError::Unreachable(error.to_string())
+            }
+        })
+        .boxed()
+    }
+}
+
+fn frame(kind: u8, body: &[u8]) -> Bytes {
+    let mut frame = Vec::with_capacity(1 + body.len());
+    frame.push(kind);
+    frame.extend(body);
+    frame.into()
+}

@@ -1,0 +1,129 @@
+//! Keeps the history of what this node saw: in memory, and once a minute in a file.
+//!
+//! The file is replaced whole, without a sync: what a power cut may take is the last minute of something that nothing is
+//! decided by. One that cannot be read is begun anew, and that is logged.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use stead_proto::codec;
+use stead_proto::history::{History, Moment, Series};
+use stead_proto::limits::HISTORY_BYTES_MAX;
+
+use crate::clock;
+
+/// How often the file is written.
+const WRITE_EVERY: Duration = Duration::from_secs(60);
+
+/// The history of this node's sight.
+#[derive(Clone, Debug)]
+pub(crate) struct Chronicle {
+    history: Arc<Mutex<History>>,
+    file: PathBuf,
+}
+
+impl Chronicle {
+    /// Goes on with what is in the file.
+    pub(crate) fn open(file: PathBuf) -> Self {
+        let history = match read(&file) {
+            Ok(history) => history.unwrap_or_default(),
+            Err(error) => {
+                tracing::warn!(file = %file.display(), %error, "cannot read the history for reports; it starts again");
+                History::default()
+            }
+        };
+        Self { history: Arc::new(Mutex::new(history)), file }
+    }
+
+    /// Writes down what has just been seen.
+    pub(crate) fn add(&self, moment: &Moment) {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner).add(clock::unix_ms(), moment);
+    }
+
+    /// What was seen since then.
+    pub(crate) fn since(&self, since_unix_ms: u64) -> Series {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner).since(since_unix_ms, clock::unix_ms())
+    }
+
+    /// Writes the file now and then, for ever.
+    pub(crate) async fn keep(self) {
+        loop {
+            tokio::time::sleep(WRITE_EVERY).await;
+            let chronicle = self.clone();
+            let _ = tokio::task::spawn_blocking(move || chronicle.write()).await;
+        }
+    }
+
+    /// Writes the file.
+    pub(crate) fn write(&self) {
+        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let bytes = codec::encode(&*history, HISTORY_BYTES_MAX).map_err(io::Error::other);
+        drop(history);
+        if let Err(error) = bytes.and_then(|bytes| self.replace(&bytes)) {
+            tracing::warn!(file = %self.file.display(), %error, "cannot write the history for reports");
+        }
+    }
+
+    fn replace(&self, bytes: &[u8]) -> io::Result<()> {
+        let new = self.file.with_extension("new");
+        let mut options = fs::OpenOptions::new();
+        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(bytes)?;
+        drop(file);
+        fs::rename(&new, &self.file)
+    }
+}
+
+fn read(file: &PathBuf) -> io::Result<Option<History>> {
+    match fs::metadata(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+        Ok(found) if found.len() > u64::try_from(HISTORY_BYTES_MAX).unwrap_or(u64::MAX) => {
+            return Err(io::Error::other("it is too large"));
+        }
+        Ok(_) => {}
+    }
+    codec::decode(&fs::read(file)?, HISTORY_BYTES_MAX).map(Some).map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stead_proto::history::NodeSeen;
+    use stead_proto::id::NodeId;
+
+    fn moment() -> Moment {
+        let seen = NodeSeen { out: 4_000, inbound: 7, silent_ms: 0 };
+        Moment { span_ms: 1_000, nodes: vec![(NodeId(3), seen)], unserved_ms: Vec::new() }
+    }
+
+    #[test]
+    fn what_was_seen_outlives_the_agent() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("history");
+        let before = Chronicle::open(file.clone());
+        before.add(&moment());
+        before.write();
+        let after = Chronicle::open(file);
+        let since = clock::unix_ms() - 60_000;
+        assert_eq!(after.since(since), before.since(since));
+        assert_eq!(after.since(since).stretches[0].nodes[&NodeId(3)].out, 4_000);
+    }
+
+    #[test]
+    fn a_file_that_says_nothing_is_begun_anew() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("history");
+        for bytes in [&b""[..], b"steady as she goes", &[0xff; 64]] {
+            fs::write(&file, bytes).unwrap();
+            let chronicle = Chronicle::open(file.clone());
+            chronicle.add(&moment());
+            chronicle.write();
+            assert_eq!(Chronicle::open(file.clone()).since(0).stretches.len(), 1);
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! What the store records about the machine that it is on, to notice copies and restored images.
+
+use crate::agent::error::AgentError;
+use crate::consensus::Consensus;
+use stead_proto::codec;
+use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
+use stead_proto::memory::Memory;
+use tokio::time::timeout;
+
+/// The hardware address of a machine's uplink: a copy of its disk that boots elsewhere has another one.
+pub(crate) type Machine = [u8; 6];
+/// The local fact that holds on which machine this node took part last.
+pub(crate) const MACHINE_KEY: &str = "machine";
+pub(crate) const INCARNATION_KEY: &str = "incarnation";
+/// How long the disk may take for what this node has to know of itself.
+pub(crate) const META_DEADLINE: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// Records that this server was restored from an old image, and may have forgotten votes and log entries up to this point.
+pub(crate) async fn rejoin(consensus: &Consensus, beyond: Memory) -> Result<(), AgentError> {
+    let bytes = |number: u64| codec::encode(&number, COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
+    let steps = async {
+        // An unknown machine: so the next start waits until no other machine with this node's key is connected.
+        let nowhere = codec::encode(&Machine::default(), COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
+        consensus.meta_put(MACHINE_KEY, &nowhere).await?;
+        consensus.forget_up_to(beyond.term, beyond.durable).await?;
+        // Last: until this is written, the store still counts as old.
+        consensus.meta_put(INCARNATION_KEY, &bytes(beyond.incarnation)).await
+    };
+    timeout(META_DEADLINE, steps).await.map_err(|_| AgentError::Ended("the disk"))??;
+    Ok(())
+}

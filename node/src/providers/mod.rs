@@ -1,0 +1,9 @@
+//! Clients for the APIs of hosting providers and DNS services.
+
+pub(crate) mod api;
+pub(crate) mod aws;
+pub mod dns;
+pub mod fence;
+pub mod floating;
+pub(crate) mod hetzner;
+pub(crate) mod vultr;

@@ -1,0 +1,14 @@
+//! What every other module builds on: ids, time, signatures, encoding and limits.
+
+pub mod codec;
+pub mod id;
+pub mod limits;
+#[cfg(not(feature = "weaken"))]
+pub(crate) mod marks;
+#[cfg(feature = "weaken")]
+pub mod marks;
+pub mod rules;
+pub mod sentences;
+pub mod sign;
+pub(crate) mod text;
+pub mod time;

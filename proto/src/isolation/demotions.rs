@@ -1,0 +1,158 @@
+//! Who may neither lead nor serve for a while, and how many at most.
+//!
+//! Anybody on the wire can make honest nodes look bad to one another, all of them if he likes, and a mesh in which nobody may
+//! lead or serve is what he wants. So there are never more demotions in force than a majority can bear:
+//!
+//! | have been sworn to | in force |
+//! |---|---|
+//! | as many as may be, or fewer | all |
+//! | more | those that the subjects' own keys or sessions speak for |
+//! | more of those alone | none |
+//!
+//! What was not in force beside too many others never is, unless it is sworn to again: once the others have run out, the night
+//! that all of it was about is over, and a site that works would move for nothing.
+//!
+//! So one liar on the wire of three nodes shields himself by framing another: both are charged with what can be forged, and
+//! neither is demoted. No rule can do better. The honest third sees the same in the two and hears each accuse the other; were
+//! the roles exchanged, it would see and hear the same, so whatever demotes the liar here demotes the honest one there. Nor does
+//! it help who was charged first, since the liar may begin. What tells them apart is what only one's own key or session can say.
+//!
+//! **Invariant.** It depends on the certificates alone, not on the order in which they came: otherwise two honest nodes could
+//! each refuse the other, and nobody would get a majority.
+
+use super::certificate::Verdict;
+use super::testimony::{Ground, Subject, Testimony};
+use crate::id::NodeId;
+use crate::marks::Mark;
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Demotions(BTreeMap<Subject, Demotion>);
+
+#[derive(Clone, Copy, Debug)]
+struct Demotion {
+    until: Instant,
+    /// Whether each witness found something that nobody else can forge.
+    its_own: bool,
+    /// Whether there were too many others beside it.
+    void: bool,
+}
+
+impl Demotions {
+    /// Takes what was sworn, where `most` may be demoted; whether it is news.
+    pub(super) fn insert(&mut self, now: Instant, verdict: &Verdict, until: Instant, most: usize) -> bool {
+        let charge = |ground: &Ground| ground.is_its_own() && *ground != Ground::AtHome;
+        let its_own = verdict.testimonies.iter().all(|said: &Testimony| said.grounds.iter().any(charge));
+        let before = self.0.insert(verdict.subject, Demotion { until, its_own, void: false });
+        let in_force = self.in_force(now, most);
+        for (subject, demotion) in &mut self.0 {
+            if !demotion.void && !in_force.contains(&subject.node) {
+                Mark::DemotionsVoid.hit();
+                demotion.void = true;
+            }
+        }
+        before.is_none_or(|before| now >= before.until || before.its_own != its_own)
+    }
+
+    /// Who is demoted, where `most` may be.
+    pub(super) fn in_force(&self, now: Instant, most: usize) -> BTreeSet<NodeId> {
+        let all = self.standing(now).count();
+        let its_own = self.standing(now).filter(|(_, demotion)| demotion.its_own).count();
+        let counts = |demotion: &Demotion| all <= most || (demotion.its_own && its_own <= most);
+        let in_force = self.standing(now).filter(|(_, demotion)| counts(demotion) && !demotion.void);
+        in_force.map(|(subject, _)| subject.node).collect()
+    }
+
+    pub(super) fn any(&self, now: Instant) -> bool {
+        self.standing(now).next().is_some()
+    }
+
+    pub(super) fn retain(&mut self, stays: impl Fn(&Subject) -> bool) {
+        self.0.retain(|subject, _| stays(subject));
+    }
+
+    fn standing(&self, now: Instant) -> impl Iterator<Item = (&Subject, &Demotion)> {
+        self.0.iter().filter(move |(_, demotion)| now < demotion.until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::PublicKey;
+    use crate::isolation::{Probe, Sanction};
+    use crate::time::Span;
+    use alloc::vec;
+
+    const FORGED: Ground = Ground::Probed(Probe::HostKey);
+    const OWN: Ground = Ground::Withholding;
+
+    fn verdict(node: u64, grounds: [Ground; 2]) -> Verdict {
+        let subject = Subject { node: NodeId(node), key: PublicKey([7; 32]) };
+        let said = |(by, ground)| Testimony {
+            subject,
+            sanction: Sanction::Demote,
+            electorate: 1,
+            by: NodeId(by),
+            grounds: vec![ground],
+            unix_ms: 1,
+            heard: None,
+        };
+        let testimonies = [(8, grounds[0]), (9, grounds[1])].map(said).into();
+        Verdict { subject, sanction: Sanction::Demote, testimonies }
+    }
+
+    /// Who is demoted when all this was sworn, in whichever order.
+    fn demoted(sworn: &[(u64, [Ground; 2])], most: usize) -> Vec<u64> {
+        let until = Instant::ZERO.after(Span::from_ms(1_000));
+        let both = [false, true].map(|backwards| {
+            let mut demotions = Demotions::default();
+            let mut verdicts: Vec<_> = sworn.iter().map(|(node, grounds)| verdict(*node, *grounds)).collect();
+            if backwards {
+                verdicts.reverse();
+            }
+            for verdict in &verdicts {
+                assert!(demotions.insert(Instant::ZERO, verdict, until, most));
+                assert!(!demotions.insert(Instant::ZERO, verdict, until, most), "no news");
+            }
+            assert!(demotions.in_force(until, most).is_empty() && !demotions.any(until));
+            demotions.in_force(Instant::ZERO, most).into_iter().map(|node| node.0).collect::<Vec<_>>()
+        });
+        assert_eq!(both[0], both[1]);
+        both[0].clone()
+    }
+
+    use alloc::vec::Vec;
+
+    #[test]
+    fn one_more_than_may_be_frees_all_who_may_have_been_framed() {
+        let framed = |node| (node, [FORGED, FORGED]);
+        assert_eq!(demoted(&[framed(1)], 1), [1]);
+        assert_eq!(demoted(&[framed(1), framed(2)], 1), []);
+        assert_eq!(demoted(&[framed(1), framed(2)], 2), [1, 2]);
+    }
+
+    #[test]
+    fn what_was_one_too_many_is_not_in_force_once_the_others_have_run_out_but_when_it_is_sworn_again() {
+        let at = |seconds: u64| Instant::ZERO.after(Span::from_ms(1_000 * seconds));
+        let (early, late) = (verdict(1, [FORGED, FORGED]), verdict(2, [FORGED, FORGED]));
+        let mut demotions = Demotions::default();
+        demotions.insert(at(0), &early, at(600), 1);
+        demotions.insert(at(599), &late, at(1_199), 1);
+        assert_eq!(demotions.in_force(at(601), 1), [].into());
+        demotions.insert(at(602), &late, at(1_202), 1);
+        assert_eq!(demotions.in_force(at(603), 1), [NodeId(2)].into());
+    }
+
+    #[test]
+    fn framing_others_frees_nobody_whose_own_session_speaks_against_him() {
+        assert_eq!(demoted(&[(1, [OWN, OWN]), (2, [FORGED, FORGED])], 1), [1]);
+        assert_eq!(
+            demoted(&[(1, [OWN, FORGED]), (2, [FORGED, FORGED])], 1),
+            [],
+            "one liar may have sworn it"
+        );
+        assert_eq!(demoted(&[(1, [OWN, OWN]), (2, [OWN, OWN])], 1), []);
+    }
+}

@@ -1,0 +1,50 @@
+//! When an external check is repeated, and when its failure counts.
+
+use crate::time::{Instant, Span};
+
+/// How soon something that looks wrong is looked at again.
+const AGAIN: Span = Span::from_ms(2_000);
+/// How soon, once it counts.
+pub(crate) const CONFIRM_EVERY: Span = Span::from_ms(10_000);
+/// How often in a row something has to look wrong.
+pub(crate) const TIMES: u32 = 3;
+/// How long something counts that was seen.
+const COUNTS_FOR: Span = Span::from_ms(30_000);
+/// When to look, and how often in a row it looked wrong.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rhythm {
+    pub(crate) due: Instant,
+    pub(crate) seen: Instant,
+    pub(crate) wrong: u32,
+}
+
+impl Rhythm {
+    /// Whether this is the look with which it begins to count.
+    pub(crate) fn saw(&mut self, now: Instant, wrong: bool, every: Span) -> bool {
+        self.wrong = if wrong { self.wrong.saturating_add(1) } else { 0 };
+        self.seen = now;
+        self.due = now.after(match self.wrong {
+            0 => every,
+            1..TIMES => AGAIN,
+            TIMES.. => CONFIRM_EVERY,
+        });
+        self.wrong == TIMES
+    }
+
+    pub(crate) fn counts(&self, now: Instant) -> bool {
+        self.wrong >= TIMES && now.since(self.seen) < COUNTS_FOR
+    }
+
+    /// Whether it is time to look; then the next time is set.
+    pub(crate) fn take(&mut self, now: Instant, every: Span) -> bool {
+        let due = self.due <= now;
+        if due {
+            self.due = now.after(every);
+        }
+        due
+    }
+
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.due = self.due.min(now.max(self.seen.after(AGAIN)));
+    }
+}

@@ -1,0 +1,267 @@
+//! What this node sees of the others from outside, when it looks again, and what it makes of it.
+//!
+//! | look | at | every | counts |
+//! |---|---|---|---|
+//! | SSH | each other node | 3 min, by one of the others | another host key than the mesh knows, or nobody there though its agent is |
+//! | front ([`super::public_ports`]) | the holder of each endpoint, port by port | 10 s | something else than this node has had there |
+//!
+//! What guards an SSH server against strangers counts who comes and does not log in, and locks him out. So the nodes take turns: nobody
+//! looks within three minutes after another one, unless that one saw something wrong, or the agent there has fallen silent since.
+//!
+//! Each has to be so three times in a row. What looks wrong is looked at again after two seconds, and every ten once it
+//! counts. No answer at all may be the way, and counts only where the way was good before ([`super::public_ports`]). Whatever counts
+//! demotes at most, also while the node's agent is gone: a neighbour on its wire can show all of it in its name.
+//!
+//! **Invariant.** At most one look at a thing is under way, and nothing is looked at more often than every two seconds.
+
+use super::check_timer::{CONFIRM_EVERY, Rhythm};
+use super::public_ports::Fronts;
+use crate::id::NodeId;
+use crate::isolation::{Ground, Probe};
+use crate::limits::PATIENCE;
+use crate::mesh::{Effect, Mesh};
+use crate::outside::{Look, Looked, Sight, Ssh};
+use crate::report::Reach;
+use crate::sentences::has_codes;
+use crate::time::{Instant, Span};
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::net::{IpAddr, SocketAddr};
+
+/// By all nodes together.
+const SSH_EVERY: Span = Span::from_ms(180_000);
+/// Before whose turn it is next looks, too: time for the first one's report.
+const TURN: Span = Span::from_ms(3_000);
+/// How many turns it is reported what an SSH server showed, besides one for each node.
+const TURNS_REPORTED: u64 = 2;
+/// After a start, nobody is looked at before this.
+const FIRST_AFTER: Span = Span::from_ms(2_000);
+
+/// What was seen, and when to look again.
+#[derive(Debug, Default)]
+pub(crate) struct Outside {
+    hosts: BTreeMap<NodeId, Host>,
+    pub(crate) fronts: Fronts,
+}
+
+#[derive(Debug)]
+struct Host {
+    rhythm: Rhythm,
+    shown: Option<(Instant, Ssh)>,
+    /// When it was looked at last, and where a key was shown.
+    looked: Option<(Instant, Option<IpAddr>)>,
+    /// Whether its agent was silent already at the last look.
+    was_silent: bool,
+}
+
+impl Outside {
+    /// What the SSH server of a node showed lately; that nobody gets to it only once that counts.
+    pub(crate) fn ssh(&self, now: Instant, node: NodeId) -> Option<Ssh> {
+        let host = self.hosts.get(&node)?;
+        let (at, shown) = host.shown?;
+        let turns = u64::try_from(self.hosts.len()).unwrap_or(u64::MAX).saturating_add(TURNS_REPORTED);
+        let says = match shown {
+            Ssh::Key(_) => now.since(at) < SSH_EVERY.times(turns),
+            Ssh::Closed => host.rhythm.counts(now),
+        };
+        says.then_some(shown)
+    }
+
+    /// The last look at the SSH server of a node.
+    pub(crate) fn looked(&self, now: Instant, node: NodeId) -> Option<Looked> {
+        let (when, at) = self.hosts.get(&node)?.looked?;
+        Some(Looked { s_ago: u32::try_from(now.since(when).as_ms() / 1_000).unwrap_or(u32::MAX), at })
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        let hosts = self.hosts.values().map(|host| host.rhythm.due);
+        hosts.chain([self.fronts.deadline()]).min().unwrap_or(Instant::NEVER)
+    }
+
+    /// Somebody accuses somebody: look at everybody at once.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.hosts.values_mut().for_each(|host| host.rhythm.hurry(now));
+        self.fronts.hurry(now);
+    }
+
+    /// A node has moved: what shows its host key is where it is now.
+    pub(crate) fn look_soon(&mut self, now: Instant, node: NodeId) {
+        if let Some(host) = self.hosts.get_mut(&node) {
+            host.rhythm.hurry(now);
+        }
+    }
+
+    /// Whether anything is wrong that may have to be said again.
+    pub(crate) fn finds_anything(&self, now: Instant) -> bool {
+        self.hosts.values().any(|host| host.rhythm.counts(now)) || self.fronts.finds_anything(now)
+    }
+}
+
+impl Mesh {
+    /// Whom and what to look at, by the roster and the site.
+    pub(crate) fn keep_watch(&mut self, now: Instant) {
+        let ssh_port = self.state.site.watch.ssh_port;
+        let findable = |node: &NodeId| !self.homes(*node, ssh_port).is_empty();
+        let hosts: Vec<NodeId> = self.peers().filter(|_| ssh_port != 0).filter(findable).collect();
+        let first = Rhythm { due: now.max(self.started.after(FIRST_AFTER)), ..Rhythm::default() };
+        self.outside.hosts.retain(|node, _| hosts.contains(node));
+        for node in hosts {
+            let due = first.due.after(self.turn(node));
+            let rhythm = Rhythm { due, ..first };
+            // Nobody was heard yet.
+            let new = Host { rhythm, shown: None, looked: None, was_silent: true };
+            self.outside.hosts.entry(node).or_insert(new);
+        }
+        self.outside.fronts.follow(&self.state.site, first);
+    }
+
+    /// How much later than the first of the others this node looks at a server.
+    fn turn(&self, node: NodeId) -> Span {
+        let before = self.peers().filter(|peer| *peer != node && *peer < self.me).count();
+        let apart = if has_codes(self.state.version) { TURN } else { SSH_EVERY };
+        apart.times(u64::try_from(before).unwrap_or(u64::MAX))
+    }
+
+    /// How long after a look at a server this node looks again, if nothing is wrong. Nodes of the first version do not say when
+    /// they looked.
+    fn ssh_every(&self) -> Span {
+        let others = u64::try_from(self.peers().count()).unwrap_or(u64::MAX);
+        if has_codes(self.state.version) { SSH_EVERY } else { SSH_EVERY.times(others) }
+    }
+
+    /// What each of the others says of a node, and how old that is.
+    fn seen_by_others(&self, now: Instant, node: NodeId) -> impl Iterator<Item = (Span, &Reach)> {
+        let rows = self.rows.values().filter(|row| row.report.from != self.me);
+        rows.filter_map(move |row| Some((now.since(row.received), row.report.reach_of(node)?)))
+    }
+
+    /// Whether somebody else sees another host key than the mesh knows, or nobody there.
+    fn is_doubted(&self, now: Instant, node: NodeId) -> bool {
+        let known = self.state.host_keys.get(&node);
+        let differs = |reach: &Reach| match reach.ssh {
+            Some(Ssh::Key(key)) => Some(&key) != known,
+            Some(Ssh::Closed) => true,
+            None => false,
+        };
+        known.is_some() && self.seen_by_others(now, node).any(|(age, reach)| age < PATIENCE && differs(reach))
+    }
+
+    /// For how long somebody else's look will do.
+    fn others_looked(&self, now: Instant, node: NodeId) -> Option<Span> {
+        if self.is_doubted(now, node) {
+            return None;
+        }
+        let looks = || self.seen_by_others(now, node).filter_map(|(age, reach)| Some((age, reach.looked?)));
+        let ages = looks().map(|(age, looked)| age.plus(Span::from_ms(u64::from(looked.s_ago) * 1_000)));
+        let latest = ages.min()?;
+        let silent_for = self.heard.get(&node).map_or(Span::ZERO, |heard| now.since(*heard));
+        let fell_silent = silent_for >= PATIENCE && latest > silent_for;
+        let has_moved =
+            self.places.of(node).is_some_and(|at| looks().all(|(_, looked)| looked.at != Some(at)));
+        let left = Span::from_ns(SSH_EVERY.as_ns().saturating_sub(latest.as_ns()));
+        (left > Span::ZERO && !fell_silent && !has_moved).then(|| left.plus(self.turn(node)))
+    }
+
+    /// Looks soon where somebody else sees something wrong, and at a server whose agent has fallen silent: whoever has it now may
+    /// have killed that.
+    pub(crate) fn mind_hosts(&mut self, now: Instant) {
+        let of = |node: &NodeId| (*node, (!self.hears(now, *node), self.is_doubted(now, *node)));
+        let states: BTreeMap<NodeId, (bool, bool)> = self.outside.hosts.keys().map(of).collect();
+        for (node, host) in &mut self.outside.hosts {
+            let (is_silent, is_doubted) = states.get(node).copied().unwrap_or_default();
+            let is_old = host.looked.is_none_or(|(at, _)| now.since(at) >= CONFIRM_EVERY);
+            if is_old && ((is_silent && !host.was_silent) || (is_doubted && host.rhythm.wrong == 0)) {
+                host.rhythm.hurry(now);
+            }
+            host.was_silent = is_silent;
+        }
+    }
+
+    /// Looks at whatever is due.
+    pub(crate) fn look_if_due(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if now < self.outside.deadline() {
+            return;
+        }
+        let due = self.outside.hosts.iter().filter(|(_, host)| host.rhythm.due <= now);
+        let due: Vec<(NodeId, bool)> = due.map(|(node, host)| (*node, host.rhythm.wrong > 0)).collect();
+        let (ssh_port, every) = (self.state.site.watch.ssh_port, self.ssh_every());
+        for (node, is_doubtful) in due {
+            let wait = if is_doubtful { None } else { self.others_looked(now, node) };
+            let Some(host) = self.outside.hosts.get_mut(&node) else { continue };
+            host.rhythm.due = now.after(wait.unwrap_or(every));
+            if wait.is_none() {
+                let (at, known) = (self.homes(node, ssh_port), self.state.host_keys.get(&node).copied());
+                out.push(Effect::Look(Look::Ssh { node, at, known }));
+            }
+        }
+        out.extend(self.look_at_fronts(now).into_iter().map(Effect::Look));
+    }
+
+    /// What a look saw.
+    pub(crate) fn take_sight(&mut self, now: Instant, sight: Sight) {
+        let news = match sight {
+            Sight::Ssh { node, shown, at } => {
+                if let Some(host) = self.outside.hosts.get_mut(&node) {
+                    host.looked = Some((now, at));
+                    self.reporter.hurry();
+                }
+                shown.is_some_and(|shown| self.saw_ssh(now, node, shown))
+            }
+            Sight::Front { endpoint, port, holder, shown } => {
+                self.saw_front(now, (endpoint, port), holder, &shown)
+            }
+            Sight::Peer { endpoint, port, shown, .. } => {
+                self.saw_peer(now, &(endpoint, port), &shown);
+                false
+            }
+        };
+        if news {
+            self.judging.hurry(now);
+        }
+    }
+
+    fn saw_ssh(&mut self, now: Instant, node: NodeId, shown: Ssh) -> bool {
+        let (known, heard, every) =
+            (self.state.host_keys.get(&node), self.hears(now, node), self.ssh_every());
+        let Some(host) = self.outside.hosts.get_mut(&node) else { return false };
+        let wrong = match shown {
+            Ssh::Key(key) => known.is_some_and(|known| *known != key),
+            // The host is gone, or never had one that the others see.
+            Ssh::Closed if !heard || known.is_none() => return false,
+            Ssh::Closed => true,
+        };
+        let first = host.shown.is_none_or(|(_, before)| before != shown);
+        if first {
+            host.rhythm.wrong = 0;
+        }
+        host.shown = Some((now, shown));
+        let counts = host.rhythm.saw(now, wrong, every);
+        if first || counts {
+            self.reporter.hurry();
+        }
+        counts
+    }
+
+    /// What speaks against a node that can be seen from outside. A closed SSH port does not: whoever puts up a firewall
+    /// closes one, and the incident tells him (`planner/host_keys.rs`).
+    pub(crate) fn sights(&self, now: Instant, node: NodeId) -> Vec<Ground> {
+        let mut grounds = Vec::new();
+        let host = self.outside.hosts.get(&node).filter(|host| host.rhythm.counts(now));
+        if host.is_some_and(|host| matches!(host.shown, Some((_, Ssh::Key(_))))) {
+            grounds.push(Ground::Probed(Probe::HostKey));
+        }
+        grounds.extend(self.wrong_fronts(now, node).map(Ground::Probed));
+        grounds
+    }
+
+    /// Where a node's server may be found from elsewhere: where the roster has it, and where it reported from last, if it has moved.
+    fn homes(&self, node: NodeId, port: u16) -> Vec<SocketAddr> {
+        let member = self.state.members.get(&node);
+        let homes = member.into_iter().flat_map(|member| &member.addresses);
+        let homes = homes.map(|home| home.ip().to_canonical()).chain(self.places.of(node));
+        let mut homes: Vec<SocketAddr> =
+            homes.filter(|home| !home.is_loopback()).map(|home| SocketAddr::new(home, port)).collect();
+        homes.sort_unstable();
+        homes.dedup();
+        homes
+    }
+}

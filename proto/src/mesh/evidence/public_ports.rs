@@ -1,0 +1,269 @@
+//! What visitors meet at the ports of each endpoint, and whether its holder is to blame for it.
+//!
+//! | port | what is asked |
+//! |---|---|
+//! | that of an http check of its services | the page, by that check |
+//! | 443 and 8443, if the endpoint says its `host` | a certificate that a browser accepts for that name |
+//! | any other | whether anybody is there |
+//!
+//! Once something is wrong there, the other servers are asked the same, each at its own address.
+//!
+//! **Invariant.** Wrong is only what this node has had right since it asks for it, while the holder calls it healthy, and what another
+//! server has right now: an operator may close a page, or a port, to everybody but the server itself. What is
+//! wrong with the next holder as well is no holder's fault. So an address that answers nobody counts, too, while its holder's
+//! agent is heard: a flood or a broken way has it moved once, and a hostile holder could else keep it for ever.
+
+use super::check_timer::{Rhythm, TIMES};
+use crate::id::{Name, NodeId};
+use crate::inventory::serves;
+use crate::isolation::Probe;
+use crate::mesh::Mesh;
+use crate::outside::{Front, Look, Question};
+use crate::plan::Epoch;
+use crate::remark::Remark;
+use crate::report::LeaseSeen;
+use crate::service::{Check, Service};
+use crate::site::{Driver, EndpointSpec, Site, TLS_PORTS};
+use crate::text::bounded_text;
+use crate::time::{Instant, Span};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
+use core::net::{IpAddr, SocketAddr};
+
+const EVERY: Span = Span::from_ms(10_000);
+/// A port that is closed or mute, or a certificate that is bad, for less than this is a restart. A page is looked at by the
+/// holder's own check as well, which is quicker.
+const NO_RESTART_AFTER: Span = Span::from_ms(30_000);
+
+/// How long it counts that another server gave the right answer.
+const RIGHT_FOR: Span = Span::from_ms(30_000);
+
+/// One port of one endpoint.
+pub(crate) type Port = (Name, u16);
+
+/// What was seen at each port.
+#[derive(Debug, Default)]
+pub(crate) struct Fronts(BTreeMap<Port, Seen>);
+
+#[derive(Debug)]
+struct Seen {
+    rhythm: Rhythm,
+    at: SocketAddr,
+    question: Question,
+    /// By whom, under which epoch, it was shown.
+    by: Option<(NodeId, Epoch)>,
+    /// What was wrong last, in words, too, and since when something is.
+    wrong: Probe,
+    shown: String,
+    since: Option<Instant>,
+    /// Whether this node has had the right answer, since it asks that and since a holder was found to give another one.
+    known: bool,
+    /// When another server gave the right one.
+    right_elsewhere: Option<Instant>,
+}
+
+impl Fronts {
+    /// Keeps what is still asked, and forgets the answers to everything else.
+    pub(crate) fn follow(&mut self, site: &Site, first: Rhythm) {
+        let mut before = core::mem::take(&mut self.0);
+        for (name, spec) in &site.endpoints {
+            for port in &spec.ports {
+                let (at, question) = (SocketAddr::new(spec.address, *port), question(site, spec, *port));
+                let place = (name.clone(), *port);
+                let kept = before.remove(&place).filter(|seen| seen.at == at && seen.question == question);
+                let new = || Seen {
+                    rhythm: first,
+                    at,
+                    question,
+                    by: None,
+                    wrong: Probe::Ports,
+                    shown: String::new(),
+                    since: None,
+                    known: false,
+                    right_elsewhere: None,
+                };
+                self.0.insert(place, kept.unwrap_or_else(new));
+            }
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        self.0.values().map(|seen| seen.rhythm.due).min().unwrap_or(Instant::NEVER)
+    }
+
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.0.values_mut().for_each(|seen| seen.rhythm.hurry(now));
+    }
+
+    pub(crate) fn finds_anything(&self, now: Instant) -> bool {
+        self.0.values().any(|seen| seen.counts(now))
+    }
+}
+
+impl Seen {
+    /// Whether what is wrong is so here alone.
+    fn counts(&self, now: Instant) -> bool {
+        let differs = self.right_elsewhere.is_some_and(|at| now.since(at) < RIGHT_FOR);
+        differs && self.rhythm.counts(now)
+    }
+}
+
+/// What to ask at a port of an endpoint.
+fn question(site: &Site, spec: &EndpointSpec, port: u16) -> Question {
+    let services = spec.services.iter().filter_map(|name| site.services.get(name));
+    let page = |service: &Service| match &service.check {
+        Check::Http { port: checked, path, host, expect, tls: false, socket: None } if *checked == port => {
+            Some(Question::Page { path: path.clone(), host: host.clone(), expect: *expect })
+        }
+        Check::Http { .. } | Check::Tcp { .. } | Check::Exec { .. } | Check::Socket { .. } => None,
+    };
+    let certificate = || {
+        let name = spec.host.clone().filter(|_| TLS_PORTS.contains(&port))?;
+        Some(Question::Certificate { name })
+    };
+    services.filter_map(page).next().or_else(certificate).unwrap_or(Question::Open)
+}
+
+impl Mesh {
+    /// Looks at every port that is due and that somebody holds, and elsewhere at what is wrong.
+    pub(crate) fn look_at_fronts(&mut self, now: Instant) -> Vec<Look> {
+        let fronts = self.outside.fronts.0.iter_mut();
+        let due = fronts.filter_map(|(place, seen)| {
+            let due = seen.rhythm.take(now, EVERY);
+            due.then(|| (place.0.clone(), seen.at, seen.question.clone(), seen.rhythm.wrong > 0))
+        });
+        let due: Vec<_> = due.collect();
+        let mut looks = Vec::new();
+        for (endpoint, at, question, is_wrong) in due {
+            let Some(holder) = self.holder_by_report(&endpoint) else { continue };
+            let Some(at) = self.front_of(&endpoint, holder.0, at) else { continue };
+            if is_wrong {
+                let others = self.other_servers(now, &endpoint, holder.0);
+                looks.extend(others.into_iter().map(|(node, ip)| Look::Peer {
+                    endpoint: endpoint.clone(),
+                    node,
+                    at: SocketAddr::new(ip, at.port()),
+                    question: question.clone(),
+                }));
+            }
+            looks.push(Look::Front { endpoint, holder, at, question });
+        }
+        looks
+    }
+
+    /// Who else calls the services of an endpoint healthy, and where; of two servers this one.
+    fn other_servers(&self, now: Instant, endpoint: &Name, holder: NodeId) -> Vec<(NodeId, IpAddr)> {
+        let Some(spec) = self.state.site.endpoints.get(endpoint) else { return Vec::new() };
+        let home = |node: NodeId| {
+            self.state.members.get(&node).filter(|member| member.role.serves())?;
+            Some((node, self.home_of(node)?))
+        };
+        let others = self.peers().filter(|node| *node != holder && self.says_it_serves(now, *node, spec));
+        let others: Vec<_> = others.filter_map(home).collect();
+        if others.is_empty() { home(self.me).into_iter().collect() } else { others }
+    }
+
+    /// Where visitors find a port of an endpoint: at its own address, or at that of its holder.
+    fn front_of(&self, endpoint: &Name, holder: NodeId, at: SocketAddr) -> Option<SocketAddr> {
+        match &self.state.site.endpoints.get(endpoint)?.driver {
+            Driver::Vip | Driver::Exec(_) | Driver::FloatingIp(_) => Some(at),
+            Driver::Dns(_) => Some(SocketAddr::new(self.home_of(holder)?, at.port())),
+        }
+    }
+
+    /// Where a server is by its connections, or else by the roster.
+    fn home_of(&self, node: NodeId) -> Option<IpAddr> {
+        let home = self.state.members.get(&node)?.addresses.first().map(|home| home.ip().to_canonical());
+        self.places.of(node).or(home)
+    }
+
+    /// What another server shows at the same port.
+    pub(crate) fn saw_peer(&mut self, now: Instant, place: &Port, shown: &Front) {
+        if let Some(seen) = self.outside.fronts.0.get_mut(place).filter(|_| *shown == Front::AsExpected) {
+            seen.right_elsewhere = Some(now);
+        }
+    }
+
+    /// What came; whether this is the look with which it begins to count.
+    pub(crate) fn saw_front(
+        &mut self,
+        now: Instant,
+        place: Port,
+        holder: (NodeId, Epoch),
+        shown: &Front,
+    ) -> bool {
+        let calls_it_healthy = self.serves_healthily(&place.0, holder);
+        let hears = self.hears(now, holder.0);
+        let Some(seen) = self.outside.fronts.0.get_mut(&place) else { return false };
+        let right = *shown == Front::AsExpected;
+        seen.known |= right;
+        if seen.by != Some(holder) {
+            seen.known &= seen.rhythm.wrong < TIMES || right;
+            (seen.rhythm.wrong, seen.since) = (0, None);
+        }
+        let wrong = match (shown, &seen.question) {
+            (Front::Other(_), Question::Certificate { .. }) => Some(Probe::Certificate),
+            (Front::Other(_), Question::Page { .. } | Question::Open) => Some(Probe::Content),
+            (Front::Closed, _) => Some(Probe::Ports),
+            (Front::Nothing, _) if hears => Some(Probe::Ports),
+            (Front::AsExpected | Front::Nothing, _) => None,
+        };
+        let wrong = wrong.filter(|_| calls_it_healthy && seen.known);
+        seen.by = Some(holder);
+        seen.since = wrong.and(seen.since.or(Some(now)));
+        if let Some(wrong) = wrong {
+            seen.wrong = wrong;
+            seen.shown = match shown {
+                Front::Other(what) => bounded_text(what),
+                Front::Closed => "it is closed".into(),
+                Front::AsExpected | Front::Nothing => "no answer".into(),
+            };
+        }
+        seen.rhythm.saw(now, wrong.is_some(), EVERY)
+    }
+
+    /// What is wrong at the ports that a node serves, each kind once.
+    pub(crate) fn wrong_fronts(&self, now: Instant, node: NodeId) -> impl Iterator<Item = Probe> {
+        let shows_wrong = |((name, _), seen): &(&Port, &Seen)| {
+            let by = seen.by.filter(|(holder, _)| *holder == node);
+            let lasts = seen.since.is_some_and(|since| now.since(since) >= NO_RESTART_AFTER);
+            (lasts || seen.wrong == Probe::Content)
+                && seen.counts(now)
+                && by.is_some_and(|by| self.serves_healthily(name, by))
+        };
+        let wrong: BTreeSet<Probe> =
+            self.outside.fronts.0.iter().filter(shows_wrong).map(|(_, seen)| seen.wrong).collect();
+        wrong.into_iter()
+    }
+
+    /// What visitors met at the ports of a node that is charged with it.
+    pub(crate) fn shown_wrong(&self, node: NodeId) -> impl Iterator<Item = Remark> {
+        let fronts = self.outside.fronts.0.iter();
+        let of_node = move |seen: &Seen| seen.by.is_some_and(|(holder, _)| holder == node);
+        let wrong = fronts.filter(move |(_, seen)| seen.rhythm.wrong >= TIMES && of_node(seen));
+        wrong.map(|((endpoint, port), seen)| {
+            let (endpoint, shown) = (endpoint.clone(), seen.shown.clone());
+            Remark::ShownWrong { endpoint, port: *port, shown }
+        })
+    }
+
+    /// Who says that it holds an endpoint.
+    fn holder_by_report(&self, endpoint: &Name) -> Option<(NodeId, Epoch)> {
+        self.peers().find_map(|peer| {
+            let lease = self.rows.get(&peer)?.report.lease(endpoint)?;
+            Some((peer, lease.holding?))
+        })
+    }
+
+    /// Whether a node says that it holds an endpoint under this epoch, and that all is well there.
+    fn serves_healthily(&self, endpoint: &Name, (node, epoch): (NodeId, Epoch)) -> bool {
+        let Some(spec) = self.state.site.endpoints.get(endpoint) else { return false };
+        self.rows.get(&node).is_some_and(|row| {
+            let holds = |lease: &LeaseSeen| lease.endpoint == *endpoint && lease.holding == Some(epoch);
+            serves(&row.report, spec) && row.report.leases.iter().any(holds)
+        })
+    }
+}

@@ -1,0 +1,205 @@
+//! What is worth a line in the [`History`](crate::history::History), a moment at a time.
+//!
+//! An endpoint was served as long as somebody who says that he serves it was heard; when a holder falls silent, its end is
+//! the last time that it was heard, however long the others need to be sure. So an outage is never told shorter than
+//! visitors had it, and by half a second longer at most, where the observer hears of the holder by its reports alone; of
+//! several observers the one who tells least is nearest.
+//!
+//! **Invariant.** Only [`Effect::Chronicle`] leaves this; no decision reads it.
+
+use super::{Effect, Mesh};
+use crate::flood::monitor::TrafficSeen;
+use crate::history::{Moment, NodeSeen};
+use crate::id::{Name, NodeId};
+use crate::limits::PATIENCE;
+use crate::plan::Epoch;
+use crate::time::{Instant, Span};
+use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
+
+/// How often it is looked who serves what.
+const LOOK_EVERY: Span = Span::from_ms(20);
+/// How often a moment is told.
+const TELL_EVERY: Span = Span::from_ms(1_000);
+/// A core that was not called for longer than this was not there to see anything.
+const ABSENT_AFTER: Span = Span::from_ms(3_000);
+/// A learner hears of a holder with each report, twice a second; so long a holder may be silent without a doubt.
+const HEARD_EVERY: Span = Span::from_ms(700);
+
+/// Who was seen serving an endpoint, and until when.
+#[derive(Clone, Copy, Debug)]
+struct Served {
+    by: Option<(NodeId, Epoch)>,
+    until: Instant,
+    /// Up to here it is told what was not served.
+    told: Instant,
+}
+
+/// What was seen since the last moment was told.
+#[derive(Debug, Default)]
+pub(super) struct Chronicle {
+    looked: Option<Instant>,
+    told: Option<Instant>,
+    served: BTreeMap<Name, Served>,
+    unserved: BTreeMap<Name, Span>,
+    /// The most SYNs in a second that each node sent and received.
+    rates: BTreeMap<NodeId, (u32, u32)>,
+}
+
+impl Mesh {
+    /// Looks who serves what, and tells a moment when it is over.
+    pub(super) fn keep_chronicle(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        match self.chronicle.looked {
+            Some(looked) if now.since(looked) < LOOK_EVERY => return,
+            Some(looked) if now.since(looked) < ABSENT_AFTER => {}
+            Some(_) | None => {
+                self.chronicle = Chronicle { told: Some(now), ..Chronicle::default() };
+            }
+        }
+        self.chronicle.looked = Some(now);
+        let names: Vec<Name> = self.state.plans.keys().cloned().collect();
+        self.chronicle.served.retain(|name, _| names.contains(name));
+        for name in names {
+            let holder = self.seen_holder(now, &name);
+            let missed = self.chronicle.look(now, &name, holder);
+            let sum = self.chronicle.unserved.entry(name).or_default();
+            *sum = sum.plus(missed);
+        }
+        self.see_rates(now);
+        let told = self.chronicle.told.unwrap_or(now);
+        if now.since(told) >= TELL_EVERY {
+            self.chronicle.told = Some(now);
+            out.push(Effect::Chronicle(Box::new(self.moment(now, now.since(told)))));
+        }
+    }
+
+    /// Who serves it by his own word, and when that was heard last.
+    fn seen_holder(&self, now: Instant, name: &Name) -> Option<(NodeId, Epoch, Instant)> {
+        if let Some(serving) = self.serving.get(name) {
+            return Some((self.me, serving.epoch, now));
+        }
+        let says = |(node, row): (&NodeId, &crate::liveness::Row)| {
+            let lease = row.report.lease(name)?;
+            Some((*node, lease.holding?, *self.heard.get(node)?))
+        };
+        self.rows.iter().filter_map(says).max_by_key(|(_, epoch, heard)| (*heard, *epoch))
+    }
+
+    /// Keeps the highest rates: a report may be gone when the moment is over, with its node.
+    fn see_rates(&mut self, now: Instant) {
+        let fresh = self.rows.iter().filter(|(_, row)| now.since(row.received) < PATIENCE);
+        let others = fresh.map(|(node, row)| (*node, &row.report.traffic));
+        for (node, traffic) in others.chain([(self.me, &self.traffic)]) {
+            let (out, inbound) = self.chronicle.rates.entry(node).or_default();
+            *out = (*out).max(most_out(traffic));
+            *inbound = (*inbound).max(most_inbound(traffic));
+        }
+    }
+
+    fn moment(&mut self, now: Instant, span: Span) -> Moment {
+        let ms = |span: Span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX);
+        let rates = core::mem::take(&mut self.chronicle.rates);
+        let seen = |node: &NodeId| {
+            let heard = self.heard.get(node).copied().unwrap_or(self.started);
+            let silent = *node != self.me && now.since(heard) >= PATIENCE;
+            let (out, inbound) = rates.get(node).copied().unwrap_or_default();
+            NodeSeen { out, inbound, silent_ms: if silent { ms(span) } else { 0 } }
+        };
+        let nodes = self.state.members.keys().map(|node| (*node, seen(node))).collect();
+        let unserved = core::mem::take(&mut self.chronicle.unserved).into_iter();
+        let unserved_ms = unserved.map(|(name, span)| (name, ms(span))).filter(|(_, ms)| *ms > 0).collect();
+        Moment { span_ms: ms(span), nodes, unserved_ms }
+    }
+}
+
+/// The rate of this moment, or the highest of a flood that goes on: it may be shorter than what a rate is taken over.
+fn most_out(traffic: &TrafficSeen) -> u32 {
+    let flood = traffic.flood.as_ref().filter(|flood| flood.ended_unix_ms.is_none());
+    flood.map_or(0, |flood| flood.peak).max(traffic.out.syn)
+}
+
+fn most_inbound(traffic: &TrafficSeen) -> u32 {
+    let attack = traffic.attack.as_ref().filter(|attack| attack.ended_unix_ms.is_none());
+    attack.map_or(0, |attack| attack.peak).max(traffic.inbound.syn)
+}
+
+impl Chronicle {
+    /// For how long nobody served it, as far as that is known only now.
+    fn look(&mut self, now: Instant, name: &Name, holder: Option<(NodeId, Epoch, Instant)>) -> Span {
+        let Some(before) = self.served.get(name).copied() else {
+            // Before the first holder was seen there is nothing to miss.
+            if let Some((node, epoch, heard)) = holder {
+                let served = Served { by: Some((node, epoch)), until: heard, told: heard };
+                self.served.insert(name.clone(), served);
+            }
+            return Span::ZERO;
+        };
+        let from = before.until.max(before.told);
+        let (after, missed) = match holder {
+            None if before.by.is_some() => {
+                // It has just said that it ended.
+                let until = if now.since(before.until) < HEARD_EVERY { now } else { before.until };
+                (Served { by: None, until, told: before.told }, Span::ZERO)
+            }
+            None => (Served { told: now, ..before }, now.since(from)),
+            Some((node, epoch, heard)) if heard > before.until => {
+                let same = before.by == Some((node, epoch)) && heard.since(before.until) < HEARD_EVERY;
+                let missed = if same { Span::ZERO } else { heard.since(from) };
+                (Served { by: Some((node, epoch)), until: heard, told: before.told.max(heard) }, missed)
+            }
+            Some(_) if now.since(before.until) >= HEARD_EVERY => {
+                (Served { told: now, ..before }, now.since(from))
+            }
+            Some(_) => (before, Span::ZERO),
+        };
+        self.served.insert(name.clone(), after);
+        missed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(ms: u64) -> Instant {
+        Instant::ZERO.after(Span::from_ms(ms))
+    }
+
+    /// What is missed in all when these are seen, one after the other: (at, who serves it and was heard when).
+    fn missed(seen: &[(u64, Option<(u64, u64)>)]) -> u64 {
+        let mut chronicle = Chronicle::default();
+        let name: Name = "www".parse().unwrap();
+        let look = |(at, holder): &(u64, Option<(u64, u64)>)| {
+            let holder = holder.map(|(node, heard)| (NodeId(node), Epoch::default(), ms(heard)));
+            chronicle.look(ms(*at), &name, holder).as_ms()
+        };
+        seen.iter().map(look).sum()
+    }
+
+    #[test]
+    fn a_holder_that_is_heard_now_and_then_misses_nothing() {
+        let seen: Vec<_> = (0..50).map(|i| (1_000 + 20 * i, Some((1, 1_000 + 20 * i / 500 * 500)))).collect();
+        assert_eq!(missed(&seen), 0);
+    }
+
+    #[test]
+    fn a_holder_that_dies_is_missed_since_it_was_heard_last() {
+        let dead = (1_000..1_380).step_by(20).map(|at| (at, Some((1, 1_000))));
+        let next = (1_380..2_000).step_by(20).map(|at| (at, Some((2, at))));
+        assert_eq!(missed(&dead.chain(next).collect::<Vec<_>>()), 380);
+    }
+
+    #[test]
+    fn an_outage_is_told_while_it_lasts_and_not_twice() {
+        let dead = (1_000..60_000).step_by(20).map(|at| (at, Some((1, 1_000))));
+        let all: Vec<_> = dead.collect();
+        assert_eq!(missed(&all), 58_980);
+        let ended: Vec<_> = all.into_iter().chain([(60_000, Some((2, 60_000)))]).collect();
+        assert_eq!(missed(&ended), 59_000);
+    }
+
+    #[test]
+    fn a_holder_that_says_that_it_ended_is_missed_from_then_on() {
+        let seen = [(1_000, Some((1, 1_000))), (1_020, None), (1_040, None), (1_060, Some((2, 1_060)))];
+        assert_eq!(missed(&seen), 40);
+    }
+}

@@ -1,0 +1,154 @@
+//! What this node owes the mesh while it leads: plans, membership, incidents.
+
+use crate::id::NodeId;
+use crate::inventory::{Inventory, NodeNow};
+use crate::limits::{DUTIES_EVERY, DUTIES_GAP_MIN, PATIENCE, REBUILD_EVERY, RETRY_AFTER, TERM_JUMP_MAX};
+use crate::liveness::{self, Liveness};
+use crate::mesh::{Effect, Mesh, Now};
+use crate::planner;
+use crate::time::Instant;
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+
+/// Proposals under way, and when to look again.
+#[derive(Debug, Default)]
+pub(crate) struct Duties {
+    tickets: BTreeSet<u64>,
+    next_ticket: u64,
+    due: Instant,
+    last: Instant,
+    not_before: Instant,
+    /// Since when peers follow nobody.
+    strayed: BTreeMap<NodeId, Instant>,
+    /// Before that this node does not try again to take the others' state.
+    rebuild_after: Instant,
+}
+
+impl Duties {
+    pub(crate) fn deadline(&self) -> Instant {
+        self.due.max(self.not_before)
+    }
+
+    /// Something changed: look soon.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.due = self.due.min(now.max(self.last.after(DUTIES_GAP_MIN)));
+    }
+
+    pub(crate) fn ended(&mut self, now: Instant, ticket: u64, done: bool) {
+        self.tickets.remove(&ticket);
+        if done {
+            self.hurry(now);
+        } else {
+            self.not_before = now.after(RETRY_AFTER);
+        }
+    }
+}
+
+impl Mesh {
+    pub(crate) fn do_duties(&mut self, now: Now, out: &mut Vec<Effect>) {
+        if now.at < self.duties.deadline() {
+            return;
+        }
+        (self.duties.last, self.duties.due) = (now.at, now.at.after(DUTIES_EVERY));
+        self.judge_all(now.at);
+        self.give_way(now.at, out);
+        self.mind_neglect(now, out);
+        self.rebuild_if_diverged(now.at, out);
+        self.notify_if_alone(now.at, out);
+        // Also without a majority, and then most of all: half of four may have voted above it for somebody who lost.
+        // Neither half can elect anybody, and no leader campaigns.
+        if self.raft.leader == Some(self.me) {
+            self.admit_stranded(now.at, out);
+        }
+        // Who is demoted leads no more: what it proposed would keep it in the lead.
+        if !self.raft.leading || self.leads_nobody(now.at, self.me) {
+            self.duties.tickets.clear();
+            return;
+        }
+        self.notify(now, out);
+        self.follow_membership(out);
+        if !self.duties.tickets.is_empty() {
+            return;
+        }
+        let mut judged = self.unrecorded(now.unix_ms);
+        judged.extend(self.demotions_untold(now));
+        judged.extend(self.neglect_untold(now));
+        judged.extend(self.deliveries_untold());
+        judged.extend(self.raise());
+        let mut commands = planner::plan(&self.state, &self.inventory(now.at), now.unix_ms);
+        self.restrain(now.at, &mut commands);
+        for command in judged.into_iter().chain(commands) {
+            self.duties.next_ticket += 1;
+            let ticket = self.duties.next_ticket;
+            self.duties.tickets.insert(ticket);
+            out.push(Effect::Propose { ticket, command: Box::new(command) });
+        }
+    }
+
+    /// Whoever came to another state than most voters takes theirs.
+    fn rebuild_if_diverged(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let fresh = self.rows.values().filter(|row| now.since(row.received) < PATIENCE);
+        let reports = fresh.map(|row| &row.report);
+        if now >= self.duties.rebuild_after && planner::differs(&self.state, reports, self.me) == Some(true) {
+            self.duties.rebuild_after = now.after(REBUILD_EVERY);
+            out.push(Effect::Rebuild);
+        }
+    }
+
+    /// Raft's membership follows the roster and the configuration of the lease protocol.
+    fn follow_membership(&self, out: &mut Vec<Effect>) {
+        let (voters, learners) = self.state.wanted_members();
+        if self.raft.joint || self.raft.voters != voters || self.raft.learners != learners {
+            out.push(Effect::Follow { voters, learners });
+        }
+    }
+
+    /// A peer whose vote is above the leader's follows nobody until it is beaten: it campaigned in vain, or voted
+    /// for somebody who did. Within a term the higher number is above, as openraft has it. That goes for whoever has no vote yet,
+    /// too: it is asked for one, and would never learn enough to get its own.
+    ///
+    /// Nothing but its own word says how far above: one that claims more than what campaigns can have added since it was last seen
+    /// to follow is not believed yet, for the highest term of all would end the mesh.
+    fn admit_stranded(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let ours = (self.raft.term, self.raft.voted_for);
+        for peer in self.peers().collect::<Vec<_>>() {
+            let Some(log) = self.rows.get(&peer).map(|row| row.report.log) else { continue };
+            let since = self.duties.strayed.entry(peer).or_insert(now);
+            if log.leader.is_some() {
+                *since = now;
+            }
+            let seconds = now.since(*since).as_ms() / 1_000;
+            let within = ours.0.saturating_add(TERM_JUMP_MAX.saturating_mul(1 + seconds));
+            if (log.term, log.voted_for) > ours && log.term <= within {
+                out.push(Effect::Admit { term: log.term, node: log.voted_for });
+            }
+        }
+        self.duties.strayed.retain(|peer, _| self.state.members.contains_key(peer));
+    }
+
+    fn judge_all(&mut self, now: Instant) {
+        let all: Vec<NodeId> = self.peers().chain([self.me]).collect();
+        for id in all {
+            let heard = self.heard.get(&id).copied();
+            let judged = liveness::judge(id, self.me, now, PATIENCE, heard, &self.rows);
+            match self.liveness.get(&id) {
+                Some((known, _)) if *known == judged => {}
+                Some(_) | None => drop(self.liveness.insert(id, (judged, now))),
+            }
+        }
+    }
+
+    pub(crate) fn inventory(&self, now: Instant) -> Inventory {
+        let node = |id: NodeId| {
+            let (liveness, since) = self.liveness.get(&id).copied().unwrap_or((Liveness::Lost, now));
+            let report = self.rows.get(&id)?.report.clone();
+            let signed = self.signed.get(&id)?.clone();
+            Some((id, NodeNow { liveness, since: now.since(since), report, signed }))
+        };
+        let nodes: BTreeMap<NodeId, NodeNow> = self.peers().chain([self.me]).filter_map(node).collect();
+        Inventory { nodes }
+    }
+}

@@ -1,0 +1,7 @@
+//! What a leader has to do, and when the others reject it.
+
+pub(super) mod leader_loop;
+pub(super) mod leader_transfer;
+pub(super) mod notifications;
+pub(super) mod replanning;
+pub(super) mod stalled_leader;

@@ -1,0 +1,276 @@
+//! What the leader tells people of incidents.
+//!
+//! An incident is told a moment after it began, so that one that is over at once takes one notice and not two; the same
+//! matter again within ten minutes waits for them to be over and is told together. Of many at a time there is one notice. One
+//! that cannot be delivered is tried again, less and less often, for as long as its incident is remembered.
+//!
+//! One of two voters that serves alone has no leader and no log. It sends one notice by itself.
+//!
+//! **Invariant.** At most one notice to a recipient is under way. Nothing is forgotten by a change of leaders but how long
+//! to wait.
+
+use crate::command::Command;
+use crate::id::Name;
+use crate::incident::Matter;
+use crate::limits::{NOTICE_AFTER, NOTICE_QUIET, NOTICE_RETRY_MAX, NOTICE_RETRY_MIN};
+use crate::mesh::{Effect, Mesh, Now};
+use crate::notify::{Delivery, Notice, Phase, RecipientSeen, Undelivered, Untold};
+use crate::recipients::Means;
+use crate::text::bounded_text;
+use crate::time::{Instant, Span};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+use core::fmt::Write as _;
+
+/// Of more matters than this at a time there is one notice.
+const SINGLY_MAX: usize = 3;
+/// Lines of an incident in a notice.
+const LINES_TOLD: usize = 8;
+
+/// How long the other one of two voters may be silent without a notice: a reboot takes less.
+const ALONE_AFTER: Span = Span::from_ms(120_000);
+
+/// What is known of one recipient.
+#[derive(Debug, Default)]
+struct Recipient {
+    /// When each thing that is to be told was first seen to be.
+    seen: BTreeMap<(u64, Phase), Instant>,
+    /// When a matter was last told.
+    last: BTreeMap<Matter, Instant>,
+    /// What is under way.
+    flying: Vec<((u64, Phase), Matter)>,
+    /// What was delivered and is not in the log yet.
+    delivered: BTreeSet<(u64, Phase)>,
+    failing: Option<Failing>,
+    alone: Alone,
+}
+
+/// How far the notice is that this node serves alone.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Alone {
+    #[default]
+    Unsent,
+    Sending,
+    Delivered,
+}
+
+#[derive(Debug)]
+struct Failing {
+    since: Instant,
+    next: Instant,
+    wait: Span,
+    why: String,
+}
+
+/// What is known of all of them.
+#[derive(Debug, Default)]
+pub(crate) struct Notifying(BTreeMap<Name, Recipient>);
+
+impl Mesh {
+    /// Delivers what is due; only who leads does.
+    pub(crate) fn notify(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let mut all = core::mem::take(&mut self.notifying);
+        let site = &self.state.site.notify;
+        all.0.retain(|name, _| site.contains_key(name));
+        for (name, means) in site {
+            let recipient = all.0.entry(name.clone()).or_default();
+            let untold = self.state.untold(name);
+            recipient.look(now.at, &untold);
+            if recipient.is_busy(now.at) {
+                continue;
+            }
+            let due = recipient.due(now.at, &untold);
+            if due.is_empty() {
+                continue;
+            }
+            recipient.flying = due.iter().map(|one| (one.key(), one.incident.matter.clone())).collect();
+            let notice = self.notice(name, means, &due);
+            out.push(Effect::Notify(Box::new(notice)));
+        }
+        self.notifying = all;
+    }
+
+    /// Says once that this node serves without the other one of two voters.
+    pub(crate) fn notify_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let config = &self.state.config;
+        let Some(other) = config.voters.iter().find(|voter| **voter != self.me) else { return };
+        let heard = self.heard.get(other).copied().unwrap_or(self.started);
+        if !config.may_hold_alone(self.me) || now.since(heard) < ALONE_AFTER {
+            let told = self.notifying.0.values_mut().filter(|recipient| recipient.alone == Alone::Delivered);
+            return told.for_each(|recipient| recipient.alone = Alone::Unsent);
+        }
+        for (to, means) in &self.state.site.notify {
+            let recipient = self.notifying.0.entry(to.clone()).or_default();
+            if self.serving.is_empty() || recipient.alone != Alone::Unsent || recipient.is_busy(now) {
+                continue;
+            }
+            recipient.alone = Alone::Sending;
+            let (me, other) = (self.state.name_of(self.me), self.state.name_of(*other));
+            out.push(Effect::Notify(Box::new(Notice {
+                to: to.clone(),
+                means: means.clone(),
+                key: format!("{}-alone-{}", self.short_cluster(), heard.as_ns()),
+                title: format!("{me} serves alone: {other} does not answer"),
+                text: format!(
+                    "The site is served, but it goes offline if {me} or its agent restarts.\n\
+                     Start {other} again. If it is lost for good, run `stead recover`.\n"
+                ),
+                urgent: true,
+            })));
+        }
+    }
+
+    fn short_cluster(&self) -> String {
+        format!("{}", self.state.cluster).chars().take(12).collect()
+    }
+
+    /// What an [`Effect::Notify`] came to.
+    pub(crate) fn take_notified(&mut self, now: Instant, to: &Name, failed: Option<Undelivered>) {
+        let Some(recipient) = self.notifying.0.get_mut(to) else { return };
+        let flown = core::mem::take(&mut recipient.flying);
+        let before = recipient.failing.take();
+        if recipient.alone == Alone::Sending {
+            recipient.alone = if failed.is_some() { Alone::Unsent } else { Alone::Delivered };
+        }
+        if let Some(Undelivered { why, wait: wanted }) = failed {
+            let (since, wait) = before.map_or((now, NOTICE_RETRY_MIN), |before| {
+                let twice = before.wait.as_ns().saturating_mul(2).min(NOTICE_RETRY_MAX.as_ns());
+                (before.since, Span::from_ns(twice))
+            });
+            let next = now.after(wait.max(wanted.min(NOTICE_RETRY_MAX)));
+            recipient.failing = Some(Failing { since, next, wait, why: bounded_text(&why) });
+        } else {
+            for (key, matter) in flown {
+                recipient.delivered.insert(key);
+                recipient.last.insert(matter, now);
+            }
+        }
+        self.duties.hurry(now);
+    }
+
+    /// What was delivered, for the log.
+    pub(crate) fn deliveries_untold(&self) -> Vec<Command> {
+        let delivery = |(to, recipient): (&Name, &Recipient)| {
+            let told: Vec<(u64, Phase)> = recipient.delivered.iter().copied().collect();
+            if told.is_empty() {
+                return None;
+            }
+            let signed = self
+                .reporter
+                .key
+                .sign_for(self.state.cluster, self.state.version, &Delivery { to: to.clone(), told })
+                .ok()?;
+            Some(Command::Delivered(signed))
+        };
+        self.notifying.0.iter().filter_map(delivery).collect()
+    }
+
+    /// How it stands with each recipient; only who leads knows.
+    pub(crate) fn recipients(&self, now: Instant) -> Vec<RecipientSeen> {
+        if !self.raft.leading {
+            return Vec::new();
+        }
+        let seen = |(to, recipient): (&Name, &Recipient)| RecipientSeen {
+            to: to.clone(),
+            waiting: u32::try_from(recipient.seen.len()).unwrap_or(u32::MAX),
+            failing: recipient.failing.as_ref().map(|f| (f.why.clone(), now.since(f.since).as_ms())),
+        };
+        self.notifying.0.iter().map(seen).collect()
+    }
+
+    fn notice(&self, to: &Name, means: &Means, due: &[Untold<'_>]) -> Notice {
+        let title = |one: &Untold<'_>| {
+            let words = self.state.title_of(&one.incident.matter);
+            let opened = one.incident.opened_unix_ms;
+            match one.incident.closed_unix_ms.filter(|closed| *closed > opened) {
+                Some(closed) => format!("{words}; over after {}", lasted(closed - opened)),
+                None => words,
+            }
+        };
+        let matters: BTreeSet<&Matter> = due.iter().map(|one| &one.incident.matter).collect();
+        let heading = match due {
+            [one] => title(one),
+            [.., last] if matters.len() == 1 => format!("{}, the last of {}", title(last), due.len()),
+            all => format!("{} things happened", all.len()),
+        };
+        let mut text = String::new();
+        let told = if matters.len() == 1 { LINES_TOLD } else { 1 };
+        for one in due {
+            if due.len() > 1 {
+                let _ = writeln!(text, "{} (incident {})", title(one), one.incident.id);
+            }
+            let skipped = one.incident.lines.len().saturating_sub(told);
+            for line in one.incident.lines.iter().skip(skipped) {
+                let _ = writeln!(text, "- {line}");
+            }
+        }
+        let _ = match due {
+            [one] => writeln!(text, "\n`stead incidents {}` tells more.", one.incident.id),
+            _ => writeln!(text, "\n`stead incidents` tells more."),
+        };
+        let (id, over) = due.last().map_or((0, false), |one| (one.incident.id, one.phase == Phase::Over));
+        let cluster = self.short_cluster();
+        Notice {
+            to: to.clone(),
+            means: means.clone(),
+            key: format!("{cluster}-{id}-{}-{}", due.len(), if over { "over" } else { "begun" }),
+            title: heading,
+            text,
+            urgent: due.iter().any(|one| one.phase == Phase::Begun && one.incident.matter.is_urgent()),
+        }
+    }
+}
+
+impl Recipient {
+    /// Whether a notice is under way, or the last one failed a short time ago.
+    fn is_busy(&self, now: Instant) -> bool {
+        !self.flying.is_empty()
+            || self.alone == Alone::Sending
+            || self.failing.as_ref().is_some_and(|failing| now < failing.next)
+    }
+
+    /// What is untold, and what of the delivered is in the log by now.
+    fn look(&mut self, now: Instant, untold: &[Untold<'_>]) {
+        let all: BTreeSet<(u64, Phase)> = untold.iter().map(Untold::key).collect();
+        self.delivered.retain(|one| all.contains(one));
+        self.seen.retain(|one, _| all.contains(one));
+        for one in all {
+            self.seen.entry(one).or_insert(now);
+        }
+        self.last.retain(|_, at| now.since(*at) < NOTICE_QUIET);
+    }
+
+    /// What should be told now, in one notice.
+    fn due<'i>(&self, now: Instant, untold: &[Untold<'i>]) -> Vec<Untold<'i>> {
+        let ripe = |one: &Untold<'_>| {
+            let matter = &one.incident.matter;
+            let seen = self.seen.get(&one.key()).copied().unwrap_or(now);
+            let ripe = now.since(seen) >= NOTICE_AFTER || *matter == Matter::Trial;
+            // The end of a thing that somebody knows of does not wait.
+            let quiet = self.last.contains_key(matter) && !one.begun && *matter != Matter::Trial;
+            ripe && !quiet && !self.delivered.contains(&one.key())
+        };
+        let due: Vec<Untold<'i>> = untold.iter().copied().filter(ripe).collect();
+        let matters: BTreeSet<&Matter> = due.iter().map(|one| &one.incident.matter).collect();
+        if matters.len() > SINGLY_MAX {
+            return due;
+        }
+        let Some(first) = due.first().map(|one| &one.incident.matter) else { return Vec::new() };
+        due.iter().copied().filter(|one| one.incident.matter == *first).collect()
+    }
+}
+
+/// "12 s", "5 min".
+fn lasted(ms: u64) -> String {
+    match ms {
+        ms if ms < 1_000 => format!("{ms} ms"),
+        ms if ms < 120_000 => format!("{} s", ms / 1_000),
+        ms if ms < 7_200_000 => format!("{} min", ms / 60_000),
+        ms => format!("{} h", ms / 3_600_000),
+    }
+}

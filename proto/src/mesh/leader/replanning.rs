@@ -1,0 +1,86 @@
+//! How often a leader plans an endpoint anew.
+//!
+//! Each plan begins the successors' turns from the front, so a leader that never stops planning keeps everybody from
+//! taking over an endpoint that nobody serves. An honest one restrains itself, whoever gives it reasons, and so can be
+//! told from a hostile one by counting.
+//!
+//! **Invariant.** Followers see what was committed within [`REPLANNED_WITHIN`] later, and then maybe within no time: they
+//! allow twice what a leader allows itself. Planning for another holder takes witnesses or an operator, and is not counted.
+
+use crate::command::{Command, Ground};
+use crate::id::{Name, NodeId};
+use crate::limits::{REPLANNED_MAX, REPLANNED_WITHIN};
+use crate::mesh::Mesh;
+use crate::state::State;
+use crate::time::Instant;
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
+
+/// When each endpoint was planned anew for the same holder, under the present leader.
+#[derive(Debug, Default)]
+pub(crate) struct Replanning {
+    times: BTreeMap<Name, VecDeque<Instant>>,
+    under: Option<NodeId>,
+}
+
+impl Replanning {
+    /// Takes note of who leads; somebody else begins at nothing.
+    pub(crate) fn led_by(&mut self, leader: Option<NodeId>) {
+        if leader.is_some() && leader != self.under {
+            (self.under, self.times) = (leader, BTreeMap::new());
+        }
+    }
+
+    /// Whether the leader does nothing else.
+    pub(crate) fn is_endless(&self, now: Instant) -> bool {
+        self.times.keys().any(|name| self.lately(now, name) > 2 * REPLANNED_MAX)
+    }
+
+    fn follow(&mut self, now: Instant, before: &State, state: &State) {
+        self.times.retain(|name, _| state.plans.contains_key(name));
+        for (name, plan) in &state.plans {
+            let first = |state: &State| Some(state.plans.get(name)?.seats.first()?.node);
+            let known = before.plans.get(name).is_none_or(|before| before.index == plan.index);
+            if !known && first(before) == first(state) {
+                let times = self.times.entry(name.clone()).or_default();
+                times.push_back(now);
+                if times.len() > 2 * REPLANNED_MAX + 1 {
+                    times.pop_front();
+                }
+            }
+        }
+    }
+
+    fn lately(&self, now: Instant, endpoint: &Name) -> usize {
+        let times = self.times.get(endpoint).into_iter().flatten();
+        times.filter(|at| now.since(**at) < REPLANNED_WITHIN).count()
+    }
+}
+
+impl Mesh {
+    /// Counts what came with the latest state. What a node that lagged is told later says nothing of when it was planned.
+    pub(crate) fn mind_replanning(&mut self, now: Instant, before: &State) {
+        if self.keeps_up(now) {
+            self.replanning.follow(now, before, &self.state);
+        }
+    }
+
+    /// Whether at least half of the others, the leader aside, are hardly further in the log, as they just said.
+    fn keeps_up(&self, now: Instant) -> bool {
+        let others =
+            || self.state.config.voters.iter().filter(|v| **v != self.me && Some(**v) != self.raft.leader);
+        let within = self.state.applied.saturating_add(REPLANNED_MAX.try_into().unwrap_or(u64::MAX));
+        let near = |voter: &&NodeId| self.reports_at(now, **voter).is_some_and(|r| r.log.applied <= within);
+        2 * others().filter(near).count() >= others().count()
+    }
+
+    /// Leaves out the plans that have to wait.
+    pub(crate) fn restrain(&self, now: Instant, commands: &mut Vec<Command>) {
+        commands.retain(|command| {
+            let Command::Plan { endpoint, ground: Ground::Refresh, .. } = command else { return true };
+            self.replanning.lately(now, endpoint) < REPLANNED_MAX
+        });
+    }
+}

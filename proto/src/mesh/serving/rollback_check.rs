@@ -1,0 +1,256 @@
+//! The recall at start: nothing is promised before a majority has said what it remembers of this node.
+//!
+//! Answers are authenticated by the session they come on, not signed, and each is taken at its word. So one
+//! peer that lies can
+//! - say *more* than it ever saw: this node takes its store for an old image, and restarts again and again for as long as the liar
+//!   answers. Nothing is promised or voted meanwhile: one node is denied its restart, which the mesh survives as it survives any
+//!   one node that is down;
+//! - say *less*: this hides nothing as long as the store is whole, for then there is nothing to hide. Only
+//!   together with a second fault, a store that really was set back, can it let a restored image vote again,
+//!   in a mesh whose majority is this node and the liar before any honest peer is heard.
+//!
+//! A majority is enough, but whoever is silent is waited for a moment: he may know that these voters are none any more
+//! ([`crate::recovery`]), and then says so before this node takes part.
+//!
+//! A voter that hears too few others for a majority asks again before it goes on: meanwhile they may have taken another machine for
+//! it ([`crate::memory::Recall`]).
+//!
+//! Deliberately absent: a way around voters that never answer. A node that was away while most voters that it knows were replaced
+//! waits until an operator adds it anew. Those who took their place can prove nothing to it: whoever has the keys of a few old
+//! members could tell it of a mesh that there never was, and have it serve there. The others go on without it.
+//!
+//! Deliberately absent, too: waiting for two that say the same before a store counts as old. In a mesh of three there may be
+//! only one other, and his word must do.
+
+use crate::config::Config;
+use crate::id::NodeId;
+use crate::limits::{LONE_AFTER, PATIENCE, RECALL_EVERY, RECALL_PATIENCE};
+use crate::liveness::Row;
+use crate::marks::Mark;
+use crate::memory::{Memory, Recall, Recalled, one_of_each_majority};
+use crate::mesh::{Effect, Mesh, Now, send};
+use crate::message::Message;
+use crate::report::Report;
+use crate::rules::Rule;
+use crate::sign::Signed;
+use crate::time::{Instant, Span};
+use alloc::{collections::BTreeSet, vec::Vec};
+
+/// After this long it is told what to do if those who are asked are no more.
+const LONG_WAIT: Span = Span::from_ms(60_000);
+/// A peer that reports more starts or terms than this since the image was made is lying.
+const LEAP_MAX: u64 = 1 << 32;
+
+/// How far this node has come.
+#[derive(Debug)]
+pub(crate) enum Phase {
+    /// Asks what the others remember.
+    Recalling {
+        /// The question.
+        recall: Recall,
+        /// When to ask again.
+        ask_at: Instant,
+    },
+    /// Takes part.
+    Running,
+    /// Was restored from an old image, and is about to restart.
+    Rejoining,
+    /// Was convicted by its peers and takes part in nothing.
+    CutOff,
+}
+
+impl Mesh {
+    pub(crate) fn answer_recall(&self, from: NodeId, out: &mut Vec<Effect>) {
+        // A restored image has forgotten what it saw of others, too. Of two voters it answers all the same: the other one has nobody
+        // else to ask, and would wait for it, as it waits for the other one.
+        let has_forgotten = self.is_outdated() || matches!(self.phase, Phase::Rejoining);
+        if !has_forgotten || self.state.config.voters.len() < 3 {
+            send(out, from, &Message::Recalled(self.memories.of(from)));
+        }
+    }
+
+    pub(crate) fn take_recalled(&mut self, now: Instant, from: NodeId, memory: Option<Memory>) {
+        if let Phase::Recalling { recall, ask_at } = &mut self.phase {
+            recall.answer(now, from, memory);
+            if !recall.asks_on() {
+                *ask_at = Instant::ZERO;
+            }
+        }
+    }
+
+    /// A peer has a connection with this node already, and closes those of this machine.
+    pub(crate) fn take_refused(&mut self) {
+        if let Phase::Recalling { recall, .. } = &mut self.phase
+            && Rule::Copy.holds()
+        {
+            recall.suspect();
+        }
+    }
+
+    /// Takes no part any more once this node could decide nothing anyhow.
+    pub(crate) fn withdraw_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let voters = &self.state.config.voters;
+        let heard = voters.iter().filter(|voter| **voter == self.me || self.hears(now, **voter)).count();
+        let may_go_on = !voters.contains(&self.me)
+            || self.state.config.may_hold_alone(self.me)
+            || heard > voters.len() / 2
+            || !(Rule::Recall.holds() && Rule::Copy.holds());
+        if may_go_on {
+            self.in_touch = now;
+        } else if now.since(self.in_touch) >= LONE_AFTER {
+            let own = self.as_told();
+            self.phase = Phase::Recalling { recall: Recall::new(own, own.incarnation, false), ask_at: now };
+            out.push(Effect::Withdraw);
+        }
+    }
+
+    /// What the others remember of this node once they have its next report.
+    fn as_told(&self) -> Memory {
+        let (incarnation, term) = (self.reporter.incarnation(), self.raft.term);
+        // Peers remember the longest log that this node ever had.
+        Memory { incarnation, term, durable: self.raft.durable.max(self.known), shared: 0 }
+    }
+
+    /// A peer is there that was not: what was asked before never arrived, and it may wait for a word of this node.
+    pub(crate) fn greet(&mut self, now: Instant) {
+        self.upgrading.greet(now);
+        if let Phase::Recalling { ask_at, .. } = &mut self.phase {
+            *ask_at = Instant::ZERO;
+        }
+        self.reporter.hurry();
+    }
+
+    pub(crate) fn recall_if_due(&mut self, unix: Now, out: &mut Vec<Effect>) {
+        let (now, told) = (unix.at, self.as_told());
+        let Phase::Recalling { recall, ask_at } = &mut self.phase else { return };
+        if now < *ask_at {
+            return;
+        }
+        if !Rule::Recall.holds() {
+            self.phase = Phase::Running;
+            return out.push(Effect::Join);
+        }
+        // Whoever ends before it promised anything has still promised nothing when it starts again.
+        out.push(Effect::Remember(self.records.clone()));
+        let voters = &self.state.config.voters;
+        let patience_ends = self.started.after(RECALL_PATIENCE);
+        let is_heard_out = now >= patience_ends || recall.missing(self.me, voters).next().is_none();
+        let judged = recall.judge(now, self.me, voters);
+        if let Recalled::Outdated { seen } = judged
+            && let Some(beyond) = self.beyond(now, seen)
+        {
+            Mark::Rejoined.hit();
+            self.phase = Phase::Rejoining;
+            self.records.forget(now, beyond.durable.1);
+            return out.extend([Effect::Remember(self.records.clone()), Effect::Rejoin(beyond)]);
+        }
+        let Phase::Recalling { recall, ask_at } = &mut self.phase else { return };
+        match judged {
+            Recalled::Complete if is_heard_out || recall.may_be_copy() => {
+                (self.phase, self.in_touch) = (Phase::Running, now);
+                out.push(Effect::Join);
+                self.cease_what_changed(now, out);
+            }
+            Recalled::Waiting | Recalled::Complete | Recalled::Announce | Recalled::Outdated { .. } => {
+                let is_due = judged == Recalled::Announce;
+                if is_due {
+                    recall.announced(told);
+                }
+                for peer in recall.missing(self.me, voters) {
+                    send(out, peer, &Message::Recall);
+                }
+                *ask_at = now.after(RECALL_EVERY);
+                if is_due {
+                    self.report(unix, out);
+                }
+            }
+        }
+    }
+
+    /// Verifies a report. An old image may also date from before the mesh version that reports are signed for now.
+    pub(crate) fn read(&self, signed: &Signed<Report>) -> Option<Report> {
+        if !self.is_outdated() {
+            return crate::evidence::verify(&self.state, signed);
+        }
+        let report = signed.verify(self.state.cluster).ok()?;
+        let member = self.state.members.get(&report.from)?;
+        (member.key == signed.claimed_signer()).then_some(report)
+    }
+
+    /// Whether this node knows that its store is an old image.
+    fn is_outdated(&self) -> bool {
+        matches!(&self.phase, Phase::Recalling { recall, .. } if recall.is_outdated())
+    }
+
+    /// The point up to which this node may have forgotten something, if enough other voters report theirs.
+    fn beyond(&self, now: Instant, seen: Memory) -> Option<Memory> {
+        let voters = &self.state.config.voters;
+        let others: BTreeSet<NodeId> =
+            self.peers().filter(|peer| voters.contains(peer) || self.state.wants_vote(*peer)).collect();
+        let is_fresh = |row: &&Row| others.contains(&row.report.from) && now.since(row.received) < PATIENCE;
+        let reports: Vec<&Report> = self.rows.values().filter(is_fresh).map(|row| &row.report).collect();
+        let own = self.as_told();
+        let terms = reports.iter().map(|report| report.log.term);
+        let term = terms.fold(seen.term.max(own.term), u64::max).saturating_add(1);
+        let durable = reports.iter().map(|report| report.log.durable).fold(seen.durable, Ord::max);
+        let durable = if self.knows_all_voters(&reports, &others) {
+            durable
+        } else if 2 * reports.len() > others.len() + 1 {
+            // A voter that this node does not know may have a longer log. So a leader has to be elected without this node's vote first.
+            (term, durable.1)
+        } else {
+            return None;
+        };
+        let incarnation = seen.incarnation.max(own.incarnation).saturating_add(1);
+        let is_honest = (term - own.term).max(incarnation - own.incarnation) <= LEAP_MAX;
+        is_honest.then_some(Memory { incarnation, term, durable, shared: 0 })
+    }
+
+    /// Whether one of these reports is from a voter of each majority that this node was ever part of.
+    fn knows_all_voters(&self, reports: &[&Report], others: &BTreeSet<NodeId>) -> bool {
+        let Config { index, voters, .. } = &self.state.config;
+        if reports.iter().all(|report| report.config.index <= *index) {
+            let known = reports.iter().filter(|report| voters.contains(&report.from)).count();
+            return known >= one_of_each_majority(self.me, voters);
+        }
+        let knows =
+            |report: &&Report| report.reach.iter().all(|(node, _)| self.state.members.contains_key(node));
+        reports.len() == others.len() && reports.iter().all(knows)
+    }
+
+    /// What keeps this node from taking part, as a sentence.
+    pub(crate) fn waiting(&self, now: Instant) -> Option<alloc::string::String> {
+        match &self.phase {
+            Phase::Running => None,
+            Phase::Recalling { recall, .. } if recall.is_outdated() => Some(alloc::format!(
+                "the data of {name} is older than what the other servers saw of it: it was restored from an old image, or its disk lost \
+                 data. It rejoins by itself when it has been connected with {needed} of them for 10 s",
+                name = self.state.name_of(self.me),
+                needed = one_of_each_majority(self.me, &self.state.config.voters)
+            )),
+            Phase::Recalling { recall, .. } if recall.may_be_copy() => Some(alloc::format!(
+                "this machine has the key and the data of {name}, but {name} was another machine when it took part last. It waits \
+                 until that one has been silent for 10 s. If it is a copy, switch it off, or give it a name of its own: delete its \
+                 data and join it as a new server",
+                name = self.state.name_of(self.me)
+            )),
+            Phase::Recalling { recall, .. } => {
+                let missing: Vec<_> = recall
+                    .missing(self.me, &self.state.config.voters)
+                    .map(|node| self.state.name_of(node))
+                    .collect();
+                let remedy = if now.since(self.in_touch) < LONG_WAIT {
+                    ""
+                } else {
+                    ". If these were replaced for good while it was away, remove this server, delete its data and join it as a new one"
+                };
+                Some(alloc::format!(
+                    "asks what the others remember of it; not answered yet: {}{remedy}",
+                    missing.join(", ")
+                ))
+            }
+            Phase::CutOff => Some("was cut off by its peers: see `stead cases` on one of them".into()),
+            Phase::Rejoining => Some("its data was older than what the others saw of it: it restarts".into()),
+        }
+    }
+}

@@ -1,0 +1,512 @@
+//! The site: what runs, where visitors find it, and how far the mesh may go on its own.
+//!
+//! These are *checked* types: a [`Site`] that came out of [`Site::check`] without complaint can be served.
+//! Reading files, lines and units is the command line's work.
+
+pub mod bans;
+pub mod dns;
+pub mod fence;
+pub mod floating_ip;
+pub mod guard;
+pub mod health;
+pub(crate) mod recipients;
+pub mod service;
+
+use crate::codec::versions::is_default;
+use crate::dns::Dns;
+use crate::fence::FencePolicy;
+use crate::floating_ip::FloatingIp;
+use crate::guard::GuardPolicy;
+use crate::id::Name;
+use crate::limits::{COMMAND_BYTES_MAX, ENDPOINTS_MAX, LEASE_MAX, LEASE_MIN, SERVICES_MAX, TEXT_BYTES_MAX};
+use crate::recipients::Means;
+use crate::service::{Service, is_host};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+use core::net::IpAddr;
+use serde::{Deserialize, Serialize};
+
+/// The replicated specification of one site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Site {
+    /// What must run on the nodes.
+    pub services: BTreeMap<Name, Service>,
+    /// Where visitors find it.
+    pub endpoints: BTreeMap<Name, EndpointSpec>,
+    /// What may happen to the membership without an operator.
+    pub charter: Charter,
+    /// How many connections its servers may open to strangers.
+    pub guard: GuardPolicy,
+    /// What the nodes look at in one another.
+    pub watch: Watch,
+    /// What may be done to a server that was cut off.
+    pub fence: Option<FencePolicy>,
+    /// Who is told of incidents.
+    pub notify: BTreeMap<Name, Means>,
+    /// What a next release may add.
+    #[cfg(feature = "next")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub next: String,
+}
+
+/// Ports that are known to speak TLS.
+pub const TLS_PORTS: [u16; 2] = [443, 8443];
+
+/// One public address of the site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndpointSpec {
+    /// The public address; [`dns::stand_in`] for an endpoint that is found by name alone.
+    pub address: IpAddr,
+    /// The ports that visitors use; the holding page answers on them. Port 443 cannot be answered
+    /// without the site's certificate and stays closed instead.
+    pub ports: Vec<u16>,
+    /// The name under which visitors know it; the nodes look whether the certificate on its [`TLS_PORTS`] is good for it.
+    pub host: Option<String>,
+    /// The services that have to be healthy on its holder.
+    pub services: BTreeSet<Name>,
+    /// How it is moved.
+    pub driver: Driver,
+    /// How long a holder may serve without renewing, in milliseconds.
+    pub lease_ms: u32,
+    /// Nodes that shall come first when somebody has to be chosen; never a reason to move.
+    pub prefer: Vec<Name>,
+    /// What visitors read when nothing healthy is left.
+    pub holding: HoldingText,
+}
+
+/// How an endpoint is moved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Driver {
+    /// An address on the uplink, announced by ARP or neighbour advertisement.
+    Vip,
+    /// A command of the operator's: `COMMAND… claim|release ENDPOINT ADDRESS EPOCH`.
+    ///
+    /// The next holder's `claim` does not wait for a `release`. The command has to be idempotent, and its
+    /// provider to refuse an epoch (`PLAN.RANK`, two numbers) lower than one that it has seen.
+    Exec(Vec<String>),
+    /// The records of its [`EndpointSpec::host`] at a DNS service; visitors come to the holder's own address.
+    Dns(Dns),
+    /// A provider routes the address to the holder.
+    FloatingIp(FloatingIp),
+}
+
+impl Driver {
+    /// Whether the holder of an endpoint keeps it when the site changes to this driver.
+    #[must_use]
+    pub fn goes_on_as(&self, next: &Self) -> bool {
+        match (self, next) {
+            (Self::Dns(_), Self::Dns(_)) => true,
+            (Self::Vip | Self::Exec(_) | Self::Dns(_) | Self::FloatingIp(_), _) => self == next,
+        }
+    }
+}
+
+/// The words on the holding page.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HoldingText {
+    /// Its heading.
+    pub title: String,
+    /// One calm sentence or two.
+    pub message: String,
+    /// What `Retry-After` says, in seconds.
+    pub retry_after_s: u32,
+}
+
+impl Default for HoldingText {
+    fn default() -> Self {
+        Self {
+            title: "Back in a moment".into(),
+            message: "This site is being repaired. Nothing is lost; please try again in a few minutes."
+                .into(),
+            retry_after_s: 120,
+        }
+    }
+}
+
+/// What changes of membership may happen while no operator is there. Operator-signed, like all of the site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Charter {
+    /// After how long a voter that nobody reaches stops counting, in milliseconds; 0 = never.
+    pub demote_after_ms: u32,
+    /// After how long back and caught up it counts again, in milliseconds.
+    pub promote_after_ms: u32,
+    /// Below how many voters nothing is demoted.
+    pub voters_min: u8,
+    /// Whether, of exactly two voters, the holder may go on alone when the other one is lost.
+    pub pair: bool,
+    /// Whether the nodes may demote and isolate one of theirs without an operator.
+    pub isolate: bool,
+    /// The endpoint whose DNS record is the third vote of exactly two voters. It replaces `pair`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tiebreaker: Option<Name>,
+}
+
+impl Default for Charter {
+    fn default() -> Self {
+        Self {
+            demote_after_ms: 600_000,
+            promote_after_ms: 30_000,
+            voters_min: 3,
+            pair: true,
+            isolate: true,
+            tiebreaker: None,
+        }
+    }
+}
+
+/// Something in a site that cannot be served.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Complaint {
+    /// Where: `endpoint.www.lease`.
+    pub key: String,
+    /// What is wrong and what to write instead.
+    pub text: String,
+}
+
+impl Site {
+    /// Everything that is wrong with it, at once; empty if it can be served.
+    #[must_use]
+    pub fn check(&self) -> Vec<Complaint> {
+        let mut complaints = Vec::new();
+        let mut say = |key: String, text: String| complaints.push(Complaint { key, text });
+        if self.services.len() > SERVICES_MAX {
+            say("service".into(), format!("{} services; at most {SERVICES_MAX}", self.services.len()));
+        }
+        if self.endpoints.len() > ENDPOINTS_MAX {
+            say("endpoint".into(), format!("{} endpoints; at most {ENDPOINTS_MAX}", self.endpoints.len()));
+        }
+        for (name, service) in &self.services {
+            for problem in service.validate() {
+                say(format!("service.{name}.{}", problem.key), problem.write);
+            }
+        }
+        let known = self.services.keys().take(SERVICES_MAX).map(Name::as_str).collect::<Vec<_>>().join(", ");
+        for (name, endpoint) in &self.endpoints {
+            endpoint.check(&mut |key, text| say(format!("endpoint.{name}.{key}"), text));
+            for service in endpoint.services.iter().filter(|s| !self.services.contains_key(*s)) {
+                say(
+                    format!("endpoint.{name}.services"),
+                    format!("nobody defines the service {service:?}; defined are: {known}"),
+                );
+            }
+        }
+        self.check_overlap(&mut say);
+        self.check_ports(&mut say);
+        if let Some(text) = self.tiebreaker_problem() {
+            say("charter.tiebreaker".into(), text);
+        }
+        self.check_fence_tokens(&mut say);
+        complaints.extend(self.guard.check());
+        complaints.extend(self.fence.iter().flat_map(FencePolicy::check));
+        complaints.extend(recipients::check(&self.notify));
+        complaints
+    }
+
+    /// The DNS service and the name whose record is the tiebreaker.
+    #[must_use]
+    pub fn tiebreaker(&self) -> Option<(&Dns, &str)> {
+        self.endpoints.get(self.charter.tiebreaker.as_ref()?)?.domain()
+    }
+
+    /// The files with tokens that every server needs that may serve the site.
+    #[must_use]
+    pub fn token_files(&self) -> BTreeSet<&str> {
+        let mut files = BTreeSet::new();
+        for spec in self.endpoints.values() {
+            files.extend(spec.domain().map(|(dns, _)| dns.token_file.as_str()));
+            if let Driver::FloatingIp(floating) = &spec.driver {
+                files.insert(&floating.token_file);
+            }
+        }
+        files
+    }
+
+    fn check_fence_tokens(&self, say: &mut impl FnMut(String, String)) {
+        let (shared, steps) = (self.token_files(), self.fence.iter().flat_map(|fence| &fence.steps));
+        for step in steps.filter(|step| shared.contains(step.token_file.as_str())) {
+            say(
+                format!("fence.{}", step.action.key()),
+                "an endpoint uses this token_file, so it is on every server; give the fence a token of its own".into(),
+            );
+        }
+    }
+
+    fn tiebreaker_problem(&self) -> Option<String> {
+        let name = self.charter.tiebreaker.as_ref()?;
+        let Some((dns, _)) = self.tiebreaker() else {
+            return Some(format!("there is no endpoint {name} with `dns`; write the name of one"));
+        };
+        if !dns::CONDITIONAL.contains(&dns.service.as_str()) {
+            return Some(format!(
+                "{} cannot refuse a late change, so both servers could win; use one of {}, or add a witness instead",
+                dns.service,
+                dns::CONDITIONAL.join(", ")
+            ));
+        }
+        let (other, _) = self.endpoints.iter().find(|(_, spec)| matches!(spec.driver, Driver::Exec(_)))?;
+        Some(format!(
+            "the `exec` command of endpoint {other} needs rising epochs, which a tiebreaker cannot promise; add a witness instead"
+        ))
+    }
+
+    fn check_overlap(&self, say: &mut impl FnMut(String, String)) {
+        let mut owners: BTreeMap<IpAddr, &Name> = BTreeMap::new();
+        for (name, endpoint) in &self.endpoints {
+            let Some(first) = owners.insert(endpoint.address, name) else { continue };
+            if let (Driver::Dns(_), Some(host)) = (&endpoint.driver, &endpoint.host) {
+                say(
+                    format!("endpoint.{name}.host"),
+                    format!("{host} belongs to endpoint {first} already; give that one all the ports"),
+                );
+            } else {
+                say(
+                    format!("endpoint.{name}.address"),
+                    format!("{} is the address of endpoint {first} too; give each its own", endpoint.address),
+                );
+            }
+        }
+    }
+
+    /// Endpoints that are found by name are held at the servers' own addresses, where the kernel tells them apart by port alone.
+    fn check_ports(&self, say: &mut impl FnMut(String, String)) {
+        let mut owners: BTreeMap<u16, &Name> = BTreeMap::new();
+        let named = self.endpoints.iter().filter(|(_, endpoint)| endpoint.arrives_at_servers());
+        for (name, port) in
+            named.flat_map(|(name, endpoint)| endpoint.ports.iter().map(move |port| (name, port)))
+        {
+            let key = || format!("endpoint.{name}.ports");
+            if *port == self.watch.ssh_port {
+                say(
+                    key(),
+                    format!(
+                        "port {port} is your way into the servers, and would be closed on all but one; leave it out"
+                    ),
+                );
+            }
+            if let Some(first) = owners.insert(*port, name).filter(|first| *first != name) {
+                say(
+                    key(),
+                    format!(
+                        "port {port} belongs to endpoint {first} on every server; let a CNAME record point the second name to the \
+                         first one instead"
+                    ),
+                );
+            }
+        }
+    }
+}
+
+impl EndpointSpec {
+    /// The DNS service that points its name to the holder, and that name.
+    #[must_use]
+    pub fn domain(&self) -> Option<(&Dns, &str)> {
+        let dns = match &self.driver {
+            Driver::Vip | Driver::Exec(_) => None,
+            Driver::Dns(dns) => Some(dns),
+            Driver::FloatingIp(floating) => floating.dns.as_ref(),
+        };
+        dns.zip(self.host.as_deref())
+    }
+
+    /// Whether visitors arrive at the own addresses of the server that holds it, where its ports tell it from others.
+    #[must_use]
+    pub fn arrives_at_servers(&self) -> bool {
+        match &self.driver {
+            Driver::Vip | Driver::Exec(_) => false,
+            Driver::Dns(_) => true,
+            Driver::FloatingIp(floating) => floating.is_translated() || floating.dns.is_some(),
+        }
+    }
+
+    fn check(&self, say: &mut impl FnMut(&str, String)) {
+        if self.address.is_unspecified() || self.address.is_loopback() || self.address.is_multicast() {
+            say("address", format!("{} cannot be a public address", self.address));
+        }
+        if self.ports.is_empty() || self.ports.contains(&0) {
+            say("ports", "name the ports that visitors use, such as [80, 443]".into());
+        }
+        if !self.host.as_deref().is_none_or(is_host) {
+            say(
+                "host",
+                "write the name that visitors use, such as \"www.example.org\", or leave it out".into(),
+            );
+        }
+        let (least, most) = (LEASE_MIN.as_ms(), LEASE_MAX.as_ms());
+        if !(least..=most).contains(&u64::from(self.lease_ms)) {
+            say("lease", format!("{} ms; choose between {least} ms and {most} ms", self.lease_ms));
+        }
+        match &self.driver {
+            Driver::Vip => {}
+            Driver::Dns(dns) => self.check_dns(dns, say),
+            Driver::FloatingIp(floating) => {
+                check_token_file("floating-ip", &floating.token_file, say);
+                floating.dns.iter().for_each(|dns| self.check_dns(dns, say));
+            }
+            Driver::Exec(command) => {
+                if command.first().is_none_or(|program| !program.starts_with('/')) {
+                    say(
+                        "exec",
+                        "begin the command with an absolute path, such as [\"/usr/local/bin/move\"]".into(),
+                    );
+                }
+                if command.iter().map(String::len).sum::<usize>() > COMMAND_BYTES_MAX {
+                    say("exec", format!("keep the command below {COMMAND_BYTES_MAX} bytes"));
+                }
+            }
+        }
+        for (key, text) in
+            [("holding.title", &self.holding.title), ("holding.message", &self.holding.message)]
+        {
+            if text.len() > TEXT_BYTES_MAX {
+                say(key, format!("keep it below {TEXT_BYTES_MAX} bytes"));
+            }
+        }
+    }
+}
+
+impl EndpointSpec {
+    fn check_dns(&self, dns: &Dns, say: &mut impl FnMut(&str, String)) {
+        let Some(host) = &self.host else {
+            return say("host", "write the name that visitors use, such as \"www.example.org\"".into());
+        };
+        if matches!(self.driver, Driver::Dns(_)) && self.address != dns::stand_in(host) {
+            say(
+                "address",
+                "leave it out: visitors come to the address of the server that holds the endpoint".into(),
+            );
+        }
+        if !is_host(&dns.zone) || !dns::is_within(host, &dns.zone) {
+            say(
+                "dns.zone",
+                format!(
+                    "{host} is not in the zone {:?}; write the end of the name, such as \"example.org\"",
+                    dns.zone
+                ),
+            );
+        }
+        if !dns::TTL_S.contains(&dns.ttl_s) {
+            let (least, most) = (dns::TTL_S.start(), dns::TTL_S.end());
+            say("dns.ttl", format!("{} s; choose between {least} s and {most} s", dns.ttl_s));
+        }
+        check_token_file("dns", &dns.token_file, say);
+        let is_url =
+            |server: &str| server.split_once("://").is_some_and(|(_, rest)| rest.split('/').all(is_part));
+        if !dns.server.as_deref().is_none_or(|server| is_host(server) || is_url(server)) {
+            say(
+                "dns.server",
+                "write the name or the address of the name server, such as \"ns1.example.org\"".into(),
+            );
+        }
+    }
+}
+
+fn check_token_file(of: &str, path: &str, say: &mut impl FnMut(&str, String)) {
+    if !path.starts_with('/') || path.len() > TEXT_BYTES_MAX {
+        say(
+            &format!("{of}.token_file"),
+            format!("write the whole path of the file on the servers, such as \"/etc/stead/{of}.token\""),
+        );
+    }
+}
+
+/// Between the slashes of an address on the web.
+fn is_part(text: &str) -> bool {
+    text.is_empty() || is_host(text)
+}
+
+/// What the nodes look at. Operator-signed, like all of the site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watch {
+    /// Where the servers' SSH listens; 0 = nobody looks.
+    pub ssh_port: u16,
+}
+
+impl Default for Watch {
+    fn default() -> Self {
+        Self { ssh_port: 22 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn endpoint(address: &str) -> EndpointSpec {
+        EndpointSpec {
+            address: address.parse().unwrap(),
+            ports: alloc::vec![80],
+            host: None,
+            services: BTreeSet::new(),
+            driver: Driver::Vip,
+            lease_ms: 350,
+            prefer: Vec::new(),
+            holding: HoldingText::default(),
+        }
+    }
+
+    #[test]
+    fn all_errors_are_reported_at_once() {
+        let mut site = Site::default();
+        let mut broken = endpoint("127.0.0.1");
+        broken.ports.clear();
+        broken.lease_ms = 5;
+        broken.services.insert("web".parse().unwrap());
+        site.endpoints.insert("www".parse().unwrap(), broken);
+        let keys: Vec<_> = site.check().into_iter().map(|c| c.key).collect();
+        assert_eq!(
+            keys,
+            ["endpoint.www.address", "endpoint.www.ports", "endpoint.www.lease", "endpoint.www.services"]
+        );
+    }
+
+    fn named(host: &str, ports: &[u16]) -> EndpointSpec {
+        let dns = Dns {
+            service: "rfc2136".into(),
+            zone: "example.org".into(),
+            ttl_s: 60,
+            token_file: "/etc/stead/dns.key".into(),
+            server: None,
+        };
+        let address = dns::stand_in(host);
+        let (host, driver, ports) = (Some(host.into()), Driver::Dns(dns), ports.into());
+        EndpointSpec { address, host, driver, ports, ..endpoint("192.0.2.1") }
+    }
+
+    fn keys_of(endpoints: [EndpointSpec; 2]) -> Vec<String> {
+        let names = ["a", "b"].map(|name| name.parse().unwrap());
+        let site = Site { endpoints: names.into_iter().zip(endpoints).collect(), ..Site::default() };
+        site.check().into_iter().map(|complaint| complaint.key).collect()
+    }
+
+    #[test]
+    fn endpoints_that_are_found_by_name_share_neither_name_nor_port() {
+        let www = || named("www.example.org", &[80, 443]);
+        assert_eq!(keys_of([www(), named("api.example.org", &[8443])]), [""; 0]);
+        assert_eq!(keys_of([www(), named("api.example.org", &[443])]), ["endpoint.b.ports"]);
+        assert_eq!(keys_of([www(), named("WWW.example.org", &[8443])]), ["endpoint.b.host"]);
+        assert_eq!(keys_of([www(), endpoint("192.0.2.1")]), [""; 0], "another address has its own ports");
+        assert_eq!(keys_of([www(), named("api.example.org", &[22])]), ["endpoint.b.ports"], "the way in");
+    }
+
+    #[test]
+    fn what_is_wrong_with_a_name_is_told_at_once() {
+        let mut broken = named("www.example.com", &[80]);
+        if let Driver::Dns(dns) = &mut broken.driver {
+            (dns.ttl_s, dns.token_file, dns.server) = (1, "dns.key".into(), Some("ns 1".into()));
+        }
+        let keys = ["zone", "ttl", "token_file", "server"].map(|key| format!("endpoint.a.dns.{key}"));
+        assert_eq!(keys_of([broken, endpoint("192.0.2.1")]), keys);
+    }
+
+    #[test]
+    fn two_endpoints_never_share_an_address() {
+        let mut site = Site::default();
+        site.endpoints.insert("a".parse().unwrap(), endpoint("192.0.2.1"));
+        site.endpoints.insert("b".parse().unwrap(), endpoint("192.0.2.1"));
+        assert_eq!(site.check().len(), 1);
+    }
+}

@@ -1,0 +1,105 @@
+//! The entry by which a mesh goes on without its majority; see [`crate::recovery`].
+//!
+//! **Invariant.** It is accepted in one place of one log: right behind the entry that it names, on the state that it names.
+
+use super::State;
+use crate::command::Outcome;
+use crate::config::Config;
+use crate::id::NodeId;
+use crate::incident::Matter;
+use crate::limits::RECOVERIES_MAX;
+use crate::order::{Act, Order, Recovery};
+use crate::reason::{Reason, Refusal};
+use crate::recovery::Recovered;
+use crate::remark::Remark;
+use crate::roster::{Member, Operator, Role, Standing};
+use crate::sign::Signed;
+use crate::text::bounded_text;
+use alloc::{string::String, vec::Vec};
+
+impl State {
+    /// The recovery in an order that this state's operators may give, and that was not overtaken by a later one. Whether
+    /// it fits the log is for the heir to say.
+    ///
+    /// # Errors
+    /// The [`Refusal`].
+    pub fn recovery_in(&self, signed: &Signed<Order>) -> Result<Recovery, Refusal> {
+        let (_, order) = self.authorised(signed)?;
+        let Act::Recover(recovery) = order.act else {
+            return Err(Reason::NoRecovery.into());
+        };
+        Ok(*recovery)
+    }
+
+    /// Whether a node can go on alone after a recovery.
+    #[must_use]
+    pub fn may_inherit(&self, node: NodeId) -> bool {
+        let proven = |member: &Member| matches!(member.standing, Standing::Active | Standing::Drained);
+        self.members.get(&node).is_some_and(proven) && !self.is_isolated(node)
+    }
+
+    pub(super) fn recover(
+        &mut self,
+        index: u64,
+        recovery: &Recovery,
+        signed: &Signed<Order>,
+        by: &Operator,
+        unix_ms: u64,
+    ) -> Result<Outcome, Refusal> {
+        self.check_recovery(index, recovery)?;
+        let heir = self.name_of(recovery.heir);
+        let names: Vec<String> = recovery.lost.iter().map(|node| self.name_of(*node)).collect();
+        let lost = self.give_up(recovery);
+        let recovered =
+            Remark::Recovered { by: by.name.clone(), heir, lost: bounded_text(&names.join(", ")) };
+        self.note(index, &Matter::Recovery, unix_ms, recovered);
+        let followers = self.trusted().filter(|node| *node != recovery.heir).collect();
+        self.recoveries.push(Recovered { index, order: signed.clone(), lost, followers });
+        let excess = self.recoveries.len().saturating_sub(RECOVERIES_MAX);
+        self.recoveries.drain(..excess);
+        Ok(Outcome::Done)
+    }
+
+    fn check_recovery(&self, index: u64, recovery: &Recovery) -> Result<(), Reason> {
+        if recovery.index() != index || recovery.digest != self.digest {
+            return Err(Reason::RecoveryOfAnotherLog);
+        }
+        if let Some(stranger) = recovery.lost.iter().find(|node| !self.members.contains_key(node)) {
+            return Err(Reason::NoSuchNode { node: *stranger });
+        }
+        if !self.may_inherit(recovery.heir) || recovery.lost.contains(&recovery.heir) {
+            return Err(Reason::RecoveryWithout { heir: self.name_of(recovery.heir) });
+        }
+        let voters = &self.config.voters;
+        let stays = |voter: &&NodeId| !recovery.lost.contains(voter) && !self.is_isolated(**voter);
+        if 2 * voters.iter().filter(stays).count() > voters.len() {
+            return Err(Reason::RecoveryNeedless);
+        }
+        Ok(())
+    }
+
+    /// Removes who is lost, and makes the heir the only voter. Who was given up.
+    pub(crate) fn give_up(&mut self, recovery: &Recovery) -> Vec<Member> {
+        let index = recovery.index();
+        let lost = recovery.lost.iter().filter_map(|node| self.forget(*node)).collect();
+        if let Some(heir) = self.members.get_mut(&recovery.heir)
+            && !heir.role.votes()
+        {
+            heir.role = Role::Voter;
+        }
+        let old = self.config.clone();
+        // In two-voter mode nobody else can have held anything. Otherwise somebody may have, under an epoch that nobody
+        // here knows of: none of the plans so far is agreed to again.
+        let alone = old.pair == Some(recovery.heir);
+        self.config = Config::founding(index, [recovery.heir].into());
+        if alone {
+            self.config.before_index = old.index;
+            self.config.leaving = old.pair;
+        } else {
+            self.config.before_index = index;
+            self.plans.clear();
+        }
+        self.roster_index = index;
+        lost
+    }
+}
