@@ -28,23 +28,23 @@ use tokio::time::timeout;
 use super::admin::Admin;
 use super::admin::inbox::Inbox;
 use super::endpoint::driver_queue::DriverHandle;
-use super::endpoint::gate_control::{Door, Gating};
+use super::endpoint::gate_control::{Door, GateControl};
 use super::endpoint::holding_pages::Pages;
 use super::error::AgentError;
-use super::event_loop::effect_queue::Outbox;
-use super::event_loop::event_queue::{Inlets, StatusQuery};
+use super::event_loop::effect_queue::EffectQueue;
+use super::event_loop::event_queue::{EventQueue, StatusQuery};
 use super::event_loop::owner::Owner;
-use super::event_loop::promise_log::Backing;
+use super::event_loop::promise_log::PromiseLog;
 use super::event_loop::systemd::Systemd;
 use super::event_loop::worker::Worker;
-use super::flood::dead_man_timer::Leave;
+use super::flood::dead_man_timer::DeadManTimer;
 use super::peers::carrier::Carrier;
 use super::peers::state_sync as watching;
 use super::peers::state_sync::{CONVICTIONS_KEY, MEMORIES_KEY, Prober};
 use super::records_file::{self, RecordsFile};
 use super::stored::history::Chronicle;
 use super::stored::machine::{INCARNATION_KEY, MACHINE_KEY, META_DEADLINE, Machine};
-use super::stored::overrides::Outlook;
+use super::stored::overrides::Overrides;
 use super::stored::persist;
 use crate::clock::Clock;
 use crate::consensus::Consensus;
@@ -53,7 +53,7 @@ use crate::transport::{Datagram, Directory, Inbound};
 pub(super) const EVENTS_MAX: usize = 512;
 const EFFECTS_MAX: usize = 128;
 const QUERIES_MAX: usize = 16;
-/// Refused strangers whose addresses may wait for the herald.
+/// Refused strangers whose addresses may wait for the recovery notifier.
 const KNOCKS_MAX: usize = 4;
 
 /// What an agent is put together from.
@@ -62,7 +62,7 @@ pub(super) struct Parts<D, P> {
     pub(super) key: SecretKey,
     /// The encoded genesis.
     pub(super) genesis: Arc<[u8]>,
-    pub(super) outlook: Outlook,
+    pub(super) overrides: Overrides,
     pub(super) states: watch::Receiver<Arc<State>>,
     pub(super) consensus: Arc<Consensus>,
     /// What the store knew before this start, as [`begin_incarnation`] found it.
@@ -94,13 +94,13 @@ pub(super) struct Parts<D, P> {
 /// An agent that stands, with its loops still to be run and what it tells its surroundings.
 pub(super) struct Assembled<D> {
     pub(super) owner: Owner<D>,
-    pub(super) inlets: Inlets,
+    pub(super) event_queue: EventQueue,
     pub(super) worker: Worker,
     pub(super) effects: mpsc::Receiver<Effect>,
     /// These run already; none of them ends before the agent.
     pub(super) tasks: JoinSet<()>,
     pub(super) admin: Admin,
-    pub(super) leave: Leave,
+    pub(super) leave: DeadManTimer,
     /// Who was cut off.
     pub(super) outcasts: watch::Receiver<BTreeSet<NodeId>>,
     /// The newest state, once the directory has it.
@@ -135,11 +135,11 @@ fn read_meta<T: serde::de::DeserializeOwned>(
 pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembled<D>, AgentError> {
     let Parts { me, states, consensus, own, clock, carrier, directory, chronicle, .. } = parts;
     let (event_sender, events) = parts.events;
-    let state = parts.outlook.view(states.borrow().clone());
+    let state = parts.overrides.view(states.borrow().clone());
     let now = clock.now();
     let (records, found) = RecordsFile::open::<Records>(&parts.run_dir.join(records_file::NAME))?;
     let records_now = Records::resume(found, parts.boot, own.durable.1, own.incarnation == 0, now);
-    let backing = Backing::resume(&records_now, now);
+    let promise_log = PromiseLog::resume(&records_now, now);
     let machine_before = read_meta::<Machine>(&consensus, MACHINE_KEY)?;
     let moved = parts.machine.zip(machine_before).is_some_and(|(here, before)| here != before);
     let mesh = Mesh::new(
@@ -166,17 +166,17 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
     let (outcast_sender, outcasts) = watch::channel(BTreeSet::new());
     let (knock_sender, knocks) = mpsc::channel(KNOCKS_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
-    let (leave, joined) = (Leave::default(), Arc::new(AtomicBool::new(false)));
+    let (leave, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
     let owner = Owner {
         clock: clock.clone(),
         me,
         mesh,
         records,
-        gate: Gating::new(parts.gate),
+        gate: GateControl::new(parts.gate),
         driver: parts.driver,
         carrier: carrier.clone(),
-        backing,
-        worker: Outbox::new(effect_sender),
+        promise_log,
+        worker: EffectQueue::new(effect_sender),
         peers: Vec::new(),
         unwritten: None,
         withheld: BTreeSet::new(),
@@ -185,7 +185,7 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
         outcasts: outcast_sender,
         systemd: Systemd::of_this_process(now),
     };
-    let inlets = Inlets::new(clock.clone(), parts.datagrams, events, queries);
+    let event_queue = EventQueue::new(clock.clone(), parts.datagrams, events, queries);
     let admin = Admin {
         me,
         consensus: consensus.clone(),
@@ -215,7 +215,7 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
     let newest = states.clone();
     tasks.spawn(watching::state(
         me,
-        parts.outlook,
+        parts.overrides,
         states,
         directory,
         followed_sender,
@@ -240,7 +240,7 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
     };
     Ok(Assembled {
         owner,
-        inlets,
+        event_queue,
         worker,
         effects,
         tasks,

@@ -34,7 +34,7 @@ pub use super::peers::carrier::Carrier;
 use super::peers::rpc::PeerCourier;
 use super::peers::state_sync::{Prober, accepted_keys};
 use super::stored::history::Chronicle;
-use super::stored::overrides::Outlook;
+use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
 use crate::clock::Clock;
 use crate::consensus::{Compaction, Consensus, Replica, Settings, Timing, Wanted};
@@ -135,8 +135,8 @@ impl Agent {
         })?;
         let key = || SecretKey::from_seed(&Zeroizing::new(host.key_seed));
         let state = State::begin(cluster, &host.genesis);
-        let outlook = Outlook { seed: host.roster, recovery: None };
-        let directory = Directory::new(accepted_keys(&outlook.view(Arc::new(state.clone()))));
+        let overrides = Overrides { seed: host.roster, recovery: None };
+        let directory = Directory::new(accepted_keys(&overrides.view(Arc::new(state.clone()))));
         let (replica, states) = StateReplica::new(state);
         let replica = Watched { replica, states: states.clone(), me: host.me, witness: host.witness.clone() };
         let settings = Settings {
@@ -147,12 +147,12 @@ impl Agent {
             timing: host.timing,
             compaction: host.compaction,
             key: Arc::new(key()),
-            electors: Arc::new(StateElectors { states: states.clone(), outlook: outlook.clone() }),
+            electors: Arc::new(StateElectors { states: states.clone(), overrides: overrides.clone() }),
             clock: host.clock.clone(),
         };
         let courier = PeerCourier(host.carrier.clone());
         let consensus = Arc::new(Consensus::open_on(host.store, settings, replica, courier).await?);
-        consensus.believe_terms_after(outlook.seed.as_ref().map_or(0, |seed| seed.term));
+        consensus.believe_terms_after(overrides.seed.as_ref().map_or(0, |seed| seed.term));
         let own = begin_incarnation(&consensus).await?;
         let voters = host.genesis.voters();
         if voters.contains(&host.me) {
@@ -173,7 +173,7 @@ impl Agent {
             me: host.me,
             key: key(),
             genesis: genesis_bytes.into(),
-            outlook,
+            overrides,
             states: states.clone(),
             consensus: consensus.clone(),
             own,
@@ -226,10 +226,10 @@ fn run<D: Door>(
     me: NodeId,
     witness: Arc<dyn Witness>,
 ) -> (JoinSet<()>, JoinHandle<Option<Memory>>) {
-    let Assembled { owner, inlets, worker, mut effects, mut tasks, .. } = agent;
+    let Assembled { owner, event_queue, worker, mut effects, mut tasks, .. } = agent;
     let events = worker.events.clone();
     let (sender, receiver) = mpsc::channel(1);
-    tasks.spawn(owner.run(inlets));
+    tasks.spawn(owner.run(event_queue));
     tasks.spawn(async move {
         while let Some(effect) = effects.recv().await {
             witness.wanted(me, &effect);

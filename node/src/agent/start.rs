@@ -25,21 +25,21 @@ use super::admin::{recovery, socket};
 use super::assembly::{EVENTS_MAX, Parts, assemble, begin_incarnation};
 use super::endpoint::addresses::gated;
 use super::endpoint::gate_control::Door;
-use super::endpoint::routing::router::Desk;
+use super::endpoint::routing::router::Context;
 use super::endpoint::{address_conflicts, driver, link_changes, own_addresses};
 use super::error::AgentError;
-use super::event_loop::event_queue::Inlets;
+use super::event_loop::event_queue::EventQueue;
 use super::event_loop::owner::Owner;
 use super::event_loop::realtime;
 use super::events::tell_unwell;
 use super::flood::monitor;
-use super::peers::recovery_notifier::Herald;
+use super::peers::recovery_notifier::RecoveryNotifier;
 use super::peers::rpc::PeerCourier;
 use super::peers::state_sync::accepted_keys;
 use super::peers::{isolation_firewall, peer_addresses, state_sync as watching};
 use super::stored::history::Chronicle;
 use super::stored::machine::META_DEADLINE;
-use super::stored::overrides::Outlook;
+use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
 use crate::clock::{self, MachineClock};
 use crate::config::Config;
@@ -88,13 +88,13 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         .cluster()
         .map_err(|error| AgentError::Genesis { path: config.genesis_file.clone(), source: error.into() })?;
     let (me, roster) = who_am_i(config, &genesis, cluster, identity.public())?;
-    let mut outlook = Outlook { seed: roster, recovery: None };
+    let mut overrides = Overrides { seed: roster, recovery: None };
     make_dir(&config.run_dir)?;
     let listener =
         socket::bind(&config.run_dir).map_err(|(path, source)| AgentError::File { path, source })?;
 
     let state = State::begin(cluster, &genesis);
-    let directory = Directory::new(accepted_keys(&outlook.view(Arc::new(state.clone()))));
+    let directory = Directory::new(accepted_keys(&overrides.view(Arc::new(state.clone()))));
     let (replica, states) = StateReplica::new(state);
 
     // The lease thread comes first: the transport lives on it.
@@ -102,7 +102,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (message_sender, messages) = mpsc::channel::<Inbound>(MESSAGES_MAX);
     let inboxes = Inboxes { datagrams: datagram_sender, messages: message_sender };
     let (transport_sender, transport) = oneshot::channel();
-    let (owner_sender, owner) = oneshot::channel::<(Owner<Box<dyn Door>>, Inlets)>();
+    let (owner_sender, owner) = oneshot::channel::<(Owner<Box<dyn Door>>, EventQueue)>();
     let (bind, keys) = (config.listen, directory.clone());
     let profile = Profile { jitter_seed: seed(), ..Profile::default() };
     let starter = Identity::load(&config.key_file)?;
@@ -110,9 +110,9 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         let started = Transport::start(&starter, (cluster, me), bind, keys, profile, inboxes);
         let transport = started.as_ref().ok().cloned();
         if transport_sender.send(started).is_ok()
-            && let Ok((owner, inlets)) = owner.await
+            && let Ok((owner, event_queue)) = owner.await
         {
-            owner.run(inlets).await;
+            owner.run(event_queue).await;
             // Here, because the connections live on this thread: without it the owner's last words never leave.
             if let Some(transport) = transport {
                 transport.close(FAREWELL).await;
@@ -123,10 +123,10 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let transport = transport.await.map_err(|_| AgentError::Ended("the lease thread"))??;
 
     let store = open_store(config, cluster, me).await?;
-    outlook.recovery = recovery::resume(store.as_ref(), config, (cluster, me))?;
-    let electors = StateElectors { states: states.clone(), outlook: outlook.clone() };
+    overrides.recovery = recovery::resume(store.as_ref(), config, (cluster, me))?;
+    let electors = StateElectors { states: states.clone(), overrides: overrides.clone() };
     let consensus = open_consensus(store, config, (cluster, me), (replica, electors), &transport).await?;
-    consensus.believe_terms_after(outlook.seed.as_ref().map_or(0, |seed| seed.term));
+    consensus.believe_terms_after(overrides.seed.as_ref().map_or(0, |seed| seed.term));
     let own = begin_incarnation(&consensus).await?;
     if let Some(file) = &config.first_start {
         std::fs::remove_file(file).map_err(|source| AgentError::File { path: file.clone(), source })?;
@@ -139,12 +139,12 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let is_new = own.incarnation == 0 && config.ready_when == ReadyWhen::default();
     let ready_when =
         if is_new { ReadyWhen { up_for: Span::ZERO, ..config.ready_when } } else { config.ready_when };
-    let kernel = open_kernel(config, (cluster, me), &outlook.view(states.borrow().clone()));
+    let kernel = open_kernel(config, (cluster, me), &overrides.view(states.borrow().clone()));
     let (event_sender, events) = mpsc::channel::<Event>(EVENTS_MAX);
-    let desk =
-        Desk { me, public: config.public.clone(), states: states.clone(), events: event_sender.clone() };
+    let context =
+        Context { me, public: config.public.clone(), states: states.clone(), events: event_sender.clone() };
     let (drives, driver_thread, driver_ended) =
-        driver::start(kernel.uplink.as_ref(), kernel.vip, kernel.coarse, desk)
+        driver::start(kernel.uplink.as_ref(), kernel.vip, kernel.coarse, context)
             .map_err(AgentError::Threads)?;
     if kernel.ifindex.is_none() {
         tell_unwell(&event_sender, Unwell::UplinkMissing, true).await;
@@ -157,7 +157,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         me,
         key: Identity::load(&config.key_file)?.into_key(),
         genesis: genesis_bytes.into(),
-        outlook,
+        overrides,
         states: states.clone(),
         consensus: consensus.clone(),
         own,
@@ -182,7 +182,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         vendor: vendor(),
         chronicle: chronicle.clone(),
     })?;
-    owner_sender.send((agent.owner, agent.inlets)).map_err(|_| AgentError::Ended("the lease thread"))?;
+    owner_sender.send((agent.owner, agent.event_queue)).map_err(|_| AgentError::Ended("the lease thread"))?;
 
     let post = monitor::Post {
         me,
@@ -198,7 +198,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     };
     let (lookout, lookout_ended) = monitor::start(post).map_err(AgentError::Threads)?;
 
-    let herald = Herald {
+    let notifier = RecoveryNotifier {
         me,
         cluster,
         identity,
@@ -214,7 +214,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
             async move { admin.metrics().await }
         }));
     }
-    tasks.spawn(herald.run(agent.knocks));
+    tasks.spawn(notifier.run(agent.knocks));
     tasks.spawn(socket::serve(listener, agent.admin));
     if let Some(uplink) = kernel.uplink {
         tasks.spawn(address_conflicts::run(me, uplink, states.clone(), event_sender.clone()));

@@ -31,12 +31,12 @@ impl Lease {
         }
         let seated = view.sound_plan().and_then(|plan| plan.seat_of(ask.epoch));
         if seated.is_some_and(|seat| seat.node == from) {
-            self.course.hear(view, &self.voter, ask.epoch);
-            self.course.hold_back(view, now);
+            self.candidacy.hear(view, &self.voter, ask.epoch);
+            self.candidacy.hold_back(view, now);
         }
         let verdict = self.verdict(now, view, from, ask, out);
         if verdict == Verdict::Agreed {
-            self.course.settle();
+            self.candidacy.settle();
             self.remember(out);
         }
         if view.votes() {
@@ -115,7 +115,7 @@ impl Lease {
         out: &mut Vec<Output>,
     ) {
         let Refused { epoch, seq, highest, retry_after_ms, promised_to } = refused;
-        self.course.hear(view, &self.voter, highest);
+        self.candidacy.hear(view, &self.voter, highest);
         let own_ready_at = self.own_ready_at(view, now);
         let candidate = self.tenure.is_none();
         let asked = |bid: &&mut Bid| candidate && bid.epoch == epoch && bid.heeds(Instant::from_ns(seq));
@@ -133,7 +133,7 @@ impl Lease {
             Outlook::UsedUp => self.give_up(view, now, out),
             Outlook::Bound(at) => {
                 if let Some(holder) = bid.named_holder(view.me) {
-                    self.course.hear_holder(holder, at);
+                    self.candidacy.hear_holder(holder, at);
                 }
                 self.give_up(view, at, out);
             }
@@ -155,8 +155,8 @@ impl Lease {
             self.remember(out);
         }
         let called = next == Some(view.me);
-        if freed || called || self.course.believes_holder(from) {
-            self.course.released(from, next, now);
+        if freed || called || self.candidacy.believes_holder(from) {
+            self.candidacy.released(from, next, now);
         }
         if let Some(bid) = self.bid.as_mut().filter(|_| freed || called) {
             bid.press_on(now);
@@ -169,7 +169,7 @@ impl Lease {
             return;
         }
         let Some(plan) = view.sound_plan() else { return };
-        let claim = self.course.claim(self.rules, view, &self.voter, now);
+        let claim = self.candidacy.claim(self.rules, view, &self.voter, now);
         if let Some(claim) = claim.filter(|claim| claim.at <= now) {
             self.bid = Some(Bid::new(claim.epoch, plan.lease(), now, claim.knocks));
         }
@@ -178,7 +178,7 @@ impl Lease {
     /// Asks under the bid, if that is due.
     pub(super) fn press(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         let Some(bid) = self.bid.as_mut().filter(|bid| bid.ask_at <= now) else { return };
-        let knock = if bid.knocks { self.course.knock(view, &self.voter, bid.epoch, now) } else { None };
+        let knock = if bid.knocks { self.candidacy.knock(view, &self.voter, bid.epoch, now) } else { None };
         if bid.knocks && knock.is_none() {
             bid.press_on(now);
         }
@@ -213,12 +213,12 @@ impl Lease {
             bid.agreed(view.config, view.me, view.config.index, now);
         }
         self.voter.use_up(epoch);
-        self.course.settle();
+        self.candidacy.settle();
         let earlier = self.tenure.take();
         let until = earlier.as_ref().map_or(until, |tenure| tenure.until.max(until));
         let majority_until = bid.majority_until(self.rules, view);
         self.tenure = Some(Tenure { bid, until, majority_until, asked: epoch, address: view.address });
-        self.parting = None;
+        self.release_retry = None;
         self.remember(out);
         out.push(match earlier {
             Some(_) => Output::Extend { epoch, until },
@@ -240,10 +240,10 @@ impl Lease {
 
     fn give_up(&mut self, view: &View<'_>, again_at: Instant, out: &mut Vec<Output>) {
         if let Some(bid) = self.bid.as_ref().filter(|bid| !bid.was_answered(view.me)) {
-            self.course.met_with_silence(bid.begun);
+            self.candidacy.met_with_silence(bid.begun);
         }
         self.withdraw(view, out);
-        self.course.failed(view, again_at);
+        self.candidacy.failed(view, again_at);
     }
 
     /// Gives back what the bid got. An epoch that nobody agreed to stays usable.

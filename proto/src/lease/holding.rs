@@ -43,7 +43,7 @@ impl Tenure {
 
 /// A release that is being repeated.
 #[derive(Clone, Debug)]
-pub(super) struct Parting {
+pub(super) struct ReleaseRetry {
     pub(super) at: Instant,
     every: Span,
     left: u8,
@@ -57,7 +57,7 @@ impl Lease {
     pub(super) fn lapse(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         if self.tenure.as_ref().is_some_and(|tenure| tenure.until <= now) {
             self.let_go(now, view, None, out);
-            self.course.lapsed(now);
+            self.candidacy.lapsed(now);
         }
     }
 
@@ -126,23 +126,26 @@ impl Lease {
         out.push(Output::Close { epoch: tenure.bid.epoch });
         self.voter.release(view.me, tenure.asked);
         self.voter.burn(tenure.asked);
-        self.course.released(view.me, next, now);
+        self.candidacy.released(view.me, next, now);
         self.remember(out);
         let message = Message::Release { epoch: tenure.asked, next };
         let audience = audience(view, next);
         send_all(&audience, message, out);
         let every = tenure.bid.lease.part(8);
-        self.parting =
-            Some(Parting { at: now.after(every), every, left: RELEASE_REPEATS, audience, message });
+        self.release_retry =
+            Some(ReleaseRetry { at: now.after(every), every, left: RELEASE_REPEATS, audience, message });
     }
 
     pub(super) fn repeat_release(&mut self, now: Instant, out: &mut Vec<Output>) {
-        let Some(parting) = self.parting.as_mut().filter(|parting| parting.at <= now) else { return };
-        send_all(&parting.audience, parting.message, out);
-        parting.at = now.after(parting.every);
-        parting.left = parting.left.saturating_sub(1);
-        if parting.left == 0 {
-            self.parting = None;
+        let Some(release_retry) = self.release_retry.as_mut().filter(|release_retry| release_retry.at <= now)
+        else {
+            return;
+        };
+        send_all(&release_retry.audience, release_retry.message, out);
+        release_retry.at = now.after(release_retry.every);
+        release_retry.left = release_retry.left.saturating_sub(1);
+        if release_retry.left == 0 {
+            self.release_retry = None;
         }
     }
 }

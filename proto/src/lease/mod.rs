@@ -53,9 +53,9 @@
 //! nodes: their promises run out by themselves and are never shortened), and the kernel gate.
 
 mod bid;
+mod candidacy;
 mod claiming;
 pub mod config;
-mod course;
 mod holding;
 mod message;
 pub mod plan;
@@ -80,9 +80,9 @@ use crate::plan::{Epoch, Plan};
 use crate::time::Instant;
 use alloc::vec::Vec;
 use bid::Bid;
+use candidacy::Candidacy;
 use core::net::IpAddr;
-use course::Course;
-use holding::{Parting, Tenure};
+use holding::{ReleaseRetry, Tenure};
 use voter::Voter;
 
 /// Whether this node wants an endpoint.
@@ -159,10 +159,10 @@ pub enum Output {
 pub struct Lease {
     rules: Rules,
     voter: Voter,
-    course: Course,
+    candidacy: Candidacy,
     tenure: Option<Tenure>,
     bid: Option<Bid>,
-    parting: Option<Parting>,
+    release_retry: Option<ReleaseRetry>,
     /// The highest epoch that this node asked for since its start.
     asked: Epoch,
     wake: Instant,
@@ -192,11 +192,11 @@ impl Lease {
         Self {
             rules,
             voter: Voter::start(rules, boot_id, record, durable_index, now),
-            course: Course::start(now),
+            candidacy: Candidacy::start(now),
             asked: tenure.as_ref().map_or(Epoch::default(), |tenure| tenure.asked),
             tenure,
             bid: None,
-            parting: None,
+            release_retry: None,
             wake: now,
         }
     }
@@ -274,14 +274,14 @@ impl Lease {
             _ if view.config.tiebreaker.is_none() || !view.votes() => Instant::NEVER,
             // A service that answers within this time saves the tenure.
             Some(tenure) => tenure.majority_until.before(tenure.bid.lease.part(4)),
-            None => self.course.needs_third_vote_at(self.rules, view, &self.voter),
+            None => self.candidacy.needs_third_vote_at(self.rules, view, &self.voter),
         }
     }
 
     /// Whether [`Lease::tick`] is wanted as soon as any voter is heard: what was asked met with silence.
     #[must_use]
     pub const fn awaits_word(&self) -> bool {
-        self.course.awaits_word()
+        self.candidacy.awaits_word()
     }
 
     /// What this node holds, and until when on its own clock. The time may have passed since the last call.
@@ -322,7 +322,7 @@ impl Lease {
 
     fn begin(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         if let Some(plan) = view.plan {
-            self.course.observe(plan.index, now);
+            self.candidacy.observe(plan.index, now);
         }
         if self.voter.observe(view.config.index, now) {
             if let Some(tenure) = &mut self.tenure {
@@ -331,7 +331,7 @@ impl Lease {
             self.remember(out);
         }
         self.lapse(now, view, out);
-        self.course.listen(self.rules, view);
+        self.candidacy.listen(self.rules, view);
         self.drop_outdated_bid(view, out);
     }
 
@@ -348,14 +348,14 @@ impl Lease {
         if let Some(tenure) = &self.tenure {
             wake = wake.min(tenure.until).min(tenure.bid.ask_at);
         }
-        if let Some(parting) = &self.parting {
-            wake = wake.min(parting.at);
+        if let Some(release_retry) = &self.release_retry {
+            wake = wake.min(release_retry.at);
         }
         match &self.bid {
             Some(bid) => wake.min(bid.ask_at),
             None if self.tenure.is_some() => wake,
             None => {
-                let claim = self.course.claim(self.rules, view, &self.voter, now);
+                let claim = self.candidacy.claim(self.rules, view, &self.voter, now);
                 claim.map_or(wake, |claim| wake.min(claim.at))
             }
         }

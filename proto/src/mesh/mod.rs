@@ -51,11 +51,11 @@ use history_log::Chronicle;
 use judging::Judging;
 use judging::fencing::Fences;
 use leader::leader_loop::Duties;
-use leader::leader_transfer::GivingWay;
+use leader::leader_transfer::LeaderTransfer;
 use leader::notifications::Notifying;
 use leader::replanning::Replanning;
-use leader::stalled_leader::Neglect;
-use peer_addresses::Places;
+use leader::stalled_leader::StalledLeaders;
+use peer_addresses::PeerAddresses;
 use reports::Reporter;
 use serving::address_conflicts::Probes;
 use serving::rollback_check::Phase;
@@ -133,14 +133,14 @@ pub struct Mesh {
     outside: Outside,
     fences: Fences,
     judging: Judging,
-    neglect: Neglect,
-    giving_way: GivingWay,
+    stalled_leaders: StalledLeaders,
+    leader_transfer: LeaderTransfer,
     replanning: Replanning,
     duties: Duties,
     chronicle: Chronicle,
     notifying: Notifying,
     upgrading: Upgrading,
-    places: Places,
+    places: PeerAddresses,
     tiebreak: Tiebreak,
     /// When this node last heard enough voters for a majority.
     in_touch: Instant,
@@ -187,14 +187,14 @@ impl Mesh {
             outside: Outside::default(),
             fences: Fences::default(),
             judging,
-            neglect: Neglect::default(),
-            giving_way: GivingWay::default(),
+            stalled_leaders: StalledLeaders::default(),
+            leader_transfer: LeaderTransfer::default(),
             replanning: Replanning::default(),
             duties: Duties::default(),
             chronicle: Chronicle::default(),
             notifying: Notifying::default(),
             upgrading: Upgrading::new(now, start.ready_when),
-            places: Places::default(),
+            places: PeerAddresses::default(),
             tiebreak: Tiebreak::new(start.seed),
             in_touch: now,
             stopping: false,
@@ -276,7 +276,7 @@ impl Mesh {
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),
             Event::Notified { to, failed } => self.take_notified(now.at, &to, failed),
             Event::Saw(sight) => self.take_sight(now.at, sight),
-            Event::OrderWaits(order) => self.neglect.order_waits(now.at, &self.state, *order),
+            Event::OrderWaits(order) => self.stalled_leaders.order_waits(now.at, &self.state, *order),
             Event::Proposed { ticket, done } => self.duties.ended(now.at, ticket, done),
             Event::Stop => self.stop(now.at, out),
         }
@@ -311,7 +311,7 @@ impl Mesh {
         }
         self.hear(now.at, from, out);
         if matches!(message, Message::Lease(..)) {
-            self.findings.silence.talks(now.at, from);
+            self.findings.missing_reports.talks(now.at, from);
         }
         match message {
             Message::Recall => self.answer_recall(from, out),

@@ -11,12 +11,12 @@ use core::net::IpAddr;
 
 /// By node.
 #[derive(Debug, Default)]
-pub(super) struct Places {
+pub(super) struct PeerAddresses {
     at: BTreeMap<NodeId, IpAddr>,
     copies: BTreeMap<NodeId, (Instant, IpAddr)>,
 }
 
-impl Places {
+impl PeerAddresses {
     /// A report came over a connection that was opened from there; says whether the node has moved.
     pub(super) fn see(&mut self, node: NodeId, at: Option<IpAddr>) -> bool {
         at.is_some_and(|at| self.at.insert(node, at).is_some_and(|before| before != at))

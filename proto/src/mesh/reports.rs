@@ -159,13 +159,13 @@ impl Mesh {
             return;
         }
         let Ok(signed) = codec::decode::<Signed<Report>>(bytes, REPORT_FRAME_BYTES_MAX) else {
-            return self.findings.silence.reports(now, from);
+            return self.findings.missing_reports.reports(now, from);
         };
         if self.state.members.get(&from).is_some_and(|member| member.key != signed.claimed_signer()) {
             return self.take_exhibit(now, from, &signed);
         }
         let Some(report) = self.read(&signed).filter(|r| r.from == from) else {
-            return self.findings.silence.reports(now, from);
+            return self.findings.missing_reports.reports(now, from);
         };
         if self.findings.chains.hear(&report, &signed) {
             self.judging.hurry(now);

@@ -30,7 +30,7 @@ pub(crate) struct Inbox {
     pub(crate) events: mpsc::Sender<Event>,
     /// Whether the recall is complete; before that this node answers nothing of consensus.
     pub(crate) joined: Arc<AtomicBool>,
-    /// For the herald.
+    /// For the recovery notifier.
     pub(crate) knocks: mpsc::Sender<SocketAddr>,
 }
 

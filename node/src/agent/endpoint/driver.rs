@@ -23,7 +23,7 @@ use super::addresses::has_address;
 use super::driver_queue::{self, Drive, DriverHandle, Orders};
 use super::exec;
 use super::routing::Routing;
-use super::routing::router::Desk;
+use super::routing::router::Context;
 use crate::clock;
 use crate::log_events;
 use crate::vip::Vip;
@@ -71,9 +71,9 @@ pub(crate) fn start(
     uplink: Option<&Link>,
     vip: Option<Vip>,
     coarse_gate: bool,
-    desk: Desk,
+    context: Context,
 ) -> std::io::Result<(DriverHandle, JoinHandle<()>, impl Future<Output = ()> + use<>)> {
-    let ((handle, orders), events) = (driver_queue::channel(), desk.events.clone());
+    let ((handle, orders), events) = (driver_queue::channel(), context.events.clone());
     // Where the address' own lifetime is the gate, it must not outlive the lease.
     let margin = if coarse_gate { Span::ZERO } else { ADDRESS_MARGIN };
     let announcer = uplink.and_then(|link| {
@@ -90,7 +90,7 @@ pub(crate) fn start(
         served: BTreeMap::new(),
         looks: false,
         troubles: BTreeMap::new(),
-        routing: Routing::new(desk),
+        routing: Routing::new(context),
         orders,
         events,
     };
@@ -322,8 +322,8 @@ mod tests {
             site: Default::default(),
         };
         let (_states, states) = watch::channel(Arc::new(State::begin(ClusterId([7; 32]), &genesis)));
-        let desk = Desk { me: NodeId(1), public: Vec::new(), states, events };
-        let (handle, thread, ended) = start(None, None, false, desk).unwrap();
+        let context = Context { me: NodeId(1), public: Vec::new(), states, events };
+        let (handle, thread, ended) = start(None, None, false, context).unwrap();
         let mut ended = tokio::spawn(ended);
         assert!(tokio::time::timeout(Duration::from_millis(20), &mut ended).await.is_err(), "it runs");
         drop(handle);

@@ -124,7 +124,7 @@ enum Stand {
 
 /// The gate, if there is one, and how it stands for each endpoint.
 #[derive(Debug)]
-pub(crate) struct Gating<D = Gate> {
+pub(crate) struct GateControl<D = Gate> {
     door: Option<D>,
     stands: BTreeMap<Name, Stand>,
     /// What the core was told of, and when.
@@ -133,7 +133,7 @@ pub(crate) struct Gating<D = Gate> {
     unguarded: BTreeSet<IpAddr>,
 }
 
-impl<D: Door> Gating<D> {
+impl<D: Door> GateControl<D> {
     pub(crate) const fn new(door: Option<D>) -> Self {
         Self { door, stands: BTreeMap::new(), troubles: BTreeMap::new(), unguarded: BTreeSet::new() }
     }
@@ -349,7 +349,7 @@ mod tests {
     #[test]
     fn an_address_is_not_claimed_before_the_gate_has_opened_for_it() {
         let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
-        let mut gating = Gating::new(Some(Fake { broken: true, ..Fake::default() }));
+        let mut gating = GateControl::new(Some(Fake { broken: true, ..Fake::default() }));
         assert!(!gating.open(&www, &serving, at(0), &mut news));
         assert_eq!(told(&mut news), [true], "the core has to know, so that another node serves it");
 
@@ -365,7 +365,7 @@ mod tests {
     #[test]
     fn a_gate_that_never_opened_is_closed_without_waiting() {
         let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
-        let mut gating = Gating::new(Some(Fake { broken: true, ..Fake::default() }));
+        let mut gating = GateControl::new(Some(Fake { broken: true, ..Fake::default() }));
         gating.open(&www, &serving, at(0), &mut news);
         assert_eq!(gating.close(&www, &serving, at(10)), None);
         gating.forget_troubles(at(9_999), &mut news);
@@ -377,7 +377,7 @@ mod tests {
     #[test]
     fn a_gate_that_closed_against_our_will_is_told_once_until_it_is_open_again() {
         let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
-        let mut gating = Gating::new(Some(Fake::default()));
+        let mut gating = GateControl::new(Some(Fake::default()));
         assert!(gating.open(&www, &serving, at(0), &mut news));
         gating.door.as_mut().unwrap().broken = true;
         for (ms, expected) in [(100, vec![]), (200, vec![]), (350, vec![true]), (450, vec![])] {
@@ -396,7 +396,7 @@ mod tests {
     #[test]
     fn without_a_gate_only_endpoints_of_a_command_are_served() {
         let (www, mut serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
-        let mut gating = Gating::<Fake>::new(None);
+        let mut gating = GateControl::<Fake>::new(None);
         assert!(!gating.open(&www, &serving, at(0), &mut news));
         assert_eq!(told(&mut news), [true]);
         gating.close(&www, &serving, at(1));

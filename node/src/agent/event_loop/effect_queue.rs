@@ -16,17 +16,17 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// The worker's queue, and what found no room in it.
 #[derive(Debug)]
-pub(crate) struct Outbox {
+pub(crate) struct EffectQueue {
     queue: Sender<Effect>,
     waiting: VecDeque<Effect>,
 }
 
-impl Outbox {
+impl EffectQueue {
     pub(crate) const fn new(queue: Sender<Effect>) -> Self {
         Self { queue, waiting: VecDeque::new() }
     }
 
-    /// Whether [`Outbox::retry`] is wanted.
+    /// Whether [`EffectQueue::retry`] is wanted.
     pub(crate) fn waits(&self) -> bool {
         !self.waiting.is_empty()
     }
@@ -121,28 +121,28 @@ mod tests {
     #[test]
     fn a_full_queue_loses_no_decision_and_tells_of_each_lost_proposal() {
         let (sender, mut receiver) = channel(1);
-        let mut outbox = Outbox::new(sender);
-        assert_eq!(outbox.give(propose(1)), None);
-        assert_eq!(outbox.give(propose(2)), Some(2));
+        let mut effect_queue = EffectQueue::new(sender);
+        assert_eq!(effect_queue.give(propose(1)), None);
+        assert_eq!(effect_queue.give(propose(2)), Some(2));
         for _ in 0..1_000 {
             for effect in
                 [Effect::KeepMemories(Memories::default()), Effect::Join, Effect::Campaign { told: 0 }]
             {
-                assert_eq!(outbox.give(effect), None);
+                assert_eq!(effect_queue.give(effect), None);
             }
         }
-        assert_eq!(outbox.waiting.len(), 2);
-        assert_eq!(outbox.give(propose(3)), Some(3), "it must not overtake what waits");
+        assert_eq!(effect_queue.waiting.len(), 2);
+        assert_eq!(effect_queue.give(propose(3)), Some(3), "it must not overtake what waits");
 
         let mut arrived = Vec::new();
         while let Ok(effect) = receiver.try_recv() {
             arrived.push(effect);
-            outbox.retry();
+            effect_queue.retry();
         }
         assert!(
             matches!(arrived[..], [Effect::Propose { ticket: 1, .. }, Effect::KeepMemories(_), Effect::Join]),
             "{arrived:?}"
         );
-        assert!(!outbox.waits());
+        assert!(!effect_queue.waits());
     }
 }

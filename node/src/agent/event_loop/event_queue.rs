@@ -38,7 +38,7 @@ pub(crate) enum Work {
 
 /// The owner's queues.
 #[derive(Debug)]
-pub(crate) struct Inlets {
+pub(crate) struct EventQueue {
     clock: Arc<dyn Clock>,
     datagrams: mpsc::Receiver<Datagram>,
     events: mpsc::Receiver<Event>,
@@ -49,7 +49,7 @@ pub(crate) struct Inlets {
     queries_first: bool,
 }
 
-impl Inlets {
+impl EventQueue {
     pub(crate) const fn new(
         clock: Arc<dyn Clock>,
         datagrams: mpsc::Receiver<Datagram>,
@@ -85,8 +85,8 @@ impl Inlets {
     fn other_work(&mut self) -> Option<Work> {
         self.in_a_row = 0;
         self.queries_first = !self.queries_first;
-        let event = |inlets: &mut Self| inlets.events.try_recv().ok().map(Work::Event);
-        let query = |inlets: &mut Self| inlets.queries.try_recv().ok().map(Work::Query);
+        let event = |event_queue: &mut Self| event_queue.events.try_recv().ok().map(Work::Event);
+        let query = |event_queue: &mut Self| event_queue.queries.try_recv().ok().map(Work::Query);
         if self.queries_first {
             query(self).or_else(|| event(self))
         } else {
@@ -112,7 +112,8 @@ mod tests {
         let (datagrams, datagram_inlet) = mpsc::channel(4);
         let (events, event_inlet) = mpsc::channel(4);
         let (queries, query_inlet) = mpsc::channel(4);
-        let mut inlets = Inlets::new(Arc::new(MachineClock), datagram_inlet, event_inlet, query_inlet);
+        let mut event_queue =
+            EventQueue::new(Arc::new(MachineClock), datagram_inlet, event_inlet, query_inlet);
         let (reply, _answer) = oneshot::channel();
         events.try_send(Event::Stop).unwrap();
         events.try_send(Event::Reached).unwrap();
@@ -123,7 +124,7 @@ mod tests {
             let datagram =
                 Datagram { from: NodeId(2), bytes: Bytes::from_static(b"!"), at: MachineClock.now() };
             while datagrams.try_send(datagram.clone()).is_ok() {}
-            match inlets.next(Instant::NEVER, None).await {
+            match event_queue.next(Instant::NEVER, None).await {
                 Work::Event(Event::Datagram { .. }) => floods += 1,
                 Work::Event(event) => {
                     assert!(matches!(event, Event::Stop | Event::Reached), "{event:?}");

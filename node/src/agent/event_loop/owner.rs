@@ -19,14 +19,14 @@ use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::watch;
 
-use super::effect_queue::{self, Outbox};
-use super::event_queue::{Inlets, Work};
-use super::promise_log::Backing;
+use super::effect_queue::{self, EffectQueue};
+use super::event_queue::{EventQueue, Work};
+use super::promise_log::PromiseLog;
 use super::systemd::Systemd;
 use crate::agent::endpoint::addresses::gated;
 use crate::agent::endpoint::driver_queue::{Drive, DriverHandle};
-use crate::agent::endpoint::gate_control::{Door, Gating};
-use crate::agent::flood::dead_man_timer::Leave;
+use crate::agent::endpoint::gate_control::{Door, GateControl};
+use crate::agent::flood::dead_man_timer::DeadManTimer;
 use crate::agent::peers::carrier::Carrier;
 use crate::agent::records_file::RecordsFile;
 use crate::clock::Clock;
@@ -42,20 +42,20 @@ pub(crate) struct Owner<D> {
     pub(crate) me: NodeId,
     pub(crate) mesh: Mesh,
     pub(crate) records: RecordsFile,
-    pub(crate) gate: Gating<D>,
+    pub(crate) gate: GateControl<D>,
     pub(crate) driver: DriverHandle,
     pub(crate) carrier: Arc<dyn Carrier>,
     /// Whom this node backs, to tell it.
-    pub(crate) backing: Backing,
+    pub(crate) promise_log: PromiseLog,
     /// For what takes time.
-    pub(crate) worker: Outbox,
+    pub(crate) worker: EffectQueue,
     pub(crate) peers: Vec<NodeId>,
     /// The newest lease records, if they could not be written yet.
     pub(crate) unwritten: Option<Records>,
     /// Endpoints that wait for them.
     pub(crate) withheld: BTreeSet<Name>,
     /// For the lookout, which renews the licence.
-    pub(crate) leave: Leave,
+    pub(crate) leave: DeadManTimer,
     /// Who may talk to this node.
     pub(crate) directory: Directory,
     /// Who was cut off, for the firewall.
@@ -66,14 +66,14 @@ pub(crate) struct Owner<D> {
 
 impl<D: Door> Owner<D> {
     /// Runs until the agent was told to stop and has given back what it held.
-    pub(crate) async fn run(mut self, mut inlets: Inlets) {
+    pub(crate) async fn run(mut self, mut event_queue: EventQueue) {
         let mut effects = Vec::new();
         loop {
             // Whatever else happens: what waits does not wait for a quiet moment.
             self.worker.retry();
             self.systemd.turned(self.clock.now());
             let again = self.worker.waits().then_some(effect_queue::RETRY_AFTER);
-            let event = match inlets.next(self.mesh.deadline(), again).await {
+            let event = match event_queue.next(self.mesh.deadline(), again).await {
                 Work::Event(event) => event,
                 Work::Query(query) => {
                     let status = self.mesh.status(self.now(), VERSION);
@@ -177,7 +177,7 @@ impl<D: Door> Owner<D> {
             }
         }
         self.serve_withheld(&mut news);
-        self.backing.tell();
+        self.promise_log.tell();
         news
     }
 
@@ -198,7 +198,7 @@ impl<D: Door> Owner<D> {
         match self.records.write(&records) {
             Ok(()) => {
                 self.unwritten = None;
-                self.backing.follow(&records, self.clock.now());
+                self.promise_log.follow(&records, self.clock.now());
             }
             Err(error) => {
                 if self.unwritten.replace(records).is_none() {
@@ -248,7 +248,7 @@ impl<D: Door> Owner<D> {
         let at_ns = self.clock.now().as_ns();
         tracing::info!(%endpoint, address = %serving.spec.address, epoch = %serving.epoch, at_ns, "the gate opens");
         if self.gate.open(&endpoint, &serving, self.clock.now(), news) {
-            let silent_since = self.backing.silent_since(&endpoint);
+            let silent_since = self.promise_log.silent_since(&endpoint);
             self.driver.tell(Drive::Serve { endpoint, serving: Box::new(serving), silent_since });
         }
     }
@@ -257,7 +257,7 @@ impl<D: Door> Owner<D> {
         let Some(serving) = self.mesh.serving().get(endpoint) else { return };
         if self.gate.extend(endpoint, serving, until, self.clock.now(), news) {
             let serving = Box::new(serving.clone());
-            let silent_since = self.backing.silent_since(endpoint);
+            let silent_since = self.promise_log.silent_since(endpoint);
             self.driver.tell(Drive::Serve { endpoint: endpoint.clone(), serving, silent_since });
         }
         self.driver.extend(endpoint, until);

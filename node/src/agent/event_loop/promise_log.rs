@@ -14,7 +14,7 @@ use crate::log_events;
 
 /// Whom this node backs, by endpoint.
 #[derive(Debug, Default)]
-pub(crate) struct Backing(BTreeMap<Name, Backed>);
+pub(crate) struct PromiseLog(BTreeMap<Name, Backed>);
 
 #[derive(Debug)]
 struct Backed {
@@ -26,13 +26,13 @@ struct Backed {
     told: bool,
 }
 
-impl Backing {
+impl PromiseLog {
     /// With what was promised before this start, which is no news.
     pub(crate) fn resume(records: &Records, now: Instant) -> Self {
-        let mut backing = Self::default();
-        backing.follow(records, now);
-        backing.0.values_mut().for_each(|backed| backed.told = true);
-        backing
+        let mut promise_log = Self::default();
+        promise_log.follow(records, now);
+        promise_log.0.values_mut().for_each(|backed| backed.told = true);
+        promise_log
     }
 
     /// Takes note of promises that were just made or renewed.

@@ -13,25 +13,25 @@ use stead_proto::site::EndpointSpec;
 use stead_proto::state::State;
 use stead_proto::time::{Instant, Span};
 
-use super::syn_proxy::{Shielding, Wish};
+use super::syn_proxy::{SynProxyHandle, Wish};
 use crate::agent::endpoint::addresses::arrivals;
 use crate::flood::syn_limit::limiter::{Counters, Found, Guard, GuardError};
 use crate::flood::syn_limit::rules::Rung;
 use crate::log_events;
 
 /// The limit and the shield of one uplink.
-pub(crate) struct Containment {
+pub(crate) struct FloodControl {
     guard: Option<Guard>,
     shortfalls: Vec<String>,
     policy: GuardPolicy,
     counters: Counters,
     renewed_at: Instant,
-    shielding: Shielding,
+    syn_proxy: SynProxyHandle,
     wish: Wish,
     failed: bool,
 }
 
-impl Containment {
+impl FloodControl {
     pub(crate) fn open(uplink: &str, ifindex: Option<u32>, state: &State) -> Self {
         let policy = state.site.guard.clone();
         let (mut guard, shortfalls) =
@@ -50,7 +50,7 @@ impl Containment {
             policy,
             counters,
             renewed_at: Instant::ZERO,
-            shielding: Shielding::start(uplink),
+            syn_proxy: SynProxyHandle::start(uplink),
             wish: Wish { raised: false, endpoints: endpoints(state) },
             failed: false,
         }
@@ -67,7 +67,7 @@ impl Containment {
 
     /// Whether a SYN proxy stands, and the fullest accept queue of the endpoints' ports.
     pub(crate) fn inbound(&self) -> (bool, Option<QueueSeen>) {
-        let told = self.shielding.told();
+        let told = self.syn_proxy.told();
         (told.raised, told.fullest)
     }
 
@@ -158,7 +158,7 @@ impl Containment {
     /// Wants the shield up in front of the endpoints, or down.
     pub(crate) fn shield(&mut self, on: bool) {
         self.wish.raised = on;
-        self.shielding.wish(&self.wish);
+        self.syn_proxy.wish(&self.wish);
     }
 
     pub(crate) fn rungs(&self) -> Vec<RungSeen> {
@@ -171,14 +171,14 @@ impl Containment {
             remedy: stead_proto::roster::bounded_text(&self.shortfalls.join("; ")),
         };
         // It says nothing before it has looked for the first time.
-        let shield = Some(self.shielding.told().rung).filter(|rung| !rung.part.is_empty());
+        let shield = Some(self.syn_proxy.told().rung).filter(|rung| !rung.part.is_empty());
         std::iter::once(limit).chain(shield).collect()
     }
 
     /// What the agent's end leaves behind: the limit, on purpose.
     pub(crate) fn leave(self) {
         let (limits, per_second) = (self.limits(), self.policy.limit.per_second);
-        self.shielding.end();
+        self.syn_proxy.end();
         if limits {
             tracing::info!(
                 per_second,

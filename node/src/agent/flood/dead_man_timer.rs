@@ -13,12 +13,12 @@ const LEAVE: Span = Span::from_ms(2_000);
 
 /// Until when the licence may be renewed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Leave {
+pub(crate) struct DeadManTimer {
     until_ns: Arc<AtomicU64>,
     ended: Arc<AtomicBool>,
 }
 
-impl Leave {
+impl DeadManTimer {
     /// The core lives at `now`.
     pub(crate) fn give(&self, now: Instant) {
         self.until_ns.store(now.after(LEAVE).as_ns(), Ordering::Release);
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn a_leave_ends_two_seconds_after_the_last_sign_of_life() {
-        let leave = Leave::default();
+        let leave = DeadManTimer::default();
         assert!(!leave.lasts(Instant::ZERO));
         leave.give(Instant::ZERO);
         assert!(leave.clone().lasts(Instant::ZERO.after(Span::from_ms(1_999))));
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn who_was_cut_off_has_no_leave_any_more() {
-        let leave = Leave::default();
+        let leave = DeadManTimer::default();
         leave.give(Instant::ZERO);
         leave.clone().end();
         leave.give(Instant::ZERO);

@@ -5,7 +5,7 @@
 //! core is told twice a second, or at once when it matters, ends up in this node's reports.
 //!
 //! **Invariant.** The limit acts before anybody is told. The licence is renewed only while the core gives its
-//! [`Leave`], and only while the lookout does not throttle.
+//! [`DeadManTimer`], and only while the lookout does not throttle.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,9 +25,9 @@ use stead_proto::time::{Instant, Span};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::bans;
-use super::control::Containment;
-use super::dead_man_timer::Leave;
-use super::sensor_reader::Vigil;
+use super::control::FloodControl;
+use super::dead_man_timer::DeadManTimer;
+use super::sensor_reader::SensorReader;
 use crate::agent::records_file::RecordsFile;
 use crate::clock;
 use crate::flood::sensors::sockets;
@@ -56,7 +56,7 @@ pub(crate) struct Post {
     pub(crate) run_dir: PathBuf,
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) events: mpsc::Sender<Event>,
-    pub(crate) leave: Leave,
+    pub(crate) leave: DeadManTimer,
     /// How the lease gate stands, for whoever asks.
     pub(crate) gate_rung: RungSeen,
     pub(crate) rungs: watch::Sender<Vec<RungSeen>>,
@@ -117,8 +117,8 @@ pub(crate) fn start(post: Post) -> std::io::Result<(LookoutThread, impl Future<O
 
 struct Watch {
     post: Post,
-    vigil: Vigil,
-    containment: Containment,
+    sensor_reader: SensorReader,
+    control: FloodControl,
     lookout: Lookout,
     /// Where a flood's record outlives the agent; without it a restart begins a new record.
     kept: Option<RecordsFile>,
@@ -135,8 +135,8 @@ struct Watch {
 impl Watch {
     fn open(mut post: Post) -> Self {
         let state = post.states.borrow_and_update().clone();
-        let vigil = Vigil::open(&post.uplink, &post.instance, &state);
-        let containment = Containment::open(&post.uplink, post.ifindex, &state);
+        let sensor_reader = SensorReader::open(&post.uplink, &post.instance, &state);
+        let control = FloodControl::open(&post.uplink, post.ifindex, &state);
         let opened = RecordsFile::open::<Kept>(&post.run_dir.join("flood"));
         let (kept, found) = match opened {
             Ok((file, found)) => (Some(file), found),
@@ -145,15 +145,15 @@ impl Watch {
                 (None, None)
             }
         };
-        let throttled = containment.is_throttled();
-        let flood = found.filter(|_| throttled).map(|kept| kept.until_now(containment.counters()));
-        let resumed = Resumed { limited: containment.limits(), throttled, flood };
+        let throttled = control.is_throttled();
+        let flood = found.filter(|_| throttled).map(|kept| kept.until_now(control.counters()));
+        let resumed = Resumed { limited: control.limits(), throttled, flood };
         let lookout = Lookout::new(resumed);
         let [read_at, told_at, slow_at, rungs_at, gave_back_at] = [Instant::ZERO; 5];
         Self {
             post,
-            vigil,
-            containment,
+            sensor_reader,
+            control,
             lookout,
             kept,
             kept_last: None,
@@ -176,8 +176,8 @@ impl Watch {
             let pause = next.since(clock::now());
             std::thread::sleep(Duration::from_nanos(pause.as_ns()));
         }
-        self.vigil.leave();
-        self.containment.leave();
+        self.sensor_reader.leave();
+        self.control.leave();
     }
 
     fn tick(&mut self) {
@@ -189,8 +189,8 @@ impl Watch {
         self.read_at = at;
         if self.post.states.has_changed().unwrap_or(false) {
             let state = self.post.states.borrow_and_update().clone();
-            self.vigil.follow(&state);
-            self.containment.follow(&state);
+            self.sensor_reader.follow(&state);
+            self.control.follow(&state);
         }
         let slow = at.since(self.slow_at) >= SLOW_EVERY;
         let watched = self.watch(slow);
@@ -214,34 +214,34 @@ impl Watch {
             && self.search.is_none()
             && !self.urgent
             && self.lookout.is_calm()
-            && self.vigil.is_quiet()
+            && self.sensor_reader.is_quiet()
     }
 
     /// Renews the licence, or shuts this host in, as the core says.
     fn license(&mut self, at: Instant) {
         if self.post.leave.has_ended() {
-            self.containment.quarantine(true);
+            self.control.quarantine(true);
         } else if self.post.leave.lasts(at) {
             // Under another key than the one that was convicted, or nobody would have given leave.
-            self.containment.quarantine(false);
-            self.containment.renew(at);
+            self.control.quarantine(false);
+            self.control.renew(at);
         }
     }
 
     fn watch(&mut self, slow: bool) -> Watched {
-        let mut watched = self.vigil.watch(slow);
-        watched.cut = self.containment.cut();
-        if slow && let Some(text) = self.containment.verify() {
+        let mut watched = self.sensor_reader.watch(slow);
+        watched.cut = self.control.cut();
+        if slow && let Some(text) = self.control.verify() {
             watched.integrity = Some(stead_proto::detect::Integrity::Changed);
             watched.meddled.get_or_insert(text);
         }
-        (watched.shielded, watched.fullest) = self.containment.inbound();
+        (watched.shielded, watched.fullest) = self.control.inbound();
         watched
     }
 
     fn act(&mut self, orders: Orders) {
-        self.containment.throttle(orders.throttle);
-        self.containment.shield(orders.shield);
+        self.control.throttle(orders.throttle);
+        self.control.shield(orders.shield);
         if orders.search && self.search.is_none() {
             self.search = search();
         }
@@ -262,7 +262,7 @@ impl Watch {
             return;
         }
         if let (Some(file), Some(flood)) = (&mut self.kept, flood) {
-            let Counters { licensed, allowed, limited, dropped, refused } = self.containment.counters();
+            let Counters { licensed, allowed, limited, dropped, refused } = self.control.counters();
             let kept =
                 Kept { flood: flood.clone(), passed: licensed + allowed + limited, cut: dropped + refused };
             if let Err(error) = file.write(&kept) {
@@ -277,8 +277,8 @@ impl Watch {
         if at.since(self.rungs_at) >= RUNGS_EVERY {
             self.rungs_at = at;
             let mut rungs = vec![self.post.gate_rung.clone()];
-            rungs.extend(self.vigil.rungs());
-            rungs.extend(self.containment.rungs());
+            rungs.extend(self.sensor_reader.rungs());
+            rungs.extend(self.control.rungs());
             rungs.extend(bans::rung(&self.post.states.borrow(), self.post.me));
             self.post.rungs.send_replace(rungs);
         }

@@ -19,7 +19,7 @@ const MEMBERS_MAX: usize = 256;
 const QUIET_PACKETS: u64 = 150;
 
 /// The open sensors, and what they were when they were looked at last.
-pub(crate) struct Vigil {
+pub(crate) struct SensorReader {
     sensors: Sensors,
     missing: Vec<Missing>,
     forged: ForgedLimit,
@@ -35,7 +35,7 @@ struct Program {
     was: Option<(u64, u64, i64)>,
 }
 
-impl Vigil {
+impl SensorReader {
     pub(crate) fn open(uplink: &str, instance: &str, state: &State) -> Self {
         let forged = ForgedLimit::from(&state.site.guard);
         let (mut sensors, missing) = Sensors::open_limiting(uplink, Hook::Tcx, Some(forged.clone()));

@@ -39,21 +39,21 @@ pub(crate) struct Told {
 
 /// The thread, as the lookout sees it.
 #[derive(Debug)]
-pub(crate) struct Shielding {
+pub(crate) struct SynProxyHandle {
     wishes: Option<SyncSender<Wish>>,
     last: Wish,
     told: Arc<Mutex<Told>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Shielding {
+impl SynProxyHandle {
     pub(crate) fn start(uplink: &str) -> Self {
         let (wishes, orders) = sync_channel(1);
         let told = Arc::new(Mutex::new(Told::default()));
         let (uplink, teller) = (uplink.to_owned(), told.clone());
         let spawned = std::thread::Builder::new()
             .name("stead-shield".into())
-            .spawn(move || Guardsman::open(&uplink, teller).run(&orders));
+            .spawn(move || SynProxyThread::open(&uplink, teller).run(&orders));
         let thread = spawned
             .inspect_err(|error| tracing::error!(%error, "cannot start the protection against SYN floods"))
             .ok();
@@ -83,7 +83,7 @@ impl Shielding {
     }
 }
 
-struct Guardsman {
+struct SynProxyThread {
     shield: Shield,
     notices: Vec<Notice>,
     wish: Wish,
@@ -91,7 +91,7 @@ struct Guardsman {
     told: Arc<Mutex<Told>>,
 }
 
-impl Guardsman {
+impl SynProxyThread {
     fn open(uplink: &str, told: Arc<Mutex<Told>>) -> Self {
         let (shield, notices) = Shield::open(uplink);
         for notice in &notices {

@@ -36,7 +36,7 @@ const CALL_EVERY: Duration = Duration::from_secs(30);
 const CALLS_MAX: usize = 16;
 
 /// The one who tells.
-pub(crate) struct Herald {
+pub(crate) struct RecoveryNotifier {
     pub(crate) me: NodeId,
     pub(crate) cluster: ClusterId,
     pub(crate) identity: Identity,
@@ -45,14 +45,14 @@ pub(crate) struct Herald {
     pub(crate) consensus: Arc<Consensus>,
 }
 
-impl Herald {
+impl RecoveryNotifier {
     /// Runs until the agent ends. `knocks` are where somebody asked to be let in with a key that is not accepted.
     pub(crate) async fn run(self, knocks: mpsc::Receiver<SocketAddr>) {
-        let herald = Arc::new(self);
+        let notifier = Arc::new(self);
         tokio::select! {
-            () = herald.tell_survivors() => {}
-            () = herald.look_for_lost() => {}
-            () = answer_knocks(&herald, knocks) => {}
+            () = notifier.tell_survivors() => {}
+            () = notifier.look_for_lost() => {}
+            () = answer_knocks(&notifier, knocks) => {}
         }
     }
 
@@ -137,7 +137,7 @@ impl Herald {
 }
 
 /// Calls each back at once: those who come back together would else be a majority before the last one is told.
-async fn answer_knocks(herald: &Arc<Herald>, mut knocks: mpsc::Receiver<SocketAddr>) {
+async fn answer_knocks(notifier: &Arc<RecoveryNotifier>, mut knocks: mpsc::Receiver<SocketAddr>) {
     let (mut calls, mut called) = (JoinSet::new(), Called::default());
     loop {
         tokio::select! {
@@ -148,9 +148,9 @@ async fn answer_knocks(herald: &Arc<Herald>, mut knocks: mpsc::Receiver<SocketAd
                 None => return,
                 // One that finds no room knocks again.
                 Some(at) if called.begin(at) => {
-                    let herald = herald.clone();
+                    let notifier = notifier.clone();
                     calls.spawn(async move {
-                        herald.call(Some(at)).await;
+                        notifier.call(Some(at)).await;
                         at
                     });
                 }

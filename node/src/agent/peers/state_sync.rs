@@ -20,7 +20,7 @@ use super::carrier::Carrier;
 use super::leadership::Leadership;
 use crate::agent::Reload;
 use crate::agent::events::{state_event, tell_unwell};
-use crate::agent::stored::overrides::Outlook;
+use crate::agent::stored::overrides::Overrides;
 use crate::clock::Clock;
 use crate::consensus::{Consensus, Disk, Role, Status};
 use crate::log_events;
@@ -70,7 +70,7 @@ impl Prober for Services {
 /// Follows the state: directory, hints, services; then tells the core.
 pub(crate) async fn state(
     me: NodeId,
-    outlook: Outlook,
+    overrides: Overrides,
     mut states: watch::Receiver<Arc<State>>,
     directory: Directory,
     hints: watch::Sender<Arc<State>>,
@@ -78,7 +78,7 @@ pub(crate) async fn state(
     events: mpsc::Sender<Event>,
 ) {
     loop {
-        let state = outlook.view(states.borrow_and_update().clone());
+        let state = overrides.view(states.borrow_and_update().clone());
         directory.replace(accepted_keys(&state));
         hints.send_replace(state.clone());
         let probed = state.members.get(&me).is_some_and(|m| m.role != MemberRole::Witness);

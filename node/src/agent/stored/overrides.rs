@@ -13,14 +13,14 @@ use stead_proto::state::State;
 
 /// Nothing, for most nodes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Outlook {
+pub(crate) struct Overrides {
     /// Who belonged to the mesh when this node was admitted.
     pub(crate) seed: Option<Seed>,
     /// The recovery after which it follows the heir.
     pub(crate) recovery: Option<Recovery>,
 }
 
-impl Outlook {
+impl Overrides {
     /// The state to go by.
     pub(crate) fn view(&self, state: Arc<State>) -> Arc<State> {
         let state = match &self.seed {

@@ -11,7 +11,7 @@ use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 use stead_proto::state::State;
 use tokio::sync::watch;
 
-use super::overrides::Outlook;
+use super::overrides::Overrides;
 use crate::consensus::{Electors, Replica, Wanted};
 
 /// The one writer of the state.
@@ -102,12 +102,12 @@ impl Replica for StateReplica {
 #[derive(Debug)]
 pub(crate) struct StateElectors {
     pub(crate) states: watch::Receiver<Arc<State>>,
-    pub(crate) outlook: Outlook,
+    pub(crate) overrides: Overrides,
 }
 
 impl Electors for StateElectors {
     fn keys(&self) -> BTreeMap<NodeId, PublicKey> {
-        self.outlook
+        self.overrides
             .view(self.states.borrow().clone())
             .members
             .values()
@@ -116,14 +116,14 @@ impl Electors for StateElectors {
     }
 
     fn voters(&self) -> BTreeSet<NodeId> {
-        self.outlook.view(self.states.borrow().clone()).config.voters.clone()
+        self.overrides.view(self.states.borrow().clone()).config.voters.clone()
     }
 
     fn is_to_vote(&self, node: NodeId) -> bool {
-        self.outlook.view(self.states.borrow().clone()).wants_vote(node)
+        self.overrides.view(self.states.borrow().clone()).wants_vote(node)
     }
 
     fn decreed(&self) -> Option<BTreeSet<NodeId>> {
-        self.outlook.decreed(&self.states.borrow())
+        self.overrides.decreed(&self.states.borrow())
     }
 }

@@ -12,13 +12,13 @@ pub(crate) const TIMES: u32 = 3;
 const COUNTS_FOR: Span = Span::from_ms(30_000);
 /// When to look, and how often in a row it looked wrong.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Rhythm {
+pub(crate) struct CheckTimer {
     pub(crate) due: Instant,
     pub(crate) seen: Instant,
     pub(crate) wrong: u32,
 }
 
-impl Rhythm {
+impl CheckTimer {
     /// Whether this is the look with which it begins to count.
     pub(crate) fn saw(&mut self, now: Instant, wrong: bool, every: Span) -> bool {
         self.wrong = if wrong { self.wrong.saturating_add(1) } else { 0 };

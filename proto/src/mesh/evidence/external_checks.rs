@@ -14,8 +14,8 @@
 //!
 //! **Invariant.** At most one look at a thing is under way, and nothing is looked at more often than every two seconds.
 
-use super::check_timer::{CONFIRM_EVERY, Rhythm};
-use super::public_ports::Fronts;
+use super::check_timer::{CONFIRM_EVERY, CheckTimer};
+use super::public_ports::PublicPorts;
 use crate::id::NodeId;
 use crate::isolation::{Ground, Probe};
 use crate::limits::PATIENCE;
@@ -40,12 +40,12 @@ const FIRST_AFTER: Span = Span::from_ms(2_000);
 #[derive(Debug, Default)]
 pub(crate) struct Outside {
     hosts: BTreeMap<NodeId, Host>,
-    pub(crate) fronts: Fronts,
+    pub(crate) public_ports: PublicPorts,
 }
 
 #[derive(Debug)]
 struct Host {
-    rhythm: Rhythm,
+    timer: CheckTimer,
     shown: Option<(Instant, Ssh)>,
     /// When it was looked at last, and where a key was shown.
     looked: Option<(Instant, Option<IpAddr>)>,
@@ -61,7 +61,7 @@ impl Outside {
         let turns = u64::try_from(self.hosts.len()).unwrap_or(u64::MAX).saturating_add(TURNS_REPORTED);
         let says = match shown {
             Ssh::Key(_) => now.since(at) < SSH_EVERY.times(turns),
-            Ssh::Closed => host.rhythm.counts(now),
+            Ssh::Closed => host.timer.counts(now),
         };
         says.then_some(shown)
     }
@@ -73,26 +73,26 @@ impl Outside {
     }
 
     pub(crate) fn deadline(&self) -> Instant {
-        let hosts = self.hosts.values().map(|host| host.rhythm.due);
-        hosts.chain([self.fronts.deadline()]).min().unwrap_or(Instant::NEVER)
+        let hosts = self.hosts.values().map(|host| host.timer.due);
+        hosts.chain([self.public_ports.deadline()]).min().unwrap_or(Instant::NEVER)
     }
 
     /// Somebody accuses somebody: look at everybody at once.
     pub(crate) fn hurry(&mut self, now: Instant) {
-        self.hosts.values_mut().for_each(|host| host.rhythm.hurry(now));
-        self.fronts.hurry(now);
+        self.hosts.values_mut().for_each(|host| host.timer.hurry(now));
+        self.public_ports.hurry(now);
     }
 
     /// A node has moved: what shows its host key is where it is now.
     pub(crate) fn look_soon(&mut self, now: Instant, node: NodeId) {
         if let Some(host) = self.hosts.get_mut(&node) {
-            host.rhythm.hurry(now);
+            host.timer.hurry(now);
         }
     }
 
     /// Whether anything is wrong that may have to be said again.
     pub(crate) fn finds_anything(&self, now: Instant) -> bool {
-        self.hosts.values().any(|host| host.rhythm.counts(now)) || self.fronts.finds_anything(now)
+        self.hosts.values().any(|host| host.timer.counts(now)) || self.public_ports.finds_anything(now)
     }
 }
 
@@ -102,16 +102,16 @@ impl Mesh {
         let ssh_port = self.state.site.watch.ssh_port;
         let findable = |node: &NodeId| !self.homes(*node, ssh_port).is_empty();
         let hosts: Vec<NodeId> = self.peers().filter(|_| ssh_port != 0).filter(findable).collect();
-        let first = Rhythm { due: now.max(self.started.after(FIRST_AFTER)), ..Rhythm::default() };
+        let first = CheckTimer { due: now.max(self.started.after(FIRST_AFTER)), ..CheckTimer::default() };
         self.outside.hosts.retain(|node, _| hosts.contains(node));
         for node in hosts {
             let due = first.due.after(self.turn(node));
-            let rhythm = Rhythm { due, ..first };
+            let timer = CheckTimer { due, ..first };
             // Nobody was heard yet.
-            let new = Host { rhythm, shown: None, looked: None, was_silent: true };
+            let new = Host { timer, shown: None, looked: None, was_silent: true };
             self.outside.hosts.entry(node).or_insert(new);
         }
-        self.outside.fronts.follow(&self.state.site, first);
+        self.outside.public_ports.follow(&self.state.site, first);
     }
 
     /// How much later than the first of the others this node looks at a server.
@@ -169,8 +169,8 @@ impl Mesh {
         for (node, host) in &mut self.outside.hosts {
             let (is_silent, is_doubted) = states.get(node).copied().unwrap_or_default();
             let is_old = host.looked.is_none_or(|(at, _)| now.since(at) >= CONFIRM_EVERY);
-            if is_old && ((is_silent && !host.was_silent) || (is_doubted && host.rhythm.wrong == 0)) {
-                host.rhythm.hurry(now);
+            if is_old && ((is_silent && !host.was_silent) || (is_doubted && host.timer.wrong == 0)) {
+                host.timer.hurry(now);
             }
             host.was_silent = is_silent;
         }
@@ -181,13 +181,13 @@ impl Mesh {
         if now < self.outside.deadline() {
             return;
         }
-        let due = self.outside.hosts.iter().filter(|(_, host)| host.rhythm.due <= now);
-        let due: Vec<(NodeId, bool)> = due.map(|(node, host)| (*node, host.rhythm.wrong > 0)).collect();
+        let due = self.outside.hosts.iter().filter(|(_, host)| host.timer.due <= now);
+        let due: Vec<(NodeId, bool)> = due.map(|(node, host)| (*node, host.timer.wrong > 0)).collect();
         let (ssh_port, every) = (self.state.site.watch.ssh_port, self.ssh_every());
         for (node, is_doubtful) in due {
             let wait = if is_doubtful { None } else { self.others_looked(now, node) };
             let Some(host) = self.outside.hosts.get_mut(&node) else { continue };
-            host.rhythm.due = now.after(wait.unwrap_or(every));
+            host.timer.due = now.after(wait.unwrap_or(every));
             if wait.is_none() {
                 let (at, known) = (self.homes(node, ssh_port), self.state.host_keys.get(&node).copied());
                 out.push(Effect::Look(Look::Ssh { node, at, known }));
@@ -231,10 +231,10 @@ impl Mesh {
         };
         let first = host.shown.is_none_or(|(_, before)| before != shown);
         if first {
-            host.rhythm.wrong = 0;
+            host.timer.wrong = 0;
         }
         host.shown = Some((now, shown));
-        let counts = host.rhythm.saw(now, wrong, every);
+        let counts = host.timer.saw(now, wrong, every);
         if first || counts {
             self.reporter.hurry();
         }
@@ -245,7 +245,7 @@ impl Mesh {
     /// closes one, and the incident tells him (`planner/host_keys.rs`).
     pub(crate) fn sights(&self, now: Instant, node: NodeId) -> Vec<Ground> {
         let mut grounds = Vec::new();
-        let host = self.outside.hosts.get(&node).filter(|host| host.rhythm.counts(now));
+        let host = self.outside.hosts.get(&node).filter(|host| host.timer.counts(now));
         if host.is_some_and(|host| matches!(host.shown, Some((_, Ssh::Key(_))))) {
             grounds.push(Ground::Probed(Probe::HostKey));
         }

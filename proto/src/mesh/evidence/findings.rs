@@ -12,9 +12,9 @@
 //! Deliberately absent: how the tribunal weighs them.
 
 use super::equivocation::Chains;
-use super::idle_holder::Withholding;
-use super::missing_reports::Silence;
-use super::self_reports::{Confessions, confesses};
+use super::idle_holder::IdleHolders;
+use super::missing_reports::MissingReports;
+use super::self_reports::{SelfReports, confesses};
 use crate::codec;
 use crate::id::NodeId;
 use crate::isolation::Ground;
@@ -29,10 +29,10 @@ use core::net::IpAddr;
 /// Everything that this node has seen of others that may speak against them.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    pub(crate) confessions: Confessions,
+    pub(crate) self_reports: SelfReports,
     pub(crate) chains: Chains,
-    pub(crate) silence: Silence,
-    pub(crate) withholding: Withholding,
+    pub(crate) missing_reports: MissingReports,
+    pub(crate) idle_holders: IdleHolders,
 }
 
 impl Findings {
@@ -45,21 +45,21 @@ impl Findings {
         at: Option<IpAddr>,
         signed: &Signed<Report>,
     ) -> bool {
-        self.silence.reports(now, report.from);
-        self.confessions.note(now, report, at, signed)
+        self.missing_reports.reports(now, report.from);
+        self.self_reports.note(now, report, at, signed)
     }
 
     /// What a conviction of this node would rest on, as signed reports of its own.
     pub(crate) fn evidence(&self, node: NodeId) -> Vec<Signed<Report>> {
         let both = self.chains.proof(node).into_iter().flatten();
-        self.confessions.sworn(node).into_iter().chain(both).cloned().collect()
+        self.self_reports.sworn(node).into_iter().chain(both).cloned().collect()
     }
 
     pub(crate) fn retain(&mut self, belongs: impl Fn(NodeId) -> bool + Copy) {
-        self.confessions.retain(belongs);
+        self.self_reports.retain(belongs);
         self.chains.retain(belongs);
-        self.silence.retain(belongs);
-        self.withholding.retain(belongs);
+        self.missing_reports.retain(belongs);
+        self.idle_holders.retain(belongs);
     }
 }
 
@@ -68,16 +68,16 @@ impl Mesh {
     /// confess at once, this one perhaps among them, it is rather what they look with that is wrong: that is known
     /// before the first of them has confessed for long.
     pub(crate) fn findings(&self, now: Instant) -> Vec<(NodeId, Vec<Ground>)> {
-        let bad = self.findings.confessions.count(now) + usize::from(confesses(&self.traffic));
+        let bad = self.findings.self_reports.count(now) + usize::from(confesses(&self.traffic));
         let many = bad >= 2 && 2 * bad >= self.state.electorate().voters.len();
         let grounds = |peer| {
             let mut grounds = match many {
                 true => Vec::new(),
-                false => self.findings.confessions.grounds(now, &self.state, peer),
+                false => self.findings.self_reports.grounds(now, &self.state, peer),
             };
             grounds.extend(self.findings.chains.ground(peer));
-            grounds.extend(self.findings.silence.is_silent(now, peer).then_some(Ground::Silence));
-            grounds.extend(self.findings.withholding.withholds(now, peer).then_some(Ground::Withholding));
+            grounds.extend(self.findings.missing_reports.is_silent(now, peer).then_some(Ground::Silence));
+            grounds.extend(self.findings.idle_holders.withholds(now, peer).then_some(Ground::Withholding));
             grounds.extend(self.flood_of(peer));
             grounds.extend(self.sights(now, peer));
             grounds
@@ -94,12 +94,12 @@ impl Mesh {
 
     /// Whether there is anything to look at again soon.
     pub(crate) fn finds_anything(&self, now: Instant) -> bool {
-        self.findings.confessions.count(now) > 0
+        self.findings.self_reports.count(now) > 0
             || self.traffic.inbound.member.is_some()
             || self.outside.finds_anything(now)
             || self.peers().any(|peer| {
-                self.findings.silence.is_silent(now, peer)
-                    || self.findings.withholding.withholds(now, peer)
+                self.findings.missing_reports.is_silent(now, peer)
+                    || self.findings.idle_holders.withholds(now, peer)
                     || self.findings.chains.proof(peer).is_some()
             })
     }

@@ -35,7 +35,7 @@ const PAUSE_MAX: Span = Span::from_ms(10_000);
 
 /// Who keeps which endpoint, and for whom this node renews none, until when.
 #[derive(Debug, Default)]
-pub(crate) struct Withholding {
+pub(crate) struct IdleHolders {
     kept: BTreeMap<Name, Kept>,
     refused: BTreeMap<Name, (NodeId, Instant)>,
 }
@@ -54,7 +54,7 @@ impl Kept {
     }
 }
 
-impl Withholding {
+impl IdleHolders {
     /// A report of `by` came: whether it keeps an endpoint from others, and then for how long it may.
     fn note(&mut self, now: Instant, endpoint: &Name, by: NodeId, kept: Option<Span>) {
         let before = self.kept.get(endpoint).copied().filter(|before| before.by == by);
@@ -97,14 +97,14 @@ impl Mesh {
             let promise = promise.filter(|promise: &&Promise| promise.to == by && promise.runs(now));
             let keeps = !self.holds_and_serves(name, spec, by) && self.another_is_ready(now, name, by);
             let kept = promise.filter(|_| keeps).map(|_| self.may_take(spec));
-            self.findings.withholding.note(now, name, by, kept);
+            self.findings.idle_holders.note(now, name, by, kept);
         }
     }
 
     /// Whether this node leaves an endpoint to others than the one that asks for it.
     pub(crate) fn refuses_lease(&mut self, now: Instant, endpoint: &Name, from: NodeId) -> bool {
         self.has_to_yield(now, endpoint, from)
-            || (self.findings.withholding.refuses(now, endpoint, from)
+            || (self.findings.idle_holders.refuses(now, endpoint, from)
                 && self.another_is_ready(now, endpoint, from))
     }
 

@@ -15,7 +15,7 @@ const SILENT_AFTER: Span = Span::from_ms(5_000);
 
 /// Who talks, and who reports.
 #[derive(Debug, Default)]
-pub(crate) struct Silence(BTreeMap<NodeId, Talk>);
+pub(crate) struct MissingReports(BTreeMap<NodeId, Talk>);
 
 #[derive(Clone, Copy, Debug)]
 struct Talk {
@@ -24,7 +24,7 @@ struct Talk {
     reported: Instant,
 }
 
-impl Silence {
+impl MissingReports {
     /// It said something that no node says that does not report.
     pub(crate) fn talks(&mut self, now: Instant, node: NodeId) {
         let talk = self.0.entry(node).or_insert(Talk { last: now, reported: now });

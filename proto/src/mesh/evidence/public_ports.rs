@@ -13,7 +13,7 @@
 //! wrong with the next holder as well is no holder's fault. So an address that answers nobody counts, too, while its holder's
 //! agent is heard: a flood or a broken way has it moved once, and a hostile holder could else keep it for ever.
 
-use super::check_timer::{Rhythm, TIMES};
+use super::check_timer::{CheckTimer, TIMES};
 use crate::id::{Name, NodeId};
 use crate::inventory::serves;
 use crate::isolation::Probe;
@@ -46,11 +46,11 @@ pub(crate) type Port = (Name, u16);
 
 /// What was seen at each port.
 #[derive(Debug, Default)]
-pub(crate) struct Fronts(BTreeMap<Port, Seen>);
+pub(crate) struct PublicPorts(BTreeMap<Port, Seen>);
 
 #[derive(Debug)]
 struct Seen {
-    rhythm: Rhythm,
+    timer: CheckTimer,
     at: SocketAddr,
     question: Question,
     /// By whom, under which epoch, it was shown.
@@ -65,9 +65,9 @@ struct Seen {
     right_elsewhere: Option<Instant>,
 }
 
-impl Fronts {
+impl PublicPorts {
     /// Keeps what is still asked, and forgets the answers to everything else.
-    pub(crate) fn follow(&mut self, site: &Site, first: Rhythm) {
+    pub(crate) fn follow(&mut self, site: &Site, first: CheckTimer) {
         let mut before = core::mem::take(&mut self.0);
         for (name, spec) in &site.endpoints {
             for port in &spec.ports {
@@ -75,7 +75,7 @@ impl Fronts {
                 let place = (name.clone(), *port);
                 let kept = before.remove(&place).filter(|seen| seen.at == at && seen.question == question);
                 let new = || Seen {
-                    rhythm: first,
+                    timer: first,
                     at,
                     question,
                     by: None,
@@ -91,11 +91,11 @@ impl Fronts {
     }
 
     pub(crate) fn deadline(&self) -> Instant {
-        self.0.values().map(|seen| seen.rhythm.due).min().unwrap_or(Instant::NEVER)
+        self.0.values().map(|seen| seen.timer.due).min().unwrap_or(Instant::NEVER)
     }
 
     pub(crate) fn hurry(&mut self, now: Instant) {
-        self.0.values_mut().for_each(|seen| seen.rhythm.hurry(now));
+        self.0.values_mut().for_each(|seen| seen.timer.hurry(now));
     }
 
     pub(crate) fn finds_anything(&self, now: Instant) -> bool {
@@ -107,7 +107,7 @@ impl Seen {
     /// Whether what is wrong is so here alone.
     fn counts(&self, now: Instant) -> bool {
         let differs = self.right_elsewhere.is_some_and(|at| now.since(at) < RIGHT_FOR);
-        differs && self.rhythm.counts(now)
+        differs && self.timer.counts(now)
     }
 }
 
@@ -130,10 +130,10 @@ fn question(site: &Site, spec: &EndpointSpec, port: u16) -> Question {
 impl Mesh {
     /// Looks at every port that is due and that somebody holds, and elsewhere at what is wrong.
     pub(crate) fn look_at_fronts(&mut self, now: Instant) -> Vec<Look> {
-        let fronts = self.outside.fronts.0.iter_mut();
-        let due = fronts.filter_map(|(place, seen)| {
-            let due = seen.rhythm.take(now, EVERY);
-            due.then(|| (place.0.clone(), seen.at, seen.question.clone(), seen.rhythm.wrong > 0))
+        let public_ports = self.outside.public_ports.0.iter_mut();
+        let due = public_ports.filter_map(|(place, seen)| {
+            let due = seen.timer.take(now, EVERY);
+            due.then(|| (place.0.clone(), seen.at, seen.question.clone(), seen.timer.wrong > 0))
         });
         let due: Vec<_> = due.collect();
         let mut looks = Vec::new();
@@ -182,7 +182,8 @@ impl Mesh {
 
     /// What another server shows at the same port.
     pub(crate) fn saw_peer(&mut self, now: Instant, place: &Port, shown: &Front) {
-        if let Some(seen) = self.outside.fronts.0.get_mut(place).filter(|_| *shown == Front::AsExpected) {
+        if let Some(seen) = self.outside.public_ports.0.get_mut(place).filter(|_| *shown == Front::AsExpected)
+        {
             seen.right_elsewhere = Some(now);
         }
     }
@@ -197,12 +198,12 @@ impl Mesh {
     ) -> bool {
         let calls_it_healthy = self.serves_healthily(&place.0, holder);
         let hears = self.hears(now, holder.0);
-        let Some(seen) = self.outside.fronts.0.get_mut(&place) else { return false };
+        let Some(seen) = self.outside.public_ports.0.get_mut(&place) else { return false };
         let right = *shown == Front::AsExpected;
         seen.known |= right;
         if seen.by != Some(holder) {
-            seen.known &= seen.rhythm.wrong < TIMES || right;
-            (seen.rhythm.wrong, seen.since) = (0, None);
+            seen.known &= seen.timer.wrong < TIMES || right;
+            (seen.timer.wrong, seen.since) = (0, None);
         }
         let wrong = match (shown, &seen.question) {
             (Front::Other(_), Question::Certificate { .. }) => Some(Probe::Certificate),
@@ -222,7 +223,7 @@ impl Mesh {
                 Front::AsExpected | Front::Nothing => "no answer".into(),
             };
         }
-        seen.rhythm.saw(now, wrong.is_some(), EVERY)
+        seen.timer.saw(now, wrong.is_some(), EVERY)
     }
 
     /// What is wrong at the ports that a node serves, each kind once.
@@ -235,15 +236,15 @@ impl Mesh {
                 && by.is_some_and(|by| self.serves_healthily(name, by))
         };
         let wrong: BTreeSet<Probe> =
-            self.outside.fronts.0.iter().filter(shows_wrong).map(|(_, seen)| seen.wrong).collect();
+            self.outside.public_ports.0.iter().filter(shows_wrong).map(|(_, seen)| seen.wrong).collect();
         wrong.into_iter()
     }
 
     /// What visitors met at the ports of a node that is charged with it.
     pub(crate) fn shown_wrong(&self, node: NodeId) -> impl Iterator<Item = Remark> {
-        let fronts = self.outside.fronts.0.iter();
+        let public_ports = self.outside.public_ports.0.iter();
         let of_node = move |seen: &Seen| seen.by.is_some_and(|(holder, _)| holder == node);
-        let wrong = fronts.filter(move |(_, seen)| seen.rhythm.wrong >= TIMES && of_node(seen));
+        let wrong = public_ports.filter(move |(_, seen)| seen.timer.wrong >= TIMES && of_node(seen));
         wrong.map(|((endpoint, port), seen)| {
             let (endpoint, shown) = (endpoint.clone(), seen.shown.clone());
             Remark::ShownWrong { endpoint, port: *port, shown }

@@ -22,7 +22,7 @@ const LASTS: Span = Span::from_ms(10_000);
 
 /// What others have confessed to this node.
 #[derive(Debug, Default)]
-pub(crate) struct Confessions(BTreeMap<NodeId, Confession>);
+pub(crate) struct SelfReports(BTreeMap<NodeId, Confession>);
 
 #[derive(Debug)]
 struct Confession {
@@ -34,7 +34,7 @@ struct Confession {
     at: Option<IpAddr>,
 }
 
-impl Confessions {
+impl SelfReports {
     /// A report that was verified, and where its session was opened from; whether there is a ground now that was not
     /// there before.
     pub(crate) fn note(

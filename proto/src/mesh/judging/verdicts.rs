@@ -98,7 +98,7 @@ impl Mesh {
         let before = core::mem::replace(&mut self.judging.demoted, demoted);
         let yielded = self.state.site.endpoints.keys().filter(|name| self.has_to_yield(now, name, self.me));
         let yielded: BTreeSet<Name> = yielded.cloned().collect();
-        self.neglect.refuse(now, self.led_by(now), &self.judging.demoted);
+        self.stalled_leaders.refuse(now, self.led_by(now), &self.judging.demoted);
         if before != self.judging.demoted {
             if self.raft.leader.is_some_and(|leader| self.judging.demoted.contains(&leader)) {
                 Mark::DemotedLeader.hit();

@@ -24,14 +24,14 @@ const AGAIN: Span = Span::from_ms(600_000);
 
 /// Whether this node gives way.
 #[derive(Debug, Default)]
-pub(crate) struct GivingWay {
+pub(crate) struct LeaderTransfer {
     /// Since when it leads and somebody else hears more.
     since: Option<Instant>,
     /// When it gave way last.
     gave: Option<Instant>,
 }
 
-impl GivingWay {
+impl LeaderTransfer {
     /// Whether it may not lead at `now`.
     pub(crate) fn is_aside(&self, now: Instant) -> bool {
         self.gave.is_some_and(|gave| now.since(gave) < ASIDE)
@@ -42,13 +42,14 @@ impl Mesh {
     /// Gives way, if it is time to.
     pub(crate) fn give_way(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !self.raft.leading || !self.is_outheard(now) {
-            self.giving_way.since = None;
+            self.leader_transfer.since = None;
             return;
         }
-        let since = *self.giving_way.since.get_or_insert(now);
-        if now.since(since) >= LASTS && self.giving_way.gave.is_none_or(|gave| now.since(gave) >= AGAIN) {
+        let since = *self.leader_transfer.since.get_or_insert(now);
+        if now.since(since) >= LASTS && self.leader_transfer.gave.is_none_or(|gave| now.since(gave) >= AGAIN)
+        {
             Mark::GaveWay.hit();
-            self.giving_way = GivingWay { since: None, gave: Some(now) };
+            self.leader_transfer = LeaderTransfer { since: None, gave: Some(now) };
             self.tell_forsaken(now, out);
         }
     }

@@ -59,7 +59,7 @@ struct Forsaken {
 
 /// What this node waits for, and whom it has stopped waiting for.
 #[derive(Debug, Default)]
-pub(crate) struct Neglect {
+pub(crate) struct StalledLeaders {
     /// Since when each of them waits, under this leader.
     waits: BTreeMap<Wait, Instant>,
     /// Orders, and when each was first heard of.
@@ -74,7 +74,7 @@ pub(crate) struct Neglect {
     told: BTreeSet<NodeId>,
 }
 
-impl Neglect {
+impl StalledLeaders {
     /// Whether nothing is taken from this node as a leader.
     pub(crate) fn forsakes(&self, now: Instant, node: NodeId) -> bool {
         self.forsaken.get(&node).is_some_and(|forsaken| now < forsaken.until)
@@ -175,9 +175,12 @@ impl Mesh {
     /// while its disk takes no writes.
     pub(crate) fn leads_nobody(&self, now: Instant, node: NodeId) -> bool {
         let stores_nothing = || self.unwell.iter().any(|it| it.stores_nothing());
-        let gives_way = node == self.me && (self.giving_way.is_aside(now) || stores_nothing());
+        let gives_way = node == self.me && (self.leader_transfer.is_aside(now) || stores_nothing());
         let is_out = self.judging.outcasts().contains(&node);
-        is_out || gives_way || self.neglect.refuses(now, node) || self.neglect.forsakes(now, node)
+        is_out
+            || gives_way
+            || self.stalled_leaders.refuses(now, node)
+            || self.stalled_leaders.forsakes(now, node)
     }
 
     /// Who leads and is heard. Consensus names the last leader until this node votes for somebody else, also when that one is long gone.
@@ -194,18 +197,18 @@ impl Mesh {
         let isolations: Vec<NodeId> = self.unrecorded_isolations().map(|(node, _)| node).collect();
         let leader = self.raft.leader.filter(|leader| *leader != self.me);
         let led_by = self.led_by(now.at);
-        self.neglect.forgive_in_vain(now.at, led_by);
-        self.neglect.refuse(now.at, led_by, self.judging.demoted());
-        self.neglect.look(now.at, leader, &self.state, &isolations);
+        self.stalled_leaders.forgive_in_vain(now.at, led_by);
+        self.stalled_leaders.refuse(now.at, led_by, self.judging.demoted());
+        self.stalled_leaders.look(now.at, leader, &self.state, &isolations);
         let endless = self.replanning.is_endless(now.at).then_some(Wait::Plan);
-        if let (Some(leader), Some(why)) = (leader, self.neglect.overdue(now.at).or(endless))
-            && !self.neglect.forsakes(now.at, leader)
+        if let (Some(leader), Some(why)) = (leader, self.stalled_leaders.overdue(now.at).or(endless))
+            && !self.stalled_leaders.forsakes(now.at, leader)
             && self.is_well(now.at)
             && !self.lags()
             && self.is_replaceable(now.at, leader)
         {
             let most = self.state.config.voters.len().saturating_sub(1) / 2;
-            self.neglect.forsake(now.at, leader, why, most);
+            self.stalled_leaders.forsake(now.at, leader, why, most);
             self.election.forsake_leader(now.at);
         }
         self.tell_forsaken(now.at, out);
@@ -223,8 +226,8 @@ impl Mesh {
     pub(crate) fn tell_forsaken(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let members = self.state.members.keys().copied();
         let all: BTreeSet<NodeId> = members.filter(|node| self.leads_nobody(now, *node)).collect();
-        if all != self.neglect.told {
-            self.neglect.told.clone_from(&all);
+        if all != self.stalled_leaders.told {
+            self.stalled_leaders.told.clone_from(&all);
             out.push(Effect::Forsake(all));
         }
     }
@@ -247,13 +250,16 @@ impl Mesh {
         };
         // What those did that were cut off is told there.
         let begun = self
-            .neglect
+            .stalled_leaders
             .forsaken
             .iter()
             .filter(|(node, f)| now.at < f.until && !open(**node) && !self.state.is_isolated(**node));
         let begun = begun.map(|(node, forsaken)| note(*node, self.reproach(*node, forsaken.why), false));
-        let over =
-            self.state.members.keys().filter(|node| open(**node) && !self.neglect.forsakes(now.at, **node));
+        let over = self
+            .state
+            .members
+            .keys()
+            .filter(|node| open(**node) && !self.stalled_leaders.forsakes(now.at, **node));
         let again = |node| Remark::MayLeadAgain { node: self.state.name_of(node) };
         begun.chain(over.map(|node| note(*node, again(*node), true))).collect()
     }
@@ -282,14 +288,14 @@ mod tests {
     fn a_leader_that_nobody_was_elected_in_place_of_gets_another_chance() {
         let (bad, other) = (NodeId(2), NodeId(3));
         for (leader, forsaken) in [(Some(bad), false), (None, false), (Some(other), true)] {
-            let mut neglect = Neglect::default();
-            neglect.forsake(Instant::ZERO, bad, Wait::Isolation(other), 1);
+            let mut stalled_leaders = StalledLeaders::default();
+            stalled_leaders.forsake(Instant::ZERO, bad, Wait::Isolation(other), 1);
             let before = Instant::ZERO.after(Span::from_ms(FORSAKEN_IN_VAIN.as_ms() - 1));
-            neglect.forgive_in_vain(before, leader);
-            assert!(neglect.forsakes(before, bad));
+            stalled_leaders.forgive_in_vain(before, leader);
+            assert!(stalled_leaders.forsakes(before, bad));
             let then = Instant::ZERO.after(FORSAKEN_IN_VAIN);
-            neglect.forgive_in_vain(then, leader);
-            assert_eq!(neglect.forsakes(then, bad), forsaken, "{leader:?}");
+            stalled_leaders.forgive_in_vain(then, leader);
+            assert_eq!(stalled_leaders.forsakes(then, bad), forsaken, "{leader:?}");
         }
     }
 
@@ -297,7 +303,7 @@ mod tests {
     fn a_demoted_leader_is_refused_for_as_long_as_another_one_leads_and_a_little_longer() {
         let (bad, other) = (NodeId(2), NodeId(3));
         let at = |seconds: u64| Instant::ZERO.after(Span::from_ms(1_000 * seconds));
-        let mut neglect = Neglect::default();
+        let mut stalled_leaders = StalledLeaders::default();
         for (now, leader, refused) in [
             (at(0), Some(bad), true),
             (at(9), Some(bad), true),
@@ -307,11 +313,11 @@ mod tests {
             (at(109), None, true),
             (at(110), None, false),
         ] {
-            neglect.refuse(now, leader, &BTreeSet::from([bad]));
-            assert_eq!(neglect.refuses(now, bad), refused, "{now:?}");
+            stalled_leaders.refuse(now, leader, &BTreeSet::from([bad]));
+            assert_eq!(stalled_leaders.refuses(now, bad), refused, "{now:?}");
         }
-        neglect.refuse(at(111), None, &BTreeSet::new());
-        neglect.refuse(at(200), None, &BTreeSet::from([bad]));
-        assert!(neglect.refuses(at(200), bad), "another demotion");
+        stalled_leaders.refuse(at(111), None, &BTreeSet::new());
+        stalled_leaders.refuse(at(200), None, &BTreeSet::from([bad]));
+        assert!(stalled_leaders.refuses(at(200), bad), "another demotion");
     }
 }

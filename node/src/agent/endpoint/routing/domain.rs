@@ -8,13 +8,13 @@ use stead_proto::plan::Epoch;
 use stead_proto::routing::Progress;
 use stead_proto::time::Instant;
 
-use super::router::{Desk, Held, Outcome, PATIENCE, Router};
+use super::router::{Context, Held, Outcome, PATIENCE, Router};
 use crate::clock;
 use crate::dns::{self, Authorities, Behind, Failure, Service};
 use crate::log_events;
 
 /// One name.
-pub(crate) struct Naming {
+pub(crate) struct DomainRouter {
     dns: Dns,
     host: String,
     service: Option<Box<dyn Service>>,
@@ -32,7 +32,7 @@ struct Tenure {
     written: Option<Instant>,
 }
 
-impl Naming {
+impl DomainRouter {
     pub(crate) const fn new(dns: Dns, host: String) -> Self {
         Self { dns, host, service: None, authorities: None, tenure: None }
     }
@@ -106,16 +106,16 @@ impl Naming {
     }
 
     /// Has the name point to these addresses, by which visitors reach this node.
-    pub(crate) fn point(&mut self, desk: &Desk, held: &Held, addresses: &BTreeSet<IpAddr>) -> Outcome {
+    pub(crate) fn point(&mut self, context: &Context, held: &Held, addresses: &BTreeSet<IpAddr>) -> Outcome {
         let found = match self.service().and_then(|service| service.read()) {
             Ok(found) => found,
             Err(failure) => return Outcome::Failed(failure.to_string()),
         };
-        let servers = desk.all_addresses();
+        let servers = context.all_addresses();
         let fits =
             |tenure: &Tenure| tenure.epoch == held.epoch && tenure.writer.wanted().addresses == *addresses;
         if !self.tenure.as_ref().is_some_and(fits) {
-            let mesh = desk.states.borrow().cluster;
+            let mesh = context.states.borrow().cluster;
             let writer = Writer::new(mesh, held.epoch, addresses.clone(), self.dns.ttl_s);
             self.tenure = Some(Tenure { epoch: held.epoch, writer, old_ttl_s: 0, written: None });
         }
@@ -128,12 +128,12 @@ impl Naming {
     }
 }
 
-impl Router for Naming {
-    fn route(&mut self, desk: &Desk, held: &Held) -> Outcome {
-        self.point(desk, held, &desk.own_addresses())
+impl Router for DomainRouter {
+    fn route(&mut self, context: &Context, held: &Held) -> Outcome {
+        self.point(context, held, &context.own_addresses())
     }
 
-    fn rehearse(&mut self, _: &Desk) -> Outcome {
+    fn rehearse(&mut self, _: &Context) -> Outcome {
         // Its token may have been replaced.
         self.service = None;
         if let Err(failure) = self.service().and_then(|service| service.read().and(service.may_change())) {

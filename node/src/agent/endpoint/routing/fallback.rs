@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 
 use stead_proto::plan::Epoch;
 
-use super::domain::Naming;
-use super::floating_ip::Assigning;
-use super::router::{Desk, Held, Outcome, PATIENCE, Router};
+use super::domain::DomainRouter;
+use super::floating_ip::FloatingIpRouter;
+use super::router::{Context, Held, Outcome, PATIENCE, Router};
 use crate::api::Failure;
 
 /// Both methods.
 pub(crate) struct Fallback {
-    assigning: Assigning,
-    naming: Naming,
+    floating_ip: FloatingIpRouter,
+    domain: DomainRouter,
     /// The epoch under which the provider has routed the floating IP to this node.
     routed: Option<Epoch>,
     /// What the name points to.
@@ -30,8 +30,8 @@ enum Target {
 }
 
 impl Fallback {
-    pub(crate) const fn new(assigning: Assigning, naming: Naming) -> Self {
-        Self { assigning, naming, routed: None, target: Target::Undecided }
+    pub(crate) const fn new(floating_ip: FloatingIpRouter, domain: DomainRouter) -> Self {
+        Self { floating_ip, domain, routed: None, target: Target::Undecided }
     }
 }
 
@@ -47,8 +47,8 @@ fn target(answer: &Result<bool, Failure>, was_routed: bool, is_new: bool) -> Tar
 }
 
 impl Router for Fallback {
-    fn route(&mut self, desk: &Desk, held: &Held) -> Outcome {
-        let answer = self.assigning.assign(desk, held);
+    fn route(&mut self, context: &Context, held: &Held) -> Outcome {
+        let answer = self.floating_ip.assign(context, held);
         if let Ok(is_routed) = answer {
             self.routed = is_routed.then_some(held.epoch);
         }
@@ -61,15 +61,15 @@ impl Router for Fallback {
         }
         let addresses = match self.target {
             Target::Undecided => return Outcome::Waits,
-            Target::FloatingIp => BTreeSet::from([self.assigning.address()]),
-            Target::OwnAddress => desk.own_addresses(),
+            Target::FloatingIp => BTreeSet::from([self.floating_ip.address()]),
+            Target::OwnAddress => context.own_addresses(),
         };
-        self.naming.point(desk, held, &addresses)
+        self.domain.point(context, held, &addresses)
     }
 
     /// A server of another company has no floating IP to check.
-    fn rehearse(&mut self, desk: &Desk) -> Outcome {
-        self.naming.rehearse(desk)
+    fn rehearse(&mut self, context: &Context) -> Outcome {
+        self.domain.rehearse(context)
     }
 }
 

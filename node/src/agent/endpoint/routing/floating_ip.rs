@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::routing::Progress;
 
-use super::router::{Desk, Held, Outcome, Router};
+use super::router::{Context, Held, Outcome, Router};
 use crate::api::Failure;
 use crate::clock;
 use crate::floating::{self, Provider};
@@ -15,20 +15,20 @@ use crate::log_events;
 use crate::vip::own_addresses;
 
 /// One address.
-pub(crate) struct Assigning {
+pub(crate) struct FloatingIpRouter {
     floating: FloatingIp,
     address: IpAddr,
     provider: Option<Box<dyn Provider>>,
 }
 
-impl Assigning {
+impl FloatingIpRouter {
     pub(crate) const fn new(floating: FloatingIp, address: IpAddr) -> Self {
         Self { floating, address, provider: None }
     }
 
-    fn provider(&mut self, desk: &Desk) -> Result<&mut Box<dyn Provider>, Failure> {
+    fn provider(&mut self, context: &Context) -> Result<&mut Box<dyn Provider>, Failure> {
         if self.provider.is_none() {
-            let provider = floating::open(&self.floating, self.address, &desk.own_addresses())?;
+            let provider = floating::open(&self.floating, self.address, &context.own_addresses())?;
             let is_missing = |private: &IpAddr| own_addresses().is_ok_and(|own| !own.contains(private));
             if let Some(private) = provider.arrives_at().filter(is_missing) {
                 return Err(Failure::Refused(format!(
@@ -45,9 +45,9 @@ impl Assigning {
     }
 
     /// Whether the provider routes the address to this node; requests it if not.
-    pub(crate) fn assign(&mut self, desk: &Desk, held: &Held) -> Result<bool, Failure> {
+    pub(crate) fn assign(&mut self, context: &Context, held: &Held) -> Result<bool, Failure> {
         let begun = clock::now();
-        let provider = self.provider(desk)?;
+        let provider = self.provider(context)?;
         if provider.is_routed_here()? {
             return Ok(true);
         }
@@ -62,9 +62,9 @@ impl Assigning {
     }
 }
 
-impl Router for Assigning {
-    fn route(&mut self, desk: &Desk, held: &Held) -> Outcome {
-        match self.assign(desk, held) {
+impl Router for FloatingIpRouter {
+    fn route(&mut self, context: &Context, held: &Held) -> Outcome {
+        match self.assign(context, held) {
             Ok(true) => {
                 let (since_unix_ms, took_ms) = (clock::unix_ms(), held.for_long().as_ms());
                 Outcome::Done(Progress::Active { since_unix_ms, took_ms, old_until_unix_ms: since_unix_ms })
@@ -74,11 +74,11 @@ impl Router for Assigning {
         }
     }
 
-    fn rehearse(&mut self, desk: &Desk) -> Outcome {
+    fn rehearse(&mut self, context: &Context) -> Outcome {
         // Its token may have been replaced.
         self.provider = None;
         let checked =
-            self.provider(desk).and_then(|provider| provider.is_routed_here().and(provider.may_route()));
+            self.provider(context).and_then(|provider| provider.is_routed_here().and(provider.may_route()));
         match checked {
             Ok(()) => Outcome::Done(Progress::Ready),
             Err(failure) => Outcome::Failed(failure.to_string()),

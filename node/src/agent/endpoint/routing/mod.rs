@@ -29,10 +29,10 @@ use stead_proto::site::{Driver, EndpointSpec};
 
 use crate::clock;
 use crate::log_events;
-use domain::Naming;
+use domain::DomainRouter;
 use fallback::Fallback;
-use floating_ip::Assigning;
-use router::{Desk, Held, Outcome, PATIENCE, Router};
+use floating_ip::FloatingIpRouter;
+use router::{Context, Held, Outcome, PATIENCE, Router};
 
 /// How often a holder checks a complete change.
 const LOOK_EVERY: Duration = Duration::from_secs(20);
@@ -47,12 +47,12 @@ const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(50), Duration::from_se
 fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
     match &spec.driver {
         Driver::Vip | Driver::Exec(_) => None,
-        Driver::Dns(dns) => Some(Box::new(Naming::new(dns.clone(), spec.host.clone()?))),
+        Driver::Dns(dns) => Some(Box::new(DomainRouter::new(dns.clone(), spec.host.clone()?))),
         Driver::FloatingIp(floating) => {
-            let assigning = Assigning::new(floating.clone(), spec.address);
+            let floating_ip = FloatingIpRouter::new(floating.clone(), spec.address);
             Some(match floating.dns.clone().zip(spec.host.clone()) {
-                Some((dns, host)) => Box::new(Fallback::new(assigning, Naming::new(dns, host))),
-                None => Box::new(assigning),
+                Some((dns, host)) => Box::new(Fallback::new(floating_ip, DomainRouter::new(dns, host))),
+                None => Box::new(floating_ip),
             })
         }
     }
@@ -61,18 +61,18 @@ fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
 /// The threads, by endpoint.
 #[derive(Debug)]
 pub(crate) struct Routing {
-    desk: Desk,
+    context: Context,
     threads: BTreeMap<Name, Sender<Option<Epoch>>>,
 }
 
 impl Routing {
-    pub(crate) const fn new(desk: Desk) -> Self {
-        Self { desk, threads: BTreeMap::new() }
+    pub(crate) const fn new(context: Context) -> Self {
+        Self { context, threads: BTreeMap::new() }
     }
 
     /// Has a thread for each endpoint that needs one, and no other.
     pub(crate) fn follow(&mut self, lease: impl Fn(&Name) -> Arc<AtomicU64>) {
-        let state = self.desk.states.borrow().clone();
+        let state = self.context.states.borrow().clone();
         let needs_one = |name: &Name| {
             let spec = state.site.endpoints.get(name);
             spec.is_some_and(|spec| !matches!(spec.driver, Driver::Vip | Driver::Exec(_)))
@@ -100,7 +100,7 @@ impl Routing {
     fn begin(&mut self, endpoint: &Name, lease: Arc<AtomicU64>) {
         let (sender, orders) = channel();
         let thread = Thread {
-            desk: self.desk.clone(),
+            context: self.context.clone(),
             endpoint: endpoint.clone(),
             lease,
             router: None,
@@ -117,7 +117,7 @@ impl Routing {
 
 /// One endpoint's.
 struct Thread {
-    desk: Desk,
+    context: Context,
     endpoint: Name,
     /// When the lease ends, on this node's clock in nanoseconds.
     lease: Arc<AtomicU64>,
@@ -150,7 +150,7 @@ impl Thread {
 
     /// Looks once; how long until the next time.
     fn look(&mut self) -> Duration {
-        let Some(spec) = self.desk.states.borrow().site.endpoints.get(&self.endpoint).cloned() else {
+        let Some(spec) = self.context.states.borrow().site.endpoints.get(&self.endpoint).cloned() else {
             return REHEARSE_EVERY;
         };
         if self.router.as_ref().is_none_or(|(known, _)| *known != spec) {
@@ -158,8 +158,8 @@ impl Thread {
         }
         let Some((_, router)) = &mut self.router else { return REHEARSE_EVERY };
         let outcome = match &self.held {
-            Some(held) => router.route(&self.desk, held),
-            None => router.rehearse(&self.desk),
+            Some(held) => router.route(&self.context, held),
+            None => router.rehearse(&self.context),
         };
         let again = |failed: u32| (AGAIN_AFTER[0] * 2_u32.saturating_pow(failed)).min(AGAIN_AFTER[1]);
         match outcome {
@@ -213,6 +213,6 @@ impl Thread {
         }
         self.told = Some(seen.clone());
         // No other thread waits for this one, so it may block. An error means that the core has ended.
-        let _ = self.desk.events.blocking_send(Event::Routing(seen));
+        let _ = self.context.events.blocking_send(Event::Routing(seen));
     }
 }

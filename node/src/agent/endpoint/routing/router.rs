@@ -19,7 +19,7 @@ pub(crate) const PATIENCE: Span = Span::from_ms(10_000);
 
 /// What every thread needs.
 #[derive(Clone, Debug)]
-pub(crate) struct Desk {
+pub(crate) struct Context {
     pub(crate) me: NodeId,
     /// Where visitors reach this server, if it is not where the roster has it.
     pub(crate) public: Vec<IpAddr>,
@@ -27,7 +27,7 @@ pub(crate) struct Desk {
     pub(crate) events: mpsc::Sender<Event>,
 }
 
-impl Desk {
+impl Context {
     /// Where visitors find this node.
     pub(crate) fn own_addresses(&self) -> BTreeSet<IpAddr> {
         if !self.public.is_empty() {
@@ -83,8 +83,8 @@ pub(crate) enum Outcome {
 /// One method to route visitors to this node.
 pub(crate) trait Router: Send {
     /// Checks whether visitors are routed to this node, and requests it if not.
-    fn route(&mut self, desk: &Desk, held: &Held) -> Outcome;
+    fn route(&mut self, context: &Context, held: &Held) -> Outcome;
 
     /// Checks whether that would work, and collects what it needs.
-    fn rehearse(&mut self, desk: &Desk) -> Outcome;
+    fn rehearse(&mut self, context: &Context) -> Outcome;
 }

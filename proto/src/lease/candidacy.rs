@@ -20,7 +20,7 @@ const HEARSAY_MAX: u32 = RANK_JUMP_MAX / 16;
 const ATTEMPTS_COUNTED_MAX: u64 = 16;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Course {
+pub(crate) struct Candidacy {
     plan_index: u64,
     /// Since when nothing but the order of seats keeps this node from asking.
     since: Instant,
@@ -54,7 +54,7 @@ pub(crate) struct Claim {
     pub(crate) knocks: bool,
 }
 
-impl Course {
+impl Candidacy {
     pub(crate) fn start(now: Instant) -> Self {
         Self {
             plan_index: 0,
