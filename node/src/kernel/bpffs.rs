@@ -1,4 +1,5 @@
 //! The BPF file system: where maps and links are pinned, so that they outlive the process that made them.
+//! Also what all users of BPF share: the keys of maps, and the wording of errors.
 //!
 //! **Invariant.** What is pinned here stays when the agent dies. So the file system is mounted (if nobody has
 //! done it, systemd does) only where the mount outlives the agent, too, and never unmounted. Nothing is ever
@@ -85,7 +86,7 @@ pub(super) fn key(address: IpAddr) -> Key {
 }
 
 /// An error with all its causes: aya's outer messages alone say too little.
-pub(super) fn chain(error: &dyn std::error::Error) -> String {
+pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

@@ -347,14 +347,5 @@ pub(super) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
         tracing::debug!(%verifier_log, "the kernel's verifier refused the sensor");
         return format!("the kernel refuses the program: {io_error}");
     }
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text = format!("{text}: {cause_text}");
-        }
-        source = cause.source();
-    }
-    text
+    crate::kernel::bpffs::chain(error)
 }
