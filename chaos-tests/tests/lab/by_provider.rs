@@ -3,15 +3,19 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
 use chaos_tests::failover::{FloatingMesh, raise_beside};
 use chaos_tests::flood::everybody;
 use chaos_tests::name_servers::{HOST, Kind, NameServer, access};
+use chaos_tests::providers::TOKEN;
 use stead::demo::stage::{Cast, Stage, scratch};
+use stead::site_file::SiteFile;
 use stead_deploy::lab::{Family, Place};
 use stead_node::dns::Authorities;
+use stead_proto::order::Act;
 use stead_test_needs::{ROOT, needs};
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -62,7 +66,7 @@ fn cut_the_holder_off(mesh: &mut FloatingMesh) -> anyhow::Result<()> {
     mesh.stage.until("everybody takes part again", PATIENCE, everybody)
 }
 
-fn play() -> anyhow::Result<()> {
+fn raise() -> anyhow::Result<(Stage, PathBuf)> {
     let directory = scratch(&std::env::temp_dir())?;
     let cast = Cast {
         nodes: 3,
@@ -73,7 +77,11 @@ fn play() -> anyhow::Result<()> {
         family: Family::Ip4,
         judges: true,
     };
-    let stage = raise_beside(&cast, false)?;
+    Ok((raise_beside(&cast, false)?, directory))
+}
+
+fn play() -> anyhow::Result<()> {
+    let (stage, directory) = raise()?;
     let names = directory.join("names");
     std::fs::create_dir(&names)?;
     let name_server = stage.lab.address(stage.family, Place::Node(3));
@@ -118,4 +126,30 @@ fn play() -> anyhow::Result<()> {
 fn a_provider_routes_the_address_to_the_holder_and_a_name_server_steps_in_for_him() {
     needs!(ROOT, "named", "nft", "ip");
     play().unwrap_or_else(|error| panic!("{error:#}"));
+}
+
+fn fence() -> anyhow::Result<()> {
+    let (stage, directory) = raise()?;
+    let mut mesh = FloatingMesh::begin(stage, &directory, None)?;
+    let (token, url) = (directory.join("fence.token"), mesh.provider.url());
+    std::fs::write(&token, TOKEN)?;
+    let text = format!(
+        "[fence]\nuntil = '2999-01-01'\nby = ['c']\npower_off = {{ service = 'hetzner', server = '{url}', token_file = {token:?} }}"
+    );
+    let file = SiteFile::parse("site.toml", &text).map_err(|problems| anyhow!("{problems:?}"))?;
+    mesh.stage.change_site(|site| site.fence = file.site.fence)?;
+    let node = mesh.stage.player(1)?.id;
+    mesh.stage.order(2, Act::Isolate { node, reason: "a test".into() })?;
+    let fenced = mesh
+        .stage
+        .until("b is fenced", PATIENCE, |stage| stage.status(2).ok()?.state.fences.remove(&node)?.outcome)?;
+    assert_eq!((fenced.failed, mesh.provider.with(|project| project.fenced.off.clone())), (None, [1].into()));
+    drop(mesh);
+    Ok(std::fs::remove_dir_all(directory)?)
+}
+
+#[test]
+fn the_provider_powers_an_isolated_server_off() {
+    needs!(ROOT, "nft", "ip");
+    fence().unwrap_or_else(|error| panic!("{error:#}"));
 }
