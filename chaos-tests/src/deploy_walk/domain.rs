@@ -98,7 +98,7 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     let why = desk.calls(&["why", "www"], 0)?;
     ensure!(why.contains(name), "{name} serves: {why}");
 
-    ensure!(desk.calls(&["drill", "www"], 0)?.contains("resolver kept the old address"));
+    ensure!(desk.calls(&["drill", "www", "--within", "15s"], 0)?.contains("resolver kept the old address"));
 
     let begun = Instant::now();
     hosts.lab.link_down(Place::Node(holder))?;

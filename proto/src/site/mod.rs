@@ -215,14 +215,7 @@ impl Site {
     /// The files with tokens that every server needs that may serve the site.
     #[must_use]
     pub fn token_files(&self) -> BTreeSet<&str> {
-        let mut files = BTreeSet::new();
-        for spec in self.endpoints.values() {
-            files.extend(spec.domain().map(|(dns, _)| dns.token_file.as_str()));
-            if let Driver::FloatingIp(floating) = &spec.driver {
-                files.insert(&floating.token_file);
-            }
-        }
-        files
+        self.endpoints.values().flat_map(EndpointSpec::token_files).collect()
     }
 
     fn check_fence_tokens(&self, say: &mut impl FnMut(String, String)) {
@@ -301,6 +294,16 @@ impl Site {
 }
 
 impl EndpointSpec {
+    /// The files with the tokens that move it.
+    pub fn token_files(&self) -> impl Iterator<Item = &str> {
+        let provider = if let Driver::FloatingIp(floating) = &self.driver {
+            Some(floating.token_file.as_str())
+        } else {
+            None
+        };
+        provider.into_iter().chain(self.domain().map(|(dns, _)| dns.token_file.as_str()))
+    }
+
     /// The DNS service that points its name to the holder, and that name.
     #[must_use]
     pub fn domain(&self) -> Option<(&Dns, &str)> {

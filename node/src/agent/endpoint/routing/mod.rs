@@ -15,6 +15,7 @@ pub(crate) mod floating_ip;
 pub(crate) mod router;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -38,8 +39,10 @@ use router::{Context, Held, Outcome, PATIENCE, Router};
 const LOOK_EVERY: Duration = Duration::from_secs(20);
 /// How often another node checks whether it could take over.
 const REHEARSE_EVERY: Duration = Duration::from_secs(300);
-/// How soon another node tries again after a failure: its token may be on the way.
+/// How soon another node tries again after a failure.
 const REHEARSE_AGAIN: Duration = Duration::from_secs(30);
+/// The same while its token is missing: the operator copies it right after a deployment, and no service is asked without it.
+const TOKEN_AGAIN: Duration = Duration::from_secs(1);
 /// The first and the longest pause of a holder before it tries again.
 const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(10)];
 
@@ -153,6 +156,11 @@ impl Thread {
         let Some(spec) = self.context.states.borrow().site.endpoints.get(&self.endpoint).cloned() else {
             return REHEARSE_EVERY;
         };
+        let rehearse_again = if spec.token_files().any(|file| Path::new(file).exists()) {
+            REHEARSE_AGAIN
+        } else {
+            TOKEN_AGAIN
+        };
         if self.router.as_ref().is_none_or(|(known, _)| *known != spec) {
             self.router = router_of(&spec).map(|router| (spec, router));
         }
@@ -183,7 +191,7 @@ impl Thread {
                     Outcome::Done(_) | Outcome::Waits => Progress::Pending,
                 });
                 self.failed = self.failed.saturating_add(1);
-                if self.held.is_some() { again(self.failed) } else { REHEARSE_AGAIN }
+                if self.held.is_some() { again(self.failed) } else { rehearse_again }
             }
         }
     }
