@@ -22,12 +22,29 @@ fn whom_the_firewall_keeps_out_the_shield_does_not_let_in() {
     });
 }
 
+/// The packets in a counter of the shield.
+fn counted(name: &str) -> u64 {
+    let listed = nft(&format!("list counter inet stead_shield {name}"));
+    listed.split_whitespace().skip_while(|word| *word != "packets").nth(1).unwrap().parse().unwrap()
+}
+
 #[test]
 fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
     site_alone(|bench| {
         let mut shield = open();
         shield.raise(&endpoint()).unwrap();
         let flood = Flood::through(Card::IsPlain, bench, true, PORT);
+        wait_for("the flood to arrive", || counted("asked6") >= 100);
+        nft("add table ip6 mute");
+        if counted("answered6") > 0 {
+            // This kernel's proxy answers, so it has to stay. Then a rule plays a kernel that does not.
+            assert_eq!(shield.tend().unwrap(), State::Raised);
+            bench.at_peer(|| visit(vip(true)).unwrap());
+            nft(
+                "table ip6 mute { chain output { type filter hook output priority 0; tcp flags syn drop; }; }",
+            );
+            nft("reset counters table inet stead_shield");
+        }
         let visitors = Visitors::start(bench, false);
         let mut told = None;
         wait_for("the shield to notice", || {
@@ -35,6 +52,7 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
             told.is_some()
         });
         assert!(matches!(told, Some(ShieldError::Mute { family: "IPv6" })), "{told:?}");
+        nft("delete table ip6 mute");
         bench.at_peer(|| visit(vip(true)).unwrap());
         assert!(shield.is_raised(), "for IPv4 it stands");
         meanwhile(std::slice::from_ref(&visitors), Duration::from_millis(500));
