@@ -91,7 +91,7 @@ fn exchange(server: SocketAddr, requests: &[Vec<u8>], within: Duration) -> io::R
         replies.extend(Message::from_octets(bytes).ok().filter(|reply| reply.header().qr()));
     }
     let answer = |request: &Vec<u8>| {
-        let of = |reply: &&Reply| request.get(..2) == Some(&reply.header().id().to_be_bytes()[..]);
+        let of = |reply: &&Reply| is_reply_to(reply, request);
         replies.iter().find(of).cloned().ok_or_else(|| io::Error::other("an answer to another question"))
     };
     requests.iter().map(answer).collect()
@@ -119,13 +119,17 @@ fn datagram(server: SocketAddr, request: &[u8], within: Duration) -> io::Result<
         socket.set_read_timeout(Some(left(end)?))?;
         let length = socket.recv(&mut bytes)?;
         let reply = Message::from_octets(bytes.get(..length).unwrap_or_default().to_vec());
-        let is_ours = |reply: &Reply| {
-            reply.header().qr() && request.get(..2) == Some(&reply.header().id().to_be_bytes()[..])
-        };
-        if let Some(reply) = reply.ok().filter(is_ours) {
+        if let Some(reply) = reply.ok().filter(|reply| is_reply_to(reply, request)) {
             return Ok(reply);
         }
     }
+}
+
+/// IDs are random, so two requests can share one. Error replies and replies to an update may leave the question out.
+fn is_reply_to(reply: &Reply, request: &[u8]) -> bool {
+    let Ok(request) = Message::from_octets(request) else { return false };
+    let same_question = reply.header_counts().qdcount() == 0 || reply.is_answer(&request);
+    reply.header().qr() && reply.header().id() == request.header().id() && same_question
 }
 
 fn left(end: Instant) -> io::Result<Duration> {
@@ -181,5 +185,38 @@ fn checked(reply: &Reply) -> Result<(), String> {
     match reply.header().rcode() {
         Rcode::NOERROR | Rcode::NXDOMAIN => Ok(()),
         code => Err(format!("it answers {code}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn questions_that_drew_the_same_id_each_get_their_own_answer() {
+        let kinds = [Rtype::A, Rtype::AAAA, Rtype::TXT];
+        let mut requests = kinds.map(|kind| question(&host("www.example.org").unwrap(), kind, false));
+        let mut answers = Vec::new();
+        for request in requests.iter_mut().rev() {
+            request[..2].fill(7);
+            let mut reply = Message::from_octets(request.clone()).unwrap();
+            reply.header_mut().set_qr(true);
+            answers.extend(u16::try_from(request.len()).unwrap().to_be_bytes());
+            answers.extend(reply.as_slice());
+        }
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            stream.write_all(&answers).unwrap();
+            stream.read_to_end(&mut Vec::new()).unwrap();
+        });
+
+        let replies = converse(address, &requests, Duration::from_secs(10)).unwrap();
+
+        server.join().unwrap();
+        assert_eq!(replies.iter().filter_map(Reply::qtype).collect::<Vec<_>>(), kinds);
     }
 }
