@@ -9,7 +9,7 @@ use crate::vopr::swarm::Crime;
 use crate::vopr::world::{key, www};
 use std::sync::Arc;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::mesh::{Effect, Event};
+use stead_proto::mesh::{Effect, Event, Task};
 use stead_proto::outside::{Front, HostKey, Look, Sight, Ssh};
 use stead_proto::report::{ServiceSeen, Unwell};
 use stead_proto::state::State;
@@ -120,9 +120,9 @@ impl World {
         let Some((disk, agent)) = host.parts() else { return };
         let reign = Reign { node, life: agent.life, term };
         match effect {
-            Effect::Remember(records) => host.tmpfs = Some(records),
+            Effect::StoreRecords(records) => host.tmpfs = Some(records),
             Effect::Send { to, bytes } => self.send(node, to, bytes),
-            Effect::Report(bytes) | Effect::Exhibit(bytes) => {
+            Effect::Report(bytes) | Effect::ForwardReport(bytes) => {
                 // What the second machine announced before is older from now on.
                 if let Some(spare) = self.spares.get_mut(&node).filter(|_| !agent.joined) {
                     spare.announced = false;
@@ -139,52 +139,52 @@ impl World {
                     self.judge.opened(node, *at, clock.truly(until));
                 }
             }
-            Effect::Cease { endpoint, serving } => {
+            Effect::StopServing { endpoint, serving } => {
                 agent.serves.remove(&endpoint);
                 self.judge.closed(node, serving.spec.address);
             }
-            Effect::Rebuild => {
+            Effect::Task(Task::Rebuild) => {
                 self.judge.fail("equal_states", format!("{node} has another state than the others"))
             }
-            Effect::Campaign { told } => self.campaign(node, told),
-            Effect::Propose { ticket, command } => {
+            Effect::Task(Task::Campaign { told }) => self.campaign(node, told),
+            Effect::Task(Task::Propose { ticket, command }) => {
                 let round = self.round();
                 self.after(round, Happening::Proposal(reign, ticket, command));
             }
-            Effect::Follow { voters, learners } => {
+            Effect::Task(Task::SetMembership { voters, learners }) => {
                 let round = self.round();
                 self.after(round, Happening::Members(reign, voters, learners));
             }
-            Effect::Admit { term, node: other } => self.admit(node, (term, other)),
-            Effect::Forsake(nodes) => {
+            Effect::Task(Task::AcceptTerm { term, node: other }) => self.admit(node, (term, other)),
+            Effect::Task(Task::RejectAsLeaders(nodes)) => {
                 if agent.leader.is_some_and(|leader| nodes.contains(&leader)) {
                     agent.leader = None;
                 }
                 agent.forsaken = nodes;
                 self.tell_raft(node);
             }
-            Effect::Look(look) => {
+            Effect::Task(Task::Check(look)) => {
                 let (seen, round) = (self.look(node, look), self.round());
                 self.after(round, Happening::Inner { node, life: reign.life, event: Event::Saw(seen) });
             }
-            Effect::Swap { .. } => unreachable!("these sites name no tiebreaker"),
-            Effect::Fence(order) => {
+            Effect::Task(Task::Swap { .. }) => unreachable!("these sites name no tiebreaker"),
+            Effect::Task(Task::Fence(order)) => {
                 let event = Event::Fenced { node: order.node, epoch: order.epoch, failed: None };
                 self.after(SECOND, Happening::Inner { node, life: reign.life, event });
             }
-            Effect::Notify(notice) => {
+            Effect::Task(Task::Notify(notice)) => {
                 let event = Event::Notified { to: notice.to, failed: None };
                 self.after(SECOND, Happening::Inner { node, life: reign.life, event });
             }
-            Effect::KeepMemories(memories) => disk.memories = memories,
-            Effect::KeepConvictions(convictions) => disk.convictions = convictions,
-            Effect::CutOff(member) => drop(agent.refused.insert(member.id)),
-            Effect::Join => {
+            Effect::Task(Task::StoreMemories(memories)) => disk.memories = memories,
+            Effect::Task(Task::StoreIsolations(convictions)) => disk.convictions = convictions,
+            Effect::Isolate(member) => drop(agent.refused.insert(member.id)),
+            Effect::Task(Task::Join) => {
                 (agent.joined, host.moved) = (true, false);
                 self.tell_raft(node);
             }
-            Effect::Withdraw => agent.joined = false,
-            Effect::Rejoin(beyond) => {
+            Effect::Task(Task::Withdraw) => agent.joined = false,
+            Effect::Task(Task::Rejoin(beyond)) => {
                 host.rejoin(beyond);
                 if let Some(spare) = self.spares.get_mut(&node) {
                     spare.announced = false;
@@ -192,7 +192,10 @@ impl World {
                 self.judge.tell(|| format!("{node} was set back, and starts again beyond {beyond:?}"));
                 self.start(node);
             }
-            Effect::HoldingPage { .. } | Effect::Chronicle(_) | Effect::License | Effect::Quarantine => {}
+            Effect::Task(Task::HoldingPage { .. } | Task::AppendHistory(_))
+            | Effect::ResetDeadManTimer
+            | Effect::Task(Task::Distrust(_))
+            | Effect::IsolateSelf => {}
         }
     }
 

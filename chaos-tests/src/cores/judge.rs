@@ -9,7 +9,7 @@ use crate::vopr::trace::Trace;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use stead_proto::id::{ClusterId, NodeId};
-use stead_proto::mesh::Effect;
+use stead_proto::mesh::{Effect, Task};
 use stead_proto::message::Message;
 use stead_proto::plan::Epoch;
 use stead_proto::state::State;
@@ -83,11 +83,10 @@ impl Judge {
         let is_routine = matches!(
             effect,
             Effect::Report(_)
-                | Effect::Chronicle(_)
+                | Effect::Task(Task::AppendHistory(_))
                 | Effect::Extend { .. }
-                | Effect::Remember(_)
-                | Effect::KeepMemories(_)
-                | Effect::Look(_)
+                | Effect::StoreRecords(_)
+                | Effect::Task(Task::StoreMemories(_) | Task::Check(_))
         );
         if !is_routine {
             self.tell(|| format!("{node}: {effect:?}"));

@@ -12,7 +12,7 @@ use crate::vopr::world::key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use stead_proto::id::NodeId;
-use stead_proto::mesh::{Effect, Event};
+use stead_proto::mesh::{Effect, Event, Task};
 use stead_proto::time::Span;
 
 const MS: u64 = 1_000_000;
@@ -166,7 +166,7 @@ impl World {
         let delay = self.delay();
         let Some(spare) = self.spares.get_mut(&node) else { return };
         match effect {
-            Effect::Remember(records) => spare.host.tmpfs = Some(records),
+            Effect::StoreRecords(records) => spare.host.tmpfs = Some(records),
             Effect::Send { to, bytes } if spare.peers.contains(&to) => {
                 self.after(delay, Happening::Word { to, event: Event::Datagram { from: node, bytes } });
             }
@@ -179,35 +179,23 @@ impl World {
                 }
             }
             // Its disk is older than what the others know, and the first machine is gone.
-            Effect::Rejoin(beyond) => {
+            Effect::Task(Task::Rejoin(beyond)) => {
                 spare.host.rejoin(beyond);
                 (spare.starts_ns, spare.announced) = (self.now, false);
             }
-            Effect::Join => self.change_places(node),
-            Effect::Serve { .. } | Effect::Campaign { .. } | Effect::Propose { .. } => {
+            Effect::Task(Task::Join) => self.change_places(node),
+            Effect::Serve { .. } | Effect::Task(Task::Campaign { .. } | Task::Propose { .. }) => {
                 self.judge.fail("one_machine", format!("the second machine of {node} takes part"));
             }
             // Nobody hears what else it says, and nothing else is its business.
             Effect::Send { .. }
-            | Effect::Exhibit(_)
+            | Effect::ForwardReport(_)
             | Effect::Extend { .. }
-            | Effect::Cease { .. }
-            | Effect::HoldingPage { .. }
-            | Effect::Chronicle(_)
-            | Effect::License
-            | Effect::Notify(_)
-            | Effect::Fence(_)
-            | Effect::Swap { .. }
-            | Effect::Look(_)
-            | Effect::Forsake(_)
-            | Effect::Rebuild
-            | Effect::Follow { .. }
-            | Effect::Admit { .. }
-            | Effect::KeepMemories(_)
-            | Effect::CutOff(_)
-            | Effect::KeepConvictions(_)
-            | Effect::Quarantine
-            | Effect::Withdraw => {}
+            | Effect::StopServing { .. }
+            | Effect::ResetDeadManTimer
+            | Effect::Isolate(_)
+            | Effect::IsolateSelf
+            | Effect::Task(_) => {}
         }
     }
 

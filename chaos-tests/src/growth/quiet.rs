@@ -19,7 +19,7 @@ use stead_proto::id::{Name, NodeId};
 use stead_proto::lease::BootId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
-use stead_proto::mesh::{Effect, Event, Mesh, Now, RaftFacts, Records, Start, Uplink};
+use stead_proto::mesh::{Effect, Event, Mesh, Now, RaftFacts, Records, Start, Task, Uplink};
 use stead_proto::outside::{Front, Look, Sight};
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::report::{GateSeen, ServiceSeen};
@@ -214,13 +214,13 @@ impl World {
                 self.count(bytes.len());
                 self.at(arrival, to, Event::Datagram { from: id, bytes });
             }
-            Effect::Report(bytes) | Effect::Exhibit(bytes) => {
+            Effect::Report(bytes) | Effect::ForwardReport(bytes) => {
                 for to in self.nodes.keys().copied().filter(|to| *to != id).collect::<Vec<_>>() {
                     self.count(bytes.len());
                     self.at(arrival, to, Event::Report { from: id, at: None, bytes: bytes.clone() });
                 }
             }
-            Effect::Propose { ticket, command } => {
+            Effect::Task(Task::Propose { ticket, command }) => {
                 let command = codec::encode(&command, COMMAND_FRAME_BYTES_MAX)?;
                 self.state.apply(self.state.applied + 1, &command);
                 let state = Arc::new(self.state.clone());
@@ -229,38 +229,24 @@ impl World {
                 }
                 self.at(arrival, id, Event::Proposed { ticket, done: true });
             }
-            Effect::Look(Look::Ssh { node, .. }) => {
+            Effect::Task(Task::Check(Look::Ssh { node, .. })) => {
                 self.at(arrival, id, Event::Saw(Sight::Ssh { node, shown: None, at: None }));
             }
-            Effect::Look(Look::Front { endpoint, holder, at, .. }) => {
+            Effect::Task(Task::Check(Look::Front { endpoint, holder, at, .. })) => {
                 let sight = Sight::Front { endpoint, port: at.port(), holder, shown: Front::AsExpected };
                 self.at(arrival, id, Event::Saw(sight));
             }
-            Effect::Look(Look::Peer { .. }) => bail!("something looks wrong in a quiet mesh"),
+            Effect::Task(Task::Check(Look::Peer { .. })) => bail!("something looks wrong in a quiet mesh"),
             Effect::Serve { .. } => self.served = true,
-            Effect::Cease { .. } => self.served = false,
-            Effect::Rejoin(_)
-            | Effect::CutOff(_)
-            | Effect::Quarantine
-            | Effect::Rebuild
-            | Effect::Withdraw
-            | Effect::Campaign { .. } => {
+            Effect::StopServing { .. } => self.served = false,
+            Effect::Task(Task::Rejoin(_))
+            | Effect::Isolate(_)
+            | Effect::IsolateSelf
+            | Effect::Task(Task::Rebuild | Task::Withdraw | Task::Campaign { .. }) => {
                 bail!("something happened in a quiet mesh: {effect:?} of {id}")
             }
-            Effect::Remember(_)
-            | Effect::Extend { .. }
-            | Effect::HoldingPage { .. }
-            | Effect::Chronicle(_)
-            | Effect::License
-            | Effect::Notify(_)
-            | Effect::Fence(_)
-            | Effect::Swap { .. }
-            | Effect::Forsake(_)
-            | Effect::Follow { .. }
-            | Effect::Admit { .. }
-            | Effect::KeepMemories(_)
-            | Effect::KeepConvictions(_)
-            | Effect::Join => {}
+            Effect::StoreRecords(_) | Effect::Extend { .. } | Effect::ResetDeadManTimer | Effect::Task(_) => {
+            }
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use stead_node::agent::simulated::{Agent, Host, Witness};
 use stead_node::storage::SimDisk;
 use stead_proto::id::NodeId;
-use stead_proto::mesh::Effect;
+use stead_proto::mesh::Task;
 use stead_proto::state::State;
 use tokio::task::JoinHandle;
 
@@ -68,9 +68,9 @@ impl Witness for Onlooker {
         self.judge.applied(self.machine, index, command, state);
     }
 
-    fn wanted(&self, _node: NodeId, effect: &Effect) {
-        self.judge.wanted(self.machine, effect);
-        if matches!(effect, Effect::Join) {
+    fn wanted(&self, _node: NodeId, task: &Task) {
+        self.judge.wanted(self.machine, task);
+        if matches!(task, Task::Join) {
             self.first.outdate();
             self.took_part.store(true, Ordering::Relaxed);
         }

@@ -14,7 +14,7 @@ use stead_proto::id::NodeId;
 use stead_proto::lease::BootId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
-use stead_proto::mesh::{Effect, Event, Mesh, Records, Start, Uplink};
+use stead_proto::mesh::{Event, Mesh, Records, Start, Task, Uplink};
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::recovery::Part;
 use stead_proto::report::GateSeen;
@@ -31,11 +31,11 @@ use super::endpoint::driver_queue::DriverHandle;
 use super::endpoint::gate_control::{Door, GateControl};
 use super::endpoint::holding_pages::Pages;
 use super::error::AgentError;
-use super::event_loop::effect_queue::EffectQueue;
 use super::event_loop::event_queue::{EventQueue, StatusQuery};
 use super::event_loop::owner::Owner;
 use super::event_loop::promise_log::PromiseLog;
 use super::event_loop::systemd::Systemd;
+use super::event_loop::task_queue::TaskQueue;
 use super::event_loop::worker::Worker;
 use super::flood::dead_man_timer::DeadManTimer;
 use super::peers::carrier::Carrier;
@@ -51,7 +51,7 @@ use crate::consensus::Consensus;
 use crate::transport::{Datagram, Directory, Inbound};
 
 pub(super) const EVENTS_MAX: usize = 512;
-const EFFECTS_MAX: usize = 128;
+const TASKS_MAX: usize = 128;
 const QUERIES_MAX: usize = 16;
 /// Refused strangers whose addresses may wait for the recovery notifier.
 const KNOCKS_MAX: usize = 4;
@@ -96,7 +96,7 @@ pub(super) struct Assembled<D> {
     pub(super) owner: Owner<D>,
     pub(super) event_queue: EventQueue,
     pub(super) worker: Worker,
-    pub(super) effects: mpsc::Receiver<Effect>,
+    pub(super) worker_tasks: mpsc::Receiver<Task>,
     /// These run already; none of them ends before the agent.
     pub(super) tasks: JoinSet<()>,
     pub(super) admin: Admin,
@@ -162,7 +162,7 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
         },
     );
     let (query_sender, queries) = mpsc::channel::<StatusQuery>(QUERIES_MAX);
-    let (effect_sender, effects) = mpsc::channel::<Effect>(EFFECTS_MAX);
+    let (task_sender, worker_tasks) = mpsc::channel::<Task>(TASKS_MAX);
     let (outcast_sender, outcasts) = watch::channel(BTreeSet::new());
     let (knock_sender, knocks) = mpsc::channel(KNOCKS_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
@@ -176,7 +176,7 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
         driver: parts.driver,
         carrier: carrier.clone(),
         promise_log,
-        worker: EffectQueue::new(effect_sender),
+        worker: TaskQueue::new(task_sender),
         peers: Vec::new(),
         unwritten: None,
         withheld: BTreeSet::new(),
@@ -242,7 +242,7 @@ pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembl
         owner,
         event_queue,
         worker,
-        effects,
+        worker_tasks,
         tasks,
         admin,
         leave,

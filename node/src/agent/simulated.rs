@@ -14,7 +14,7 @@ use stead_proto::genesis::Genesis;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::lease::BootId;
 use stead_proto::memory::Memory;
-use stead_proto::mesh::{Effect, Event, Uplink};
+use stead_proto::mesh::{Event, Task, Uplink};
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::report::{GateSeen, ServiceSeen};
 use stead_proto::seed::Seed;
@@ -50,7 +50,7 @@ pub trait Witness: Send + Sync + 'static {
     /// A node has applied this command, and has this state now.
     fn applied(&self, node: NodeId, index: u64, command: &[u8], state: &State);
     /// The core of a node wants this done, beyond its lease and its messages.
-    fn wanted(&self, node: NodeId, effect: &Effect);
+    fn wanted(&self, node: NodeId, task: &Task);
 }
 
 /// What an agent stands on.
@@ -226,15 +226,15 @@ fn run<D: Door>(
     me: NodeId,
     witness: Arc<dyn Witness>,
 ) -> (JoinSet<()>, JoinHandle<Option<Memory>>) {
-    let Assembled { owner, event_queue, worker, mut effects, mut tasks, .. } = agent;
+    let Assembled { owner, event_queue, worker, mut worker_tasks, mut tasks, .. } = agent;
     let events = worker.events.clone();
     let (sender, receiver) = mpsc::channel(1);
     tasks.spawn(owner.run(event_queue));
     tasks.spawn(async move {
-        while let Some(effect) = effects.recv().await {
-            witness.wanted(me, &effect);
-            let Some(effect) = beyond_the_machine(effect, &events).await else { continue };
-            if sender.send(effect).await.is_err() {
+        while let Some(task) = worker_tasks.recv().await {
+            witness.wanted(me, &task);
+            let Some(task) = beyond_the_machine(task, &events).await else { continue };
+            if sender.send(task).await.is_err() {
                 return;
             }
         }
@@ -243,20 +243,18 @@ fn run<D: Door>(
 }
 
 /// Takes out what would be done to the machine, to people or to strangers.
-async fn beyond_the_machine(effect: Effect, events: &mpsc::Sender<Event>) -> Option<Effect> {
+async fn beyond_the_machine(task: Task, events: &mpsc::Sender<Event>) -> Option<Task> {
     // A look that nobody answers is wanted again.
-    if matches!(
-        effect,
-        Effect::HoldingPage { .. } | Effect::Chronicle(_) | Effect::Look(_) | Effect::Swap { .. }
-    ) {
+    if matches!(task, Task::HoldingPage { .. } | Task::AppendHistory(_) | Task::Check(_) | Task::Swap { .. })
+    {
         return None;
     }
-    let answer = if let Effect::Notify(notice) = effect {
+    let answer = if let Task::Notify(notice) = task {
         Event::Notified { to: notice.to, failed: None }
-    } else if let Effect::Fence(order) = effect {
+    } else if let Task::Fence(order) = task {
         Event::Fenced { node: order.node, epoch: order.epoch, failed: None }
     } else {
-        return Some(effect);
+        return Some(task);
     };
     let _ = events.send(answer).await;
     None

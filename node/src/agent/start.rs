@@ -236,7 +236,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     tasks.spawn(chronicle.clone().keep());
     tasks.spawn(driver_ended);
     tasks.spawn(lookout_ended);
-    let worker = tokio::spawn(agent.worker.run(agent.effects));
+    let worker = tokio::spawn(agent.worker.run(agent.worker_tasks));
     tracing::info!(
         event = %log_events::AGENT_STARTED,
         node = %me, name = %config.name, cluster = ?cluster, version = super::VERSION, "agent started"

@@ -116,14 +116,14 @@ pub enum Event {
         /// Who answered, if somebody did; it may be the mesh's own holder.
         taken: Option<String>,
     },
-    /// An [`Effect::Swap`] has ended.
+    /// An [`Task::Swap`] has ended.
     Swapped {
         /// The request.
         swap: Swap,
         /// What the DNS service answered.
         result: Swapped,
     },
-    /// An [`Effect::Fence`] has ended.
+    /// An [`Task::Fence`] has ended.
     Fenced {
         /// Whom it was about.
         node: NodeId,
@@ -132,14 +132,14 @@ pub enum Event {
         /// Why it failed, if it did.
         failed: Option<String>,
     },
-    /// An [`Effect::Notify`] has ended.
+    /// An [`Task::Notify`] has ended.
     Notified {
         /// Who was to be told.
         to: Name,
         /// Why it was not delivered, if it was not.
         failed: Option<Undelivered>,
     },
-    /// What an [`Effect::Look`] saw.
+    /// What an [`Task::Check`] saw.
     Saw(Sight),
     /// The leader was given this order and has not committed it.
     OrderWaits(Box<Signed<Order>>),
@@ -207,112 +207,69 @@ pub struct Serving {
 /// Something to do, in the order given.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Write the lease records to memory that survives this process, before anything that follows.
-    Remember(Records),
+    /// Write the lease records to memory that survives this process, before any later effect.
+    StoreRecords(Records),
     /// Send a datagram.
-    Send {
-        /// Whom to.
-        to: NodeId,
-        /// What.
-        bytes: Vec<u8>,
-    },
-    /// Send this report to all peers.
+    Send { to: NodeId, bytes: Vec<u8> },
+    /// Send this node's signed report to all peers.
     Report(Vec<u8>),
-    /// Show this report of somebody else to all peers, beside this node's own.
-    Exhibit(Vec<u8>),
-    /// Open the gate, claim the address, announce it.
-    Serve {
-        /// Which endpoint.
-        endpoint: Name,
-        /// How, under which epoch, until when.
-        serving: Box<Serving>,
-    },
+    /// Send another node's signed report to all peers, as evidence.
+    ForwardReport(Vec<u8>),
+    /// Open the gate, claim the address and announce it.
+    Serve { endpoint: Name, serving: Box<Serving> },
     /// Move the gate's expiry.
-    Extend {
-        /// Which endpoint.
-        endpoint: Name,
-        /// The new expiry.
-        until: Instant,
-    },
-    /// Close the gate at once, before anything that follows; then give the address up.
-    Cease {
-        /// Which endpoint.
-        endpoint: Name,
-        /// What was served.
-        serving: Box<Serving>,
-    },
-    /// Put the holding page in front of visitors, or take it away.
-    HoldingPage {
-        /// Which endpoint.
-        endpoint: Name,
-        /// What it is.
-        spec: Box<EndpointSpec>,
-        /// Whether it shall stand.
-        on: bool,
-    },
-    /// Write this into the history.
-    Chronicle(Box<Moment>),
-    /// Let the licence for new outbound connections go on for a while: the core lives.
-    License,
-    /// Deliver this; [`Event::Notified`] tells what came of it.
+    Extend { endpoint: Name, until: Instant },
+    /// Close the gate before any later effect, then release the address.
+    StopServing { endpoint: Name, serving: Box<Serving> },
+    /// The core is alive: keep allowing new outbound connections.
+    ResetDeadManTimer,
+    /// Close all connections to a node, and refuse its key and addresses permanently.
+    Isolate(Box<Member>),
+    /// The peers isolated this node: block all outbound traffic except the operator's access.
+    IsolateSelf,
+    /// Queue a task for the worker. Later effects do not wait for it.
+    Task(Task),
+}
+
+/// Work that may block or take long. It runs outside the event loop, so that it cannot delay a lease.
+#[derive(Clone, Debug)]
+pub enum Task {
+    /// Turn the holding page on or off.
+    HoldingPage { endpoint: Name, spec: Box<EndpointSpec>, on: bool },
+    /// Append to the history that `stead report` reads.
+    AppendHistory(Box<Moment>),
+    /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notice>),
-    /// Compare and swap the ticket of the tiebreaker; [`Event::Swapped`] has the result.
-    Swap {
-        /// The service that keeps the record.
-        dns: Box<Dns>,
-        /// The name beside whose mark the ticket stands.
-        host: String,
-        /// The request.
-        swap: Swap,
-    },
-    /// Run the operator's fence command; [`Event::Fenced`] tells what came of it.
+    /// Compare and swap the tiebreaker's ticket in the DNS record for `host`. The result is [`Event::Swapped`].
+    Swap { dns: Box<Dns>, host: String, swap: Swap },
+    /// Fence an isolated server. The result is [`Event::Fenced`].
     Fence(FenceOrder),
-    /// Look at something from outside; [`Event::Saw`] tells what was seen.
-    Look(Look),
-    /// These may not lead for now, because they are demoted or leave things undone: take nothing from them as leaders; if
-    /// this node is one, fall silent as a leader.
-    Forsake(BTreeSet<NodeId>),
-    /// This node's state is another one than that of most voters: take theirs.
+    /// Check a peer or an endpoint from outside. The result is [`Event::Saw`].
+    Check(Look),
+    /// Reject these demoted or stalled nodes as Raft leaders. If this node is among them, stop leading.
+    RejectAsLeaders(BTreeSet<NodeId>),
+    /// Make Raft ignore an isolated node.
+    Distrust(NodeId),
+    /// This node's state differs from that of most voters: replace it with theirs.
     Rebuild,
-    /// Become a candidate for Raft's leadership.
-    Campaign {
-        /// The highest term that a voter says it has come to.
-        told: u64,
-    },
-    /// Propose a command; tell by [`Event::Proposed`] how it ended.
-    Propose {
-        /// To recognise it by.
-        ticket: u64,
-        /// What.
-        command: Box<Command>,
-    },
-    /// Bring Raft's membership in line.
-    Follow {
-        /// Who shall vote.
-        voters: BTreeSet<NodeId>,
-        /// Who shall follow.
-        learners: BTreeSet<NodeId>,
-    },
-    /// Let a peer's higher vote count: it campaigned in vain, or voted for who did, and only a term above that brings
-    /// it back.
-    Admit {
-        /// The term of its vote, from its signed report.
-        term: u64,
-        /// For whom it is.
-        node: NodeId,
-    },
-    /// Keep what was seen of the others; durable soon, not now.
-    KeepMemories(Memories),
-    /// Cut a node off: close what is open with it, refuse its key, drop its addresses, for good.
-    CutOff(Box<Member>),
-    /// Keep every conviction; durable soon, not now.
-    KeepConvictions(Vec<Conviction>),
-    /// This node was convicted: let nothing out of this host but what the operator needs to look after it.
-    Quarantine,
-    /// The recall is complete: take part in Raft.
+    /// Start a Raft election. `told` is the highest term that a voter has reported.
+    Campaign { told: u64 },
+    /// Propose a command. The result is [`Event::Proposed`] with the same ticket.
+    Propose { ticket: u64, command: Box<Command> },
+    /// Change Raft's membership.
+    SetMembership { voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId> },
+    /// Accept a peer's vote for `node` at a higher term, taken from its signed report. After a failed
+    /// election, only a term above it brings that peer back.
+    AcceptTerm { term: u64, node: NodeId },
+    /// Store the peers' last known votes and log positions. They become durable later.
+    StoreMemories(Memories),
+    /// Store all isolation certificates. They become durable later.
+    StoreIsolations(Vec<Conviction>),
+    /// The rollback check has passed: join Raft.
     Join,
-    /// Take no part in Raft until the next [`Effect::Join`].
+    /// Leave Raft until the next [`Task::Join`].
     Withdraw,
-    /// The store was restored from an old image. Record that votes and log entries up to this point may be forgotten, then restart.
+    /// The store was restored from an old image. Record that votes and log entries up to this point may be
+    /// lost, then restart.
     Rejoin(Memory),
 }

@@ -5,9 +5,9 @@
 //! visitors had it, and by half a second longer at most, where the observer hears of the holder by its reports alone; of
 //! several observers the one who tells least is nearest.
 //!
-//! **Invariant.** Only [`Effect::Chronicle`] leaves this; no decision reads it.
+//! **Invariant.** Only [`Task::AppendHistory`] leaves this; no decision reads it.
 
-use super::{Effect, Mesh};
+use super::{Effect, Mesh, Task};
 use crate::flood::monitor::TrafficSeen;
 use crate::history::{Moment, NodeSeen};
 use crate::id::{Name, NodeId};
@@ -68,7 +68,7 @@ impl Mesh {
         let told = self.chronicle.told.unwrap_or(now);
         if now.since(told) >= TELL_EVERY {
             self.chronicle.told = Some(now);
-            out.push(Effect::Chronicle(Box::new(self.moment(now, now.since(told)))));
+            out.push(Effect::Task(Task::AppendHistory(Box::new(self.moment(now, now.since(told))))));
         }
     }
 

@@ -4,7 +4,7 @@
 //! leader proposes. The same value runs in the agent and in simulations.
 //!
 //! **Invariant.** No effect happens before what it depends on: effects are carried out in their order, and
-//! [`Effect::Remember`] precedes every answer that it makes binding. Before the recall is complete
+//! [`Effect::StoreRecords`] precedes every answer that it makes binding. Before the recall is complete
 //! (DESIGN §11 P3) this node promises nothing, votes for nobody and reports nothing.
 
 pub mod admin;
@@ -20,7 +20,7 @@ mod serving;
 mod status;
 mod upgrading;
 
-pub use event::{Effect, Event, Now, RaftFacts, Serving, Uplink};
+pub use event::{Effect, Event, Now, RaftFacts, Serving, Task, Uplink};
 pub use judging::Conviction;
 pub use serving::records::Records;
 
@@ -249,7 +249,7 @@ impl Mesh {
             Event::Traffic { seen, urgent } => {
                 self.traffic = *seen;
                 if !matches!(self.phase, Phase::CutOff) {
-                    out.push(Effect::License);
+                    out.push(Effect::ResetDeadManTimer);
                 }
                 if urgent {
                     self.reporter.hurry();
@@ -445,7 +445,7 @@ impl Mesh {
             match output {
                 election::Output::Campaign => {
                     let told = self.rows.values().filter(is_voter).map(|row| row.report.log.term).max();
-                    out.push(Effect::Campaign { told: told.unwrap_or_default() });
+                    out.push(Effect::Task(Task::Campaign { told: told.unwrap_or_default() }));
                 }
                 election::Output::Send(to, message) => send(out, to, &Message::Election(message)),
             }

@@ -1,6 +1,6 @@
 //! Saying how this node is, and taking in what the others say.
 
-use super::{Effect, Mesh, Now};
+use super::{Effect, Mesh, Now, Task};
 use crate::codec;
 use crate::id::{Name, NodeId};
 use crate::lease::Lease;
@@ -178,7 +178,7 @@ impl Mesh {
             self.outside.look_soon(now, from);
         }
         if self.memories.saw(&report, &self.trail) {
-            out.push(Effect::KeepMemories(self.memories.clone()));
+            out.push(Effect::Task(Task::StoreMemories(self.memories.clone())));
         }
         self.judging.rebutted(from);
         if self.findings.hear(now, &report, at, &signed) {

@@ -13,7 +13,7 @@ use stead_proto::id::{ClusterId, Name, NodeId};
 use stead_proto::lease::{self, BootId};
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, REPORT_FRAME_BYTES_MAX};
 use stead_proto::memory::{Memories, Memory};
-use stead_proto::mesh::{Conviction, Effect, Event, Mesh, Now, RaftFacts, Records, Start, Uplink};
+use stead_proto::mesh::{Conviction, Effect, Event, Mesh, Now, RaftFacts, Records, Start, Task, Uplink};
 use stead_proto::message::Message;
 use stead_proto::notify::Notice;
 use stead_proto::order::{Act, Order};
@@ -480,7 +480,7 @@ impl World {
     pub(crate) fn carry_out(&mut self, id: NodeId, effect: Effect) {
         let arrival = self.now.after(HOP);
         match effect {
-            Effect::Remember(records) => self.node(id).records = Some(records),
+            Effect::StoreRecords(records) => self.node(id).records = Some(records),
             Effect::Send { to, bytes } => {
                 let message = Message::decode(&bytes);
                 let spares = self.stubborn.contains(&to) && matches!(message, Ok(Message::Testimony(_)));
@@ -503,7 +503,7 @@ impl World {
                     }
                 }
             }
-            Effect::Exhibit(bytes) => {
+            Effect::ForwardReport(bytes) => {
                 self.exhibits += 1;
                 let others: Vec<NodeId> = self.nodes.keys().copied().filter(|n| *n != id).collect();
                 for to in others.into_iter().filter(|to| !self.cut.contains(&(id, *to))).collect::<Vec<_>>() {
@@ -512,14 +512,14 @@ impl World {
             }
             Effect::Serve { serving, .. } => self.node(id).gate = serving.until,
             Effect::Extend { until, .. } => self.node(id).gate = until,
-            Effect::Cease { .. } => self.node(id).gate = Instant::ZERO,
-            Effect::HoldingPage { on, .. } => self.node(id).holding_page = on,
-            Effect::Campaign { .. } => {
+            Effect::StopServing { .. } => self.node(id).gate = Instant::ZERO,
+            Effect::Task(Task::HoldingPage { on, .. }) => self.node(id).holding_page = on,
+            Effect::Task(Task::Campaign { .. }) => {
                 self.leader = Some(id);
                 self.tell_raft();
                 self.publish();
             }
-            Effect::Propose { ticket, command } => {
+            Effect::Task(Task::Propose { ticket, command }) => {
                 let following = self.nodes.keys().filter(|node| self.follows(**node)).count();
                 let able = self.leader == Some(id) && 2 * following > self.nodes.len();
                 let done = able && !self.censors.contains(&id);
@@ -528,12 +528,12 @@ impl World {
                 }
                 self.push(arrival, id, Event::Proposed { ticket, done });
             }
-            Effect::Look(look) => {
+            Effect::Task(Task::Check(look)) => {
                 self.looks += 1;
                 let seen = self.seen(look);
                 self.push(arrival, id, Event::Saw(seen));
             }
-            Effect::Fence(order) => {
+            Effect::Task(Task::Fence(order)) => {
                 let (node, epoch) = (order.node, order.epoch);
                 self.fenced.push((id, order));
                 let failed =
@@ -546,18 +546,18 @@ impl World {
                     );
                 }
             }
-            Effect::Swap { .. } if self.without_dns.contains(&id) => {}
-            Effect::Swap { swap, .. } => {
+            Effect::Task(Task::Swap { .. }) if self.without_dns.contains(&id) => {}
+            Effect::Task(Task::Swap { swap, .. }) => {
                 let before = self.ticket.clone();
                 let result = swap.apply(&mut self.ticket);
                 self.swaps += usize::from(self.ticket != before);
                 self.push(self.now.after(Span::from_ms(800)), id, Event::Swapped { swap, result });
             }
-            Effect::Rebuild => {
+            Effect::Task(Task::Rebuild) => {
                 assert!(self.diverged.remove(&id), "{id} has the same state as the others");
                 self.publish();
             }
-            Effect::Forsake(nodes) => {
+            Effect::Task(Task::RejectAsLeaders(nodes)) => {
                 if self.leader == Some(id) && nodes.contains(&id) {
                     self.leader = None;
                     self.tell_raft();
@@ -569,29 +569,29 @@ impl World {
                     self.tell_raft();
                 }
             }
-            Effect::Follow { .. } => self.joint = false,
-            Effect::License => {}
-            Effect::Notify(notice) => {
+            Effect::Task(Task::SetMembership { .. }) => self.joint = false,
+            Effect::ResetDeadManTimer | Effect::Task(Task::Distrust(_)) => {}
+            Effect::Task(Task::Notify(notice)) => {
                 let failed = self.notices_fail.then(|| "connection refused".to_string().into());
                 let to = notice.to.clone();
                 self.notices.push((self.now, id, failed.is_none(), *notice));
                 self.push(self.now.after(Span::from_ms(50)), id, Event::Notified { to, failed });
             }
-            Effect::Chronicle(moment) => {
+            Effect::Task(Task::AppendHistory(moment)) => {
                 let unserved: u32 = moment.unserved_ms.iter().map(|(_, ms)| ms).sum();
                 let silent: u32 = moment.nodes.iter().map(|(_, seen)| seen.silent_ms).sum();
                 let node = self.node(id);
                 node.unserved_ms += u64::from(unserved);
                 node.silent_ms += u64::from(silent);
             }
-            Effect::Admit { term, .. } => self.admitted.push(term),
-            Effect::KeepMemories(memories) => self.node(id).memories = memories,
-            Effect::CutOff(member) => drop(self.node(id).refused.insert(member.id)),
-            Effect::KeepConvictions(convictions) => self.node(id).convictions = convictions,
-            Effect::Quarantine => self.node(id).quarantined = true,
-            Effect::Join => self.node(id).joined = true,
-            Effect::Withdraw => self.node(id).joined = false,
-            Effect::Rejoin(beyond) => panic!("{id} was set back: {beyond:?}"),
+            Effect::Task(Task::AcceptTerm { term, .. }) => self.admitted.push(term),
+            Effect::Task(Task::StoreMemories(memories)) => self.node(id).memories = memories,
+            Effect::Isolate(member) => drop(self.node(id).refused.insert(member.id)),
+            Effect::Task(Task::StoreIsolations(convictions)) => self.node(id).convictions = convictions,
+            Effect::IsolateSelf => self.node(id).quarantined = true,
+            Effect::Task(Task::Join) => self.node(id).joined = true,
+            Effect::Task(Task::Withdraw) => self.node(id).joined = false,
+            Effect::Task(Task::Rejoin(beyond)) => panic!("{id} was set back: {beyond:?}"),
         }
     }
 

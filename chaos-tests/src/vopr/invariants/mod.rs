@@ -23,7 +23,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_node::agent::simulated::Witness;
 use stead_proto::id::NodeId;
-use stead_proto::mesh::Effect;
+use stead_proto::mesh::Task;
 use stead_proto::state::State;
 use tokio::sync::Notify;
 
@@ -215,10 +215,10 @@ impl Judge {
 }
 
 impl Witness for Judge {
-    fn wanted(&self, node: NodeId, effect: &Effect) {
-        let is_routine = matches!(effect, Effect::Chronicle(_) | Effect::Look(_) | Effect::KeepMemories(_));
+    fn wanted(&self, node: NodeId, task: &Task) {
+        let is_routine = matches!(task, Task::AppendHistory(_) | Task::Check(_) | Task::StoreMemories(_));
         if !is_routine {
-            self.tell(|| format!("{node}: {effect:?}"));
+            self.tell(|| format!("{node}: {task:?}"));
         }
     }
 

@@ -5,7 +5,7 @@
 //!
 //! **Invariant.** Effects are carried out in their order. While the lease records cannot be written, nothing
 //! is sent, served or extended: nothing is promised that a restarted agent would not know. And nothing
-//! behind a [`Effect::Cease`] is sent before the gate is closed, if need be by waiting for its lease to end.
+//! behind a [`Effect::StopServing`] is sent before the gate is closed, if need be by waiting for its lease to end.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::mesh::{Effect, Event, Mesh, Now, Records, Serving};
+use stead_proto::mesh::{Effect, Event, Mesh, Now, Records, Serving, Task};
 use stead_proto::roster::Member;
 use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::watch;
 
-use super::effect_queue::{self, EffectQueue};
 use super::event_queue::{EventQueue, Work};
 use super::promise_log::PromiseLog;
 use super::systemd::Systemd;
+use super::task_queue::{self, TaskQueue};
 use crate::agent::endpoint::addresses::gated;
 use crate::agent::endpoint::driver_queue::{Drive, DriverHandle};
 use crate::agent::endpoint::gate_control::{Door, GateControl};
@@ -48,7 +48,7 @@ pub(crate) struct Owner<D> {
     /// Whom this node backs, to tell it.
     pub(crate) promise_log: PromiseLog,
     /// For what takes time.
-    pub(crate) worker: EffectQueue,
+    pub(crate) worker: TaskQueue,
     pub(crate) peers: Vec<NodeId>,
     /// The newest lease records, if they could not be written yet.
     pub(crate) unwritten: Option<Records>,
@@ -72,7 +72,7 @@ impl<D: Door> Owner<D> {
             // Whatever else happens: what waits does not wait for a quiet moment.
             self.worker.retry();
             self.systemd.turned(self.clock.now());
-            let again = self.worker.waits().then_some(effect_queue::RETRY_AFTER);
+            let again = self.worker.waits().then_some(task_queue::RETRY_AFTER);
             let event = match event_queue.next(self.mesh.deadline(), again).await {
                 Work::Event(event) => event,
                 Work::Query(query) => {
@@ -122,11 +122,14 @@ impl<D: Door> Owner<D> {
         }
         for effect in effects.drain(..) {
             match effect {
-                Effect::Remember(records) => self.remember(records),
+                Effect::StoreRecords(records) => self.remember(records),
                 Effect::Serve { endpoint, .. } if self.unwritten.is_some() => {
                     self.withheld.insert(endpoint);
                 }
-                Effect::Send { .. } | Effect::Report(_) | Effect::Exhibit(_) | Effect::Extend { .. }
+                Effect::Send { .. }
+                | Effect::Report(_)
+                | Effect::ForwardReport(_)
+                | Effect::Extend { .. }
                     if self.unwritten.is_some() => {}
                 Effect::Send { to, bytes } => {
                     if let Err(error) = self.carrier.send_datagram(to, bytes.into()) {
@@ -134,16 +137,13 @@ impl<D: Door> Owner<D> {
                     }
                 }
                 Effect::Report(bytes) => self.report(&Bytes::from(bytes)),
-                Effect::Exhibit(bytes) => self.exhibit(&Bytes::from(bytes)),
+                Effect::ForwardReport(bytes) => self.exhibit(&Bytes::from(bytes)),
                 Effect::Serve { endpoint, serving } => self.serve(endpoint, *serving, &mut news),
                 Effect::Extend { endpoint, until } => self.extend(&endpoint, until, &mut news),
-                Effect::Cease { endpoint, serving } => self.cease(endpoint, *serving),
-                Effect::License => self.leave.give(self.clock.now()),
-                Effect::CutOff(member) => {
-                    self.cut_off(&member);
-                    self.worker.give(Effect::CutOff(member));
-                }
-                Effect::Quarantine => {
+                Effect::StopServing { endpoint, serving } => self.cease(endpoint, *serving),
+                Effect::ResetDeadManTimer => self.leave.give(self.clock.now()),
+                Effect::Isolate(member) => self.cut_off(&member),
+                Effect::IsolateSelf => {
                     tracing::error!(
                         event = %log_events::CUT_OFF,
                         "the other servers have isolated this one. It neither votes nor serves, and its kernel blocks outgoing \
@@ -151,27 +151,11 @@ impl<D: Door> Owner<D> {
                     );
                     self.leave.end();
                 }
-                effect @ (Effect::Join
-                | Effect::Withdraw
-                | Effect::HoldingPage { .. }
-                | Effect::Look(_)
-                | Effect::Chronicle(_)
-                | Effect::Notify(_)
-                | Effect::Forsake(_)
-                | Effect::Fence(_)
-                | Effect::Swap { .. }
-                | Effect::Rebuild
-                | Effect::Campaign { .. }
-                | Effect::Propose { .. }
-                | Effect::Follow { .. }
-                | Effect::Admit { .. }
-                | Effect::KeepMemories(_)
-                | Effect::KeepConvictions(_)
-                | Effect::Rejoin(_)) => {
-                    if matches!(effect, Effect::Join) {
+                Effect::Task(task) => {
+                    if matches!(task, Task::Join) {
                         self.systemd.joined();
                     }
-                    let dropped = self.worker.give(effect);
+                    let dropped = self.worker.give(task);
                     news.extend(dropped.map(|ticket| Event::Proposed { ticket, done: false }));
                 }
             }

@@ -12,7 +12,7 @@ use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
-use stead_proto::mesh::{Conviction, Effect, Event};
+use stead_proto::mesh::{Conviction, Event, Task};
 use stead_proto::notify::{Notice, Undelivered};
 use stead_proto::outside::Look;
 use stead_proto::state::State;
@@ -49,33 +49,33 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Carries out effects until the owner ends, or until this server has to restart because it was restored from an old image: then
+    /// Carries out tasks until the owner ends, or until this server has to restart because it was restored from an old image: then
     /// it returns what was recorded.
-    pub(crate) async fn run(mut self, mut effects: mpsc::Receiver<Effect>) -> Option<Memory> {
+    pub(crate) async fn run(mut self, mut tasks: mpsc::Receiver<Task>) -> Option<Memory> {
         loop {
             self.pages.retry().await;
-            let effect = match tokio::time::timeout(self.pages.retry_after(), effects.recv()).await {
-                Ok(Some(effect)) => effect,
+            let task = match tokio::time::timeout(self.pages.retry_after(), tasks.recv()).await {
+                Ok(Some(task)) => task,
                 Ok(None) => break,
                 Err(_) => continue,
             };
-            match effect {
-                Effect::Propose { ticket, command } => self.propose(ticket, *command),
-                Effect::Campaign { told } => self.campaign(told),
-                Effect::Rebuild => self.rebuild(),
-                Effect::Look(look) => self.look(look),
-                Effect::Notify(notice) => self.notify(*notice),
-                Effect::Chronicle(moment) => self.chronicle.add(&moment),
-                Effect::Forsake(nodes) => {
+            match task {
+                Task::Propose { ticket, command } => self.propose(ticket, *command),
+                Task::Campaign { told } => self.campaign(told),
+                Task::Rebuild => self.rebuild(),
+                Task::Check(look) => self.look(look),
+                Task::Notify(notice) => self.notify(*notice),
+                Task::AppendHistory(moment) => self.chronicle.add(&moment),
+                Task::RejectAsLeaders(nodes) => {
                     if !nodes.is_empty() {
                         tracing::warn!(?nodes, "these servers are not accepted as leaders for now");
                     }
                     self.consensus.forsake(nodes.into_iter().map(|node| node.0).collect());
                 }
-                Effect::CutOff(member) => self.consensus.distrust(member.id.0),
-                Effect::Swap { dns, host, swap } => self.swap(*dns, host, swap),
-                Effect::Fence(order) => self.fence(order),
-                Effect::Follow { voters, learners } => {
+                Task::Distrust(node) => self.consensus.distrust(node.0),
+                Task::Swap { dns, host, swap } => self.swap(*dns, host, swap),
+                Task::Fence(order) => self.fence(order),
+                Task::SetMembership { voters, learners } => {
                     let raw =
                         |ids: std::collections::BTreeSet<NodeId>| ids.into_iter().map(|id| id.0).collect();
                     match self.consensus.set_membership(&raw(voters), &raw(learners)) {
@@ -83,16 +83,16 @@ impl Worker {
                         Err(error) => tracing::debug!(%error, "membership"),
                     }
                 }
-                Effect::Admit { term, node } => {
+                Task::AcceptTerm { term, node } => {
                     tracing::info!(%node, term, "another voter is at a higher term: a new election follows");
                     self.consensus.admit(term, node.0);
                 }
-                Effect::HoldingPage { endpoint, spec, on } => self.pages.set(endpoint, *spec, on).await,
-                Effect::KeepMemories(memories) => drop(self.memories.send_replace(memories)),
-                Effect::KeepConvictions(convictions) => {
+                Task::HoldingPage { endpoint, spec, on } => self.pages.set(endpoint, *spec, on).await,
+                Task::StoreMemories(memories) => drop(self.memories.send_replace(memories)),
+                Task::StoreIsolations(convictions) => {
                     drop(self.convictions.send_replace(convictions));
                 }
-                Effect::Join => {
+                Task::Join => {
                     tracing::info!(
                         event = %log_events::AGENT_JOINED, took_us = clock::us_since(self.started),
                         "the other servers confirm that the data of this one is current: it has joined"
@@ -100,14 +100,14 @@ impl Worker {
                     self.joined.store(true, Ordering::Release);
                     self.remember_machine();
                 }
-                Effect::Withdraw => {
+                Task::Withdraw => {
                     tracing::warn!(
                         event = %log_events::AGENT_WITHDRAWN,
                         "cannot reach a majority of the servers: this one neither votes nor serves until it can"
                     );
                     self.joined.store(false, Ordering::Release);
                 }
-                Effect::Rejoin(beyond) => match rejoin(&self.consensus, beyond).await {
+                Task::Rejoin(beyond) => match rejoin(&self.consensus, beyond).await {
                     Ok(()) => {
                         tracing::warn!(
                             event = %log_events::AGENT_RESTORED,
@@ -121,15 +121,6 @@ impl Worker {
                         break;
                     }
                 },
-                Effect::Remember(_)
-                | Effect::Send { .. }
-                | Effect::Report(_)
-                | Effect::Exhibit(_)
-                | Effect::Serve { .. }
-                | Effect::Extend { .. }
-                | Effect::Cease { .. }
-                | Effect::Quarantine
-                | Effect::License => tracing::error!("an effect of the owner's reached the worker"),
             }
         }
         self.pages.clear().await;

@@ -19,7 +19,7 @@ use super::public_ports::PublicPorts;
 use crate::id::NodeId;
 use crate::isolation::{Ground, Probe};
 use crate::limits::PATIENCE;
-use crate::mesh::{Effect, Mesh};
+use crate::mesh::{Effect, Mesh, Task};
 use crate::outside::{Look, Looked, Sight, Ssh};
 use crate::report::Reach;
 use crate::sentences::has_codes;
@@ -190,10 +190,10 @@ impl Mesh {
             host.timer.due = now.after(wait.unwrap_or(every));
             if wait.is_none() {
                 let (at, known) = (self.homes(node, ssh_port), self.state.host_keys.get(&node).copied());
-                out.push(Effect::Look(Look::Ssh { node, at, known }));
+                out.push(Effect::Task(Task::Check(Look::Ssh { node, at, known })));
             }
         }
-        out.extend(self.look_at_fronts(now).into_iter().map(Effect::Look));
+        out.extend(self.look_at_fronts(now).into_iter().map(Task::Check).map(Effect::Task));
     }
 
     /// What a look saw.

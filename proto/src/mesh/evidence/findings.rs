@@ -153,5 +153,5 @@ impl Mesh {
 
 fn exhibit(signed: &Signed<Report>) -> Effect {
     let bytes = codec::encode(signed, REPORT_FRAME_BYTES_MAX);
-    Effect::Exhibit(bytes.expect("a report that was received fits its frame"))
+    Effect::ForwardReport(bytes.expect("a report that was received fits its frame"))
 }

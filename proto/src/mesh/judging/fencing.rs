@@ -6,7 +6,7 @@
 use crate::fence::{FenceOrder, Fenced};
 use crate::id::NodeId;
 use crate::limits::FENCED_TOLD_MAX;
-use crate::mesh::{Effect, Mesh};
+use crate::mesh::{Effect, Mesh, Task};
 use crate::roster::Member;
 use crate::text::bounded_text;
 use alloc::{
@@ -56,14 +56,14 @@ impl Mesh {
             let words = ["isolate".into(), member.name.to_string(), address, fencing.epoch.to_string()];
             let words = words.into_iter().filter(|_| !policy.command.is_empty());
             let command = policy.command.iter().cloned().chain(words).collect();
-            out.push(Effect::Fence(FenceOrder {
+            out.push(Effect::Task(Task::Fence(FenceOrder {
                 node: *node,
                 epoch: fencing.epoch,
                 command,
                 steps: policy.steps.clone(),
                 name: member.name.clone(),
                 addresses: self.addresses_of_only(member),
-            }));
+            })));
         }
     }
 

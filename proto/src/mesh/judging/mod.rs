@@ -17,7 +17,7 @@ pub(super) mod fencing;
 mod verdicts;
 
 use super::evidence::findings::Findings;
-use super::{Effect, Mesh, Now, Phase, send};
+use super::{Effect, Mesh, Now, Phase, Task, send};
 use crate::admin::CaseSeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::{Certificate, Facts, Output, Rules, Sanction, Testimony, Tribunal};
@@ -263,7 +263,7 @@ impl Mesh {
                 }
                 Output::Tell(signed) => self.tell(&signed, out),
                 Output::Publish(_) => {
-                    out.push(Effect::KeepConvictions(self.judging.convictions(&self.findings)));
+                    out.push(Effect::Task(Task::StoreIsolations(self.judging.convictions(&self.findings))));
                 }
                 Output::Enforce(verdict) if verdict.sanction == Sanction::Demote => {
                     self.judging.due = self.judging.due.min(now.at.after(JUDGE_EVERY));

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Nothing here asks whether a verdict is right: it was verified before it came here.
 
-use super::{Effect, JUDGE_EVERY, Mesh, Now, Phase};
+use super::{Effect, JUDGE_EVERY, Mesh, Now, Phase, Task};
 use crate::command::Command;
 use crate::id::{Name, NodeId};
 use crate::incident::Matter;
@@ -33,10 +33,11 @@ impl Mesh {
                 Mark::Quarantined.hit();
                 self.stop(now, out);
                 self.phase = Phase::CutOff;
-                out.push(Effect::Quarantine);
+                out.push(Effect::IsolateSelf);
                 continue;
             }
-            out.push(Effect::CutOff(Box::new(member)));
+            let distrust = Effect::Task(Task::Distrust(member.id));
+            out.extend([Effect::Isolate(Box::new(member)), distrust]);
             if self.raft.leader == Some(node) {
                 self.election.forsake_leader(now);
             }

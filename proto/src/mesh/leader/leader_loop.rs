@@ -4,7 +4,7 @@ use crate::id::NodeId;
 use crate::inventory::{Inventory, NodeNow};
 use crate::limits::{DUTIES_EVERY, DUTIES_GAP_MIN, PATIENCE, REBUILD_EVERY, RETRY_AFTER, TERM_JUMP_MAX};
 use crate::liveness::{self, Liveness};
-use crate::mesh::{Effect, Mesh, Now};
+use crate::mesh::{Effect, Mesh, Now, Task};
 use crate::planner;
 use crate::time::Instant;
 use alloc::{
@@ -84,7 +84,7 @@ impl Mesh {
             self.duties.next_ticket += 1;
             let ticket = self.duties.next_ticket;
             self.duties.tickets.insert(ticket);
-            out.push(Effect::Propose { ticket, command: Box::new(command) });
+            out.push(Effect::Task(Task::Propose { ticket, command: Box::new(command) }));
         }
     }
 
@@ -94,7 +94,7 @@ impl Mesh {
         let reports = fresh.map(|row| &row.report);
         if now >= self.duties.rebuild_after && planner::differs(&self.state, reports, self.me) == Some(true) {
             self.duties.rebuild_after = now.after(REBUILD_EVERY);
-            out.push(Effect::Rebuild);
+            out.push(Effect::Task(Task::Rebuild));
         }
     }
 
@@ -102,7 +102,7 @@ impl Mesh {
     fn follow_membership(&self, out: &mut Vec<Effect>) {
         let (voters, learners) = self.state.wanted_members();
         if self.raft.joint || self.raft.voters != voters || self.raft.learners != learners {
-            out.push(Effect::Follow { voters, learners });
+            out.push(Effect::Task(Task::SetMembership { voters, learners }));
         }
     }
 
@@ -123,7 +123,7 @@ impl Mesh {
             let seconds = now.since(*since).as_ms() / 1_000;
             let within = ours.0.saturating_add(TERM_JUMP_MAX.saturating_mul(1 + seconds));
             if (log.term, log.voted_for) > ours && log.term <= within {
-                out.push(Effect::Admit { term: log.term, node: log.voted_for });
+                out.push(Effect::Task(Task::AcceptTerm { term: log.term, node: log.voted_for }));
             }
         }
         self.duties.strayed.retain(|peer, _| self.state.members.contains_key(peer));

@@ -13,7 +13,7 @@ use crate::command::Command;
 use crate::id::Name;
 use crate::incident::Matter;
 use crate::limits::{NOTICE_AFTER, NOTICE_QUIET, NOTICE_RETRY_MAX, NOTICE_RETRY_MIN};
-use crate::mesh::{Effect, Mesh, Now};
+use crate::mesh::{Effect, Mesh, Now, Task};
 use crate::notify::{Delivery, Notice, Phase, RecipientSeen, Undelivered, Untold};
 use crate::recipients::Means;
 use crate::text::bounded_text;
@@ -90,7 +90,7 @@ impl Mesh {
             }
             recipient.flying = due.iter().map(|one| (one.key(), one.incident.matter.clone())).collect();
             let notice = self.notice(name, means, &due);
-            out.push(Effect::Notify(Box::new(notice)));
+            out.push(Effect::Task(Task::Notify(Box::new(notice))));
         }
         self.notifying = all;
     }
@@ -111,7 +111,7 @@ impl Mesh {
             }
             recipient.alone = Alone::Sending;
             let (me, other) = (self.state.name_of(self.me), self.state.name_of(*other));
-            out.push(Effect::Notify(Box::new(Notice {
+            out.push(Effect::Task(Task::Notify(Box::new(Notice {
                 to: to.clone(),
                 means: means.clone(),
                 key: format!("{}-alone-{}", self.short_cluster(), heard.as_ns()),
@@ -121,7 +121,7 @@ impl Mesh {
                      Start {other} again. If it is lost for good, run `stead recover`.\n"
                 ),
                 urgent: true,
-            })));
+            }))));
         }
     }
 
@@ -129,7 +129,7 @@ impl Mesh {
         format!("{}", self.state.cluster).chars().take(12).collect()
     }
 
-    /// What an [`Effect::Notify`] came to.
+    /// What an [`Task::Notify`] came to.
     pub(crate) fn take_notified(&mut self, now: Instant, to: &Name, failed: Option<Undelivered>) {
         let Some(recipient) = self.notifying.0.get_mut(to) else { return };
         let flown = core::mem::take(&mut recipient.flying);

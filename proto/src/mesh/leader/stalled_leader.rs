@@ -21,7 +21,7 @@ use crate::limits::{
     FORSAKEN, FORSAKEN_IN_VAIN, FORSAKEN_MAX, NEGLECT_AFTER, ORDER_WAITS_MAX, ORDERS_WAITING_MAX, PATIENCE,
 };
 use crate::marks::Mark;
-use crate::mesh::{Effect, Mesh, Now};
+use crate::mesh::{Effect, Mesh, Now, Task};
 use crate::order::Order;
 use crate::remark::Remark;
 use crate::rules::Rule;
@@ -228,7 +228,7 @@ impl Mesh {
         let all: BTreeSet<NodeId> = members.filter(|node| self.leads_nobody(now, *node)).collect();
         if all != self.stalled_leaders.told {
             self.stalled_leaders.told.clone_from(&all);
-            out.push(Effect::Forsake(all));
+            out.push(Effect::Task(Task::RejectAsLeaders(all)));
         }
     }
 

@@ -5,7 +5,7 @@ use crate::id::{Name, NodeId};
 use crate::inventory;
 use crate::lease::{self, Lease, Output, Readiness, View};
 use crate::limits::PATIENCE;
-use crate::mesh::{Effect, Mesh, Phase, Serving, Uplink, send};
+use crate::mesh::{Effect, Mesh, Phase, Serving, Task, Uplink, send};
 use crate::message::Message;
 use crate::plan::Epoch;
 use crate::report::{ConfigSeen, Report, ServiceSeen, Unwell};
@@ -150,7 +150,7 @@ impl Mesh {
         match output {
             Output::Remember(record) => {
                 self.records.set(name, record);
-                out.push(Effect::Remember(self.records.clone()));
+                out.push(Effect::StoreRecords(self.records.clone()));
             }
             Output::Send { to, message } => send(out, to, &Message::Lease(name.clone(), message)),
             Output::Open { epoch, until } => self.serve(name, epoch, until, out),
@@ -179,9 +179,9 @@ impl Mesh {
         self.reporter.hurry();
         if serving.holding_page {
             let spec = Box::new(serving.spec.clone());
-            out.push(Effect::HoldingPage { endpoint: name.clone(), spec, on: false });
+            out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec, on: false }));
         }
-        out.push(Effect::Cease { endpoint: name.clone(), serving: Box::new(serving) });
+        out.push(Effect::StopServing { endpoint: name.clone(), serving: Box::new(serving) });
     }
 
     /// Whether this node's own services would do for an endpoint.
@@ -313,7 +313,7 @@ impl Mesh {
         let on = self.has_failed(&spec);
         let Some(serving) = self.serving.get_mut(name).filter(|s| s.holding_page != on) else { return };
         serving.holding_page = on;
-        out.push(Effect::HoldingPage { endpoint: name.clone(), spec: Box::new(spec), on });
+        out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec: Box::new(spec), on }));
     }
 
     /// An endpoint that was removed, or got another address or driver, is not what the lease was for.
@@ -341,7 +341,7 @@ impl Mesh {
             if serving.holding_page {
                 // Its words or ports may have changed.
                 let spec = Box::new(spec.clone());
-                out.push(Effect::HoldingPage { endpoint: name.clone(), spec, on: true });
+                out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec, on: true }));
             }
         }
         self.match_leases_to_state(now);

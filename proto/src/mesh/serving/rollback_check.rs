@@ -28,7 +28,7 @@ use crate::limits::{LONE_AFTER, PATIENCE, RECALL_EVERY, RECALL_PATIENCE};
 use crate::liveness::Row;
 use crate::marks::Mark;
 use crate::memory::{Memory, Recall, Recalled, one_of_each_majority};
-use crate::mesh::{Effect, Mesh, Now, send};
+use crate::mesh::{Effect, Mesh, Now, Task, send};
 use crate::message::Message;
 use crate::report::Report;
 use crate::rules::Rule;
@@ -100,7 +100,7 @@ impl Mesh {
         } else if now.since(self.in_touch) >= LONE_AFTER {
             let own = self.as_told();
             self.phase = Phase::Recalling { recall: Recall::new(own, own.incarnation, false), ask_at: now };
-            out.push(Effect::Withdraw);
+            out.push(Effect::Task(Task::Withdraw));
         }
     }
 
@@ -128,10 +128,10 @@ impl Mesh {
         }
         if !Rule::Recall.holds() {
             self.phase = Phase::Running;
-            return out.push(Effect::Join);
+            return out.push(Effect::Task(Task::Join));
         }
         // Whoever ends before it promised anything has still promised nothing when it starts again.
-        out.push(Effect::Remember(self.records.clone()));
+        out.push(Effect::StoreRecords(self.records.clone()));
         let voters = &self.state.config.voters;
         let patience_ends = self.started.after(RECALL_PATIENCE);
         let is_heard_out = now >= patience_ends || recall.missing(self.me, voters).next().is_none();
@@ -142,13 +142,14 @@ impl Mesh {
             Mark::Rejoined.hit();
             self.phase = Phase::Rejoining;
             self.records.forget(now, beyond.durable.1);
-            return out.extend([Effect::Remember(self.records.clone()), Effect::Rejoin(beyond)]);
+            return out
+                .extend([Effect::StoreRecords(self.records.clone()), Effect::Task(Task::Rejoin(beyond))]);
         }
         let Phase::Recalling { recall, ask_at } = &mut self.phase else { return };
         match judged {
             Recalled::Complete if is_heard_out || recall.may_be_copy() => {
                 (self.phase, self.in_touch) = (Phase::Running, now);
-                out.push(Effect::Join);
+                out.push(Effect::Task(Task::Join));
                 self.cease_what_changed(now, out);
             }
             Recalled::Waiting | Recalled::Complete | Recalled::Announce | Recalled::Outdated { .. } => {

@@ -4,7 +4,7 @@
 
 use crate::lease::Rules;
 use crate::lease::tiebreaker::{Swap, Swapped, Tiebreaker};
-use crate::mesh::{Effect, Mesh};
+use crate::mesh::{Effect, Mesh, Task};
 use crate::time::Instant;
 use alloc::{boxed::Box, vec::Vec};
 
@@ -48,7 +48,7 @@ impl Mesh {
         let needed_at = self.needs_third_vote_at(now);
         let Some((_, tiebreaker)) = &mut self.tiebreak.active else { return };
         if let Some(swap) = tiebreaker.tick(now, needed_at) {
-            out.push(Effect::Swap { dns: Box::new(dns.clone()), host: host.into(), swap });
+            out.push(Effect::Task(Task::Swap { dns: Box::new(dns.clone()), host: host.into(), swap }));
         }
         self.tiebreak.deadline = tiebreaker.deadline(needed_at);
     }

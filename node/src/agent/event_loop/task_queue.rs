@@ -1,0 +1,137 @@
+//! The way from the owner to the worker, which may be slow: nothing waits for it, and nothing decisive gets lost.
+//!
+//! **Invariant.** The owner never blocks. What the core wants only once (to join, to end, a holding page, what it
+//! saw of the others) arrives in the end, in its newest form; what it asks for again by itself may be dropped, and
+//! a dropped proposal is told to the core. Bounded: one waiting task for each thing that can be wanted.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use stead_proto::mesh::Task;
+use tokio::sync::mpsc::Sender;
+use tokio::sync::mpsc::error::TrySendError;
+
+/// How soon a full queue is tried again.
+pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(20);
+
+/// The worker's queue, and what found no room in it.
+#[derive(Debug)]
+pub(crate) struct TaskQueue {
+    queue: Sender<Task>,
+    waiting: VecDeque<Task>,
+}
+
+impl TaskQueue {
+    pub(crate) const fn new(queue: Sender<Task>) -> Self {
+        Self { queue, waiting: VecDeque::new() }
+    }
+
+    /// Whether [`TaskQueue::retry`] is wanted.
+    pub(crate) fn waits(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Hands a task over, now or later; the ticket of a proposal that will never arrive.
+    pub(crate) fn give(&mut self, task: Task) -> Option<u64> {
+        self.retry();
+        let task = match self.waits() {
+            false => match self.queue.try_send(task) {
+                Ok(()) | Err(TrySendError::Closed(_)) => return None,
+                Err(TrySendError::Full(task)) => task,
+            },
+            true => task,
+        };
+        tracing::warn!("tasks of the agent are delayed, because the system is slow");
+        match task {
+            Task::Propose { ticket, .. } => return Some(ticket),
+            // A look is wanted again by itself.
+            Task::Check(_)
+            | Task::Swap { .. }
+            | Task::AppendHistory(_)
+            | Task::Rebuild
+            | Task::Campaign { .. }
+            | Task::SetMembership { .. }
+            | Task::AcceptTerm { .. } => {}
+            decisive @ (Task::Join
+            | Task::Withdraw
+            | Task::Rejoin(_)
+            | Task::HoldingPage { .. }
+            | Task::StoreMemories(_)
+            | Task::StoreIsolations(_)
+            | Task::Distrust(_)
+            | Task::RejectAsLeaders(_)
+            | Task::Fence(_)
+            | Task::Notify(_)) => {
+                self.waiting.retain(|older| !replaces(&decisive, older));
+                self.waiting.push_back(decisive);
+            }
+        }
+        None
+    }
+
+    /// Tries again, in order.
+    pub(crate) fn retry(&mut self) {
+        while let Some(task) = self.waiting.pop_front() {
+            match self.queue.try_send(task) {
+                Ok(()) | Err(TrySendError::Closed(_)) => {}
+                Err(TrySendError::Full(task)) => return self.waiting.push_front(task),
+            }
+        }
+    }
+}
+
+/// Whether an older task says nothing any more once this one is known.
+fn replaces(newer: &Task, older: &Task) -> bool {
+    match (newer, older) {
+        (Task::HoldingPage { endpoint: newer, .. }, Task::HoldingPage { endpoint: older, .. }) => {
+            newer == older
+        }
+        (Task::Notify(newer), Task::Notify(older)) => newer.to == older.to,
+        (Task::Distrust(newer), Task::Distrust(older)) => newer == older,
+        _ => std::mem::discriminant(newer) == std::mem::discriminant(older),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stead_proto::memory::Memories;
+    use tokio::sync::mpsc::channel;
+
+    fn propose(ticket: u64) -> Task {
+        let command = stead_proto::command::Command::Note {
+            matter: stead_proto::incident::Matter::Voters,
+            text: String::new(),
+            closes: true,
+            unix_ms: 0,
+            remark: None,
+        };
+        Task::Propose { ticket, command: Box::new(command) }
+    }
+
+    #[test]
+    fn a_full_queue_loses_no_decision_and_tells_of_each_lost_proposal() {
+        let (sender, mut receiver) = channel(1);
+        let mut task_queue = TaskQueue::new(sender);
+        assert_eq!(task_queue.give(propose(1)), None);
+        assert_eq!(task_queue.give(propose(2)), Some(2));
+        for _ in 0..1_000 {
+            for task in [Task::StoreMemories(Memories::default()), Task::Join, Task::Campaign { told: 0 }] {
+                assert_eq!(task_queue.give(task), None);
+            }
+        }
+        assert_eq!(task_queue.waiting.len(), 2);
+        assert_eq!(task_queue.give(propose(3)), Some(3), "it must not overtake what waits");
+
+        let mut arrived = Vec::new();
+        while let Ok(task) = receiver.try_recv() {
+            arrived.push(task);
+            task_queue.retry();
+        }
+        assert!(
+            matches!(arrived[..], [Task::Propose { ticket: 1, .. }, Task::StoreMemories(_), Task::Join]),
+            "{arrived:?}"
+        );
+        assert!(!task_queue.waits());
+    }
+}
