@@ -21,7 +21,7 @@ use std::{
     time::{Duration, Instant as Stopwatch},
 };
 use stead_node::{
-    kernel::gate::{Gate, GateConfig, GateError, Rung, Shortfall},
+    kernel::gate::{Gate, GateConfig, GateError, PacketGate, Rung, Shortfall},
     sys::now,
     vip::Vip,
 };
@@ -387,7 +387,10 @@ fn a_restarted_agent_finds_an_unexpired_lease_open_and_traffic_never_stops() {
             let open = Sender::start(VIP4.into(), Duration::from_micros(20));
             for _ in 0..5 {
                 let gate = gate_on(bench, rung);
-                assert_eq!(gate.watched(), [(VIP4.into(), Some(expiry)), (VIP6.into(), Some(Instant::ZERO))]);
+                assert_eq!(
+                    gate.expiries(),
+                    [(VIP4.into(), Some(expiry)), (VIP6.into(), Some(Instant::ZERO))]
+                );
             }
             let sent = open.stop();
             let numbers: Vec<u64> = heard(bench, &tap).iter().map(|datagram| datagram.number).collect();

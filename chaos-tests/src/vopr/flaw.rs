@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
-use stead_node::agent::simulated::Door;
 use stead_node::kernel::gate::GateError;
+use stead_node::kernel::gate::PacketGate;
 use stead_node::storage::{Key, Op, SimStore, Space, Store, StoreError, Tree};
 use stead_proto::rules::Rule;
 use stead_proto::time::{Instant, Span};
@@ -140,7 +140,7 @@ pub(super) struct FlawedGate {
     pub(super) flaw: Flaw,
 }
 
-impl Door for FlawedGate {
+impl PacketGate for FlawedGate {
     fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
         self.gate.watch(address)
     }

@@ -11,8 +11,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
-use stead_node::agent::simulated::Door;
 use stead_node::kernel::gate::GateError;
+use stead_node::kernel::gate::PacketGate;
 use stead_node::storage::{Image, SimDisk, Store};
 use stead_proto::flood::monitor::TrafficSeen;
 use stead_proto::id::NodeId;
@@ -120,7 +120,7 @@ impl Machine {
 
     /// The gate in the hands of the agent that starts now.
     #[must_use]
-    pub fn door(&self) -> Box<dyn Door> {
+    pub fn door(&self) -> Box<dyn PacketGate> {
         let gate = self.gate.of_life(self.lives);
         match self.flaw {
             Some(flaw) => Box::new(FlawedGate { gate, flaw }),
@@ -196,7 +196,7 @@ impl Gate {
     }
 }
 
-impl Door for Gate {
+impl PacketGate for Gate {
     fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
         self.lock().open.entry(address).or_insert(Instant::ZERO);
         Ok(())

@@ -28,7 +28,7 @@ use tokio::time::timeout;
 use super::admin::Admin;
 use super::admin::inbox::Inbox;
 use super::endpoint::driver_queue::DriverHandle;
-use super::endpoint::gate_control::{Door, GateControl};
+use super::endpoint::gate_control::GateControl;
 use super::endpoint::holding_pages::Pages;
 use super::error::AgentError;
 use super::event_loop::event_queue::{EventQueue, StatusQuery};
@@ -48,6 +48,7 @@ use super::stored::overrides::Overrides;
 use super::stored::persist;
 use crate::clock::Clock;
 use crate::consensus::Consensus;
+use crate::kernel::gate::PacketGate;
 use crate::transport::{Datagram, Directory, Inbound};
 
 pub(super) const EVENTS_MAX: usize = 512;
@@ -57,7 +58,7 @@ const QUERIES_MAX: usize = 16;
 const KNOCKS_MAX: usize = 4;
 
 /// What an agent is put together from.
-pub(super) struct Parts<D, P> {
+pub(super) struct Parts<P> {
     pub(super) me: NodeId,
     pub(super) key: SecretKey,
     /// The encoded genesis.
@@ -77,7 +78,7 @@ pub(super) struct Parts<D, P> {
     pub(super) datagrams: mpsc::Receiver<Datagram>,
     pub(super) messages: mpsc::Receiver<Inbound>,
     pub(super) events: (mpsc::Sender<Event>, mpsc::Receiver<Event>),
-    pub(super) gate: Option<D>,
+    pub(super) gate: Option<Box<dyn PacketGate>>,
     pub(super) gate_seen: GateSeen,
     pub(super) uplink: Uplink,
     pub(super) ready_when: ReadyWhen,
@@ -92,8 +93,8 @@ pub(super) struct Parts<D, P> {
 }
 
 /// An agent that stands, with its loops still to be run and what it tells its surroundings.
-pub(super) struct Assembled<D> {
-    pub(super) owner: Owner<D>,
+pub(super) struct Assembled {
+    pub(super) owner: Owner,
     pub(super) event_queue: EventQueue,
     pub(super) worker: Worker,
     pub(super) worker_tasks: mpsc::Receiver<Task>,
@@ -132,7 +133,7 @@ fn read_meta<T: serde::de::DeserializeOwned>(
 }
 
 /// Puts it together, and starts what waits for others.
-pub(super) fn assemble<D: Door, P: Prober>(parts: Parts<D, P>) -> Result<Assembled<D>, AgentError> {
+pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentError> {
     let Parts { me, states, consensus, own, clock, carrier, directory, chronicle, .. } = parts;
     let (event_sender, events) = parts.events;
     let state = parts.overrides.view(states.borrow().clone());

@@ -1,7 +1,7 @@
 //! An agent on a simulated host: the same loops on a given store, network, clock and gate, all in one runtime.
 //!
 //! **Invariant.** What is simulated lies below the agent: what it says to others ([`Carrier`]), what it writes
-//! ([`Store`]), what it opens ([`Door`]), what it reads the time from ([`Clock`]), and the few effects that would touch the
+//! ([`Store`]), what it opens ([`PacketGate`]), what it reads the time from ([`Clock`]), and the few effects that would touch the
 //! machine itself. Deliberately absent: faults, and any opinion on what the agent does.
 
 use std::collections::BTreeMap;
@@ -28,7 +28,6 @@ use zeroize::Zeroizing;
 
 use super::assembly::{Assembled, EVENTS_MAX, Parts, assemble, begin_incarnation};
 use super::endpoint::driver_queue;
-pub use super::endpoint::gate_control::Door;
 use super::error::AgentError;
 pub use super::peers::carrier::Carrier;
 use super::peers::rpc::PeerCourier;
@@ -38,6 +37,7 @@ use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
 use crate::clock::Clock;
 use crate::consensus::{Compaction, Consensus, Replica, Settings, Timing, Wanted};
+use crate::kernel::gate::PacketGate;
 use crate::service::{Fronts, ServiceError};
 use crate::storage::{Create, Store};
 use crate::transport::{Datagram, Directory, Inbound, Inboxes};
@@ -74,7 +74,7 @@ pub struct Host {
     /// Its clocks.
     pub clock: Arc<dyn Clock>,
     /// Its gate.
-    pub gate: Box<dyn Door>,
+    pub gate: Box<dyn PacketGate>,
     /// Consensus' clockwork.
     pub timing: Timing,
     /// The size of the log.
@@ -221,11 +221,7 @@ impl Agent {
 }
 
 /// Lets the loops run, with a worker that touches no machine.
-fn run<D: Door>(
-    agent: Assembled<D>,
-    me: NodeId,
-    witness: Arc<dyn Witness>,
-) -> (JoinSet<()>, JoinHandle<Option<Memory>>) {
+fn run(agent: Assembled, me: NodeId, witness: Arc<dyn Witness>) -> (JoinSet<()>, JoinHandle<Option<Memory>>) {
     let Assembled { owner, event_queue, worker, mut worker_tasks, mut tasks, .. } = agent;
     let events = worker.events.clone();
     let (sender, receiver) = mpsc::channel(1);

@@ -24,7 +24,6 @@ use super::Reload;
 use super::admin::{recovery, socket};
 use super::assembly::{EVENTS_MAX, Parts, assemble, begin_incarnation};
 use super::endpoint::addresses::gated;
-use super::endpoint::gate_control::Door;
 use super::endpoint::routing::router::Context;
 use super::endpoint::{address_conflicts, driver, link_changes, own_addresses};
 use super::error::AgentError;
@@ -45,7 +44,7 @@ use crate::clock::{self, MachineClock};
 use crate::config::Config;
 use crate::consensus::{Compaction, Consensus, Settings, Timing};
 use crate::identity::Identity;
-use crate::kernel::gate::{Gate, GateConfig, Rung};
+use crate::kernel::gate::{Gate, GateConfig, PacketGate, Rung};
 use crate::kernel::homes::Homes;
 use crate::kernel::refusal::Refusal;
 use crate::log_events;
@@ -64,7 +63,7 @@ const FAREWELL: Duration = Duration::from_millis(500);
 
 /// What the kernel of this machine can do for the lease.
 struct Kernel {
-    gate: Option<Box<dyn Door>>,
+    gate: Option<Box<dyn PacketGate>>,
     /// For the task that tells the gate of this host's addresses.
     homes: Option<(Homes, Refusal)>,
     vip: Option<Vip>,
@@ -102,7 +101,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (message_sender, messages) = mpsc::channel::<Inbound>(MESSAGES_MAX);
     let inboxes = Inboxes { datagrams: datagram_sender, messages: message_sender };
     let (transport_sender, transport) = oneshot::channel();
-    let (owner_sender, owner) = oneshot::channel::<(Owner<Box<dyn Door>>, EventQueue)>();
+    let (owner_sender, owner) = oneshot::channel::<(Owner, EventQueue)>();
     let (bind, keys) = (config.listen, directory.clone());
     let profile = Profile { jitter_seed: seed(), ..Profile::default() };
     let starter = Identity::load(&config.key_file)?;

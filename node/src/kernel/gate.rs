@@ -17,7 +17,7 @@ use super::{bpffs, gate_bpf::BpfGate, gate_nft::NftGate, homes::Homes, refusal::
 use crate::vip::rtnl::Rtnl;
 use std::fmt;
 use std::net::IpAddr;
-use stead_proto::time::Instant;
+use stead_proto::time::{Instant, Span};
 
 /// A rung that could not be had: a sentence for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,50 @@ impl fmt::Display for Shortfall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "no {}: {}; {}", self.rung, self.why, self.cost)
     }
+}
+
+/// The operations of a lease gate: the kernel's [`Gate`], or a simulated one.
+pub trait PacketGate: Send + 'static {
+    /// Gates `address`: closed, unless it is gated already; then nothing changes.
+    ///
+    /// # Errors
+    /// [`GateError::Full`], or what the kernel refused. The address must not be claimed then.
+    fn watch(&mut self, address: IpAddr) -> Result<(), GateError>;
+
+    /// Makes `ports` of this host's own addresses, and no others, open and close with `address`, which is gated already. A closed one
+    /// refuses visitors. Which addresses are this host's own is said by [`Homes`].
+    ///
+    /// # Errors
+    /// [`GateError::Ports`] where this gate guards whole addresses alone, or what the kernel refused.
+    fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError>;
+
+    /// Opens `address` until `until`, whether that is later or earlier than before.
+    ///
+    /// At the BPF rungs this is one system call, without allocation, and may be called from a real-time
+    /// thread. At the nft rung it hands over to a helper thread and does not wait. At the lifetime rung it
+    /// does nothing: there the `vip` driver extends the address itself.
+    ///
+    /// # Errors
+    /// [`GateError::NotWatched`], or what went wrong; the address then closes at its last expiry.
+    fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError>;
+
+    /// Closes `address`. When this returns `Ok` the kernel lets nothing more of it out.
+    ///
+    /// # Errors
+    /// What went wrong; the address may still be heard until its last expiry.
+    fn close(&mut self, address: IpAddr) -> Result<(), GateError>;
+
+    /// Stops gating `address`. Its frames pass from now on: take it off the interface first.
+    ///
+    /// # Errors
+    /// What the kernel refused.
+    fn forget(&mut self, address: IpAddr) -> Result<(), GateError>;
+
+    /// The gated addresses.
+    fn watched(&self) -> Vec<IpAddr>;
+
+    /// How long an address may stay open after its expiry.
+    fn slack(&self) -> Span;
 }
 
 /// An open gate. It has one owner; dropping it leaves everything in the kernel as it is.
@@ -93,31 +137,6 @@ impl Gate {
         self.rung
     }
 
-    /// Gates `address`: closed, unless it is gated already; then nothing changes.
-    ///
-    /// # Errors
-    /// [`GateError::Full`], or what the kernel refused. The address must not be claimed then.
-    pub fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.watch(address),
-            How::Nft(gate) => gate.watch(address),
-            How::Lifetime { .. } => Ok(()),
-        }
-    }
-
-    /// Makes `ports` of this host's own addresses, and no others, open and close with `address`, which is gated already. A closed one
-    /// refuses visitors. Which addresses are this host's own is said by [`Homes`].
-    ///
-    /// # Errors
-    /// [`GateError::Ports`] where this gate guards whole addresses alone, or what the kernel refused.
-    pub fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.bind(address, ports),
-            How::Nft(_) | How::Lifetime { .. } if ports.is_empty() => Ok(()),
-            How::Nft(_) | How::Lifetime { .. } => Err(GateError::Ports(self.rung)),
-        }
-    }
-
     /// The table of this host's addresses, once, if this gate guards ports.
     pub const fn take_homes(&mut self) -> Option<Homes> {
         match &mut self.how {
@@ -126,52 +145,9 @@ impl Gate {
         }
     }
 
-    /// Opens `address` until `until`, whether that is later or earlier than before.
-    ///
-    /// At the BPF rungs this is one system call, without allocation, and may be called from a real-time
-    /// thread. At the nft rung it hands over to a helper thread and does not wait. At the lifetime rung it
-    /// does nothing: there the `vip` driver extends the address itself.
-    ///
-    /// # Errors
-    /// [`GateError::NotWatched`], or what went wrong; the address then closes at its last expiry.
-    pub fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.set(address, until),
-            How::Nft(gate) => gate.set(address, until),
-            How::Lifetime { .. } => Ok(()),
-        }
-    }
-
-    /// Closes `address`. When this returns `Ok` the kernel lets nothing more of it out.
-    ///
-    /// # Errors
-    /// What went wrong; the address may still be heard until its last expiry.
-    pub fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.set(address, Instant::ZERO),
-            How::Nft(gate) => gate.close(address),
-            How::Lifetime { rtnl, uplink_ifindex } => rtnl
-                .remove_address(address, *uplink_ifindex)
-                .map(drop)
-                .map_err(|source| GateError::Remove { address, source }),
-        }
-    }
-
-    /// Stops gating `address`. Its frames pass from now on: take it off the interface first.
-    ///
-    /// # Errors
-    /// What the kernel refused.
-    pub fn forget(&mut self, address: IpAddr) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.forget(address),
-            How::Nft(gate) => gate.forget(address),
-            How::Lifetime { .. } => Ok(()),
-        }
-    }
-
     /// The gated addresses, each with its expiry where the kernel tells it.
     #[must_use]
-    pub fn watched(&self) -> Vec<(IpAddr, Option<Instant>)> {
+    pub fn expiries(&self) -> Vec<(IpAddr, Option<Instant>)> {
         match &self.how {
             How::Bpf(gate) => gate.watched(),
             How::Nft(gate) => gate.watched(),
@@ -194,6 +170,59 @@ impl Gate {
         bpffs::remove_sensor(instance).map_err(GateError::Remains)?;
         Refusal::remove(instance);
         NftGate::remove_all(instance).map_err(GateError::Remains)
+    }
+}
+
+impl PacketGate for Gate {
+    fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
+        match &mut self.how {
+            How::Bpf(gate) => gate.watch(address),
+            How::Nft(gate) => gate.watch(address),
+            How::Lifetime { .. } => Ok(()),
+        }
+    }
+
+    fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError> {
+        match &mut self.how {
+            How::Bpf(gate) => gate.bind(address, ports),
+            How::Nft(_) | How::Lifetime { .. } if ports.is_empty() => Ok(()),
+            How::Nft(_) | How::Lifetime { .. } => Err(GateError::Ports(self.rung)),
+        }
+    }
+
+    fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError> {
+        match &mut self.how {
+            How::Bpf(gate) => gate.set(address, until),
+            How::Nft(gate) => gate.set(address, until),
+            How::Lifetime { .. } => Ok(()),
+        }
+    }
+
+    fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
+        match &mut self.how {
+            How::Bpf(gate) => gate.set(address, Instant::ZERO),
+            How::Nft(gate) => gate.close(address),
+            How::Lifetime { rtnl, uplink_ifindex } => rtnl
+                .remove_address(address, *uplink_ifindex)
+                .map(drop)
+                .map_err(|source| GateError::Remove { address, source }),
+        }
+    }
+
+    fn forget(&mut self, address: IpAddr) -> Result<(), GateError> {
+        match &mut self.how {
+            How::Bpf(gate) => gate.forget(address),
+            How::Nft(gate) => gate.forget(address),
+            How::Lifetime { .. } => Ok(()),
+        }
+    }
+
+    fn watched(&self) -> Vec<IpAddr> {
+        self.expiries().into_iter().map(|(address, _)| address).collect()
+    }
+
+    fn slack(&self) -> Span {
+        Span::from_ms(self.rung.slack_ms())
     }
 }
 

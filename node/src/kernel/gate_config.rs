@@ -81,7 +81,7 @@ pub enum GateError {
     /// The instance is not a plain file name.
     #[error("{0:?} cannot name a gate: use letters, digits, '-' and '_', at most 64 of them")]
     Instance(String),
-    /// The address is not gated; [`Gate::watch`](super::gate::Gate::watch) comes first.
+    /// The address is not gated; [`watch`](super::gate::PacketGate::watch) comes first.
     #[error("{0} is not gated: watch it first")]
     NotWatched(IpAddr),
     /// No room for another address.

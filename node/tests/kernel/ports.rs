@@ -9,6 +9,7 @@ use std::{
     process::Command,
     time::{Duration, Instant as Stopwatch},
 };
+use stead_node::kernel::gate::PacketGate as _;
 use stead_node::kernel::{gate::Rung, homes::Homes, refusal::Refusal};
 
 /// In place of the endpoint's address, which no machine has.

@@ -13,105 +13,12 @@ use stead_proto::mesh::{Event, Serving};
 use stead_proto::time::{Instant, Span};
 
 use super::addresses::{gated_ports, is_gated};
-use crate::kernel::gate::{Gate, GateError};
+use crate::kernel::gate::{GateError, PacketGate};
 
 /// How soon a gate that did not open is tried again: it may take a while to fail.
 const AGAIN_AFTER: Span = Span::from_ms(1_000);
 /// After this long an endpoint that the gate failed for may be served here again.
 const TROUBLE_FORGOTTEN_AFTER: Span = Span::from_ms(10_000);
-
-/// What is asked of a gate: the kernel's, or a test's.
-pub trait Door: Send + 'static {
-    /// Guards an address: it is shut until it is set.
-    ///
-    /// # Errors
-    /// [`GateError`].
-    fn watch(&mut self, address: IpAddr) -> Result<(), GateError>;
-    /// Lets these ports of this host's own addresses share its fate, and no others.
-    ///
-    /// # Errors
-    /// [`GateError`].
-    fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError>;
-    /// Guards it no more.
-    ///
-    /// # Errors
-    /// [`GateError`].
-    fn forget(&mut self, address: IpAddr) -> Result<(), GateError>;
-    /// Opens it until then.
-    ///
-    /// # Errors
-    /// [`GateError`].
-    fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError>;
-    /// Shuts it at once.
-    ///
-    /// # Errors
-    /// [`GateError`]; then it shuts by itself at the time that was set.
-    fn close(&mut self, address: IpAddr) -> Result<(), GateError>;
-    /// Which are guarded.
-    fn watched(&self) -> Vec<IpAddr>;
-    /// How long after its time it may still be open.
-    fn slack(&self) -> Span;
-}
-
-impl Door for Box<dyn Door> {
-    fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
-        (**self).watch(address)
-    }
-
-    fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError> {
-        (**self).bind(address, ports)
-    }
-
-    fn forget(&mut self, address: IpAddr) -> Result<(), GateError> {
-        (**self).forget(address)
-    }
-
-    fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError> {
-        (**self).set(address, until)
-    }
-
-    fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
-        (**self).close(address)
-    }
-
-    fn watched(&self) -> Vec<IpAddr> {
-        (**self).watched()
-    }
-
-    fn slack(&self) -> Span {
-        (**self).slack()
-    }
-}
-
-impl Door for Gate {
-    fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
-        self.watch(address)
-    }
-
-    fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError> {
-        self.bind(address, ports)
-    }
-
-    fn forget(&mut self, address: IpAddr) -> Result<(), GateError> {
-        self.forget(address)
-    }
-
-    fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError> {
-        self.set(address, until)
-    }
-
-    fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
-        self.close(address)
-    }
-
-    fn watched(&self) -> Vec<IpAddr> {
-        self.watched().into_iter().map(|(address, _)| address).collect()
-    }
-
-    fn slack(&self) -> Span {
-        Span::from_ms(self.rung().slack_ms())
-    }
-}
 
 /// How the gate stands for an endpoint that is served here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,8 +31,8 @@ enum Stand {
 
 /// The gate, if there is one, and how it stands for each endpoint.
 #[derive(Debug)]
-pub(crate) struct GateControl<D = Gate> {
-    door: Option<D>,
+pub(crate) struct GateControl<G: ?Sized = dyn PacketGate> {
+    gate: Option<Box<G>>,
     stands: BTreeMap<Name, Stand>,
     /// What the core was told of, and when.
     troubles: BTreeMap<Name, Instant>,
@@ -133,21 +40,21 @@ pub(crate) struct GateControl<D = Gate> {
     unguarded: BTreeSet<IpAddr>,
 }
 
-impl<D: Door> GateControl<D> {
-    pub(crate) const fn new(door: Option<D>) -> Self {
-        Self { door, stands: BTreeMap::new(), troubles: BTreeMap::new(), unguarded: BTreeSet::new() }
+impl<G: PacketGate + ?Sized> GateControl<G> {
+    pub(crate) const fn new(gate: Option<Box<G>>) -> Self {
+        Self { gate, stands: BTreeMap::new(), troubles: BTreeMap::new(), unguarded: BTreeSet::new() }
     }
 
     /// Guards the addresses of the site, also those that others hold, and no others but those in use.
     pub(crate) fn follow(&mut self, wanted: &BTreeMap<IpAddr, Vec<u16>>, in_use: impl Fn(IpAddr) -> bool) {
-        let Some(door) = &mut self.door else { return };
-        for address in door.watched() {
+        let Some(gate) = &mut self.gate else { return };
+        for address in gate.watched() {
             if !wanted.contains_key(&address) && !in_use(address) {
-                log_failure("forget an address", door.forget(address));
+                log_failure("forget an address", gate.forget(address));
             }
         }
         for (address, ports) in wanted {
-            let guarded = door.watch(*address).and_then(|()| door.bind(*address, ports));
+            let guarded = gate.watch(*address).and_then(|()| gate.bind(*address, ports));
             // What this kernel cannot do is told once, not with every change of the site.
             if guarded.is_ok() {
                 self.unguarded.remove(address);
@@ -208,15 +115,15 @@ impl<D: Door> GateControl<D> {
     /// Closes the gate; how long it may still be open if that fails.
     pub(crate) fn close(&mut self, endpoint: &Name, serving: &Serving, now: Instant) -> Option<Span> {
         let stand = self.stands.remove(endpoint);
-        let door = self.door.as_mut().filter(|_| is_gated(&serving.spec))?;
+        let gate = self.gate.as_mut().filter(|_| is_gated(&serving.spec))?;
         if matches!(stand, Some(Stand::Shut { .. })) {
             return None;
         }
-        let error = door.close(serving.spec.address).err()?;
+        let error = gate.close(serving.spec.address).err()?;
         tracing::error!(%error, "cannot block the address in the kernel: waiting until its lease ends");
         // An agent that was started anew may have been told an older end than the kernel.
         let latest = serving.until.max(now.after(LEASE_MAX));
-        Some(latest.after(door.slack()).since(now))
+        Some(latest.after(gate.slack()).since(now))
     }
 
     /// What went wrong once need not be so for ever.
@@ -245,12 +152,12 @@ impl<D: Door> GateControl<D> {
         if !is_gated(&serving.spec) {
             return Ok(());
         }
-        let door = self.door.as_mut().ok_or("this node has no lease gate")?;
+        let gate = self.gate.as_mut().ok_or("this node has no lease gate")?;
         let address = serving.spec.address;
         // Guarding may have failed when the address became known.
-        door.watch(address)
-            .and_then(|()| door.bind(address, gated_ports(&serving.spec)))
-            .and_then(|()| door.set(address, until))
+        gate.watch(address)
+            .and_then(|()| gate.bind(address, gated_ports(&serving.spec)))
+            .and_then(|()| gate.set(address, until))
             .map_err(|error| error.to_string())
     }
 }
@@ -284,7 +191,7 @@ mod tests {
         }
     }
 
-    impl Door for Fake {
+    impl PacketGate for Fake {
         fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
             self.works()?;
             self.open.entry(address).or_insert(Instant::ZERO);
@@ -349,61 +256,61 @@ mod tests {
     #[test]
     fn an_address_is_not_claimed_before_the_gate_has_opened_for_it() {
         let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
-        let mut gating = GateControl::new(Some(Fake { broken: true, ..Fake::default() }));
-        assert!(!gating.open(&www, &serving, at(0), &mut news));
+        let mut control = GateControl::new(Some(Box::new(Fake { broken: true, ..Fake::default() })));
+        assert!(!control.open(&www, &serving, at(0), &mut news));
         assert_eq!(told(&mut news), [true], "the core has to know, so that another node serves it");
 
-        gating.door.as_mut().unwrap().broken = false;
-        let mut extend = |ms| gating.extend(&www, &serving, at(ms + 350), at(ms), &mut news);
+        control.gate.as_mut().unwrap().broken = false;
+        let mut extend = |ms| control.extend(&www, &serving, at(ms + 350), at(ms), &mut news);
         assert!(!extend(999), "not at each renewal");
         assert!(extend(1_000));
         assert!(!extend(1_100), "it is open already");
         assert_eq!(told(&mut news), [false]);
-        assert_eq!(gating.door.as_ref().unwrap().open[&serving.spec.address], at(1_450));
+        assert_eq!(control.gate.as_ref().unwrap().open[&serving.spec.address], at(1_450));
     }
 
     #[test]
     fn a_gate_that_never_opened_is_closed_without_waiting() {
         let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
-        let mut gating = GateControl::new(Some(Fake { broken: true, ..Fake::default() }));
-        gating.open(&www, &serving, at(0), &mut news);
-        assert_eq!(gating.close(&www, &serving, at(10)), None);
-        gating.forget_troubles(at(9_999), &mut news);
+        let mut control = GateControl::new(Some(Box::new(Fake { broken: true, ..Fake::default() })));
+        control.open(&www, &serving, at(0), &mut news);
+        assert_eq!(control.close(&www, &serving, at(10)), None);
+        control.forget_troubles(at(9_999), &mut news);
         assert_eq!(told(&mut news), [true], "or the endpoint would come back at once");
-        gating.forget_troubles(at(10_000), &mut news);
+        control.forget_troubles(at(10_000), &mut news);
         assert_eq!(told(&mut news), [false]);
     }
 
     #[test]
     fn a_gate_that_closed_against_our_will_is_told_once_until_it_is_open_again() {
         let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
-        let mut gating = GateControl::new(Some(Fake::default()));
-        assert!(gating.open(&www, &serving, at(0), &mut news));
-        gating.door.as_mut().unwrap().broken = true;
+        let mut control = GateControl::new(Some(Box::new(Fake::default())));
+        assert!(control.open(&www, &serving, at(0), &mut news));
+        control.gate.as_mut().unwrap().broken = true;
         for (ms, expected) in [(100, vec![]), (200, vec![]), (350, vec![true]), (450, vec![])] {
-            gating.extend(&www, &serving, at(ms + 350), at(ms), &mut news);
+            control.extend(&www, &serving, at(ms + 350), at(ms), &mut news);
             assert_eq!(told(&mut news), expected, "at {ms} ms");
         }
-        gating.door.as_mut().unwrap().broken = false;
-        gating.extend(&www, &serving, at(900), at(550), &mut news);
+        control.gate.as_mut().unwrap().broken = false;
+        control.extend(&www, &serving, at(900), at(550), &mut news);
         assert_eq!(told(&mut news), [false]);
 
-        gating.door.as_mut().unwrap().broken = true;
-        let left = gating.close(&www, &serving, at(300));
+        control.gate.as_mut().unwrap().broken = true;
+        let left = control.close(&www, &serving, at(300));
         assert_eq!(left, Some(Span::from_ms(LEASE_MAX.as_ms() + 100)), "the longest lease, and the slack");
     }
 
     #[test]
     fn without_a_gate_only_endpoints_of_a_command_are_served() {
         let (www, mut serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
-        let mut gating = GateControl::<Fake>::new(None);
-        assert!(!gating.open(&www, &serving, at(0), &mut news));
+        let mut control = GateControl::<Fake>::new(None);
+        assert!(!control.open(&www, &serving, at(0), &mut news));
         assert_eq!(told(&mut news), [true]);
-        gating.close(&www, &serving, at(1));
+        control.close(&www, &serving, at(1));
         serving.spec.driver = Driver::Exec(vec!["true".into()]);
-        assert!(gating.open(&www, &serving, at(2), &mut news));
-        assert!(!gating.extend(&www, &serving, at(400), at(3), &mut news));
-        assert_eq!(gating.close(&www, &serving, at(4)), None);
+        assert!(control.open(&www, &serving, at(2), &mut news));
+        assert!(!control.extend(&www, &serving, at(400), at(3), &mut news));
+        assert_eq!(control.close(&www, &serving, at(4)), None);
         assert_eq!(told(&mut news), [false]);
     }
 }

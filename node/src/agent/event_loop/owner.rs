@@ -25,7 +25,7 @@ use super::systemd::Systemd;
 use super::task_queue::{self, TaskQueue};
 use crate::agent::endpoint::addresses::gated;
 use crate::agent::endpoint::driver_queue::{Drive, DriverHandle};
-use crate::agent::endpoint::gate_control::{Door, GateControl};
+use crate::agent::endpoint::gate_control::GateControl;
 use crate::agent::flood::dead_man_timer::DeadManTimer;
 use crate::agent::peers::carrier::Carrier;
 use crate::agent::records_file::RecordsFile;
@@ -37,12 +37,12 @@ use crate::transport::Directory;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The core and its hands.
-pub(crate) struct Owner<D> {
+pub(crate) struct Owner {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) me: NodeId,
     pub(crate) mesh: Mesh,
     pub(crate) records: RecordsFile,
-    pub(crate) gate: GateControl<D>,
+    pub(crate) gate: GateControl,
     pub(crate) driver: DriverHandle,
     pub(crate) carrier: Arc<dyn Carrier>,
     /// Whom this node backs, to tell it.
@@ -64,7 +64,7 @@ pub(crate) struct Owner<D> {
     pub(crate) systemd: Systemd,
 }
 
-impl<D: Door> Owner<D> {
+impl Owner {
     /// Runs until the agent was told to stop and has given back what it held.
     pub(crate) async fn run(mut self, mut event_queue: EventQueue) {
         let mut effects = Vec::new();
