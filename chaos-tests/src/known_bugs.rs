@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use stead_proto::isolation::{self, rules::Rule as TribunalRule};
-use stead_proto::lease::{self, Rule as LeaseRule};
+use stead_proto::rules::{Rule, Rules};
 
 use crate::cores;
 use crate::lease_search::oracle::Heed;
@@ -27,9 +26,9 @@ const RUN_MINUTES: u64 = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// A rule of the lease is off; `lease_search` has to find two holders.
-    Lease(LeaseRule),
+    Lease(Rule),
     /// A rule against abuse is off; a trial has to end badly.
-    Tribunal(TribunalRule),
+    Tribunal(Rule),
     /// A [`Flaw`], by its name: something that an agent stands on does not keep its word, or the agent does not; `vopr` has to
     /// notice.
     Mesh(&'static str),
@@ -49,8 +48,8 @@ pub struct Hunt {
 /// All of them.
 #[must_use]
 pub fn all() -> Vec<Bug> {
-    use LeaseRule::{P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait};
-    use TribunalRule::{Abstain, Conclusive, Group, Look, One, Rebuttal, Spread, Strikes, Threshold, Void};
+    use Rule::{Abstain, Conclusive, Group, Look, One, Rebuttal, Spread, Strikes, Threshold, Void};
+    use Rule::{P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait};
     let lease = [P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait].map(Bug::Lease);
     let tribunal = [Threshold, Conclusive, Void, Spread, Look, Abstain, Rebuttal, Group, Strikes, One]
         .map(Bug::Tribunal);
@@ -83,13 +82,13 @@ impl Bug {
         let begun = cpu();
         match self {
             Self::Lease(rule) => {
-                let rules = lease::Rules::SOUND.without(rule);
+                let rules = Rules::SOUND.without(rule);
                 let search = Search { schedules: SCHEDULES, seed: 1, rules, heed: Heed::TwoHolders };
                 let found = lease_search::search(&search, |_| ()).failure.is_some();
                 Ok(Hunt { found, cpu: cpu().saturating_sub(begun) })
             }
             Self::Tribunal(rule) => {
-                let rules = isolation::Rules::SOUND.without(rule);
+                let rules = Rules::SOUND.without(rule);
                 let found =
                     [5, 3, 7, 4].into_iter().any(|n| trials::search(TRIALS, 1, n, rules).failure.is_some());
                 Ok(Hunt { found, cpu: cpu().saturating_sub(begun) })

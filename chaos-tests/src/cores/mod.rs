@@ -48,7 +48,7 @@ pub struct Search {
 
 /// Rules that no core keeps if they are switched off, by their names: runs have to notice.
 pub const FLAWS: [(&str, Rule); 3] =
-    [("no-charter", Rule::Charter), ("no-neglect", Rule::Neglect), ("no-copy", Rule::Copy)];
+    [("no-charter", Rule::Electorate), ("no-neglect", Rule::StalledLeader), ("no-copy", Rule::Copy)];
 
 /// Plays the run of a seed. Signatures have to be those of simulations ([`stead_proto::sign::mock`]), or they are most of the work.
 #[must_use]

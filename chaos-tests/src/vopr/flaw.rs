@@ -43,9 +43,9 @@ impl Flaw {
         (Self::GateTooLate, "gate-too-late"),
         (Self::GateNotShut, "gate-not-shut"),
         (Self::SnapshotNotKept, "snapshot-not-kept"),
-        (Self::Without(Rule::Recall), "no-recall"),
-        (Self::Without(Rule::Contradiction), "no-contradiction"),
-        (Self::Without(Rule::Leap), "no-leap-limit"),
+        (Self::Without(Rule::RollbackCheck), "no-recall"),
+        (Self::Without(Rule::Equivocation), "no-contradiction"),
+        (Self::Without(Rule::TermJump), "no-leap-limit"),
         (Self::Without(Rule::Certificate), "no-certificate"),
     ];
 

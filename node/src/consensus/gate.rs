@@ -239,7 +239,7 @@ fn leader(from: u64, elected: &impl Fn(Ballot) -> bool, ballot: Ballot) -> Resul
 /// The term to count from is never the one of our own vote: whoever asks again and again would move that on and on.
 fn term(believed: u64, term: u64) -> Result<(), GateError> {
     let leaps = term > believed.saturating_add(TERM_JUMP_MAX) || term > TERM_MAX;
-    if !leaps || !Rule::Leap.holds() { Ok(()) } else { Err(GateError::TermJump { term, believed }) }
+    if !leaps || !Rule::TermJump.holds() { Ok(()) } else { Err(GateError::TermJump { term, believed }) }
 }
 
 fn not_newer(ballot: Ballot, id: Option<&EntryId>) -> Result<(), GateError> {

@@ -1,61 +1,122 @@
-//! Rules that simulations switch off, to see that each is needed and that they would notice.
+//! Protocol rules that a simulation can switch off, to prove that each is needed and that its loss is detected.
 //!
-//! **Invariant.** Without the crate feature `weaken` nothing can switch them off.
+//! **Invariant.** Without the crate feature `weaken`, every rule holds and no check remains in the program.
 
-/// A rule, with its number in DESIGN §11.
+#[cfg(feature = "weaken")]
+use core::sync::atomic::{AtomicU32, Ordering};
+
+/// A protocol rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// P3: nodes ask what the others remember of them before they take part.
-    Recall,
-    /// P4: two statements for one place of a chain convict their author.
-    Contradiction,
-    /// P5: those judge whom the operators named, however few of them vote just now.
-    Charter,
-    /// P6: no candidate's term leaps.
-    Leap,
-    /// P9: nobody leads without a majority's signatures.
+    // Leases.
+    /// Two-voter mode starts late and ends early.
+    P1,
+    /// A promise names its voter configuration, and configurations change slowly.
+    P2,
+    /// A voter that lost its record stays silent, and never reuses an epoch that it may have promised.
+    P7,
+    /// A released or expired epoch is never requested again.
+    P8,
+    /// A promise is recorded before it is sent.
+    P8Record,
+    /// Voters do not change while the tiebreaker counts.
+    P14Mode,
+    /// The third vote ends a fixed time after it was requested.
+    P14Expiry,
+    /// Another agent's ticket is replaced only when it is stale.
+    P14Wait,
+    /// The tiebreaker's record is emptied only when no lease depends on it.
+    P14Release,
+
+    // Isolation.
+    /// A certificate needs more than half of the electorate.
+    Threshold,
+    /// An accusation needs two kinds of evidence, or a proof.
+    Conclusive,
+    /// Accusations by isolated nodes do not count.
+    Void,
+    /// Accusations add up only if they are close in time.
+    Spread,
+    /// Enough nodes remain to form a quorum.
+    Budget,
+    /// A node accuses only after its own check.
+    Look,
+    /// An unhealthy node accuses no other.
+    Abstain,
+    /// A node that is accused of missing reports may answer.
+    Rebuttal,
+    /// If half of the mesh looks bad, the fault is in the network or the observer.
+    Group,
+    /// A node that made false accusations is ignored for a while.
+    Strikes,
+    /// P10: nodes other than the leader are isolated one at a time.
+    One,
+
+    // Membership and leadership.
+    /// P3: before a node joins, its peers confirm that its store is current.
+    RollbackCheck,
+    /// P4: two different statements with one sequence number prove their author hostile.
+    Equivocation,
+    /// P5: the operators define the electorate, whichever nodes vote in Raft at the moment.
+    Electorate,
+    /// P6: a candidate's term grows by a bounded step.
+    TermJump,
+    /// P9: a leader needs the signatures of a majority.
     Certificate,
-    /// P12: a leader that leaves things undone is forsaken.
-    Neglect,
-    /// P13: of two machines with one key the second one waits, and the first one asks once it was alone.
+    /// P12: a stalled leader is rejected.
+    StalledLeader,
+    /// P13: of two machines with one key, the second waits; the first repeats P3 after it was alone.
     Copy,
 }
 
+/// The rules in force for one lease or isolation quorum, so that tests in one process can differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// One bit for each [`Rule`] that is switched off.
+    off: u32,
+}
+
+/// The rules that are switched off in the whole process.
 #[cfg(feature = "weaken")]
-static OFF: core::sync::atomic::AtomicU8 = core::sync::atomic::AtomicU8::new(0);
+static OFF: AtomicU32 = AtomicU32::new(0);
 
-#[cfg(feature = "weaken")]
-impl Rule {
-    const fn bit(self) -> u8 {
-        match self {
-            Self::Recall => 1,
-            Self::Contradiction => 2,
-            Self::Certificate => 4,
-            Self::Neglect => 8,
-            Self::Charter => 16,
-            Self::Leap => 32,
-            Self::Copy => 64,
-        }
-    }
+impl Rules {
+    /// Every rule in force.
+    pub const SOUND: Self = Self { off: 0 };
 
-    /// From now on nobody in this process keeps it.
-    pub fn switch_off(self) {
-        OFF.fetch_or(self.bit(), core::sync::atomic::Ordering::Relaxed);
-    }
-
-    /// Whether it is kept.
+    #[cfg(feature = "weaken")]
     #[must_use]
-    pub fn holds(self) -> bool {
-        OFF.load(core::sync::atomic::Ordering::Relaxed) & self.bit() == 0
+    pub const fn without(self, rule: Rule) -> Self {
+        Self { off: self.off | rule.bit() }
+    }
+
+    #[cfg(feature = "weaken")]
+    pub(crate) fn has(self, rule: Rule) -> bool {
+        (self.off | OFF.load(Ordering::Relaxed)) & rule.bit() == 0
+    }
+
+    #[cfg(not(feature = "weaken"))]
+    pub(crate) const fn has(self, _: Rule) -> bool {
+        true
     }
 }
 
-#[cfg(not(feature = "weaken"))]
 impl Rule {
-    /// Whether it is kept.
+    /// Whether the rule is in force in this process.
     #[must_use]
-    #[expect(clippy::unused_self, reason = "with the feature it matters which one")]
-    pub const fn holds(self) -> bool {
-        true
+    pub fn holds(self) -> bool {
+        Rules::SOUND.has(self)
+    }
+
+    /// Switches the rule off for all nodes in this process.
+    #[cfg(feature = "weaken")]
+    pub fn switch_off(self) {
+        OFF.fetch_or(self.bit(), Ordering::Relaxed);
+    }
+
+    #[cfg(feature = "weaken")]
+    #[expect(clippy::as_conversions, reason = "the number of the variant")]
+    const fn bit(self) -> u32 {
+        1 << self as u32
     }
 }

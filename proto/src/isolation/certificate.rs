@@ -13,6 +13,7 @@ use super::{
 use crate::codec::{CodecError, versions::MeshVersion};
 use crate::id::{ClusterId, NodeId, PublicKey};
 use crate::limits::VOTERS_MAX;
+use crate::rules::Rule;
 use crate::sign::{SignError, Signed};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -188,10 +189,10 @@ impl Court<'_> {
         if self.electorate.subject(testimony.subject.node) != Some(testimony.subject) {
             return Err(Disbelief::Stranger(testimony.subject.node));
         }
-        if by == testimony.subject.node || (self.rules.void && self.isolated.contains(&by)) {
+        if by == testimony.subject.node || (self.rules.has(Rule::Void) && self.isolated.contains(&by)) {
             return Err(Disbelief::Void(by));
         }
-        if self.rules.conclusive && !testimony.suffices() {
+        if self.rules.has(Rule::Conclusive) && !testimony.suffices() {
             return Err(Disbelief::Grounds(by));
         }
         Ok(testimony)
@@ -255,16 +256,19 @@ impl Certificate {
         if let Some(twice) = testimonies.iter().find(|t| !witnesses.insert(t.by)) {
             return Err(Disbelief::Twice(twice.by));
         }
-        if court.rules.spread && !is_of_one_time(&testimonies) {
+        if court.rules.has(Rule::Spread) && !is_of_one_time(&testimonies) {
             return Err(Disbelief::Spread);
         }
-        let needed = if court.rules.threshold { court.electorate.threshold(sanction) } else { 1 };
+        let needed = if court.rules.has(Rule::Threshold) { court.electorate.threshold(sanction) } else { 1 };
         if given < needed {
             return Err(Disbelief::Witnesses { given, needed });
         }
         let isolated = court.isolated.len();
         let new = !court.isolated.contains(&subject.node);
-        if court.rules.budget && sanction == Sanction::Isolate && new && isolated >= court.electorate.budget()
+        if court.rules.has(Rule::Budget)
+            && sanction == Sanction::Isolate
+            && new
+            && isolated >= court.electorate.budget()
         {
             return Err(Disbelief::Budget(isolated));
         }

@@ -27,14 +27,13 @@
 mod case;
 pub mod certificate;
 mod demotions;
-pub mod rules;
 mod strikes;
 pub mod testimony;
 mod turn;
 
+pub use crate::rules::{self, Rule, Rules};
 pub use case::{LASTS, REBUTTAL};
 pub use certificate::{Certificate, Court, Disbelief, Electorate, Verdict};
-pub use rules::Rules;
 pub use testimony::{Ground, Place, Probe, Sanction, Subject, Testimony};
 
 use crate::id::{ClusterId, NodeId};
@@ -158,7 +157,7 @@ impl Tribunal {
     /// How many may be demoted at a time: most of those that are left have to be free to lead.
     fn most(&self) -> usize {
         let left = self.electorate.voters.keys().filter(|node| !self.is_out(**node)).count();
-        if self.rules.budget { left.saturating_sub(1) / 2 } else { usize::MAX }
+        if self.rules.has(Rule::Budget) { left.saturating_sub(1) / 2 } else { usize::MAX }
     }
 
     /// Whether any demotion has not run out, in force or not.
@@ -205,7 +204,7 @@ impl Tribunal {
         findings: impl IntoIterator<Item = (NodeId, Vec<Ground>)>,
         out: &mut Vec<Output>,
     ) {
-        if self.rules.abstain && !facts.well {
+        if self.rules.has(Rule::Abstain) && !facts.well {
             // What it saw it may have seen wrong, also once it is well again.
             Mark::Abstained.hit();
             return;
@@ -288,7 +287,7 @@ impl Tribunal {
             return Ok(());
         }
         let looks = joins || !case.struck;
-        if !self.rules.look {
+        if !self.rules.has(Rule::Look) {
             case.found = Some((facts.now, grounds));
         }
         // A charge against this node itself: its word would not count, but it wants to know when it is convicted.
@@ -337,7 +336,7 @@ impl Tribunal {
         for subject in subjects {
             let Some(case) = self.cases.get_mut(&subject) else { continue };
             let in_vain = case.found.as_ref().is_some_and(|(_, found)| found.is_empty());
-            if rules.strikes && in_vain && !case.struck && now.since(case.opened) >= IN_VAIN {
+            if rules.has(Rule::Strikes) && in_vain && !case.struck && now.since(case.opened) >= IN_VAIN {
                 Mark::AccusedInVain.hit();
                 case.struck = true;
                 let accusers: BTreeSet<_> = case.testimonies.keys().map(|(by, _)| *by).collect();
@@ -386,7 +385,7 @@ impl Tribunal {
 
     /// Whether a case is worth a look: not if all who speak in it were wrong too often.
     fn is_worth_a_look(&self, now: Instant, subject: Subject) -> bool {
-        let is_out = |by: NodeId| self.rules.strikes && self.strikes.is_out(now, by);
+        let is_out = |by: NodeId| self.rules.has(Rule::Strikes) && self.strikes.is_out(now, by);
         let case = self.cases.get(&subject);
         let worth = case.is_some_and(|case| case.testimonies.keys().any(|(by, _)| !is_out(*by)));
         if !worth {
@@ -399,11 +398,11 @@ impl Tribunal {
     fn speak(&mut self, facts: &Facts<'_>, subject: Subject, out: &mut Vec<Output>) {
         let Some(case) = self.cases.get(&subject) else { return };
         let votes = self.electorate.judges && self.electorate.voters.contains_key(&self.me);
-        if !votes || subject.node == self.me || (self.rules.abstain && !facts.well) {
+        if !votes || subject.node == self.me || (self.rules.has(Rule::Abstain) && !facts.well) {
             return;
         }
         let grounds = self.credible(facts.now, case);
-        let enough = |sanction| match self.rules.conclusive {
+        let enough = |sanction| match self.rules.has(Rule::Conclusive) {
             true => testimony::suffices(sanction, &grounds),
             false => !grounds.is_empty(),
         };
@@ -445,7 +444,7 @@ impl Tribunal {
     /// network, or somebody on it, or this node; but what can be forged takes no weight from what cannot: a neighbour who
     /// answers for the honest would shield the guilty.
     fn credible(&self, now: Instant, case: &Case) -> Vec<Ground> {
-        let mut grounds = case.grounds(now, self.rules.rebuttal);
+        let mut grounds = case.grounds(now, self.rules.has(Rule::Rebuttal));
         let its_own = |ground: &Ground| ground.is_its_own();
         if self.blames_the_network(now, its_own) {
             Mark::BlamedNetwork.hit();
@@ -464,7 +463,7 @@ impl Tribunal {
             testimony::suffices(Sanction::Demote, &grounds)
         };
         let bad = self.cases.values().filter(looks_bad).count();
-        self.rules.group && bad >= 2 && 2 * bad >= self.electorate.voters.len()
+        self.rules.has(Rule::Group) && bad >= 2 && 2 * bad >= self.electorate.voters.len()
     }
 
     /// Puts a certificate together if there are enough testimonies of one time.
@@ -474,7 +473,8 @@ impl Tribunal {
             let mut said: Vec<_> =
                 case.testimonies.values().filter(|(t, _)| t.sanction == sanction).collect();
             said.sort_by_key(|(testimony, _)| testimony.unix_ms);
-            let needed = if self.rules.threshold { self.electorate.threshold(sanction) } else { 1 };
+            let needed =
+                if self.rules.has(Rule::Threshold) { self.electorate.threshold(sanction) } else { 1 };
             let certificates: Vec<_> = said
                 .windows(needed)
                 .map(|together| Certificate::of(together.iter().map(|(_, signed)| signed.clone()).collect()))
@@ -506,7 +506,7 @@ impl Tribunal {
                 self.cases.remove(&subject);
                 for case in self.cases.values_mut() {
                     let before = case.testimonies.len();
-                    case.testimonies.retain(|(by, _), _| !self.rules.void || *by != subject.node);
+                    case.testimonies.retain(|(by, _), _| !self.rules.has(Rule::Void) || *by != subject.node);
                     if case.testimonies.len() < before {
                         Mark::WitnessIsolated.hit();
                     }

@@ -18,6 +18,7 @@ use super::case::Case;
 use super::certificate::SPREAD_MS_MAX;
 use super::testimony::{self, Subject};
 use super::{Facts, Sanction, Tribunal};
+use crate::rules::Rule;
 use crate::time::{Instant, Span};
 use alloc::vec::Vec;
 use sha2::{Digest, Sha256};
@@ -30,13 +31,14 @@ impl Tribunal {
     /// as many stay as have to.
     pub(super) fn may_isolate(&self, facts: &Facts<'_>, subject: Subject) -> bool {
         let leads = facts.leader == Some(subject.node);
-        self.leaves_enough(facts, subject) && (leads || !self.rules.one || self.has_its_turn(facts, subject))
+        self.leaves_enough(facts, subject)
+            && (leads || !self.rules.has(Rule::One) || self.has_its_turn(facts, subject))
     }
 
     fn leaves_enough(&self, facts: &Facts<'_>, subject: Subject) -> bool {
         let isolated = self.isolated();
         let stay = facts.voters.iter().filter(|node| **node != subject.node && !isolated.contains(node));
-        !self.rules.budget
+        !self.rules.has(Rule::Budget)
             || (isolated.len() < self.electorate.budget() && 2 * stay.count() > facts.voters.len())
     }
 

@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::id::NodeId;
 use crate::marks::Mark;
 use crate::plan::Epoch;
+use crate::rules::Rule;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -148,7 +149,7 @@ impl Bid {
         sent.extend(alone);
         for (&voter, agreement) in &self.agreed {
             let counts = config.voters.contains(&voter)
-                && (!rules.membership || agreement.config_index == config.index)
+                && (!rules.has(Rule::P2) || agreement.config_index == config.index)
                 && !(voter == view.me && own.is_some());
             if counts {
                 sent.push(agreement.sent);

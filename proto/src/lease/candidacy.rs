@@ -12,6 +12,7 @@ use super::voter::{RANK_JUMP_MAX, Voter};
 use super::{Readiness, Rules, View};
 use crate::id::NodeId;
 use crate::plan::Epoch;
+use crate::rules::Rule;
 use crate::time::{Instant, Span};
 
 const STAGGER_MIN: Span = Span::from_ms(20);
@@ -168,10 +169,10 @@ impl Candidacy {
     /// The first unused rank of the plan, if this node may ask under that plan.
     fn first_rank(&self, rules: Rules, view: &View<'_>, voter: &Voter) -> Option<u32> {
         let plan = view.sound_plan()?;
-        if view.readiness == Readiness::Never || (rules.membership && !view.config.admits(plan.index)) {
+        if view.readiness == Readiness::Never || (rules.has(Rule::P2) && !view.config.admits(plan.index)) {
             return None;
         }
-        let heard = if rules.burning { self.heard } else { Epoch::default() };
+        let heard = if rules.has(Rule::P8) { self.heard } else { Epoch::default() };
         let floor = voter.floor().map_or(heard, |floor| floor.max(heard));
         match floor.plan.cmp(&plan.index) {
             core::cmp::Ordering::Less => Some(0),

@@ -20,6 +20,7 @@ use crate::codec::versions::is_default;
 use crate::id::NodeId;
 use crate::lease::{OUTLIVED, Rules};
 use crate::limits::VOTERS_MAX;
+use crate::rules::Rule;
 use alloc::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
@@ -191,13 +192,13 @@ impl Config {
         if index <= self.index {
             return Err(ChangeError::Index { index, current: self.index });
         }
-        if rules.membership {
+        if rules.has(Rule::P2) {
             self.check_settled(confirmations)?;
         }
-        if rules.pair {
+        if rules.has(Rule::P1) {
             self.check_pair(change, confirmations)?;
         }
-        if rules.vote_mode && self.tiebreaker.is_some() && change != Change::LeavePair {
+        if rules.has(Rule::P14Mode) && self.tiebreaker.is_some() && change != Change::LeavePair {
             return Err(ChangeError::Tiebreaker);
         }
         let (voters, pair) = self.changed(change)?;

@@ -60,18 +60,15 @@ mod holding;
 mod message;
 pub mod plan;
 mod record;
-mod rules;
 mod span;
 #[cfg(test)]
 mod tests;
 pub mod tiebreaker;
 mod voter;
 
+pub use crate::rules::{Rule, Rules};
 pub use message::{Message, Verdict};
 pub use record::{BootId, Held, Promise, Record};
-#[cfg(feature = "weaken")]
-pub use rules::Rule;
-pub use rules::Rules;
 pub use span::OUTLIVED;
 
 use crate::config::{Config, Confirmation};
@@ -362,7 +359,7 @@ impl Lease {
     }
 
     fn remember(&self, out: &mut Vec<Output>) {
-        if self.rules.recording {
+        if self.rules.has(Rule::P8Record) {
             let held = self.tenure.as_ref().map(Tenure::to_held);
             out.push(Output::Remember(Record { held, ..self.voter.record() }));
         }
@@ -382,7 +379,7 @@ impl<'a> View<'a> {
 
     /// Until when this node may hold without the other voter (P1, P14).
     fn alone_until(&self, rules: Rules) -> Option<Instant> {
-        if self.config.pair == Some(self.me) && (self.pair_confirmed || !rules.pair) {
+        if self.config.pair == Some(self.me) && (self.pair_confirmed || !rules.has(Rule::P1)) {
             return Some(Instant::NEVER);
         }
         self.config.tiebreaker.and(self.third_vote)

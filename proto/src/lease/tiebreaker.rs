@@ -18,6 +18,7 @@ use super::Rules;
 use super::span::{OUTLIVED, promise_span};
 use crate::id::NodeId;
 use crate::limits::GATE_SLACK_MAX;
+use crate::rules::Rule;
 use crate::time::{Instant, Span};
 use alloc::{format, string::String};
 
@@ -113,7 +114,7 @@ impl Tiebreaker {
         if !self.asking && self.vote_until != Instant::ZERO {
             (self.vote_until, self.used_until) = (Instant::ZERO, now.after(OUTLIVED));
         }
-        if !self.asking && now < self.used_until && self.rules.vote_release {
+        if !self.asking && now < self.used_until && self.rules.has(Rule::P14Release) {
             self.due = self.used_until;
             return None;
         }
@@ -131,14 +132,14 @@ impl Tiebreaker {
         }
         match result {
             Swapped::Done if self.asking => {
-                let from = if self.rules.vote_expiry { swap.sent } else { now };
+                let from = if self.rules.has(Rule::P14Expiry) { swap.sent } else { now };
                 self.vote_until = from.after(VOTE_LASTS);
                 self.seen = swap.next.clone().map(|ticket| (ticket, now));
                 self.due = swap.sent.after(RENEW_EVERY);
             }
             Swapped::Done => (self.seen, self.due) = (None, now.after(CHECK_EVERY)),
             Swapped::Found(Some(ticket)) if !ticket.starts_with(&self.own) => {
-                let wait = if self.rules.vote_wait { STALE_AFTER } else { Span::ZERO };
+                let wait = if self.rules.has(Rule::P14Wait) { STALE_AFTER } else { Span::ZERO };
                 let known = self.seen.take().filter(|(known, _)| *known == ticket);
                 self.seen = known.or(Some((ticket, now.after(wait))));
                 self.due = now.after(RENEW_EVERY);

@@ -12,6 +12,7 @@ use super::{Rules, Verdict, View};
 use crate::id::NodeId;
 use crate::marks::Mark;
 use crate::plan::Epoch;
+use crate::rules::Rule;
 use crate::time::{Instant, Span};
 
 /// When to ask again after a refusal that no clock decides (a log entry has to arrive).
@@ -53,7 +54,7 @@ impl Voter {
                 silent_until: Instant::from_ns(record.silent_until_ns),
             };
         }
-        let (highest, silent_until) = if rules.silence {
+        let (highest, silent_until) = if rules.has(Rule::P7) {
             (Epoch::last_of(durable_index), now.after(OUTLIVED))
         } else {
             (Epoch::default(), Instant::ZERO)
@@ -88,7 +89,7 @@ impl Voter {
     /// The last epoch that is used up here: a new claim has to be above it.
     pub(crate) fn floor(&self) -> Option<Epoch> {
         match self.highest.rank.checked_sub(1) {
-            _ if self.rules.burning || self.spent => Some(self.highest),
+            _ if self.rules.has(Rule::P8) || self.spent => Some(self.highest),
             Some(rank) => Some(Epoch { rank, ..self.highest }),
             None => None,
         }
@@ -175,7 +176,7 @@ impl Voter {
             }
             return Some(silent_until.since(now));
         }
-        if self.rules.membership && view.config.index < self.config_index {
+        if self.rules.has(Rule::P2) && view.config.index < self.config_index {
             return Some(RETRY);
         }
         if let Some(promise) = self.bound(asker, now) {
@@ -192,7 +193,7 @@ impl Voter {
             return Some(RETRY);
         }
         let admitted = config_index == view.config.index && view.config.admits(epoch.plan);
-        if self.rules.membership && !admitted {
+        if self.rules.has(Rule::P2) && !admitted {
             return Some(RETRY);
         }
         let used_up = epoch < self.highest || (epoch == self.highest && self.spent);
@@ -241,7 +242,7 @@ impl Voter {
             return false;
         };
         self.promise = None;
-        if self.rules.burning && self.highest == promise.epoch {
+        if self.rules.has(Rule::P8) && self.highest == promise.epoch {
             self.spent = true;
         }
         true
@@ -249,7 +250,7 @@ impl Voter {
 
     /// This node will never ask for `epoch`, nor for anything below, again.
     pub(crate) fn burn(&mut self, epoch: Epoch) {
-        if self.rules.burning && epoch >= self.highest {
+        if self.rules.has(Rule::P8) && epoch >= self.highest {
             (self.highest, self.spent) = (epoch, true);
         }
     }

@@ -69,7 +69,7 @@ impl State {
     #[must_use]
     pub fn electorate(&self) -> Electorate {
         let judges = |m: &Member| {
-            if Rule::Charter.holds() { m.role.votes() } else { self.config.voters.contains(&m.id) }
+            if Rule::Electorate.holds() { m.role.votes() } else { self.config.voters.contains(&m.id) }
         };
         let key = |voters: bool| {
             let members = self.members.values().filter(move |m| judges(m) == voters);

@@ -128,7 +128,7 @@ impl Chain {
     }
 
     fn compare(&mut self, link: &Link) -> bool {
-        if self.proof.is_some() || !Rule::Contradiction.holds() {
+        if self.proof.is_some() || !Rule::Equivocation.holds() {
             return false;
         }
         let other = self.all().find(|known| contradict(known, link)).map(|known| known.signed.clone());

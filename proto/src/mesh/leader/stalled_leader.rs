@@ -147,7 +147,7 @@ impl StalledLeaders {
 
     /// What has waited for too long.
     fn overdue(&self, now: Instant) -> Option<Wait> {
-        if !Rule::Neglect.holds() {
+        if !Rule::StalledLeader.holds() {
             return None;
         }
         self.waits.iter().find(|(_, since)| now.since(**since) >= NEGLECT_AFTER).map(|(wait, _)| *wait)

@@ -94,7 +94,7 @@ impl Mesh {
         let may_go_on = !voters.contains(&self.me)
             || self.state.config.may_hold_alone(self.me)
             || heard > voters.len() / 2
-            || !(Rule::Recall.holds() && Rule::Copy.holds());
+            || !(Rule::RollbackCheck.holds() && Rule::Copy.holds());
         if may_go_on {
             self.in_touch = now;
         } else if now.since(self.in_touch) >= LONE_AFTER {
@@ -126,7 +126,7 @@ impl Mesh {
         if now < *ask_at {
             return;
         }
-        if !Rule::Recall.holds() {
+        if !Rule::RollbackCheck.holds() {
             self.phase = Phase::Running;
             return out.push(Effect::Task(Task::Join));
         }
