@@ -97,7 +97,9 @@ impl Mesh {
                 && row.report.log.applied >= since
                 && row.report.leases.iter().any(|l| l.endpoint == *endpoint && l.holding.is_some())
         };
+        // Reports name no address, and a probe result may arrive before the site that introduces its address.
+        let is_current = self.state.site.endpoints.get(endpoint).is_some_and(|spec| spec.address == address);
         self.serving.get(endpoint).is_some_and(|serving| serving.spec.address == address)
-            || self.rows.values().any(held)
+            || (is_current && self.rows.values().any(held))
     }
 }
