@@ -5,7 +5,6 @@
 //! **Invariant.** What people read and what `--json` prints are two renderings of one value from [`json`];
 //! nothing is computed while printing.
 
-pub mod args;
 pub mod bundle;
 mod client;
 pub mod demo;
@@ -13,7 +12,9 @@ pub mod exit;
 mod files;
 mod show;
 
+mod arg_values;
 mod commands;
+mod deploy_args;
 mod deployment;
 mod live;
 mod preflight;
@@ -21,6 +22,12 @@ mod report;
 #[cfg(test)]
 mod sample;
 mod words;
+
+/// The definition of the command line, for tools that check or generate documents.
+pub mod args {
+    pub use crate::commands::{Cli, help};
+    pub(crate) use crate::deploy_args::DeployArgs;
+}
 
 // Each module has a short path, whichever folder it is in.
 pub use client::{agreement, ask};
@@ -62,7 +69,7 @@ pub fn run(arguments: Vec<OsString>) -> Exit {
             return if error.use_stderr() { Exit::Input } else { Exit::Ok };
         }
     };
-    let output = Output::new(&cli.global);
+    let output = Output::new(cli.global.json, cli.global.color);
     commands::run(&cli, &output).unwrap_or_else(|failure| {
         output.failure(&failure);
         failure.exit()

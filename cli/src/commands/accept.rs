@@ -1,21 +1,40 @@
 //! `stead accept`: a node's SSH host key was changed by the operator, not by somebody else.
 
-use super::look::no_such_node;
-use super::members::confirm;
-use super::orders::{finish, order};
-use super::session::{Session, settled_state};
+use super::shared::change::{confirm, finish, order};
+use super::shared::lookup::no_such_node;
+use super::shared::session::{Session, settled_state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
+use clap::Args;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
 use stead_proto::outside::HostKey;
 
-pub(super) async fn run(
-    session: &Session,
-    node: &Name,
-    given: Option<HostKey>,
+/// Confirm that you changed a server's SSH host key
+///
+/// Needs the role admin.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+The servers check each other's SSH host keys and remember the first one that they see. A different key may mean that an attacker
+controls the server. Until you accept it, that server cannot lead, and serves only if no other server can. Compare the key first, on
+the server's console: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub
+
+Examples:
+  stead accept b                          # shows both keys, and asks
+  stead accept b --host-key SHA256:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU")]
+pub(super) struct AcceptArgs {
+    /// The server
+    node: Name,
+    /// The new key [default: the one that the other servers see]
+    #[arg(long, value_name = "FINGERPRINT")]
+    host_key: Option<HostKey>,
+    /// Do not ask for confirmation
+    #[arg(long)]
     yes: bool,
-) -> Result<Exit, Failure> {
+}
+
+pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Failure> {
+    let AcceptArgs { ref node, host_key: given, yes } = *args;
     session.orderer()?;
     let answers = session.ask().await;
     let (id, known, key) = {

@@ -1,16 +1,98 @@
 //! `stead init`.
 
-use crate::args::InitArgs;
+use crate::arg_values::new_node;
 use crate::exit::{Exit, Failure};
 use crate::init::{InitError, NewNode, Plan, write};
-use crate::json::{Made, MadeNode};
+use crate::json::Document;
 use crate::output::Output;
+use crate::preflight;
+use crate::render::{FEW, PACKAGED, short};
 use crate::site_file::SiteFile;
-use crate::{preflight, render};
+use clap::Args;
+use serde::Serialize;
+use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::{OperatorRole, Role};
 use stead_proto::site::Site;
+
+/// Create the keys and configuration files of a new mesh
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Examples:
+  stead init --node a=10.0.0.1 --node b=10.0.0.2 --witness w=10.0.0.3 --site site.toml ./mesh
+  stead init --node a=web1 --node b=web2 --operator ann --operator bob=caretaker ./mesh")]
+pub(super) struct InitArgs {
+    /// The directory for all files; it must not exist yet
+    out_dir: PathBuf,
+    /// A server that votes and may serve the site
+    #[arg(long = "node", value_name = "NAME=ADDRESS", value_parser = new_node, required = true)]
+    nodes: Vec<(Name, String)>,
+    /// A server that votes, but never serves the site
+    #[arg(long = "witness", value_name = "NAME=ADDRESS", value_parser = new_node)]
+    witnesses: Vec<(Name, String)>,
+    /// A server that may serve the site, but has no vote
+    #[arg(long = "learner", value_name = "NAME=ADDRESS", value_parser = new_node)]
+    learners: Vec<(Name, String)>,
+    /// The site file to start with; you can also apply one later
+    #[arg(long, value_name = "FILE")]
+    site: Option<PathBuf>,
+    /// The network interface for the site's address [default: that of the default route]
+    #[arg(long, value_name = "INTERFACE")]
+    uplink: Option<String>,
+    /// An operator and their role: admin, caretaker or viewer [default role: admin]
+    #[arg(long = "operator", value_name = "NAME[=ROLE]", value_parser = new_operator, default_value = "operator")]
+    operators: Vec<(Name, OperatorRole)>,
+}
+
+impl InitArgs {
+    /// All nodes, voters first.
+    fn all(&self) -> impl Iterator<Item = (&Name, Role, &str)> {
+        let of = |nodes, role| {
+            let nodes: &Vec<(Name, String)> = nodes;
+            nodes.iter().map(move |(name, address)| (name, role, address.as_str()))
+        };
+        of(&self.nodes, Role::Voter)
+            .chain(of(&self.witnesses, Role::Witness))
+            .chain(of(&self.learners, Role::Learner))
+    }
+}
+
+fn new_operator(text: &str) -> Result<(Name, OperatorRole), String> {
+    let (name, role) = text.split_once('=').unwrap_or((text, "admin"));
+    let roles = [OperatorRole::Admin, OperatorRole::Caretaker, OperatorRole::Viewer];
+    let role = roles.into_iter().find(|known| known.as_str() == role);
+    let role = role.ok_or("write admin, caretaker or viewer behind the =")?;
+    Ok((name.parse::<Name>().map_err(|error| error.to_string())?, role))
+}
+
+/// `init`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Made {
+    /// The new mesh, 64 hexadecimal digits.
+    cluster: String,
+    /// The directory of each node.
+    nodes: Vec<MadeNode>,
+    /// The operator's context file.
+    context: String,
+}
+
+impl Document for Made {
+    const KIND: &'static str = "init";
+}
+
+/// A node of a new mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct MadeNode {
+    /// What people call it.
+    name: String,
+    /// Its number.
+    id: u64,
+    /// Where the others find it: `host:port`.
+    address: String,
+    /// Its directory.
+    directory: String,
+}
 
 pub(super) fn run(args: &InitArgs, output: &Output) -> Result<Exit, Failure> {
     let plan = plan(args)?;
@@ -36,7 +118,7 @@ pub(super) fn run(args: &InitArgs, output: &Output) -> Result<Exit, Failure> {
         nodes: nodes.collect(),
         context: written.contexts.first().map(|path| path.display().to_string()).unwrap_or_default(),
     };
-    output.document(&made, render::made)?;
+    output.document(&made, render)?;
     Ok(Exit::Ok)
 }
 
@@ -77,5 +159,54 @@ fn failure(error: InitError) -> Failure {
             Failure::Usage(error.to_string())
         }
         InitError::Key(_) | InitError::Write { .. } => Failure::Failed(error.to_string()),
+    }
+}
+
+/// `stead init`.
+fn render(made: &Made) -> String {
+    let mut text =
+        format!("Created mesh {} with {} servers.\n\nNext:\n", short(&made.cluster), made.nodes.len());
+    text.push_str("1. Copy each directory to its server, readable by root only:\n");
+    for node in &made.nodes {
+        let host = node.address.rsplit_once(':').map_or(node.address.as_str(), |(host, _)| host);
+        let _ = writeln!(text, "     scp -rp {}/. root@{host}:/etc/stead/", node.directory);
+    }
+    text.push_str(
+        "2. Start the agent on each server, the first time with --create:\n     stead agent --config /etc/stead/agent.toml --create\n",
+    );
+    text.push_str(PACKAGED);
+    text.push_str("3. Check the mesh:\n");
+    let _ = writeln!(text, "     stead --context {} status", made.context);
+    if made.nodes.len() < 3 {
+        text.push_str(FEW);
+    }
+    let directory = std::path::Path::new(&made.context).parent().unwrap_or(std::path::Path::new("."));
+    let _ = writeln!(
+        text,
+        "\nKeep {} secret, and keep a copy elsewhere: its operator.key controls this mesh. Delete the servers' \
+         directories here after copying them.",
+        directory.display()
+    );
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn init_says_what_comes_next() {
+        let node = |name: &str, id| MadeNode {
+            name: name.into(),
+            id,
+            address: format!("10.0.0.{id}:7832"),
+            directory: format!("mesh/{name}"),
+        };
+        let made_mesh = Made {
+            cluster: "ab".repeat(32),
+            nodes: vec![node("a", 1), node("b", 2)],
+            context: "mesh/operator/mesh.toml".into(),
+        };
+        insta::assert_snapshot!(render(&made_mesh));
     }
 }

@@ -1,14 +1,50 @@
 //! `stead metrics`: what all nodes know, for collectors that read files.
 
-use super::session::Session;
+use super::shared::session::Session;
 use crate::exit::{Exit, Failure};
 use crate::file;
-use crate::json::{Document, Metrics};
-use std::path::Path;
+use crate::json::Document;
+use clap::Args;
+use serde::Serialize;
+use std::path::PathBuf;
 use stead_node::metrics;
 
+/// Print metrics of all servers for Prometheus
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+With the textfile collector of node_exporter, let cron write the file on any machine that reaches the mesh. Or let each agent serve
+its own metrics, with this in agent.toml:
+
+  [metrics]
+  listen = \"127.0.0.1:7833\"
+
+Alerts and a dashboard are in deploy/monitoring of the source. If no server answers, the exit code is 3, and the metrics say so.
+
+Examples:
+  stead metrics | grep serving
+  stead metrics -o /var/lib/prometheus/node-exporter/stead.prom")]
+pub(super) struct MetricsArgs {
+    /// Write to this file, which is replaced atomically
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+/// `metrics`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Metrics {
+    /// How many nodes answered.
+    answered: usize,
+    /// All metrics in the text format of Prometheus.
+    text: String,
+}
+
+impl Document for Metrics {
+    const KIND: &'static str = "metrics";
+}
+
 /// That nobody answers is a metric as well: whoever is to be alarmed by it reads the file.
-pub(super) async fn run(session: &Session, output: Option<&Path>) -> Result<Exit, Failure> {
+pub(super) async fn run(session: &Session, args: &MetricsArgs) -> Result<Exit, Failure> {
+    let output = args.output.as_deref();
     let answers = session.ask().await;
     let nodes: Vec<_> =
         answers.values().map(|heard| (heard.name.to_string(), heard.answer.as_deref().ok())).collect();

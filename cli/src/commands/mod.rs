@@ -1,35 +1,108 @@
-//! One function per command: ask or order, then print.
+//! The commands. Each has a file or folder with its arguments, help, query, JSON type and text output.
+//!
+//! What several commands need is in [`shared`]; what several commands print is in [`crate::show`].
 
 mod accept;
 mod admit;
 mod agent;
+mod apply;
+mod cases;
+mod completions;
 mod demo;
 mod deploy;
+mod doctor;
+mod drain;
 mod drill;
-mod evidence;
+mod endpoints;
+pub mod help;
+mod host_key;
+mod incidents;
 mod init;
-mod judging;
-mod look;
-mod members;
+mod invite;
+mod isolate;
+mod join;
+mod man;
 mod metrics;
+mod move_endpoint;
+mod nodes;
 mod notify;
-mod operators;
-mod orders;
-mod pages;
+mod operator;
 mod recover;
+mod remove;
 mod report;
-mod session;
+mod role;
+mod services;
+mod shared;
 mod site;
+mod status;
 mod syn;
-mod tickets;
 mod watch;
 mod what_if;
-mod wipe;
+mod why;
 
-use crate::args::{Cli, Command, OperatorCommand, SiteCommand};
-use crate::exit::{Exit, Failure};
+use crate::deploy_args::DeployArgs;
+use crate::exit::{CODES, Exit, Failure};
 use crate::output::Output;
-use session::{Session, on_runtime};
+use clap::{Parser, Subcommand};
+use shared::session::{Global, Session, on_runtime};
+
+/// Automatic failover for a small web site: always served by a healthy server.
+#[derive(Debug, Parser)]
+#[command(name = "stead", version, after_long_help = CODES, max_term_width = 100, infer_subcommands = false)]
+#[command(disable_help_subcommand = true, arg_required_else_help = true)]
+pub struct Cli {
+    /// What to do
+    #[command(subcommand)]
+    command: Command,
+    /// How to do it
+    #[command(flatten)]
+    pub(crate) global: Global,
+}
+
+// The help of each command is on its argument type.
+#[derive(Debug, Subcommand)]
+enum Command {
+    Agent(agent::AgentArgs),
+    Demo(demo::DemoArgs),
+    SampleSite(demo::SampleSiteArgs),
+    Deploy(DeployArgs),
+    HostKey(host_key::HostKeyArgs),
+    Init(init::InitArgs),
+    Status(status::StatusArgs),
+    Nodes(nodes::NodesArgs),
+    Endpoints(endpoints::EndpointsArgs),
+    Services(services::ServicesArgs),
+    Incidents(incidents::IncidentsArgs),
+    Why(why::WhyArgs),
+    Syn(syn::SynArgs),
+    Cases(cases::CasesArgs),
+    Doctor(doctor::DoctorArgs),
+    Move(move_endpoint::MoveArgs),
+    Drill(drill::DrillArgs),
+    Drain(drain::DrainArgs),
+    Undrain(drain::UndrainArgs),
+    Admit(admit::AdmitArgs),
+    Invite(invite::InviteArgs),
+    Join(join::JoinArgs),
+    Remove(remove::RemoveArgs),
+    Isolate(isolate::IsolateArgs),
+    Accept(accept::AcceptArgs),
+    Readmit(admit::ReadmitArgs),
+    Role(role::RoleArgs),
+    WhatIf(what_if::WhatIfArgs),
+    Recover(recover::RecoverArgs),
+    Apply(apply::ApplyArgs),
+    #[command(subcommand)]
+    Site(site::SiteCommand),
+    Watch(watch::WatchArgs),
+    #[command(subcommand)]
+    Operator(operator::OperatorCommand),
+    Metrics(metrics::MetricsArgs),
+    Notify(notify::NotifyArgs),
+    Report(report::ReportArgs),
+    Completions(completions::CompletionsArgs),
+    Man(man::ManArgs),
+}
 
 /// Carries out a command.
 ///
@@ -41,93 +114,119 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
     match &cli.command {
         Command::Agent(args) => agent::run(args, output),
         Command::Demo(args) => demo::run(args, global.json),
-        Command::SampleSite { name, hang_while } => demo::sample_site(name, hang_while),
+        Command::SampleSite(args) => demo::sample_site(args),
         Command::Deploy(args) => deploy::run(args, output),
-        Command::HostKey { file } => deploy::host_key(file),
+        Command::HostKey(args) => host_key::run(args),
         Command::Init(args) => init::run(args, output),
-        Command::Completions { shell } => pages::completions(*shell),
-        Command::Man { directory } => pages::man(directory),
-        Command::Status => on_runtime(session()?, look::status),
-        Command::Nodes => on_runtime(session()?, look::nodes),
-        Command::Endpoints => on_runtime(session()?, look::endpoints),
-        Command::Services => on_runtime(session()?, look::services),
-        Command::Incidents { verify: Some(file), genesis, .. } => {
-            evidence::verify(output, file, genesis.as_deref())
-        }
-        Command::Incidents { id: Some(id), evidence: true, export, .. } => {
-            on_runtime(session()?, async |s| evidence::show(s, *id, export.as_deref()).await)
-        }
-        Command::Incidents { id: Some(id), .. } => {
-            on_runtime(session()?, async |s| look::incident(s, *id).await)
-        }
-        Command::Incidents { id: None, open, .. } => {
-            on_runtime(session()?, async |s| look::incidents(s, *open).await)
-        }
-        Command::Why { endpoint } => on_runtime(session()?, async |s| look::why(s, endpoint).await),
-        Command::Cases => on_runtime(session()?, judging::cases),
-        Command::Isolate { node, reason, yes, no_wait } => {
-            on_runtime(session()?, async |s| judging::isolate(s, node, reason, *yes, !no_wait).await)
-        }
-        Command::Accept { node, host_key, yes } => {
-            on_runtime(session()?, async |s| accept::run(s, node, *host_key, *yes).await)
-        }
-        Command::Doctor { node } => on_runtime(session()?, async |s| look::doctor(s, node.as_ref()).await),
-        Command::Syn { watch: false } => on_runtime(session()?, syn::once),
-        Command::Syn { watch: true } => on_runtime(session()?, syn::watch),
-        Command::Watch { interval } => on_runtime(session()?, async |s| watch::run(s, *interval).await),
-        Command::Operator(OperatorCommand::List) => on_runtime(session()?, operators::list),
-        Command::Operator(OperatorCommand::Add(args)) => {
-            on_runtime(session()?, async |s| operators::add(s, args).await)
-        }
-        Command::Operator(OperatorCommand::Remove { name, yes }) => {
-            on_runtime(session()?, async |s| operators::remove(s, name, *yes).await)
-        }
-        Command::Operator(OperatorCommand::Key { file }) => operators::key(output, file),
-        Command::Operator(OperatorCommand::Passphrase) => operators::protect(output, global),
-        Command::Metrics { output } => {
-            on_runtime(session()?, async |s| metrics::run(s, output.as_deref()).await)
-        }
-        Command::Notify { test: false } => on_runtime(session()?, notify::show),
-        Command::Notify { test: true } => on_runtime(session()?, notify::test),
-        Command::Report(args) => on_runtime(session()?, async |s| report::run(s, args).await),
-        Command::Move { endpoint, to, no_wait } => {
-            on_runtime(session()?, async |s| orders::move_to(s, endpoint, to, !no_wait).await)
-        }
+        Command::Status(_) => on_runtime(session()?, status::run),
+        Command::Nodes(_) => on_runtime(session()?, nodes::run),
+        Command::Endpoints(_) => on_runtime(session()?, endpoints::run),
+        Command::Services(_) => on_runtime(session()?, services::run),
+        Command::Incidents(args) => incidents::run(args, global, output),
+        Command::Why(args) => on_runtime(session()?, async |s| why::run(s, args).await),
+        Command::Syn(args) => on_runtime(session()?, async |s| syn::run(s, args).await),
+        Command::Cases(_) => on_runtime(session()?, cases::run),
+        Command::Doctor(args) => on_runtime(session()?, async |s| doctor::run(s, args).await),
+        Command::Move(args) => on_runtime(session()?, async |s| move_endpoint::run(s, args).await),
         Command::Drill(args) => on_runtime(session()?, async |s| drill::run(s, args).await),
-        Command::Drain { node, no_wait } => {
-            on_runtime(session()?, async |s| orders::drain(s, node, !no_wait).await)
-        }
-        Command::Undrain { node } => on_runtime(session()?, async |s| orders::undrain(s, node).await),
+        Command::Drain(args) => on_runtime(session()?, async |s| drain::drain(s, args).await),
+        Command::Undrain(args) => on_runtime(session()?, async |s| drain::undrain(s, args).await),
         Command::Admit(args) => on_runtime(session()?, async |s| admit::run(s, args, None).await),
-        Command::Readmit { admit, probation } => {
-            on_runtime(session()?, async |s| admit::run(s, admit, Some(*probation)).await)
+        Command::Invite(args) => on_runtime(session()?, async |s| invite::run(s, args).await),
+        Command::Join(args) => join::run(args, global, output),
+        Command::Remove(args) => on_runtime(session()?, async |s| remove::run(s, args).await),
+        Command::Isolate(args) => on_runtime(session()?, async |s| isolate::run(s, args).await),
+        Command::Accept(args) => on_runtime(session()?, async |s| accept::run(s, args).await),
+        Command::Readmit(args) => {
+            on_runtime(session()?, async |s| admit::run(s, &args.admit, Some(args.probation)).await)
         }
-        Command::Invite(args) => on_runtime(session()?, async |s| tickets::invite(s, args).await),
-        Command::Join(args) => {
-            let (session, ticket) = tickets::session(*output, global, args)?;
-            on_runtime(session, async |s| tickets::join(s, &ticket, args).await)
-        }
-        Command::Remove(args) => on_runtime(session()?, async |s| members::remove(s, args).await),
-        Command::Role { node, role, no_wait } => {
-            on_runtime(session()?, async |s| members::set_role(s, node, (*role).into(), !no_wait).await)
-        }
+        Command::Role(args) => on_runtime(session()?, async |s| role::run(s, args).await),
         Command::WhatIf(args) => on_runtime(session()?, async |s| what_if::run(s, args).await),
-        Command::Recover(args) => {
-            on_runtime(session()?, async |s| recover::run(s, args.check, args.yes).await)
-        }
-        Command::Apply(args) => {
-            let file = crate::site_file::SiteFile::load(&args.file).map_err(Failure::Problems)?;
-            if args.check && !Session::has_mesh(global) {
-                return site::sound(output, args, &file);
+        Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
+        Command::Apply(args) => apply::run(args, global, output),
+        Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
+        Command::Watch(args) => on_runtime(session()?, async |s| watch::run(s, args).await),
+        Command::Operator(args) => operator::run(args, global, output),
+        Command::Metrics(args) => on_runtime(session()?, async |s| metrics::run(s, args).await),
+        Command::Notify(args) => on_runtime(session()?, async |s| notify::run(s, args).await),
+        Command::Report(args) => on_runtime(session()?, async |s| report::run(s, args).await),
+        Command::Completions(args) => completions::run(args),
+        Command::Man(args) => man::run(args),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agreement::Agreement;
+    use crate::commands::incidents::Incidents;
+    use crate::commands::nodes::Nodes;
+    use crate::commands::services::Services;
+    use crate::json::{Document, Done};
+    use crate::render::{self, Paint};
+    use crate::{sample, view};
+    use clap::CommandFactory;
+
+    #[test]
+    fn the_arguments_fit_together() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_has_two_examples_in_its_help() {
+        fn visit(command: &clap::Command) {
+            for sub in command.get_subcommands() {
+                let help = sub.get_after_long_help().map(ToString::to_string).unwrap_or_default();
+                let examples = help.lines().filter(|line| line.trim_start().starts_with("stead ")).count();
+                assert!(examples >= 2, "{}", sub.get_name());
+                visit(sub);
             }
-            on_runtime(session()?, async |s| site::apply(s, args, &file).await)
         }
-        Command::Site(SiteCommand::Show { version }) => {
-            on_runtime(session()?, async |s| site::show(s, *version).await)
-        }
-        Command::Site(SiteCommand::History) => on_runtime(session()?, site::history),
-        Command::Site(SiteCommand::Rollback { version }) => {
-            on_runtime(session()?, async |s| site::rollback(s, *version).await)
+        visit(&Cli::command());
+    }
+
+    #[test]
+    fn lists_of_nodes_services_and_incidents() {
+        let answers = sample::holding_page();
+        let agreement = Agreement::of(&answers);
+        let state = agreement.state().unwrap();
+        let all = [
+            nodes::render(&view::nodes(&agreement), Paint::Plain),
+            services::render(&view::services(&agreement), Paint::Plain),
+            render::incidents(&view::incidents(state), Paint::Plain, sample::NOW_UNIX_MS),
+            render::incident(&view::incidents(state)[1], Paint::Plain, sample::NOW_UNIX_MS),
+        ];
+        insta::assert_snapshot!(all.join("\n"));
+    }
+
+    #[test]
+    fn the_json_of_lists_and_orders_keeps_its_shape() {
+        let answers = sample::holding_page();
+        let agreement = Agreement::of(&answers);
+        let state = agreement.state().unwrap();
+        let (incidents, services) = (view::incidents(state), view::services(&agreement));
+        let all = [
+            Nodes { nodes: Vec::new() }.to_json(),
+            Services { services }.to_json(),
+            Incidents { incidents }.to_json(),
+            sample_done().to_json(),
+        ];
+        insta::assert_snapshot!(all.map(|json| format!("{json:#}")).join("\n"));
+    }
+
+    #[test]
+    fn an_order_says_what_was_committed_and_what_is_missing() {
+        insta::assert_snapshot!(render::done(&Done { carried_out: Some(false), ..sample_done() }));
+    }
+
+    fn sample_done() -> Done {
+        Done {
+            act: "move".into(),
+            text: "www is moved to b".into(),
+            index: Some(121),
+            site_version: None,
+            took_ms: 12,
+            carried_out: None,
         }
     }
 }

@@ -1,11 +1,15 @@
 //! `stead notify`: who is told of incidents, and a test of it.
 
-use super::orders::{order, until_within};
-use super::session::{Session, state};
+use super::shared::change::{order, until_within};
+use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::Recipients;
-use crate::{render, view};
+use crate::json::{Document, Recipient};
+use crate::render::{Paint, Table};
+use crate::view;
+use crate::words::span;
+use clap::Args;
+use serde::Serialize;
 use std::time::Duration;
 use stead_proto::incident::Matter;
 use stead_proto::order::Act;
@@ -14,16 +18,48 @@ use stead_proto::state::State;
 /// How long a test may take to arrive, the time that a name or a mail server takes included.
 const ARRIVE_WITHIN: Duration = Duration::from_secs(40);
 
-pub(super) async fn show(session: &Session) -> Result<Exit, Failure> {
+/// Show who is notified of incidents, and whether it arrives
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+The recipients are in site.toml, under [notify.NAME]. A notification that cannot be delivered is retried, first after 10 seconds,
+later every hour, also if the sending server dies. --test sends a test to every recipient (role caretaker or admin); the exit code
+is 3 if one did not arrive.
+
+Examples:
+  stead notify
+  stead notify --test
+  stead notify --json | jq -r '.recipients[] | select(.failing) | [.name, .failing] | @tsv'")]
+pub(super) struct NotifyArgs {
+    /// Send a test to every recipient, and wait until it arrives
+    #[arg(long)]
+    test: bool,
+}
+
+/// `notify`: who is told of incidents, and how that stands.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Recipients {
+    /// The recipients, by name.
+    recipients: Vec<Recipient>,
+}
+
+impl Document for Recipients {
+    const KIND: &'static str = "recipients";
+}
+
+pub(super) async fn run(session: &Session, args: &NotifyArgs) -> Result<Exit, Failure> {
+    if args.test { test(session).await } else { show(session).await }
+}
+
+async fn show(session: &Session) -> Result<Exit, Failure> {
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, exit) = state(&agreement)?;
     let all = Recipients { recipients: view::recipients(&agreement, state) };
-    session.output.document(&all, |all| render::recipients(&all.recipients, session.output.paint))?;
+    session.output.document(&all, |all| render(&all.recipients, session.output.paint))?;
     Ok(if all.recipients.iter().any(|one| one.state == "failing") { Exit::Degraded } else { exit })
 }
 
-pub(super) async fn test(session: &Session) -> Result<Exit, Failure> {
+async fn test(session: &Session) -> Result<Exit, Failure> {
     session.orderer()?;
     let answers = session.ask().await;
     if state(&Agreement::of(&answers))?.0.site.notify.is_empty() {
@@ -48,7 +84,7 @@ pub(super) async fn test(session: &Session) -> Result<Exit, Failure> {
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
     let all = Recipients { recipients: view::recipients(&agreement, state) };
-    session.output.document(&all, |all| render::recipients(&all.recipients, session.output.paint))?;
+    session.output.document(&all, |all| render(&all.recipients, session.output.paint))?;
     let arrived = all.recipients.iter().all(|one| !tries(state, &one.name));
     Ok(if arrived { Exit::Ok } else { Exit::Degraded })
 }
@@ -57,4 +93,20 @@ pub(super) async fn test(session: &Session) -> Result<Exit, Failure> {
 fn tries(state: &State, name: &str) -> bool {
     let recipient = state.site.notify.keys().find(|known| known.as_str() == name);
     recipient.is_some_and(|to| state.untold(to).iter().any(|one| one.incident.matter == Matter::Trial))
+}
+
+/// All recipients, and whether notifications arrive.
+fn render(recipients: &[Recipient], paint: Paint) -> String {
+    if recipients.is_empty() {
+        return "No one is notified of incidents. Add [notify.NAME] to site.toml, then run `stead apply site.toml`.\n".into();
+    }
+    let mut table = Table::new(["recipient", "by", "to", "state", "why"]);
+    for one in recipients {
+        let why = match (&one.failing, one.failing_ms) {
+            (Some(why), Some(ms)) => format!("for {}: {why}", span(ms)),
+            _ => String::new(),
+        };
+        table.row([one.name.clone(), one.by.into(), one.to.clone(), one.state.into(), why]);
+    }
+    table.render(paint)
 }

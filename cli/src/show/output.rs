@@ -1,10 +1,21 @@
 //! What goes to standard output: one value, for people or as JSON.
 
-use crate::args::{Color, Global};
 use crate::exit::Failure;
 use crate::json::{Document, Failed, FileProblem};
 use crate::render::Paint;
+use clap::ValueEnum;
 use std::io::{self, ErrorKind, IsTerminal, Write};
+
+/// When to colour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Color {
+    /// On a terminal.
+    Auto,
+    /// Always.
+    Always,
+    /// Never.
+    Never,
+}
 
 /// How to print.
 #[derive(Clone, Copy, Debug)]
@@ -16,8 +27,8 @@ pub(crate) struct Output {
 
 impl Output {
     /// As the flags and the terminal have it.
-    pub(crate) fn new(global: &Global) -> Self {
-        let wanted = match global.color {
+    pub(crate) fn new(json: bool, color: Color) -> Self {
+        let wanted = match color {
             Color::Always => true,
             Color::Never => false,
             Color::Auto => {
@@ -26,7 +37,7 @@ impl Output {
                 io::stdout().is_terminal() && !set("NO_COLOR") && !dumb
             }
         };
-        Self { json: global.json, paint: if wanted { Paint::Colour } else { Paint::Plain } }
+        Self { json, paint: if wanted { Paint::Colour } else { Paint::Plain } }
     }
 
     /// As JSON, whatever the flags say.

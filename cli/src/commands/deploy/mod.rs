@@ -8,22 +8,24 @@
 //! **Invariant.** Nothing is changed on any server while anything stands in the way on one. The genesis is made once, when
 //! every server has told its key; whoever runs the command again goes on with it.
 
-pub(super) mod server;
-pub(super) mod upgrade;
+mod output;
+mod server;
+mod upgrade;
 
 use super::init::first_site;
-use super::members::confirm;
+use super::shared::change::confirm;
 use crate::agreement::Agreement;
-use crate::args::DeployArgs;
 use crate::ask::{Way, everybody};
+use crate::deploy_args::DeployArgs;
 use crate::deployment::program::{Program, hash};
 use crate::deployment::{Begun, Target, context_file, directory, targets};
 use crate::exit::{Exit, Failure};
 use crate::init::{NewNode, Plan, write};
-use crate::json::{Deployed, DeployedNode, Health};
-use crate::output::{Output, note, text};
-use crate::{preflight, progress, render, view};
+use crate::json::Health;
+use crate::output::{Output, note};
+use crate::{preflight, progress, view};
 use futures_util::future::join_all;
+use output::{Deployed, DeployedNode};
 use server::{Server, context};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,7 +35,6 @@ use stead_deploy::servers::steps::{self, Change, File};
 use stead_deploy::servers::{
     CONFIG_DIR, Finding, Host, PROGRAM, RemoteError, Ssh, Survey, UNIT_TEXT, Wanted,
 };
-use stead_node::identity::Identity;
 use stead_proto::id::{Name, PublicKey};
 use stead_proto::roster::OperatorRole;
 use stead_proto::site::Site;
@@ -43,14 +44,6 @@ use tokio::time::{Instant, sleep};
 const WELL_WITHIN: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
-
-/// `host-key`, on a server.
-pub(super) fn host_key(file: &Path) -> Result<Exit, Failure> {
-    let identity = if file.exists() { Identity::load(file) } else { Identity::create(file) };
-    let identity = identity.map_err(|error| Failure::Failed(error.to_string()))?;
-    text(&format!("{}\n", identity.public()))?;
-    Ok(Exit::Ok)
-}
 
 pub(super) fn run(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -97,7 +90,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         upgrade::run(&mut servers, &program, begun, &directory).await?;
         let cluster = Some(begun.context.cluster.to_string());
         output
-            .document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), render::deployed)?;
+            .document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), output::render)?;
         return Ok(Exit::Ok);
     }
     if begun.is_none() {
@@ -116,7 +109,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         };
         let cluster = begun.as_ref().map(|begun| begun.context.cluster.to_string());
         let done = deployed(&servers, &site, cluster, &directory, todo.len(), well, begun_at);
-        output.document(&done, render::deployed)?;
+        output.document(&done, output::render)?;
         return Ok(if well { Exit::Ok } else { Exit::Degraded });
     }
     let question = format!("This would be done:\n  {}", todo.join("\n  "));
@@ -160,7 +153,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     }
     look_for_tokens(&site, &mut servers).await?;
     let cluster = Some(begun.context.cluster.to_string());
-    output.document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), render::deployed)?;
+    output.document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), output::render)?;
     Ok(Exit::Ok)
 }
 

@@ -6,7 +6,7 @@
 use super::server::{Server, context};
 use crate::agreement::{Agreement, Answers};
 use crate::ask::{Way, everybody};
-use crate::commands::orders::holds_nothing;
+use crate::commands::shared::change::holds_nothing;
 use crate::deployment::Begun;
 use crate::deployment::program::{Program, hash};
 use crate::exit::Failure;

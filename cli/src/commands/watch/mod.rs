@@ -3,16 +3,19 @@
 //! On a terminal a view with keys ([`crate::live`]); elsewhere a new picture is printed when something changed; with
 //! `--json`, one line per change.
 
+mod facts;
 mod screen;
 
-use super::session::Session;
+use super::shared::session::Session;
 use crate::agreement::{Agreement, Answers};
+use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
 use crate::json::Mesh;
 use crate::live::{Asked, Key, Live};
 use crate::output::{Output, text};
 use crate::words::{date, now_unix_ms};
 use crate::{render, view};
+use clap::Args;
 use crossterm::event::{Event, EventStream};
 use futures_util::StreamExt as _;
 use screen::Screen;
@@ -24,7 +27,25 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 /// How often ages are brought up to date.
 const TICK: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(session: &Session, every: Duration) -> Result<Exit, Failure> {
+/// Show the health of the mesh live
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Keys: arrows or Tab select, Enter shows details, a digit shows that server, ? shows all keys, q quits. It also works over a slow
+connection: the second line shows how old the data is, and a server that you cannot reach is shown as the others see it. Without
+a terminal, and with --json, it prints each change.
+
+Examples:
+  stead watch
+  stead watch --interval 5s       # less traffic
+  stead watch --json | jq -c 'select(.fact | startswith(\"endpoint.\"))'")]
+pub(super) struct WatchArgs {
+    /// How often to update
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = time)]
+    interval: Duration,
+}
+
+pub(super) async fn run(session: &Session, args: &WatchArgs) -> Result<Exit, Failure> {
+    let every = args.interval;
     if !session.output.is_json()
         && let Some(screen) = Screen::open(session.output.paint)
     {
@@ -90,8 +111,8 @@ async fn follow(session: &Session, every: Duration) -> Result<Exit, Failure> {
         ticks.tick().await;
         let answers = session.ask_again().await;
         let mesh = view::mesh(&Agreement::of(&answers));
-        let (now, facts) = (now_unix_ms(), view::facts(&mesh));
-        let changes = view::changes(&before, &facts, now);
+        let (now, facts) = (now_unix_ms(), facts::facts(&mesh));
+        let changes = facts::changes(&before, &facts, now);
         if session.output.is_json() {
             changes.iter().try_for_each(Output::line)?;
         } else if !changes.is_empty() {

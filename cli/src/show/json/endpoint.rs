@@ -2,13 +2,6 @@
 
 use serde::Serialize;
 
-/// `endpoints`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Endpoints {
-    /// The endpoints, by name.
-    pub endpoints: Vec<Endpoint>,
-}
-
 /// One endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Endpoint {

@@ -7,27 +7,15 @@
 //! A failed command prints [`Failed`] on standard output; the exit code says the same as without `--json`.
 
 mod cases;
-mod doctor;
-mod drill;
 mod endpoint;
-mod foresight;
-mod operators;
 mod recipients;
-mod recovery;
 mod report;
-mod tickets;
 mod traffic;
 
-pub use cases::{Accused, Cases, CutOff, Evidence, Fence, Testimony, Witness};
-pub use doctor::{Checkup, Doctor, Part};
-pub use drill::Drill;
-pub use endpoint::{Endpoint, Endpoints, Routing, Trouble};
-pub use foresight::{Added, Prospect, Served, WhatIf};
-pub use operators::{Operator, OperatorKey, Operators};
-pub use recipients::{Recipient, Recipients};
-pub use recovery::{LostNode, Recovery, Survivor};
+pub use cases::{Accused, Cases, CutOff, Fence, Testimony};
+pub use endpoint::{Endpoint, Routing, Trouble};
+pub use recipients::Recipient;
 pub use report::{Course, CourseStretch, Outage, Report, ReportedEndpoint, ReportedNode, SeenNode, Unserved};
-pub use tickets::{Invited, Joined};
 pub use traffic::{
     DetectorSays, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };
@@ -61,13 +49,8 @@ macro_rules! documents {
 }
 
 documents! {
-    Mesh = "status", Nodes = "nodes", Endpoints = "endpoints", Services = "services", Incidents = "incidents",
-    Incident = "incident", Why = "why", Syn = "syn", Doctor = "doctor", Cases = "cases",
-    Evidence = "evidence", Report = "report", Recipients = "recipients", Recovery = "recovery",
-    Metrics = "metrics", Operators = "operators", Invited = "invited", Joined = "joined",
-    OperatorKey = "operator-key", WhatIf = "what-if", Drill = "drill", Done = "done", Checked = "check",
-    SiteVersion = "site", SiteHistory = "site-history", Made = "init", Deployed = "deploy", Wiped = "wiped",
-    Admitted = "admitted", Change = "change", Failed = "error",
+    Mesh = "status", Incident = "incident", Why = "why", Syn = "syn", Cases = "cases", Report = "report",
+    Done = "done", Failed = "error",
 }
 
 /// `status`: the mesh as a whole.
@@ -119,13 +102,6 @@ pub enum Health {
     Degraded,
     /// No majority agrees: nothing can be changed.
     NoQuorum,
-}
-
-/// `nodes`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Nodes {
-    /// The nodes, by id.
-    pub nodes: Vec<Node>,
 }
 
 /// One node.
@@ -246,13 +222,6 @@ pub struct Refusals {
     pub crowded: u64,
 }
 
-/// `services`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Services {
-    /// The services, by name.
-    pub services: Vec<Service>,
-}
-
 /// One service on all nodes that may serve.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Service {
@@ -279,13 +248,6 @@ pub struct ServiceAt {
     pub reason: Option<String>,
     /// How old this news is, if the node did not answer itself.
     pub age_ms: Option<u64>,
-}
-
-/// `incidents`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Incidents {
-    /// The newest first.
-    pub incidents: Vec<Incident>,
 }
 
 /// `incidents ID`: one event.
@@ -376,159 +338,6 @@ pub struct Done {
     pub took_ms: u64,
     /// Whether the mesh has carried it out already, where that can be seen.
     pub carried_out: Option<bool>,
-}
-
-/// `remove --wipe`: nothing of stead is left on a server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Wiped {
-    /// The node that it was.
-    pub node: String,
-    /// What ssh was given to reach it.
-    pub destination: String,
-}
-
-/// `apply --check`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Checked {
-    /// The newest version of the site; `null` if there is no mesh, or no node answered.
-    pub newest: Option<u64>,
-    /// Whether applying the file would change anything; `null` if no node answered.
-    pub changes: Option<bool>,
-    /// The difference to it, as a unified diff.
-    pub diff: String,
-    /// What stands in the way outside of the file: of names that endpoints are found by.
-    pub warnings: Vec<String>,
-    /// What is good to know: tokens that were not tested, what else they can do, a driver that fits.
-    pub notes: Vec<String>,
-}
-
-/// `site show`: one version of the site.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct SiteVersion {
-    /// Its number.
-    pub version: u64,
-    /// Whether it is the newest.
-    pub newest: bool,
-    /// Who signed it.
-    pub by: String,
-    /// When; `null` for the first one.
-    pub unix_ms: Option<u64>,
-    /// The file as it was applied, or as it would be written, if it never was a file of its own.
-    pub text: String,
-}
-
-/// `site history`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct SiteHistory {
-    /// The newest first.
-    pub versions: Vec<SiteVersion>,
-}
-
-/// `init`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Made {
-    /// The new mesh, 64 hexadecimal digits.
-    pub cluster: String,
-    /// The directory of each node.
-    pub nodes: Vec<MadeNode>,
-    /// The operator's context file.
-    pub context: String,
-}
-
-/// A node of a new mesh.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct MadeNode {
-    /// What people call it.
-    pub name: String,
-    /// Its number.
-    pub id: u64,
-    /// Where the others find it: `host:port`.
-    pub address: String,
-    /// Its directory.
-    pub directory: String,
-}
-
-/// `deploy`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Deployed {
-    /// The mesh, 64 hexadecimal digits; `null` if it has not begun.
-    pub cluster: Option<String>,
-    /// The operator's context file.
-    pub context: String,
-    /// Its servers.
-    pub nodes: Vec<DeployedNode>,
-    /// On how many servers there is something to be done; with `--check` only.
-    pub to_do: usize,
-    /// Whether the site names a tiebreaker for two voters.
-    pub tiebreaker: bool,
-    /// Whether everybody answers and nothing is wrong.
-    pub well: bool,
-    /// How long it took, in milliseconds.
-    pub took_ms: u64,
-}
-
-/// A server of a deployed mesh.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct DeployedNode {
-    /// The node's name.
-    pub name: String,
-    /// What it is there for.
-    pub role: String,
-    /// What ssh is given.
-    pub destination: String,
-    /// Where the others find it: `host:port`.
-    pub address: String,
-    /// What this run changed there: `program`, `key`, `configuration`, `agent`.
-    pub changed: Vec<String>,
-    /// Tokens that the site needs there, and that are not there yet.
-    pub missing: Vec<String>,
-}
-
-/// `admit`: a node that belongs to the mesh now, and what its server needs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Admitted {
-    /// What people call it.
-    pub name: String,
-    /// Its number.
-    pub id: u64,
-    /// What it is there for.
-    pub role: String,
-    /// Where the others find it: `host:port`.
-    pub address: String,
-    /// Its public key, 64 hexadecimal digits.
-    pub key: String,
-    /// Where its files are; `null` if none were wanted.
-    pub directory: Option<String>,
-    /// Whether its secret key is among them.
-    pub has_secret: bool,
-    /// The log entry; `null` if it had been admitted before.
-    pub index: Option<u64>,
-    /// For how long it has to be up and caught up before it votes; `null` if it is not to vote.
-    pub promote_after_ms: Option<u64>,
-    /// Until when it is on probation, in milliseconds since 1970; `null` if it is not.
-    pub probation_until_unix_ms: Option<u64>,
-}
-
-/// `metrics`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Metrics {
-    /// How many nodes answered.
-    pub answered: usize,
-    /// All metrics in the text format of Prometheus.
-    pub text: String,
-}
-
-/// `watch`: one thing that changed, one document a line.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Change {
-    /// When it was noticed, by this machine's clock.
-    pub unix_ms: u64,
-    /// What: `endpoint.www.holder`, `node.a.opinion`, `service.web.a`, `incident.17`, `mesh.leader` …
-    pub fact: String,
-    /// What it was; `null` if it is new.
-    pub from: Option<String>,
-    /// What it is; `null` if it is gone.
-    pub to: Option<String>,
 }
 
 /// Any command that failed.

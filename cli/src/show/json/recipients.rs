@@ -2,13 +2,6 @@
 
 use serde::Serialize;
 
-/// `notify`: who is told of incidents, and how that stands.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Recipients {
-    /// The recipients, by name.
-    pub recipients: Vec<Recipient>,
-}
-
 /// One who is told.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Recipient {

@@ -2,7 +2,7 @@
 
 use super::paint::{Paint, tone};
 use super::table::Table;
-use crate::json::{Endpoint, Incident, Mesh, Node, Service, health_word};
+use crate::json::{Endpoint, Incident, Mesh, Node, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
@@ -48,7 +48,7 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
 }
 
 /// What to do, one matter a line.
-pub(super) fn advice(advice: &[String]) -> String {
+pub(crate) fn advice(advice: &[String]) -> String {
     let lines: Vec<String> = advice.iter().map(|line| format!("- {line}\n")).collect();
     if lines.is_empty() { String::new() } else { format!("\n{}", lines.concat()) }
 }
@@ -60,50 +60,13 @@ fn short_nodes(nodes: &[Node], paint: Paint) -> String {
             node.name.clone(),
             node_role(node),
             node_state(node),
-            answer(node),
+            node_answer(node),
             node.serves.join(", "),
             node.gate.clone().unwrap_or_default(),
             node.uptime_ms.map(span).unwrap_or_default(),
         ]);
     }
     table.render(paint)
-}
-
-/// `stead nodes`.
-pub(crate) fn nodes(nodes: &[Node], paint: Paint) -> String {
-    let mut table = Table::new([
-        "node", "id", "role", "state", "answer", "follows", "entry", "serves", "gate", "rtt", "version",
-        "up for", "address",
-    ]);
-    for node in nodes {
-        table.row([
-            node.name.clone(),
-            node.id.to_string(),
-            node_role(node),
-            node_state(node),
-            answer(node),
-            if node.leads { "leads".into() } else { node.follows.clone().unwrap_or_default() },
-            node.applied.map(|applied| applied.to_string()).unwrap_or_default(),
-            node.serves.join(", "),
-            node.gate.clone().unwrap_or_default(),
-            rtt(node),
-            node.version.clone().unwrap_or_default(),
-            node.uptime_ms.map(span).unwrap_or_default(),
-            node.addresses.join(", "),
-        ]);
-    }
-    let notes = nodes.iter().flat_map(|node| {
-        let troubles = node.details.iter().chain(&node.waiting).chain(&node.unwell);
-        let all = troubles.chain(&node.refused).chain(&node.shortfalls);
-        all.map(|note| format!("{}: {note}", node.name))
-    });
-    table.render(paint) + &advice(&notes.collect::<Vec<_>>())
-}
-
-/// The longest round trip to a peer: leases depend on it.
-fn rtt(node: &Node) -> String {
-    let longest = node.reach.iter().filter_map(|reach| reach.rtt_us).max();
-    longest.map(|us| format!("{}.{} ms", us / 1_000, us % 1_000 / 100)).unwrap_or_default()
 }
 
 /// A server's role, and whether it votes now.
@@ -131,7 +94,7 @@ pub(crate) fn node_state(node: &Node) -> String {
     }
 }
 
-fn answer(node: &Node) -> String {
+pub(crate) fn node_answer(node: &Node) -> String {
     match &node.via {
         Some(via) => format!("{} (through {via})", node.opinion),
         None => node.opinion.into(),
@@ -154,29 +117,6 @@ pub(crate) fn endpoints(endpoints: &[Endpoint], paint: Paint) -> String {
             next.cloned().unwrap_or_default(),
             endpoint.services.join(", "),
         ]);
-    }
-    table.render(paint)
-}
-
-/// `stead services`.
-pub(crate) fn services(services: &[Service], paint: Paint) -> String {
-    if services.is_empty() {
-        return "The site has no services yet: add [service.NAME] to site.toml and run `stead apply site.toml`.\n".into();
-    }
-    let mut table = Table::new(["service", "node", "state", "check", "restart", "reason"]);
-    for service in services {
-        for at in &service.nodes {
-            let reason = at.reason.clone().unwrap_or_default();
-            let age = at.age_ms.map(|ms| format!(" (as of {} ago)", span(ms))).unwrap_or_default();
-            table.row([
-                service.name.clone(),
-                at.node.clone(),
-                at.state.into(),
-                service.check.clone(),
-                service.restart.clone().unwrap_or_default(),
-                format!("{reason}{age}").trim().into(),
-            ]);
-        }
     }
     table.render(paint)
 }

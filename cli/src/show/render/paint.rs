@@ -24,7 +24,7 @@ pub(crate) enum Paint {
 
 impl Paint {
     /// A word in its tone.
-    pub(super) fn word(self, tone: Tone, text: &str) -> String {
+    pub(crate) fn word(self, tone: Tone, text: &str) -> String {
         let code = match (self, tone) {
             (Self::Plain, _) | (_, Tone::Plain) => return text.into(),
             (Self::Colour, Tone::Good) => "32",

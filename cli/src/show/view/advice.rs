@@ -139,7 +139,7 @@ fn alarm(incident: &Incident) -> Option<String> {
 }
 
 /// A server that does not answer, or whose data differs.
-pub(super) fn answer(node: &Node) -> Option<String> {
+pub(crate) fn answer(node: &Node) -> Option<String> {
     if node.cut_off.is_some() {
         return None;
     }

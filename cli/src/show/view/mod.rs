@@ -2,18 +2,13 @@
 //!
 //! **Invariant.** Pure: the same answers give the same view.
 
-mod advice;
+pub(crate) mod advice;
 mod candidates;
 mod cases;
-mod doctor;
-mod drill;
 mod endpoint;
-mod facts;
-mod foresight;
 mod incident;
 mod node;
 mod recipients;
-mod recovery;
 mod service;
 mod traces;
 mod traffic;
@@ -22,16 +17,12 @@ mod why;
 
 pub(crate) use candidates::unfit;
 pub(crate) use cases::cases;
-pub(crate) use doctor::doctor;
-pub(crate) use drill::{Drilled, drilled};
 pub(crate) use endpoint::routes_to;
-pub(crate) use facts::{changes, facts};
-pub(crate) use foresight::what_if;
 pub(crate) use incident::{incident, incidents};
+pub(crate) use node::node;
 pub(crate) use recipients::recipients;
-pub(crate) use recovery::{Proposal, check_is_needed as check_recovery_is_needed, proposal as recovery};
 pub(crate) use traces::{SAMPLES_MAX, Trace, Traces};
-pub(crate) use traffic::{moods, syn};
+pub(crate) use traffic::syn;
 pub(crate) use why::why;
 
 use crate::agreement::{Agreement, node_name};

@@ -10,7 +10,7 @@ use stead_proto::liveness::Liveness;
 use stead_proto::report::Reach;
 use stead_proto::roster::{Member, Standing};
 
-pub(super) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &Heard) -> Node {
+pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &Heard) -> Node {
     let state = agreement.state();
     let member = state.and_then(|state| state.members.get(&id));
     let status = agreement.status_of(id);

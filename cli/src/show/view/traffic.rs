@@ -6,7 +6,6 @@ use crate::json::{
     DetectorSays, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };
 use crate::words::harmless;
-use std::collections::BTreeMap;
 use stead_proto::detect::{Detector, Inbound, Level};
 use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, Posture, TrafficSeen};
 use stead_proto::id::NodeId;
@@ -14,18 +13,6 @@ use stead_proto::id::NodeId;
 /// All nodes, by id.
 pub(crate) fn syn(agreement: &Agreement<'_>) -> Syn {
     Syn { nodes: agreement.answers.iter().map(|(id, heard)| traffic(agreement, *id, heard)).collect() }
-}
-
-/// What is worth a new picture where nothing is redrawn: all but the figures, by node.
-pub(crate) fn moods(syn: &Syn) -> BTreeMap<String, String> {
-    let mood = |node: &Traffic| {
-        let flood = node.flood.as_ref().map(|f| (f.began_unix_ms, f.ended_unix_ms, &f.targets, &f.programs));
-        let attack = node.attack.as_ref().map(|a| (a.began_unix_ms, a.ended_unix_ms));
-        let alarm = node.inbound.as_ref().map(|i| (i.alarm, i.shielded));
-        let said: Vec<_> = node.detectors.iter().map(|d| (d.code, d.level, d.lost)).collect();
-        format!("{:?}", (node.opinion, node.posture, flood, attack, alarm, said, &node.meddled))
-    };
-    syn.nodes.iter().map(|node| (node.node.clone(), mood(node))).collect()
 }
 
 fn traffic(agreement: &Agreement<'_>, id: NodeId, heard: &Heard) -> Traffic {

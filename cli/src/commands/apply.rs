@@ -1,0 +1,222 @@
+//! `stead apply`: checks a site file, and makes it the newest version of the site.
+
+use super::shared::change::{confirm, done, failure, finish, submit};
+use super::shared::session::{Global, Session, on_runtime, state};
+use crate::agreement::Agreement;
+use crate::exit::{Exit, Failure};
+use crate::json::Document;
+use crate::output::Output;
+use crate::preflight;
+use crate::site_file::{SiteFile, write};
+use crate::submit::SubmitError;
+use clap::Args;
+use serde::Serialize;
+use similar::TextDiff;
+use std::fmt::Write;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+use stead_node::dns::Findings;
+use stead_proto::command::Refusal;
+use stead_proto::id::Name;
+use stead_proto::order::Act;
+use stead_proto::state::State;
+
+/// Apply a site file: endpoints, services, notifications
+///
+/// Needs the role admin.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Examples:
+  stead apply site.toml --check     # only show what would change
+  stead apply site.toml
+  stead apply site.toml --base 7    # refuse if the site has changed since version 7
+
+An endpoint with `exec = [\"/usr/local/bin/move\"]` is moved by that program. The server that takes the endpoint over runs
+`move claim ENDPOINT ADDRESS EPOCH`, the server that gives it up runs `move release …`, each for up to 10 s. A release can come
+late, during the next claim, or never, because a dead server runs nothing. So the program must be safe to run twice, and your
+provider must refuse an EPOCH lower than the highest one it has seen. An epoch is PLAN.RANK: compare PLAN first, then RANK.")]
+pub(super) struct ApplyArgs {
+    /// The site file
+    file: PathBuf,
+    /// Check the file, show what would change, and change nothing
+    #[arg(long)]
+    check: bool,
+    /// The version that the file is based on; refused if there is a newer one [default: the newest]
+    #[arg(long, value_name = "VERSION")]
+    base: Option<u64>,
+    /// Do not ask before an endpoint is removed
+    #[arg(long)]
+    yes: bool,
+}
+
+/// `apply --check`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Checked {
+    /// The newest version of the site; `null` if there is no mesh, or no node answered.
+    newest: Option<u64>,
+    /// Whether applying the file would change anything; `null` if no node answered.
+    changes: Option<bool>,
+    /// The difference to it, as a unified diff.
+    diff: String,
+    /// What stands in the way outside of the file: of names that endpoints are found by.
+    warnings: Vec<String>,
+    /// What is good to know: tokens that were not tested, what else they can do, a driver that fits.
+    notes: Vec<String>,
+}
+
+impl Document for Checked {
+    const KIND: &'static str = "check";
+}
+
+pub(super) fn run(args: &ApplyArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
+    let file = SiteFile::load(&args.file).map_err(Failure::Problems)?;
+    if args.check && !Session::has_mesh(global) {
+        return sound(output, args, &file);
+    }
+    on_runtime(Session::open(global, *output)?, async |session| apply(session, args, &file).await)
+}
+
+async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
+    if args.check {
+        return check(session, args, file).await;
+    }
+    session.orderer()?;
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    let (state, _) = state(&agreement)?;
+    fits(state, file)?;
+    let newest = state.site_version;
+    let base = args.base.unwrap_or(newest);
+    if base != newest {
+        return Err(stale(base, state, args, file));
+    }
+    if !differs(state, file) {
+        return Err(Failure::Failed(format!("nothing to do: the file is the same as version {newest}")));
+    }
+    let is_removed = |endpoint: &&Name| !file.site.endpoints.contains_key(*endpoint);
+    let removed: Vec<&str> = state.site.endpoints.keys().filter(is_removed).map(Name::as_str).collect();
+    // Scripts have always done so without a question.
+    if !removed.is_empty() && std::io::stdin().is_terminal() {
+        let question =
+            format!("{} will no longer be served, because it is not in the file.", removed.join(", "));
+        confirm(&question, args.yes).await?;
+    }
+    let act = Act::Apply { base, site: Box::new(file.site.clone()), text: file.text.clone() };
+    match submit(session, act.clone(), &answers).await {
+        Ok(timed) => finish(session, &done(&act, format!("{} is applied", args.file.display()), timed)),
+        Err(SubmitError::Refused(Refusal::Stale { base, .. })) => {
+            let answers = session.ask().await;
+            Err(match Agreement::of(&answers).state() {
+                Some(state) => stale(base, state, args, file),
+                None => {
+                    Failure::Failed("somebody else has applied a site meanwhile: look and apply again".into())
+                }
+            })
+        }
+        Err(error) => Err(failure(error)),
+    }
+}
+
+async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    let newest = agreement.state();
+    if let Some(state) = newest {
+        fits(state, file)?;
+    }
+    let servers =
+        newest.into_iter().flat_map(|state| state.members.values()).map(|member| preflight::Server {
+            name: member.name.clone(),
+            role: member.role,
+            addresses: member.addresses.iter().map(ToString::to_string).collect(),
+            vendor: agreement.status_of(member.id).map(|status| status.vendor.clone()).unwrap_or_default(),
+        });
+    let Findings { warnings, notes } =
+        preflight::check_with_progress(&file.site, &args.file, servers.collect()).await;
+    let checked = Checked {
+        newest: newest.map(|state| state.site_version),
+        changes: newest.map(|state| differs(state, file)),
+        diff: newest.map(|state| difference(state, args, file)).unwrap_or_default(),
+        warnings,
+        notes,
+    };
+    session.output.document(&checked, render)?;
+    Ok(Exit::Ok)
+}
+
+/// `apply --check` of a file that is sound, where there is no mesh to compare it with.
+fn sound(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
+    let Findings { warnings, notes } = preflight::check(&file.site, &args.file, &[]);
+    let checked = Checked { newest: None, changes: None, diff: String::new(), warnings, notes };
+    output.document(&checked, render)?;
+    Ok(Exit::Ok)
+}
+
+/// Whether the nodes that a file prefers are there.
+fn fits(state: &State, file: &SiteFile) -> Result<(), Failure> {
+    let names: Vec<&Name> = state.members.values().map(|member| &member.name).collect();
+    let problems = file.unknown_nodes(&names);
+    if problems.is_empty() { Ok(()) } else { Err(Failure::Problems(problems)) }
+}
+
+fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {
+    let (newest, by) = (state.site_version, state.site_history.last().map_or("somebody", |v| v.by.as_str()));
+    let refused = format!(
+        "refused: your file is based on version {base}, but {by} has applied version {newest} since. Nothing was changed."
+    );
+    Failure::Failed(if differs(state, file) {
+        format!(
+            "{refused}\nWhat your file would do to it:\n\n{}\nTake over what is missing, then run `stead apply {} --base {newest}`.",
+            difference(state, args, file),
+            args.file.display()
+        )
+    } else {
+        format!("{refused}\nThat version is the same as your file: there is nothing to do.")
+    })
+}
+
+fn differs(state: &State, file: &SiteFile) -> bool {
+    let text = state.site_history.last().map(|version| version.text.as_str()).unwrap_or_default();
+    state.site != file.site || (!text.is_empty() && text != file.text)
+}
+
+/// From the newest version to the file, as a unified diff. A version without a file of its own is compared
+/// by what it says.
+fn difference(state: &State, args: &ApplyArgs, file: &SiteFile) -> String {
+    let kept = state.site_history.last().map(|version| version.text.as_str()).unwrap_or_default();
+    let (old, new) = if kept.is_empty() {
+        (write(&state.site), write(&file.site))
+    } else {
+        (kept.to_string(), file.text.clone())
+    };
+    let (from, to) = (format!("version {}", state.site_version), args.file.display().to_string());
+    TextDiff::from_lines(&old, &new).unified_diff().header(&from, &to).to_string()
+}
+
+/// `apply --check`.
+fn render(checked: &Checked) -> String {
+    let mut text = compared(checked);
+    for (heading, lines) in [("Warnings", &checked.warnings), ("Notes", &checked.notes)] {
+        if !lines.is_empty() {
+            let _ = writeln!(text, "\n{heading}:\n- {}", lines.join("\n- "));
+        }
+    }
+    text
+}
+
+fn compared(checked: &Checked) -> String {
+    match (checked.changes, checked.newest) {
+        (Some(false), Some(version)) => {
+            format!("The file is valid, and the same as version {version}.\n")
+        }
+        (Some(true), Some(version)) => {
+            format!(
+                "{}\nThe file is valid. It would replace version {version}. Nothing was changed.\n",
+                checked.diff
+            )
+        }
+        (_, _) => {
+            "The file is valid. No mesh answers, so it was not compared with the current site.\n".into()
+        }
+    }
+}

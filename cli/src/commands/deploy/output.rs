@@ -1,0 +1,92 @@
+//! The JSON and text output of `stead deploy`.
+
+use crate::json::Document;
+use crate::render::{FEW, short};
+use crate::words::span;
+use serde::Serialize;
+use std::fmt::Write;
+
+/// `deploy`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Deployed {
+    /// The mesh, 64 hexadecimal digits; `null` if it has not begun.
+    pub(super) cluster: Option<String>,
+    /// The operator's context file.
+    pub(super) context: String,
+    /// Its servers.
+    pub(super) nodes: Vec<DeployedNode>,
+    /// On how many servers there is something to be done; with `--check` only.
+    pub(super) to_do: usize,
+    /// Whether the site names a tiebreaker for two voters.
+    pub(super) tiebreaker: bool,
+    /// Whether everybody answers and nothing is wrong.
+    pub(super) well: bool,
+    /// How long it took, in milliseconds.
+    pub(super) took_ms: u64,
+}
+
+impl Document for Deployed {
+    const KIND: &'static str = "deploy";
+}
+
+/// A server of a deployed mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct DeployedNode {
+    /// The node's name.
+    pub(super) name: String,
+    /// What it is there for.
+    pub(super) role: String,
+    /// What ssh is given.
+    pub(super) destination: String,
+    /// Where the others find it: `host:port`.
+    pub(super) address: String,
+    /// What this run changed there: `program`, `key`, `configuration`, `agent`.
+    pub(super) changed: Vec<String>,
+    /// Tokens that the site needs there, and that are not there yet.
+    pub(super) missing: Vec<String>,
+}
+
+/// `stead deploy`.
+pub(super) fn render(deployed: &Deployed) -> String {
+    let nodes = deployed.nodes.len();
+    if deployed.to_do > 0 {
+        return format!("{} of {nodes} servers need changes. Nothing was changed.\n", deployed.to_do);
+    }
+    let cluster = deployed.cluster.as_deref().map(short).unwrap_or_default();
+    if !deployed.well {
+        return format!(
+            "Everything is installed, but mesh {cluster} is unhealthy. `stead status` shows why.\n"
+        );
+    }
+    let untouched = deployed.nodes.iter().all(|node| node.changed.is_empty());
+    let mut text = match untouched {
+        true => format!("Mesh {cluster} is healthy. Nothing had to be changed on its {nodes} servers.\n"),
+        false => {
+            format!("Mesh {cluster} is healthy: {nodes} servers, installed in {}.\n", span(deployed.took_ms))
+        }
+    };
+    let missing = deployed.nodes.iter().flat_map(|node| node.missing.iter().map(move |path| (node, path)));
+    let copies: String = missing
+        .map(|(node, path)| {
+            let name = path.rsplit('/').next().unwrap_or(path);
+            format!("  scp {name} {}:{path}\n", node.destination)
+        })
+        .collect();
+    if !copies.is_empty() {
+        let _ = write!(
+            text,
+            "\nStill missing: the tokens with which the servers move the site. Copy them from this machine:\n{copies}"
+        );
+    }
+    let _ = writeln!(text, "\nNext:\n  stead --context {} status", deployed.context);
+    if nodes + usize::from(deployed.tiebreaker) < 3 {
+        text.push_str(FEW);
+    }
+    let directory = std::path::Path::new(&deployed.context).parent().unwrap_or(std::path::Path::new("."));
+    let _ = writeln!(
+        text,
+        "\nKeep {} secret, and keep a copy elsewhere: its operator.key controls this mesh.",
+        directory.display()
+    );
+    text
+}

@@ -1,0 +1,408 @@
+//! `stead doctor`: which protections work on each server, what is wrong, and what to do.
+//!
+//! **Invariant.** A server that does not answer is never reported as healthy.
+
+use super::shared::lookup::unknown;
+use super::shared::session::Session;
+use crate::agreement::{Agreement, Heard, node_name};
+use crate::exit::{Exit, Failure};
+use crate::json::{Document, Node};
+use crate::render::{Paint, advice, tone};
+use crate::view;
+use crate::words::{harmless, span};
+use clap::Args;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use stead_proto::admin::{RungSeen, Status};
+use stead_proto::flood::monitor::TrafficSeen;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::limits::PATIENCE;
+
+const LEASE_GATE: &str = "lease gate";
+/// The rung of a part that has none.
+const NONE: &str = "none";
+const LIMIT: &str = "SYN limit";
+
+/// Check every server, and list what to do
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Some protections depend on the kernel and the installed programs of a server. Each part uses the best method that works there;
+doctor shows which one, what is lost compared with the best, and how to get it. The exit code is 0 if every server answered
+and there is nothing to do, and 3 otherwise.
+
+Examples:
+  stead doctor
+  stead doctor b
+  stead doctor --json | jq -r '.todo[]'
+  stead doctor > /dev/null || mail -s 'stead has something to do' me@example.org")]
+pub(super) struct DoctorArgs {
+    /// Check only this server
+    node: Option<Name>,
+}
+
+/// `doctor`: what every node's machine lets it do, and what else is wrong with it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Doctor {
+    /// Whether all parts stand on their best rung, everybody answered, and there is nothing to do.
+    sound: bool,
+    /// The nodes, by id; only one if one was asked for.
+    nodes: Vec<Checkup>,
+    /// What to do, the most urgent first.
+    todo: Vec<String>,
+}
+
+impl Document for Doctor {
+    const KIND: &'static str = "doctor";
+}
+
+/// One node's parts, and what else is wrong with it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Checkup {
+    /// What people call it.
+    node: String,
+    /// `agrees`, `behind`, `differs` or `silent`.
+    opinion: &'static str,
+    /// Its parts; none if it did not answer.
+    parts: Vec<Part>,
+    /// What else is wrong with it, in sentences.
+    wrong: Vec<String>,
+}
+
+/// A part of an agent that does what its machine allows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Part {
+    /// Which: `lease gate`, `SYN limit`, …
+    part: String,
+    /// The rung of its ladder on which it stands; `none` if it has none.
+    rung: String,
+    /// Whether that is the best there is.
+    best: bool,
+    /// What it therefore cannot see or do; `null` if nothing.
+    cost: Option<String>,
+    /// Why it stands no higher, and what would help; `null` if nothing would.
+    remedy: Option<String>,
+}
+
+/// How urgent something is, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    Quorum,
+    Silent,
+    /// It harms others.
+    Flood,
+    /// Two machines are one server.
+    Copied,
+    /// It does not take part as it should.
+    Apart,
+    Unwell,
+    /// Two nodes might answer at once.
+    LeaseGate,
+    /// A flood could not be held.
+    Limit,
+    Attacked,
+    /// A sensor was lost.
+    Blinded,
+    /// Something is not seen.
+    Sensor,
+    Shortfall,
+    /// It passes by itself.
+    Behind,
+}
+
+pub(super) async fn run(session: &Session, args: &DoctorArgs) -> Result<Exit, Failure> {
+    let only = args.node.as_ref();
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    let known = || answers.values().map(|heard| heard.name.as_str());
+    let doctor = diagnose(&agreement, only).ok_or_else(|| {
+        let name = only.map(Name::as_str).unwrap_or_default();
+        Failure::Usage(unknown("node", name, &known().collect::<Vec<_>>()))
+    })?;
+    session.output.document(&doctor, |doctor| render(doctor, session.output.paint))?;
+    Ok(if doctor.sound { Exit::Ok } else { Exit::Degraded })
+}
+
+/// All nodes, or only the one called `only`; nothing if there is no such node.
+fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
+    let asked =
+        |(id, _): &(&NodeId, &Heard)| only.is_none_or(|name| node_name(agreement, **id) == name.as_str());
+    let mut nodes = Vec::new();
+    // The same advice for several nodes is one line.
+    let mut todo: BTreeMap<(Urgency, String), Vec<String>> = BTreeMap::new();
+    for (id, heard) in agreement.answers.iter().filter(asked) {
+        let (shown, status) = (view::node(agreement, *id, heard), agreement.status_of(*id));
+        let parts: Vec<Part> = status.map(parts).unwrap_or_default();
+        let mut wrong = wrong(agreement, &shown, status, &parts);
+        wrong.extend(copied(agreement, *id).map(|what| (Urgency::Copied, what)));
+        let mut due = lacking(&parts);
+        match (shown.opinion, view::advice::answer(&shown)) {
+            ("silent", Some(what)) => drop(todo.entry((Urgency::Silent, what)).or_default()),
+            _ => due.extend(wrong.iter().cloned()),
+        }
+        for what in due {
+            todo.entry(what).or_default().push(shown.name.clone());
+        }
+        let wrong = wrong.into_iter().map(|(_, what)| what).collect();
+        nodes.push(Checkup { node: shown.name.clone(), opinion: shown.opinion, parts, wrong });
+    }
+    if nodes.is_empty() {
+        return None;
+    }
+    if !agreement.quorum {
+        let text = "Less than a majority of the voters answers, so nothing can be changed. `stead status` shows details.";
+        todo.insert((Urgency::Quorum, text.into()), Vec::new());
+    }
+    // What names its node itself has none in front.
+    let line = |((_, what), names): ((Urgency, String), Vec<String>)| {
+        if names.is_empty() { what } else { format!("{}: {what}", names.join(", ")) }
+    };
+    let todo: Vec<String> = todo.into_iter().map(line).collect();
+    Some(Doctor { sound: todo.is_empty(), nodes, todo })
+}
+
+/// Where its kernel lets it stand, with the lease gate, of which every report tells.
+fn parts(status: &Status) -> Vec<Part> {
+    let told = status.rungs.iter().map(part);
+    if status.rungs.iter().any(|rung| rung.part == LEASE_GATE) {
+        return told.collect();
+    }
+    let gate = &status.own.gate;
+    let gate = RungSeen {
+        part: LEASE_GATE.into(),
+        rung: gate.rung.clone(),
+        best: gate.shortfalls.is_empty(),
+        cost: String::new(),
+        remedy: gate.shortfalls.join("; "),
+    };
+    std::iter::once(part(&gate)).chain(told).collect()
+}
+
+fn part(seen: &RungSeen) -> Part {
+    let text = |text: &str| (!text.is_empty()).then(|| harmless(text));
+    Part {
+        part: harmless(&seen.part),
+        rung: harmless(if seen.rung.is_empty() { NONE } else { &seen.rung }),
+        best: seen.best,
+        cost: text(&seen.cost),
+        remedy: text(&seen.remedy),
+    }
+}
+
+fn urgency(part: &Part) -> Urgency {
+    match part.part.as_str() {
+        LEASE_GATE => Urgency::LeaseGate,
+        LIMIT => Urgency::Limit,
+        _ => Urgency::Sensor,
+    }
+}
+
+/// What would help its parts: each remedy once, with all that it would help.
+fn lacking(parts: &[Part]) -> Vec<(Urgency, String)> {
+    let mut remedies: BTreeMap<String, (Urgency, Vec<&str>)> = BTreeMap::new();
+    for part in parts.iter().filter(|part| !part.best) {
+        let urgency = urgency(part);
+        let (most, helped) = remedies.entry(help(part)).or_insert((urgency, Vec::new()));
+        *most = urgency.min(*most);
+        helped.push(&part.part);
+    }
+    let due = remedies.into_iter();
+    due.map(|(remedy, (urgency, parts))| (urgency, format!("{}: {remedy}", parts.join(", ")))).collect()
+}
+
+fn help(part: &Part) -> String {
+    let Part { rung, cost, remedy, .. } = part;
+    let uses = if rung == NONE { "missing".into() } else { format!("uses {rung}") };
+    match (remedy, cost) {
+        (Some(remedy), _) => remedy.clone(),
+        (None, Some(cost)) => format!("{uses} ({cost}); no known fix"),
+        (None, None) => format!("{uses}; no known fix"),
+    }
+}
+
+/// What else is wrong with a node than where its parts stand, the most urgent first.
+fn wrong(
+    agreement: &Agreement<'_>,
+    node: &Node,
+    status: Option<&Status>,
+    parts: &[Part],
+) -> Vec<(Urgency, String)> {
+    let mut wrong = Vec::new();
+    let mut say = |urgency, what: String| wrong.push((urgency, what));
+    let details = node.details.join("; ");
+    match node.opinion {
+        "silent" => say(Urgency::Silent, format!("does not answer ({details}), so it cannot be checked")),
+        "differs" => say(Urgency::Apart, format!("has data that differs from the others: {details}")),
+        "behind" => say(Urgency::Behind, format!("is behind: it {details}. It catches up by itself")),
+        _ => {}
+    }
+    node.waiting
+        .iter()
+        .for_each(|what| say(Urgency::Apart, format!("has not joined yet: {}", harmless(what))));
+    node.refused.iter().for_each(|why| say(Urgency::Apart, format!("is refused by another server: {why}")));
+    node.unwell.iter().for_each(|what| say(Urgency::Unwell, format!("is unhealthy: {what}")));
+    // What the gate falls short of stands with the gate already.
+    let known = |what: &str| parts.iter().any(|part| part.remedy.as_ref().is_some_and(|r| r.contains(what)));
+    for what in node.shortfalls.iter().map(|what| harmless(what)).filter(|what| !known(what)) {
+        say(Urgency::Shortfall, format!("lacks something: {what}"));
+    }
+    if let Some(status) = status {
+        if matches!(node.liveness, Some("cut" | "lost")) {
+            say(Urgency::Apart, "cannot reach most other servers: check UDP port 7832 between them".into());
+        }
+        unheard(agreement, status).into_iter().for_each(|what| say(Urgency::Apart, what));
+        traffic(&status.own.traffic, &mut say);
+    }
+    wrong.sort_by_key(|(urgency, _)| *urgency);
+    wrong
+}
+
+/// Where the others see a second machine with its key.
+fn copied(agreement: &Agreement<'_>, node: NodeId) -> Option<String> {
+    let mut statuses = agreement.answers.keys().filter_map(|id| agreement.status_of(*id));
+    let at = statuses.find_map(|status| status.own.reach_of(node)?.copy)?;
+    Some(format!(
+        "has a copy: the server at {at} uses the same key, and is refused. Switch the copy off, or delete its data and add it as a \
+         new server"
+    ))
+}
+
+/// Whom it does not hear, though he answers us.
+fn unheard(agreement: &Agreement<'_>, status: &Status) -> Option<String> {
+    let patience = u32::try_from(PATIENCE.as_ms()).unwrap_or(u32::MAX);
+    let deaf = status.own.reach.iter().filter(|(_, reach)| reach.heard_ms_ago > patience);
+    let deaf = deaf.filter(|(peer, _)| agreement.status_of(*peer).is_some());
+    let told: Vec<String> = deaf
+        .map(|(peer, reach)| {
+            format!("{} for {}", node_name(agreement, *peer), span(reach.heard_ms_ago.into()))
+        })
+        .collect();
+    (!told.is_empty())
+        .then(|| format!("has received nothing from {}: check UDP port 7832 between them", told.join(", ")))
+}
+
+fn traffic(seen: &TrafficSeen, say: &mut impl FnMut(Urgency, String)) {
+    if seen.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none()) {
+        say(Urgency::Flood, "sends a SYN flood: `stead syn` shows details".into());
+    }
+    if seen.attack.is_some_and(|attack| attack.ended_unix_ms.is_none()) {
+        say(Urgency::Attacked, "receives a SYN flood: `stead syn` shows details".into());
+    }
+    let lost: Vec<&str> = seen.blinded.iter().map(|detector| detector.code()).collect();
+    if !lost.is_empty() {
+        let lost = lost.join(", ");
+        say(Urgency::Blinded, format!("has detectors without input ({lost}): see its sensors below"));
+    }
+    if let Some(what) = &seen.meddled {
+        say(Urgency::Blinded, format!("was tampered with: {}", harmless(what)));
+    }
+}
+
+/// `stead doctor`.
+fn render(doctor: &Doctor, paint: Paint) -> String {
+    let parts = || doctor.nodes.iter().flat_map(|node| &node.parts);
+    let widest = |of: fn(&Part) -> &str| parts().map(|part| of(part).chars().count()).max().unwrap_or(0);
+    let widths = (widest(|part| &part.part), widest(|part| &part.rung));
+    let todo = if doctor.todo.is_empty() {
+        "Nothing to do.\n".into()
+    } else {
+        format!("To do, the most urgent first:\n{}", advice(&doctor.todo).trim_start_matches('\n'))
+    };
+    let nodes = doctor.nodes.iter().map(|node| checkup(node, widths, paint));
+    std::iter::once(todo).chain(nodes).collect::<Vec<_>>().join("\n")
+}
+
+fn checkup(node: &Checkup, (part_width, rung_width): (usize, usize), paint: Paint) -> String {
+    let mut text = format!("{} ({})\n", node.node, paint.word(tone(node.opinion), node.opinion));
+    for part in &node.parts {
+        let word = stands(part);
+        let word = paint.word(tone(word), word);
+        let _ = writeln!(text, "  {:part_width$}  {:rung_width$}  {word}", part.part, part.rung);
+        if let Some(cost) = &part.cost {
+            let _ = writeln!(text, "    limits: {cost}");
+        }
+    }
+    for what in &node.wrong {
+        let _ = writeln!(text, "  It {what}.");
+    }
+    text
+}
+
+fn stands(part: &Part) -> &'static str {
+    match (part.best, part.rung.as_str()) {
+        (true, _) => "best",
+        (false, "none") => "missing",
+        (false, _) => "lower",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agreement::Answers;
+    use crate::sample;
+    use stead_proto::report::Unwell;
+
+    fn examined(answers: &Answers) -> String {
+        render(&diagnose(&Agreement::of(answers), None).unwrap(), Paint::Plain)
+    }
+
+    #[test]
+    fn doctor_of_a_sound_mesh() {
+        let answers = sample::healthy();
+        assert!(diagnose(&Agreement::of(&answers), None).unwrap().sound);
+        insta::assert_snapshot!(examined(&answers));
+    }
+
+    #[test]
+    fn doctor_of_kernels_that_lack_something() {
+        insta::assert_snapshot!(examined(&sample::poor()));
+    }
+
+    #[test]
+    fn doctor_of_nodes_that_are_silent_unwell_refused_or_flooding() {
+        let mut answers = sample::flooded();
+        answers.extend(sample::silent(&[3]).into_iter().filter(|(id, _)| *id == NodeId(3)));
+        let refused = sample::refused().remove(&NodeId(2)).unwrap().answer.unwrap();
+        let b = sample::status(&mut answers, 2);
+        b.transport = refused.transport;
+        b.own.unwell = vec![Unwell::DiskFull];
+        b.own.reach[0].1.heard_ms_ago = 42_000;
+        b.own.gate.shortfalls = vec!["no announcement by IPv6: the module is not loaded".into()];
+        insta::assert_snapshot!(examined(&answers));
+    }
+
+    #[test]
+    fn doctor_when_nobody_answers() {
+        insta::assert_snapshot!(examined(&sample::silent(&[1, 2, 3])));
+    }
+
+    #[test]
+    fn doctor_of_one_node_speaks_of_no_other() {
+        let answers = sample::poor();
+        let agreement = Agreement::of(&answers);
+        let of = |name: &str| diagnose(&agreement, Some(&sample::name(name)));
+        let (a, b) = (of("a").unwrap(), of("b").unwrap());
+        assert!(a.sound && !b.sound && b.nodes.len() == 1);
+        assert!(b.todo.iter().all(|line| line.starts_with("b: ")), "{:?}", b.todo);
+        assert_eq!(of("x"), None);
+    }
+
+    #[test]
+    fn an_agent_that_tells_of_no_parts_has_a_lease_gate_all_the_same() {
+        let mut answers = sample::healthy();
+        let a = sample::status(&mut answers, 1);
+        (a.rungs, a.own.gate.shortfalls) = (Vec::new(), vec!["no BPF: EPERM".into()]);
+        let examined = diagnose(&Agreement::of(&answers), None).unwrap();
+        let [gate] = &examined.nodes[0].parts[..] else { panic!("{:?}", examined.nodes[0]) };
+        assert_eq!((&*gate.part, &*gate.rung, gate.best), ("lease gate", "bpf", false));
+        assert_eq!(examined.todo, ["a: lease gate: no BPF: EPERM"]);
+    }
+
+    #[test]
+    fn the_json_of_doctor_keeps_its_shape() {
+        let answers = sample::poor();
+        let shown = diagnose(&Agreement::of(&answers), Some(&sample::name("b"))).unwrap();
+        insta::assert_snapshot!(format!("{:#}", shown.to_json()));
+    }
+}

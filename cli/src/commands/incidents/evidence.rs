@@ -1,0 +1,182 @@
+//! `stead incidents ID --evidence` and `stead incidents --verify`: what a node was cut off for, checked by a second path.
+//!
+//! **Invariant.** Nothing is shown that was not verified, whether it comes from a mesh or from a file.
+
+use crate::agreement::Agreement;
+use crate::bundle::verify::{Verdict, verify as verify_bundle};
+use crate::bundle::{BYTES_MAX, Bundle};
+use crate::commands::admit::genesis;
+use crate::commands::shared::session::{Session, state};
+use crate::exit::{Exit, Failure};
+use crate::json::Document;
+use crate::output::Output;
+use crate::render::{Paint, tone};
+use crate::words::harmless;
+use serde::Serialize;
+use std::fmt::Write;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+use stead_proto::id::NodeId;
+use stead_proto::incident::Matter;
+use stead_proto::state::{Authority, State};
+
+/// `evidence`: what speaks against a node that was cut off, verified by another path than the nodes took.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Evidence {
+    /// The mesh, 64 hexadecimal digits.
+    cluster: String,
+    /// Who was cut off.
+    node: String,
+    /// How many witnesses it takes.
+    needed: usize,
+    /// Who testified.
+    witnesses: Vec<Witness>,
+    /// What the node's own reports said, a sentence each.
+    reports: Vec<String>,
+    /// Reports that testimonies name and that no node had any more, or the file does not hold.
+    missing: usize,
+    /// Whose keys the genesis does not name: they were admitted later, and are known from the roster alone.
+    unanchored: Vec<String>,
+    /// Who judges by the genesis and not by this roster: unless an operator took their vote, it takes more witnesses.
+    absent: Vec<String>,
+    /// The file that was written, if one was.
+    exported: Option<String>,
+}
+
+impl Document for Evidence {
+    const KIND: &'static str = "evidence";
+}
+
+/// One who testified.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Witness {
+    /// Who.
+    node: String,
+    /// What he found.
+    grounds: Vec<String>,
+}
+
+pub(super) async fn show(session: &Session, id: u64, export: Option<&Path>) -> Result<Exit, Failure> {
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    let (state, exit) = state(&agreement)?;
+    let node = subject(state, id)?;
+    let genesis = genesis(session, &answers, state.cluster).await?;
+    let statuses = agreement.answers.keys().filter_map(|node| agreement.status_of(*node));
+    let evidence: Vec<_> = statuses.flat_map(|status| status.evidence.iter().cloned()).collect();
+    let bundle = Bundle::of(state, &genesis, node, &evidence)
+        .ok_or_else(|| Failure::Failed(format!("incident {id} has no signed accusations")))?;
+    let text = serde_json::to_vec_pretty(&bundle)
+        .map_err(|error| Failure::Failed(format!("the evidence cannot be written: {error}")))?;
+    let verdict = verify_bundle(&text, Some(&genesis)).map_err(|why| {
+        Failure::Failed(format!("the evidence is invalid: {why}. Do not trust the server that sent it"))
+    })?;
+    if let Some(file) = export {
+        std::fs::write(file, &text).map_err(|error| at(file, &error))?;
+    }
+    let shown = view(verdict, export);
+    session.output.document(&shown, |shown| render(shown, session.output.paint))?;
+    Ok(exit)
+}
+
+pub(super) fn verify(output: &Output, file: &Path, genesis: Option<&Path>) -> Result<Exit, Failure> {
+    let own = genesis.map(read).transpose()?;
+    let verdict = verify_bundle(&read(file)?, own.as_deref())
+        .map_err(|why| Failure::Failed(format!("{} does not hold: {why}", file.display())))?;
+    output.document(&view(verdict, None), |shown| render(shown, output.paint))?;
+    Ok(Exit::Ok)
+}
+
+/// Whom an incident is about, if its peers cut him off.
+fn subject(state: &State, id: u64) -> Result<NodeId, Failure> {
+    let incident = state
+        .incidents
+        .get(id)
+        .ok_or_else(|| Failure::Failed(format!("there is no incident {id}; `stead incidents` lists all")))?;
+    let Matter::Isolated(node) = incident.matter else {
+        return Err(Failure::Usage(format!(
+            "incident {id} is not an isolation; `stead cases` lists isolated servers"
+        )));
+    };
+    match state.isolations.get(&node).map(|isolation| &isolation.by) {
+        Some(Authority::Peers(_)) => Ok(node),
+        Some(Authority::Operator { name, reason }) => Err(Failure::Failed(format!(
+            "{} was isolated by the operator {name} ({reason}), so there are no accusations",
+            state.name_of(node)
+        ))),
+        None => {
+            Err(Failure::Failed(format!("{} was removed, and its evidence deleted", state.name_of(node))))
+        }
+    }
+}
+
+/// No more than a bundle can have.
+fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let limit = u64::try_from(BYTES_MAX).unwrap_or(u64::MAX).saturating_add(1);
+    let opened = File::open(file).map_err(|error| at(file, &error))?;
+    opened.take(limit).read_to_end(&mut bytes).map_err(|error| at(file, &error))?;
+    Ok(bytes)
+}
+
+fn at(file: &Path, error: &std::io::Error) -> Failure {
+    Failure::Usage(format!("{}: {error}", file.display()))
+}
+
+fn view(verdict: Verdict, exported: Option<&Path>) -> Evidence {
+    let witness = |(node, grounds)| Witness { node, grounds };
+    Evidence {
+        cluster: verdict.cluster,
+        node: verdict.subject,
+        needed: verdict.needed,
+        witnesses: verdict.witnesses.into_iter().map(witness).collect(),
+        reports: verdict.reports,
+        missing: verdict.missing,
+        unanchored: verdict.unanchored,
+        absent: verdict.absent,
+        exported: exported.map(|file| file.display().to_string()),
+    }
+}
+
+/// `stead incidents ID --evidence` and `--verify`.
+fn render(evidence: &Evidence, paint: Paint) -> String {
+    let Evidence { node, needed, witnesses, reports, missing, unanchored, absent, cluster, exported } =
+        evidence;
+    let word = paint.word(tone("ok"), "is valid");
+    let mut text = format!(
+        "The evidence against {node} {word}: {} servers accuse it, and {needed} are needed.\n\n",
+        witnesses.len()
+    );
+    for witness in witnesses {
+        let _ = writeln!(text, "{} signed: {}", witness.node, witness.grounds.join("; "));
+    }
+    for report in reports {
+        let _ = writeln!(text, "{node} signed: {}", harmless(report));
+    }
+    if *missing > 0 {
+        let _ = writeln!(text, "Reports that are referred to, but no longer stored: {missing}.");
+    }
+    let _ = writeln!(text, "\nSigned for the mesh {cluster}.");
+    if !unanchored.is_empty() {
+        let _ = writeln!(
+            text,
+            "Added after the mesh was created, so their keys are not in genesis.bin: {}.",
+            unanchored.join(", ")
+        );
+    }
+    if !absent.is_empty() {
+        let _ = writeln!(
+            text,
+            "In genesis.bin {} can vote too, but not in this evidence. If no operator took their vote, more accusations are needed.",
+            absent.join(", ")
+        );
+    }
+    if let Some(file) = exported {
+        let _ = writeln!(
+            text,
+            "Written to {file}. Check it on any machine with `stead incidents --verify {file}`."
+        );
+    }
+    text
+}

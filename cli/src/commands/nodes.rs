@@ -1,0 +1,76 @@
+//! `stead nodes`.
+
+use super::shared::session::{Session, state};
+use crate::agreement::Agreement;
+use crate::exit::{Exit, Failure};
+use crate::json::{Document, Node};
+use crate::render::{Paint, Table, advice, node_answer, node_role, node_state};
+use crate::view;
+use crate::words::span;
+use clap::Args;
+use serde::Serialize;
+
+/// List the servers
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Examples:
+  stead nodes
+  stead nodes --json | jq '.nodes[] | select(.opinion != \"agrees\")'")]
+pub(super) struct NodesArgs;
+
+/// `nodes`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Nodes {
+    /// The nodes, by id.
+    pub(super) nodes: Vec<Node>,
+}
+
+impl Document for Nodes {
+    const KIND: &'static str = "nodes";
+}
+
+pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    let (_, exit) = state(&agreement)?;
+    let nodes = Nodes { nodes: view::nodes(&agreement) };
+    session.output.document(&nodes, |all| render(&all.nodes, session.output.paint))?;
+    Ok(exit)
+}
+
+/// `stead nodes`.
+pub(super) fn render(nodes: &[Node], paint: Paint) -> String {
+    let mut table = Table::new([
+        "node", "id", "role", "state", "answer", "follows", "entry", "serves", "gate", "rtt", "version",
+        "up for", "address",
+    ]);
+    for node in nodes {
+        table.row([
+            node.name.clone(),
+            node.id.to_string(),
+            node_role(node),
+            node_state(node),
+            node_answer(node),
+            if node.leads { "leads".into() } else { node.follows.clone().unwrap_or_default() },
+            node.applied.map(|applied| applied.to_string()).unwrap_or_default(),
+            node.serves.join(", "),
+            node.gate.clone().unwrap_or_default(),
+            rtt(node),
+            node.version.clone().unwrap_or_default(),
+            node.uptime_ms.map(span).unwrap_or_default(),
+            node.addresses.join(", "),
+        ]);
+    }
+    let notes = nodes.iter().flat_map(|node| {
+        let troubles = node.details.iter().chain(&node.waiting).chain(&node.unwell);
+        let all = troubles.chain(&node.refused).chain(&node.shortfalls);
+        all.map(|note| format!("{}: {note}", node.name))
+    });
+    table.render(paint) + &advice(&notes.collect::<Vec<_>>())
+}
+
+/// The longest round trip to a peer: leases depend on it.
+fn rtt(node: &Node) -> String {
+    let longest = node.reach.iter().filter_map(|reach| reach.rtt_us).max();
+    longest.map(|us| format!("{}.{} ms", us / 1_000, us % 1_000 / 100)).unwrap_or_default()
+}

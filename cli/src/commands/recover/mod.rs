@@ -1,0 +1,145 @@
+//! `stead recover`: lets what is left of a mesh go on without its majority.
+//!
+//! **Invariant.** Nothing is signed before the operator has seen what is lost and what he has to see to. The order goes to the
+//! heir alone; whoever else has to know hears it from there, once it is carried out.
+
+mod output;
+mod proposal;
+
+use super::shared::change::{confirm, failure, until_within};
+use super::shared::session::Session;
+use crate::agreement::{Agreement, Answers};
+use crate::ask::{Link, roster};
+use crate::exit::{Exit, Failure};
+use crate::words::now_unix_ms;
+use clap::Args;
+use output::Recovery;
+use proposal::Proposal;
+use std::time::Duration;
+use stead_proto::admin::{Answer, Request};
+use stead_proto::id::NodeId;
+use stead_proto::order::{Act, Order};
+use stead_proto::recovery::Remains;
+use stead_proto::sign::Signed;
+
+/// How long one survivor may take to look through its log.
+const LOOK_WITHIN: Duration = Duration::from_secs(5);
+/// How long it may take until the site is back: the longest lease has to run out first.
+const SERVED_WITHIN: Duration = Duration::from_secs(20);
+
+/// Restore the mesh after most voters are lost for good
+///
+/// Needs the role admin.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Use this only if more than half of the voters are lost for good, for example deleted. The remaining servers then cannot agree on
+anything, and the site is not served. If enough voters can still come back, start them instead: then no data is lost.
+
+It first shows what data each remaining server has, which servers are given up (all that do not answer), and what could be lost, and
+asks. The server with the newest data continues, and the others copy from it. The mesh refuses the servers that were given up. Switch
+them off for good first: if several of them come back and cannot reach the others, they may serve the site a second time.
+
+Examples:
+  stead recover --check        # change nothing
+  stead recover
+  stead recover --yes --json")]
+pub(super) struct RecoverArgs {
+    /// Show what is left and what would be lost, and change nothing
+    #[arg(long, conflicts_with = "yes")]
+    check: bool,
+    /// Do not ask for confirmation: the lost servers are switched off for good
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, Failure> {
+    let RecoverArgs { check, yes } = *args;
+    let answers = session.ask().await;
+    proposal::check_is_needed(&answers)?;
+    let Proposal { recovery, shown } = proposal::proposal(&answers, &remains(session, &answers).await?)?;
+    if check {
+        print(session, &shown)?;
+        return Ok(Exit::Degraded);
+    }
+    let orderer = session.orderer()?;
+    let heir = recovery.heir;
+    crate::output::note(&output::render(&shown, session.output.paint));
+    confirm(&format!("The mesh continues with {}, without the others.", shown.heir), yes).await?;
+    let signed = orderer.sign(Act::Recover(Box::new(recovery)), &answers, now_unix_ms()).map_err(failure)?;
+    tell(session, heir, &signed, &answers).await?;
+    let is_done = |agreement: &Agreement<'_>| {
+        let latest = agreement.state().and_then(|state| state.recoveries.last());
+        agreement.quorum && agreement.leader.is_some() && latest.is_some_and(|it| it.order == signed)
+    };
+    let what = format!("waiting until the mesh works again on {}", shown.heir);
+    if !until_within(session, session.settle_within(), &what, is_done).await {
+        return Err(Failure::Unknown(format!(
+            "{} has the order, and does not show yet that it goes on: if nobody starts its agent again by itself, do so there, \
+             and look at `stead status`. Should the others come back before it did: any other order of yours makes this one void, \
+             which could end them otherwise",
+            shown.heir
+        )));
+    }
+    session.has_changed();
+    let served = until_within(session, SERVED_WITHIN, "waiting until the site is served", is_served).await;
+    if let Some(state) = Agreement::of(&session.ask_again().await).state() {
+        session.keep_context(state, None);
+    }
+    print(session, &Recovery { done: true, served: Some(served), ..shown })?;
+    Ok(if served { Exit::Ok } else { Exit::Degraded })
+}
+
+fn print(session: &Session, recovery: &Recovery) -> Result<(), Failure> {
+    session.output.document(recovery, |recovery| output::render(recovery, session.output.paint))
+}
+
+fn is_served(agreement: &Agreement<'_>) -> bool {
+    let endpoints = agreement.state().into_iter().flat_map(|state| state.site.endpoints.keys());
+    endpoints.map(|name| agreement.holding(name)).all(|holding| !holding.serving.is_empty())
+}
+
+/// What everybody who answers has. One that cannot tell may have what the others lack: then nothing goes on.
+async fn remains(session: &Session, answers: &Answers) -> Result<Vec<Remains>, Failure> {
+    let mut all = Vec::new();
+    for (node, heard) in answers.iter().filter(|(_, heard)| heard.answer.is_ok()) {
+        match ask(session, *node, &Request::Remains, answers).await {
+            Ok(Answer::Remains(remains)) if remains.node == *node => all.push(remains),
+            Ok(_) => {
+                return Err(Failure::Failed(format!(
+                    "{} does not report its log. Run this command where it reaches every remaining server directly, with the \
+                     same release of stead on all",
+                    heard.name
+                )));
+            }
+            Err(why) => return Err(Failure::Failed(format!("{} was asked for its log: {why}", heard.name))),
+        }
+    }
+    Ok(all)
+}
+
+async fn tell(
+    session: &Session,
+    heir: NodeId,
+    signed: &Signed<Order>,
+    answers: &Answers,
+) -> Result<(), Failure> {
+    match ask(session, heir, &Request::Recover(signed.clone()), answers).await {
+        Ok(Answer::Refused(refusal)) => Err(Failure::Failed(format!("refused: {refusal}"))),
+        Ok(Answer::Unavailable { why, .. }) => Err(Failure::Failed(why)),
+        // It ends as soon as it has the order, maybe before its answer is here: what it does next shows.
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+async fn ask(
+    session: &Session,
+    node: NodeId,
+    request: &Request,
+    answers: &Answers,
+) -> Result<Answer, String> {
+    let link = Link::to_node(&session.way, node, &roster(answers), LOOK_WITHIN).await;
+    let link = link.map_err(|error| error.to_string())?;
+    let answer = link.ask(request, LOOK_WITHIN).await;
+    link.close().await;
+    answer.map_err(|error| error.to_string())
+}

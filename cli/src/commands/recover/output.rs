@@ -1,0 +1,133 @@
+//! The JSON and text output of `stead recover`.
+
+use crate::json::Document;
+use crate::render::{Paint, Table};
+use crate::words::{list, span};
+use serde::Serialize;
+use std::fmt::Write;
+
+/// `recovery`: who goes on without most of the voters, and what that costs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Recovery {
+    /// Who goes on: its log is the one that counts.
+    pub(super) heir: String,
+    /// Those who answer, the heir among them.
+    pub(super) survivors: Vec<Survivor>,
+    /// Those who do not, and are given up.
+    pub(super) lost: Vec<LostNode>,
+    /// How many log entries count from now on although nobody here knows whether they were committed.
+    pub(super) kept_unconfirmed: usize,
+    /// What cannot be excluded, a sentence each.
+    pub(super) risks: Vec<String>,
+    /// Whether it is done: `false` if it was only looked at.
+    pub(super) done: bool,
+    /// Whether every endpoint is served again; `null` if nothing was done.
+    pub(super) served: Option<bool>,
+}
+
+impl Document for Recovery {
+    const KIND: &'static str = "recovery";
+}
+
+/// One who answers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Survivor {
+    /// Which node.
+    pub(super) node: String,
+    /// The last entry of its log, and of which term it is.
+    pub(super) last_index: u64,
+    /// The term of that entry.
+    pub(super) last_term: u64,
+    /// The last command that it knows to be committed.
+    pub(super) committed: u64,
+    /// The digest of its state after all that it holds, 64 hexadecimal digits.
+    pub(super) digest: String,
+    /// How long ago it last heard from enough voters to decide anything; `null` if it did not since its start.
+    pub(super) quorum_ms_ago: Option<u64>,
+    /// How many of its entries the heir has not: they are dropped.
+    pub(super) dropped: usize,
+}
+
+/// One who does not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct LostNode {
+    /// Which node.
+    pub(super) node: String,
+    /// Its role in the roster.
+    pub(super) role: &'static str,
+    /// Where it was, so that it can be switched off for good.
+    pub(super) addresses: Vec<String>,
+    /// How long ago a survivor heard from it; `null` if none did since its start.
+    pub(super) heard_ms_ago: Option<u64>,
+    /// The last log entry that it told of; `null` if nobody remembers.
+    pub(super) last_index: Option<u64>,
+}
+
+/// Before it is done, and afterwards.
+pub(super) fn render(recovery: &Recovery, paint: Paint) -> String {
+    if recovery.done {
+        return render_done(recovery);
+    }
+    let mut text =
+        String::from("More than half of the voters do not answer, so the mesh cannot change anything.\n\n");
+    let mut survivors =
+        Table::new(["remaining", "log entry", "term", "committed", "digest", "last majority"]);
+    for one in &recovery.survivors {
+        let Survivor { node, last_index, last_term, committed, digest, quorum_ms_ago, .. } = one;
+        survivors.row([
+            node.clone(),
+            last_index.to_string(),
+            last_term.to_string(),
+            committed.to_string(),
+            digest.chars().take(12).collect(),
+            quorum_ms_ago.map_or_else(|| "none since its start".into(), |ms| format!("{} ago", span(ms))),
+        ]);
+    }
+    text.push_str(&survivors.render(paint));
+    text.push('\n');
+    let mut lost = Table::new(["given up", "role", "address", "last heard", "log entry"]);
+    for one in &recovery.lost {
+        let LostNode { node, role, addresses, heard_ms_ago, last_index } = one;
+        lost.row([
+            node.clone(),
+            (*role).into(),
+            addresses.join(" "),
+            heard_ms_ago
+                .map_or_else(|| "not since the others started".into(), |ms| format!("{} ago", span(ms))),
+            last_index.map(|index| index.to_string()).unwrap_or_default(),
+        ]);
+    }
+    text.push_str(&lost.render(paint));
+    let _ = writeln!(text, "\nThe mesh continues with the data of {}. Possible losses:", recovery.heir);
+    for risk in &recovery.risks {
+        let _ = writeln!(text, "  - {risk}");
+    }
+    text.push_str(&warning(recovery));
+    text
+}
+
+/// What nobody but the operator can prevent.
+fn warning(recovery: &Recovery) -> String {
+    let names: Vec<&str> = recovery.lost.iter().map(|lost| lost.node.as_str()).collect();
+    format!(
+        "\nMAKE SURE THAT {} {} OFF FOR GOOD: deleted, or powered off at the provider. If several of them come back and cannot \
+         reach the others, they may serve the site a second time. If they reach one of the others, they stop.\n",
+        list(&names),
+        if names.len() == 1 { "IS" } else { "ARE" }
+    )
+}
+
+fn render_done(recovery: &Recovery) -> String {
+    let heir = &recovery.heir;
+    let mut text = format!("The mesh works again, with the data of {heir}.\n");
+    match recovery.served {
+        Some(true) => text.push_str("Every endpoint is served.\n"),
+        Some(false) => text.push_str("Not every endpoint is served yet. `stead why ENDPOINT` shows why.\n"),
+        None => {}
+    }
+    text.push_str(
+        "It has few servers now. Add new ones with `stead admit NAME=ADDRESS --out DIR`. You can use the old names again; the old \
+         keys are refused for ever.\n",
+    );
+    text
+}

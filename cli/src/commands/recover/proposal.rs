@@ -1,0 +1,182 @@
+//! What is left of a mesh that lost its majority, who of it goes on, and what cannot be excluded. Pure.
+
+use super::output::{LostNode, Recovery, Survivor};
+use crate::agreement::Answers;
+use crate::exit::Failure;
+use crate::words::{list, span};
+use std::collections::BTreeSet;
+use stead_proto::admin::Status;
+use stead_proto::id::NodeId;
+use stead_proto::recovery::{self, Remains, heir_of};
+use stead_proto::roster::Member;
+use stead_proto::state::State;
+
+/// What an admin would sign, and what he has to know before.
+pub(super) struct Proposal {
+    pub(super) recovery: recovery::Recovery,
+    pub(super) shown: Recovery,
+}
+
+/// Refuses while most voters answer: then nothing is lost that they could not decide by themselves.
+pub(super) fn check_is_needed(answers: &Answers) -> Result<(), Failure> {
+    let Some(state) = newest(answers) else {
+        return Err(Failure::NoQuorum(
+            "nobody answers, so there is nobody to go on with: start the agent on a server that still has its disk, and look \
+             at `stead status`"
+                .into(),
+        ));
+    };
+    let there = |voter: &&NodeId| !state.is_isolated(**voter) && status(answers, **voter).is_some();
+    let (answering, voters) = (state.config.voters.iter().filter(there).count(), state.config.voters.len());
+    if 2 * answering > voters {
+        return Err(Failure::Usage(format!(
+            "{answering} of {voters} voters answer, and they decide everything by themselves: nothing has to be recovered. \
+             `stead status` says how the mesh is, `stead remove NODE` takes out a server that is gone for good"
+        )));
+    }
+    Ok(())
+}
+
+/// Lays together what the survivors have.
+pub(super) fn proposal(answers: &Answers, remains: &[Remains]) -> Result<Proposal, Failure> {
+    let state = newest(answers).ok_or_else(|| Failure::NoQuorum("nobody answers".into()))?;
+    let heir = heir_of(state, remains).ok_or_else(|| {
+        Failure::Failed(
+            "nobody who answers can go on alone: those who were cut off or are on probation cannot".into(),
+        )
+    })?;
+    let survives = |node: NodeId| remains.iter().any(|one| one.node == node);
+    let lost: Vec<&Member> = state
+        .members
+        .values()
+        .filter(|member| !survives(member.id) && !state.is_isolated(member.id))
+        .collect();
+    let term = remains.iter().map(|one| one.term).max().unwrap_or_default().saturating_add(1);
+    let recovery = recovery::Recovery {
+        heir: heir.node,
+        lost: lost.iter().map(|member| member.id).collect(),
+        last: heir.last,
+        digest: heir.digest(),
+        term,
+    };
+    let survivors: Vec<Survivor> = remains.iter().map(|one| survivor(answers, state, one, heir)).collect();
+    let lost: Vec<LostNode> = lost.into_iter().map(|member| lost_node(answers, member)).collect();
+    let shown = Recovery {
+        heir: state.name_of(heir.node),
+        kept_unconfirmed: heir.digests.len().saturating_sub(1),
+        risks: risks(heir, &survivors, &lost),
+        survivors,
+        lost,
+        done: false,
+        served: None,
+    };
+    Ok(Proposal { recovery, shown })
+}
+
+fn newest(answers: &Answers) -> Option<&State> {
+    let states = answers.values().filter_map(|heard| heard.answer.as_ref().ok()).map(|status| &status.state);
+    states.max_by_key(|state| state.applied)
+}
+
+fn status(answers: &Answers, node: NodeId) -> Option<&Status> {
+    answers.get(&node)?.answer.as_deref().ok()
+}
+
+fn survivor(answers: &Answers, state: &State, one: &Remains, heir: &Remains) -> Survivor {
+    Survivor {
+        node: state.name_of(one.node),
+        last_index: one.last.1,
+        last_term: one.last.0,
+        committed: one.committed(),
+        digest: one.digest().iter().map(|byte| format!("{byte:02x}")).collect(),
+        quorum_ms_ago: status(answers, one.node).and_then(|status| quorum_ms_ago(status, state)),
+        dropped: one.beyond(heir),
+    }
+}
+
+/// When so many voters were heard for the last time as are a majority together with this one.
+fn quorum_ms_ago(status: &Status, state: &State) -> Option<u64> {
+    let voters: &BTreeSet<NodeId> = &state.config.voters;
+    let others = status.peers.iter().filter(|peer| voters.contains(&peer.node));
+    let mut heard: Vec<u64> = others.filter_map(|peer| peer.heard_ms_ago).collect();
+    heard.sort_unstable();
+    let needed = state.config.majority() - usize::from(voters.contains(&status.node));
+    if needed == 0 { Some(0) } else { heard.get(needed - 1).copied() }
+}
+
+fn lost_node(answers: &Answers, member: &Member) -> LostNode {
+    let statuses = answers.values().filter_map(|heard| heard.answer.as_deref().ok());
+    let seen: Vec<_> = statuses.flat_map(|s| &s.peers).filter(|peer| peer.node == member.id).collect();
+    let reported = seen.iter().filter_map(|peer| peer.report.as_ref());
+    LostNode {
+        node: member.name.to_string(),
+        role: member.role.as_str(),
+        addresses: member.addresses.iter().map(ToString::to_string).collect(),
+        heard_ms_ago: seen.iter().filter_map(|peer| peer.heard_ms_ago).min(),
+        last_index: reported.map(|(_, report)| report.log.durable.1).max(),
+    }
+}
+
+fn risks(heir: &Remains, survivors: &[Survivor], lost: &[LostNode]) -> Vec<String> {
+    let mut risks = Vec::new();
+    for node in lost {
+        let beyond = node.last_index.unwrap_or_default().saturating_sub(heir.last.1);
+        if beyond > 0 {
+            risks.push(format!(
+                "{} told of {beyond} log entries that nobody here has: what was ordered in them is lost",
+                node.node
+            ));
+        }
+    }
+    for one in survivors.iter().filter(|one| one.dropped > 0) {
+        risks.push(format!(
+            "{} has {} entries that the one who goes on has not, and nobody knows whether they were committed: they are \
+             dropped",
+            one.node, one.dropped
+        ));
+    }
+    let since = survivors.iter().filter_map(|one| one.quorum_ms_ago).min();
+    let since = since.map_or_else(
+        || "since those who are left were started".into(),
+        |ms| format!("in the last {}", span(ms)),
+    );
+    let names: Vec<&str> = lost.iter().map(|node| node.node.as_str()).collect();
+    risks.push(format!(
+        "what {} decided {since}, if still running, cannot be known here, and is lost",
+        list(&names)
+    ));
+    risks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    fn remains(node: u64, last: (u64, u64), digests: &[(u64, u8)]) -> Remains {
+        let digests = digests.iter().map(|(index, byte)| (*index, [*byte; 32])).collect();
+        Remains { node: NodeId(node), term: last.0, last, digests }
+    }
+
+    #[test]
+    fn a_mesh_whose_majority_answers_is_not_recovered() {
+        let told = check_is_needed(&sample::silent(&[2])).unwrap_err().to_string();
+        assert!(told.contains("2 of 3 voters answer") && told.contains("stead remove"), "{told}");
+        assert_eq!(check_is_needed(&sample::silent(&[2, 3])), Ok(()));
+        assert!(matches!(check_is_needed(&sample::silent(&[1, 2, 3])), Err(Failure::NoQuorum(_))));
+    }
+
+    #[test]
+    fn all_who_are_silent_are_given_up_and_what_they_had_is_named() {
+        let mut answers = sample::silent(&[2, 3]);
+        let peers = &mut sample::status(&mut answers, 1).peers;
+        peers[0].report.as_mut().unwrap().1.log.durable = (5, 124);
+        let found = [remains(1, (5, 121), &[(120, 1), (121, 2)])];
+        let Proposal { recovery, shown } = proposal(&answers, &found).unwrap();
+        assert_eq!((recovery.heir, recovery.last, recovery.term), (NodeId(1), (5, 121), 6));
+        assert_eq!((recovery.lost, recovery.digest), ([NodeId(2), NodeId(3)].into(), [2; 32]));
+        assert_eq!((shown.kept_unconfirmed, shown.survivors[0].committed), (1, 120));
+        assert!(shown.risks[0].contains("b told of 3 log entries"), "{:?}", shown.risks);
+        assert!(shown.risks[1].contains("in the last 43 s"), "{:?}", shown.risks);
+    }
+}

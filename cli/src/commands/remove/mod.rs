@@ -1,0 +1,181 @@
+//! `stead remove` and `stead role`: who belongs to the mesh, and who votes in it.
+//!
+//! **Invariant.** Nothing is ordered that would leave the mesh unable to decide, as far as the answers tell; and each
+//! step looks first whether it is done, so that the command can be interrupted anywhere and run again.
+
+mod wipe;
+
+use super::role::{check_vote_can_go, without_vote};
+use super::shared::change::{confirm, finish, holds_nothing, order, until_within};
+use super::shared::lookup::no_such_node;
+use super::shared::session::{Session, settled_state};
+use crate::agreement::{Agreement, Answers};
+use crate::exit::{Exit, Failure};
+use crate::json::Done;
+use crate::output::note;
+use crate::render;
+use clap::Args;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::order::Act;
+use stead_proto::roster::{Member, Role, Standing};
+use stead_proto::state::State;
+use wipe::Server;
+
+/// Remove a server from the mesh for good
+///
+/// Needs the role admin.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+It moves the server's endpoints away, takes its vote, and removes it. If it is interrupted, run it again. Afterwards the name is
+free, and the server's key is refused for ever. --wipe also deletes the agent, its key and its data on that server by ssh, but not
+the files and programs of your site.
+
+Examples:
+  stead remove b
+  stead remove b --yes --json
+  stead remove b --wipe=root@web2     # also works after b was removed")]
+pub(super) struct RemoveArgs {
+    /// The server
+    node: Name,
+    /// Also delete the agent, its key and its data on the server, by ssh to this destination [default: the server's name]
+    #[arg(long, value_name = "DESTINATION", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    wipe: Option<String>,
+    /// The ssh command
+    #[arg(long, value_name = "COMMAND", env = "STEAD_SSH", default_value = "ssh")]
+    ssh: String,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) async fn run(session: &Session, args: &RemoveArgs) -> Result<Exit, Failure> {
+    session.orderer()?;
+    let node = &args.node;
+    // First, so that nothing is changed if the server cannot be reached.
+    let server = Server::reach(args).await?;
+    let answers = session.ask().await;
+    let (member, mut question) = {
+        let agreement = Agreement::of(&answers);
+        let state = settled_state(&agreement)?;
+        let member = state.member_named(node.as_str());
+        if let Some(server) = &server {
+            server.check(state, node, member)?;
+        }
+        match member {
+            Some(member) => {
+                check_vote_can_go(&agreement, state, member)?;
+                (Some(member.clone()), question(state, member))
+            }
+            None if server.is_some() => (None, format!("{node} has left the mesh.")),
+            None => return Err(no_such_node(state, node)),
+        }
+    };
+    if let Some(server) = &server {
+        question = format!("{question} {}", server.question());
+    }
+    confirm(&question, args.yes).await?;
+    let done = match &member {
+        Some(member) => Some(take_out(session, member, &answers).await?),
+        None => None,
+    };
+    match (server, done) {
+        (None, Some(done)) => finish(session, &done),
+        (Some(server), done) => {
+            if let Some(done) = done {
+                note(render::done(&done).trim_end());
+            }
+            server.wipe(node, &session.output).await
+        }
+        (None, None) => Ok(Exit::Ok),
+    }
+}
+
+/// Removes a node, step by step.
+async fn take_out(session: &Session, member: &Member, answers: &Answers) -> Result<Done, Failure> {
+    let (node, id) = (&member.name, member.id);
+    if member.standing == Standing::Active && member.role.serves() {
+        order(session, Act::Drain { node: id, drained: true }, answers, String::new()).await?;
+    }
+    give_away(session, node, id).await?;
+    if member.role.votes() {
+        order(session, Act::SetRole { node: id, role: Role::Learner }, answers, String::new()).await?;
+    }
+    if !without_vote(session, node, id).await {
+        return Err(Failure::Unknown(format!(
+            "{node} is a learner now, but still votes; `stead status` shows why. Run the same command again to continue"
+        )));
+    }
+    let answers = session.ask_again().await;
+    let done = order(
+        session,
+        Act::Remove(id),
+        &answers,
+        format!("{node} ({id}) was removed, and its key is refused"),
+    )
+    .await?;
+    let gone = |agreement: &Agreement<'_>| {
+        agreement.state().is_some_and(|state| agreement.quorum && !state.members.contains_key(&id))
+    };
+    until_within(session, session.order_within(), "waiting until a majority confirms the change", gone).await;
+    let answers = session.ask_again().await;
+    if let Ok(state) = settled_state(&Agreement::of(&answers)) {
+        session.keep_context(state, None);
+    }
+    Ok(done)
+}
+
+fn question(state: &State, member: &Member) -> String {
+    let votes = state.config.voters.contains(&member.id);
+    let left = state.config.voters.len() - usize::from(votes);
+    let mut text =
+        format!("{} ({}, a {}) leaves the mesh for good", member.name, member.id, member.role.as_str());
+    if votes {
+        text.push_str(&format!(
+            ", and {left} voter{} {}",
+            if left == 1 { "" } else { "s" },
+            if left == 1 { "stays" } else { "stay" }
+        ));
+        if left < 3 {
+            text.push_str(", of whom none may be lost");
+        }
+    }
+    text.push_str(". To come back it needs a new key.");
+    text
+}
+
+/// Waits until a drained node holds nothing.
+async fn give_away(session: &Session, node: &Name, id: NodeId) -> Result<(), Failure> {
+    let free = |agreement: &Agreement<'_>| {
+        // Silent may be busy: then the voters' promises tell, which run out if it is dead. In two-voter mode it needs
+        // none.
+        let alone = agreement.state().is_some_and(|state| state.config.may_hold_alone(id));
+        let may_hold_unseen = alone && agreement.status_of(id).is_none();
+        agreement.quorum && !may_hold_unseen && holds_nothing(agreement, id)
+    };
+    let what = format!("waiting until {node} serves nothing");
+    if until_within(session, session.order_within(), &what, free).await {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!(
+        "{node} is drained, but no other server can take over what it serves; `stead why ENDPOINT` shows why. Run the same \
+         command again when another server can. To continue without the site, stop the agent on {node} first"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn the_question_says_what_is_left() {
+        let answers = sample::healthy();
+        let agreement = Agreement::of(&answers);
+        let state = agreement.state().unwrap();
+        let text = question(state, &state.members[&NodeId(2)]);
+        assert!(
+            text.contains("2 voters stay, of whom none may be lost") && text.contains("new key"),
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,143 @@
+//! `stead remove NODE --wipe`: what `stead deploy` has put onto a server comes off it, once its node has left the mesh.
+//!
+//! **Invariant.** A server is known by its node's key, and nothing is deleted where that is not the key of the node meant, or
+//! belongs to a node that is still in the mesh. The key goes last: an interrupted wipe can be run again, and finds it.
+
+use super::RemoveArgs;
+use crate::exit::{Exit, Failure};
+use crate::json::Document;
+use crate::output::Output;
+use crate::progress;
+use serde::Serialize;
+use stead_deploy::servers::steps::{self, Lock};
+use stead_deploy::servers::{Host, Ssh, Survey};
+use stead_proto::id::{Name, PublicKey};
+use stead_proto::roster::Member;
+use stead_proto::state::State;
+
+/// `remove --wipe`: nothing of stead is left on a server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Wiped {
+    /// The node that it was.
+    node: String,
+    /// What ssh was given to reach it.
+    destination: String,
+}
+
+impl Document for Wiped {
+    const KIND: &'static str = "wiped";
+}
+
+/// A server that is to be wiped.
+pub(super) struct Server {
+    host: Host,
+    /// That of the node that it was, or none if it is wiped already.
+    key: Option<PublicKey>,
+    _lock: Lock,
+}
+
+impl Server {
+    /// Connects to the server that the arguments name, if they name one, and reads which node it is.
+    pub(super) async fn reach(args: &RemoveArgs) -> Result<Option<Self>, Failure> {
+        let Some(destination) = &args.wipe else { return Ok(None) };
+        let destination = if destination.is_empty() { args.node.as_str() } else { destination };
+        let ssh = Ssh::new(&args.ssh)
+            .map_err(|error| Failure::Failed(format!("no room for sockets: {error}; nothing was changed")))?;
+        let reached = async {
+            let mut host = Host::connect(ssh, destination).await?;
+            if Survey::of(&host).await?.needs_sudo() {
+                host.use_sudo();
+            }
+            let lock = steps::lock(&host).await?;
+            let key = steps::key_there(&host).await?;
+            Ok(Self { host, key, _lock: lock })
+        };
+        let reached = progress::during(&format!("connecting to {destination}"), reached).await;
+        reached.map(Some).map_err(|error: stead_deploy::servers::RemoteError| {
+            Failure::Failed(format!("{error}\nNothing was changed."))
+        })
+    }
+
+    /// What it is asked for, as an addition to a question.
+    pub(super) fn question(&self) -> String {
+        format!(
+            "The agent on {}, its unit, its key, its configuration and its store are deleted.",
+            self.host.destination()
+        )
+    }
+
+    /// Refuses a server that is not the one meant.
+    pub(super) fn check(&self, state: &State, node: &Name, member: Option<&Member>) -> Result<(), Failure> {
+        check(state, node, member, self.key, self.host.destination())
+    }
+
+    /// Deletes what is there.
+    pub(super) async fn wipe(self, node: &Name, output: &Output) -> Result<Exit, Failure> {
+        let destination = self.host.destination().to_string();
+        let wiped = progress::during(&format!("wiping {destination}"), steps::wipe(&self.host)).await;
+        wiped.map_err(|error| {
+            Failure::Failed(format!(
+                "{error}\n{node} was removed from the mesh. Run the same command again to delete its data"
+            ))
+        })?;
+        output.document(&Wiped { node: node.to_string(), destination }, render)?;
+        Ok(Exit::Ok)
+    }
+}
+
+fn check(
+    state: &State,
+    node: &Name,
+    member: Option<&Member>,
+    key: Option<PublicKey>,
+    destination: &str,
+) -> Result<(), Failure> {
+    let Some(key) = key else { return Ok(()) };
+    let refused = |why: String| Err(Failure::Failed(format!("{destination} {why}. Nothing was changed.")));
+    match (state.members.values().find(|member| member.key == key), member) {
+        (Some(found), _) if found.name == *node => Ok(()),
+        (Some(other), _) => refused(format!("is {}, which belongs to the mesh", other.name)),
+        (None, Some(_)) => refused(format!("is not {node}: it has another key")),
+        (None, None) if state.former_keys.contains(&key) => Ok(()),
+        (None, None) => refused("has a key that never belonged to this mesh".into()),
+    }
+}
+
+/// `remove --wipe`.
+fn render(wiped: &Wiped) -> String {
+    format!("Deleted stead, its key and its data on {} ({}).\n", wiped.destination, wiped.node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agreement::Agreement;
+    use crate::sample;
+
+    #[test]
+    fn only_the_server_of_a_node_that_leaves_or_has_left_is_wiped() {
+        let answers = sample::healthy();
+        let mut state = Agreement::of(&answers).state().unwrap().clone();
+        let members: Vec<Member> = state.members.values().cloned().collect();
+        let (a, b) = (&members[0], &members[1]);
+        let (former, unknown) = (PublicKey([77; 32]), PublicKey([78; 32]));
+        state.former_keys.push(former);
+        let gone: Name = "gone".parse().unwrap();
+        for (node, member, key, refusal) in [
+            (&b.name, Some(b), Some(b.key), None),
+            (&b.name, Some(b), None, None),
+            (&b.name, Some(b), Some(a.key), Some("is a, which belongs")),
+            (&b.name, Some(b), Some(former), Some("another key")),
+            (&gone, None, Some(former), None),
+            (&gone, None, None, None),
+            (&gone, None, Some(b.key), Some("is b, which belongs")),
+            (&gone, None, Some(unknown), Some("never belonged")),
+        ] {
+            let told = check(&state, node, member, key, "root@x").err().map(|failure| failure.to_string());
+            match refusal {
+                None => assert_eq!(told, None, "{node}"),
+                Some(words) => assert!(told.clone().is_some_and(|told| told.contains(words)), "{told:?}"),
+            }
+        }
+    }
+}

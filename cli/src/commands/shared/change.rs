@@ -1,0 +1,122 @@
+//! Confirms, signs and submits an operator command, and waits for its effect.
+
+use super::session::Session;
+use crate::agreement::{Agreement, Answers};
+use crate::exit::{Exit, Failure};
+use crate::json::Done;
+use crate::submit::{Committed, SubmitError};
+use crate::words::now_unix_ms;
+use crate::{progress, render};
+use std::io::{IsTerminal, Write};
+use std::time::Duration;
+use stead_proto::command::Outcome;
+use stead_proto::id::NodeId;
+use stead_proto::order::Act;
+use tokio::time::{Instant, sleep, timeout};
+
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Asks on a terminal; without one, only `--yes` will do.
+pub(crate) async fn confirm(question: &str, yes: bool) -> Result<(), Failure> {
+    if yes {
+        return Ok(());
+    }
+    if !std::io::stdin().is_terminal() {
+        return Err(Failure::Usage(format!("{question} Nobody can be asked here: add --yes")));
+    }
+    let prompt = format!("{question}\nGo on? [y/N] ");
+    let answer = tokio::task::spawn_blocking(move || {
+        let mut line = String::new();
+        let asked = std::io::stderr()
+            .write_all(prompt.as_bytes())
+            .and_then(|()| std::io::stdin().read_line(&mut line));
+        asked.map(|_| line)
+    });
+    match answer.await {
+        Ok(Ok(line)) if matches!(line.trim(), "y" | "Y" | "yes") => Ok(()),
+        Ok(_) | Err(_) => Err(Failure::Failed("nothing was changed".into())),
+    }
+}
+
+/// Whether a node serves nothing, as itself and the voters' promises have it.
+pub(crate) fn holds_nothing(agreement: &Agreement<'_>, node: NodeId) -> bool {
+    let endpoints = agreement.state().into_iter().flat_map(|state| state.site.endpoints.keys());
+    endpoints
+        .map(|name| agreement.holding(name))
+        .all(|h| h.holder != Some(node) && !h.serving.contains(&node))
+}
+
+/// Submits an order; says what was done in `text`.
+pub(crate) async fn order(
+    session: &Session,
+    act: Act,
+    answers: &Answers,
+    text: String,
+) -> Result<Done, Failure> {
+    let committed = submit(session, act.clone(), answers).await.map_err(failure)?;
+    Ok(done(&act, text, committed))
+}
+
+/// A committed order, with the time that it took.
+pub(crate) struct Timed {
+    committed: Committed,
+    took: Duration,
+}
+
+pub(crate) async fn submit(session: &Session, act: Act, answers: &Answers) -> Result<Timed, SubmitError> {
+    let orderer = session.orderer().map_err(|failure| SubmitError::Unavailable(failure.to_string()))?;
+    let begun = Instant::now();
+    let submitted = orderer.submit(act, answers, now_unix_ms(), session.order_within());
+    let committed = progress::during("waiting until the mesh has stored the change", submitted).await?;
+    session.has_changed();
+    Ok(Timed { committed, took: begun.elapsed() })
+}
+
+pub(crate) fn done(act: &Act, text: String, Timed { committed, took }: Timed) -> Done {
+    Done {
+        act: act.as_str().into(),
+        text,
+        index: committed.index,
+        site_version: committed.outcome.and_then(|outcome| match outcome {
+            Outcome::Site(version) => Some(version),
+            Outcome::Done | Outcome::Refused(_) => None,
+        }),
+        took_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+        carried_out: None,
+    }
+}
+
+pub(crate) fn failure(error: SubmitError) -> Failure {
+    match error {
+        SubmitError::Unknown(_) => Failure::Unknown(error.to_string()),
+        SubmitError::Size(_) => Failure::Usage(error.to_string()),
+        SubmitError::Refused(_) | SubmitError::Unavailable(_) | SubmitError::TooNew { .. } => {
+            Failure::Failed(error.to_string())
+        }
+    }
+}
+
+pub(crate) fn finish(session: &Session, done: &Done) -> Result<Exit, Failure> {
+    session.output.document(done, render::done)?;
+    Ok(if done.carried_out == Some(false) { Exit::Degraded } else { Exit::Ok })
+}
+
+/// Asks again and again until it is so, or time is up.
+pub(crate) async fn until(session: &Session, what: &str, is_so: impl Fn(&Agreement<'_>) -> bool) -> bool {
+    until_within(session, session.order_within(), what, is_so).await
+}
+
+/// The same with a time of its own.
+pub(crate) async fn until_within(
+    session: &Session,
+    within: Duration,
+    what: &str,
+    is_so: impl Fn(&Agreement<'_>) -> bool,
+) -> bool {
+    let asking = async {
+        while !is_so(&Agreement::of(&session.ask_again().await)) {
+            sleep(PAUSE).await;
+        }
+    };
+    timeout(within, progress::during(what, asking)).await.is_ok()
+}

@@ -1,0 +1,294 @@
+//! What every command that speaks to a mesh has: a way to it, a deadline, an output.
+
+use crate::agreement::{Agreement, Answers};
+use crate::arg_values::time;
+use crate::ask::{Way, everybody};
+use crate::context::{Contact, Context, Found, Places};
+use crate::exit::{Exit, Failure};
+use crate::output::{Color, Output};
+use crate::submit::Orderer;
+use crate::{operator_key, passphrase, progress};
+use clap::Args;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use stead_proto::id::NodeId;
+use stead_proto::state::State;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Over the flags that every command takes, below its own.
+const EVERYWHERE: &str = "Options of every command";
+
+/// How long everybody may take to answer.
+const ASK_WITHIN: Duration = Duration::from_millis(1_500);
+/// How long the others may take to apply what one voter has applied; one that lies about it costs no more.
+const CATCH_UP_WITHIN: Duration = Duration::from_millis(1_000);
+const CATCH_UP_EVERY: Duration = Duration::from_millis(30);
+/// How long voters may take to change.
+const SETTLE_WITHIN: Duration = Duration::from_secs(60);
+/// How long an order may take.
+const ORDER_WITHIN: Duration = Duration::from_secs(10);
+
+/// Flags that every command takes.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Global {
+    /// Print JSON; its fields stay the same in later releases
+    #[arg(long, global = true, help_heading = EVERYWHERE)]
+    pub(crate) json: bool,
+    /// The mesh to use: its mesh.toml, or the name of its directory in ~/.config/stead
+    ///
+    /// By default the first one found of ./mesh.toml, ~/.config/stead/mesh.toml and /etc/stead/mesh.toml; as root on a
+    /// server, the socket of its agent.
+    #[arg(long, global = true, value_name = "FILE", env = "STEAD_CONTEXT", help_heading = EVERYWHERE)]
+    pub(crate) context: Option<PathBuf>,
+    /// Use colours: auto, always or never; NO_COLOR is respected
+    #[arg(long, global = true, value_name = "WHEN", default_value = "auto", hide_possible_values = true)]
+    #[arg(help_heading = EVERYWHERE)]
+    pub(crate) color: Color,
+    /// How long to wait for answers, for example 3s [default: 1500ms; 10s for changes]
+    #[arg(long, global = true, value_name = "TIME", value_parser = time, help_heading = EVERYWHERE)]
+    pub(crate) timeout: Option<Duration>,
+}
+
+pub(crate) struct Session {
+    pub(crate) way: Way,
+    pub(crate) output: Output,
+    context_file: Option<PathBuf>,
+    timeout: Option<Duration>,
+    under_way: AtomicBool,
+    /// Set once an order was committed.
+    changed: AtomicBool,
+    /// Set by a command that sees to its interruption itself.
+    has_own_end: AtomicBool,
+}
+
+impl Session {
+    /// Whether there is a mesh to speak to.
+    pub(crate) fn has_mesh(global: &Global) -> bool {
+        Places::usual(global.context.clone(), |name| std::env::var_os(name)).find().is_ok()
+    }
+
+    /// Finds the mesh and reads the operator's key.
+    pub(crate) fn open(global: &Global, output: Output) -> Result<Self, Failure> {
+        let (way, context_file) = match places(global).find().map_err(Failure::Usage)? {
+            Found::Socket(path) => (Way::Socket(path), None),
+            Found::Context(path) => {
+                let context = Context::load(&path).map_err(Failure::Problems)?;
+                let operator = operator_key::load(&context.operator_key, passphrase::of);
+                let operator = operator.map_err(|error| Failure::Usage(error.to_string()))?;
+                (Way::Network { context, operator: Arc::new(operator) }, Some(path))
+            }
+        };
+        Ok(Self { context_file, ..Self::with(way, output, global) })
+    }
+
+    /// One that reaches its mesh in this way, whatever the context is.
+    pub(crate) const fn with(way: Way, output: Output, global: &Global) -> Self {
+        Self {
+            way,
+            output,
+            context_file: None,
+            timeout: global.timeout,
+            under_way: AtomicBool::new(false),
+            changed: AtomicBool::new(false),
+            has_own_end: AtomicBool::new(false),
+        }
+    }
+
+    /// The context that such a session would have, without its key.
+    pub(crate) fn context(global: &Global) -> Result<Context, Failure> {
+        match places(global).find().map_err(Failure::Usage)? {
+            Found::Context(path) => Context::load(&path).map_err(Failure::Problems),
+            Found::Socket(_) => Err(Failure::Usage(
+                "this needs your operator key: give your mesh.toml with --context FILE or $STEAD_CONTEXT"
+                    .into(),
+            )),
+        }
+    }
+
+    /// Asks everybody; again for a moment, while a majority shows what is older than what one voter has applied.
+    ///
+    /// An order is acknowledged as soon as the leader has applied it, and the others follow with its next message: who
+    /// looks at once what came of his order would else be shown how it was before.
+    pub(crate) async fn ask(&self) -> Answers {
+        let within = self.timeout.unwrap_or(ASK_WITHIN);
+        let asked = async {
+            let end = Instant::now() + CATCH_UP_WITHIN.min(within);
+            loop {
+                let answers = everybody(&self.way, within).await;
+                if !Agreement::of(&answers).trails() || Instant::now() >= end {
+                    return answers;
+                }
+                tokio::time::sleep(CATCH_UP_EVERY).await;
+            }
+        };
+        progress::during("asking all nodes", asked).await
+    }
+
+    /// Asks everybody, while waiting for something to happen.
+    pub(crate) async fn ask_again(&self) -> Answers {
+        everybody(&self.way, ASK_WITHIN.min(self.timeout.unwrap_or(ASK_WITHIN))).await
+    }
+
+    /// Asks everybody, and waits for so long unless the operator said how long.
+    pub(crate) async fn ask_within(&self, within: Duration) -> Answers {
+        everybody(&self.way, self.timeout.unwrap_or(within)).await
+    }
+
+    /// How long an order may take.
+    pub(crate) fn order_within(&self) -> Duration {
+        self.timeout.unwrap_or(ORDER_WITHIN)
+    }
+
+    /// How long to wait for anything, if the operator said so.
+    pub(crate) const fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
+    /// An order of this command was committed.
+    pub(crate) fn has_changed(&self) {
+        self.changed.store(true, Ordering::Relaxed);
+    }
+
+    /// How long something may take that waits for leases to run out and voters to change.
+    pub(crate) fn settle_within(&self) -> Duration {
+        self.timeout.unwrap_or(SETTLE_WITHIN)
+    }
+
+    /// Writes into the operator's context file who belongs to the mesh now; `address` is that of a newcomer.
+    /// A file that cannot be written costs a line, not the command: the nodes in it tell of the others.
+    pub(crate) fn keep_context(&self, state: &State, newcomer: Option<(NodeId, &str)>) {
+        let (Way::Network { context, .. }, Some(path)) = (&self.way, &self.context_file) else { return };
+        let now = context.following(state, newcomer);
+        if now == *context {
+            return;
+        }
+        if let Err(error) = now.replace(path) {
+            let path = path.display();
+            crate::output::note(&format!("stead: cannot update {path}: {error}"));
+        }
+    }
+
+    /// How the nodes of a state are reached that were not cut off, as far as this operator knows: for whoever is new here.
+    pub(crate) fn contacts(&self, state: &State) -> Vec<Contact> {
+        let mut contacts = self.all_contacts(state);
+        contacts.retain(|contact| !state.is_isolated(contact.id));
+        contacts
+    }
+
+    fn all_contacts(&self, state: &State) -> Vec<Contact> {
+        match &self.way {
+            Way::Network { context, .. } => context.following(state, None).nodes,
+            Way::Socket(_) => state.members.values().map(crate::context::contact_of).collect(),
+        }
+    }
+
+    /// Who orders, if an operator's key is at hand.
+    pub(crate) fn orderer(&self) -> Result<Orderer<'_>, Failure> {
+        match &self.way {
+            Way::Network { context, operator } => {
+                Ok(Orderer { way: &self.way, cluster: context.cluster, operator, under_way: &self.under_way })
+            }
+            Way::Socket(_) => Err(Failure::Usage(
+                "changes need your operator key: give your mesh.toml with --context FILE or $STEAD_CONTEXT"
+                    .into(),
+            )),
+        }
+    }
+}
+
+fn places(global: &Global) -> Places {
+    Places::usual(global.context.clone(), |name| std::env::var_os(name))
+}
+
+/// The state to show. Nobody answering is a failure; less than a majority is said beside the output.
+pub(crate) fn state<'a>(agreement: &Agreement<'a>) -> Result<(&'a State, Exit), Failure> {
+    let Some(state) = agreement.state() else {
+        return Err(Failure::NoQuorum(crate::view::mesh(agreement).advice.join("\n")));
+    };
+    if agreement.quorum {
+        return Ok((state, Exit::Ok));
+    }
+    crate::output::note(
+        "stead: less than a majority of the voters answers; these are the answers of the others",
+    );
+    Ok((state, Exit::Degraded))
+}
+
+/// The state that a majority agrees on; orders that change who votes start from nothing less.
+pub(crate) fn settled_state<'a>(agreement: &Agreement<'a>) -> Result<&'a State, Failure> {
+    match agreement.state().filter(|_| agreement.quorum) {
+        Some(state) => Ok(state),
+        None => Err(Failure::NoQuorum(crate::view::mesh(agreement).advice.join("\n"))),
+    }
+}
+
+/// Carries out `command` until it is done or Ctrl-C is pressed.
+pub(crate) fn on_runtime(
+    session: Session,
+    command: impl AsyncFnOnce(&Session) -> Result<Exit, Failure>,
+) -> Result<Exit, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
+    let ended = runtime.block_on(async {
+        tokio::select! {
+            // For some, being interrupted is the usual end: they say so first.
+            biased;
+            ended = command(&session) => ended,
+            () = ctrl_c(&session) => Err(interrupted(&session)),
+        }
+    });
+    // Lookups of names cannot be cancelled; they must not hold up the end.
+    runtime.shutdown_background();
+    ended
+}
+
+/// Until Ctrl-C is pressed, unless the command sees to that itself.
+async fn ctrl_c(session: &Session) {
+    let _ = tokio::signal::ctrl_c().await;
+    if session.has_own_end.load(Ordering::Relaxed) {
+        std::future::pending().await
+    }
+}
+
+/// Ctrl-C, a terminal that is closed, a machine that is shut down: for commands that have something to put right first.
+pub(crate) struct Interruption([Signal; 3]);
+
+impl Interruption {
+    /// From now on none of them ends this process by itself.
+    pub(crate) fn instead_of_the_end(session: &Session) -> Result<Self, Failure> {
+        let of =
+            |kind| signal(kind).map_err(|error| Failure::Failed(format!("cannot wait for signals: {error}")));
+        let signals = [of(SignalKind::interrupt())?, of(SignalKind::terminate())?, of(SignalKind::hangup())?];
+        session.has_own_end.store(true, Ordering::Relaxed);
+        Ok(Self(signals))
+    }
+
+    /// Until one comes.
+    pub(crate) async fn comes(&mut self) {
+        let [interrupt, terminate, hangup] = &mut self.0;
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            _ = hangup.recv() => {}
+        }
+    }
+}
+
+fn interrupted(session: &Session) -> Failure {
+    if session.under_way.load(Ordering::Relaxed) {
+        return Failure::Unknown(
+            "interrupted: the change was sent and may be carried out; check `stead status` before you try again".into(),
+        );
+    }
+    if session.changed.load(Ordering::Relaxed) {
+        return Failure::Failed("interrupted; run the same command again to continue".into());
+    }
+    Failure::Failed("interrupted; nothing was changed".into())
+}
+
+/// In milliseconds.
+pub(crate) fn ms(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,111 @@
+//! `stead status`. Its JSON and text are in [`crate::show`], because `stead watch` prints them too.
+
+use super::shared::session::Session;
+use crate::agreement::Agreement;
+use crate::exit::{Exit, Failure};
+use crate::json::Health;
+use crate::words::now_unix_ms;
+use crate::{render, view};
+use clap::Args;
+
+/// Show the health of the mesh, its servers, endpoints and incidents
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Examples:
+  stead status
+  stead status --json | jq -r .health     # ok, degraded or no-quorum; the exit code is 0 or 3")]
+pub(super) struct StatusArgs;
+
+pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
+    let answers = session.ask().await;
+    let mesh = view::mesh(&Agreement::of(&answers));
+    session.output.document(&mesh, |mesh| render::status(mesh, session.output.paint, now_unix_ms()))?;
+    Ok(match mesh.health {
+        Health::Ok => Exit::Ok,
+        Health::Degraded | Health::NoQuorum => Exit::Degraded,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agreement::Answers;
+    use crate::json::Document;
+    use crate::render::Paint;
+    use crate::sample;
+
+    fn shown(answers: &Answers) -> String {
+        render::status(&view::mesh(&Agreement::of(answers)), Paint::Plain, sample::NOW_UNIX_MS)
+    }
+
+    #[test]
+    fn status_of_a_healthy_mesh() {
+        insta::assert_snapshot!(shown(&sample::healthy()));
+    }
+
+    #[test]
+    fn status_with_a_silent_node() {
+        insta::assert_snapshot!(shown(&sample::silent(&[2])));
+    }
+
+    #[test]
+    fn status_without_a_quorum() {
+        insta::assert_snapshot!(shown(&sample::silent(&[2, 3])));
+    }
+
+    #[test]
+    fn status_when_nobody_answers() {
+        insta::assert_snapshot!(shown(&sample::silent(&[1, 2, 3])));
+    }
+
+    #[test]
+    fn status_with_a_node_that_disagrees() {
+        insta::assert_snapshot!(shown(&sample::disagreeing(2)));
+    }
+
+    #[test]
+    fn status_with_the_holding_page() {
+        insta::assert_snapshot!(shown(&sample::holding_page()));
+    }
+
+    #[test]
+    fn status_with_floods_in_and_out() {
+        insta::assert_snapshot!(shown(&sample::flooded()));
+    }
+
+    #[test]
+    fn status_with_a_node_that_was_cut_off() {
+        insta::assert_snapshot!(shown(&sample::cut_off()));
+    }
+
+    #[test]
+    fn status_without_a_leader() {
+        insta::assert_snapshot!(shown(&sample::leaderless()));
+    }
+
+    #[test]
+    fn status_with_a_node_that_its_peers_refuse() {
+        insta::assert_snapshot!(shown(&sample::refused()));
+    }
+
+    #[test]
+    fn status_with_two_holders() {
+        insta::assert_snapshot!(shown(&sample::contested()));
+    }
+
+    #[test]
+    fn colour_is_on_words_of_state_only() {
+        let mesh = view::mesh(&Agreement::of(&sample::silent(&[2])));
+        let coloured = render::status(&mesh, Paint::Colour, sample::NOW_UNIX_MS);
+        assert!(coloured.contains("\x1b[33mdegraded\x1b[0m") && coloured.contains("\x1b[31msilent\x1b[0m"));
+        let bare =
+            ["\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[0m"].iter().fold(coloured, |t, c| t.replace(c, ""));
+        assert_eq!(bare, render::status(&mesh, Paint::Plain, sample::NOW_UNIX_MS));
+    }
+
+    #[test]
+    fn the_json_of_a_status_keeps_its_shape() {
+        let mesh = view::mesh(&Agreement::of(&sample::silent(&[2])));
+        insta::assert_snapshot!(format!("{:#}", mesh.to_json()));
+    }
+}

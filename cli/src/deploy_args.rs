@@ -1,0 +1,62 @@
+//! The arguments and the help of `stead deploy`. They are outside `commands` because [`crate::deployment`] reads them too.
+
+use crate::arg_values::new_node;
+use clap::Args;
+use std::path::PathBuf;
+use stead_proto::id::Name;
+
+/// Install stead on your servers by ssh, and start the mesh
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+It first checks every server, and changes nothing if there is a problem. Then it copies this program to the servers, creates a key
+on each, installs and starts the systemd unit, and waits until the mesh is healthy. It uses your ssh with its configuration, and
+sudo where you are not root. You can run it again at any time; it does only what is missing. --upgrade replaces the program on one
+server after the other, last on the one that serves the site. If a server is unhealthy afterwards, it gets the old program back, and
+the upgrade stops.
+
+Examples:
+  stead deploy root@web1 root@web2 --witness root@tiny --site site.toml
+  stead deploy a=192.0.2.1 b=192.0.2.2 c=192.0.2.3 --check     # change nothing
+  stead deploy root@web1 root@web2 --witness root@tiny --upgrade
+  stead deploy web1 web2 web3 --ssh 'ssh -F ~/.ssh/mesh' --out ./mesh")]
+pub(crate) struct DeployArgs {
+    /// Servers that vote and may serve the site, as `ssh` reaches them; put NAME= before one to name it
+    #[arg(value_name = "[NAME=]DESTINATION", required = true)]
+    pub(crate) nodes: Vec<String>,
+    /// A server that votes, but never serves the site
+    #[arg(long = "witness", value_name = "[NAME=]DESTINATION")]
+    pub(crate) witnesses: Vec<String>,
+    /// A server that may serve the site, but has no vote
+    #[arg(long = "learner", value_name = "[NAME=]DESTINATION")]
+    pub(crate) learners: Vec<String>,
+    /// The address at which the other servers reach a server, if it differs from that for ssh
+    #[arg(long = "address", value_name = "NAME=ADDRESS", value_parser = new_node)]
+    pub(crate) addresses: Vec<(Name, String)>,
+    /// The site file to start with; you can also apply one later
+    #[arg(long, value_name = "FILE")]
+    pub(crate) site: Option<PathBuf>,
+    /// The network interface for the site's address [default: that of the default route]
+    #[arg(long, value_name = "INTERFACE")]
+    pub(crate) uplink: Option<String>,
+    /// The directory for your key and the mesh's files [default: ~/.config/stead/mesh]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
+    /// Your name as an operator
+    #[arg(long, value_name = "NAME", default_value = "operator")]
+    pub(crate) operator: Name,
+    /// The program to install [default: this one]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) program: Option<PathBuf>,
+    /// The ssh command
+    #[arg(long, value_name = "COMMAND", env = "STEAD_SSH", default_value = "ssh")]
+    pub(crate) ssh: String,
+    /// Upgrade one server at a time; roll back one that becomes unhealthy
+    #[arg(long, conflicts_with = "check")]
+    pub(crate) upgrade: bool,
+    /// Check the servers, show what would be done, and change nothing
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
