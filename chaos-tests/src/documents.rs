@@ -1,7 +1,6 @@
-//! The commands that documents tell people to type.
+//! Extracts code blocks and shell commands from Markdown.
 //!
-//! **Invariant.** As much of the shell's grammar as the documents use, and nothing is run: quotes, comments, pipes, lists and
-//! redirections.
+//! Parses only the shell syntax that the documents use: quotes, comments, pipes, lists and redirections. Runs nothing.
 
 /// Every block that is fenced as `language`.
 #[must_use]
@@ -16,17 +15,18 @@ pub fn fenced(markdown: &str, language: &str) -> Vec<String> {
     blocks(markdown, language).iter().flat_map(|block| block.lines()).map(String::from).collect()
 }
 
-/// What stands `between single backticks` and has a space, outside of fenced blocks.
-#[must_use]
-pub fn inline(markdown: &str) -> Vec<String> {
-    let prose = markdown.split("```").step_by(2);
-    let quoted = prose.flat_map(|text| text.split('`').skip(1).step_by(2));
-    // A line break in there is a space.
-    let joined = quoted.map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "));
-    joined.filter(|text| text.contains(' ')).collect()
+/// The text between single backticks, outside of fenced blocks.
+pub fn code_spans(markdown: &str) -> impl Iterator<Item = &str> {
+    markdown.split("```").step_by(2).flat_map(|prose| prose.split('`').skip(1).step_by(2))
 }
 
-/// The commands of a line, in words, each without what is put before it and without redirections.
+/// The code spans of more than one word, each joined into one line.
+#[must_use]
+pub fn inline(markdown: &str) -> Vec<String> {
+    code_spans(markdown).map(|span| words(span).join(" ")).filter(|span| span.contains(' ')).collect()
+}
+
+/// The commands of a line, split into words, without prompt, `sudo`, variable assignments and redirections.
 #[must_use]
 pub fn commands_in(line: &str) -> Vec<Vec<String>> {
     let (mut commands, mut word, mut quote) = (vec![Vec::new()], None::<String>, None);

@@ -1,14 +1,16 @@
-//! What the documents tell people: every command and configuration in them is one that the program accepts, and their figures are
-//! those that were measured.
+//! Checks the Markdown documents against the program: commands, configurations, links, paths and figures. Also generates
+//! `docs/commands.md`.
 //!
-//! Pure: nothing is run here. What can be run against a mesh is, in `tests/lab/notices.rs`.
+//! Commands that need no server are run here. The lab tests run the common commands against a real mesh.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use chaos_tests::documents::{blocks, commands_in, fenced, inline, words};
+use chaos_tests::documents::{blocks, code_spans, commands_in, fenced, inline, words};
 use chaos_tests::pictures;
 use chaos_tests::tally::sums;
 use clap::error::ErrorKind;
@@ -25,39 +27,45 @@ fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Every document for people, by its path.
-fn documents() -> Vec<(PathBuf, String)> {
+/// The path and content of every text file below `directory`, except build output.
+fn text_files(directory: PathBuf) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
-    let mut directories = vec![root()];
+    let mut directories = vec![directory];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).unwrap().map(Result::unwrap) {
             let (path, name) = (entry.path(), entry.file_name());
             if path.is_dir() && name != "target" && name != ".git" {
                 directories.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "md") {
-                found.push((path.clone(), fs::read_to_string(path).unwrap()));
+            } else if path.is_file() {
+                found.extend(fs::read_to_string(&path).ok().map(|text| (path, text)));
             }
         }
     }
     found
 }
 
-/// How a document says a command.
-#[derive(Clone, Copy, PartialEq)]
-enum Said {
-    /// To be typed as it stands.
-    Whole,
-    /// In prose, which speaks of `stead remove NODE` and of `stead deploy` without naming servers.
-    InPassing,
+fn documents() -> Vec<(PathBuf, String)> {
+    let mut files = text_files(root());
+    files.retain(|(path, _)| path.extension().is_some_and(|extension| extension == "md"));
+    files
 }
 
-/// What is wrong with a command, if it is one of ours.
-fn complaint(command: &[String], said: Said) -> Option<String> {
+/// How a document quotes a command.
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    /// In a code block: it must parse as written.
+    Complete,
+    /// In prose: arguments may be missing or be placeholders, as in `stead remove NODE`.
+    Mention,
+}
+
+/// Checks a command of this project. Other programs' commands always pass.
+fn command_error(command: &[String], form: Form) -> Option<String> {
     match command.first()?.as_str() {
         "stead" => {
             let error = Cli::try_parse_from(command).err().filter(|error| error.use_stderr())?;
             let exists = !matches!(error.kind(), ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument);
-            (said == Said::Whole || !exists).then(|| error.to_string())
+            (form == Form::Complete || !exists).then(|| error.to_string())
         }
         "cargo" => {
             let missing = |kind: &str, directory: &str| {
@@ -79,15 +87,15 @@ fn complaint(command: &[String], said: Said) -> Option<String> {
 }
 
 #[test]
-fn every_command_in_the_documents_is_understood() {
+fn every_command_in_the_documents_parses() {
     let (mut ours, mut wrong) = (0, Vec::new());
     for (path, text) in documents() {
-        let typed = fenced(&text, "sh").into_iter().map(|line| (line, Said::Whole));
+        let typed = fenced(&text, "sh").into_iter().map(|line| (line, Form::Complete));
         let prose = inline(&text).into_iter().filter(|line| !line.contains('['));
-        for (line, said) in typed.chain(prose.map(|line| (line, Said::InPassing))) {
+        for (line, form) in typed.chain(prose.map(|line| (line, Form::Mention))) {
             for command in commands_in(&line) {
                 ours += usize::from(command[0] == "stead");
-                let why = complaint(&command, said);
+                let why = command_error(&command, form);
                 wrong.extend(why.map(|why| format!("{}: {line}\n{why}", path.display())));
             }
         }
@@ -102,7 +110,7 @@ fn every_configuration_in_the_documents_is_accepted() {
     for (path, text) in documents() {
         for block in blocks(&text, "toml") {
             seen += 1;
-            // Some show one section of an agent.toml alone.
+            // Some blocks show only one section of agent.toml.
             let needed = if block.starts_with("name") { "" } else { "name = 'a'\nuplink = 'eth0'\n" };
             let agent = agent_file::parse("agent.toml", Path::new("."), &format!("{needed}{block}"), false);
             if let (Err(site), Err(agent)) = (SiteFile::parse("site.toml", block), agent) {
@@ -130,47 +138,50 @@ fn the_manual_has_every_command_and_every_key() {
     }
 }
 
-/// The part of an address that leads to a heading, as GitHub makes it.
+/// The URL fragment that GitHub gives a heading.
 fn anchor(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase();
     let kept = text.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | ' '));
     kept.map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
-/// The links of a document that lead nowhere.
-fn lost(path: &Path, text: &str) -> Vec<String> {
+/// The links whose file or heading does not exist.
+fn broken_links(path: &Path, text: &str) -> Vec<String> {
     let prose: String = text.split("```").step_by(2).collect();
     let links = prose.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
-    let lost = links.filter(|link| {
+    let broken = links.filter(|link| {
         let (file, heading) = link.split_once('#').unwrap_or((link, ""));
         let target = if file.is_empty() { path.to_owned() } else { path.with_file_name(file) };
-        let has = |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line) == heading);
+        let has = |text: String| {
+            let mut lines = text.split("```").step_by(2).flat_map(str::lines);
+            lines.any(|line| line.starts_with('#') && anchor(line) == heading)
+        };
         let leads = target.exists() && (heading.is_empty() || fs::read_to_string(&target).is_ok_and(has));
         !leads && !link.starts_with("http")
     });
-    lost.map(|link| format!("{}: {link}", path.display())).collect()
+    broken.map(|link| format!("{}: {link}", path.display())).collect()
 }
 
 #[test]
-fn every_link_in_the_documents_leads_somewhere() {
+fn every_link_and_anchor_resolves() {
     let readme = root().join("README.md");
     assert_eq!(
-        lost(&readme, "[a](README.md#try-it) [b](README.md#no) [c](no.md) [d](https://a.org)").len(),
+        broken_links(&readme, "[a](README.md#try-it) [b](README.md#no) [c](no.md) [d](https://a.org)").len(),
         2
     );
-    let lost: Vec<String> = documents().iter().flat_map(|(path, text)| lost(path, text)).collect();
-    assert!(lost.is_empty(), "\n{}", lost.join("\n"));
+    let broken: Vec<String> = documents().iter().flat_map(|(path, text)| broken_links(path, text)).collect();
+    assert!(broken.is_empty(), "\n{}", broken.join("\n"));
 }
 
 #[test]
-fn every_example_in_a_help_text_is_understood() {
+fn every_example_in_a_help_text_parses() {
     fn visit(command: &clap::Command, wrong: &mut Vec<String>, seen: &mut usize) {
         let help = command.get_after_long_help().map(ToString::to_string).unwrap_or_default();
         for line in help.lines().filter_map(|line| line.strip_prefix("  ")) {
             for example in commands_in(line).iter().filter(|example| example[0] == "stead") {
                 *seen += 1;
                 wrong.extend(
-                    complaint(example, Said::Whole)
+                    command_error(example, Form::Complete)
                         .map(|why| format!("{}: {line}\n{why}", command.get_name())),
                 );
             }
@@ -184,7 +195,7 @@ fn every_example_in_a_help_text_is_understood() {
 }
 
 #[test]
-fn the_figures_show_the_rows_beside_them() {
+fn the_pictures_match_their_data() {
     let directory = root().join("chaos-tests/figures");
     let rows = fs::read_to_string(directory.join("rows.jsonl")).unwrap();
     let rows: Vec<serde_json::Value> =
@@ -211,7 +222,7 @@ fn a_command_that_does_not_exist_is_found() {
         ("deploy/package/biuld", "there is no"),
     ] {
         let found: Vec<String> =
-            commands_in(line).iter().filter_map(|command| complaint(command, Said::Whole)).collect();
+            commands_in(line).iter().filter_map(|command| command_error(command, Form::Complete)).collect();
         assert!(found.len() == 1 && found[0].contains(words), "{line}: {found:?}");
     }
 }
@@ -233,7 +244,7 @@ fn a_line_is_read_as_a_shell_reads_it() {
 }
 
 #[test]
-fn the_manual_says_how_much_the_ledger_adds_up_to() {
+fn the_simulated_hours_match_the_ledger() {
     let sums = sums(&root().join("chaos-tests/ledger.csv")).unwrap();
     let page = read("docs/testing.md");
     for (lane, what) in [
@@ -255,7 +266,234 @@ fn the_readme_has_its_figures_from_the_measurements() {
     };
     let (readme, measured) = (read("README.md"), numbers(&read("docs/measurements.md")));
     let section = readme.split("\n## ").find(|section| section.starts_with("Figures\n")).unwrap();
-    let told = numbers(section);
-    assert!(told.len() >= 4, "{told:?}");
-    assert!(told.is_subset(&measured), "docs/measurements.md lacks some of {told:?}");
+    let quoted = numbers(section);
+    assert!(quoted.len() >= 4, "{quoted:?}");
+    assert!(quoted.is_subset(&measured), "docs/measurements.md lacks some of {quoted:?}");
+}
+
+#[test]
+fn the_readme_and_the_architecture_stay_short() {
+    for (page, words_max) in [("README.md", 600), ("ARCHITECTURE.md", 2_800)] {
+        let count = read(page).split_whitespace().count();
+        assert!(
+            count <= words_max,
+            "{page} has {count} words, the limit is {words_max}: move details to docs/"
+        );
+    }
+}
+
+#[test]
+fn the_readme_links_to_every_page() {
+    let readme = read("README.md");
+    for (path, _) in text_files(root().join("docs")) {
+        let link = format!("](docs/{})", path.file_name().unwrap().display());
+        assert!(readme.contains(&link), "README.md has no link to {}", path.display());
+    }
+}
+
+#[test]
+fn every_incident_kind_has_a_remedy() {
+    // The kinds are listed only in one exhaustive `match`, so they are read from its source.
+    let sources = text_files(root().join("cli/src"));
+    let mut blocks = sources.iter().flat_map(|(_, text)| text.split("\n\n"));
+    let arms =
+        blocks.find(|block| block.contains("=> \"node-lost\",")).expect("a match names the incident kinds");
+    let kinds: Vec<&str> =
+        arms.split("=> \"").skip(1).filter_map(|arm| Some(arm.split_once("\",")?.0)).collect();
+    assert!(kinds.len() >= 22, "only found {kinds:?}");
+    let page = read("docs/operating.md");
+    for kind in kinds {
+        assert!(
+            page.contains(&format!("\n| `{kind}` | ")),
+            "docs/operating.md has no row for the incident {kind}"
+        );
+    }
+}
+
+/// The paths in backticks that begin with a directory of the repository, but do not exist.
+fn missing_paths(markdown: &str) -> Vec<&str> {
+    let directories = [".ci/", "chaos-tests/", "cli/", "deploy/", "docs/", "node/", "proto/"];
+    let paths = code_spans(markdown).filter(|span| directories.iter().any(|top| span.starts_with(top)));
+    paths.filter(|path| !root().join(path).exists()).collect()
+}
+
+#[test]
+fn every_path_in_the_documents_exists() {
+    assert_eq!(missing_paths("`cli/src/main.rs`, `cli/src/no.rs`, `/etc/no`"), ["cli/src/no.rs"]);
+    let mut missing = Vec::new();
+    for (document, text) in documents() {
+        missing.extend(missing_paths(&text).iter().map(|path| format!("{}: {path}", document.display())));
+    }
+    assert!(missing.is_empty(), "\n{}", missing.join("\n"));
+}
+
+#[test]
+fn every_page_that_a_source_file_names_exists() {
+    let (mut seen, mut missing) = (0, Vec::new());
+    for (path, text) in text_files(root()) {
+        let names = text.split("docs/").skip(1).filter_map(|rest| Some(rest.split_once(".md")?.0));
+        for name in names.filter(|name| name.chars().all(|c| c.is_ascii_lowercase() || c == '-')) {
+            seen += 1;
+            if !root().join(format!("docs/{name}.md")).exists() {
+                missing.push(format!("{}: docs/{name}.md", path.display()));
+            }
+        }
+    }
+    assert!(missing.is_empty(), "\n{}", missing.join("\n"));
+    assert!(seen > 20, "only {seen} references were found");
+}
+
+/// The name of a command, if it works without a server.
+fn offline_name(command: &[String]) -> Option<&str> {
+    let words: Vec<&str> = command.iter().map(String::as_str).collect();
+    match words[..] {
+        ["stead", name @ ("init" | "completions" | "man"), ..]
+        | ["stead", name @ "operator", "key", ..]
+        | ["stead", name @ "apply", _, "--check"]
+        | ["stead", name @ "agent", "--config", _, "--check"] => Some(name),
+        _ => None,
+    }
+}
+
+/// Runs a command in `home`, which also stands for `/` and `~` in its arguments.
+fn run_in(home: &Path, command: &[String]) {
+    let output = Command::new(env!("CARGO_BIN_EXE_stead_under_test"))
+        .args(command[1..].iter().map(|word| word.trim_start_matches(['~', '/'])))
+        .current_dir(home)
+        .env_clear()
+        .env("HOME", home)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}: {output:?}", command.join(" "));
+}
+
+#[test]
+fn the_documented_commands_that_need_no_server_succeed() {
+    let lines = documents().into_iter().flat_map(|(_, text)| [fenced(&text, "sh"), inline(&text)].concat());
+    let commands: BTreeSet<Vec<String>> = lines.flat_map(|line| commands_in(&line)).collect();
+    // Without a mesh of its own, `apply --check` would query a real agent on this machine.
+    let silent_node = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let init =
+        format!("stead init --node a={} --uplink lo .config/stead/mesh", silent_node.local_addr().unwrap());
+    let is_usage = |command: &[String]| command.iter().any(|word| word.starts_with('['));
+    let mut ran = BTreeSet::new();
+    for command in
+        commands.iter().filter(|command| !is_usage(command) && Cli::try_parse_from(*command).is_ok())
+    {
+        let Some(name) = offline_name(command) else { continue };
+        let directory = tempfile::tempdir().unwrap();
+        let home = directory.path();
+        fs::create_dir_all(home.join(".config/stead")).unwrap();
+        fs::create_dir(home.join("etc")).unwrap();
+        run_in(home, &words(&init));
+        fs::rename(home.join(".config/stead/mesh/a"), home.join("etc/stead")).unwrap();
+        // This example uses no DNS service or provider, so checking it needs no network.
+        fs::write(home.join("site.toml"), read("deploy/examples/static.toml")).unwrap();
+        run_in(home, command);
+        ran.insert(name);
+    }
+    assert_eq!(ran, BTreeSet::from(["agent", "apply", "completions", "init", "man", "operator"]));
+}
+
+#[test]
+fn the_command_reference_matches_the_help() {
+    let page = command_reference();
+    if std::env::var_os("STEAD_UPDATE_DOCS").is_some_and(|value| value == "1") {
+        fs::write(root().join("docs/commands.md"), &page).unwrap();
+    }
+    assert!(
+        read("docs/commands.md") == page,
+        "docs/commands.md is out of date: STEAD_UPDATE_DOCS=1 cargo test -p chaos-tests --test documents command_reference"
+    );
+}
+
+fn command_reference() -> String {
+    let mut stead = Cli::command();
+    stead.build();
+    let mut page = String::from(
+        "# Commands\n\nGenerated from the texts of `--help`; do not edit. [Command line](command-line.md) explains exit codes, \
+         JSON and how to choose a mesh.\n\n| command | purpose |\n|---|---|\n",
+    );
+    for command in subcommands(&stead) {
+        let (name, about) = (command.get_name(), prose(command.get_about().unwrap()));
+        page += &format!("| `{name}` | [{about}](#stead-{name}) |\n");
+    }
+    page += "\n## Options of every command\n";
+    page.extend(stead.get_arguments().filter(|arg| arg.is_global_set()).map(argument_item));
+    page.extend(subcommands(&stead).into_iter().map(|command| command_section("stead", command)));
+    page
+}
+
+fn subcommands(command: &clap::Command) -> Vec<&clap::Command> {
+    let mut visible: Vec<_> =
+        command.get_subcommands().filter(|sub| !sub.is_hide_set() && sub.get_name() != "help").collect();
+    visible.sort_by_key(|sub| sub.get_name());
+    visible
+}
+
+/// The section of a command, followed by those of its subcommands.
+fn command_section(parent: &str, command: &clap::Command) -> String {
+    let name = format!("{parent} {}", command.get_name());
+    let about = prose(command.get_long_about().or(command.get_about()).unwrap());
+    let usage = words(&command.clone().render_usage().to_string())[1..].join(" ");
+    let mut section = format!("\n## {name}\n{about}. Usage: `{usage}`\n");
+    let is_own = |arg: &&clap::Arg| !arg.is_global_set() && !arg.is_hide_set() && arg.get_id() != "help";
+    section.extend(command.get_arguments().filter(is_own).map(argument_item));
+    section.extend(command.get_after_long_help().map(|help| examples_and_notes(&help.to_string())));
+    section.extend(subcommands(command).into_iter().map(|sub| command_section(&name, sub)));
+    section
+}
+
+fn argument_item(arg: &clap::Arg) -> String {
+    let mut sentences = Vec::from_iter(arg.get_long_help().or(arg.get_help()).map(prose));
+    if arg.get_action().takes_values() {
+        let values: Vec<String> =
+            arg.get_possible_values().iter().map(|value| format!("`{}`", value.get_name())).collect();
+        if !values.is_empty() && !arg.is_hide_possible_values_set() {
+            sentences.push(format!("One of {}", values.join(", ")));
+        }
+        sentences
+            .extend(arg.get_default_values().iter().map(|value| format!("Default: `{}`", value.display())));
+    }
+    sentences.extend(arg.get_env().map(|name| format!("Environment: `{}`", name.display())));
+    let short = arg.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
+    format!("- {short}`{arg}`: {}.\n", sentences.join(". "))
+}
+
+/// Converts the end of a help text: indented lines become code blocks, and the others paragraphs.
+fn examples_and_notes(help: &str) -> String {
+    let lines: Vec<&str> = help.lines().filter(|line| *line != "Examples:").collect();
+    let runs = lines
+        .split(|line| line.is_empty())
+        .flat_map(|paragraph| paragraph.chunk_by(|a, b| a.starts_with(' ') == b.starts_with(' ')));
+    let convert = |run: &[&str]| {
+        if !run[0].starts_with(' ') {
+            return format!("\n{}\n", escape(&run.join(" ")));
+        }
+        let code: Vec<&str> = run.iter().map(|line| line.strip_prefix("  ").unwrap_or(line)).collect();
+        let language = if code.iter().any(|line| line.starts_with("stead ")) { "sh" } else { "text" };
+        format!("```{language}\n{}\n```\n", code.join("\n"))
+    };
+    runs.map(convert).collect()
+}
+
+/// Joins the paragraphs of a help text into one line of Markdown, without a final full stop.
+fn prose(help: &clap::builder::StyledStr) -> String {
+    let help = help.to_string();
+    let paragraphs: Vec<String> =
+        help.split("\n\n").map(|text| words(text.trim_end_matches(['.', '\n'])).join(" ")).collect();
+    escape(&paragraphs.join(". "))
+}
+
+/// Escapes the characters that Markdown would interpret, except in code spans.
+fn escape(text: &str) -> String {
+    let (mut escaped, mut in_code) = (String::new(), false);
+    for c in text.chars() {
+        in_code ^= c == '`';
+        if !in_code && matches!(c, '<' | '*' | '~' | '|') {
+            escaped.push('\\');
+        }
+        escaped.push(c);
+    }
+    escaped
 }
