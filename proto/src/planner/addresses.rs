@@ -1,4 +1,4 @@
-//! Servers that have moved: the roster follows where most of the others see them.
+//! Proposes a new roster address for a server whose peers see it at another address.
 
 use crate::command::Command;
 use crate::id::NodeId;
@@ -7,7 +7,6 @@ use crate::state::State;
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::IpAddr;
 
-/// The new addresses that enough of the others see.
 pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
     if !state.knows_new_addresses() {
         return Vec::new();

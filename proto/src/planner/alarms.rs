@@ -1,7 +1,7 @@
-//! What the incidents say of floods and of sensors: drawn from what each node says of its own traffic.
+//! Incident lines about floods and sensors, derived from each node's report of its own traffic.
 //!
-//! **Invariant.** Deterministic and bounded: a line is written once, however often its reason is told, and only
-//! as many can be told as a record names targets and programs.
+//! **Invariant.** Deterministic and bounded: a line is written once, however often its cause is reported, and
+//! the number of lines is limited by the targets and programs that a flood record can list.
 
 use crate::detect::Level;
 use crate::flood::monitor::{Attacked, Flood, Posture, TrafficSeen};
@@ -15,7 +15,7 @@ use crate::text::bounded_text;
 use alloc::{string::String, vec::Vec};
 use core::net::IpAddr;
 
-/// What there is to tell of a node at present; the first line of each matter opens its incident.
+/// The lines that apply to a node now. The first line of each matter opens its incident.
 pub(super) fn current(state: &State, id: NodeId, node: &NodeNow) -> Vec<(Matter, Remark)> {
     if node.liveness != Liveness::Up {
         return Vec::new();
@@ -66,7 +66,7 @@ fn blind(node: String, seen: &TrafficSeen) -> Option<Remark> {
     }
 }
 
-/// How an incident of these matters ended, or nothing if it has not.
+/// The closing line of a flood or sensor incident, or `None` while it lasts.
 pub(super) fn ending(inventory: &Inventory, matter: &Matter) -> Option<Remark> {
     let seen = |node: &NodeId| {
         let node = inventory.nodes.get(node).filter(|node| node.liveness == Liveness::Up)?;

@@ -1,10 +1,10 @@
-//! States that differ: a node that came to another one than most voters takes theirs.
+//! Detects diverged state. A node whose state differs from the majority's replaces it with theirs.
 //!
-//! Equal logs make equal states. Where they do not, the memory of a server is faulty, a release has a flaw, or a leader wrote
-//! another history to one of its followers.
+//! Equal logs produce equal states. A difference means faulty memory, a bug in a release, or a leader that
+//! sent one follower a different log.
 //!
-//! **Invariant.** Only digests of the same entry are compared, and only most voters say which one is right: no liar alone sends
-//! anybody to rebuild itself.
+//! **Invariant.** Only digests of the same entry are compared, and only a majority of voters defines the
+//! correct one. A single lying node cannot make another node rebuild its state.
 
 use crate::id::NodeId;
 use crate::incident::Matter;
@@ -15,14 +15,13 @@ use crate::sentences::has_codes;
 use crate::state::State;
 use alloc::{collections::BTreeMap, vec::Vec};
 
-/// What there is to tell of one node.
 pub(super) fn current(state: &State, inventory: &Inventory, node: NodeId) -> Option<(Matter, Remark)> {
     let differs = differs(state, inventory.live_reports(), node)?;
     differs.then(|| (Matter::Diverged(node), Remark::Diverged { node: state.name_of(node) }))
 }
 
-/// Whether the state of a node is another one than that of most voters. Nothing if too few have come as far as it has, or in a mesh
-/// with members that could not help it.
+/// Whether a node's state differs from that of a majority of voters. `None` if no majority agrees at the
+/// node's applied index, or if the mesh version is too old for a rebuild.
 #[must_use]
 pub(crate) fn differs<'a>(
     state: &State,

@@ -1,4 +1,4 @@
-//! Who should be fenced next, and what came of it.
+//! Proposes fencing attempts and records their results.
 
 use crate::command::Command;
 use crate::id::NodeId;
@@ -6,7 +6,7 @@ use crate::inventory::Inventory;
 use crate::state::State;
 use alloc::vec::Vec;
 
-/// What `apply` is going to agree with.
+/// Returns only commands that `apply` will accept.
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let told = state.fences.iter().filter_map(|(node, fencing)| {
         let by = inventory.nodes.get(&fencing.by)?;

@@ -1,10 +1,10 @@
-//! Foresight: what would be left of a mesh if it lost some nodes, or had some more.
+//! What-if analysis: what would still work if the mesh lost or gained nodes.
 //!
-//! The answer comes from the mesh's own rules, not from a copy of them: nodes are taken in as an order admits them, voters
-//! change as the planner proposes it and the configuration allows it, an endpoint goes to the first of its plan who can
-//! serve it. Only what the nodes would report is made up, from what they report now.
+//! The answer comes from the real rules, not from a copy: nodes are admitted as by an operator command,
+//! voters change as the planner proposes and the configuration allows, and an endpoint goes to the first node
+//! in its plan that can serve it. Only the reports are simulated, based on the current ones.
 //!
-//! **Invariant.** Pure; the state that is asked about does not change. Nobody is counted on who does not report now.
+//! **Invariant.** Pure: the given state does not change. A node that does not report now counts as lost.
 
 use crate::config::Confirmation;
 use crate::id::{Name, NodeId};
@@ -26,47 +26,45 @@ use alloc::{
 };
 use zeroize::Zeroizing;
 
-/// Longer than any charter waits.
+/// Longer than any delay in the policy.
 const LONG_MS: u32 = u32::MAX;
-/// Changes of the voters that one question can lead to.
+/// Upper bound on the voter changes in one simulation.
 const CHANGES_MAX: usize = 4 * VOTERS_MAX;
 
-/// How a mesh stands, or would stand.
+/// The actual or predicted condition of a mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outlook {
-    /// Who votes.
     pub voters: BTreeSet<NodeId>,
-    /// Those of them who are there.
+    /// The voters that are up.
     pub present: BTreeSet<NodeId>,
-    /// Whether they can decide anything.
+    /// Whether they form a quorum.
     pub decides: bool,
-    /// Who serves each endpoint; nobody, or one with only the holding page to show.
+    /// The server of each endpoint, if it has one.
     pub endpoints: BTreeMap<Name, Option<Server>>,
-    /// Whether the others could cut off a hostile node, whichever it is.
+    /// Whether the others could isolate any single hostile node.
     pub isolates: bool,
-    /// How many nodes may be lost at the same moment, whichever they are, with every endpoint still served.
+    /// How many arbitrary nodes may fail at once with every endpoint still served.
     pub spare: usize,
 }
 
-/// Who serves an endpoint.
+/// The node that serves an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Which node.
     pub node: NodeId,
-    /// Whether the application is well there; otherwise visitors get the holding page.
+    /// Whether its services are healthy. Otherwise visitors get the holding page.
     pub ready: bool,
 }
 
-/// A mesh on paper.
+/// A simulated mesh.
 #[derive(Clone, Debug)]
 pub struct Foresight {
     state: State,
-    /// What those who are there report.
+    /// The reports of the nodes that are up.
     there: BTreeMap<NodeId, Report>,
 }
 
 impl Foresight {
-    /// Begins with the mesh as it is: its state, and the latest reports of all who answer.
+    /// Starts from the real state and the latest reports of the nodes that answer.
     #[must_use]
     pub fn of(state: &State, there: BTreeMap<NodeId, Report>) -> Self {
         let mut there = there;
@@ -74,16 +72,16 @@ impl Foresight {
         Self { state: state.clone(), there }
     }
 
-    /// Who there is, with the names of those who were added.
+    /// The simulated state, including added nodes.
     #[must_use]
     pub const fn state(&self) -> &State {
         &self.state
     }
 
-    /// Admits one more node, which is as well as the best of the others, and waits until it has its vote.
+    /// Admits a healthy node and simulates the voter changes that follow.
     ///
     /// # Errors
-    /// The [`Refusal`] with which the mesh would answer.
+    /// The [`Refusal`] that the mesh would return.
     pub fn add(&mut self, name: Name, role: Role) -> Result<NodeId, Refusal> {
         let id = NodeId(self.state.node_id_max.0.saturating_add(1));
         let mut seed = Zeroizing::new([0x5f; 32]);
@@ -92,7 +90,7 @@ impl Foresight {
         let member = Member { id, name, key, role, addresses: Vec::new(), standing: Standing::Active };
         self.state.enlist(member)?;
         let like = self.there.values().next().cloned();
-        let like = like.ok_or_else(|| Refusal::Forbidden("nobody is there who could take it in".into()))?;
+        let like = like.ok_or_else(|| Refusal::Forbidden("no server is up that could admit it".into()))?;
         let services = self.state.site.services.keys();
         let services = services.map(|service| (service.clone(), ServiceSeen::Healthy)).collect();
         self.there.insert(id, Report { from: id, services, unwell: Vec::new(), ..like });
@@ -100,12 +98,12 @@ impl Foresight {
         Ok(id)
     }
 
-    /// Loses nodes, all in one moment.
+    /// Simulates the simultaneous loss of `nodes`.
     pub fn lose(&mut self, nodes: &BTreeSet<NodeId>) {
         self.there.retain(|node, _| !nodes.contains(node));
     }
 
-    /// Waits until the voters have changed as far as the charter lets them by themselves.
+    /// Applies all automatic voter changes that the policy allows.
     pub fn settle(&mut self) {
         for _ in 0..CHANGES_MAX {
             if !self.decides() {
@@ -121,7 +119,6 @@ impl Foresight {
         }
     }
 
-    /// How the mesh stands now.
     #[must_use]
     pub fn outlook(&self) -> Outlook {
         let config = &self.state.config;
@@ -141,13 +138,14 @@ impl Foresight {
         voters.iter().filter(|voter| self.there.contains_key(voter)).count() >= self.state.config.majority()
     }
 
-    /// The first of the plan who is there and well; where nobody is well, the first who is there, with the holding page.
+    /// The first healthy node in the plan. If there is none, the first node that is up, with the holding
+    /// page.
     fn server_of(&self, name: &Name) -> Option<Server> {
         let (spec, plan) = self.state.endpoint(name)?;
         let inventory = self.inventory();
         let candidates = self.state.candidates();
         let seats = plan.into_iter().flat_map(|plan| &plan.seats).map(|seat| seat.node);
-        // Who was added has no seat yet: the leader gives it one behind the others.
+        // An added node is not in the plan yet. The leader will append it.
         let order = seats.chain(candidates.iter().copied()).filter(|node| candidates.contains(node));
         let may = |node: &NodeId| self.decides() || self.state.config.may_hold_alone(*node);
         let able: Vec<NodeId> = order.filter(|node| inventory.is_up(*node) && may(node)).collect();
@@ -156,7 +154,7 @@ impl Foresight {
         ready.map(server(true)).or_else(|| able.first().copied().map(server(false)))
     }
 
-    /// A takeover is recorded: the one who serves comes first from then on.
+    /// Records takeovers: the serving node moves to the front of its plan.
     fn record_holders(&mut self) {
         for name in self.state.site.endpoints.keys().cloned().collect::<Vec<_>>() {
             let Some(server) = self.server_of(&name) else { continue };
@@ -166,7 +164,7 @@ impl Foresight {
         }
     }
 
-    /// The accused is never counted, so the hardest case is a voter.
+    /// The accused node never counts, so the hardest case is a hostile voter.
     fn isolates(&self) -> bool {
         let electorate = self.state.electorate();
         let judges = electorate.voters.keys().filter(|judge| self.there.contains_key(judge)).count();
@@ -175,7 +173,7 @@ impl Foresight {
             && self.state.isolations.len() < electorate.budget()
     }
 
-    /// Whoever is lost may have voted and served, so the smaller of both reserves is what is left.
+    /// A lost node may be both a voter and a candidate, so the smaller reserve counts.
     fn spare(&self) -> usize {
         let endpoints = &self.state.site.endpoints;
         if !self.decides() || endpoints.keys().any(|name| self.server_of(name).is_none()) {
@@ -187,13 +185,13 @@ impl Foresight {
         if endpoints.is_empty() { voting } else { voting.min(serving) }
     }
 
-    /// The world as the planner would see it, long after the last change.
+    /// The planner's input long after the last change.
     fn inventory(&self) -> Inventory {
         let key = SecretKey::from_seed(&Zeroizing::new([0x5f; 32]));
         let since = Span::from_ms(LONG_MS.into());
         let node = |(id, report): (&NodeId, &Report)| {
             let report = self.as_reported(*id, report);
-            // The planner hands signatures on, and verifies none.
+            // Any key will do: the planner forwards signatures without verifying them.
             let signed: Signed<Report> = key.sign(self.state.cluster, &report).ok()?;
             Some((*id, NodeNow { liveness: Liveness::Up, since, report, signed }))
         };
@@ -217,7 +215,7 @@ impl Foresight {
     }
 }
 
-/// A name for a node that is added: `new1`, `new2`, unless somebody has it.
+/// The first unused name of `new1`, `new2`, and so on.
 #[must_use]
 pub fn free_name(state: &State) -> Option<Name> {
     (1..=100_u8).find_map(|number| {

@@ -1,4 +1,4 @@
-//! The nodes' SSH servers: the first host keys that are seen, those that are not what they were, and doors that are shut.
+//! Monitors the nodes' SSH servers: first host keys, changed host keys and closed ports.
 
 use crate::command::Command;
 use crate::id::NodeId;
@@ -12,10 +12,10 @@ use alloc::{
     vec::Vec,
 };
 
-/// How many nodes have to see another key before it is told.
+/// How many nodes must see a changed key before an incident opens.
 const WITNESSES_MIN: usize = 2;
 
-/// The first keys that enough of the others see.
+/// Proposes each node's first host key once enough peers see it.
 pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
     let unknown =
         state.members.keys().filter(|node| !state.host_keys.contains_key(node) && !state.is_isolated(**node));
@@ -31,7 +31,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
     unknown.filter_map(first).collect()
 }
 
-/// What there is to tell of one node: that its key is another one.
+/// The incident line for a node whose host key has changed.
 pub(super) fn current(state: &State, inventory: &Inventory, node: NodeId) -> Option<(Matter, Remark)> {
     let known = state.host_keys.get(&node)?;
     let mut others: BTreeMap<HostKey, usize> = BTreeMap::new();
@@ -43,7 +43,7 @@ pub(super) fn current(state: &State, inventory: &Inventory, node: NodeId) -> Opt
     Some((Matter::HostKey(node), differs))
 }
 
-/// How it ended, or nothing if it has not.
+/// The closing line of a host key incident, or `None` while it lasts.
 pub(super) fn ending(state: &State, inventory: &Inventory, node: NodeId) -> Option<Remark> {
     let known = state.host_keys.get(&node);
     let mut seen = seen(inventory, node).map(|(_, key)| key).peekable();
@@ -51,8 +51,8 @@ pub(super) fn ending(state: &State, inventory: &Inventory, node: NodeId) -> Opti
     as_known.then(|| Remark::HostKeyAsKnown { node: state.name_of(node) })
 }
 
-/// What there is to tell of a node whose SSH server was there, and that most of the others do not get to any more. It is
-/// no charge: whoever puts up a firewall may have meant it.
+/// The incident line for a node whose SSH server used to answer and is now unreachable for most peers. This
+/// is not an accusation: the operator may have added a firewall.
 pub(super) fn locked_out(state: &State, inventory: &Inventory, node: NodeId) -> Option<(Matter, Remark)> {
     let others = inventory.live_reports().filter(|report| report.from != node).count();
     let closed = shown(inventory, node).filter(|(_, shown)| *shown == Ssh::Closed).count();
@@ -63,12 +63,12 @@ pub(super) fn locked_out(state: &State, inventory: &Inventory, node: NodeId) -> 
     Some((Matter::LockedOut(node), closed))
 }
 
-/// How that ended, or nothing if it has not.
+/// The closing line of a lockout incident, or `None` while it lasts.
 pub(super) fn entered(state: &State, inventory: &Inventory, node: NodeId) -> Option<Remark> {
     seen(inventory, node).next().map(|_| Remark::SshOpen { node: state.name_of(node) })
 }
 
-/// Who sees which key.
+/// The host key of `node` as each peer sees it.
 fn seen(inventory: &Inventory, node: NodeId) -> impl Iterator<Item = (NodeId, HostKey)> {
     shown(inventory, node).filter_map(|(by, shown)| match shown {
         Ssh::Key(key) => Some((by, key)),
@@ -76,7 +76,7 @@ fn seen(inventory: &Inventory, node: NodeId) -> impl Iterator<Item = (NodeId, Ho
     })
 }
 
-/// What the SSH server of a node shows to whom.
+/// The result of each peer's SSH check of `node`.
 fn shown(inventory: &Inventory, node: NodeId) -> impl Iterator<Item = (NodeId, Ssh)> {
     inventory
         .live_reports()

@@ -1,6 +1,6 @@
-//! The inventory: what the mesh looks like right now, drawn from everybody's reports.
+//! The inventory: the observed condition of the mesh, built from all nodes' reports.
 //!
-//! Input of the planner. Where the state says what shall be, the inventory says what is.
+//! The planner compares it with the desired condition in the replicated state.
 
 use crate::id::{Name, NodeId};
 use crate::liveness::Liveness;
@@ -10,23 +10,21 @@ use crate::site::{EndpointSpec, Site};
 use crate::time::Span;
 use alloc::collections::{BTreeMap, BTreeSet};
 
-/// One node as it is.
+/// The observed condition of one node.
 #[derive(Clone, Debug)]
 pub struct NodeNow {
-    /// What the others make of it, and for how long already.
     pub liveness: Liveness,
-    /// For how long it has been so.
+    /// How long `liveness` has had this value.
     pub since: Span,
     /// Its latest report, verified.
     pub report: Report,
-    /// The same with its signature, as evidence.
+    /// The same report with its signature, for use as evidence.
     pub signed: Signed<Report>,
 }
 
-/// All nodes as they are. A node that never reported is missing.
+/// The observed condition of all nodes. A node that never reported is missing.
 #[derive(Clone, Debug, Default)]
 pub struct Inventory {
-    /// By id.
     pub nodes: BTreeMap<NodeId, NodeNow>,
 }
 
@@ -37,7 +35,7 @@ impl Inventory {
         self.nodes.get(&node).is_some_and(|n| n.liveness == Liveness::Up && serves(&n.report, spec))
     }
 
-    /// Whether most others reach it.
+    /// Whether most other nodes reach `node`.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|n| n.liveness == Liveness::Up)
@@ -63,7 +61,7 @@ impl Inventory {
         self.live_reports().filter(|r| nodes.contains(&r.from))
     }
 
-    /// The services that a node reports as failing for good, with the reason.
+    /// The services that a node reports as down, each with the reason.
     pub fn down<'a>(&'a self, node: NodeId, site: &'a Site) -> impl Iterator<Item = (&'a Name, &'a str)> {
         let report = self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &n.report);
         report.into_iter().flat_map(|r| &r.services).filter_map(|(name, seen)| match seen {
@@ -75,7 +73,7 @@ impl Inventory {
     }
 }
 
-/// Whether a report calls all services of an endpoint healthy.
+/// Whether a report shows all services of an endpoint as healthy.
 #[must_use]
 pub fn serves(report: &Report, spec: &EndpointSpec) -> bool {
     spec.services.iter().all(|wanted| {

@@ -1,4 +1,4 @@
-//! Tickets whose time is over.
+//! Proposes the removal of expired tickets.
 
 use crate::command::Command;
 use crate::id::PublicKey;
@@ -6,7 +6,7 @@ use crate::inventory::Inventory;
 use crate::state::State;
 use alloc::vec::Vec;
 
-/// Those that `apply` is going to agree with.
+/// Returns only commands that `apply` will accept.
 pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
     let over =
         |key: &&PublicKey| state.think_ticket_over(inventory.live_reports(), key) >= state.config.majority();

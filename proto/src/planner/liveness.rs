@@ -1,8 +1,8 @@
-//! Failure detection over the matrix of who reaches whom.
+//! Failure detection over the reachability matrix.
 //!
-//! A node is judged by everybody whose report is fresh, not by one observer: a broken link between two
-//! nodes is a broken link, and a node that nobody reaches is lost. (The idea of several observers is that
-//! of Rapid, USENIX ATC 2018.) The endpoint does not wait for this judgement: its lease runs out by itself.
+//! Every node with a fresh report is an observer, so one broken link does not make a node count as lost.
+//! (Multiple observers are an idea from Rapid, USENIX ATC 2018.) A takeover does not wait for this result:
+//! the holder's lease expires by itself.
 
 use crate::id::NodeId;
 use crate::report::Report;
@@ -10,27 +10,25 @@ use crate::time::{Instant, Span};
 use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
-/// The latest report of a node, and when it came in.
+/// The latest report of a node and its arrival time.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// When it came in.
     pub received: Instant,
-    /// What it says.
     pub report: Report,
 }
 
-/// What the others together make of a node.
+/// A node's reachability, combined over all observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Liveness {
-    /// Most of those who can tell reach it.
+    /// At least half of the observers reach it.
     Up,
-    /// Some reach it, most do not.
+    /// Only a minority reaches it.
     Cut,
-    /// Nobody reaches it.
+    /// No observer reaches it.
     Lost,
 }
 
-/// Judges `node` from `me`'s point of view at `now`. A sign is fresh for `patience`.
+/// The liveness of `node` as seen by `me`. An observation stays fresh for `patience`.
 #[must_use]
 pub fn judge(
     node: NodeId,
@@ -55,13 +53,13 @@ pub fn judge(
     match reached {
         0 => Liveness::Lost,
         n if 2 * n > observers || node == me => Liveness::Up,
-        // Two observers that disagree: believe the one that hears it.
+        // In a tie, trust the observers that reach it.
         n if 2 * n == observers => Liveness::Up,
         _ => Liveness::Cut,
     }
 }
 
-/// Whether the author of a report hears `node`, as far as that is still true at `now`.
+/// Whether the author of a report has heard from `node` within `patience` before `now`.
 pub(crate) fn reaches(row: &Row, node: NodeId, now: Instant, patience: Span) -> bool {
     let age = now.since(row.received);
     row.report

@@ -1,4 +1,4 @@
-//! Who should vote: voters that nobody reaches stop counting, those that are back count again.
+//! Proposes voter changes: an unreachable voter loses its vote, and regains it when it returns.
 
 use crate::command::Command;
 use crate::config::{Change, Confirmation};
@@ -14,7 +14,7 @@ use alloc::{
     vec::Vec,
 };
 
-/// At most one change, and only one that `apply` is going to accept; and why.
+/// At most one change, with its cause, and only one that `apply` will accept.
 pub(super) fn next(state: &State, inventory: &Inventory) -> Option<(Change, Cause)> {
     let reports: BTreeMap<NodeId, Report> =
         inventory.live_reports().map(|report| (report.from, report.clone())).collect();
@@ -29,7 +29,7 @@ pub(super) fn next(state: &State, inventory: &Inventory) -> Option<(Change, Caus
 
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Option<Command> {
     let (change, cause) = next(state, inventory)?;
-    // The judges and who is judged, as far as the latter speaks: more of them may not fit one command.
+    // Attach only the reports of the voters and of the affected node: more may not fit in one command.
     let subject = match change {
         Change::Add(node) | Change::Remove(node) | Change::EnterPair(node) => Some(node),
         Change::LeavePair | Change::EnterTiebreak(_) => None,
@@ -40,7 +40,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Option
     Some(Command::Voters { change, reports, reason, unix_ms, cause })
 }
 
-/// What would be good, the most wanted first.
+/// The desirable changes, highest priority first.
 fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
     let config = &state.config;
     let mut changes = Vec::new();
@@ -68,7 +68,7 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
     changes
 }
 
-/// The tiebreaker counts while exactly two vote, and both go on voting.
+/// The tiebreaker applies while there are exactly two voters and both are to keep their votes.
 fn tiebreak(state: &State, growing: bool) -> Option<(Change, Cause)> {
     let (config, wanted) = (&state.config, state.wanted_tiebreaker());
     let shrinking = config.voters.iter().any(|voter| !state.wants_vote(*voter));
@@ -85,7 +85,7 @@ fn tiebreak(state: &State, growing: bool) -> Option<(Change, Cause)> {
     Some((Change::LeavePair, cause))
 }
 
-/// Two-voter mode: on while exactly two vote and one of them is first everywhere; off when that changes.
+/// Two-voter mode is on while there are exactly two voters and one of them is first in every plan.
 fn pair(state: &State, growing: bool) -> Option<(Change, Cause)> {
     let holders: BTreeSet<NodeId> =
         state.plans.values().filter_map(|plan| plan.seats.first()).map(|seat| seat.node).collect();

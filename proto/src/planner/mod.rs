@@ -1,8 +1,9 @@
-//! The planner: from what shall be (state) and what is (inventory) to what has to be committed.
+//! The planner: compares the desired condition (state) with the observed one (inventory) and returns the
+//! commands to commit.
 //!
-//! Level-triggered: it looks at everything each time and remembers nothing, so that the next leader goes on
-//! where the last one stopped. It never moves an endpoint: takeovers happen by lease and are recorded here
-//! afterwards, orders carry themselves out in `apply`. So a wrong plan costs a little order, not the site.
+//! It is level-triggered and stateless, so a new leader continues where the last one stopped. It never moves
+//! an endpoint: takeovers happen through leases and are recorded afterwards, and operator commands take
+//! effect in `apply`. A wrong plan therefore changes which node is next, never which one serves now.
 
 mod addresses;
 mod alarms;
@@ -28,7 +29,7 @@ use crate::limits::PROPOSALS_MAX;
 use crate::state::State;
 use alloc::vec::Vec;
 
-/// The change of the voters that a leader should propose now, if there is one that would be accepted.
+/// The voter change that the leader should propose now, if one would be accepted.
 #[must_use]
 pub fn next_voters(state: &State, inventory: &Inventory) -> Option<Change> {
     membership::next(state, inventory).map(|(change, _)| change)

@@ -1,4 +1,4 @@
-//! What the incidents should say: opened when something lasts, closed when it is over.
+//! Proposes incident lines: opens an incident when a problem persists, and closes it when the problem ends.
 
 use super::{alarms, digests, host_keys, routing};
 use crate::command::Command;
@@ -14,7 +14,6 @@ use crate::state::State;
 use crate::text::bounded_text;
 use alloc::vec::Vec;
 
-/// The lines that are missing.
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let mut current: Vec<(Matter, Remark)> = Vec::new();
     for (id, node) in
@@ -36,7 +35,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     current.extend(vacant.map(|name| (Matter::Vacant(name.clone()), Remark::Vacant)));
     current.extend(routing::stuck(state, inventory));
 
-    // One line of a matter at a time: proposals overtake each other, and the first line is what opens it.
+    // One line per matter at a time: proposals can be reordered, and the first line opens the incident.
     let mut opened: Vec<(Matter, Option<Remark>, bool)> = Vec::new();
     for (matter, remark) in current.iter().filter(|(matter, remark)| is_news(state, matter, remark)) {
         if opened.iter().all(|(told, ..)| told != matter) {
@@ -59,7 +58,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         .collect()
 }
 
-/// Floods are told line by line; everything else by the line that opens its incident.
+/// Flood and sensor incidents get a line for each new fact. All others get only their opening line.
 fn is_news(state: &State, matter: &Matter, remark: &Remark) -> bool {
     let Some(incident) = state.incidents.open(matter) else { return true };
     match matter {
@@ -105,7 +104,7 @@ fn unwell(id: NodeId, node: &NodeNow) -> Option<(Matter, Remark)> {
     worth.then(|| (Matter::NodeUnwell(id), Remark::Unhealthy { reasons: Listed(reasons.clone()) }))
 }
 
-/// Another machine with the key of a node, as any of the others sees it.
+/// The incident line for a second machine with a node's key. One peer's report is enough.
 fn copied(state: &State, inventory: &Inventory, id: NodeId) -> Option<(Matter, Remark)> {
     if !has_codes(state.version) {
         return None;
@@ -114,7 +113,7 @@ fn copied(state: &State, inventory: &Inventory, id: NodeId) -> Option<(Matter, R
     Some((Matter::Copied(id), Remark::Copied { node: state.name_of(id), address }))
 }
 
-/// Nobody who is up holds it or has promised it, and everybody has been up long enough to have done so.
+/// Whether no live node holds or has promised the endpoint, although all have been up long enough to do so.
 fn is_vacant(inventory: &Inventory, name: &Name) -> bool {
     let mut up = inventory.nodes.values().filter(|n| n.liveness == Liveness::Up).peekable();
     let idle =
@@ -122,7 +121,7 @@ fn is_vacant(inventory: &Inventory, name: &Name) -> bool {
     up.peek().is_some() && up.all(|node| node.since >= NOTE_AFTER && idle(node))
 }
 
-/// Whether a matter has ended, and what there is to say of that.
+/// Whether an incident has ended, and with which closing line.
 enum Ending {
     NotYet,
     Silent,
@@ -131,14 +130,14 @@ enum Ending {
 
 fn ending(state: &State, inventory: &Inventory, incident: &Incident) -> Ending {
     let matter = &incident.matter;
-    // These do not last: their first line is all.
+    // These are single events and need no closing line.
     if matches!(matter, Matter::Voters | Matter::Roster | Matter::Recovery | Matter::OrderRefused(_)) {
         return Ending::Silent;
     }
     last_line(state, inventory, matter).map_or(Ending::NotYet, Ending::With)
 }
 
-/// How a matter ended, or nothing if it has not.
+/// The closing line of an incident, or `None` while it lasts.
 fn last_line(state: &State, inventory: &Inventory, matter: &Matter) -> Option<Remark> {
     match matter {
         Matter::NodeLost(node)
@@ -174,8 +173,8 @@ fn last_line(state: &State, inventory: &Inventory, matter: &Matter) -> Option<Re
         {
             Some(Remark::NodeIsolated { node: state.name_of(*node) })
         }
-        // What is left to do is an operator's: look at the server, remove the node. And a demotion or a drill is ended by
-        // who knows of it.
+        // An isolation stays open until an operator removes the node. The others are closed by the code that
+        // opens them.
         Matter::Isolated(_) | Matter::Demoted(_) | Matter::Neglect(_) | Matter::Drill(_) | Matter::Trial => {
             None
         }

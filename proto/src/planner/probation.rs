@@ -1,4 +1,4 @@
-//! Whose probation is over.
+//! Proposes the end of a node's probation.
 
 use crate::command::Command;
 use crate::id::NodeId;
@@ -6,7 +6,7 @@ use crate::inventory::Inventory;
 use crate::state::State;
 use alloc::vec::Vec;
 
-/// Those that `apply` is going to agree with.
+/// Returns only commands that `apply` will accept.
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let over = |node: &&NodeId| {
         inventory.is_up(**node)

@@ -1,5 +1,5 @@
-//! Incidents about endpoints whose visitors a DNS service or a provider routes: open while that fails for the holder, or would fail for
-//! another node that had to take over.
+//! Incidents about endpoints that are routed by a DNS service or a provider. One is open while routing fails
+//! for the holder, or would fail for a successor.
 
 use crate::id::Name;
 use crate::incident::Matter;
@@ -12,7 +12,7 @@ use crate::state::State;
 use crate::text::bounded_text;
 use alloc::string::{String, ToString as _};
 
-/// The failures, those of holders first. A mesh of an older version has no such endpoints.
+/// The routing failures, those of holders first. A mesh of an older version has no such endpoints.
 pub(super) fn stuck(state: &State, inventory: &Inventory) -> impl Iterator<Item = (Matter, Remark)> {
     let of = move |holds: bool| said(inventory).filter(move |(_, seen)| seen.epoch.is_some() == holds);
     of(true).chain(of(false)).filter_map(|(report, seen)| {
@@ -26,7 +26,7 @@ pub(super) fn stuck(state: &State, inventory: &Inventory) -> impl Iterator<Item 
     })
 }
 
-/// How it ended, or nothing if it has not: the holder has to report that visitors reach it.
+/// The closing line, or `None` until the holder reports that visitors reach it.
 pub(super) fn ending(state: &State, inventory: &Inventory, endpoint: &Name) -> Option<Remark> {
     let Some(host) = host(state, endpoint) else { return Some(Remark::RoutingEnded) };
     let is_shown = |(_, seen): (&Report, &RoutingSeen)| {

@@ -1,4 +1,4 @@
-//! Who may hold an endpoint, in which order.
+//! Proposes plans: the holder of each endpoint and the order of its successors.
 
 use crate::command::{Command, Ground};
 use crate::evidence;
@@ -14,7 +14,7 @@ use crate::state::State;
 use crate::text::bounded_text;
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// The plans that are missing, outdated, or overtaken by a succession.
+/// Proposes a plan wherever one is missing, outdated, or superseded by a takeover.
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let propose = |(name, spec): (&Name, &EndpointSpec)| {
         let (parent, seats, ground) = match state.plans.get(name) {
@@ -36,14 +36,14 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     state.site.endpoints.iter().filter_map(propose).collect()
 }
 
-/// The first plan waits until its holder has been heard.
+/// The first plan waits until its holder is up.
 fn first(state: &State, inventory: &Inventory, spec: &EndpointSpec) -> Option<Vec<Seat>> {
     let seats = order(state, inventory, spec, None);
     let holder = seats.first()?.node;
     inventory.is_up(holder).then_some(seats)
 }
 
-/// Records a succession that a majority of the voters has signed.
+/// Records a takeover that a majority of the voters has signed.
 fn succeed(
     state: &State,
     inventory: &Inventory,
@@ -82,7 +82,7 @@ fn cause(state: &State, inventory: &Inventory, spec: &EndpointSpec, plan: &Plan)
     })
 }
 
-/// Whether most of those who report have not heard a node for as long as its lease.
+/// Whether most reporting nodes have not heard from `node` for a full lease.
 fn is_silent(inventory: &Inventory, node: NodeId, plan: &Plan) -> bool {
     let others = || inventory.live_reports().filter(|report| report.from != node);
     let misses =
@@ -90,7 +90,7 @@ fn is_silent(inventory: &Inventory, node: NodeId, plan: &Plan) -> bool {
     2 * others().filter(misses).count() > others().count()
 }
 
-/// Renews a plan whose seats, lease or epochs do not fit any more, with the same node first.
+/// Renews a plan whose successors, lease or epochs are outdated. The same node stays first.
 fn refresh(
     state: &State,
     inventory: &Inventory,
@@ -104,7 +104,7 @@ fn refresh(
     let slower = |seat: &Seat| wanted.iter().any(|w| w.node == seat.node && w.slack_ms > seat.slack_ms);
     let outdated = nodes(&plan.seats) != nodes(&wanted)
         || plan.lease_ms != spec.lease_ms
-        // Only plans younger than the configuration before are agreed to anew (`Config::admits`).
+        // Voters make new promises only under plans newer than the previous configuration (`Config::admits`).
         || plan.index < state.config.index
         || plan.seats.iter().any(slower)
         || is_burned(state, inventory, name, plan)
@@ -113,8 +113,8 @@ fn refresh(
         .then_some((wanted, Ground::Refresh))
 }
 
-/// Whether a succession is under way: it gets recorded, never overwritten. While most voters are bound to who is first in
-/// the plan there is none, whatever one of the others says.
+/// Whether a takeover is in progress. It must be recorded, never overwritten. While most voters have promised
+/// the plan's first node there is none, whatever another node reports.
 fn is_contested(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> bool {
     let first = plan.seats.first().map(|seat| seat.node);
     let promises = |report: &Report, rank: fn(u32) -> bool, to: Option<NodeId>| {
@@ -129,7 +129,7 @@ fn is_contested(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) 
         && inventory.live_reports().any(|report| promises(report, |rank| rank > 0, None))
 }
 
-/// Whether a voter cannot agree to this plan any more, because it lost its memory of it.
+/// Whether a voter can no longer promise under this plan, because it lost its record of earlier promises.
 fn is_burned(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> bool {
     let burned = |lease: &LeaseSeen| {
         lease.endpoint == *name && lease.highest.plan >= plan.index && lease.highest.rank == u32::MAX
@@ -138,7 +138,7 @@ fn is_burned(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> 
     voters.any(|report: &Report| report.leases.iter().any(burned))
 }
 
-/// Whether the next in line has been unable for a while, and somebody else is able.
+/// Whether the first successor has been unable to serve for a while, and another node is able.
 fn successor_is_useless(inventory: &Inventory, spec: &EndpointSpec, plan: &Plan, wanted: &[Seat]) -> bool {
     let (Some(next), Some(better)) = (plan.seats.get(1), wanted.get(1)) else { return false };
     let settled = inventory.nodes.get(&next.node).is_none_or(|n| n.since >= REORDER_AFTER);
@@ -148,8 +148,8 @@ fn successor_is_useless(inventory: &Inventory, spec: &EndpointSpec, plan: &Plan,
         && inventory.is_ready(better.node, spec)
 }
 
-/// All candidates: the one to keep, then those that are ready, those that are up, the rest; within each
-/// group by the operator's preference, then by number.
+/// Sorts all candidates: `keep`, then ready nodes, then nodes that are up, then the rest. Within each group
+/// by the operator's preference, then by ID.
 fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option<NodeId>) -> Vec<Seat> {
     let mut nodes: Vec<NodeId> = state.candidates().into_iter().collect();
     let preference = |node: NodeId| {
@@ -160,7 +160,7 @@ fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option
         let (unready, down) = (!inventory.is_ready(*node, spec), !inventory.is_up(*node));
         (Some(*node) != keep, down, unready, preference(*node), *node)
     });
-    // More than the most is no plan; a node whose gate really needs more does not act upon it.
+    // A larger slack would make the plan invalid. A node whose gate really needs more does not use the plan.
     let most = u32::try_from(GATE_SLACK_MAX.as_ms()).unwrap_or(u32::MAX);
     let slack = |node: NodeId| inventory.nodes.get(&node).map_or(0, |n| n.report.gate.slack_ms.min(most));
     nodes.into_iter().map(|node| Seat { node, slack_ms: slack(node) }).collect()
