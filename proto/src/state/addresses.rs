@@ -1,8 +1,8 @@
-//! Where the servers are. An operator says it when he admits them; after that it is where their peers see them.
+//! Server addresses. An operator sets them on admission. Afterwards they follow what the peers observe.
 //!
-//! **Invariant.** So many peers have signed that a server is connected from its new address and shows its SSH host key there, and
-//! nobody that it is still at an old one, that one of them at least is honest. A stolen key of a node alone moves nothing. The old
-//! address is forgotten: somebody else may have it.
+//! **Invariant.** An address changes only if enough peers to include an honest one have signed that the
+//! server is connected from the new address and shows its SSH host key there, and none sees it at an old one.
+//! A stolen node key alone changes nothing. The old address is dropped, because another host may have it now.
 
 use super::State;
 use crate::codec::versions::MeshVersion;
@@ -17,14 +17,14 @@ use crate::sign::Signed;
 use core::net::{IpAddr, SocketAddr};
 
 impl State {
-    /// Whether a change of an address can be written yet.
+    /// Whether the mesh version supports address changes.
     #[must_use]
     pub fn knows_new_addresses(&self) -> bool {
         self.version >= MeshVersion(2)
     }
 
-    /// How many of `reports` show a node at `address`, which the roster does not know, by those who judge here and are not that node;
-    /// none if anybody sees it where the roster has it.
+    /// Counts the other voters of the electorate that see `node` and its host key at the new `address`.
+    /// Returns 0 if any of them sees it at an address in the roster.
     #[must_use]
     pub fn seen_only_at<'a>(
         &self,

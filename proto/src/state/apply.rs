@@ -1,8 +1,8 @@
-//! `apply`: the only way in which the state changes.
+//! `apply`: the only way to change the state.
 //!
-//! **Invariant.** Total and deterministic: whatever bytes the log holds, every node comes to the same
-//! state and the same outcome, and a command that is refused changes nothing but the digest (and, where
-//! an operator's order was refused, the record of that).
+//! **Invariant.** Total and deterministic: for any bytes in the log, every node computes the same state and
+//! outcome. A refused command changes only the digest and, for an operator command, the incident that records
+//! the refusal.
 
 use super::State;
 use crate::codec;
@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use sha2::{Digest, Sha256};
 
 impl State {
-    /// Applies the entry at `index`: an encoded [`Command`], or nothing for an entry of Raft's own.
+    /// Applies the entry at `index`: an encoded [`Command`], or no bytes for an internal Raft entry.
     pub fn apply(&mut self, index: u64, command: &[u8]) -> Outcome {
         let is_readable_by_all = self.version.has(command);
         let outcome = match codec::decode::<Command>(command, COMMAND_FRAME_BYTES_MAX) {
@@ -65,12 +65,12 @@ impl State {
         }
     }
 
-    /// Writes a line into the open incident about `matter`, or opens one under the number `index`.
+    /// Appends a line to the open incident about `matter`, or opens one with the ID `index`.
     pub(super) fn note(&mut self, index: u64, matter: &Matter, unix_ms: u64, remark: Remark) {
         self.incidents.note(index, matter, Line::new(self.version, unix_ms, remark));
     }
 
-    /// Ends the open incident about `matter`, if there is one, with this line.
+    /// Closes the open incident about `matter`, if any, with this line.
     pub(super) fn close(&mut self, matter: &Matter, unix_ms: u64, remark: Remark) {
         self.incidents.close(matter, Line::new(self.version, unix_ms, remark));
     }

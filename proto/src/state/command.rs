@@ -1,7 +1,7 @@
-//! Commands: what goes into the replicated log, and what applying one came to.
+//! Commands: the entries of the replicated log, and their outcomes.
 //!
-//! **Invariant.** Authority is in the entry, not in the leader: what adds trust carries an operator's
-//! signature, what the mesh does on its own carries the signed reports that justify it, and
+//! **Invariant.** An entry carries its own authorization; the leader is not trusted. An entry that adds trust
+//! has an operator's signature, an automatic one has the signed reports that justify it, and
 //! [`crate::state::State::apply`] checks both on every node.
 
 use crate::codec::{
@@ -27,119 +27,102 @@ use alloc::{string::String, vec::Vec};
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
-/// One entry of the log.
+/// One log entry. Each `unix_ms` is the time of the proposal by the leader's wall clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator's order.
+    /// An operator command.
     Order(Signed<Order>),
-    /// Who may hold an endpoint from now on, in which order.
+    /// Sets the holder of an endpoint and the order of its successors.
     Plan {
-        /// Which endpoint.
         endpoint: Name,
-        /// The index of the plan that it replaces; 0 if there is none. Refused if that is no longer so.
+        /// The index of the plan to replace, or 0 for none. The command is refused if that plan is not the
+        /// current one.
         parent: u64,
-        /// The new order.
+        /// The holder, then its successors.
         seats: Vec<Seat>,
-        /// Why that is allowed.
+        /// The justification.
         ground: Ground,
-        /// When, by the leader's wall clock, in milliseconds since 1970.
         unix_ms: u64,
-        /// What a next release may add.
+        /// A field that a future release might add.
         #[cfg(feature = "next")]
         #[serde(default, skip_serializing_if = "String::is_empty")]
         next: String,
     },
-    /// A change of the voters that the charter permits.
+    /// A voter change that the policy permits.
     Voters {
-        /// Which one.
         change: Change,
-        /// The signed reports that allow it.
+        /// The signed reports that justify it.
         reports: Vec<Signed<Report>>,
-        /// Why, for people, in a mesh of version 1.
+        /// The cause as text, in mesh version 1.
         reason: String,
-        /// When, in milliseconds since 1970.
         unix_ms: u64,
-        /// Why, from version 2 on.
+        /// The cause as a code, from version 2 on.
         #[serde(default, skip_serializing_if = "is_default")]
         cause: Option<Cause>,
     },
-    /// A line for an incident.
+    /// Adds a line to an incident.
     Note {
-        /// What it is about.
         matter: Matter,
-        /// What happened, in a mesh of version 1.
+        /// The line as text, in mesh version 1.
         text: String,
-        /// Whether the matter is closed with it.
+        /// Whether the line closes the incident.
         closes: bool,
-        /// When, in milliseconds since 1970.
         unix_ms: u64,
-        /// What happened, from version 2 on.
+        /// The line as a code, from version 2 on.
         #[serde(default, skip_serializing_if = "is_default")]
         remark: Option<Remark>,
     },
-    /// Nothing: proves that its proposer can commit.
+    /// A no-op that proves that its proposer can commit.
     Probe,
-    /// What the nodes have done already: one of them is cut off. Its certificate is the authority.
+    /// Records an isolation that the nodes already enforce. The certificate authorizes it.
     Isolate {
-        /// The testimonies of enough of its peers.
+        /// Signed accusations from an isolation quorum.
         certificate: Certificate,
-        /// When it was proposed, in milliseconds since 1970.
         unix_ms: u64,
     },
-    /// Have a node that is cut off fenced, by whoever's turn it is.
+    /// Assigns the next attempt to fence an isolated node.
     Fence {
-        /// Which node.
         node: NodeId,
-        /// Signed reports of most voters: that they have cut it off, and their clocks.
+        /// Reports from a majority of voters, which show their clocks and that they have isolated the node.
         reports: Vec<Signed<Report>>,
-        /// When it was proposed, in milliseconds since 1970.
         unix_ms: u64,
     },
-    /// What came of that.
+    /// Records the result of a fencing attempt.
     Fenced {
-        /// Which node.
         node: NodeId,
-        /// The signed report of whose turn it was.
+        /// The report of the node that made the attempt.
         report: Signed<Report>,
-        /// When it was proposed, in milliseconds since 1970.
         unix_ms: u64,
     },
-    /// The probation of a node is over.
+    /// Ends the probation of a node.
     EndProbation {
-        /// Which node.
         node: NodeId,
-        /// Signed reports of most voters, whose clocks say so and who hear it.
+        /// Reports from a majority of voters that reach the node and whose clocks are past the end.
         reports: Vec<Signed<Report>>,
-        /// When it was proposed, in milliseconds since 1970.
         unix_ms: u64,
     },
-    /// The first host key of a node's SSH server that its peers see.
+    /// Records the first SSH host key that a node's peers see.
     HostKey {
-        /// Which node.
         node: NodeId,
-        /// Its key.
         key: HostKey,
-        /// Their signed reports, which show it.
+        /// The peers' reports that show the key.
         reports: Vec<Signed<Report>>,
     },
-    /// What a node has told somebody.
+    /// Records that a node delivered a notification.
     Delivered(Signed<Delivery>),
-    /// The time of a ticket is over.
+    /// Removes an expired ticket.
     Lapse {
-        /// Its key.
         ticket: PublicKey,
-        /// Signed reports of most voters, whose clocks say so.
+        /// Reports from a majority of voters whose clocks are past the expiry.
         reports: Vec<Signed<Report>>,
     },
-    /// Write what all members read from now on: the word of each of them.
+    /// Raises the mesh version to the newest one that every member has declared it can read.
     Raise(Vec<Signed<Readiness>>),
-    /// Where a server is now, which is not where the roster has it.
+    /// Changes a server's address in the roster.
     Address {
-        /// Which node.
         node: NodeId,
-        /// Its address.
         address: IpAddr,
-        /// Signed reports of its peers, which see it there.
+        /// Reports from the peers that see it there.
         reports: Vec<Signed<Report>>,
     },
 }
@@ -147,36 +130,34 @@ pub enum Command {
 /// Why a plan may replace its parent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ground {
-    /// There was none.
+    /// The endpoint has no plan yet.
     First,
     /// The same node stays first; only successors, lease or epochs change.
     Refresh,
-    /// The parent's holder was succeeded already: a majority of the voters signed that their promise runs
-    /// to this node under a later epoch of the parent.
+    /// A takeover has happened: a majority of voters signed that they promised the lease to the new first
+    /// node, under a later epoch of the parent plan.
     Witnessed {
-        /// Those reports.
         reports: Vec<Signed<Report>>,
-        /// What led to it, for people, in a mesh of version 1.
+        /// The cause as text, in mesh version 1.
         because: String,
-        /// What led to it, from version 2 on.
+        /// The cause as a code, from version 2 on.
         #[serde(default, skip_serializing_if = "is_default")]
         cause: Option<Cause>,
     },
 }
 
-/// What applying a command came to.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Done.
     Done,
-    /// Done, and a new version of the site.
+    /// Done, and the site has this new version.
     Site(u64),
-    /// Nothing changed, and why.
+    /// Nothing changed.
     Refused(Refusal),
 }
 
 impl Command {
-    /// A line for an incident of a mesh of `version`; without a remark it only closes the matter.
+    /// An incident line for a mesh of `version`. Without a remark it only closes the incident.
     #[must_use]
     pub fn note(
         version: MeshVersion,
@@ -189,7 +170,7 @@ impl Command {
         Self::Note { matter, text, closes, unix_ms, remark }
     }
 
-    /// Its bytes for the log of a mesh of `version`; only what raises the version is newer.
+    /// Encodes the command for a mesh of `version`. Only [`Command::Raise`] may use a newer version.
     ///
     /// # Errors
     /// [`CodecError`] if it is too long, or needs a later version.

@@ -1,7 +1,7 @@
-//! Drills: an endpoint is moved and moved back while nothing is wrong, to see that it can be.
+//! Drills: a healthy endpoint is moved away and back to test failover.
 //!
-//! **Invariant.** One drill at a time in the whole mesh, and none of an endpoint that moves for another reason. One whose
-//! operator never came back to end it stands in the way for [`DRILL_MS_MAX`], by the operators' clocks.
+//! **Invariant.** At most one drill runs in the mesh, and never on an endpoint that is already moving. A
+//! drill that its operator never ended blocks others for [`DRILL_MS_MAX`], by the operators' clocks.
 
 use super::State;
 use crate::command::Outcome;
@@ -47,7 +47,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// The drill that is under way, by when it began.
+    /// The endpoint and start time of the running drill.
     fn drill_under_way(&self) -> Option<(&Name, u64)> {
         self.incidents.iter().filter(|incident| incident.closed_unix_ms.is_none()).find_map(|incident| {
             let Matter::Drill(endpoint) = &incident.matter else { return None };

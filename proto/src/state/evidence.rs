@@ -1,7 +1,7 @@
-//! Evidence: signed reports counted inside `apply`.
+//! Evidence: signed reports, counted inside `apply`.
 //!
-//! **Invariant.** One node counts once, only if it is in the roster under the key that signed and not cut off, and
-//! only with a signature that holds in this mesh.
+//! **Invariant.** A node counts once, and only if the roster has it under the signing key, it is not
+//! isolated, and its signature is valid for this mesh.
 
 use crate::id::{Name, NodeId};
 use crate::plan::Epoch;
@@ -10,7 +10,7 @@ use crate::sign::Signed;
 use crate::state::State;
 use alloc::{collections::BTreeMap, vec::Vec};
 
-/// The reports among `signed` that hold, one for each node (the latest).
+/// The latest valid report of each node in `signed`.
 #[must_use]
 pub fn verified(state: &State, signed: &[Signed<Report>]) -> BTreeMap<NodeId, Report> {
     let mut reports: BTreeMap<NodeId, Report> = BTreeMap::new();
@@ -24,7 +24,7 @@ pub fn verified(state: &State, signed: &[Signed<Report>]) -> BTreeMap<NodeId, Re
     reports
 }
 
-/// One report, if its signature holds and its signer is the node that it speaks for.
+/// The report, if its signature is valid and made by the node that it names.
 #[must_use]
 pub fn verify(state: &State, signed: &Signed<Report>) -> Option<Report> {
     let report = state.verify(signed).ok()?;
@@ -32,7 +32,7 @@ pub fn verify(state: &State, signed: &Signed<Report>) -> Option<Report> {
     (member.key == signed.claimed_signer()).then_some(report)
 }
 
-/// The voters whose promise for `endpoint` runs to `node` under a later epoch of the plan `parent`.
+/// The voters that have promised `endpoint` to `node` under a later epoch of the plan `parent`.
 #[must_use]
 pub fn promised_to<'a>(
     reports: impl IntoIterator<Item = &'a Report>,

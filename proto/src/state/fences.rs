@@ -1,8 +1,9 @@
-//! Fencing a node that is cut off, as far as the operator's warrant goes.
+//! Fences isolated nodes, within the limits of the operator's fence policy.
 //!
-//! **Invariant.** It takes the signed reports of most voters: that they have cut the node off, that the warrant has not run
-//! out by their clocks, and that the attempt before has had its time. So no minority fences anybody, hurries a retry,
-//! or uses a warrant that is over; and a budget that is spent is spent for all.
+//! **Invariant.** Each attempt needs signed reports from a majority of voters which show that they have
+//! isolated the node and that, by their clocks, the policy has not expired and the previous attempt has had
+//! its time. A minority therefore cannot fence a node, retry early or use an expired policy. All nodes share
+//! one budget.
 
 use super::State;
 use crate::command::Outcome;
@@ -18,10 +19,10 @@ use crate::text::bounded_text;
 use alloc::vec::Vec;
 
 impl State {
-    /// The attempt that these reports allow, as it would be ordered at `index`.
+    /// The attempt that these reports allow, as it would be recorded at `index`.
     ///
     /// # Errors
-    /// [`Refusal`] says what is missing.
+    /// A [`Refusal`] that names the unmet condition.
     pub fn next_fencing<'a>(
         &self,
         index: u64,
@@ -60,13 +61,14 @@ impl State {
             return Err(Reason::FenceTooEarly { node: name }.into());
         }
         let by = self.fencer(&policy.by, node, attempt).ok_or(Reason::FenceByNobody { node: name })?;
-        // The middle one: no single clock makes the next attempt wait.
+        // Use the median, so that one wrong clock cannot delay the next attempt.
         clocks.sort_unstable();
         let since_unix_ms = clocks.get((clocks.len() - 1) / 2).copied().unwrap_or_default();
         Ok(Fencing { attempt, epoch: index, by, since_unix_ms, outcome: None })
     }
 
-    /// Who makes an attempt: each of the named voters in turn, beginning where nobody chooses.
+    /// The node that makes an attempt. The named voters take turns, from a starting point that no node can
+    /// choose.
     fn fencer(&self, by: &[Name], node: NodeId, attempt: u32) -> Option<NodeId> {
         let is_named = |voter: &NodeId| {
             by.is_empty() || self.members.get(voter).is_some_and(|member| by.contains(&member.name))
@@ -101,7 +103,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// What an executor's report says of the attempt that is his, if that is news.
+    /// The result in `report`, if its author made the current attempt and no result is recorded yet.
     #[must_use]
     pub fn fencing_told<'a>(&self, node: NodeId, report: &'a Report) -> Option<&'a Fenced> {
         let fencing = self.fences.get(&node).filter(|fencing| fencing.by == report.from)?;

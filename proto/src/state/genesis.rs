@@ -1,5 +1,5 @@
-//! Genesis: how a mesh begins. Its hash is the mesh's identity, so that every node that starts from
-//! another text is in another mesh.
+//! Genesis: the initial state of a mesh. Its hash is the mesh's identity, so nodes with different genesis
+//! files belong to different meshes.
 
 use crate::codec::{self, CodecError};
 use crate::id::{ClusterId, NodeId, PublicKey};
@@ -20,18 +20,14 @@ use sha2::{Digest, Sha256};
 pub struct Genesis {
     /// Random bytes, so that two meshes with equal contents differ.
     pub nonce: [u8; 16],
-    /// Its nodes.
     pub members: Vec<Member>,
-    /// Its operators.
     pub operators: BTreeMap<PublicKey, Operator>,
-    /// Its first site.
     pub site: Site,
 }
 
-/// Why a text is no genesis.
+/// Why a genesis file is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GenesisError {
-    /// Not readable.
     #[error("unreadable: {0}")]
     Codec(#[from] CodecError),
     /// Readable, but no mesh can start from it.
@@ -40,7 +36,7 @@ pub enum GenesisError {
 }
 
 impl Genesis {
-    /// The identity of the mesh that begins here.
+    /// The identity of the mesh.
     ///
     /// # Errors
     /// [`CodecError::TooLong`].
@@ -50,7 +46,7 @@ impl Genesis {
         Ok(ClusterId(digest.into()))
     }
 
-    /// Its bytes, as they lie beside each node's configuration.
+    /// Encodes the file that is stored beside each node's configuration.
     ///
     /// # Errors
     /// [`CodecError::TooLong`].
@@ -58,23 +54,23 @@ impl Genesis {
         codec::encode(self, COMMAND_FRAME_BYTES_MAX)
     }
 
-    /// Reads and checks one.
+    /// Decodes and validates a genesis file.
     ///
     /// # Errors
-    /// [`GenesisError`], with everything that is wrong.
+    /// [`GenesisError`], with all problems.
     pub fn decode(bytes: &[u8]) -> Result<Self, GenesisError> {
         let genesis: Self = codec::decode(bytes, COMMAND_FRAME_BYTES_MAX)?;
         let complaints = genesis.check();
         if complaints.is_empty() { Ok(genesis) } else { Err(GenesisError::Unsound(complaints)) }
     }
 
-    /// Who votes at the beginning.
+    /// The initial voters.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
         self.members.iter().filter(|m| m.role.votes()).map(|m| m.id).collect()
     }
 
-    /// Everything that is wrong with it.
+    /// Returns all validation problems.
     #[must_use]
     pub fn check(&self) -> Vec<String> {
         let mut complaints: Vec<String> =
@@ -84,10 +80,10 @@ impl Genesis {
             complaints.push(format!("{voters} voters; there must be 1 to {VOTERS_MAX}"));
         }
         if self.members.len() > NODES_MAX || self.operators.len() > OPERATORS_MAX {
-            complaints.push(format!("at most {NODES_MAX} nodes and {OPERATORS_MAX} operators"));
+            complaints.push(format!("at most {NODES_MAX} nodes and {OPERATORS_MAX} operators are allowed"));
         }
         if self.members.iter().any(|m| m.addresses.len() > ADDRESSES_MAX) {
-            complaints.push(format!("at most {ADDRESSES_MAX} addresses of one node"));
+            complaints.push(format!("a node can have at most {ADDRESSES_MAX} addresses"));
         }
         let distinct = |count: usize| count == self.members.len();
         if !distinct(self.members.iter().map(|m| m.id).collect::<BTreeSet<_>>().len())
@@ -97,7 +93,7 @@ impl Genesis {
             complaints.push("two nodes share an id, a name or a key".into());
         }
         if self.operators.is_empty() {
-            complaints.push("no operator: nobody could ever change this mesh".into());
+            complaints.push("no operator is defined; a mesh needs at least one".into());
         }
         complaints
     }

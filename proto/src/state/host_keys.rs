@@ -1,9 +1,9 @@
-//! The host keys that the nodes' SSH servers should have.
+//! The expected SSH host keys of the nodes.
 //!
-//! The first one is the one that peers see (trust on first use, like `ssh` itself does); from then on it changes by an
-//! operator's word alone.
+//! The first key is the one that the peers see (trust on first use, as in `ssh`). After that only an operator
+//! can change it.
 //!
-//! **Invariant.** So many peers have signed that they saw a first key that one of them at least is honest.
+//! **Invariant.** A first key is confirmed by the signatures of enough peers to include an honest one.
 
 use super::State;
 use crate::command::Outcome;
@@ -19,7 +19,7 @@ use crate::roster::Operator;
 use crate::sign::Signed;
 
 impl State {
-    /// How many of `reports` show `key` as a node's, of those who judge here and are not that node.
+    /// Counts the other voters of the electorate whose reports show `key` for `node`.
     #[must_use]
     pub fn seen_with<'a>(
         &self,
@@ -37,7 +37,7 @@ impl State {
         reports.into_iter().filter(sees).count()
     }
 
-    /// How many have to see a first key.
+    /// How many peers must confirm a first host key or a new address.
     #[must_use]
     pub fn sights_needed(&self) -> usize {
         self.electorate().threshold(Sanction::Isolate)

@@ -1,7 +1,7 @@
-//! Incidents: the replicated, human-readable record of one event from first sign to end.
+//! Incidents: the replicated, human-readable record of each event from start to end.
 //!
 //! **Invariant.** Bounded: at most [`INCIDENTS_MAX`] are kept, each with at most [`INCIDENT_LINES_MAX`]
-//! lines; the oldest *closed* one of the matter that has most makes room first.
+//! lines. The oldest *closed* incident of the most frequent matter is evicted first.
 
 use crate::codec::{
     self,
@@ -16,53 +16,53 @@ use alloc::{collections::BTreeMap, format, string::String, sync::Arc, vec::Vec};
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// What an incident is about. Together with the incident's openness it is its identity: while one is
-/// open, a second sign of the same matter becomes a line of it.
+/// The subject of an incident. Each has at most one open incident, to which further events are added as
+/// lines.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Matter {
     /// An endpoint changed its holder.
     Move(Name),
-    /// Nobody holds an endpoint.
+    /// An endpoint has no holder.
     Vacant(Name),
-    /// A node is not reached by most of the others.
+    /// Most other nodes cannot reach a node.
     NodeLost(NodeId),
     /// A service fails on a node.
     ServiceDown(NodeId, Name),
-    /// A node calls itself unwell.
+    /// A node reports that it is unhealthy.
     NodeUnwell(NodeId),
     /// The set of voters changed.
     Voters,
-    /// Orders of one key were refused.
+    /// Operator commands signed with this key were refused.
     OrderRefused(PublicKey),
-    /// An operator changed who belongs to the mesh, or as what.
+    /// Members, operators or their roles changed.
     Roster,
     /// A node sends a SYN flood.
     OutboundFlood(NodeId),
-    /// A node is flooded with SYNs.
+    /// A node receives a SYN flood.
     InboundFlood(NodeId),
-    /// A node lost a sensor that it had, or somebody meddled with one.
+    /// A sensor of a node stopped working or was tampered with.
     SensorBlind(NodeId),
-    /// A node was cut off.
     Isolated(NodeId),
-    /// The SSH host key of a node is another one than it was.
+    /// The SSH host key of a node changed.
     HostKey(NodeId),
     /// A node may neither lead nor serve for a while.
     Demoted(NodeId),
-    /// A leader left undone what has to be committed.
+    /// A stalled leader did not commit required entries.
     Neglect(NodeId),
-    /// An operator wants to see that notices arrive.
+    /// A test notification.
     Trial,
-    /// Nobody gets to a node by SSH any more.
+    /// A node is no longer reachable by SSH.
     LockedOut(NodeId),
-    /// Most voters were lost, and the mesh went on without them.
+    /// Most voters were lost, and the mesh was recovered without them.
     Recovery,
-    /// An endpoint was moved and moved back, to see that it can be.
+    /// An endpoint was moved away and back to test failover.
     Drill(Name),
-    /// The state of a node is another one than that of most of the others.
+    /// The state of a node differs from the majority's.
     Diverged(NodeId),
     /// Two machines have the key of a node.
     Copied(NodeId),
-    /// A DNS service or a provider does not route visitors to the holder of an endpoint, or would not to another node.
+    /// A DNS service or a provider fails to route visitors to an endpoint's holder, or would fail for a
+    /// successor.
     RoutingFailed(Name),
 }
 
@@ -70,58 +70,53 @@ impl fmt::Display for Matter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Move(endpoint) => write!(f, "endpoint {endpoint} moved"),
-            Self::Vacant(endpoint) => write!(f, "nobody holds endpoint {endpoint}"),
+            Self::Vacant(endpoint) => write!(f, "endpoint {endpoint} is not served"),
             Self::NodeLost(node) => write!(f, "node {node} lost"),
             Self::ServiceDown(node, service) => write!(f, "service {service} fails on node {node}"),
-            Self::NodeUnwell(node) => write!(f, "node {node} is unwell"),
+            Self::NodeUnwell(node) => write!(f, "node {node} is unhealthy"),
             Self::Voters => f.write_str("voters changed"),
-            Self::Roster => f.write_str("roster changed"),
+            Self::Roster => f.write_str("servers or operators changed"),
             Self::OutboundFlood(node) => write!(f, "node {node} sends a SYN flood"),
-            Self::InboundFlood(node) => write!(f, "node {node} is flooded with SYNs"),
-            Self::SensorBlind(node) => write!(f, "node {node} lost a sensor"),
-            Self::Isolated(node) => write!(f, "node {node} is cut off"),
-            Self::HostKey(node) => write!(f, "node {node} has another SSH host key"),
+            Self::InboundFlood(node) => write!(f, "node {node} receives a SYN flood"),
+            Self::SensorBlind(node) => write!(f, "a flood sensor failed on node {node}"),
+            Self::Isolated(node) => write!(f, "node {node} was isolated"),
+            Self::HostKey(node) => write!(f, "the SSH host key of node {node} changed"),
             Self::Demoted(node) => write!(f, "node {node} is demoted"),
-            Self::Neglect(node) => write!(f, "node {node} led and left things undone"),
-            Self::Trial => f.write_str("a test of the notices"),
+            Self::Neglect(node) => write!(f, "leader {node} did not commit required changes"),
+            Self::Trial => f.write_str("a test notification"),
             Self::LockedOut(node) => write!(f, "node {node} cannot be reached by SSH"),
             Self::Drill(endpoint) => write!(f, "drill of endpoint {endpoint}"),
-            Self::Diverged(node) => write!(f, "node {node} has another state"),
+            Self::Diverged(node) => write!(f, "the state of node {node} differs from the majority's"),
             Self::Copied(node) => write!(f, "two servers have the key of {node}"),
             Self::RoutingFailed(endpoint) => {
                 write!(f, "visitors of endpoint {endpoint} are not routed to its server")
             }
             Self::Recovery => f.write_str("the mesh was recovered"),
-            Self::OrderRefused(key) => write!(f, "order refused (key {key:?})"),
+            Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }
     }
 }
 
-/// One event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
-    /// The log index at which it was opened; its number for people.
+    /// The log index at which it was opened. Users see it as the incident number.
     pub id: u64,
-    /// What it is about.
     pub matter: Matter,
-    /// When it was opened, in milliseconds since 1970 by the recording leader's clock.
+    /// By the clock of the leader that recorded it.
     pub opened_unix_ms: u64,
-    /// When it ended.
     pub closed_unix_ms: Option<u64>,
-    /// What happened, in order.
     pub lines: Vec<Line>,
-    /// How many lines did not fit any more.
+    /// Lines that exceeded [`INCIDENT_LINES_MAX`].
     pub lines_dropped: u32,
 }
 
 /// One line of an incident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// When, in milliseconds since 1970.
     pub unix_ms: u64,
-    /// What, in a mesh of version 1.
+    /// The line as text, in mesh version 1.
     pub text: String,
-    /// What, from version 2 on.
+    /// The line as a code, from version 2 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub remark: Option<Remark>,
 }
@@ -144,13 +139,13 @@ impl Line {
         Self { unix_ms, text: bounded_text(&text), remark }
     }
 
-    /// A line in the words of a leader of version 1.
+    /// A line given as text, as in mesh version 1.
     pub(crate) fn written(unix_ms: u64, text: &str) -> Self {
         Self { unix_ms, text: bounded_text(text), remark: None }
     }
 
-    /// Whether it says the same as another one, also as a code in place of the sentence that the first version stored. It never asks
-    /// for the present words, which are not those of every release.
+    /// Whether two lines are equal. A code equals the text that version 1 stored for it. The present wording
+    /// is never compared, because it differs between releases.
     pub(crate) fn repeats(&self, other: &Self) -> bool {
         match (&self.remark, &other.remark) {
             (Some(code), Some(other)) => code == other,
@@ -165,23 +160,22 @@ impl Line {
     }
 }
 
-/// The incidents that the state remembers, by number. Each entry of the log makes a copy of the state: copies share them.
+/// The stored incidents, by ID. Every log entry clones the state, so the clones share them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incidents(BTreeMap<u64, Arc<Incident>>);
 
 impl Incidents {
-    /// By number, the oldest first.
+    /// Oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Incident> {
         self.0.values().map(Arc::as_ref)
     }
 
-    /// One of them.
     #[must_use]
     pub fn get(&self, id: u64) -> Option<&Incident> {
         self.0.get(&id).map(Arc::as_ref)
     }
 
-    /// The open one about this matter.
+    /// The open incident about `matter`.
     #[must_use]
     pub fn open(&self, matter: &Matter) -> Option<&Incident> {
         self.iter().rev().find(|i| i.closed_unix_ms.is_none() && i.matter == *matter)
@@ -192,8 +186,8 @@ impl Incidents {
         self.0.values_mut().rev().find(open).map(Arc::make_mut)
     }
 
-    /// Writes a line into the open incident about `matter`, or opens one under the number `index`. A line that is its last
-    /// one already is not written again: a new leader says what it finds before it has learned that it was said.
+    /// Appends a line to the open incident about `matter`, or opens one with the ID `index`. Skips a repeat
+    /// of the last line, which a new leader may propose before it has applied the original.
     pub(crate) fn note(&mut self, index: u64, matter: &Matter, line: Line) {
         if let Some(incident) = self.open_mut(matter) {
             if incident.lines.last().is_none_or(|last| !last.repeats(&line)) {
@@ -213,7 +207,7 @@ impl Incidents {
         self.0.insert(index, Arc::new(incident));
     }
 
-    /// Ends the open incident about `matter`, if there is one, with a last line if there is more to say.
+    /// Closes the open incident about `matter`, if any, and appends `line` unless it is empty.
     pub(crate) fn close(&mut self, matter: &Matter, line: Line) {
         if let Some(incident) = self.open_mut(matter) {
             incident.closed_unix_ms = Some(line.unix_ms);
@@ -223,7 +217,7 @@ impl Incidents {
         }
     }
 
-    /// For readers of release 0.1.0: codes become what that release would have stored.
+    /// Replaces codes by what release 0.1.0 would have stored, for clients of that release.
     pub(crate) fn say_in_first_words(&mut self) {
         let has_codes = |incident: &Arc<Incident>| incident.lines.iter().any(|line| line.remark.is_some());
         for incident in self.0.values_mut().filter(|incident| has_codes(incident)) {
@@ -248,8 +242,8 @@ impl Incidents {
         }
     }
 
-    /// The oldest closed incident of the matter that has most of them: who makes one thing happen over and over
-    /// washes nothing else away.
+    /// The oldest closed incident of the most frequent matter, so that a recurring event cannot evict other
+    /// incidents.
     fn most_repeated(&self) -> Option<u64> {
         let mut closed: BTreeMap<&Matter, (usize, u64)> = BTreeMap::new();
         for incident in self.0.values().filter(|i| i.closed_unix_ms.is_some()) {

@@ -1,11 +1,12 @@
-//! Servers that may come by themselves: one ticket, one server, and for a while only.
+//! Tickets: each lets one server join by itself, for a limited time.
 //!
-//! A ticket carries the secret half of a key of its own. The mesh knows that key as an operator who may look, and who may
-//! admit one node, under the name and role that an admin signed. So a ticket has no way of its own into the log: it is used up
-//! by an order, which counts once like any other.
+//! A ticket contains its own secret key. The mesh treats that key as a viewer that may also admit one node,
+//! with the name and role that an admin signed. A ticket therefore needs no special log entry: it is used by
+//! an ordinary operator command, with the usual replay protection.
 //!
-//! **Invariant.** Once used, the key admits nobody any more. When most voters' clocks say that its time is over, it stands for
-//! nobody: no leader can hurry that, and a hostile one can leave it undone for as long as it leads.
+//! **Invariant.** A used key admits no further node. The key is removed once a majority of the voters' clocks
+//! are past its expiry. A leader cannot remove it earlier, but a hostile one can delay the removal for as
+//! long as it leads.
 
 use super::State;
 use crate::command::Outcome;
@@ -22,16 +23,12 @@ use crate::sign::{self, Signed};
 use alloc::{format, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-/// What a ticket is good for.
+/// The server that a ticket may admit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
-    /// What the server will be called.
     pub name: Name,
-    /// What it is there for.
     pub role: Role,
-    /// Until when, in milliseconds since 1970.
     pub until_unix_ms: u64,
-    /// Whether it came.
     pub used: bool,
 }
 
@@ -47,7 +44,7 @@ impl State {
         if self.members.values().any(|member| member.name == *name) {
             return Err(Reason::InvitedAlready { name: name.clone() }.into());
         }
-        // Not whether its time is over: the operator's clock may be ahead, and the mesh's clocks judge that.
+        // Expiry is not checked here: the operator's clock may be ahead, and the voters' clocks decide.
         if until_unix_ms.saturating_sub(unix_ms) > INVITED_MS_MAX {
             return Err(Reason::TicketTooLong.into());
         }
@@ -57,7 +54,7 @@ impl State {
             return Err(Reason::NoTicketKey.into());
         }
         self.check_votes(None, *role)?;
-        // Whoever invites again means the new ticket.
+        // A new ticket replaces an earlier one for the same name.
         let earlier = self.invitations.iter().find(|(_, one)| one.name == *name).map(|(key, _)| *key);
         if earlier.is_none() && self.operators.len() >= OPERATORS_MAX {
             return Err(Reason::TooManyTickets.into());
@@ -73,13 +70,13 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Whether this is the one thing that a ticket is good for.
+    /// Whether `act` is the one admission that the ticket `key` allows.
     pub(super) fn is_invited(&self, key: &PublicKey, act: &Act) -> bool {
         let Some(invitation) = self.invitations.get(key).filter(|invitation| !invitation.used) else {
             return false;
         };
-        // One address is all that `stead join` names. The others believe much of an address that the roster has, and drop it
-        // once its node is cut off: nobody but an admin names them several.
+        // `stead join` names one address. Peers trust roster addresses and block them once the node is
+        // isolated, so only an admin may name several.
         let fits = |member: &Member| {
             (&member.name, member.role, member.standing)
                 == (&invitation.name, invitation.role, Standing::Active)
@@ -88,8 +85,8 @@ impl State {
         matches!(act, Act::Admit(member) if fits(member))
     }
 
-    /// It came. It may look for a moment longer, for the files that it needs, also if it came at the last moment. When that was
-    /// is its own word, so it counts only as far as that moment.
+    /// Marks a ticket as used. It keeps read access for a short grace period, even past its expiry, so that
+    /// the server can fetch its files. `unix_ms` comes from that server, so the extension is capped.
     pub(super) fn has_come(&mut self, key: &PublicKey, unix_ms: u64) {
         if let Some(invitation) = self.invitations.get_mut(key) {
             invitation.used = true;
@@ -108,7 +105,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// How many voters' clocks say that a ticket's time is over.
+    /// Counts the voters whose clocks are past the ticket's expiry.
     #[must_use]
     pub fn think_ticket_over<'a>(
         &self,
@@ -122,8 +119,8 @@ impl State {
         reports.into_iter().filter(agrees).count()
     }
 
-    /// An admin is none any more: whatever he let in is not to come after he went. Nobody knows which tickets were his, and a
-    /// new one costs a word.
+    /// Revokes all unused tickets when an operator loses the admin role. The state does not record which
+    /// admin created a ticket, and a new one is easy to create.
     pub(super) fn withdraw_unused(&mut self) {
         let unused = self.invitations.iter().filter(|(_, invitation)| !invitation.used);
         let unused: Vec<PublicKey> = unused.map(|(key, _)| *key).collect();

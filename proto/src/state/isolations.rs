@@ -1,10 +1,10 @@
-//! Who is cut off, and by whose word: peers with a certificate, or an operator.
+//! Records isolations, which peers decide with a certificate or an operator with a command.
 //!
-//! An isolated node stays in the roster, so that the number of those who judge never shrinks by itself (DESIGN §11
-//! P5), until an operator removes it. It never comes back under its key.
+//! An isolated node stays in the roster until an operator removes it, so the electorate never shrinks by
+//! itself (rule P5). The node never returns with the same key.
 //!
-//! **Invariant.** An isolation is never taken back here, and none is accepted that would leave no majority of the
-//! voters, or more than the charter's judges may convict.
+//! **Invariant.** An isolation is never reverted here. None is accepted that would leave the voters without a
+//! majority, or exceed the number of nodes that the policy lets peers isolate.
 
 use super::State;
 use crate::command::Outcome;
@@ -20,44 +20,38 @@ use crate::text::bounded_text;
 use alloc::{collections::BTreeSet, string::String};
 use serde::{Deserialize, Serialize};
 
-/// One isolation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Isolation {
     /// The log index at which it was recorded; the peers may have acted earlier.
     pub index: u64,
-    /// When it was recorded, in milliseconds since 1970.
+    /// When it was recorded.
     pub unix_ms: u64,
-    /// By whose word.
     pub by: Authority,
 }
 
-/// Whose word isolated a node.
+/// The party that decided an isolation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Authority {
-    /// So many of its peers'.
+    /// An isolation quorum.
     Peers(Certificate),
-    /// An operator's.
     Operator {
-        /// Whose.
         name: Name,
-        /// Why, as he wrote it.
         reason: String,
     },
 }
 
 impl State {
-    /// Whether a node is cut off.
     #[must_use]
     pub fn is_isolated(&self, node: NodeId) -> bool {
         self.isolations.contains_key(&node)
     }
 
-    /// The nodes of the roster that are not cut off.
+    /// The members that are not isolated.
     pub fn trusted(&self) -> impl Iterator<Item = NodeId> {
         self.members.keys().copied().filter(|node| !self.is_isolated(*node))
     }
 
-    /// Who shall vote in Raft and who shall only follow.
+    /// The desired Raft voters and learners.
     #[must_use]
     pub fn wanted_members(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
         let voters = self.config.voters.clone();
@@ -65,7 +59,7 @@ impl State {
         (voters, learners)
     }
 
-    /// Who judges, and who can be judged: as the operators said last.
+    /// The nodes that may accuse and those that may be accused, by the roles that the operators assigned.
     #[must_use]
     pub fn electorate(&self) -> Electorate {
         let judges = |m: &Member| {
@@ -84,10 +78,10 @@ impl State {
         }
     }
 
-    /// What a certificate comes to, if it may be recorded now.
+    /// The verdict of a certificate, if it may be recorded now.
     ///
     /// # Errors
-    /// The [`Refusal`] that `apply` would come to.
+    /// The [`Refusal`] that `apply` would return.
     pub fn check_certificate(&self, certificate: &Certificate) -> Result<Verdict, Refusal> {
         let electorate = self.electorate();
         let isolated: BTreeSet<NodeId> = self.isolations.keys().copied().collect();
@@ -157,7 +151,7 @@ impl State {
         Ok(())
     }
 
-    /// "b testifies: its own detectors convict it; it said so from an address of its own".
+    /// The incident line for one accusation.
     pub(crate) fn testified(&self, testimony: &Testimony) -> Remark {
         Remark::Testifies { by: self.name_of(testimony.by), grounds: Listed(testimony.grounds.clone()) }
     }

@@ -1,8 +1,7 @@
-//! Who belongs to the mesh: nodes admitted, given another role and removed, by operators' orders.
+//! Operator commands that admit a node, change its role or remove it.
 //!
-//! **Invariant.** An id and a key stand for one node for ever: neither is ever given to another one, so that
-//! what a removed node signed, promised or voted cannot be taken for the word of its successor. Names are
-//! for people and free again after a removal.
+//! **Invariant.** A node's ID and key are never reused, so the signatures, promises and votes of a removed
+//! node cannot be attributed to its replacement. Its name may be reused.
 
 use super::State;
 use crate::command::Outcome;
@@ -38,7 +37,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Takes a node into the roster, if it may be there.
+    /// Validates a node and adds it to the roster.
     pub(crate) fn enlist(&mut self, member: Member) -> Result<(), Refusal> {
         self.check_newcomer(&member)?;
         self.check_votes(None, member.role)?;
@@ -90,8 +89,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Takes a node out of the roster, and refuses its key for ever. Its seats stay until the next plan: an epoch is a
-    /// place in a plan, and must not get another node.
+    /// Removes a node from the roster and bans its key. It stays in the current plans, because an epoch is a
+    /// position in a plan and must never refer to another node.
     pub(super) fn forget(&mut self, node: NodeId) -> Option<Member> {
         let member = self.members.remove(&node)?;
         self.isolations.remove(&node);
@@ -132,7 +131,7 @@ impl State {
         Ok(())
     }
 
-    /// One that shall vote has to find room among the voters, or it would wait for ever.
+    /// Refuses a voting role if the voters are full, because the node would wait for its vote forever.
     pub(super) fn check_votes(&self, node: Option<NodeId>, role: Role) -> Result<(), Reason> {
         let others = self.members.values().filter(|m| Some(m.id) != node && m.role.votes()).count();
         if role.votes() && others >= VOTERS_MAX {

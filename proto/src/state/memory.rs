@@ -1,12 +1,14 @@
-//! What nodes remember of each other, so that a restored image cannot pass for its former self (DESIGN §11 P3).
+//! The rollback check: nodes record each other's progress to detect a server restored from an image (rule
+//! P3).
 //!
-//! A server that is rolled back to a backup image has forgotten votes that it gave. At each start a node
-//! therefore asks the others for the most that they ever saw of it, and goes on only if its own store
-//! knows at least as much. Peers keep what they saw across their own restarts.
+//! A restored server has lost votes that it cast. At each start a node therefore asks its peers for the
+//! highest progress that they have seen from it, and continues only if its store is at least as recent. Peers
+//! persist these records.
 //!
-//! A restored server rejoins by itself ([`Recalled::Outdated`]). It has forgotten votes that it gave and log entries that it
-//! acknowledged. Each of them involved a majority, so it first waits for so many other voters that one of them was part of it. From
-//! then on it votes only in terms later than theirs, and only for candidates whose log is as long as the longest of theirs.
+//! A restored server rejoins automatically ([`Recalled::Outdated`]). Each vote and each acknowledged log
+//! entry that it lost involved a majority, so it first waits for enough other voters to intersect every such
+//! majority. It then votes only in terms later than theirs, and only for candidates whose log is as long as
+//! the longest of theirs.
 
 use crate::id::NodeId;
 use crate::limits::{COPY_PATIENCE, PATIENCE, TRAIL_MAX};
@@ -16,21 +18,20 @@ use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 
-/// The most that was ever seen of one node.
+/// The highest progress ever seen from one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Memory {
-    /// Its incarnation.
     pub incarnation: u64,
     /// The term of its durable vote.
     pub term: u64,
     /// Its last durable log entry, (term, index).
     pub durable: (u64, u64),
-    /// The last log entry after which its state was that of whoever remembers: so far they have gone together.
+    /// The last log index at which its state was seen to equal the observer's.
     pub shared: u64,
 }
 
 impl Memory {
-    /// What a report shows to a node that went this way.
+    /// The progress in a report, for an observer whose recent states are `trail`.
     #[must_use]
     pub fn of(report: &Report, trail: &Trail) -> Self {
         let state = (report.log.applied, report.log.digest);
@@ -42,7 +43,7 @@ impl Memory {
         }
     }
 
-    /// The larger of both in each part.
+    /// The maximum of each field.
     #[must_use]
     pub fn join(self, other: Self) -> Self {
         Self {
@@ -53,9 +54,9 @@ impl Memory {
         }
     }
 
-    /// Whether a store that knows only `self` has lost something that `seen` proves it once knew.
+    /// Whether a store at `self` has lost data that `seen` proves it once had.
     ///
-    /// A later term may legitimately have cut the log back, so the log counts only within the same term.
+    /// A later term may legitimately truncate the log, so logs are compared only within one term.
     #[must_use]
     pub fn is_behind(&self, seen: &Self) -> bool {
         self.incarnation < seen.incarnation
@@ -64,18 +65,17 @@ impl Memory {
     }
 }
 
-/// The states that a node was in last, each by its entry and its digest: whoever reports late went the same way.
+/// A node's recent states, as (log index, digest), for comparison with reports of peers that lag.
 #[derive(Debug, Default)]
 pub struct Trail(VecDeque<(u64, [u8; 32])>);
 
 impl Trail {
-    /// Where a node begins that is in this state.
     #[must_use]
     pub fn from(state: &State) -> Self {
         Self([(state.applied, state.digest)].into())
     }
 
-    /// It has come further.
+    /// Appends a state.
     pub fn follow(&mut self, state: &State) {
         self.0.push_back((state.applied, state.digest));
         if self.0.len() > TRAIL_MAX {
@@ -84,73 +84,75 @@ impl Trail {
     }
 }
 
-/// The question before a node takes part, until enough of the others have answered it.
+/// The rollback check, which runs until enough peers have answered for the node to join.
 ///
-/// Who answers has no connection with another machine of the same key, since it keeps the one that was there first. So a machine
-/// that may be a copy waits until the original can have no majority any more, and was silent for [`COPY_PATIENCE`]: by then it
-/// has withdrawn itself ([`crate::limits::LONE_AFTER`]). Then the copy says that it has started, and waits until the same ones
-/// remember that: whatever comes after, the original finds itself outdated.
+/// A peer keeps only the first connection for each key, so a peer that answers has no connection to another
+/// machine with this key. A possible copy waits until enough peers have answered for [`COPY_PATIENCE`] to
+/// deny the original a majority. By then the original has withdrawn ([`crate::limits::LONE_AFTER`]). The copy
+/// then announces its start and waits until those peers have recorded it. From then on the original finds
+/// itself outdated.
 #[derive(Debug)]
 pub struct Recall {
     own: Memory,
     seen: Memory,
     answered: BTreeMap<NodeId, Contact>,
-    /// The number of this start.
+    /// The incarnation of this start.
     start: u64,
     may_be_copy: bool,
     is_announced: bool,
 }
 
-/// Answers without a gap.
+/// An uninterrupted series of answers from one peer.
 #[derive(Clone, Copy, Debug)]
 struct Contact {
     since: Instant,
     last: Instant,
-    /// Whether this start is remembered there.
+    /// Whether the peer has recorded this start.
     knows: bool,
 }
 
-/// What came of a recall.
+/// The result of a rollback check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recalled {
     /// Not enough answers yet.
     Waiting,
-    /// The store knows all that a majority ever saw of this node.
+    /// The store is as recent as everything that a majority has seen from this node.
     Complete,
-    /// The original is gone: say that this machine has started, and ask on.
+    /// The original is gone: announce this start and keep asking.
     Announce,
-    /// The store is older than what the others saw: this is a restored image. Enough of them are connected to rejoin.
+    /// The store is older than what peers saw, so it is a restored image. Enough peers are connected to
+    /// rejoin.
     Outdated {
-        /// The most that was seen.
+        /// The highest progress that peers saw.
         seen: Memory,
     },
 }
 
 impl Recall {
-    /// Begins with what the own store knows: at the start number `start`, its incarnation *before* it was raised to that.
+    /// `own` describes the local store, with its incarnation *before* it was raised to `start`.
     #[must_use]
     pub const fn new(own: Memory, start: u64, may_be_copy: bool) -> Self {
         let seen = Memory { incarnation: 0, term: 0, durable: (0, 0), shared: 0 };
         Self { own, seen, answered: BTreeMap::new(), start, may_be_copy, is_announced: false }
     }
 
-    /// The others were told of this start, and how far its store is: from now on they remember that.
+    /// Records that this start and the progress `told` were announced. Peers include them in their answers
+    /// from now on.
     pub fn announced(&mut self, told: Memory) {
         (self.own, self.is_announced) = (self.own.join(told), true);
     }
 
-    /// Another machine with this node's key is there, or was.
+    /// Records that another machine has or had this node's key.
     pub const fn suspect(&mut self) {
         self.may_be_copy = true;
     }
 
-    /// Whether this machine may be a copy of the one that the node is.
     #[must_use]
     pub const fn may_be_copy(&self) -> bool {
         self.may_be_copy
     }
 
-    /// Counts one voter's answer: what it saw, if it ever saw anything.
+    /// Records one voter's answer. `memory` is `None` if the voter has never seen this node.
     pub fn answer(&mut self, now: Instant, from: NodeId, memory: Option<Memory>) {
         let contact = self.answered.entry(from).or_insert(Contact { since: now, last: now, knows: false });
         if now.since(contact.last) >= PATIENCE {
@@ -167,7 +169,7 @@ impl Recall {
         self.own.is_behind(&self.seen)
     }
 
-    /// Who has not answered yet; of a copy, or an old image, nobody has answered for good.
+    /// The voters to ask: those that have not answered, or all others if this may be a copy or an old image.
     pub fn missing<'a>(
         &'a self,
         me: NodeId,
@@ -176,13 +178,13 @@ impl Recall {
         voters.iter().copied().filter(move |v| *v != me && (self.asks_on() || !self.answered.contains_key(v)))
     }
 
-    /// Whether those who have answered are asked again.
+    /// Whether voters that have answered are asked again.
     #[must_use]
     pub fn asks_on(&self) -> bool {
         self.may_be_copy || self.is_outdated()
     }
 
-    /// Where the question stands, given who votes.
+    /// The result so far.
     #[must_use]
     pub fn judge(&self, now: Instant, me: NodeId, voters: &BTreeSet<NodeId>) -> Recalled {
         let others = || voters.iter().filter(|voter| **voter != me);
@@ -214,21 +216,20 @@ impl Recall {
     }
 }
 
-/// How many other voters it takes for one of them to be in each majority that this node was ever part of.
+/// How many other voters are needed to intersect every majority that included this node.
 #[must_use]
 pub fn one_of_each_majority(me: NodeId, voters: &BTreeSet<NodeId>) -> usize {
     let half = voters.len() / 2;
     if voters.contains(&me) { voters.len() - half } else { half + 1 }
 }
 
-/// What this node saw of each other.
+/// The highest progress that this node has seen from each peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Memories(BTreeMap<NodeId, Memory>);
 
 impl Memories {
-    /// Takes in a report, as a node that went this way; says whether it showed what is worth writing down at once: a new
-    /// incarnation or term, since a vote that an image has forgotten is one in a term that it has forgotten; or that both went
-    /// on together, which makes an older recovery void.
+    /// Records a report. Returns whether the change must be persisted at once: a new incarnation or term (an
+    /// image that lost a vote also lost its term), or a new shared state, which voids an older recovery.
     pub fn saw(&mut self, report: &Report, trail: &Trail) -> bool {
         let entry = self.0.entry(report.from).or_default();
         let before = *entry;
@@ -236,7 +237,6 @@ impl Memories {
         (before.incarnation, before.term, before.shared) != (entry.incarnation, entry.term, entry.shared)
     }
 
-    /// The most that was seen of a node.
     #[must_use]
     pub fn of(&self, node: NodeId) -> Option<Memory> {
         self.0.get(&node).copied()
@@ -298,7 +298,8 @@ mod tests {
         assert_eq!(recall.judge(NOW, NodeId(1), &five), Recalled::Complete);
     }
 
-    /// After how many ms a copy among `of` voters takes part, if so many others answer it every 200 ms, but for a gap.
+    /// Milliseconds until a copy among `of` voters joins, if `answering` peers answer every 200 ms except
+    /// during `gap`.
     fn waits(of: u64, answering: u64, gap: core::ops::Range<u64>) -> Option<u64> {
         let voters: BTreeSet<_> = (1..=of).map(NodeId).collect();
         let (mut recall, mut seen) = (Recall::new(OWN, 6, true), OWN);
@@ -323,6 +324,6 @@ mod tests {
             assert_eq!(waits(of, enough, 0..0), Some(10_200), "{of} voters");
             assert_eq!(waits(of, enough, 5_000..8_000), Some(18_200), "{of} voters");
         }
-        assert_eq!(waits(1, 0, 0..0), Some(0), "there is nobody to ask");
+        assert_eq!(waits(1, 0, 0..0), Some(0), "a single voter has no peers to ask");
     }
 }

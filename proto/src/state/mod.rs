@@ -59,49 +59,45 @@ use serde::{Deserialize, Serialize};
 /// Everything that the mesh agrees on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// Which mesh.
     pub cluster: ClusterId,
-    /// The last entry that went in.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// A running hash over all of them.
+    /// A running hash over all applied entries.
     pub digest: [u8; 32],
-    /// The nodes.
     pub members: BTreeMap<NodeId, Member>,
-    /// The entry with the operators' last word on who belongs to the mesh, and as what.
+    /// The index of the last change of members or their roles.
     pub roster_index: u64,
-    /// Those of the nodes that are cut off: nobody counts on them, serves them or believes them.
+    /// The isolated members, which no node counts, answers or trusts.
     pub isolations: BTreeMap<NodeId, Isolation>,
-    /// How far each of those is fenced.
+    /// The fencing progress of isolated members.
     pub fences: BTreeMap<NodeId, Fencing>,
-    /// How many nodes were fenced under the warrant of this site.
+    /// How many nodes were fenced under the current fence policy.
     pub fences_spent: u8,
-    /// The highest node id that ever was; new ones are above it.
+    /// The highest node ID ever used. New IDs must be higher.
     pub node_id_max: NodeId,
-    /// The keys of nodes that were removed, the latest last: none of them is ever admitted again.
+    /// The keys of removed nodes, newest last. They are never admitted again.
     pub former_keys: Vec<PublicKey>,
-    /// The operators.
     pub operators: BTreeMap<PublicKey, Operator>,
-    /// Those of them that are tickets, and what each is good for.
+    /// The operator keys that are tickets.
     pub invitations: BTreeMap<PublicKey, Invitation>,
-    /// Who votes now.
+    /// The current voters.
     pub config: Config,
-    /// The newest site.
+    /// The current site.
     pub site: Site,
     /// Its version: 1 in genesis, +1 with each change.
     pub site_version: u64,
-    /// The latest versions, the oldest first, the newest among them.
+    /// Recent versions, oldest first, including the current one.
     pub site_history: Vec<Arc<SiteVersion>>,
     /// The SSH host keys of the nodes, as their peers first saw them or an operator accepted them.
     pub host_keys: BTreeMap<NodeId, HostKey>,
     /// The plan of each endpoint that has one.
     pub plans: BTreeMap<Name, Plan>,
-    /// What happened.
     pub incidents: Incidents,
-    /// What was told of them, by recipient and incident.
+    /// Delivered notifications, by recipient and incident.
     pub told: Marks,
-    /// The latest times that this mesh went on without its majority.
+    /// The most recent recoveries from a lost majority.
     pub recoveries: Vec<Recovered>,
-    /// The mesh version: what every member can read, and what is written therefore.
+    /// The mesh version: the format that every member can read, and that is therefore written.
     #[serde(default, skip_serializing_if = "is_default")]
     pub version: MeshVersion,
 }
@@ -109,15 +105,13 @@ pub struct State {
 /// One version of the site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteVersion {
-    /// Its number.
     pub version: u64,
-    /// Who signed it.
+    /// The operator who signed it.
     pub by: String,
-    /// When, by his clock, in milliseconds since 1970.
+    /// By that operator's clock.
     pub unix_ms: u64,
-    /// The file as he wrote it.
+    /// The original text of the site file.
     pub text: String,
-    /// What it says.
     pub site: Site,
 }
 
@@ -158,7 +152,7 @@ impl State {
         }
     }
 
-    /// The nodes that may hold an endpoint at all.
+    /// The nodes that are eligible to hold an endpoint.
     #[must_use]
     pub fn candidates(&self) -> BTreeSet<NodeId> {
         self.members
@@ -168,13 +162,12 @@ impl State {
             .collect()
     }
 
-    /// A node's name, or its number if the roster does not know it.
+    /// A node's name, or its ID if it is not in the roster.
     #[must_use]
     pub fn name_of(&self, node: NodeId) -> String {
         self.members.get(&node).map_or_else(|| alloc::format!("{node}"), |m| m.name.as_str().into())
     }
 
-    /// The node of that name.
     #[must_use]
     pub fn member_named(&self, name: &str) -> Option<&Member> {
         self.members.values().find(|m| m.name.as_str() == name)

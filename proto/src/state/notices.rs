@@ -1,4 +1,4 @@
-//! What was told to whom.
+//! Tracks which incidents each recipient has been notified of, and provides incident titles.
 
 use super::State;
 use crate::command::Outcome;
@@ -11,11 +11,11 @@ use crate::roster::Operator;
 use crate::sign::Signed;
 use alloc::{format, string::String, vec::Vec};
 
-/// What a node delivered this shortly before it was cut off is told again, in milliseconds by the record.
+/// When a node is isolated, its deliveries are repeated for incidents that are open or closed this recently.
 const DOUBTFUL_MS: u64 = 3_600_000;
 
 impl State {
-    /// What there is to tell a recipient, the oldest first.
+    /// The pending notifications of a recipient, oldest first.
     #[must_use]
     pub fn untold(&self, to: &Name) -> Vec<Untold<'_>> {
         let marks = self.told.get(to);
@@ -30,7 +30,7 @@ impl State {
         .collect()
     }
 
-    /// The words for a matter, with names instead of numbers.
+    /// The title of an incident, with node names in place of IDs.
     #[must_use]
     pub fn title_of(&self, matter: &Matter) -> String {
         let name = |node: &NodeId| self.name_of(*node);
@@ -46,18 +46,18 @@ impl State {
             Matter::NodeLost(node) => format!("node {} lost", name(node)),
             Matter::ServiceDown(node, service) => format!("service {service} fails on {}", name(node)),
             Matter::OutboundFlood(node) => format!("{} sends a SYN flood", name(node)),
-            Matter::InboundFlood(node) => format!("{} is flooded with SYNs", name(node)),
-            Matter::SensorBlind(node) => format!("{} lost a sensor", name(node)),
-            Matter::NodeUnwell(node) => format!("node {} is unwell", name(node)),
-            Matter::Isolated(node) => format!("{} was cut off", name(node)),
-            Matter::HostKey(node) => format!("{} has another SSH host key", name(node)),
-            Matter::LockedOut(node) => format!("nobody gets into {} by SSH", name(node)),
-            Matter::Demoted(node) => format!("{} may neither lead nor serve", name(node)),
-            Matter::Neglect(node) => format!("{} led and left things undone", name(node)),
-            Matter::Diverged(node) => format!("{} has another state than the others", name(node)),
+            Matter::InboundFlood(node) => format!("{} receives a SYN flood", name(node)),
+            Matter::SensorBlind(node) => format!("a flood sensor failed on {}", name(node)),
+            Matter::NodeUnwell(node) => format!("node {} is unhealthy", name(node)),
+            Matter::Isolated(node) => format!("{} was isolated", name(node)),
+            Matter::HostKey(node) => format!("the SSH host key of {} changed", name(node)),
+            Matter::LockedOut(node) => format!("{} cannot be reached by SSH", name(node)),
+            Matter::Demoted(node) => format!("{} is demoted and may neither lead nor serve", name(node)),
+            Matter::Neglect(node) => format!("leader {} did not commit required changes", name(node)),
+            Matter::Diverged(node) => format!("the state of {} differs from the majority's", name(node)),
             Matter::Copied(node) => format!("another server has the key of {}", name(node)),
             Matter::OrderRefused(key) => match self.operators.get(key) {
-                Some(operator) => format!("order of {} refused", operator.name),
+                Some(operator) => format!("command of operator {} refused", operator.name),
                 None => format!("{matter}"),
             },
         }
@@ -83,7 +83,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// The recipients are those of the site; a new one is not told what was over before it was named.
+    /// Syncs the recipients with the site. A new recipient is not notified of incidents that are already
+    /// closed.
     pub(super) fn follow_recipients(&mut self) {
         let recipients = &self.site.notify;
         self.told.retain(|name, _| recipients.contains_key(name));
@@ -97,7 +98,7 @@ impl State {
         }
     }
 
-    /// What `node` said to have delivered lately counts no more.
+    /// Discards the recent deliveries that `node` claimed, so that they are sent again.
     pub(super) fn doubt_deliveries(&mut self, node: NodeId, unix_ms: u64) {
         let incidents = &self.incidents;
         let recent = |id: &u64| {
@@ -110,7 +111,7 @@ impl State {
         }
     }
 
-    /// An operator wants to see that notices arrive.
+    /// Creates the incident for a test notification.
     pub(super) fn try_notices(
         &mut self,
         index: u64,

@@ -1,8 +1,8 @@
-//! Notifications: whom the mesh tells of its incidents, how, and what it has told.
+//! Notifications of incidents, and the record of their delivery.
 //!
-//! **Invariant.** At least once: an incident counts as told only by the signature of the node that delivered the notice,
-//! in the log; until then whoever leads tries. What a node delivered that was cut off soon afterwards is told again, since it
-//! may have delivered nothing.
+//! **Invariant.** Delivery is at least once. A notification counts as delivered only when the log has the
+//! sender's signed [`Delivery`]; until then the leader retries. If the sender is isolated soon afterwards,
+//! the notification is sent again, because its claim may be false.
 
 use crate::id::{Name, NodeId};
 use crate::incident::{Incident, Matter};
@@ -15,52 +15,46 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// What of an incident there is to tell.
+/// Whether a notification is about the start or the end of an incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Phase {
-    /// That it has begun.
     Begun,
-    /// That it is over.
     Over,
 }
 
-/// That something of an incident was told.
+/// Records that a recipient was notified of an incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
-    /// How much of it.
     pub phase: Phase,
-    /// Who delivered it; nobody if it was over before the recipient was named.
+    /// The sender. `None` if the incident was closed before the recipient was added.
     pub by: Option<NodeId>,
 }
 
-/// What there is to tell of an incident.
+/// A pending notification of one incident.
 #[derive(Clone, Copy, Debug)]
 pub struct Untold<'i> {
-    /// Which.
     pub incident: &'i Incident,
-    /// How much of it.
     pub phase: Phase,
-    /// Whether it was told that it has begun.
+    /// Whether the recipient was already notified of its start.
     pub begun: bool,
 }
 
 impl Untold<'_> {
-    /// What a delivery of it is known by.
+    /// Identifies this notification in a [`Delivery`].
     #[must_use]
     pub const fn key(&self) -> (u64, Phase) {
         (self.incident.id, self.phase)
     }
 }
 
-/// What was told to each recipient, by incident.
+/// Delivered notifications, by recipient and incident ID.
 pub type Marks = BTreeMap<Name, BTreeMap<u64, Mark>>;
 
-/// A node says that it delivered something.
+/// A node's statement that it delivered notifications.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// To whom.
     pub to: Name,
-    /// Of which incidents, and how much.
+    /// Incident IDs and their phases.
     pub told: Vec<(u64, Phase)>,
 }
 
@@ -69,12 +63,12 @@ impl Statement for Delivery {
     const BYTES_MAX: usize = 16 * INCIDENTS_MAX;
 }
 
-/// Why a notice was not delivered.
+/// Why a notification was not delivered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Undelivered {
-    /// A sentence that says nothing secret.
+    /// The error text. It contains no secrets.
     pub why: String,
-    /// For how long the other side wants to be left alone, if it said so.
+    /// The retry delay that the recipient asked for, or zero.
     pub wait: Span,
 }
 
@@ -84,43 +78,38 @@ impl From<String> for Undelivered {
     }
 }
 
-/// Something to deliver.
+/// A notification to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// To whom.
     pub to: Name,
-    /// How.
     pub means: Means,
-    /// The same for the same content: whoever gets it twice can see that.
+    /// A deduplication key: equal for equal content.
     pub key: String,
     /// One line.
     pub title: String,
-    /// The rest.
     pub text: String,
-    /// Whether it should wake somebody up.
+    /// Whether it should wake the operator.
     pub urgent: bool,
 }
 
-/// How it stands with a recipient, as the node that leads says.
+/// The delivery status of a recipient, as the leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecipientSeen {
-    /// Who.
     pub to: Name,
-    /// Incidents of which something is still to be told.
+    /// The number of incidents with a pending notification.
     pub waiting: u32,
-    /// Why the last attempt failed, and for how long, in milliseconds, they have.
+    /// The last error, and for how many milliseconds delivery has been failing.
     pub failing: Option<(String, u64)>,
 }
 
 impl Matter {
-    /// Whether anybody should be told of it: what the mesh does about its own voters all the time is in the record, and who
-    /// has a drill made hears of it from the command.
+    /// Whether recipients are notified. Voter changes are routine, and `stead drill` shows its own result.
     #[must_use]
     pub const fn is_told(&self) -> bool {
         !matches!(self, Self::Voters | Self::Drill(_))
     }
 
-    /// Whether it should wake somebody up.
+    /// Whether the notification should wake the operator.
     #[must_use]
     pub const fn is_urgent(&self) -> bool {
         match self {

@@ -1,7 +1,7 @@
-//! Who may command the mesh: people taken in, given another role and dismissed, by orders of admins.
+//! Admin commands that add an operator, change an operator's role or revoke access.
 //!
-//! **Invariant.** There is always an admin. Whoever is taken in begins with the serial number of the order that did it, so
-//! that no order counts which was signed with that key before, in an earlier time of the same person.
+//! **Invariant.** There is always an admin. A new operator starts at the serial number of the command that
+//! added the key, so commands that were signed with that key earlier cannot be replayed.
 
 use super::State;
 use crate::command::Outcome;

@@ -1,7 +1,7 @@
-//! Orders: what an operator signs.
+//! Orders: signed operator commands.
 //!
-//! **Invariant.** An order counts once: its serial number has to be above every earlier one of the same
-//! key, and the signature covers mesh, serial number, base version and act together.
+//! **Invariant.** An order cannot be replayed: its serial number must exceed all earlier ones of the same
+//! key, and the signature covers mesh, serial number, base version and action together.
 
 use crate::id::{Name, NodeId, PublicKey};
 use crate::limits::COMMAND_FRAME_BYTES_MAX;
@@ -16,20 +16,18 @@ use serde::{Deserialize, Serialize};
 /// One command of one operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// Above the serial number of every earlier order of this key; microseconds since 1970 by custom.
+    /// Higher than in every earlier order of this key. By convention, microseconds since 1970.
     pub serial: u64,
-    /// What to do.
     pub act: Act,
 }
 
-/// What an operator can have done.
+/// The action of an operator command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Act {
     /// Replace the site.
     Apply {
         /// The version that it replaces; refused if that is no longer the newest.
         base: u64,
-        /// The new one.
         site: Box<Site>,
         /// The file as the operator wrote it, for `site show`.
         text: String,
@@ -38,104 +36,68 @@ pub enum Act {
     Rollback {
         /// The version that it replaces.
         base: u64,
-        /// The version to take up again.
+        /// The version to restore.
         to: u64,
     },
     /// Move an endpoint to a node.
-    Move {
-        /// Which endpoint.
-        endpoint: Name,
-        /// Where to.
-        to: NodeId,
-    },
-    /// Let a node hold nothing, or something again.
-    Drain {
-        /// Which node.
-        node: NodeId,
-        /// `true` to drain, `false` to undrain.
-        drained: bool,
-    },
-    /// Take a node into the roster; it begins as a learner and is promoted as the charter says.
+    Move { endpoint: Name, to: NodeId },
+    /// Drain or undrain a node.
+    Drain { node: NodeId, drained: bool },
+    /// Add a node to the roster. It starts as a learner and is promoted according to the policy.
     Admit(Box<Member>),
-    /// Take a node that was cut off into the roster again: under its name, with a new id and a new key, as a learner on
-    /// probation.
+    /// Add an isolated node again: with the same name, a new ID and a new key, as a learner on probation.
     Readmit {
-        /// What was cut off, and goes.
+        /// The isolated node, which is removed.
         old: NodeId,
-        /// What comes.
+        /// Its replacement.
         member: Box<Member>,
     },
-    /// Give a node another role; who votes follows when it is safe.
-    SetRole {
-        /// Which node.
-        node: NodeId,
-        /// What it shall be.
-        role: Role,
-    },
-    /// Take a node that has no vote any more out of the roster.
+    /// Change a node's role. The set of voters follows when that is safe.
+    SetRole { node: NodeId, role: Role },
+    /// Remove a node that no longer votes from the roster.
     Remove(NodeId),
-    /// Cut a node off, at once and for good.
+    /// Isolate a node, immediately and permanently.
     Isolate {
-        /// Which node.
         node: NodeId,
-        /// Why, for whoever reads the incident.
+        /// Shown in the incident.
         reason: String,
     },
-    /// From now on a node's SSH server has this host key.
-    AcceptHostKey {
-        /// Which node.
-        node: NodeId,
-        /// Its key.
-        key: HostKey,
-    },
-    /// Tell every recipient something, to see that it arrives.
+    /// Set the expected SSH host key of a node.
+    AcceptHostKey { node: NodeId, key: HostKey },
+    /// Send a test notification to every recipient.
     TryNotices,
-    /// Take a person in as an operator, or give one another name or role.
-    SetOperator {
-        /// By whose key he is known.
-        key: PublicKey,
-        /// What people call him.
-        name: Name,
-        /// What he may do from now on.
-        role: OperatorRole,
-    },
-    /// From now on this key orders nothing and is told nothing.
+    /// Add an operator, or change an operator's name or role.
+    SetOperator { key: PublicKey, name: Name, role: OperatorRole },
+    /// Revoke all access of this key.
     DismissOperator(PublicKey),
-    /// Let a server come by itself, once: whoever has the secret half of this key.
+    /// Allow one server that has the ticket's secret key to join.
     Invite {
-        /// The ticket's key.
         ticket: PublicKey,
-        /// What the server will be called.
+        /// The name of the new server.
         name: Name,
-        /// What it is there for.
         role: Role,
-        /// Until when, in milliseconds since 1970, by the clocks of most voters.
+        /// The expiry, by the clocks of a majority of voters.
         until_unix_ms: u64,
     },
-    /// Go on without most of the voters, which are lost for good.
+    /// Continue after most voters are permanently lost.
     Recover(Box<Recovery>),
-    /// See whether an endpoint can be moved, and back.
-    Drill {
-        /// Which endpoint.
-        endpoint: Name,
-        /// How far it is.
-        step: Drill,
-    },
+    /// Test failover: move an endpoint away and back.
+    Drill { endpoint: Name, step: Drill },
 }
 
 /// The steps of a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Drill {
-    /// Move it to this node, if nothing else is under way.
+    /// Move the endpoint to this node, unless another drill or move is in progress.
     There(NodeId),
-    /// Move it back to this one.
+    /// Move it back to this node.
     Back(NodeId),
-    /// It is over, and this came of it.
+    /// End the drill with this result.
     Over(String),
 }
 
 impl Act {
-    /// The least role that may order this.
+    /// The lowest role that may perform this action.
     #[must_use]
     pub const fn role_min(&self) -> OperatorRole {
         match self {
@@ -158,7 +120,6 @@ impl Act {
         }
     }
 
-    /// The word for it.
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
@@ -188,14 +149,14 @@ impl Statement for Order {
     const BYTES_MAX: usize = COMMAND_FRAME_BYTES_MAX - 1_024;
 }
 
-/// What an admin signs.
+/// A recovery, as an admin signs it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
-    /// Who goes on, as the only voter at first.
+    /// The recovery node, which continues as the only voter at first.
     pub heir: NodeId,
-    /// Who is given up for good.
+    /// The nodes that are permanently removed.
     pub lost: BTreeSet<NodeId>,
-    /// The last entry of the heir's log, (term, index): the order stands behind it.
+    /// The last entry of the recovery node's log, (term, index). The order is appended after it.
     pub last: (u64, u64),
     /// The digest of the state after that entry.
     pub digest: [u8; 32],

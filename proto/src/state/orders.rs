@@ -1,4 +1,4 @@
-//! Operators' orders, verified and carried out.
+//! Verifies and applies operator commands.
 
 use super::{Invitation, SiteVersion, State};
 use crate::command::Outcome;
@@ -22,18 +22,18 @@ use alloc::{
 };
 
 impl State {
-    /// Says whether an order would be carried out now, without doing it.
+    /// Checks whether an order would be accepted now, without applying it.
     ///
     /// # Errors
-    /// The [`Refusal`] that `apply` would come to.
+    /// The [`Refusal`] that `apply` would return.
     pub fn check_order(&self, signed: &Signed<Order>) -> Result<(), Refusal> {
         self.check_order_at(self.applied.saturating_add(1), signed)
     }
 
-    /// The same for an entry at `index`.
+    /// Like [`Self::check_order`], for an entry at `index`.
     ///
     /// # Errors
-    /// The [`Refusal`] that `apply` would come to.
+    /// The [`Refusal`] that `apply` would return.
     pub fn check_order_at(&self, index: u64, signed: &Signed<Order>) -> Result<(), Refusal> {
         let checked = self.clone().carry_out_order(index, signed);
         checked.map(drop).map_err(|refusal| refusal.for_version(self.version))
@@ -91,7 +91,7 @@ impl State {
         Ok(outcome)
     }
 
-    /// Whose order it is, and what it says, if he may give it and it was not overtaken.
+    /// Checks the signature, role and serial number, and returns the operator and the order.
     pub(super) fn authorised(&self, signed: &Signed<Order>) -> Result<(Operator, Order), Refusal> {
         let operator = self.operators.get(&signed.claimed_signer()).ok_or(Refusal::UnknownOperator)?;
         let order = self.verify(signed).map_err(|_| Refusal::Signature)?;
@@ -137,7 +137,7 @@ impl State {
         Ok(Outcome::Site(version))
     }
 
-    /// A mesh of version 1 stores all that is wrong, word for word; later ones name some of the keys.
+    /// Mesh version 1 stores the full text of each problem. Later versions store only the first few keys.
     fn refuse_site(&self, complaints: Vec<Complaint>) -> Refusal {
         if !has_codes(self.version) {
             return Refusal::Site(first_complaints(complaints));
@@ -148,7 +148,7 @@ impl State {
         Reason::SiteUnsound { keys: Listed(keys) }.into()
     }
 
-    /// A plan speaks of one address moved in one way; for another one it means nothing.
+    /// A plan is valid only for the address and driver that it was made for.
     fn drop_plans_that_do_not_fit(&mut self, next: &Site) {
         let now = &self.site;
         self.plans.retain(|name, _| match (now.endpoints.get(name), next.endpoints.get(name)) {
@@ -175,12 +175,12 @@ impl State {
         self.reseat(index, endpoint, to)?;
         let ordered = Remark::Ordered { by: by.name.clone(), to: self.name_of(to) };
         self.note(index, &Matter::Move(endpoint.clone()), unix_ms, ordered.clone());
-        // Whoever says where it belongs ends a drill that nobody came back to.
+        // An explicit move ends an interrupted drill.
         self.close(&Matter::Drill(endpoint.clone()), unix_ms, ordered);
         Ok(Outcome::Done)
     }
 
-    /// Makes a node the first of an endpoint's plan, which is what moves it.
+    /// Moves an endpoint by making `to` the first node of its plan.
     pub(super) fn reseat(&mut self, index: u64, endpoint: &Name, to: NodeId) -> Result<(), Refusal> {
         if !self.members.contains_key(&to) {
             return Err(Reason::NoSuchNode { node: to }.into());
@@ -232,7 +232,7 @@ impl State {
     }
 }
 
-/// As many as an outcome can hold; each may list everything that is defined.
+/// Truncates the problems to what fits in an outcome. A single one may list everything that the site defines.
 fn first_complaints(complaints: Vec<Complaint>) -> Vec<String> {
     let more = complaints.len().saturating_sub(COMPLAINTS_MAX);
     let text = |c: Complaint| bounded_text(&format!("{}: {}", c.key, c.text));

@@ -1,4 +1,4 @@
-//! Plans: who may hold an endpoint, changed only for a reason that every node can verify.
+//! Applies plan changes. Each needs a justification that every node can verify.
 
 use super::State;
 use crate::command::{Ground, Outcome};
@@ -47,7 +47,8 @@ impl State {
 
     fn check_seats(&self, seats: &[Seat]) -> Result<(), Reason> {
         let nodes: BTreeSet<_> = seats.iter().map(|s| s.node).collect();
-        // All of them: a hostile leader that holds an endpoint would leave itself no successors.
+        // Require all candidates. Otherwise a hostile leader that holds an endpoint could drop its
+        // successors.
         if seats.is_empty() || nodes.len() != seats.len() || nodes != self.candidates() {
             return Err(Reason::PlanSeats);
         }
@@ -57,7 +58,7 @@ impl State {
         Ok(())
     }
 
-    /// Whether the ground holds; if it tells of a change of holder, the line for the incident.
+    /// Verifies the justification. Returns the incident line if the holder changed.
     fn check_ground(
         &self,
         endpoint: &Name,

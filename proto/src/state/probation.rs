@@ -1,12 +1,10 @@
-//! Nodes that come back after they were cut off: by an operator's word alone, as another node, and on probation.
+//! Readmission of an isolated node: only by operator command, with a new identity, and on probation.
 //!
-//! | on probation | after it |
-//! |---|---|
-//! | follows the log, is watched and judged like any other | what the operator said it should be |
-//! | holds no endpoint, has no vote | |
+//! On probation a node follows the log and is monitored like any other, but it neither votes nor holds an
+//! endpoint. Afterwards it gets the role that the operator chose.
 //!
-//! It ends by an operator's word (`stead undrain`), or when most voters have signed that their clocks say so and that
-//! they hear it: nobody has to be there, and no leader can hurry it.
+//! Probation ends by `stead undrain`, or when a majority of voters have signed that they reach the node and
+//! that their clocks are past the end. No operator needs to be present, and a leader cannot end it early.
 
 use super::State;
 use crate::command::Outcome;
@@ -39,7 +37,7 @@ impl State {
         if member.role != Role::Learner || member.name != node {
             return Err(Reason::ReadmitAsLearner { node }.into());
         }
-        // Whatever is refused has to change nothing: the old one goes only if the new one may come.
+        // A refused command must change nothing, so remove the old node only if the new one is accepted.
         let mut next = self.clone();
         next.remove(index, old, by, unix_ms)?;
         next.check_votes(None, then)?;
@@ -64,7 +62,7 @@ impl State {
         self.trust_again(index, node, over, unix_ms)
     }
 
-    /// How many voters' reports say that a node's probation is over, and hear it.
+    /// Counts the voters that reach `node` and whose clocks are past the end of its probation.
     #[must_use]
     pub fn think_probation_over<'a>(
         &self,
@@ -99,7 +97,7 @@ impl State {
         if self.is_isolated(node) {
             return Err(Reason::IsolatedMeanwhile { node: self.name_of(node) }.into());
         }
-        // Whoever took its place meanwhile keeps it: then it follows, until an operator says more.
+        // If the voters are full by now, the node stays a learner until an operator changes its role.
         let then = if self.check_votes(Some(node), then).is_ok() { then } else { Role::Learner };
         if let Some(member) = self.members.get_mut(&node) {
             (member.role, member.standing) = (then, Standing::Active);

@@ -1,7 +1,8 @@
-//! Raising the mesh version, and what members of an older release make of what is newer.
+//! Raises the mesh version, and rejects data of a newer version.
 //!
-//! **Invariant.** The version never falls, and rises only to what every member that is not isolated has lately signed to read. In a
-//! mesh of version N whatever needs N + 1 is treated by every release as one treats it that cannot read it.
+//! **Invariant.** The version never decreases. It rises only to one that every non-isolated member has
+//! recently signed that it can read. In a mesh of version N, every release treats data that needs N + 1 as
+//! unreadable.
 
 use super::State;
 use crate::codec::versions::MeshVersion;
@@ -13,20 +14,20 @@ use crate::sign::{SignError, Signed, Statement};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 impl State {
-    /// The statement, if its signature holds and all members can read it.
+    /// The statement, if its signature is valid and all members can read it.
     ///
     /// # Errors
-    /// [`SignError`], as a member of the oldest release would come to it.
+    /// The [`SignError`] that a member on the oldest release would return.
     pub fn verify<T: Statement>(&self, signed: &Signed<T>) -> Result<T, SignError> {
         signed.verify_in(self.cluster, self.version)
     }
 
-    /// The version that all members read, if each of them is among those who say so.
+    /// The newest version that all trusted members can read, if `ready` has a fresh statement from each.
     #[must_use]
     pub fn readable_by_all(&self, index: u64, ready: &[Signed<Readiness>]) -> Option<MeshVersion> {
         let mut versions = BTreeMap::new();
         for signed in ready {
-            // In whatever version it is written: who signed it reads it.
+            // Accept any encoding version: the signer can read what it wrote.
             let Ok(word) = signed.verify(self.cluster) else { continue };
             let is_fresh = index.saturating_sub(word.applied) <= READY_ENTRIES_MAX;
             let is_own = self.members.get(&word.node).is_some_and(|it| it.key == signed.claimed_signer());
@@ -44,7 +45,7 @@ impl State {
                 self.version = version;
                 Ok(Outcome::Done)
             }
-            // What a member says that cannot read the command.
+            // The same outcome as on a member that cannot decode the command.
             Some(_) | None => Err(Refusal::Unreadable),
         }
     }

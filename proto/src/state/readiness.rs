@@ -1,4 +1,5 @@
-//! Which mesh version a node reads, by its own signed word: what raising the version of a mesh takes of each member.
+//! A node's signed statement of the newest mesh version that it can read. Raising the version needs one from
+//! each member.
 
 use crate::codec::versions::MeshVersion;
 use crate::id::NodeId;
@@ -6,14 +7,14 @@ use crate::sign::Statement;
 use crate::time::Span;
 use serde::{Deserialize, Serialize};
 
-/// A node's word that the mesh may write in `version`: from then on it cannot go back to a release that does not read that.
+/// A node's consent to `version`. After giving it, the node cannot be downgraded to a release that does not
+/// read that version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readiness {
-    /// Who says so.
     pub node: NodeId,
     /// The newest version that it reads.
     pub version: MeshVersion,
-    /// The last entry that it had applied: an old word does not count.
+    /// Its last applied index, so that old statements can be rejected.
     pub applied: u64,
 }
 
@@ -25,9 +26,9 @@ impl Statement for Readiness {
 /// When a node agrees to a higher version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadyWhen {
-    /// Up to which version; an operator may hold it back.
+    /// The highest version to agree to. An operator may lower it.
     pub version_max: MeshVersion,
-    /// After how long without a restart: until then a server can go back to the release before.
+    /// The uptime required first. Until then the server can be downgraded to the previous release.
     pub up_for: Span,
 }
 

@@ -1,6 +1,7 @@
-//! The entry by which a mesh goes on without its majority; see [`crate::recovery`].
+//! Applies the log entry that recovers a mesh without a majority; see [`crate::recovery`].
 //!
-//! **Invariant.** It is accepted in one place of one log: right behind the entry that it names, on the state that it names.
+//! **Invariant.** The entry is accepted at one position of one log: directly after the entry that it names,
+//! on the state that it names.
 
 use super::State;
 use crate::command::Outcome;
@@ -18,8 +19,8 @@ use crate::text::bounded_text;
 use alloc::{string::String, vec::Vec};
 
 impl State {
-    /// The recovery in an order that this state's operators may give, and that was not overtaken by a later one. Whether
-    /// it fits the log is for the heir to say.
+    /// Extracts the recovery from an order that is authorized and not superseded by a later one. Only the
+    /// recovery node can check whether it fits the log.
     ///
     /// # Errors
     /// The [`Refusal`].
@@ -31,7 +32,7 @@ impl State {
         Ok(*recovery)
     }
 
-    /// Whether a node can go on alone after a recovery.
+    /// Whether `node` may be the recovery node.
     #[must_use]
     pub fn may_inherit(&self, node: NodeId) -> bool {
         let proven = |member: &Member| matches!(member.standing, Standing::Active | Standing::Drained);
@@ -78,7 +79,7 @@ impl State {
         Ok(())
     }
 
-    /// Removes who is lost, and makes the heir the only voter. Who was given up.
+    /// Removes the lost nodes and returns them. Makes the recovery node the only voter.
     pub(crate) fn give_up(&mut self, recovery: &Recovery) -> Vec<Member> {
         let index = recovery.index();
         let lost = recovery.lost.iter().filter_map(|node| self.forget(*node)).collect();
@@ -88,8 +89,8 @@ impl State {
             heir.role = Role::Voter;
         }
         let old = self.config.clone();
-        // In two-voter mode nobody else can have held anything. Otherwise somebody may have, under an epoch that nobody
-        // here knows of: none of the plans so far is agreed to again.
+        // In two-voter mode no other node can have held a lease. Otherwise one may have, under an epoch
+        // unknown here, so no existing plan may get another promise.
         let alone = old.pair == Some(recovery.heir);
         self.config = Config::founding(index, [recovery.heir].into());
         if alone {

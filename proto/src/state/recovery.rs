@@ -1,49 +1,49 @@
-//! Recovery: how a mesh goes on whose majority is lost for good.
+//! Recovery of a mesh that has permanently lost its majority.
 //!
-//! Raft cannot help here: nothing is committed without a majority, a change of the voters neither. So an admin signs
-//! what no majority can say any more, and the log goes on from what one survivor has.
+//! Raft commits nothing without a majority, not even a voter change. An admin's signature therefore replaces
+//! the majority, and the log continues from the copy on one survivor: the recovery node (`heir`).
 //!
 //! ```text
-//! survivors ─ Remains ─▶ heir_of: whose log has everything that anybody knows to be committed, and most beside
-//! admin ─ Act::Recover ─▶ heir: keeps the order, stops; before its next start the order is put behind the last entry of its
-//!                         log, with the lists of members that follow from it; all of that counts as committed
-//!                    ├──▶ other survivors: keep it, start again, and follow the heir: its log replaces theirs
-//!                    └──▶ those who were given up: keep it, and never take part again
+//! survivors ─ log summaries ─▶ choose the recovery node: the newest log with all entries known to be committed
+//! admin ─ Act::Recover ─┬─▶ recovery node: stores the order and stops. Before its next start, the order and the
+//!                       │   resulting member lists are appended to its log, and all entries count as committed
+//!                       ├─▶ other survivors: store it, restart, and replace their logs with the recovery node's
+//!                       └─▶ lost nodes: store it and never join again
 //! ```
 //!
-//! The order names the entry and the digest of the state that it stands behind. A digest covers the whole log before it, so
-//! the order fits one log in one place, once. It is an ordinary entry there: whoever is admitted later reads it, and
-//! `apply` judges it like any other. The old voters are void from there on:
+//! The order names the preceding entry and the state digest after it. A digest covers the whole log up to
+//! there, so the order fits one position of one log. It is an ordinary entry: nodes admitted later read it,
+//! and `apply` checks it like any other. From there on the old voters do not count:
 //!
-//! | who comes back | and reaches a node of the recovered mesh | and reaches none |
+//! | lost voters that return | if they reach the recovered mesh | if they do not |
 //! |---|---|---|
-//! | one of them | is refused, is told the order, ends for good | has no majority |
-//! | a majority of them | at its start each waits a moment for whoever is silent, and so hears the order first | **goes on as the old mesh** |
+//! | one | is refused, receives the order, stops permanently | has no majority |
+//! | a majority | each waits briefly for silent peers at startup, and so receives the order first | **continue as the old mesh** |
 //!
-//! The last case cannot be prevented by anybody: these nodes have every right to go on, and nobody who knows better is
-//! there. So the operator is told before he signs, and has to see to it that they are off. Nodes that ran all the time,
-//! behind a cut in the network, are the same case; they end as soon as the cut does.
+//! The last case cannot be prevented: these nodes form a valid quorum and cannot learn of the recovery. The
+//! operator is warned before signing and must make sure that they are off. The same holds for nodes that kept
+//! running behind a network partition. They stop when it heals.
 //!
-//! An order that was signed and never carried out is a weapon in whose hands it lies: it makes nodes end. So it is void
+//! An order that was signed but never applied is dangerous, because it can stop nodes. It therefore becomes
+//! void:
 //!
 //! | for | as soon as |
 //! |---|---|
-//! | the heir | its log has gone on, or its agent did not start again within [`RECOVERY_BEGINS_MS_MAX`] of being told |
-//! | everybody else | he has seen the heir's state go on together with his own, which the recovered one never does |
-//! | all | another order of the same admin is carried out |
+//! | the recovery node | its log has advanced, or its agent did not restart within [`RECOVERY_BEGINS_MS_MAX`] of receiving it |
+//! | any other node | it has seen the recovery node's state advance together with its own, which a recovered state never does |
+//! | all nodes | another order of the same admin is applied |
 //!
-//! No clock decides the second. A heir that turned hostile can keep the order usable only by reporting that it lags, by more
-//! entries than the others remember their states of ([`TRAIL_MAX`](crate::limits::TRAIL_MAX)), for all to see.
-//! The first is there for a heir that nobody starts again: the others may be back by then. If its clock is wrong, the admin
-//! signs once more.
+//! The first rule covers a recovery node that is not restarted in time, when the others may be back. If its
+//! clock is wrong, the admin signs again. The second rule uses no clock. A hostile recovery node can keep the
+//! order usable only by visibly reporting a lag of more than [`TRAIL_MAX`](crate::limits::TRAIL_MAX) entries.
 //!
-//! **Invariant.** Every entry of the heir's log stays, whether it was known to be committed or not. The heir agrees to no
-//! lease before the longest one has run out, and no epoch of an older plan is ever agreed to again: whoever served before
-//! has stopped by then. Only a signature of an admin makes any node do any of this, and an order that was overtaken by a
-//! later one of the same admin does nothing.
+//! **Invariant.** Every entry in the recovery node's log is kept, whether or not it was known to be
+//! committed. That node grants no lease until the longest lease has expired, and never one for an epoch of an
+//! older plan, so the previous holder has stopped by then. Every step requires an admin's signature, and an
+//! order superseded by a later one of the same admin has no effect.
 //!
-//! Deliberately absent: a recovery while most voters answer (`stead remove` does that), and a way back after the heir has
-//! gone on.
+//! Deliberately absent: recovery while a majority answers (use `stead remove`), and undoing a recovery that
+//! has begun.
 
 use crate::id::NodeId;
 use crate::limits::RECOVERY_BEGINS_MS_MAX;
@@ -57,40 +57,39 @@ use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
-/// What a recovery means for one node.
+/// A node's role in a recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
-    /// It goes on with its own log.
+    /// The recovery node, which continues with its own log.
     Heir,
-    /// It goes on with the heir's log.
+    /// Continues with the recovery node's log.
     Follower,
-    /// It is given up.
+    /// Is permanently removed.
     Lost,
 }
 
-/// A recovery that was carried out: what the recovered mesh tells those who come back.
+/// A completed recovery, which the mesh presents to nodes that return.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovered {
-    /// Its log entry.
+    /// Its log index.
     pub index: u64,
-    /// The order, for whoever is to believe it.
+    /// The signed order, as proof.
     pub order: Signed<Order>,
-    /// Who was given up, and where they were found.
+    /// The removed nodes, with their addresses.
     pub lost: Vec<Member>,
-    /// Who shall follow the heir.
+    /// The survivors that follow the recovery node.
     pub followers: BTreeSet<NodeId>,
 }
 
-/// What one survivor has.
+/// A summary of one survivor's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remains {
-    /// Which one.
     pub node: NodeId,
     /// The term of its vote.
     pub term: u64,
     /// The last entry that it holds, (term, index).
     pub last: (u64, u64),
-    /// The digests of its state: after what it knows to be committed, and then after each command behind that.
+    /// (index, state digest) after the last entry known to be committed, then after each later command.
     pub digests: Vec<(u64, [u8; 32])>,
 }
 
@@ -101,29 +100,29 @@ impl Remains {
         self.digests.first().map_or(0, |(index, _)| *index)
     }
 
-    /// The state after all that it holds.
+    /// The state digest after its whole log.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
         self.digests.last().map_or([0; 32], |(_, digest)| *digest)
     }
 
-    /// How many commands it holds of which it does not know whether they are committed, and `heir` has not.
+    /// Counts its commands that are not known to be committed and that `heir` lacks.
     #[must_use]
     pub fn beyond(&self, heir: &Self) -> usize {
         let foreign = |entry: &&(u64, [u8; 32])| entry.0 > heir.committed() && !heir.digests.contains(entry);
         self.digests.iter().skip(1).filter(foreign).count()
     }
 
-    /// Whether it has everything that `other` knows to be committed. Committed entries are the same everywhere, so of
-    /// those that it knows to be committed itself the number is enough.
+    /// Whether it has every entry that `other` knows to be committed. Committed entries are equal on all
+    /// nodes, so up to its own commit index it is enough to compare indexes.
     fn covers(&self, other: &Self) -> bool {
         let known = other.digests.first();
         other.committed() <= self.committed() || known.is_some_and(|entry| self.digests.contains(entry))
     }
 }
 
-/// Who of the survivors goes on: the one that loses nothing that any of them knows to be committed, and has most beside.
-/// Of equals one that may serve, then the one with the lowest number.
+/// Chooses the recovery node: the survivor with the newest log that has every entry known to be committed.
+/// Ties go to a node that may serve, then to the lowest ID.
 #[must_use]
 pub fn heir_of<'a>(state: &State, remains: &'a [Remains]) -> Option<&'a Remains> {
     let serves = |node: NodeId| state.members.get(&node).is_some_and(|member| member.role == Role::Voter);
@@ -133,25 +132,24 @@ pub fn heir_of<'a>(state: &State, remains: &'a [Remains]) -> Option<&'a Remains>
 }
 
 impl Recovery {
-    /// The log entry that it is.
+    /// The log index of the recovery entry.
     #[must_use]
     pub const fn index(&self) -> u64 {
         self.last.1.saturating_add(1)
     }
 
-    /// Whether it was not carried out, as a node knows that is not the heir and remembers this of him.
+    /// Whether another node's record of the recovery node proves that the order was not applied.
     #[must_use]
     pub const fn is_void(&self, heir: &Memory) -> bool {
         heir.shared >= self.index()
     }
 
-    /// Whether the heir may still begin with it, by its own clock, at whose `told_unix_ms` it was told.
+    /// Whether the recovery node may still begin. It received the order at `told_unix_ms`, by its own clock.
     #[must_use]
     pub const fn may_begin(told_unix_ms: u64, unix_ms: u64) -> bool {
         unix_ms.abs_diff(told_unix_ms) <= RECOVERY_BEGINS_MS_MAX
     }
 
-    /// What it means for `node`.
     #[must_use]
     pub fn part_of(&self, node: NodeId) -> Part {
         if node == self.heir {
@@ -163,8 +161,8 @@ impl Recovery {
         }
     }
 
-    /// The state for a survivor to go by until it has read so far: with the heir as the only voter, and without those
-    /// who were given up.
+    /// The state that a survivor uses until it has applied the recovery entry: the recovery node is the only
+    /// voter, and the lost nodes are removed.
     #[must_use]
     pub fn view(&self, state: Arc<State>) -> Arc<State> {
         if state.applied >= self.index() {

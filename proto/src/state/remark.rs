@@ -1,6 +1,6 @@
-//! What the lines of incidents say, as codes with fields: see [`crate::sentences`].
+//! Incident lines, as codes with fields: see [`crate::sentences`].
 //!
-//! What people and their programs wrote stays a text: the reason of an operator, the output of a command.
+//! Text from outside stays text, such as an operator's reason or the output of a command.
 
 use crate::detect::Detector;
 use crate::id::{Name, NodeId};
@@ -14,141 +14,206 @@ use alloc::string::String;
 use core::net::IpAddr;
 
 sentences! {
-    /// One line of an incident. A node is named as it was called at that time.
+    /// One line of an incident. Node names are those at the time of the event.
     pub enum Remark {
-        /// In place of what would take more than [`crate::limits::REMARK_BYTES_MAX`].
+        /// Replaces a line longer than [`crate::limits::REMARK_BYTES_MAX`].
         TooLong = "this line was too long to be kept";
 
         // Endpoints.
-        Moved { from: String, to: String, cause: Cause } = "from {from} to {to}: {cause}";
-        Serves { node: String } = "{node} serves it";
-        Ordered { by: Name, to: String } = "{by} ordered it to {to}";
-        Vacant = "no node serves it";
+        Moved { from: String, to: String, cause: Cause } = "from {from} to {to}: {cause}"
+            => "moved from {from} to {to}: {cause}";
+        Serves { node: String } = "{node} serves it"
+            => "{node} serves the endpoint";
+        Ordered { by: Name, to: String } = "{by} ordered it to {to}"
+            => "{by} requested a move to {to}";
+        Vacant = "no node serves it"
+            => "no server serves the endpoint, so visitors cannot reach it. See `stead status`";
         EndpointRemoved = "the endpoint was removed";
         DrillBegun { by: Name, endpoint: Name, from: String, to: String }
             = "{by} has it moved from {from} to {to}, to see that it can be. If nobody moves it back: `stead move \
-               {endpoint} --to {from}`";
-        DrillBack { to: String } = "back to {to}";
+               {endpoint} --to {from}`"
+            => "{by} started a drill that moves {endpoint} from {from} to {to}. If it does not move back, \
+               run `stead move {endpoint} --to {from}`";
+        DrillBack { to: String } = "back to {to}"
+            => "moving back to {to}";
         DrillResult { text: String } = "{text}";
-        DrillInterrupted = "it was interrupted, and nobody came back to it";
+        DrillInterrupted = "it was interrupted, and nobody came back to it"
+            => "the drill was interrupted and never finished";
 
         // Voters.
         VotesNow { node: String, cause: Cause } = "{node} votes now: {cause}";
         VotesNoMore { node: String, cause: Cause } = "{node} does not vote any more: {cause}";
-        MayGoOnAlone { node: String, cause: Cause } = "{node} may go on alone: {cause}";
-        NobodyAlone { cause: Cause } = "nobody may go on alone any more: {cause}";
+        MayGoOnAlone { node: String, cause: Cause } = "{node} may go on alone: {cause}"
+            => "{node} may keep serving if the other voter fails: {cause}";
+        NobodyAlone { cause: Cause } = "nobody may go on alone any more: {cause}"
+            => "two-voter mode ended, and serving needs a majority again: {cause}";
         Recovered { by: Name, heir: String, lost: String }
-            = "most voters were lost: by the word of {by} the mesh goes on with what {heir} has, and without {lost}";
+            = "most voters were lost: by the word of {by} the mesh goes on with what {heir} has, and without {lost}"
+            => "most voters were lost: {by} recovered the mesh from the data on {heir}, and removed {lost}";
 
         // The roster.
-        Admitted { by: Name, name: Name, node: NodeId, role: String } = "{by} admitted {name} as {node}, a {role}";
+        Admitted { by: Name, name: Name, node: NodeId, role: String } = "{by} admitted {name} as {node}, a {role}"
+            => "{by} admitted {name} ({node}) as a {role}";
         AdmittedOnProbation { by: Name, name: Name, node: NodeId, then: String }
-            = "{by} admitted {name} as {node}, on probation, then a {then}";
+            = "{by} admitted {name} as {node}, on probation, then a {then}"
+            => "{by} admitted {name} ({node}) on probation; afterwards it becomes a {then}";
         Invited { by: Name, name: Name, role: String } = "{by} invited {name} as a {role}";
         RoleChanged { by: Name, node: Name, role: String, before: String }
-            = "{by} made {node} a {role} ({before} before)";
+            = "{by} made {node} a {role} ({before} before)"
+            => "{by} changed the role of {node} from {before} to {role}";
         Removed { by: Name, name: Name, node: NodeId } = "{by} removed {name} ({node})";
         ProbationEnded { by: Name, node: Name } = "{by} ended the probation of {node}";
         ProbationOver { node: String } = "the probation of {node} is over";
         HostKeyAccepted { by: Name, key: HostKey, node: String } = "{by} accepted {key} as the host key of {node}";
-        OperatorMade { by: Name, name: Name, role: String } = "{by} made {name} an operator: {role}";
+        OperatorMade { by: Name, name: Name, role: String } = "{by} made {name} an operator: {role}"
+            => "{by} added the operator {name} with the role {role}";
         OperatorChanged { by: Name, name: Name, role: String, before: String }
-            = "{by} made {name} {role} ({before} before)";
-        OperatorDismissed { by: Name, name: Name } = "{by} dismissed the operator {name}";
+            = "{by} made {name} {role} ({before} before)"
+            => "{by} changed the role of the operator {name} from {before} to {role}";
+        OperatorDismissed { by: Name, name: Name } = "{by} dismissed the operator {name}"
+            => "{by} removed the operator {name}";
         OrderRefused { why: Refusal } = "{why}";
-        NoticesTried { by: Name } = "{by} wants to see that notices arrive";
+        NoticesTried { by: Name } = "{by} wants to see that notices arrive"
+            => "{by} sent this test notification. No action is needed";
 
         // Isolations and fences.
-        IsolatedByPeers { node: String } = "{node} was cut off by its peers";
-        IsolatedByOperator { by: Name, node: String, reason: String } = "{by} cut {node} off: {reason}";
-        Testifies { by: String, grounds: Listed<Ground> } = "{by} testifies: {grounds}";
+        IsolatedByPeers { node: String } = "{node} was cut off by its peers"
+            => "{node} was isolated by its peers and can no longer serve or vote. `stead cases` shows why";
+        IsolatedByOperator { by: Name, node: String, reason: String } = "{by} cut {node} off: {reason}"
+            => "{by} isolated {node}: {reason}";
+        Testifies { by: String, grounds: Listed<Ground> } = "{by} testifies: {grounds}"
+            => "evidence from {by}: {grounds}";
         FenceBegun { by: String, node: String, attempt: u32 }
             = "{by} runs the fence command against {node} (attempt {attempt})";
-        Fenced { by: String, node: String } = "the fence command of {by} ended well: {node} is fenced";
+        Fenced { by: String, node: String } = "the fence command of {by} ended well: {node} is fenced"
+            => "the fence command of {by} succeeded: {node} is fenced";
         FenceFailed { by: String, output: String } = "the fence command of {by} failed: {output}";
         Demoted { node: String }
-            = "{node} may not lead for now, nor serve while others can: enough of its peers ask for it";
+            = "{node} may not lead for now, nor serve while others can: enough of its peers ask for it"
+            => "{node} was demoted by its peers: for now it may not lead, and serves only if no other \
+               server can. `stead cases` shows why";
         DemotionOver { node: String } = "{node} may lead and serve again";
 
-        // Leaders that leave something undone.
+        // Stalled leaders.
         LeftIsolation { leader: String, seconds: u64, node: String }
             = "{leader} led, and left undone for {seconds} s: the isolation of {node}; the others elected another \
-               leader";
+               leader"
+            => "leader {leader} did not commit the isolation of {node} for {seconds} s; the others \
+               elected another leader";
         LeftOrder { leader: String, seconds: u64, operator: Name }
             = "{leader} led, and left undone for {seconds} s: an order of {operator}; the others elected another \
-               leader";
+               leader"
+            => "leader {leader} did not commit a command of {operator} for {seconds} s; the others \
+               elected another leader";
         LeftStrangersOrder { leader: String, seconds: u64 }
-            = "{leader} led, and left undone for {seconds} s: an order; the others elected another leader";
+            = "{leader} led, and left undone for {seconds} s: an order; the others elected another leader"
+            => "leader {leader} did not commit an operator command for {seconds} s; the others elected \
+               another leader";
         LeftPlan { leader: String, seconds: u64 }
-            = "{leader} led, and left undone for {seconds} s: a plan that lasts; the others elected another leader";
+            = "{leader} led, and left undone for {seconds} s: a plan that lasts; the others elected another leader"
+            => "leader {leader} did not commit a stable failover plan for {seconds} s; the others elected \
+               another leader";
         MayLeadAgain { node: String } = "{node} may lead again";
 
         // Nodes and services.
-        ReachedBySome { node: String } = "{node} is reached by some of the others, not by most";
-        Silent { node: String } = "{node} is silent: no other node reaches it";
-        Back { node: String } = "{node} is back";
+        ReachedBySome { node: String } = "{node} is reached by some of the others, not by most"
+            => "most other servers cannot reach {node}, but some can. Check the network between them";
+        Silent { node: String } = "{node} is silent: no other node reaches it"
+            => "no other server can reach {node}. Check that it is up and that its agent runs";
+        Back { node: String } = "{node} is back"
+            => "{node} is reachable again";
         Unhealthy { reasons: Listed<Unwell> } = "{reasons}";
-        HealthyAgain = "well again";
+        HealthyAgain = "well again"
+            => "the node is healthy again";
         ServiceFails { output: String } = "{output}";
         ServiceWorks { service: Name } = "{service} works again";
         ServiceRemoved = "the service was removed";
         NodeRemoved = "the node was removed";
-        NodeIsolated { node: String } = "{node} was cut off: what it says does not count any more";
+        NodeIsolated { node: String } = "{node} was cut off: what it says does not count any more"
+            => "{node} was isolated, so its reports are ignored from now on";
 
         // SSH servers.
         HostKeyDiffers { node: String, key: HostKey, known: HostKey }
             = "the SSH host key of {node} is {key}, and was {known}: if you changed it, `stead accept {node}`; if \
                not, somebody else has that server, or answers for it on its network: see for yourself, and `stead \
-               isolate {node}` if he has";
-        HostKeyAsKnown { node: String } = "{node} has the host key that the mesh knows";
+               isolate {node}` if he has"
+            => "the SSH host key of {node} changed from {known} to {key}. If you changed it, run `stead \
+               accept {node}`. If not, the server may be compromised, or another host answers at its \
+               address. Check it, and if it is compromised run `stead isolate {node}`";
+        HostKeyAsKnown { node: String } = "{node} has the host key that the mesh knows"
+            => "{node} has the expected SSH host key";
         SshClosed { node: String, port: u16 }
             = "port {port} of {node} lets nobody in any more, and its agent is well: if you did not close it, \
                somebody locks you out, and the way in is your provider's console; if you did, let the other servers \
-               in, or set `ssh_port = 0` under [watch]";
+               in, or set `ssh_port = 0` under [watch]"
+            => "most other servers can no longer connect to SSH port {port} of {node}, but its agent \
+               runs. If you closed the port, open it for them, or set `ssh_port = 0` under [watch]. If \
+               not, an attacker may have locked you out: log in through your provider's console";
         SshOpen { node: String } = "the SSH server of {node} answers again";
-        SshUnwatched = "nobody looks any more: the site says `ssh_port = 0`";
+        SshUnwatched = "nobody looks any more: the site says `ssh_port = 0`"
+            => "SSH is no longer checked: the site sets `ssh_port = 0`";
 
         // Floods and sensors.
         FloodHeld { node: String }
-            = "{node} opens more connections than its limit: its kernel holds it down to the limit";
+            = "{node} opens more connections than its limit: its kernel holds it down to the limit"
+            => "{node} opens more connections than its SYN limit allows; its kernel drops the excess. See \
+               `stead syn`";
         FloodUnheld { node: String }
-            = "{node} opens more connections than its limit: no limit in its kernel can hold it: see `stead doctor`";
+            = "{node} opens more connections than its limit: no limit in its kernel can hold it: see `stead doctor`"
+            => "{node} opens more connections than its SYN limit allows, and its kernel cannot enforce \
+               the limit. See `stead doctor`";
         FloodFound { by: Detector } = "{by}";
-        FloodTarget { address: IpAddr } = "it goes to {address}";
-        FloodSender { program: String } = "a program with a raw or packet socket open meanwhile: {program}";
+        FloodTarget { address: IpAddr } = "it goes to {address}"
+            => "target of the flood: {address}";
+        FloodSender { program: String } = "a program with a raw or packet socket open meanwhile: {program}"
+            => "possible sender, with a raw or packet socket open during the flood: {program}";
         FloodProven { seconds: u64, sent: u64, peak: u32, escaped: u64 }
             = "over after {seconds} s (proven): {sent} SYNs, at most {peak} a second; {escaped} left the host";
         FloodSuspected { seconds: u64, sent: u64, peak: u32, escaped: u64 }
             = "over after {seconds} s (suspected, not proven): {sent} SYNs, at most {peak} a second; {escaped} left \
                the host";
-        Flooded { node: String } = "{node} is flooded with SYNs from outside; it defends itself, and is not at fault";
-        FloodedByMember { node: Name } = "much of it comes from the address of {node}, unless somebody forges that";
-        Shielded { node: String } = "a SYN proxy stands in front of the endpoints of {node}";
+        Flooded { node: String } = "{node} is flooded with SYNs from outside; it defends itself, and is not at fault"
+            => "{node} receives a SYN flood from outside. It is the target, not the sender. See `stead syn`";
+        FloodedByMember { node: Name } = "much of it comes from the address of {node}, unless somebody forges that"
+            => "much of the flood comes from the address of {node}, but source addresses can be forged";
+        Shielded { node: String } = "a SYN proxy stands in front of the endpoints of {node}"
+            => "a SYN proxy protects the endpoints of {node}";
         FloodedUntil { seconds: u64, received: u64, peak: u32, queue_full: u64 }
-            = "over after {seconds} s: {received} SYNs, at most {peak} a second; {queue_full} of them met a full queue";
-        FloodOver = "over";
+            = "over after {seconds} s: {received} SYNs, at most {peak} a second; {queue_full} of them met a full queue"
+            => "over after {seconds} s: {received} SYNs, at most {peak} a second; {queue_full} arrived \
+               while the queue was full";
+        FloodOver = "over" => "the flood is over";
         SensorsBlind { node: String, blind: String }
-            = "{node}: a sensor was lost; blind for now: {blind}; see `stead doctor`";
+            = "{node}: a sensor was lost; blind for now: {blind}; see `stead doctor`"
+            => "{node}: a sensor failed; flood detectors without input: {blind}. See `stead doctor`";
         SensorTampered { node: String, what: String } = "{node}: {what}; see `stead doctor`";
         SensorsTampered { node: String, what: String, blind: String }
-            = "{node}: {what}; blind for now: {blind}; see `stead doctor`";
-        SensorsSee = "its sensors see again";
+            = "{node}: {what}; blind for now: {blind}; see `stead doctor`"
+            => "{node}: {what}; flood detectors without input: {blind}. See `stead doctor`";
+        SensorsSee = "its sensors see again"
+            => "the sensors work again";
 
-        // States.
-        Diverged { node: String } = "{node} came to another state than most of the others, and takes theirs";
+        // Diverged state.
+        Diverged { node: String } = "{node} came to another state than most of the others, and takes theirs"
+            => "the replicated state on {node} differs from the majority's, and is replaced with theirs \
+               automatically";
         Rebuilt { node: String } = "{node} has the same state as the others again";
 
         // Addresses and keys.
-        AddressChanged { node: Name, address: IpAddr } = "{node} has moved: its address is {address} now";
+        AddressChanged { node: Name, address: IpAddr } = "{node} has moved: its address is {address} now"
+            => "the address of {node} changed to {address}";
         Copied { node: String, address: IpAddr }
             = "the server at {address} has the key and the data of {node}, and takes no part. If it is a copy, switch it off, or \
-               delete its data and join it under a name of its own";
-        CopyGone { node: String } = "nobody but {node} uses its key any more";
+               delete its data and join it under a name of its own"
+            => "the server at {address} has the key and the data of {node}, and is kept out of the mesh. \
+               If it is a copy, switch it off, or delete its data and join it under a new name";
+        CopyGone { node: String } = "nobody but {node} uses its key any more"
+            => "no other server uses the key of {node} any more";
 
-        // What visitors meet.
+        // Checks of public ports.
         ShownWrong { endpoint: Name, port: u16, shown: String } = "visitors of {endpoint} at port {port}: {shown}";
 
-        // Endpoints whose visitors a DNS service or a provider routes.
+        // Routing by a DNS service or a provider.
         RoutingFailed { host: String, node: String, why: String }
             = "{node} serves the endpoint, but new visitors of {host} do not reach it: {why}";
         RoutingUnready { host: String, node: String, why: String }
@@ -162,25 +227,33 @@ sentences! {
 }
 
 sentences! {
-    /// What led to a change of a holder or of the voters.
+    /// The cause of a takeover or a voter change.
     pub enum Cause {
-        /// As a leader of version 1 wrote it.
+        /// Text from a leader in mesh version 1.
         Said { text: String } = "{text}";
 
-        // Why an endpoint has another holder.
-        Isolated { node: String } = "{node} was cut off";
-        Silent { node: String } = "{node} fell silent";
+        // Takeovers.
+        Isolated { node: String } = "{node} was cut off"
+            => "{node} was isolated";
+        Silent { node: String } = "{node} fell silent"
+            => "{node} stopped responding";
         Removed { node: String } = "{node} was removed";
         Drained { node: String } = "{node} was drained";
         ServiceFailed { service: Name, node: String, output: String } = "{service} failed on {node} ({output})";
-        LeaseEnded { node: String } = "{node} let its lease run out, or gave it back";
+        LeaseEnded { node: String } = "{node} let its lease run out, or gave it back"
+            => "the lease of {node} expired or was released";
 
-        // Why somebody votes, or does not.
-        IsIsolated = "it is cut off";
-        VoteTaken = "an operator took its vote";
-        CaughtUp = "it is there and caught up";
-        Unreached = "nobody has reached it for long";
-        ThirdVoter = "a third voter is coming";
+        // Voter changes.
+        IsIsolated = "it is cut off"
+            => "it is isolated";
+        VoteTaken = "an operator took its vote"
+            => "a voting role was revoked";
+        CaughtUp = "it is there and caught up"
+            => "it is reachable and has caught up";
+        Unreached = "nobody has reached it for long"
+            => "it has been unreachable for too long";
+        ThirdVoter = "a third voter is coming"
+            => "a third voter is being added";
         EndpointMoves = "the endpoint moves";
         TwoVoters = "there are two voters";
         TiebreakerChanged = "an operator changed the tiebreaker";
@@ -188,7 +261,7 @@ sentences! {
 }
 
 impl Cause {
-    /// What a leader says: the code, or the text of one of version 1.
+    /// The code if there is one, otherwise the text that mesh version 1 stores.
     pub(crate) fn of(cause: Option<Self>, text: &str) -> Self {
         cause.unwrap_or_else(|| Self::Said { text: bounded_text(text) })
     }

@@ -1,4 +1,4 @@
-//! The roster: who belongs to the mesh, and who may command it.
+//! The roster: the members of the mesh and its operators.
 
 use crate::id::{Name, NodeId, PublicKey};
 pub use crate::text::bounded_text;
@@ -9,33 +9,31 @@ use serde::{Deserialize, Serialize};
 /// One node as the mesh knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its number, never used twice.
+    /// Never reused.
     pub id: NodeId,
-    /// What people call it.
     pub name: Name,
     /// Its identity.
     pub key: PublicKey,
-    /// What the operator made it.
     pub role: Role,
-    /// Where it may be found. Hints, no identity.
+    /// Hints for connecting. They do not identify the node.
     pub addresses: Vec<SocketAddr>,
     /// Whether it may hold an endpoint at the moment.
     pub standing: Standing,
 }
 
-/// What a node is there for.
+/// The role that an operator assigned to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     /// Votes and may hold endpoints.
     Voter,
-    /// Follows, may hold endpoints, has no vote.
+    /// Follows the log and may hold endpoints, but does not vote.
     Learner,
     /// Votes and never holds an endpoint.
     Witness,
 }
 
 impl Role {
-    /// Whether the operator gave it a vote. Whether it has one *now* is said by the configuration.
+    /// Whether the role includes a vote. The configuration determines whether the node votes *now*.
     #[must_use]
     pub const fn votes(self) -> bool {
         matches!(self, Self::Voter | Self::Witness)
@@ -47,7 +45,6 @@ impl Role {
         matches!(self, Self::Voter | Self::Learner)
     }
 
-    /// The word for it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -61,43 +58,39 @@ impl Role {
 /// Whether a node may hold an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Standing {
-    /// Yes.
     Active,
-    /// No, by an operator's word, until he says otherwise.
+    /// Holds none until an operator undrains it.
     Drained,
-    /// No: it came back after it had been cut off, and has to prove itself first.
+    /// Readmitted after an isolation. Holds none until the probation ends.
     Probation {
-        /// Until when, in milliseconds since 1970, by the clocks of most of the others.
+        /// By the clocks of a majority of voters.
         until_unix_ms: u64,
-        /// What it is there for afterwards.
+        /// Its role afterwards.
         then: Role,
     },
 }
 
-/// A person who may command the mesh.
+/// A person with access to the mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operator {
-    /// What people call him.
     pub name: Name,
-    /// What he may do.
     pub role: OperatorRole,
-    /// The highest serial number among his orders; an order is accepted only above it.
+    /// The highest serial number applied for this key. A new order must exceed it.
     pub serial: u64,
 }
 
-/// What an operator may do. Ordered: the later one may do all that the earlier may.
+/// An operator's permissions. Each role includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OperatorRole {
-    /// Look.
+    /// Read-only access.
     Viewer,
-    /// Move, drain.
+    /// May also move, drain, isolate, run drills and test notifications.
     Caretaker,
-    /// Everything.
+    /// Full access.
     Admin,
 }
 
 impl OperatorRole {
-    /// The word for it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

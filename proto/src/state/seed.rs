@@ -1,13 +1,14 @@
-//! The seed: whom a node that was admitted later may trust before it has read the log.
+//! The seed: the roster that a newly admitted node trusts until it has read the log.
 //!
-//! The genesis names those who began; by now they may be gone, and their keys in anybody's hands. So the
-//! operator who admits a node gives it the roster as a majority showed it after the admission. The node takes
-//! that for the truth until it has applied the log up to there, and never looks at it again.
+//! The founding nodes in the genesis may be gone and their keys leaked. The admitting operator therefore
+//! gives the node the roster that a majority reported after the admission. The node uses it until it has
+//! applied the log up to that index, and never again.
 //!
-//! **Invariant.** A view is never older than the seed nor than the state: the roster of the one that went
-//! further counts, as a whole. All else, what was applied and its digest above all, is the state's own word.
+//! **Invariant.** A view uses the whole roster of the seed or of the state, whichever is newer. Everything
+//! else, above all the applied index and the digest, comes from the state.
 //!
-//! Deliberately absent: a signature. The file lies beside the node's key, where only its operator writes.
+//! Deliberately absent: a signature. The file is stored beside the node's key, where only the operator can
+//! write.
 
 use crate::codec::{self, CodecError};
 use crate::config::Config;
@@ -21,30 +22,24 @@ use serde::{Deserialize, Serialize};
 /// The roster as of one log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// Of which mesh.
     pub cluster: ClusterId,
-    /// The entry after which it was so.
+    /// The last applied log index.
     pub index: u64,
-    /// Raft's term then: a node that never voted believes one that is not far above it.
+    /// The Raft term at that time. A node that has never voted accepts terms that are not far above it.
     pub term: u64,
-    /// The nodes.
     pub members: BTreeMap<NodeId, Member>,
-    /// The operators.
     pub operators: BTreeMap<PublicKey, Operator>,
-    /// Who voted.
     pub config: Config,
 }
 
-/// Why bytes are no seed for this mesh.
+/// Why a seed file is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SeedError {
-    /// Not readable.
     #[error("unreadable: {0}")]
     Codec(#[from] CodecError),
-    /// Of another mesh.
-    #[error("it is of mesh {found:?}, and the genesis of mesh {expected:?}")]
+    /// It belongs to another mesh.
+    #[error("it belongs to mesh {found:?}, but the genesis belongs to mesh {expected:?}")]
     Foreign {
-        /// The mesh that it names.
         found: ClusterId,
         /// The mesh of the genesis.
         expected: ClusterId,
@@ -52,7 +47,7 @@ pub enum SeedError {
 }
 
 impl Seed {
-    /// The roster of a state that a majority showed, and the term that it showed beside.
+    /// Takes the roster from a state and term that a majority reported.
     #[must_use]
     pub fn of(state: &State, term: u64) -> Self {
         Self {
@@ -65,7 +60,7 @@ impl Seed {
         }
     }
 
-    /// Its bytes, as they lie beside the node's configuration.
+    /// Encodes the file that is stored beside the node's configuration.
     ///
     /// # Errors
     /// [`CodecError::TooLong`].
@@ -73,7 +68,7 @@ impl Seed {
         codec::encode(self, COMMAND_FRAME_BYTES_MAX)
     }
 
-    /// Reads one of the mesh `cluster`.
+    /// Decodes a seed and checks that it belongs to `cluster`.
     ///
     /// # Errors
     /// [`SeedError`].
@@ -83,13 +78,13 @@ impl Seed {
         if found == cluster { Ok(seed) } else { Err(SeedError::Foreign { found, expected: cluster }) }
     }
 
-    /// The id under which the holder of `key` was admitted as `name`.
+    /// The ID of the member with this name and key.
     #[must_use]
     pub fn id_of(&self, name: &Name, key: &PublicKey) -> Option<NodeId> {
         self.members.values().find(|m| m.name == *name && m.key == *key).map(|m| m.id)
     }
 
-    /// The state to go by: `state` itself once it has come as far as this seed.
+    /// The state to use: `state` with the seed's roster, until `state` has caught up with the seed.
     #[must_use]
     pub fn view(&self, state: Arc<State>) -> Arc<State> {
         if state.applied >= self.index {

@@ -1,4 +1,4 @@
-//! Changes of the voters that the charter permits and signed reports justify (DESIGN §11 P1, P2, P5).
+//! Voter changes that the policy permits and signed reports justify (rules P1, P2, P5).
 
 use super::State;
 use crate::codec::versions::MeshVersion;
@@ -44,10 +44,10 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Whether operator and charter permit a change, given these verified reports.
+    /// Checks that roles and policy permit a change, given these verified reports.
     ///
     /// # Errors
-    /// The [`Reason`] says what is missing.
+    /// A [`Reason`] that names the unmet condition.
     pub fn check_change(&self, change: Change, reports: &BTreeMap<NodeId, Report>) -> Result<(), Reason> {
         let charter = &self.site.charter;
         if let Change::Remove(node) = change
@@ -73,7 +73,7 @@ impl State {
             }
             Change::Add(node) => {
                 let present = |r: &Reach| u64::from(r.heard_ms_ago) < PATIENCE.as_ms();
-                // Who was just admitted has to know that, however young the mesh is.
+                // A new node must have applied its own admission, however short the log is.
                 let caught_up = |r: &Report| {
                     r.log.applied >= self.roster_index
                         && r.log.applied.saturating_add(CAUGHT_UP_ENTRIES) >= self.applied
@@ -100,20 +100,20 @@ impl State {
         }
     }
 
-    /// The fingerprint of the tiebreaker that the site names, once all members know tiebreakers.
+    /// The fingerprint of the site's tiebreaker, if the mesh version supports tiebreakers.
     #[must_use]
     pub fn wanted_tiebreaker(&self) -> Option<u64> {
         let (dns, host) = self.site.tiebreaker().filter(|_| self.version >= TIEBREAKERS)?;
         Some(dns::fingerprint(dns, host))
     }
 
-    /// Whether the operators gave a node a vote, and nobody took it for good.
+    /// Whether a node has a voting role and is not isolated.
     #[must_use]
     pub fn wants_vote(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|m| m.role.votes()) && !self.is_isolated(node)
     }
 
-    /// Whether those who report would be a majority if `node` did not vote any more.
+    /// Whether the reporting voters would be a majority without `node`.
     fn can_do_without(&self, node: NodeId, reports: &BTreeMap<NodeId, Report>) -> bool {
         let staying = || self.config.voters.iter().filter(|voter| **voter != node);
         let answering = staying().filter(|voter| reports.contains_key(voter)).count();

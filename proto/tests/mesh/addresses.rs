@@ -1,4 +1,4 @@
-//! Servers that move: to another address, while a stranger gets their old one.
+//! A server moves to a new address, and an unknown host gets its old one.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,7 +9,7 @@ use crate::world::{World, home};
 
 const NEW: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 7));
 
-/// A mesh that writes the second version, whose servers have shown their host keys.
+/// A mesh of version 2 or later that has recorded all host keys.
 fn newest(nodes: u64) -> (World, stead_proto::id::NodeId) {
     let (mut world, holder) = known(nodes);
     world.run_ms(700_000);
@@ -22,7 +22,7 @@ fn the_roster_follows_a_server_that_moved_and_nobody_accuses_it_for_the_stranger
     let (mut world, holder) = newest(3);
     world.moved_to.insert(holder, NEW);
     world.elsewhere.insert(holder, NEW);
-    // Two of the others have to look, and they take turns.
+    // Two peers must confirm, and they check in turns.
     world.run_ms(400_000);
     assert_eq!(state(&world).members[&holder].addresses, [SocketAddr::new(NEW, 7832)]);
     for _ in 0..60 {

@@ -1,4 +1,4 @@
-//! What a node's sensors and detectors say becomes an incident that anybody can read, line by line, once.
+//! Findings of sensors and detectors become incident lines, each written once.
 
 use std::net::IpAddr;
 
@@ -24,7 +24,7 @@ fn address(last: u16) -> IpAddr {
     IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last])
 }
 
-/// Throttled, by one detector, with nothing known of targets and programs yet.
+/// Throttled by one detector. Targets and programs are not known yet.
 fn flooding() -> TrafficSeen {
     TrafficSeen {
         posture: Posture::Throttled,
@@ -76,7 +76,7 @@ fn incidents(world: &World, matter: &Matter) -> Vec<Incident> {
 #[track_caller]
 fn only(world: &World, matter: &Matter) -> Incident {
     let all = incidents(world, matter);
-    let [incident] = &all[..] else { panic!("{} of them: {all:#?}", all.len()) };
+    let [incident] = &all[..] else { panic!("expected one incident, got {}: {all:#?}", all.len()) };
     incident.clone()
 }
 
@@ -95,7 +95,7 @@ fn notes_about(world: &World, matter: &Matter) -> usize {
 #[test]
 fn an_outbound_flood_is_told_line_by_line_and_closed_with_its_figures() {
     let (mut world, _) = unjudged(3);
-    // The leader's own flood is told like that of any other.
+    // The leader's own flood is recorded like any other.
     for node in [world.leader.unwrap(), TWO, NodeId(3)] {
         let matter = Matter::OutboundFlood(node);
         let begun = flooding();
@@ -131,8 +131,8 @@ fn an_outbound_flood_is_told_line_by_line_and_closed_with_its_figures() {
             Some("over after 42 s (proven): 40950 SYNs, at most 1030 a second; 251 left the host")
         );
         assert_eq!(closed.lines.len(), open.lines.len() + 1);
-        assert_eq!(notes_about(&world, &matter), closed.lines.len(), "no entry without its line");
-        // The record is still shown, then forgotten: neither opens anything.
+        assert_eq!(notes_about(&world, &matter), closed.lines.len(), "every log entry must add a line");
+        // The ended flood stays in the reports and then disappears. Neither opens an incident.
         tell(&mut world, node, &TrafficSeen { posture: Posture::Free, ..TrafficSeen::default() });
         assert_eq!(only(&world, &matter), closed);
     }
@@ -195,7 +195,7 @@ fn an_inbound_flood_is_no_fault_of_its_node_and_closed_with_its_figures() {
     );
     assert_eq!(notes_about(&world, &matter), 3);
     assert_eq!(incidents(&world, &Matter::OutboundFlood(TWO)), []);
-    assert_eq!(world.holders(), [holder], "a victim keeps what it holds");
+    assert_eq!(world.holders(), [holder], "a flooded node must keep its endpoints");
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn a_lost_sensor_is_told_until_it_sees_again() {
         tell(&mut world, TWO, &blind);
     }
     tell(&mut world, TWO, &TrafficSeen { blinded: Vec::new(), ..blind.clone() });
-    assert_eq!(only(&world, &matter).closed_unix_ms, None, "somebody meddled a moment ago");
+    assert_eq!(only(&world, &matter).closed_unix_ms, None, "tampering is still reported");
     tell(&mut world, TWO, &TrafficSeen { posture: Posture::Free, ..TrafficSeen::default() });
     let closed = only(&world, &matter);
     assert!(closed.closed_unix_ms.is_some());
@@ -237,8 +237,8 @@ fn a_lost_node_keeps_its_incident_open_until_it_is_back_and_says_that_it_is_over
     let before = only(&world, &flood);
     world.isolate(TWO, true);
     world.run_ms(60_000);
-    assert!(!incidents(&world, &Matter::NodeLost(TWO)).is_empty(), "it is lost to the others");
-    assert_eq!(only(&world, &flood), before, "nobody knows whether it is over");
+    assert!(!incidents(&world, &Matter::NodeLost(TWO)).is_empty(), "the node must be reported as lost");
+    assert_eq!(only(&world, &flood), before, "the incident must not change while the node is unreachable");
     world.push(world.now, TWO, Event::Traffic { seen: Box::new(ended(&flooding())), urgent: true });
     world.isolate(TWO, false);
     world.run_ms(5_000);
@@ -284,7 +284,7 @@ fn a_flood_of_an_hour_writes_no_more_than_its_first_minute() {
     (all.flood, all.posture, all.blinded) =
         (flooding().flood, Posture::Throttled, vec![Detector::Conservation]);
     let (start, mut sent, mut early) = (world.now, 0_u64, None);
-    // Its figures change with every report, and it is throttled, free and throttled again all the time.
+    // The figures change with every report, and the throttle keeps switching on and off.
     while world.now.since(start).as_ms() < HOUR_MS {
         sent += 1_000;
         let mut seen = with(&all, |flood| (flood.sent, flood.peak) = (sent, sent as u32));

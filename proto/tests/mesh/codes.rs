@@ -1,4 +1,4 @@
-//! A mesh of version 2: what its leaders propose and its nodes store are codes, and people read the same as before.
+//! Mesh version 2 stores incident lines as codes and prints them in their present wording.
 
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::command::Command;
@@ -9,7 +9,7 @@ use stead_proto::remark::{Cause, Remark};
 
 use crate::world::{World, key, settled, www};
 
-/// All servers read this version from now on, and the mesh writes it.
+/// Raises the mesh to `version`.
 pub(crate) fn raise(world: &mut World, version: MeshVersion) {
     let state = world.state_at(world.log.len());
     let word = |node: &NodeId| {
@@ -37,5 +37,5 @@ fn after_the_upgrade_a_takeover_is_recorded_in_codes() {
     let [from, to] = [holder, next].map(|node| state.name_of(node));
     let cause = Cause::Silent { node: from.clone() };
     assert_eq!(moved.lines[0].remark, Some(Remark::Moved { from: from.clone(), to: to.clone(), cause }));
-    assert_eq!(moved.lines[0].to_string(), format!("from {from} to {to}: {from} fell silent"));
+    assert_eq!(moved.lines[0].to_string(), format!("moved from {from} to {to}: {from} stopped responding"));
 }

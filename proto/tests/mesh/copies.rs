@@ -1,4 +1,4 @@
-//! One server on two machines: a copy of its disk boots, or it goes on elsewhere and its old half is switched on again.
+//! One node on two machines: a copy of its disk boots, or it has migrated and the old machine starts again.
 
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
@@ -65,7 +65,7 @@ fn a_voter_that_hears_too_few_others_asks_before_it_goes_on_and_loses_no_time_by
     let alone = others(&world, holder)[0];
     world.isolate(alone, true);
     world.run_ms(5_000);
-    assert!(joined(&world, alone), "a pause is none");
+    assert!(joined(&world, alone), "a short pause must not make it withdraw");
     world.run_ms(2_000);
     assert!(!joined(&world, alone));
     assert!(others(&world, alone).iter().all(|node| joined(&world, *node)));

@@ -1,4 +1,4 @@
-//! A node that comes to another state than the others.
+//! A node whose state diverges from the majority's.
 
 use std::collections::BTreeSet;
 use stead_proto::codec::versions::MeshVersion;
@@ -40,7 +40,7 @@ fn it_takes_their_state_and_the_incident_says_so() {
         let mut world = upgraded(3);
         diverge(&mut world, &[odd]);
         world.run_ms(15_000);
-        assert_eq!(world.diverged, BTreeSet::new(), "it was told to rebuild itself");
+        assert_eq!(world.diverged, BTreeSet::new(), "the node must rebuild its state");
         let told = told(&world);
         assert_eq!(told.len(), 1);
         assert_eq!(told[0].matter, Matter::Diverged(NodeId(odd)));
@@ -68,7 +68,7 @@ fn a_liar_cannot_make_an_honest_node_give_up_its_state() {
     assert!(told.iter().all(|incident| incident.matter == Matter::Diverged(NodeId(2))), "{told:#?}");
 }
 
-/// Its members of the first release could not read the entry that tells of it.
+/// Members on the first release could not read the incident entry.
 #[test]
 fn in_a_mesh_of_the_first_version_nothing_is_done() {
     let mut world = World::start(3);

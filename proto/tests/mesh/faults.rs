@@ -1,4 +1,4 @@
-//! What a hostile peer, a careless operator, a driver or an unlucky moment may not bring about.
+//! Resilience against hostile peers, operator mistakes, driver errors and bad timing.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,7 @@ fn what_a_holder_has_for_an_address_is_not_renewed_once_that_is_another_endpoint
     let (mut world, holder) = settled(3);
     world.leader = Some(other_than(&[holder]));
     world.run_ms(500);
-    // He speaks with everybody, and does not know the new site.
+    // The holder stays connected but does not learn the new site.
     world.lagging.insert(holder);
     for id in ALL.into_iter().filter(|id| *id != holder) {
         world.push(world.now, id, Event::Trouble { endpoint: www(), text: Some("cannot".into()) });
@@ -116,7 +116,7 @@ fn an_endpoint_that_nobody_serves_is_not_called_served_because_a_node_restarts()
     assert!(vacant.len() == 1 && vacant[0].closed_unix_ms.is_none(), "{vacant:#?}");
 }
 
-/// Neither hears the other; everybody else hears both.
+/// Cuts only the link between these two nodes.
 fn part(world: &mut World, one: NodeId, other: NodeId) {
     world.cut.extend([(one, other), (other, one)]);
 }
@@ -130,12 +130,12 @@ fn a_leader_leaves_the_lead_to_who_hears_a_voter_that_it_does_not_hear() {
         part(&mut world, leader, unheard);
         world.order(Act::Drain { node: unheard, drained: true });
         world.run_ms(9_000);
-        assert_eq!(world.leader, Some(leader), "it may pass");
+        assert_eq!(world.leader, Some(leader), "the fault may be temporary");
         world.run_ms(8_000);
-        let next = world.leader.expect("somebody leads");
+        let next = world.leader.expect("a leader");
         assert!(next != leader && next != unheard, "n = {nodes}: {next}");
         world.run_ms(60_000);
-        assert_eq!(world.leader, Some(next), "and goes on");
+        assert_eq!(world.leader, Some(next), "the new leader must stay");
     }
 }
 
@@ -145,7 +145,7 @@ fn a_leader_that_does_not_hear_what_nobody_hears_goes_on() {
     let leader = world.leader;
     world.crash(NodeId(5));
     world.run_ms(60_000);
-    // The two that do not hear each other are as good as one another.
+    // A broken link between two followers is no reason to change the leader.
     part(&mut world, NodeId(3), NodeId(4));
     world.run_ms(60_000);
     assert_eq!(world.leader, leader);
@@ -264,7 +264,7 @@ fn a_node_that_comes_back_does_not_take_the_holder_for_a_stranger() {
     world.crash(other_than(&[holder, back]));
     world.boot(other_than(&[holder, back]));
     world.run_ms(5_000);
-    assert_eq!(world.holders(), [back], "it may take over, for the address was the mesh's own all the time");
+    assert_eq!(world.holders(), [back], "it may take over, because only the holder answered for the address");
 }
 
 #[test]
@@ -277,7 +277,7 @@ fn a_move_to_a_dead_node_stays_open_until_it_serves() {
     assert_eq!(world.holders(), [to]);
     world.crash(to);
     world.run_ms(5_000);
-    let [holder] = world.holders()[..] else { panic!("nobody took over") };
+    let [holder] = world.holders()[..] else { panic!("no node took over") };
     world.order(Act::Move { endpoint: www(), to });
     world.run_ms(5_000);
     assert_eq!(world.holders(), [holder]);
@@ -287,7 +287,7 @@ fn a_move_to_a_dead_node_stays_open_until_it_serves() {
             &world.nodes[&leads].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "").state;
         state.incidents.open(&Matter::Move(www())).is_some()
     };
-    assert!(open(&world), "it does not serve: its last report is from before its death");
+    assert!(open(&world), "a report from before the crash must not close the incident");
     world.boot(to);
     world.run_ms(30_000);
     assert_eq!(world.holders(), [to]);
@@ -372,7 +372,7 @@ fn a_node_that_reaches_its_peers_late_asks_them_at_once() {
     world.isolate(back, false);
     world.push(world.now, back, Event::Reached);
     world.run_ms(10);
-    assert!(world.nodes[&back].joined, "it waits for its next question instead");
+    assert!(world.nodes[&back].joined, "it must not wait for the retry timer");
 }
 
 #[test]
@@ -395,22 +395,22 @@ fn no_order_uses_up_the_numbers_of_those_after_it() {
     assert!(matches!(outcome, Outcome::Refused(_)), "no serial number would be left");
 }
 
-/// Two candidates of one term: the one with the lower number can win it with the third node's vote, and the other
-/// one's vote stays above the leader's.
+/// With two candidates in one term, the lower ID can win with the third node's vote. The loser's vote then
+/// stays above the leader's.
 #[test]
 fn a_voter_that_campaigned_in_the_leaders_own_term_is_brought_back() {
     let (mut world, holder) = settled(3);
     let leader = NodeId(1);
     world.leader = Some(leader);
     world.run_ms(1_000);
-    assert_eq!(world.admitted, [0_u64; 0], "{holder} or not");
+    assert_eq!(world.admitted, [0_u64; 0], "holder {holder}");
     world.node(NodeId(2)).voted_for = Some(NodeId(3));
     world.run_ms(2_000);
     assert!(world.admitted.contains(&1), "a vote for #3 is above one for #1 in the same term");
 }
 
-/// Of four voters two follow the leader, itself among them, and two voted in a later term for one who lost: neither side
-/// can elect anybody, and openraft lets no leader campaign.
+/// Of four voters, the leader and one follower are in one term, and two voted for a losing candidate in a
+/// later term. Neither side can elect a leader, and openraft does not let a leader campaign.
 #[test]
 fn a_leader_without_a_majority_gives_way_to_those_who_voted_above_it() {
     let (mut world, _) = settled(4);
@@ -420,7 +420,7 @@ fn a_leader_without_a_majority_gives_way_to_those_who_voted_above_it() {
         (world.node(node).term, world.node(node).voted_for) = (3, Some(NodeId(4)));
     }
     world.run_ms(2_000);
-    assert!(world.admitted.contains(&3), "it leads for ever, and nobody follows");
+    assert!(world.admitted.contains(&3), "the leader would stay without a majority forever");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Fencing who was cut off: once, by one node at a time, as far as the warrant goes, and not at all without one.
+//! An isolated node is fenced once, by one node at a time, and only as the fence policy allows.
 
 use crate::codes::raise;
 use crate::world::{home, www};
@@ -27,7 +27,7 @@ fn unix_ms(world: &World) -> u64 {
     world.now.as_ns() / 1_000_000
 }
 
-/// Gives the warrant: one node, for so long.
+/// Applies a fence policy that allows one node and expires after `lasts_ms`.
 fn warrant(world: &mut World, lasts_ms: u64) {
     let (now, before) = (unix_ms(world), state(world));
     let policy = FencePolicy {
@@ -40,7 +40,7 @@ fn warrant(world: &mut World, lasts_ms: u64) {
     let site = Site { fence: Some(policy), ..before.site.clone() };
     world.order(Act::Apply { base: before.site_version, site: Box::new(site), text: String::new() });
     assert!(state(world).site.fence.is_some());
-    // No two orders have one serial number.
+    // The next order needs a higher serial number.
     world.run_ms(1);
 }
 
@@ -87,7 +87,7 @@ fn without_a_warrant_or_after_it_or_beyond_it_nobody_is_fenced() {
     isolate(&mut world, NodeId(4));
     world.run_ms(60_000);
     assert_eq!(world.fenced.iter().map(|(_, order)| order.node).collect::<Vec<_>>(), [BAD]);
-    // The operator is back, has looked, and signs anew.
+    // The operator renews the policy.
     warrant(&mut world, 20_000_000);
     world.run_ms(20_000);
     assert_eq!(world.fenced.iter().map(|(_, order)| order.node).collect::<Vec<_>>(), [BAD, NodeId(4)]);
@@ -110,7 +110,7 @@ fn who_fails_or_never_ends_is_followed_by_the_next_one_with_a_higher_epoch_and_n
     world.fence_hangs = all.iter().copied().collect();
     isolate(&mut world, BAD);
     world.run_ms(60_000);
-    assert_eq!(world.fenced.len(), 1, "it has a minute and a half");
+    assert_eq!(world.fenced.len(), 1, "an attempt may take 90 s");
     let first = world.fenced[0].0;
     world.fence_hangs.remove(&all.into_iter().find(|node| *node != first && *node != BAD).unwrap());
     world.fence_hangs = [first].into();
@@ -140,7 +140,7 @@ fn a_node_that_restarts_in_the_middle_runs_it_again_under_the_same_epoch() {
     assert!(state(&world).fences[&BAD].outcome.is_some());
 }
 
-/// A report of `by` with other words than it has.
+/// A modified report, signed by `by`.
 fn said(world: &World, by: u64, change: impl Fn(&mut Report)) -> Signed<Report> {
     let now = Now { at: world.now, unix_ms: unix_ms(world) };
     let mut report = world.nodes[&NodeId(by)].mesh.as_ref().unwrap().status(now, "").own;
@@ -162,7 +162,7 @@ fn no_leader_and_no_minority_fences_anybody() {
     let all =
         |world: &World| (1..=5).map(|by| said(world, by, |r| r.isolated = vec![BAD])).collect::<Vec<_>>();
     let refused = |world: &World, command: &Command| matches!(outcome(world, command).0, Outcome::Refused(_));
-    assert!(refused(&world, &fence(BAD, all(&world))), "it is not cut off");
+    assert!(refused(&world, &fence(BAD, all(&world))), "the node is not isolated");
     world.fence_hangs = world.nodes.keys().copied().collect();
     isolate(&mut world, BAD);
     let two =
@@ -171,13 +171,13 @@ fn no_leader_and_no_minority_fences_anybody() {
     assert!(refused(&world, &fence(BAD, [two(), two()].concat())));
     let late =
         (1..=5).map(|by| said(&world, by, |r| (r.isolated, r.unix_ms) = (vec![BAD], u64::MAX))).collect();
-    assert!(refused(&world, &fence(BAD, late)), "the warrant is over by these clocks");
+    assert!(refused(&world, &fence(BAD, late)), "the policy has expired by these clocks");
     let unaware = (1..=5).map(|by| said(&world, by, |r| r.isolated = Vec::new())).collect();
     assert!(refused(&world, &fence(BAD, unaware)));
     world.run_ms(2_000);
     let fencing = state(&world).fences[&BAD].clone();
     assert_eq!(fencing.outcome, None);
-    // Only whose turn it is says how it ended, and only of this epoch.
+    // Only the assigned node can report the result, and only for this epoch.
     let other = (1..=5).find(|by| NodeId(*by) != fencing.by && NodeId(*by) != BAD).unwrap();
     let done = |epoch: u64| move |r: &mut Report| r.fenced = vec![Fenced { node: BAD, epoch, failed: None }];
     let ended = |report| Command::Fenced { node: BAD, report, unix_ms: 0 };
@@ -187,7 +187,7 @@ fn no_leader_and_no_minority_fences_anybody() {
     assert!(after.fences[&BAD].outcome.is_some());
 }
 
-/// Has n2 alone power off what is isolated, and isolates [`BAD`].
+/// Allows only n2 to power off isolated nodes, and isolates [`BAD`].
 fn power_off_by_n2(world: &mut World, change: impl FnOnce(&mut Site)) {
     raise(world, MeshVersion::NEWEST);
     let (service, token_file) = ("hetzner".into(), "/etc/stead/fence.token".into());

@@ -1,4 +1,4 @@
-//! What the mesh foresees, and drills: the same rules, asked before they are needed.
+//! What-if analysis and drills.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
     ids.iter().copied().map(NodeId).collect()
 }
 
-/// A settled mesh on paper, with what its nodes report, and who serves.
+/// A simulation of a settled mesh, and its holder.
 fn foreseen(count: u64) -> (Foresight, NodeId) {
     let (world, holder) = settled(count);
     let state = world.state_at(world.log.len());
@@ -54,7 +54,7 @@ fn a_witness_more_would_have_helped_and_the_mesh_that_was_asked_is_as_it_was() {
     let witness = mesh.add(name, Role::Witness).unwrap();
     let after = mesh.outlook();
     assert!(after.voters.contains(&witness));
-    assert_eq!(after.spare, 2, "three of five decide");
+    assert_eq!(after.spare, 2, "three of five are a quorum");
     mesh.lose(&nodes(&[1, 2]));
     assert!(mesh.outlook().decides && mesh.outlook().endpoints[&www()].is_some());
     for _ in 5..9 {
@@ -89,7 +89,7 @@ fn one_drill_at_a_time_and_it_ends_with_what_came_of_it() {
     assert_eq!(
         order(Drill::There(other), began + 5 + DRILL_MS_MAX).0,
         Outcome::Done,
-        "nobody ended the last one"
+        "an abandoned drill must time out"
     );
 }
 

@@ -1,5 +1,5 @@
-//! A neighbour on the servers' Ethernet who answers for others: whatever he shows in their name, and whichever of their
-//! packets he swallows, no honest node is cut off for it, and the site goes on.
+//! A host on the servers' Ethernet impersonates them. Whatever it serves in their name and whichever packets
+//! it drops, no honest node is isolated and the site stays up.
 
 use stead_proto::id::NodeId;
 use stead_proto::isolation::{Ground, Probe, Sanction, Subject, Testimony};
@@ -11,13 +11,13 @@ use crate::judging::{others, refused_by};
 use crate::outside::{NEW, demoted, known};
 use crate::world::{World, key};
 
-/// Shows everybody another host key and another page in the name of a node.
+/// Shows all peers a wrong host key and a wrong page for `victim`.
 fn frame(world: &mut World, victim: NodeId) {
     world.host_keys.insert(victim, NEW);
     world.fronts.insert((victim, 80), Front::Other("status 404".into()));
 }
 
-/// For how long nobody served in the next `ms`.
+/// Runs for `ms` and returns how long the endpoint was not served.
 fn unserved_ms(world: &mut World, ms: u64) -> u64 {
     let mut unserved = 0;
     for _ in 0..ms / 20 {
@@ -37,11 +37,11 @@ fn who_answers_for_a_server_that_he_keeps_from_its_peers_has_it_cut_off_by_nobod
         assert_eq!(refused_by(&world, victim), [], "n = {nodes}");
         world.isolate(victim, false);
         world.run_ms(10_000);
-        assert_eq!(refused_by(&world, victim), [], "n = {nodes}: it was there all the time");
+        assert_eq!(refused_by(&world, victim), [], "n = {nodes}: the victim was up throughout");
     }
 }
 
-/// Lease messages are small and reports are not: who passes on only small packets makes anybody look silent.
+/// Lease messages are small and reports are large, so dropping large packets makes a node look silent.
 #[test]
 fn who_swallows_the_reports_of_a_server_and_answers_for_it_has_it_cut_off_by_nobody() {
     for nodes in [3, 5] {
@@ -50,7 +50,7 @@ fn who_swallows_the_reports_of_a_server_and_answers_for_it_has_it_cut_off_by_nob
         world.mute.insert(victim);
         world.run_ms(200_000);
         assert_eq!(refused_by(&world, victim), [], "n = {nodes}");
-        assert!(demoted(&world, victim), "n = {nodes}: nobody sees what it serves");
+        assert!(demoted(&world, victim), "n = {nodes}: peers cannot verify what it serves");
     }
 }
 
@@ -61,10 +61,10 @@ fn who_answers_for_one_server_after_the_other_does_not_take_the_site_down() {
         for victim in [first].into_iter().chain(others(&world, first)) {
             frame(&mut world, victim);
             let unserved = unserved_ms(&mut world, 90_000);
-            assert!(unserved <= 500, "n = {nodes}, {victim}: nobody served for {unserved} ms");
+            assert!(unserved <= 500, "n = {nodes}, {victim}: not served for {unserved} ms");
         }
         let unserved = unserved_ms(&mut world, 900_000);
-        assert!(unserved <= 500, "n = {nodes}: nobody served for {unserved} ms");
+        assert!(unserved <= 500, "n = {nodes}: not served for {unserved} ms");
         assert!(others(&world, NodeId(0)).iter().all(|node| refused_by(&world, *node).is_empty()));
     }
 }
@@ -73,7 +73,7 @@ fn who_answers_for_one_server_after_the_other_does_not_take_the_site_down() {
 fn a_member_who_does_it_and_swears_to_it_does_not_take_the_site_down_either() {
     let (mut world, _) = known(3);
     let liar = NodeId(3);
-    // It agrees to nobody's lease and follows nobody.
+    // The liar grants no lease and follows no leader.
     world.deaf.insert(liar);
     let honest = [NodeId(1), NodeId(2)];
     world.until_served(Some(liar), 5_000);
@@ -87,7 +87,7 @@ fn a_member_who_does_it_and_swears_to_it_does_not_take_the_site_down_either() {
         }
         unserved += unserved_ms(&mut world, 1_000);
     }
-    assert!(unserved <= 2_000, "nobody served for {unserved} ms: {:#?}", world.explain());
+    assert!(unserved <= 2_000, "not served for {unserved} ms: {:#?}", world.explain());
     assert!(honest.iter().all(|node| refused_by(&world, *node).is_empty()));
 }
 
@@ -103,16 +103,16 @@ fn the_last_server_whose_site_works_goes_on_serving_it() {
     let unserved = unserved_ms(&mut world, 120_000);
     assert!(demoted(&world, holder));
     assert_eq!((world.holders(), unserved), (vec![holder], 0), "the others have only the holding page");
-    // As soon as one of them can, it does.
+    // Another node takes over as soon as it is healthy.
     let next = others(&world, holder)[0];
     world.service(next, true);
     assert_eq!(world.until_served(Some(holder), 3_000).0, next);
-    // And if that one dies, the other one is better than nobody.
+    // If that node dies, the demoted one serves as a last resort.
     world.crash(next);
     assert_eq!(world.until_served(Some(next), 5_000).0, holder);
 }
 
-/// A member keeps what an honest one once swore, and swears to the same for that time.
+/// A member replays an honest node's old accusation together with its own from the same time.
 #[test]
 fn who_repeats_an_old_word_of_an_honest_witness_has_nobody_demoted() {
     let (mut world, victim) = known(3);
@@ -141,7 +141,7 @@ fn word(world: &World, by: NodeId, victim: NodeId, sanction: Sanction) -> Vec<u8
     Message::Testimony(key(by.0 as u8).sign(world.cluster, &testimony).unwrap()).encode().unwrap()
 }
 
-/// Brings everybody else a liar's word against somebody, for both sanctions.
+/// Sends the liar's accusations against `victim`, for both sanctions, to all other nodes.
 fn swear(world: &mut World, liar: NodeId, victim: NodeId) {
     for sanction in [Sanction::Isolate, Sanction::Demote] {
         let bytes = word(world, liar, victim, sanction);

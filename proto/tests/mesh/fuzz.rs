@@ -1,7 +1,8 @@
-//! One node says whatever comes to its mind: what it heard, changed here and there, under its own name and, where one is
-//! needed, with its own signature. In some meshes it leads, too, and puts the same kind of thing into the log.
+//! One node sends random mutations of the messages that it has seen, under its own name and signature. In
+//! some meshes it also leads and appends mutated commands to the log.
 //!
-//! Nobody panics, no honest node is cut off, nothing changes that takes an operator, and the site is served afterwards.
+//! No node may panic, no honest node may be isolated, nothing that needs an operator may change, and the site
+//! must be served afterwards.
 
 use stead_proto::codec;
 use stead_proto::id::NodeId;
@@ -13,11 +14,10 @@ use stead_proto::sign::{Signed, Statement};
 use crate::world::{World, home, key, settled};
 
 const LIAR: NodeId = NodeId(3);
-/// How long one mesh has to listen to it, in virtual milliseconds.
+/// Virtual time per mesh.
 const LASTS_MS: u64 = 1_500;
-/// What it says in each of them.
 const WORDS_PER_MS: usize = 3;
-/// What it remembers of what it heard.
+/// How many observed messages are kept for mutation.
 const HEARD_MAX: usize = 500;
 
 /// SplitMix64.
@@ -41,7 +41,7 @@ impl Dice {
             match self.below(6) {
                 0 => bytes.truncate(at),
                 1 => drop(bytes.drain(at..end)),
-                // The marks of bincode's numbers of two, four, eight and sixteen bytes.
+                // The prefixes of bincode's integers of 2, 4, 8 and 16 bytes.
                 2 => bytes.insert(at, 251 + self.below(4) as u8),
                 3 => {
                     let from = self.below(other.len());
@@ -61,12 +61,12 @@ impl Dice {
     }
 }
 
-/// A node that heard this and says that.
+/// A node that records messages and sends mutations of them.
 struct Liar {
     dice: Dice,
     /// Whether it was a report, and its bytes.
     heard: Vec<(bool, Vec<u8>)>,
-    /// What it made of it by itself and could be read.
+    /// How many mutations could be decoded.
     understood: u64,
 }
 
@@ -124,7 +124,7 @@ impl Liar {
         Message::Testimony(self.own(world, &signed)?).encode().ok()
     }
 
-    /// Another statement of that kind, of its own.
+    /// A mutation of `signed`, with the liar's signature.
     fn own<T: Statement>(&mut self, world: &World, signed: &Signed<T>) -> Option<Signed<T>> {
         let plain = codec::encode(&signed.verify(world.cluster).ok()?, T::BYTES_MAX).ok()?;
         let other: T = codec::decode(&self.dice.changed(&plain, &plain), T::BYTES_MAX).ok()?;
@@ -132,7 +132,7 @@ impl Liar {
         key(LIAR.0 as u8).sign(world.cluster, &other).ok()
     }
 
-    /// As the leader: anything like a command that there was.
+    /// Appends a mutation of an earlier command, as a hostile leader could.
     fn commit(&mut self, world: &mut World) {
         let command = world.log[self.dice.below(world.log.len())].clone();
         let other = self.heard[self.dice.below(self.heard.len())].1.clone();
@@ -161,7 +161,7 @@ fn whatever_one_node_says_the_others_stay_sane() {
                 liar.commit(&mut world);
             }
         }
-        assert!(liar.understood > 100, "seed {seed}: of all that it said, {} could be read", liar.understood);
+        assert!(liar.understood > 100, "seed {seed}: only {} mutations could be decoded", liar.understood);
         let after = world.state_at(world.log.len());
         assert_eq!(after.operators, before.operators, "seed {seed}");
         assert_eq!((after.site_version, &after.site), (before.site_version, &before.site), "seed {seed}");

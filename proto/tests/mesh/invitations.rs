@@ -1,4 +1,4 @@
-//! Tickets: what one is good for, and for how long.
+//! Tickets: what they allow, and when they expire.
 
 use crate::roster::Paper;
 use crate::world::{key, member, settled};
@@ -39,7 +39,7 @@ fn a_ticket_admits_one_server_under_the_name_and_role_that_was_signed() {
     assert!(refused(paper.order_of(TICKET, 11, Act::Drain { node: NodeId(1), drained: true })));
     assert_eq!(paper.order_of(TICKET, 11, coming(4, Role::Learner)), Outcome::Done);
     assert!(paper.state.members.contains_key(&NodeId(4)));
-    // Removed by an operator, it does not come back with the same ticket.
+    // A removed node cannot rejoin with the same ticket.
     assert_eq!(paper.order_of(ANN, 12, Act::Remove(NodeId(4))), Outcome::Done);
     let again = Member { key: key(44).public(), id: NodeId(5), role: Role::Learner, ..member(4) };
     assert!(refused(paper.order_of(TICKET, 13, Act::Admit(Box::new(again)))));
@@ -120,7 +120,7 @@ fn who_comes_at_the_last_moment_gets_his_files_and_a_strangers_clock_gives_him_n
 fn a_ticket_ends_by_the_clocks_of_most_whether_it_was_used_or_not() {
     let (mut world, _) = settled(3);
     let until = world.now.as_ns() / 1_000_000 + 60_000;
-    // Serial numbers are microseconds by custom, and a ticket goes by that.
+    // The ticket's lifetime is checked against the serial number, which is a time in microseconds.
     let order = Order { serial: world.now.as_ns() / 1_000, act: invite(TICKET, "late", until) };
     world.commit(&Command::Order(key(ANN).sign(world.cluster, &order).unwrap()));
     let known = |world: &crate::world::World| {

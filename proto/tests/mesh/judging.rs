@@ -1,4 +1,4 @@
-//! A node that confesses a flood is cut off by all others, whatever it is: follower, holder or leader.
+//! A node that reports its own flood is isolated by all others, whether it is a follower, holder or leader.
 
 use stead_proto::detect::{Detector, Level};
 use stead_proto::flood::monitor::{Flood, InSeen, Posture, TrafficSeen};
@@ -38,7 +38,7 @@ pub(crate) fn refused_by(world: &World, node: NodeId) -> Vec<NodeId> {
     others(world, node).into_iter().filter(|other| world.nodes[other].refused.contains(&node)).collect()
 }
 
-/// Runs until all others refuse a node; after how many ms.
+/// Runs until all others refuse `node`, and returns the elapsed milliseconds.
 #[track_caller]
 pub(crate) fn until_refused(world: &mut World, node: NodeId, within_ms: u64) -> u64 {
     let start = world.now;
@@ -61,11 +61,11 @@ fn who_confesses_a_flood_is_cut_off_everywhere_and_serves_no_more_whatever_it_is
                 1 => leader,
                 _ => *others(&world, holder).iter().find(|node| **node != leader).unwrap(),
             };
-            // It takes no notice of what is said about it, as malware would not.
+            // Like a compromised node, it ignores accusations.
             world.deaf.insert(bad);
             flood(&mut world, bad, &flooding());
             let ms = until_refused(&mut world, bad, 2_000);
-            assert!(ms >= 1_000, "n = {nodes}: {ms} ms are no lasting confession");
+            assert!(ms >= 1_000, "n = {nodes}: isolated after a self-report of only {ms} ms");
             world.until_served(Some(bad), 1_000);
             world.run_ms(12_000);
             assert_ne!(world.leader, Some(bad), "n = {nodes}: its followers have left it");
@@ -93,7 +93,7 @@ fn the_accused_that_still_obeys_lets_go_of_everything_and_shuts_itself_in() {
     assert!(world.nodes[&holder].quarantined);
     let status = world.nodes[&holder].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "");
     assert!(status.waiting.unwrap().contains("cut off by its peers"));
-    // Its release is not heard any more: the promise that it was given runs out by itself.
+    // Peers ignore its release, so their promises have to expire.
     world.until_served(Some(holder), 500);
 }
 
@@ -133,7 +133,7 @@ fn a_stolen_key_cannot_confess_from_elsewhere() {
     flood(&mut world, holder, &flooding());
     world.run_ms(10_000);
     assert_eq!(refused_by(&world, holder), []);
-    // All that it reaches is what is taken back by itself: the owner of the key serves nothing for a while.
+    // The only effect is a temporary demotion of the key's owner.
     assert_ne!(world.holders(), [holder]);
     let other = others(&world, holder)[0];
     let status = world.nodes[&other].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "");
@@ -154,11 +154,11 @@ fn who_was_away_learns_of_it_and_who_restarts_has_not_forgotten() {
     until_refused(&mut world, bad, 2_000);
     let back = NodeId(3);
     let [kept] = &world.nodes[&back].convictions[..] else { panic!("one conviction") };
-    let [confession] = &kept.evidence[..] else { panic!("it swore to a confession") };
+    let [confession] = &kept.evidence[..] else { panic!("expected one self-report as evidence") };
     assert!(confession.verify(world.cluster).is_ok_and(|report| report.from == bad));
     world.crash(back);
     world.run_ms(500);
-    // Its log was lost behind the certificate: what it kept is all it knows.
+    // It has lost its log, so the stored certificate is all that it has.
     world.node(back).applied = 0;
     world.cut.extend(others(&world, back).into_iter().flat_map(|other| [(other, back), (back, other)]));
     world.boot(back);
@@ -174,7 +174,7 @@ fn who_forgot_its_own_word_takes_it_from_others() {
     world.deaf.insert(bad);
     flood(&mut world, bad, &flooding());
     until_refused(&mut world, bad, 2_000);
-    // Nothing is in the log yet, and what it wrote down is lost with the power; the flood is over.
+    // The isolation is not in the log yet, a power loss destroys the stored certificate, and the flood ends.
     world.crash(forgets);
     world.node(forgets).convictions.clear();
     flood(&mut world, bad, &TrafficSeen::default());
@@ -212,7 +212,7 @@ fn once_the_isolated_was_removed_nothing_is_left_of_it_and_the_next_one_can_be_j
     let before = reports(&world);
     world.run_ms(10_000);
     assert!(reports(&world) - before <= 2 * 25, "{} reports in ten seconds", reports(&world) - before);
-    // Two are too few to judge; with a third one they can again.
+    // Two voters cannot form an isolation quorum. With a third they can again.
     let newcomer = Member { id: NodeId(4), name: "n4".parse().unwrap(), key: key(4).public(), ..member(4) };
     world.order(Act::Admit(Box::new(newcomer)));
     world.join(NodeId(4), Some(Seed::of(&world.state_at(world.log.len()), 1)));
@@ -236,7 +236,7 @@ fn who_died_while_it_confessed_shields_nobody_for_long() {
     world.deaf.insert(NodeId(3));
     flood(&mut world, NodeId(3), &flooding());
     world.run_ms(3_000);
-    // Two witnesses of five isolate nobody; but they do look, and demote.
+    // Two accusers of five cannot isolate a node, but they do open a case.
     let status = world.nodes[&NodeId(1)].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "");
     assert!(status.cases.iter().any(|case| case.subject == NodeId(3)), "{:?}", status.cases);
 }
@@ -296,6 +296,6 @@ fn one_liar_isolates_nobody_however_much_it_says() {
     }
     world.run_ms(5_000);
     assert_eq!((refused_by(&world, victim), refused_by(&world, NodeId(1))), (vec![], vec![]));
-    assert_eq!(spent(&world), before, "nothing of it goes into the log");
+    assert_eq!(spent(&world), before, "false accusations must not reach the log");
     assert_eq!(home(victim).to_string(), "198.51.100.2");
 }

@@ -1,5 +1,5 @@
-//! Three whole mesh cores in one process, in virtual time, with a network that delays and cuts, and a log
-//! that is given: the way from an event to an endpoint served elsewhere, without any I/O.
+//! Runs several mesh cores in one process, without I/O: virtual time, a network with delays and partitions,
+//! and a shared log in place of Raft.
 #![allow(missing_docs, clippy::as_conversions, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
 mod address_conflicts;

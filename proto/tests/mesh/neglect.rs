@@ -1,4 +1,4 @@
-//! Leaders that were elected lawfully, and leave undone what they do not like.
+//! Properly elected leaders that fail to commit required entries.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use stead_proto::time::Span;
 use crate::judging::{others, until_refused};
 use crate::world::{Story, World, key, settled, www};
 
-/// Tells these nodes of an order that the leader was given.
+/// Informs `nodes` of an order that is pending at the leader.
 pub(crate) fn give_order(world: &mut World, nodes: &[NodeId]) {
     let order = Order { serial: world.now.as_ns(), act: Act::Drain { node: NodeId(1), drained: true } };
     let signed = key(99).sign(world.cluster, &order).unwrap();
@@ -26,7 +26,7 @@ pub(crate) fn give_order(world: &mut World, nodes: &[NodeId]) {
     }
 }
 
-/// How long until somebody else leads.
+/// Milliseconds until a node other than `not` leads.
 fn until_led(world: &mut World, not: NodeId, within_ms: u64) -> Option<u64> {
     let begun = world.now;
     while world.now.since(begun).as_ms() < within_ms {
@@ -67,8 +67,7 @@ fn a_leader_that_keeps_an_isolation_out_of_the_log_is_deposed() {
     }
 }
 
-/// What it did is in the incident that tells why it was cut off, and nobody asks about who is gone: another one would end at once, and
-/// begin anew, again and again.
+/// An incident about an isolated or removed node closes at once, so it would otherwise reopen in a loop.
 #[test]
 fn neglect_is_no_incident_any_more_once_the_node_is_cut_off_or_removed() {
     for removed in [false, true] {
@@ -146,7 +145,7 @@ fn one_leader_after_the_other_is_deposed_and_somebody_is_always_left_to_lead() {
                 panic!("n = {nodes}, round {round}: {leader} of {:?}: {forsakes:?}", world.leader)
             });
             assert!(ms < 7_000, "n = {nodes}: {ms} ms");
-            // It commits what its predecessor did not.
+            // The new leader commits a newer order, which ends the wait.
             world.publish();
             world.run_ms(10);
             world.order(Act::Drain { node: followers[0], drained: true });
@@ -176,7 +175,7 @@ fn one_node_alone_deposes_nobody() {
     }
 }
 
-/// It is heard, so nobody else is elected; and nothing that it is told to commit gets anywhere.
+/// Its heartbeats would prevent an election, although it can commit nothing.
 #[test]
 fn a_leader_whose_disk_is_full_makes_way_at_once() {
     let (mut world, _) = settled(3);
@@ -185,7 +184,7 @@ fn a_leader_whose_disk_is_full_makes_way_at_once() {
     world.push(world.now, leader, full(true));
     let ms = until_led(&mut world, leader, 8_000).expect("another leader");
     assert!(ms < 3_000, "{ms} ms");
-    // Once it has room it may lead as before.
+    // With free disk space it may lead again.
     assert!(world.nodes[&leader].forsakes.contains(&leader));
     world.push(world.now, leader, full(false));
     world.run_ms(10);
@@ -236,7 +235,8 @@ fn who_lags_forsakes_nobody() {
     assert_eq!((world.leader, world.follows(slow)), (Some(leader), true));
 }
 
-/// Plans the endpoint anew as often as it says, with the same node first, and asks for it in vain; returns who serves then.
+/// The leader refreshes the plan every `every_ms` with itself first, but never gets the lease. Returns the
+/// holders at the end.
 fn replan(world: &mut World, every_ms: u64, within_ms: u64) -> Vec<NodeId> {
     let leader = world.leader.unwrap();
     world.courts.insert(leader, BTreeSet::new());

@@ -1,4 +1,4 @@
-//! People are told: at least once, and not twice without need.
+//! Notifications are delivered at least once, and repeated only when necessary.
 
 use crate::world::{World, settled};
 use stead_proto::id::NodeId;
@@ -8,7 +8,7 @@ use stead_proto::order::Act;
 
 const MINUTES_10: u64 = 600_000;
 
-/// A mesh of three whose site names a recipient, led by the first that does not hold.
+/// A mesh of three with one recipient, whose leader is not the holder.
 fn telling() -> (World, NodeId) {
     let (mut world, holder) = settled(3);
     let leader = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
@@ -52,7 +52,7 @@ fn a_loss_is_told_when_it_begins_and_when_it_is_over() {
     assert_eq!(told.len(), 2, "{told:?}");
     assert!(told[1].starts_with(&format!("node {name} lost; over after ")), "{told:?}");
     world.run_ms(2 * MINUTES_10);
-    assert_eq!(titles(&world).len(), 2, "and that is all");
+    assert_eq!(titles(&world).len(), 2, "no further notification is expected");
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn what_is_over_at_once_takes_one_notice() {
 
 #[test]
 fn the_next_leader_goes_on_where_the_last_one_died_and_tells_nothing_twice() {
-    // Killed at each of these times after the incident began: before the notice, while it is under way, after it.
+    // Kill the leader before, during and after the delivery.
     for killed_after in (0..6_000).step_by(250).chain([3_980, 3_990, 4_010, 4_020, 4_030, 4_040, 4_060]) {
         let (mut world, holder) = telling();
         let first = world.leader.unwrap();
@@ -82,9 +82,9 @@ fn the_next_leader_goes_on_where_the_last_one_died_and_tells_nothing_twice() {
         world.tell_raft();
         world.run_ms(120_000);
         let about = |matter: &str| titles(&world).iter().filter(|title| title.contains(matter)).count();
-        assert!((1..=2).contains(&about("a test of the notices")), "{killed_after} ms: {:?}", titles(&world));
+        assert!((1..=2).contains(&about("a test notification")), "{killed_after} ms: {:?}", titles(&world));
         assert!((1..=2).contains(&about("fails on")), "{killed_after} ms: {:?}", titles(&world));
-        // Twice only if the first leader died before the log had it.
+        // A duplicate is allowed only if the first leader died before the delivery was committed.
         let twice = titles(&world)
             .iter()
             .filter(|title| titles(&world).iter().filter(|t| t == title).count() > 1)
@@ -97,7 +97,7 @@ fn the_next_leader_goes_on_where_the_last_one_died_and_tells_nothing_twice() {
         assert_eq!(
             world.notices.len(),
             told,
-            "{killed_after} ms: a third leader has nothing to tell: {:?}",
+            "{killed_after} ms: a third leader must send nothing: {:?}",
             titles(&world)
         );
     }
@@ -114,7 +114,7 @@ fn who_cannot_be_reached_is_tried_now_and_then_and_told_in_the_end() {
     assert_eq!(tries, 8, "{:?}", world.notices.iter().map(|(at, ..)| at).collect::<Vec<_>>());
     world.notices_fail = false;
     world.run_ms(2 * MINUTES_10);
-    assert_eq!(titles(&world), ["a test of the notices"]);
+    assert_eq!(titles(&world), ["a test notification"]);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn one_thing_over_and_over_is_told_now_and_then() {
         world.run_ms(15_000);
     }
     let (told, arrived) = (titles(&world), world.notices.len());
-    assert!(arrived <= 10, "{arrived} notices in half an hour: {told:?}");
+    assert!(arrived <= 10, "{arrived} notifications in half an hour: {told:?}");
     world.run_ms(MINUTES_10);
     assert!(titles(&world).last().unwrap().contains("the last of"), "{:?}", titles(&world));
 }
@@ -142,7 +142,7 @@ fn who_is_named_later_is_not_told_what_was_over_before() {
     world.notices.clear();
     name_recipient(&mut world, "you");
     world.run_ms(MINUTES_10);
-    // The change of the site is no incident.
+    // A site change is not an incident.
     assert_eq!(titles(&world), Vec::<&str>::new());
 }
 
@@ -161,7 +161,7 @@ fn what_somebody_said_to_have_told_who_was_cut_off_then_is_told_again() {
     world.run_ms(120_000);
     let told = titles(&world);
     assert!(told.iter().filter(|title| title.contains("fails on")).count() == 2, "{told:?}");
-    assert!(told.iter().any(|title| title.contains("was cut off")), "{told:?}");
+    assert!(told.iter().any(|title| title.contains("was isolated")), "{told:?}");
     let state = world.state_at(world.log.len());
     assert!(state.incidents.iter().any(|incident| matches!(incident.matter, Matter::Isolated(_))));
 }

@@ -1,4 +1,4 @@
-//! Operators who are taken in, given another role and dismissed.
+//! Adding operators, changing their roles and removing them.
 
 use crate::roster::Paper;
 use crate::world::key;
@@ -45,14 +45,14 @@ fn a_caretaker_looks_after_the_site_and_changes_no_trust() {
 fn what_somebody_ordered_before_he_was_dismissed_does_not_count_when_he_is_back() {
     let mut paper = Paper::new(3);
     paper.order_of(ANN, 10, set(BOB, "bob", Caretaker));
-    // Signed, and kept back by somebody who hears it.
+    // The order with the serial number `kept` is intercepted and replayed later.
     let (kept, later) = (20, 40);
     assert_eq!(paper.order_of(ANN, 30, dismiss(BOB)), Outcome::Done);
     assert!(matches!(paper.order_of(BOB, kept, drain(true)), Outcome::Refused(Refusal::UnknownOperator)));
     assert_eq!(paper.order_of(ANN, later, set(BOB, "bob", Caretaker)), Outcome::Done);
     assert!(matches!(paper.order_of(BOB, kept, drain(true)), Outcome::Refused(Refusal::Replayed)));
     assert_eq!(paper.order_of(BOB, later + 1, drain(true)), Outcome::Done);
-    // Another role is no new beginning.
+    // A role change does not reset the serial number.
     paper.order_of(ANN, 50, set(BOB, "bob", Admin));
     assert!(matches!(paper.order_of(BOB, later + 1, drain(false)), Outcome::Refused(Refusal::Replayed)));
 }

@@ -1,4 +1,4 @@
-//! What peers see from outside: host keys and pages, right, wrong, and not to be seen.
+//! External checks by peers: host keys and pages that are correct, wrong or unreachable.
 
 use stead_proto::command::Command;
 use stead_proto::flood::monitor::{InSeen, TrafficSeen};
@@ -18,15 +18,15 @@ use crate::world::{World, home, key, settled};
 pub(crate) const OLD: HostKey = HostKey([1; 32]);
 pub(crate) const NEW: HostKey = HostKey([2; 32]);
 
-/// How long it takes until somebody looks at an SSH server again, and enough of the others have confirmed what he saw.
+/// Time until the next SSH check and its confirmation by enough peers.
 const NOTICED_MS: u64 = 210_000;
 
-/// A mesh whose servers have shown their host keys for a while.
+/// A mesh that has recorded all host keys. It has run long enough to raise its version.
 pub(crate) fn known(nodes: u64) -> (World, NodeId) {
     let (mut world, holder) = settled(nodes);
     let all: Vec<NodeId> = world.nodes.keys().copied().collect();
     world.host_keys = all.iter().map(|node| (*node, OLD)).collect();
-    // Two of the others have to look, and they take turns.
+    // Two peers must confirm, and they check in turns.
     world.run_ms(200_000 * nodes);
     let state = state(&world);
     assert!(all.iter().all(|node| state.host_keys.get(node) == Some(&OLD)), "{:?}", state.host_keys);
@@ -54,7 +54,10 @@ fn the_first_host_keys_that_enough_peers_see_are_kept_and_looking_is_rare() {
     world.run_ms(600_000);
     let (hosts, pages) = (3 * 10 / 3, 2 * 60);
     let looks = world.looks - before;
-    assert!(looks <= hosts + pages + 10 && looks >= (hosts + pages) * 8 / 10, "{looks} looks in ten minutes");
+    assert!(
+        looks <= hosts + pages + 10 && looks >= (hosts + pages) * 8 / 10,
+        "{looks} checks in ten minutes"
+    );
     assert!(others(&world, NodeId(9)).iter().all(|node| !demoted(&world, *node)));
 }
 
@@ -65,14 +68,14 @@ fn a_holder_with_another_host_key_is_demoted_until_an_operator_accepts_it() {
     world.run_ms(NOTICED_MS);
     assert!(demoted(&world, holder));
     assert_ne!(world.until_served(Some(holder), 3_000).0, holder);
-    assert_eq!(refused_by(&world, holder), [], "one kind of sign cuts nobody off");
+    assert_eq!(refused_by(&world, holder), [], "one kind of evidence must not isolate a node");
     let changed = told(&world, &Matter::HostKey(holder)).expect("an incident");
     assert!(changed.lines[0].to_string().contains(&NEW.to_string()), "{changed:#?}");
     let why = told(&world, &Matter::Demoted(holder)).expect("an incident");
     assert!(why.lines.iter().any(|line| line.to_string().contains("host key")), "{why:#?}");
 
     world.run_ms(1_200_000);
-    assert!(demoted(&world, holder), "as long as it is seen");
+    assert!(demoted(&world, holder), "the demotion lasts as long as the key differs");
     world.order(Act::AcceptHostKey { node: holder, key: NEW });
     world.run_ms(680_000);
     assert!(!demoted(&world, holder));
@@ -109,7 +112,7 @@ fn a_server_whose_keys_were_changed_before_it_boots_is_not_cut_off() {
     world.boot(holder);
     world.run_ms(120_000);
     assert_eq!(refused_by(&world, holder), []);
-    assert!(demoted(&world, holder), "for the key that nobody has accepted");
+    assert!(demoted(&world, holder), "the new key has not been accepted");
 }
 
 #[test]
@@ -161,7 +164,7 @@ fn who_is_demoted_does_not_lead_and_helps_another_one_to() {
     assert_eq!(world.leader, Some(holder));
     world.run_ms(20_000);
     assert!(demoted(&world, holder));
-    assert!(world.leader.is_some_and(|leader| leader != holder), "it led, and does not any more");
+    assert!(world.leader.is_some_and(|leader| leader != holder), "a demoted leader must be replaced");
     let [dead, left] = others(&world, holder)[..] else { panic!("three nodes") };
     world.crash(dead);
     world.leader = None;
@@ -176,7 +179,7 @@ fn a_page_that_was_never_right_from_here_says_nothing() {
     for node in world.nodes.keys().copied().collect::<Vec<_>>() {
         world.fronts.insert((node, 80), Front::Other("status 403".into()));
     }
-    // It had been right in the first moments of this world, for those who looked then.
+    // Restart the peers, which saw the correct page at the start of the test.
     for node in others(&world, holder) {
         world.crash(node);
         world.run_ms(500);
@@ -219,7 +222,7 @@ fn a_page_that_is_wrong_everywhere_costs_one_node_at_most_and_the_site_nothing()
         assert_eq!(world.holders(), [next]);
     }
     assert!(!demoted(&world, next));
-    // Once it is right again, it is known again.
+    // A correct answer enables the check again.
     world.fronts.clear();
     world.run_ms(15_000);
     world.fronts.insert((next, 80), Front::Other("status 404".into()));
@@ -262,7 +265,7 @@ fn when_all_servers_change_their_keys_at_once_it_is_no_break_in() {
     assert_eq!(world.holders().len(), 1, "{holder}");
 }
 
-/// A mesh whose endpoint speaks TLS and mail, too, and whose nodes have had the right answers there.
+/// A mesh whose endpoint also has TLS and mail ports, which have answered all peers correctly.
 fn with_more_ports() -> (World, NodeId) {
     let (mut world, holder) = settled(3);
     let before = state(&world);
@@ -329,7 +332,7 @@ fn who_is_locked_out_is_told_and_nobody_is_blamed() {
     world.shut.insert(holder);
     world.run_ms(NOTICED_MS);
     let incident = told(&world, &Matter::LockedOut(holder)).expect("an incident");
-    assert!(incident.lines[0].to_string().contains("locks you out"), "{incident:#?}");
+    assert!(incident.lines[0].to_string().contains("locked you out"), "{incident:#?}");
     assert!(!demoted(&world, holder) && refused_by(&world, holder).is_empty());
     world.run_ms(300_000);
     assert_eq!(
@@ -339,7 +342,7 @@ fn who_is_locked_out_is_told_and_nobody_is_blamed() {
     world.shut.clear();
     world.run_ms(75_000);
     assert_eq!(told(&world, &Matter::LockedOut(holder)), None);
-    // A server that is gone altogether locks nobody out.
+    // A server that is down causes no lockout incident.
     world.shut.insert(holder);
     world.crash(holder);
     world.run_ms(120_000);
@@ -359,7 +362,10 @@ fn a_flood_that_a_stranger_can_forge_cuts_nobody_off_whatever_is_seen_beside_it(
     };
     flooded(&mut world);
     world.run_ms(60_000);
-    assert!(!demoted(&world, holder) && refused_by(&world, holder).is_empty(), "anybody could have sent it");
+    assert!(
+        !demoted(&world, holder) && refused_by(&world, holder).is_empty(),
+        "the source address may be forged"
+    );
     world.host_keys.insert(holder, NEW);
     world.run_ms(NOTICED_MS);
     assert!(demoted(&world, holder));

@@ -1,4 +1,4 @@
-//! Who was cut off comes back by an operator's word, as another node, and on probation.
+//! An operator readmits an isolated node, with a new identity and on probation.
 
 use stead_proto::command::{Command, Outcome};
 use stead_proto::id::NodeId;
@@ -16,7 +16,6 @@ use crate::world::{World, key, member, settled};
 const OLD: NodeId = NodeId(3);
 const NEW: NodeId = NodeId(4);
 
-/// The wall clock of this world.
 fn unix_ms(world: &World) -> u64 {
     world.now.as_ns() / 1_000_000
 }
@@ -30,7 +29,7 @@ fn state(world: &World) -> State {
     world.state_at(world.log.len())
 }
 
-/// A mesh that has cut one node off, and taken its vote.
+/// A mesh in which one node is isolated and has lost its vote.
 fn after_the_night() -> World {
     let (mut world, _) = settled(3);
     world.order(Act::Isolate { node: OLD, reason: "sshd was replaced".into() });
@@ -94,7 +93,7 @@ fn an_operator_ends_it_sooner_and_gives_it_nothing_else_meanwhile() {
     caretaken.operators.values_mut().for_each(|operator| operator.role = OperatorRole::Caretaker);
     let order = Order { serial: 1 << 60, act: Act::Drain { node: NEW, drained: false } };
     let refusal = caretaken.check_order(&key(99).sign(world.cluster, &order).unwrap()).unwrap_err();
-    assert!(refusal.to_string().contains("takes the role admin"), "{refusal}");
+    assert!(refusal.to_string().contains("needs the role admin"), "{refusal}");
     world.order(Act::Drain { node: NEW, drained: false });
     assert_eq!(state(&world).members[&NEW].role, Role::Voter);
     world.run_ms(60_000);

@@ -1,4 +1,5 @@
-//! A mesh that lost its majority: whose log goes on, which order makes it so, and who is heard before one takes part.
+//! Recovery from a lost majority: the choice of the recovery node, the validity of the order, and the wait
+//! for peers at startup.
 
 use crate::world::{World, genesis, key, member, settled, www};
 use stead_proto::codec;
@@ -34,7 +35,7 @@ fn command(command: &Command) -> Vec<u8> {
     codec::encode(command, COMMAND_FRAME_BYTES_MAX).unwrap()
 }
 
-/// #1 goes on without the others; the log has one entry of Raft's own behind the last command.
+/// #1 continues alone. The log has one internal Raft entry after the last command.
 fn recovery(state: &State) -> Recovery {
     Recovery {
         heir: NodeId(1),
@@ -49,7 +50,7 @@ fn signed(state: &State, by: u8, serial: u64, recovery: Recovery) -> Signed<Orde
     key(by).sign(state.cluster, &Order { serial, act: Act::Recover(Box::new(recovery)) }).unwrap()
 }
 
-/// What becomes of it behind the last entry.
+/// Applies `order` after the last entry.
 fn applied(state: &State, order: &Signed<Order>) -> (State, Outcome) {
     let mut state = state.clone();
     let outcome = state.apply(APPLIED + 2, &command(&Command::Order(order.clone())));
@@ -71,14 +72,16 @@ fn one_survivor_becomes_the_only_voter_and_the_others_are_strangers_for_ever() {
     let (mut state, outcome) = applied(&before, &order);
     assert_eq!(outcome, Outcome::Done);
     assert_eq!(state.config.voters, [NodeId(1)].into());
-    assert!(state.plans.is_empty() && !state.config.admits(APPLIED), "an epoch that nobody here knows of");
+    assert!(state.plans.is_empty() && !state.config.admits(APPLIED), "old plans may have unknown epochs");
     assert_eq!(state.members.len(), 1);
     let told = state.recoveries.last().unwrap();
     assert_eq!((told.lost.len(), &told.order), (2, &order));
     assert!(state.incidents.open(&Matter::Recovery).unwrap().lines[0].to_string().contains("without n2, n3"));
     let again = Order { serial: 11, act: Act::Admit(Box::new(member(2))) };
     let again = Command::Order(key(99).sign(state.cluster, &again).unwrap());
-    let Outcome::Refused(refusal) = state.apply(20, &command(&again)) else { panic!("taken back") };
+    let Outcome::Refused(refusal) = state.apply(20, &command(&again)) else {
+        panic!("a lost node was admitted again")
+    };
     assert!(refusal.to_string().contains("was removed"), "{refusal}");
 }
 
@@ -88,7 +91,7 @@ fn the_order_counts_in_one_place_of_one_log_by_an_admins_word() {
     let watcher = Operator { name: "bob".parse().unwrap(), role: OperatorRole::Caretaker, serial: 0 };
     state.operators.insert(key(98).public(), watcher);
     let sound = recovery(&state);
-    refused(&state, &signed(&state, 98, 10, sound.clone()), "takes the role admin");
+    refused(&state, &signed(&state, 98, 10, sound.clone()), "needs the role admin");
     refused(&state, &signed(&state, 97, 10, sound.clone()), "no operator");
     let elsewhere = Recovery { last: (4, APPLIED), ..sound.clone() };
     refused(&state, &signed(&state, 99, 10, elsewhere), "another log");
@@ -101,7 +104,7 @@ fn the_order_counts_in_one_place_of_one_log_by_an_admins_word() {
     let order = signed(&state, 99, 10, sound);
     let (after, _) = applied(&state, &order);
     assert_eq!(after.check_order_at(APPLIED + 3, &order), Err(Refusal::Replayed));
-    assert_eq!(after.recovery_in(&order), Err(Refusal::Replayed), "nor does it mean anything to a follower");
+    assert_eq!(after.recovery_in(&order), Err(Refusal::Replayed), "a follower must reject it too");
 }
 
 #[test]
@@ -127,7 +130,7 @@ fn an_order_that_was_not_carried_out_is_void_once_the_heir_went_on_with_the_othe
     assert_eq!(
         remembered(&world),
         (state.applied, false),
-        "as far as the order knows, it may be carried out"
+        "the order is valid while the log has not advanced"
     );
     world.commit(&Command::Probe);
     world.run_ms(2_000);
@@ -157,7 +160,7 @@ fn a_heir_that_is_started_too_late_does_not_begin_any_more() {
     let told = 2_000_000_000_000;
     assert!(Recovery::may_begin(told, told + RECOVERY_BEGINS_MS_MAX));
     assert!(!Recovery::may_begin(told, told + RECOVERY_BEGINS_MS_MAX + 1));
-    assert!(!Recovery::may_begin(told, 0), "its clock was lost");
+    assert!(!Recovery::may_begin(told, 0), "its clock was reset");
 }
 
 #[test]
@@ -170,7 +173,10 @@ fn who_could_hold_alone_keeps_the_plan_and_a_learner_gets_a_vote() {
     assert_eq!(outcome, Outcome::Done);
     assert!(after.plans.contains_key(&www()) && after.config.admits(APPLIED));
     assert_eq!((after.config.pair, after.config.leaving), (None, Some(NodeId(1))));
-    assert!(after.config.next(30, Change::Add(NodeId(4)), &[]).is_err(), "not before it has left the mode");
+    assert!(
+        after.config.next(30, Change::Add(NodeId(4)), &[]).is_err(),
+        "it must leave two-voter mode first"
+    );
 
     state.members.get_mut(&NodeId(1)).unwrap().role = Role::Learner;
     state.config.voters = [NodeId(2), NodeId(3)].into();
@@ -187,7 +193,7 @@ fn a_follower_goes_by_the_recovery_until_it_has_read_it() {
     assert_eq!(
         (view.applied, view.digest),
         (state.applied, state.digest),
-        "what it has applied is its own word"
+        "the view must keep the real index and digest"
     );
     let (after, _) = applied(&state, &signed(&state, 99, 10, recovery.clone()));
     assert_eq!(*recovery.view(after.clone().into()), after);
@@ -206,11 +212,11 @@ fn the_heir_lacks_nothing_that_anybody_knows_to_be_committed() {
     let (short, long) = (remains(1, (4, 9), &[(8, 8)]), remains(2, (4, 10), &[(8, 8), (10, 10)]));
     assert_eq!(heir(&[short.clone(), long.clone()]), Some(NodeId(2)), "the longer log");
     assert_eq!((short.beyond(&long), long.beyond(&short)), (0, 1));
-    // Its last entry is of a later term, and of a leader whose entries a still later one replaced.
+    // Its last entry has a later term, but a still later leader replaced that entry.
     let stranded = remains(3, (5, 9), &[(8, 8), (9, 99)]);
     let committed = remains(1, (4, 9), &[(9, 9)]);
     assert_eq!(heir(&[stranded.clone(), committed.clone()]), Some(NodeId(1)));
-    assert_eq!(stranded.beyond(&committed), 0, "what it has there never was");
+    assert_eq!(stranded.beyond(&committed), 0, "that entry was never committed");
     assert_eq!(heir(&[]), None);
     let equal = [remains(2, (4, 9), &[(8, 8)]), remains(1, (4, 9), &[(8, 8)])];
     assert_eq!(heir(&equal), Some(NodeId(1)));
@@ -225,7 +231,7 @@ fn a_restarted_node_waits_a_moment_for_who_is_silent_and_for_nobody_else() {
     };
     restart(&mut world, &[2]);
     world.run_ms(10);
-    assert!(world.nodes[&NodeId(2)].joined, "everybody has answered");
+    assert!(world.nodes[&NodeId(2)].joined, "all peers have answered");
     world.isolate(NodeId(1), true);
     restart(&mut world, &[2, 3]);
     world.run_ms(900);

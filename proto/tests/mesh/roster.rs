@@ -16,10 +16,10 @@ use stead_proto::roster::{Member, Role};
 use stead_proto::seed::{Seed, SeedError};
 use stead_proto::state::State;
 
-/// The charter's default of 30 s, and time to settle before and after.
+/// The policy's default of 30 s, plus time to settle before and after.
 const PROMOTED_WITHIN_MS: u64 = 60_000;
 
-/// A mesh on paper: orders applied to its state, one after another.
+/// A state without nodes, to which orders are applied directly.
 pub(crate) struct Paper {
     pub(crate) state: State,
 }
@@ -34,7 +34,7 @@ impl Paper {
         self.order_of(99, self.state.applied + 1, act)
     }
 
-    /// An order that whoever has this key signed under this number.
+    /// Applies an order signed with the key `who`.
     pub(crate) fn order_of(&mut self, who: u8, serial: u64, act: Act) -> Outcome {
         let index = self.state.applied + 1;
         let signed = key(who).sign(self.state.cluster, &Order { serial, act }).unwrap();
@@ -128,7 +128,7 @@ fn a_key_that_is_an_operators_or_none_at_all_is_refused() {
     let mut paper = Paper::new(3);
     let operator = paper.state.operators.keys().copied().next().unwrap();
     paper.refuses(Member { key: operator, ..learner(4) }, "operator's key");
-    // All zeros is a point of small order: anybody could sign for it.
+    // All zeros is a point of small order, for which signatures can be forged.
     paper.refuses(Member { key: PublicKey([0; 32]), ..learner(4) }, "no public key");
 }
 
@@ -180,7 +180,7 @@ fn an_admitted_node_is_promoted_when_the_charter_says_so_and_may_then_hold() {
     let (mut world, holder) = settled(3);
     admitted(&mut world, member(4));
     world.run_ms(20_000);
-    assert_eq!(voters(&world), ids(&[1, 2, 3]), "not before the charter's time");
+    assert_eq!(voters(&world), ids(&[1, 2, 3]), "promoted before the policy's delay");
     until_voters(&mut world, &[1, 2, 3, 4], PROMOTED_WITHIN_MS);
     world.run_ms(2_000);
     world.order(Act::Move { endpoint: www(), to: NodeId(4) });
@@ -188,7 +188,7 @@ fn an_admitted_node_is_promoted_when_the_charter_says_so_and_may_then_hold() {
     assert_eq!(now, NodeId(4));
 }
 
-/// It would answer, and store nothing that it votes for: the mesh would lack one more voter than before.
+/// It would answer but store nothing, so it would raise the quorum without contributing to it.
 #[test]
 fn a_node_whose_disk_is_full_gets_no_vote_before_there_is_room() {
     let (mut world, _) = settled(3);
@@ -219,7 +219,7 @@ fn a_lost_node_comes_back_under_its_name_with_a_new_id_and_takes_over_like_any_o
     assert!(ms <= 450, "{ms} ms");
 }
 
-/// Anybody may have asked it for a vote before it knew who leads.
+/// Any candidate may have asked for its vote before it knew the leader.
 #[test]
 fn a_newcomer_whose_vote_is_above_the_leaders_is_brought_back_before_it_may_vote() {
     let (mut world, _) = settled(3);
@@ -229,7 +229,7 @@ fn a_newcomer_whose_vote_is_above_the_leaders_is_brought_back_before_it_may_vote
     world.node(NodeId(4)).term = 65;
     world.run_ms(2_000);
     assert_eq!(voters(&world), ids(&[1, 2, 3]));
-    assert!(world.admitted.contains(&65), "it would take nothing from the leader, and never get its vote");
+    assert!(world.admitted.contains(&65), "it would reject the leader's entries and never become a voter");
 }
 
 #[test]
@@ -246,12 +246,12 @@ fn a_node_with_a_seed_joins_a_mesh_in_which_nobody_of_the_genesis_is_left() {
     world.run_ms(2_000);
     world.order(Act::Admit(Box::new(member(4))));
     let state = world.state_at(world.log.len());
-    // Nobody leads, so nobody tells it more than it was given.
+    // Without a leader, the node knows only its genesis and seed.
     world.leader = None;
     for (seed, joins) in [(None, false), (Some(Seed::of(&state, 1)), true)] {
         world.join(NodeId(4), seed);
         world.run_ms(300);
-        assert_eq!(world.nodes[&NodeId(4)].joined, joins, "it asks those whom it knows");
+        assert_eq!(world.nodes[&NodeId(4)].joined, joins, "it can only ask peers that it knows");
     }
     until_voters(&mut world, &[2, 3, 4], PROMOTED_WITHIN_MS);
 }
@@ -262,7 +262,7 @@ fn what_a_removed_holder_held_is_served_by_another_one_and_it_is_planned_nowhere
     let rest: Vec<u64> = (1..=4).filter(|id| NodeId(*id) != holder).collect();
     world.leader = Some(NodeId(rest[0]));
     world.run_ms(1_000);
-    // A learner may hold, and it is not drained before: the hard way.
+    // A learner may hold endpoints. It is deliberately not drained first.
     removed(&mut world, holder.0, &rest);
     let (next, ms) = world.until_served(Some(holder), 3_000);
     assert!(ms <= 450 && next != holder, "{next} after {ms} ms");
@@ -271,7 +271,7 @@ fn what_a_removed_holder_held_is_served_by_another_one_and_it_is_planned_nowhere
     assert!(state.plans[&www()].seats.iter().all(|seat| seat.node != holder));
     let now = stead_proto::mesh::Now { at: world.now, unix_ms: 0 };
     let status = world.nodes[&next].mesh.as_ref().unwrap().status(now, "test");
-    assert!(status.peers.iter().all(|peer| peer.node != holder), "nothing is kept of it");
+    assert!(status.peers.iter().all(|peer| peer.node != holder), "the removed node must be forgotten");
     assert!(status.own.reach.iter().all(|(to, _)| *to != holder));
 }
 
@@ -287,12 +287,13 @@ fn no_voter_is_given_up_whom_the_rest_could_not_do_without() {
     world.crash(dead);
     world.order(Act::SetRole { node: leaving, role: Role::Learner });
     world.run_ms(30_000);
-    assert_eq!(voters(&world).len(), 3, "two voters with one dead decide nothing");
+    assert_eq!(voters(&world).len(), 3, "two voters with one dead would have no quorum");
     world.boot(dead);
     until_voters(&mut world, &[leader.0.min(dead.0), leader.0.max(dead.0)], 20_000);
 }
 
-/// Between two sets of voters it takes a majority of both: of two that were there before, none may be lost.
+/// A joint configuration needs a majority of both sets, so it tolerates no loss if the old set has two
+/// voters.
 #[test]
 fn a_change_of_voters_that_a_leader_left_half_done_is_ended_by_the_next() {
     let (mut world, _) = settled(3);

@@ -11,7 +11,7 @@ use stead_proto::order::Act;
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::site::Driver;
 
-/// Older versions have no words for this.
+/// Raises the mesh version, because older ones do not support routing.
 fn settled(nodes: u64) -> (World, NodeId) {
     let (mut world, holder) = world::settled(nodes);
     raise(&mut world, MeshVersion::NEWEST);
@@ -19,7 +19,7 @@ fn settled(nodes: u64) -> (World, NodeId) {
     (world, holder)
 }
 
-/// What a node's own service said to it last.
+/// Sets the routing progress of `node`.
 fn tell(world: &mut World, node: NodeId, progress: Progress) {
     let mesh = world.nodes[&node].mesh.as_ref().unwrap();
     let epoch = mesh.serving().get(&www()).map(|serving| serving.epoch);
@@ -46,7 +46,7 @@ fn who_could_not_have_visitors_led_to_it_takes_over_only_if_nobody_else_can() {
 
     let (mut world, holder) = settled(3);
     (1..=3).for_each(|id| tell(&mut world, NodeId(id), unable()));
-    assert_eq!(world.holders(), [holder], "it goes nowhere as long as it is no better elsewhere");
+    assert_eq!(world.holders(), [holder], "the endpoint must stay while no other node can route either");
     world.crash(holder);
     world.until_served(Some(holder), 3_000);
 }
@@ -61,7 +61,7 @@ fn a_holder_to_whom_nobody_is_led_gives_the_endpoint_to_one_who_can_do_that() {
     tell(&mut world, one, unable());
     tell(&mut world, other, Progress::Ready);
     tell(&mut world, holder, Progress::Blocked("another program keeps changing the name".into()));
-    assert_eq!(world.holders(), [holder], "that would be so everywhere");
+    assert_eq!(world.holders(), [holder], "this failure would affect every node");
     tell(&mut world, holder, unable());
     assert_eq!(world.holders(), [other]);
     tell(&mut world, holder, unable());
@@ -70,7 +70,7 @@ fn a_holder_to_whom_nobody_is_led_gives_the_endpoint_to_one_who_can_do_that() {
     assert_eq!(world.holders(), [other], "no other node could");
 }
 
-/// The same mesh, with an endpoint that is found by name.
+/// A mesh with a DNS endpoint.
 fn found_by_name() -> World {
     let (mut world, _) = settled(3);
     let state = world.state_at(world.log.len());
@@ -113,6 +113,6 @@ fn it_is_an_incident_until_visitors_are_led_to_the_holder() {
     let (open, line) = last_line(&world);
     assert!(
         !open && line.is_some_and(|line| line.starts_with("new visitors of www.example.org reach")),
-        "it is over"
+        "the incident must be closed"
     );
 }

@@ -1,4 +1,4 @@
-//! Nodes that keep something from the others: that tell each something else, or serve and report no more.
+//! Nodes that send conflicting reports to different peers, or that serve without reporting.
 
 use stead_proto::id::NodeId;
 use stead_proto::isolation::{Ground, Place};
@@ -97,7 +97,7 @@ fn exhibits_that_are_forged_or_of_nobody_prove_nothing() {
         let signed = key(signer).sign_for(world.cluster, world.version(), &report).unwrap();
         let mut bytes = codec::encode(&signed, REPORT_FRAME_BYTES_MAX).unwrap();
         world.push(world.now, NodeId(1), Event::Report { from: liar, at: None, bytes: bytes.clone() });
-        // Under the key of the victim, with a signature that does not hold.
+        // The victim's key with an invalid signature.
         let at = bytes.windows(32).position(|window| window == key(signer).public().0).unwrap();
         bytes[at..at + 32].copy_from_slice(&key(2).public().0);
         world.push(world.now, NodeId(1), Event::Report { from: liar, at: None, bytes });
@@ -144,12 +144,12 @@ fn a_holder_that_serves_and_reports_no_more_is_demoted_and_comes_back_when_it_re
     let (mut world, holder) = settled(3);
     world.mute.insert(holder);
     world.run_ms(4_000);
-    assert_eq!(world.holders(), [holder], "four seconds may happen");
+    assert_eq!(world.holders(), [holder], "four seconds without reports are tolerated");
     world.run_ms(5_000);
     let witness = others(&world, holder)[0];
     assert!(demoted(&world, witness, holder));
     world.until_served(Some(holder), 2_000);
-    assert_eq!(refused_by(&world, holder), [], "silence alone cuts nobody off");
+    assert_eq!(refused_by(&world, holder), [], "missing reports alone must not isolate a node");
     world.mute.clear();
     world.run_ms(620_000);
     assert!(!demoted(&world, witness, holder));

@@ -1,5 +1,5 @@
-//! Snapshots of the state: what one node made at an entry is, byte for byte, what any other makes there. Peers vouch for
-//! each other's snapshots by a hash, so a state that remembers how it came about would never be believed.
+//! Snapshots at the same index are identical on all nodes. Peers verify them by hash, so the encoding must
+//! not depend on how the state was reached.
 
 use stead_proto::codec;
 use stead_proto::detect::{Detector, Level};

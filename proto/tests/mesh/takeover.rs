@@ -1,4 +1,4 @@
-//! The endpoint goes where it should, in time, and comes back.
+//! Takeovers: the right node serves the endpoint, in time.
 
 use crate::world::{Story, World, settled, www};
 use stead_proto::id::NodeId;
@@ -50,7 +50,7 @@ fn a_dead_application_moves_the_endpoint_in_a_few_messages() {
     assert_eq!(world.holders(), [successor]);
     world.service(holder, true);
     world.run_ms(3_000);
-    assert_eq!(world.holders(), [successor], "a recovered node does not snatch it back");
+    assert_eq!(world.holders(), [successor], "a recovered node must not take the endpoint back");
 }
 
 #[test]
@@ -161,14 +161,14 @@ fn what_happened_is_written_into_incidents() {
     assert!(state.incidents.iter().all(|i| i.closed_unix_ms.is_some()), "{:#?}", state.incidents);
 }
 
-/// A server with an old image takes no part for 10 s, and then restarts to rejoin, which this world does not play.
+/// A restored server waits 10 s and then restarts to rejoin. The test world panics in place of that restart.
 fn rejoins(world: &mut World, node: NodeId) {
     world.run_ms(9_000);
-    assert!(!world.node(node).joined, "{node} takes part with an old image");
+    assert!(!world.node(node).joined, "{node} joined with an old image");
     let restarts = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.run_ms(5_000)));
-    let said = restarts.expect_err("it has to be found out");
-    let said = said.downcast_ref::<String>().expect("it is the world's");
-    assert!(said.starts_with(&format!("{node} was set back")), "{said}");
+    let said = restarts.expect_err("the rollback must be detected");
+    let said = said.downcast_ref::<String>().expect("the world panics with a String");
+    assert!(said.starts_with(&format!("{node} was rolled back")), "{said}");
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn an_image_that_forgot_a_vote_is_found_out_by_peers_that_were_restarted_too() {
     let other = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     world.node(other).term = 2;
     world.run_ms(2_000);
-    // All lose power; its disk is set back to before that vote, by which it was in the same incarnation.
+    // All nodes lose power. Its disk is restored to before that vote, within the same incarnation.
     for id in (1..=3).map(NodeId) {
         world.crash(id);
     }
@@ -213,7 +213,7 @@ fn an_address_is_claimed_only_once_the_network_was_asked_and_never_while_another
     world.leader = Some(NodeId(1));
     world.tell_raft();
     world.run_ms(10_000);
-    assert_eq!(world.holders(), [], "nobody has asked");
+    assert_eq!(world.holders(), [], "the address has not been probed yet");
     for taken in [Some("02:00:00:00:00:01".to_string()), None] {
         for id in [1, 2, 3].map(NodeId) {
             world.push(world.now, id, Event::Probed { endpoint: www(), address, taken: taken.clone() });
@@ -288,7 +288,7 @@ fn a_voter_that_claims_a_succession_keeps_no_plan_from_being_renewed() {
     assert_eq!(world.holders(), [holder]);
 }
 
-/// The endpoint is reserved for the node that may go on alone, but only as long as that one wants it.
+/// In two-voter mode the endpoint is reserved for one node, but only while that node wants it.
 #[test]
 fn of_two_the_other_one_serves_what_the_holder_cannot() {
     let (mut world, holder) = settled(2);

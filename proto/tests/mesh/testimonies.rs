@@ -1,4 +1,4 @@
-//! What hostile or broken members say against others: refused or merged, bounded, and never more than it is.
+//! Accusations from hostile or faulty members are rejected or merged, bounded, and never counted twice.
 
 use stead_proto::detect::{Detector, Level};
 use stead_proto::flood::monitor::{Flood, Posture, TrafficSeen};
@@ -35,7 +35,7 @@ fn against(world: &World, subject: u64, by: u64) -> Testimony {
     }
 }
 
-/// `from` brings it to everybody else.
+/// Delivers `bytes` from `from` to all other nodes.
 fn bring(world: &mut World, from: u64, bytes: &[u8]) {
     let others: Vec<NodeId> = world.nodes.keys().copied().filter(|node| node.0 != from).collect();
     for to in others {
@@ -98,7 +98,7 @@ fn what_is_forged_garbled_or_about_nobody_opens_no_case() {
     bring(&mut world, 5, &vec![0xff; LEASE_FRAME_BYTES_MAX]);
     world.run_ms(1_000);
     assert_eq!((1..5).map(|node| cases(&world, node)).collect::<Vec<_>>(), [0; 4]);
-    // The whole one does, at those whom it is not about, and it comes to nothing.
+    // The intact accusation opens a case, but leads to no sanction.
     bring(&mut world, 5, &whole);
     world.run_ms(50);
     assert_eq!(cases(&world, 1), 1);
@@ -112,7 +112,7 @@ fn what_is_forged_garbled_or_about_nobody_opens_no_case() {
 #[test]
 fn words_of_one_time_do_not_help_those_of_another() {
     let (mut world, _) = settled(3);
-    // What an honest node might have said by mistake long ago is replayed beside a liar's word of today.
+    // An honest node's old, mistaken accusation is replayed together with a fresh one from a liar.
     let old = Testimony { unix_ms: 1, ..against(&world, 2, 1) };
     say(&mut world, 3, &old, 1);
     let fresh = against(&world, 2, 3);
@@ -141,7 +141,7 @@ fn of_two_that_flood_at_once_half_of_three_is_no_crime_and_a_third_of_seven_goes
     flood(&mut world, NodeId(2));
     flood(&mut world, NodeId(3));
     world.run_ms(10_000);
-    assert_eq!(isolations(&world), [], "most of the mesh does not turn at once: it is the sensors");
+    assert_eq!(isolations(&world), [], "a flooding majority indicates faulty sensors");
 
     let (mut world, _) = settled(7);
     for bad in [2, 3] {
@@ -162,7 +162,7 @@ fn a_conviction_outlives_a_change_of_the_roster_and_an_election() {
     let bad = world.leader.unwrap();
     world.deaf.insert(bad);
     flood(&mut world, bad);
-    // The roster changes, and the leader is gone, just when they testify.
+    // The roster changes and the leader disappears just as the accusations are sent.
     world.run_ms(1_020);
     world.order(Act::SetRole { node: NodeId(5), role: Role::Witness });
     world.leader = None;
@@ -188,7 +188,7 @@ fn who_is_isolated_convicts_nobody_and_is_heard_by_nobody() {
     for subject in [1, 2, 3] {
         let lie = against(&world, subject, 5);
         let bytes = say(&mut world, 5, &lie, 5);
-        // Nor if somebody else brings it.
+        // It does not count when another node forwards it either.
         bring(&mut world, 4, &bytes);
     }
     world.run_ms(5_000);
@@ -197,14 +197,14 @@ fn who_is_isolated_convicts_nobody_and_is_heard_by_nobody() {
     assert_eq!(world.log.len(), before);
 }
 
-/// Who is demoted in the eyes of a node.
+/// The nodes that `node` considers demoted.
 fn demoted(world: &World, node: u64) -> Vec<NodeId> {
     let now = stead_proto::mesh::Now { at: world.now, unix_ms: 0 };
     let status = world.nodes[&NodeId(node)].mesh.as_ref().unwrap().status(now, "");
     status.cases.iter().filter(|case| case.demoted).map(|case| case.subject).collect()
 }
 
-/// Two of five may be demoted. Once the two others are cut off, only one would be left who may lead.
+/// Two of five may be demoted. After two others are isolated, that would leave only one node that may lead.
 #[test]
 fn of_those_whom_isolations_left_most_may_lead() {
     let (mut world, _) = settled(5);
@@ -240,7 +240,7 @@ fn a_pair_of_five_demotes_nobody_and_a_majority_of_five_never_all() {
         assert_eq!(demoted, [], "round {round}");
     }
     assert_eq!(world.holders(), [holder]);
-    // Nor do three of five, whom no rule can hold, take the site down: two at most are demoted.
+    // Even a lying majority cannot take the site down this way: at most two nodes are demoted.
     for victim in 1..=5 {
         for liar in (1..=5).filter(|liar| *liar != victim) {
             let words = Testimony { sanction: Sanction::Demote, ..against(&world, victim, liar) };
@@ -251,8 +251,8 @@ fn a_pair_of_five_demotes_nobody_and_a_majority_of_five_never_all() {
     world.until_served(None, 1_000);
 }
 
-/// Who was away has heard other words than the others have, and for minutes: one of two who each know only that they are demoted
-/// themselves has to serve, and to go on.
+/// After a partition, nodes can hold different accusations for minutes. If two each consider only themselves
+/// demoted, one must still serve, and keep serving.
 #[test]
 fn two_who_each_leave_the_site_to_the_other_one_do_not_leave_it_to_nobody() {
     for (one, other, third) in [(1, 2, 3), (2, 3, 1), (3, 1, 2)] {
@@ -278,7 +278,7 @@ fn two_who_each_leave_the_site_to_the_other_one_do_not_leave_it_to_nobody() {
     }
 }
 
-/// Each of them would else leave for what could not be done while the other one was away.
+/// Otherwise each would reject the leader for a stall that the other's absence caused.
 #[test]
 fn a_leader_is_not_forsaken_by_those_who_may_not_lead_themselves() {
     let (mut world, _) = settled(5);

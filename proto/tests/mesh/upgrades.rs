@@ -45,7 +45,7 @@ fn one_member_of_an_older_release_keeps_the_version_down_until_it_is_upgraded() 
     assert_eq!(version(&world), NEWEST);
 }
 
-/// The state of a young mesh, and the word of `nodes` that they read the newest version, given at entry `applied`.
+/// The initial state, and statements by `nodes` at index `applied` that they read the newest version.
 fn words(
     world: &World,
     nodes: impl IntoIterator<Item = u8>,
@@ -68,14 +68,14 @@ fn raised(mut state: State, index: u64, words: Vec<Signed<Readiness>>) -> (Outco
 #[test]
 fn a_leader_cannot_raise_the_version_over_the_head_of_a_member() {
     let world = World::start(3);
-    // As a release answers that does not know the command.
+    // The same outcome as on a release that does not know the command.
     let unreadable = (Outcome::Refused(Refusal::Unreadable), FIRST);
     let (state, two) = words(&world, [1, 2], 1);
     assert_eq!(raised(state, 2, two), unreadable);
     let (state, twice) = words(&world, [1, 2, 2], 1);
     assert_eq!(raised(state, 2, twice), unreadable);
     let (state, all) = words(&world, [1, 2, 3], 1);
-    assert_eq!(raised(state.clone(), 2 + READY_ENTRIES_MAX, all.clone()), unreadable, "an old word");
+    assert_eq!(raised(state.clone(), 2 + READY_ENTRIES_MAX, all.clone()), unreadable, "stale statements");
     assert_eq!(raised(state, 2, all), (Outcome::Done, NEWEST));
 }
 

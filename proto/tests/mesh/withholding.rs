@@ -1,4 +1,5 @@
-//! Holders that renew a lease and do not serve, or say so: they lose it to whoever is ready, and no honest one ever does.
+//! A holder that renews its lease without serving loses it to a healthy node. An honest holder is never
+//! accused of this.
 
 use stead_proto::codec;
 use stead_proto::command::{Command, Ground, Outcome, Refusal};
@@ -14,22 +15,22 @@ use crate::judging::{others, refused_by};
 use crate::outside::told;
 use crate::world::{Story, World, settled, web, www};
 
-/// "I hold nothing."
+/// Reports that it holds nothing.
 fn denies(report: &mut Report) {
     report.leases.iter_mut().for_each(|lease| lease.holding = None);
 }
 
-/// "My site does not work", and still it gives it to nobody.
+/// Reports its services as down, although it keeps the lease.
 fn is_ill(report: &mut Report) {
     report.services.iter_mut().for_each(|(_, seen)| *seen = ServiceSeen::Down("so it says".into()));
 }
 
-/// "It will work in a moment", for ever.
+/// Reports its services as recovering, forever.
 fn ails(report: &mut Report) {
     report.services.iter_mut().for_each(|(_, seen)| *seen = ServiceSeen::Ailing("so it says".into()));
 }
 
-/// Nodes with anything against any other.
+/// The nodes that have an open case.
 fn accusers(world: &World) -> Vec<NodeId> {
     let accuses = |node: &NodeId| {
         let mesh = world.nodes[node].mesh.as_ref();
@@ -58,7 +59,7 @@ fn who_renews_a_lease_that_it_denies_or_does_not_use_loses_it_within_forty_secon
     }
 }
 
-/// As many voters as a lease takes are fewer than a demotion takes.
+/// A lease needs fewer peers than a demotion.
 #[test]
 fn who_asks_no_more_voters_than_it_takes_loses_the_site_all_the_same() {
     for nodes in [3, 4, 5] {
@@ -102,7 +103,7 @@ fn no_leader_plans_an_endpoint_for_itself_alone() {
     assert_eq!(planned(plan.seats), Outcome::Done);
 }
 
-/// It says that all is well, and lets nobody's packets in but those of the mesh.
+/// The holder reports that it is healthy, but drops all traffic except the mesh's.
 #[test]
 fn who_holds_the_site_and_answers_no_visitor_loses_it() {
     for nodes in [3, 5] {
@@ -115,7 +116,7 @@ fn who_holds_the_site_and_answers_no_visitor_loses_it() {
     }
 }
 
-/// A flood, or a way that is broken: with the next holder it is the same, so it is nobody's fault.
+/// A flood or a broken route affects the next holder too, so no holder is at fault.
 #[test]
 fn an_address_that_answers_nobody_whoever_holds_it_goes_round_once() {
     let (mut world, first) = settled(3);
@@ -147,7 +148,7 @@ fn no_honest_node_is_charged_with_it_whatever_happens_to_it() {
     for round in 0..10 {
         let holder = at_holder(&mut world);
         match round % 5 {
-            // Its application dies again and again, or is being restarted for as long as may be.
+            // Its application crashes repeatedly, or restarts for the longest time allowed.
             0 | 1 => {
                 for _ in 0..5 {
                     let holder = at_holder(&mut world);
@@ -163,7 +164,7 @@ fn no_honest_node_is_charged_with_it_whatever_happens_to_it() {
                 world.run_ms(31_000);
                 world.service(holder, true);
             }
-            // Its agent restarts; its disk is so slow that it learns nothing new.
+            // Its agent restarts, or its disk is too slow to apply new entries.
             3 => {
                 world.crash(holder);
                 world.run_ms(100);

@@ -1,4 +1,4 @@
-//! The world: nodes with a gate each, a network, a log that is given, and virtual time.
+//! The test world: nodes with a gate each, a network, a shared log and virtual time.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -36,7 +36,7 @@ pub(crate) fn key(seed: u8) -> SecretKey {
     SecretKey::from_seed(&Zeroizing::new([seed; 32]))
 }
 
-/// Where a node is, by the roster.
+/// A node's roster address.
 pub(crate) fn home(id: NodeId) -> IpAddr {
     IpAddr::from([198, 51, 100, id.0 as u8])
 }
@@ -91,9 +91,9 @@ pub(crate) struct Node {
     pub(crate) applied: usize,
     pub(crate) memories: Memories,
     pub(crate) convictions: Vec<Conviction>,
-    /// Whom its agent refuses and has no connection with.
+    /// The peers that it has isolated.
     pub(crate) refused: BTreeSet<NodeId>,
-    /// From whom it takes nothing as a leader.
+    /// The nodes that it rejects as leader.
     pub(crate) forsakes: BTreeSet<NodeId>,
     pub(crate) quarantined: bool,
     pub(crate) healthy: bool,
@@ -101,19 +101,18 @@ pub(crate) struct Node {
     pub(crate) joined: bool,
     /// The term of its vote.
     pub(crate) term: u64,
-    /// Whom it voted for, if not for the leader.
+    /// Its vote, if that is not for the leader.
     pub(crate) voted_for: Option<NodeId>,
-    /// The kernel's gate: open until.
+    /// When the kernel's gate closes.
     pub(crate) gate: Instant,
-    /// What it was given when it was admitted.
     pub(crate) seed: Option<Seed>,
-    /// For how long nobody served anything, as it wrote down.
+    /// Total outage time in its history.
     pub(crate) unserved_ms: u64,
-    /// For how long others were silent, as it wrote down.
+    /// Total time of peer silence in its history.
     pub(crate) silent_ms: u64,
-    /// How slow it is, by what the node says from its next boot on.
+    /// The gate slack that it reports from its next boot on.
     pub(crate) slack_ms: u32,
-    /// Which mesh version its release reads, and when it says so.
+    /// The mesh version that it reads, and when it declares that.
     pub(crate) ready_when: ReadyWhen,
     /// Whether its next boot is on another machine than the last one.
     pub(crate) moved: bool,
@@ -129,72 +128,72 @@ pub(crate) struct World {
     pub(crate) sequence: u64,
     pub(crate) log: Vec<Vec<u8>>,
     pub(crate) leader: Option<NodeId>,
-    /// Whether the leader was elected and has most voters against it by now.
+    /// Whether the leader has lost its majority.
     pub(crate) powerless: bool,
     pub(crate) uplink: Uplink,
-    /// The terms of peers that a leader let count.
+    /// The peer terms that a leader has accepted.
     pub(crate) admitted: Vec<u64>,
     pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
-    /// Where the sessions of a node come from, if not from its home.
+    /// The source address of a node's connections, if it is not the roster address.
     pub(crate) elsewhere: BTreeMap<NodeId, IpAddr>,
-    /// Where a server is that has left its home; a stranger is there now.
+    /// The new address of a moved server. An unknown host has its old one.
     pub(crate) moved_to: BTreeMap<NodeId, IpAddr>,
-    /// Who takes in no datagrams: what is said to it changes nothing.
+    /// Nodes that receive no datagrams.
     pub(crate) deaf: BTreeSet<NodeId>,
-    /// Reports that anybody made.
+    /// The number of reports sent.
     pub(crate) reports: usize,
-    /// Reports of others that anybody showed.
+    /// The number of reports forwarded as evidence.
     pub(crate) exhibits: usize,
     /// The SSH host key that a server shows, if one answers there.
     pub(crate) host_keys: BTreeMap<NodeId, HostKey>,
-    /// Whose SSH port lets nobody in.
+    /// Nodes whose SSH port is closed.
     pub(crate) shut: BTreeSet<NodeId>,
-    /// What a holder shows visitors, if it is not what it should be.
+    /// The wrong answer that a holder gives visitors, by node and port.
     pub(crate) fronts: BTreeMap<(NodeId, u16), Front>,
     /// Whether the servers show the same at their own addresses.
     pub(crate) closed_to_others: bool,
-    /// Fence commands that were run: by whom, and which.
     pub(crate) notices_fail: bool,
-    /// When, by whom, whether it arrived, what.
+    /// Time, sender, success and content of each notification.
     pub(crate) notices: Vec<(Instant, NodeId, bool, Notice)>,
     pub(crate) fenced: Vec<(NodeId, FenceOrder)>,
-    /// Whose fence commands fail, and who never ends one.
+    /// Nodes whose fence command fails.
     pub(crate) fence_fails: BTreeSet<NodeId>,
     pub(crate) fence_hangs: BTreeSet<NodeId>,
-    /// Looks from outside.
+    /// The number of external checks.
     pub(crate) looks: usize,
-    /// When whose SSH server was looked at.
+    /// Time and target of each SSH check.
     pub(crate) ssh_looks: Vec<(Instant, NodeId)>,
-    /// Who proposes nothing of what it should.
+    /// Nodes that drop their proposals.
     pub(crate) censors: BTreeSet<NodeId>,
-    /// Who learns nothing of what is committed.
+    /// Nodes that apply no new entries.
     pub(crate) lagging: BTreeSet<NodeId>,
-    /// Whose state is another one than it should be.
+    /// Nodes with a wrong state digest.
     pub(crate) diverged: BTreeSet<NodeId>,
-    /// Whose reports go nowhere.
+    /// Nodes whose reports are dropped.
     pub(crate) mute: BTreeSet<NodeId>,
-    /// Who tells every second node something else: the last link of that other chain.
+    /// Nodes that send every second peer a different report, with the last link of that second chain.
     pub(crate) two_faced: BTreeMap<NodeId, [u8; 32]>,
-    /// Who reports something else than is true: what, and the last link of that chain.
+    /// Nodes that falsify their reports, with the last link of the falsified chain.
     pub(crate) dishonest: BTreeMap<NodeId, (Story, Option<[u8; 32]>)>,
-    /// Who takes no notice of what is said against it.
+    /// Nodes that ignore accusations.
     pub(crate) stubborn: BTreeSet<NodeId>,
-    /// Who asks nobody but these for a lease.
+    /// Nodes that request leases only from the given peers.
     pub(crate) courts: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Whether a change of voters was left half done.
     pub(crate) joint: bool,
-    /// The record of the tiebreaker, how often it was changed, and who cannot reach it.
+    /// The value of the tiebreaker record.
     pub(crate) ticket: Option<String>,
     pub(crate) swaps: usize,
     pub(crate) without_dns: BTreeSet<NodeId>,
 }
 
-/// What becomes of a report before anybody hears it.
+/// Falsifies a report before it is sent.
 pub(crate) type Story = fn(&mut Report);
 
 impl World {
     pub(crate) fn start(nodes: u64) -> Self {
-        // Hours are played here: real signatures would be most of the work. Whether those hold is tested where they are made.
+        // These tests simulate hours, and real signatures would dominate the run time. Signing has its own
+        // tests.
         #[cfg(feature = "weaken")]
         stead_proto::sign::mock::switch_on();
         let genesis = genesis(nodes);
@@ -285,7 +284,6 @@ impl World {
         state
     }
 
-    /// What this mesh writes.
     pub(crate) fn version(&self) -> MeshVersion {
         self.state_at(self.log.len()).version
     }
@@ -367,7 +365,7 @@ impl World {
         self.publish();
     }
 
-    /// Everybody who can reach the leader learns the state.
+    /// Sends the current state to every node that follows the leader.
     pub(crate) fn publish(&mut self) {
         if self.leader.is_none() {
             return;
@@ -413,7 +411,7 @@ impl World {
         }
     }
 
-    /// Whether a node hears the leader, and listens to it.
+    /// Whether a node reaches and accepts the leader.
     pub(crate) fn follows(&self, id: NodeId) -> bool {
         self.leader.is_some_and(|l| {
             let node = &self.nodes[&id];
@@ -591,7 +589,7 @@ impl World {
             Effect::IsolateSelf => self.node(id).quarantined = true,
             Effect::Task(Task::Join) => self.node(id).joined = true,
             Effect::Task(Task::Withdraw) => self.node(id).joined = false,
-            Effect::Task(Task::Rejoin(beyond)) => panic!("{id} was set back: {beyond:?}"),
+            Effect::Task(Task::Rejoin(beyond)) => panic!("{id} was rolled back: {beyond:?}"),
         }
     }
 
@@ -599,7 +597,7 @@ impl World {
         match look {
             Look::Ssh { node, at, .. } => {
                 self.ssh_looks.push((self.now, node));
-                // A thief who is elsewhere has no SSH server there.
+                // A host that only stole the node's key has no SSH server.
                 assert!(self.moved_to.contains_key(&node) || at.contains(&SocketAddr::new(home(node), 22)));
                 let now_at = self.moved_to.get(&node).copied().unwrap_or(home(node));
                 let is_there = at.iter().any(|at| at.ip() == now_at);
@@ -615,7 +613,7 @@ impl World {
                 Sight::Peer { endpoint, port: at.port(), node, shown }
             }
             Look::Front { endpoint, holder, at, question } => {
-                // What is found by name is at its holder's own address.
+                // A DNS endpoint is served at its holder's own address.
                 let places = ["192.0.2.10".parse().unwrap(), "192.0.2.11".parse().unwrap(), home(holder.0)];
                 let address = || self.state_at(self.log.len()).site.endpoints[&endpoint].address;
                 assert!(places.contains(&at.ip()) || at.ip() == address());
@@ -632,7 +630,7 @@ impl World {
         }
     }
 
-    /// The report as its node has it told.
+    /// Falsifies the report if its author is dishonest.
     fn as_told(&mut self, id: NodeId, bytes: Vec<u8>) -> Vec<u8> {
         let Some((story, previous)) = self.dishonest.get_mut(&id) else { return bytes };
         let signed: Signed<Report> = codec::decode(&bytes, REPORT_FRAME_BYTES_MAX).unwrap();
@@ -644,7 +642,7 @@ impl World {
         codec::encode(&signed, REPORT_FRAME_BYTES_MAX).unwrap()
     }
 
-    /// The report that a two-faced node makes for the others: another wall clock, in a chain of its own.
+    /// An equivocating node's second report: another timestamp, in a separate chain.
     fn other_face(&mut self, id: NodeId, bytes: &[u8]) -> Option<Vec<u8>> {
         let previous = self.two_faced.get_mut(&id)?;
         let signed: Signed<Report> = codec::decode(bytes, REPORT_FRAME_BYTES_MAX).unwrap();
@@ -669,7 +667,7 @@ impl World {
         assert!(holders.len() <= 1, "{holders:?} at once at {:?}", self.now);
     }
 
-    /// Runs until somebody other than `not` serves; returns who, and after how many ms.
+    /// Runs until a node other than `not` serves. Returns that node and the elapsed milliseconds.
     pub(crate) fn until_served(&mut self, not: Option<NodeId>, within_ms: u64) -> (NodeId, u64) {
         let start = self.now;
         for _ in 0..within_ms {
@@ -678,7 +676,7 @@ impl World {
             }
             self.run_ms(1);
         }
-        panic!("nobody serves after {within_ms} ms: {:#?}", self.explain());
+        panic!("no node serves after {within_ms} ms: {:#?}", self.explain());
     }
 
     pub(crate) fn explain(&self) -> Vec<String> {
@@ -700,7 +698,7 @@ pub(crate) fn settled(nodes: u64) -> (World, NodeId) {
     (world, holder)
 }
 
-/// The same in a mesh that leaves judging to its operators.
+/// Like [`settled`], with automatic isolation turned off.
 pub(crate) fn unjudged(nodes: u64) -> (World, NodeId) {
     let (mut world, holder) = settled(nodes);
     let state = world.state_at(world.log.len());
