@@ -1,7 +1,7 @@
-//! The admin plane: what operators ask an agent, and what it answers.
+//! The admin plane: requests from operators to an agent, and its answers.
 //!
-//! Over QUIC with an operator's key, or over the local socket as root. Reading takes any role; changing
-//! anything takes a signed [`Order`], no matter who carries it.
+//! Requests arrive over QUIC with an operator's key, or over the local socket as root. Any role may read. A
+//! change needs a signed [`Order`], however it arrives.
 
 use crate::codec::versions::{FIRST, MeshVersion, is_default};
 use crate::codec::{self, CodecError};
@@ -23,61 +23,54 @@ use crate::state::State;
 use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-/// A question or an order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// How do you see the mesh?
+    /// Get this node's view of the mesh.
     Status,
-    /// How does that node see it? Passed on to it.
+    /// Forward a status request to another node.
     StatusOf(NodeId),
-    /// Carry this out, or pass it to who can.
+    /// Commit an order, or forward it to the leader.
     Submit(Signed<Order>),
-    /// How did the mesh begin? For the files of a node that joins.
+    /// Get the genesis, for the files of a joining node.
     Genesis,
-    /// The leader has not committed this for a while: see for yourself. From node to node only.
+    /// Watch whether the leader commits this overdue order. Sent only between nodes.
     Witness(Signed<Order>),
-    /// What did you see since then, in milliseconds since 1970?
+    /// Get the history since this Unix time in milliseconds.
     History(u64),
-    /// What is left of the log with you?
+    /// Get a summary of this node's log, for a recovery.
     Remains,
-    /// Go on without most of the voters, follow who does, or know that you were given up.
+    /// Act on a recovery order: as the recovery node, a follower or a lost node.
     Recover(Signed<Order>),
 }
 
-/// The answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// One node's view.
     Status(Box<Status>),
-    /// Committed at this index, with this outcome.
+    /// The order was committed at this log index.
     Committed {
-        /// The log index.
         index: u64,
-        /// What it came to.
         outcome: Outcome,
     },
-    /// Not even proposed.
+    /// The order was refused before it was proposed.
     Refused(Refusal),
-    /// Not now, and why. The order may or may not be carried out if `unknown`.
+    /// The request cannot be served now.
     Unavailable {
-        /// A sentence.
         why: String,
-        /// Whether it may have been committed all the same.
+        /// Whether the order may have been committed anyway.
         unknown: bool,
     },
-    /// The encoded genesis, whose hash is the mesh's identity: nobody has to be believed.
+    /// The encoded genesis. The client can verify it, because its hash is the mesh's identity.
     Genesis(Vec<u8>),
-    /// What one node saw.
     History(Series),
-    /// What one node has.
+    /// A summary of the node's log.
     Remains(Remains),
-    /// The order is kept, and the node ends to begin anew under it.
+    /// The recovery order is stored, and the agent exits to act on it.
     Recovers(Part),
 }
 
 impl Request {
-    /// Its frame in each version that can express it, the newest first. An agent answers in the version in which it is asked; one of an
-    /// older release refuses a newer one.
+    /// Encodes the request in every version that can express it, newest first. An agent answers in the
+    /// version of the request, and refuses versions that it does not know.
     ///
     /// # Errors
     /// [`CodecError::TooLong`].
@@ -90,14 +83,15 @@ impl Request {
 }
 
 impl Answer {
-    /// Whether it comes from an older release that could not read the request, so that it has to be asked in an older version.
+    /// Whether an older release could not decode the request, which must then be retried in an older version.
     #[must_use]
     pub fn is_of_older_release(&self) -> bool {
         const UNREADABLE: &str = "unreadable request: protocol version";
         matches!(self, Self::Unavailable { why, .. } if why.starts_with(UNREADABLE))
     }
 
-    /// Its frame for a reader who knows no version above this one. If the answer needs a newer one, the frame says so instead.
+    /// Encodes the answer for a client that reads up to `version`. An answer that needs a newer version
+    /// becomes [`Self::Unavailable`].
     ///
     /// # Errors
     /// [`CodecError::TooLong`].
@@ -105,15 +99,14 @@ impl Answer {
         let encode = |answer: &Self| codec::encode_for(version.0, answer, ADMIN_FRAME_BYTES_MAX);
         match encode(&self.for_version(version)) {
             Err(CodecError::Version(_)) => encode(&Self::Unavailable {
-                why: "the answer needs a newer release of `stead` than the one that asks: upgrade that"
-                    .into(),
+                why: "the `stead` that sent this request is too old to read the answer: upgrade it".into(),
                 unknown: false,
             }),
             encoded => encoded,
         }
     }
 
-    /// For a reader who knows no version above this one: codes become the words that its release knows.
+    /// Replaces codes by their first wording if a client of `version` cannot read codes.
     #[must_use]
     pub fn for_version(mut self, version: MeshVersion) -> Self {
         match &mut self {
@@ -136,35 +129,30 @@ impl Answer {
 /// One node's view of the mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// Who speaks.
     pub node: NodeId,
-    /// The version of its program.
+    /// The release of its agent.
     pub version: String,
-    /// For how long it has been running, in milliseconds.
     pub uptime_ms: u64,
-    /// What keeps it from taking part, if something does.
+    /// Why it has not joined, if it has not.
     pub waiting: Option<String>,
-    /// Whether a majority has lately confirmed its leader to it.
+    /// Whether a majority has recently confirmed its leader.
     pub leader_fresh: bool,
     /// The replicated state as this node has applied it.
     pub state: State,
     /// Its own latest report.
     pub own: Report,
-    /// The others.
     pub peers: Vec<PeerStatus>,
-    /// Its endpoints.
     pub endpoints: Vec<EndpointStatus>,
-    /// What its connections came to.
     pub transport: TransportSeen,
-    /// On which rung of its ladders each part of it stands that a kernel may lack.
+    /// The fallback level of each component that depends on kernel features.
     pub rungs: Vec<RungSeen>,
-    /// What is said against whom and not concluded.
+    /// The open accusations.
     pub cases: Vec<CaseSeen>,
-    /// The reports that it swore to, of those who were cut off.
+    /// The reports on which it based its accusations against isolated nodes.
     pub evidence: Vec<Signed<Report>>,
-    /// How it stands with each recipient of notices, if it leads.
+    /// The delivery status of each notification recipient. Empty unless it leads.
     pub recipients: Vec<RecipientSeen>,
-    /// The mesh version that each node reads by its own word, as far as this one heard it.
+    /// The newest mesh version that each node has declared it can read.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readable: BTreeMap<NodeId, MeshVersion>,
     /// The system vendor in its DMI data, which names the hosting provider; empty if there is none.
@@ -172,42 +160,39 @@ pub struct Status {
     pub vendor: String,
 }
 
-/// An open case, as one node has it.
+/// The open accusations against one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaseSeen {
-    /// Against whom.
     pub subject: NodeId,
-    /// For how long it has been open, in milliseconds.
     pub open_ms: u64,
-    /// Whether it is demoted for the time being.
+    /// Whether the accused node is currently demoted.
     pub demoted: bool,
-    /// Who said what.
     pub testimonies: Vec<Testimony>,
 }
 
-/// A part of an agent that does what this machine's kernel allows.
+/// The fallback level of a component that depends on kernel features.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RungSeen {
-    /// Which part: "lease gate", "egress sensor".
+    /// The component, such as "lease gate" or "egress sensor".
     pub part: String,
-    /// Where it stands: "BPF at tcx"; "none".
+    /// Its fallback level, such as "BPF at tcx" or "none".
     pub rung: String,
-    /// Whether that is the best there is.
+    /// Whether that is the best level.
     pub best: bool,
-    /// What it therefore cannot see or do; empty if nothing.
+    /// What it cannot detect or do at this level. May be empty.
     pub cost: String,
-    /// Why it stands no higher, and what would help; empty if nothing would.
+    /// Why no better level works, and how to fix that. Empty if there is no fix.
     pub remedy: String,
 }
 
-/// What a node's transport refused, dropped and gave up, since its agent was started.
+/// Transport counters since the agent started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransportSeen {
-    /// Handshakes that it refused, per cause. Strangers who knock are among them.
+    /// Inbound handshakes that it refused, by cause. Includes those of unknown hosts.
     pub refused: BTreeMap<HandshakeRefusal, u64>,
-    /// Handshakes of its own that other nodes refused, per cause.
+    /// Its handshakes that peers refused, by cause.
     pub refused_by_peers: BTreeMap<HandshakeRefusal, u64>,
-    /// The last of those that does not pass by itself.
+    /// The latest such refusal that is not transient.
     pub last_refused_by_peer: Option<PeerRefusal>,
     /// Connections that it closed because their key left the directory.
     pub evicted: u64,
@@ -215,57 +200,57 @@ pub struct TransportSeen {
     pub duplicates: u64,
     /// Connections that it closed because calls on them timed out.
     pub stale: u64,
-    /// Datagrams that found its inbox full.
+    /// Datagrams dropped because its inbox was full.
     pub datagrams_dropped: u64,
-    /// Datagrams, frames and streams that broke a limit.
+    /// Datagrams, frames and streams that exceeded a limit.
     pub oversize: u64,
-    /// Reports that were replaced by a newer one, or never found a connection.
+    /// Reports dropped because a newer one replaced them or there was no connection.
     pub reports_dropped: u64,
-    /// Frames that waited in vain for room in its inbox.
+    /// Frames that timed out waiting for room in its inbox.
     pub busy: u64,
     /// Its own calls that timed out.
     pub calls_timed_out: u64,
 }
 
-/// That another node refused a handshake.
+/// A handshake that a peer refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerRefusal {
-    /// Which node was looked for; nothing if it came by itself.
+    /// The node that was dialled. `None` for an inbound connection.
     pub peer: Option<NodeId>,
-    /// Why.
     pub why: HandshakeRefusal,
-    /// How long ago, in milliseconds.
     pub ms_ago: u64,
 }
 
-/// Why a handshake came to nothing.
+/// Why a handshake was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum HandshakeRefusal {
     /// A key that was never accepted.
     UnknownKey,
-    /// A key that was accepted once.
+    /// A key that is no longer accepted.
     EvictedKey,
     /// An accepted key, but not the one that was dialled.
     WrongNode,
-    /// Somebody who asks for another mesh.
+    /// The peer asked for another mesh.
     WrongMesh,
-    /// A protocol version, or a plane, that is not for this peer.
+    /// The protocol version or plane is not available to this peer.
     WrongPlane,
-    /// Anything else that is not a handshake of ours.
+    /// Any other invalid handshake.
     Malformed,
     /// Too many handshakes or connections at once.
     Crowded,
 }
 
 impl HandshakeRefusal {
-    /// What the operator of a refused node can do; nothing if it passes by itself.
+    /// Advice for the operator of the refused node. `None` if the cause is transient.
     #[must_use]
     pub const fn remedy(self) -> Option<&'static str> {
         match self {
             Self::UnknownKey => {
                 Some("it does not know this node's key: compare node.key with the roster (`stead nodes`)")
             }
-            Self::EvictedKey => Some("this node was removed: wipe it and admit it anew under a new key"),
+            Self::EvictedKey => {
+                Some("this node was removed: delete its data and admit it again with a new key")
+            }
             Self::WrongMesh => {
                 Some("it belongs to another mesh: compare genesis.bin and the addresses of the peers")
             }
@@ -278,31 +263,29 @@ impl HandshakeRefusal {
 /// How one node sees another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerStatus {
-    /// Which.
     pub node: NodeId,
-    /// What all observers together make of it.
+    /// Combined over all observers.
     pub liveness: Liveness,
-    /// For how long, in milliseconds.
+    /// How long `liveness` has had this value.
     pub since_ms: u64,
-    /// How long ago this node heard it itself, in milliseconds.
+    /// When this node itself last heard from it.
     pub heard_ms_ago: Option<u64>,
-    /// Its latest report, and how old it is in milliseconds.
+    /// The age of its latest report in milliseconds, and that report.
     pub report: Option<(u64, Report)>,
 }
 
 /// How one node sees an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndpointStatus {
-    /// Which.
     pub name: Name,
-    /// Under which epoch this node serves it, and for how many milliseconds more.
+    /// The epoch under which this node serves it, and the remaining milliseconds.
     pub serving: Option<(Epoch, u64)>,
-    /// To whom this node's promise runs, under which epoch.
+    /// The node and epoch of this node's current promise.
     pub promised: Option<(NodeId, Epoch)>,
-    /// Whether its own services would do.
+    /// Whether its services are healthy on this node.
     pub ready: bool,
-    /// Whether the holding page stands in for the application.
+    /// Whether visitors get the holding page.
     pub holding_page: bool,
-    /// What the driver last complained of.
+    /// Why this node cannot serve it.
     pub trouble: Option<String>,
 }

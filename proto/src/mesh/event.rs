@@ -1,4 +1,4 @@
-//! What a mesh core is told, and what it wants done.
+//! The inputs (events) and outputs (effects and tasks) of the mesh core.
 
 use super::{Conviction, Records};
 use crate::command::Command;
@@ -23,188 +23,151 @@ use crate::time::Instant;
 use alloc::{boxed::Box, collections::BTreeSet, string::String, sync::Arc, vec::Vec};
 use core::net::IpAddr;
 
-/// The moment of an event: the clock that decisions use, and the one that people read.
+/// The time of an event.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
-    /// The local clock.
+    /// The local monotonic clock, which decisions use.
     pub at: Instant,
-    /// The wall clock, in milliseconds since 1970. Never decides anything.
+    /// The wall clock, for timestamps. No local timer depends on it.
     pub unix_ms: u64,
 }
 
-/// Something that happened.
+/// An input to the mesh core.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The deadline has come.
+    /// The core's deadline has passed.
     Timer,
-    /// A datagram of an authenticated node.
-    Datagram {
-        /// Whose.
-        from: NodeId,
-        /// What.
-        bytes: Vec<u8>,
-    },
-    /// A report, as it came in.
+    /// A datagram from an authenticated node.
+    Datagram { from: NodeId, bytes: Vec<u8> },
+    /// A report that has not been verified yet.
     Report {
-        /// On whose session it came.
+        /// The peer whose connection delivered it.
         from: NodeId,
-        /// Where that session was opened from, if it is still there.
+        /// The remote address with which that connection was opened, if the peer is still there.
         at: Option<IpAddr>,
         /// The signed report, encoded.
         bytes: Vec<u8>,
     },
-    /// A peer is connected that was not.
+    /// A peer has connected.
     Reached,
-    /// A peer keeps its connection with another machine that has this node's key.
+    /// A peer refused this machine, because it is connected to another one with this node's key.
     Refused,
-    /// Two machines have the key of a peer; the later one is there, and was refused.
-    Copied {
-        /// Whose.
-        node: NodeId,
-        /// Where.
-        at: IpAddr,
-    },
-    /// A round trip to a peer was measured, or none can be any more.
+    /// A second machine with a peer's key connected from `at`, and was refused.
+    Copied { node: NodeId, at: IpAddr },
+    /// The round-trip time to a peer changed.
     RoundTrip {
-        /// Which peer.
         peer: NodeId,
-        /// In microseconds; zero if it is not connected.
+        /// Zero if the peer is not connected.
         rtt_us: u32,
     },
     /// Entries were applied; this is the state after them.
     State(Arc<State>),
     /// Raft's own view changed.
     Raft(RaftFacts),
-    /// A message of the current leader came in.
+    /// A message from the current leader arrived.
     LeaderHeard,
-    /// A service changed.
+    /// The health of a service changed.
     Service {
-        /// Which.
         name: Name,
-        /// How it is now; nothing if it is not probed any more.
+        /// `None` if it is no longer checked.
         seen: Option<ServiceSeen>,
     },
-    /// Something went wrong with this node, or is well again.
-    Unwell {
-        /// What.
-        what: Unwell,
-        /// Whether it is so now.
-        on: bool,
-    },
-    /// What the lookout of this node says of its traffic.
+    /// A health problem of this node began or ended.
+    Unwell { what: Unwell, on: bool },
+    /// An update from the flood monitor.
     Traffic {
-        /// What it says.
         seen: Box<TrafficSeen>,
-        /// Whether the others should hear of it at once.
+        /// Whether to report it to the peers at once.
         urgent: bool,
     },
-    /// A driver cannot do what it should, or can again.
+    /// An endpoint's driver failed or recovered.
     Trouble {
-        /// For which endpoint.
         endpoint: Name,
-        /// Why, as a sentence.
+        /// The error, or `None` after recovery.
         text: Option<String>,
     },
-    /// How far this node is with routing visitors of an endpoint to itself.
+    /// This node's progress in routing an endpoint's visitors to itself.
     Routing(RoutingSeen),
-    /// Whether another host has the address of an endpoint was asked.
+    /// The result of an address conflict probe.
     Probed {
-        /// For which endpoint.
         endpoint: Name,
-        /// Which address was asked for.
         address: IpAddr,
-        /// Who answered, if somebody did; it may be the mesh's own holder.
+        /// The MAC address that answered, if any. It may be the current holder's.
         taken: Option<String>,
     },
-    /// An [`Task::Swap`] has ended.
+    /// A [`Task::Swap`] has finished.
     Swapped {
-        /// The request.
         swap: Swap,
-        /// What the DNS service answered.
+        /// The answer of the DNS service.
         result: Swapped,
     },
-    /// An [`Task::Fence`] has ended.
-    Fenced {
-        /// Whom it was about.
-        node: NodeId,
-        /// Its epoch.
-        epoch: u64,
-        /// Why it failed, if it did.
-        failed: Option<String>,
-    },
-    /// An [`Task::Notify`] has ended.
-    Notified {
-        /// Who was to be told.
-        to: Name,
-        /// Why it was not delivered, if it was not.
-        failed: Option<Undelivered>,
-    },
-    /// What an [`Task::Check`] saw.
+    /// A [`Task::Fence`] has finished.
+    Fenced { node: NodeId, epoch: u64, failed: Option<String> },
+    /// A [`Task::Notify`] has finished.
+    Notified { to: Name, failed: Option<Undelivered> },
+    /// The result of a [`Task::Check`].
     Saw(Sight),
     /// The leader was given this order and has not committed it.
     OrderWaits(Box<Signed<Order>>),
-    /// A proposal came to an end.
+    /// A [`Task::Propose`] has finished.
     Proposed {
-        /// Which.
         ticket: u64,
-        /// Whether it was committed and carried out; otherwise the next one waits a little.
+        /// Whether it was committed and accepted. If not, the next proposal is delayed.
         done: bool,
     },
-    /// The agent is asked to stop in good order.
+    /// The agent is shutting down gracefully.
     Stop,
 }
 
-/// What stands between this node and serving an address on its uplink.
+/// Whether this node can claim an address on its uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Uplink {
-    /// Nothing: addresses are claimed at once.
+    /// Addresses are claimed without a probe.
     Trusted,
-    /// Before the first claim the network is asked whether another host has the address; [`Event::Probed`] tells.
+    /// An address is probed for conflicts before its first claim; see [`Event::Probed`].
     Asked,
-    /// It cannot serve any, and why.
+    /// No address can be claimed, for this reason.
     Useless(String),
 }
 
-/// Raft as the core has to know it.
+/// The part of Raft's state that the core needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftFacts {
     /// The term of the durable vote.
     pub term: u64,
-    /// For whom that vote is.
+    /// The candidate of that vote.
     pub voted_for: NodeId,
     /// The last entry held, (term, index).
     pub last: (u64, u64),
     /// The last entry held durably.
     pub durable: (u64, u64),
-    /// Whom this node follows.
+    /// The leader that this node follows.
     pub leader: Option<NodeId>,
-    /// Whether this node leads and a quorum has confirmed it lately.
+    /// Whether this node leads and a quorum has confirmed that recently.
     pub leading: bool,
-    /// Whether the store takes writes.
+    /// Whether the store is writable.
     pub able: bool,
-    /// Who votes in Raft's own configuration.
+    /// The voters in Raft's own configuration.
     pub voters: BTreeSet<NodeId>,
-    /// Who follows in it.
+    /// The learners in Raft's own configuration.
     pub learners: BTreeSet<NodeId>,
-    /// Whether a change of voters is half done: the old and the new ones both have to agree to everything (joint consensus;
-    /// Ongaro & Ousterhout 2014, §6). Nobody but a leader ends that.
+    /// Whether a voter change is half done, so that decisions need both the old and the new voters (joint
+    /// consensus; Ongaro & Ousterhout 2014, §6). Only a leader can complete it.
     pub joint: bool,
 }
 
 /// An endpoint that this node serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Serving {
-    /// Under which epoch.
     pub epoch: Epoch,
-    /// Until when, if nothing renews it.
+    /// When the lease expires unless it is renewed.
     pub until: Instant,
-    /// What it is.
     pub spec: EndpointSpec,
-    /// Whether the holding page stands in for the application.
+    /// Whether visitors get the holding page.
     pub holding_page: bool,
 }
 
-/// Something to do, in the order given.
+/// An output of the mesh core. Effects must be carried out in order.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Write the lease records to memory that survives this process, before any later effect.

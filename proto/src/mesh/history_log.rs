@@ -1,11 +1,11 @@
-//! What is worth a line in the [`History`](crate::history::History), a moment at a time.
+//! Samples outages and SYN rates for the [`History`](crate::history::History).
 //!
-//! An endpoint was served as long as somebody who says that he serves it was heard; when a holder falls silent, its end is
-//! the last time that it was heard, however long the others need to be sure. So an outage is never told shorter than
-//! visitors had it, and by half a second longer at most, where the observer hears of the holder by its reports alone; of
-//! several observers the one who tells least is nearest.
+//! An endpoint counts as served while a node that reports serving it is heard. If the holder goes silent, the
+//! outage starts when it was last heard, however long detection takes. A recorded outage is therefore never
+//! shorter than the real one. It is up to half a second longer if the observer hears only the holder's
+//! reports. Among several observers, the shortest figure is the most accurate.
 //!
-//! **Invariant.** Only [`Task::AppendHistory`] leaves this; no decision reads it.
+//! **Invariant.** The only output is [`Task::AppendHistory`]. No decision depends on this module.
 
 use super::{Effect, Mesh, Task};
 use crate::flood::monitor::TrafficSeen;
@@ -16,25 +16,25 @@ use crate::plan::Epoch;
 use crate::time::{Instant, Span};
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 
-/// How often it is looked who serves what.
+/// The sampling interval.
 const LOOK_EVERY: Span = Span::from_ms(20);
-/// How often a moment is told.
+/// The interval between history entries.
 const TELL_EVERY: Span = Span::from_ms(1_000);
-/// A core that was not called for longer than this was not there to see anything.
+/// After a longer gap between calls, the core has missed events and sampling restarts.
 const ABSENT_AFTER: Span = Span::from_ms(3_000);
-/// A learner hears of a holder with each report, twice a second; so long a holder may be silent without a doubt.
+/// The longest normal silence of a holder. A learner hears only its reports, twice a second.
 const HEARD_EVERY: Span = Span::from_ms(700);
 
-/// Who was seen serving an endpoint, and until when.
+/// The last known holder of an endpoint, and until when it served.
 #[derive(Clone, Copy, Debug)]
 struct Served {
     by: Option<(NodeId, Epoch)>,
     until: Instant,
-    /// Up to here it is told what was not served.
+    /// Outages up to this time are already counted.
     told: Instant,
 }
 
-/// What was seen since the last moment was told.
+/// The samples since the last history entry.
 #[derive(Debug, Default)]
 pub(super) struct Chronicle {
     looked: Option<Instant>,
@@ -46,7 +46,7 @@ pub(super) struct Chronicle {
 }
 
 impl Mesh {
-    /// Looks who serves what, and tells a moment when it is over.
+    /// Takes a sample, and emits a history entry when one is due.
     pub(super) fn keep_chronicle(&mut self, now: Instant, out: &mut Vec<Effect>) {
         match self.chronicle.looked {
             Some(looked) if now.since(looked) < LOOK_EVERY => return,
@@ -72,7 +72,7 @@ impl Mesh {
         }
     }
 
-    /// Who serves it by his own word, and when that was heard last.
+    /// The node that reports serving the endpoint, and when it was last heard.
     fn seen_holder(&self, now: Instant, name: &Name) -> Option<(NodeId, Epoch, Instant)> {
         if let Some(serving) = self.serving.get(name) {
             return Some((self.me, serving.epoch, now));
@@ -84,7 +84,7 @@ impl Mesh {
         self.rows.iter().filter_map(says).max_by_key(|(_, epoch, heard)| (*heard, *epoch))
     }
 
-    /// Keeps the highest rates: a report may be gone when the moment is over, with its node.
+    /// Tracks peak rates, because a node and its report may be gone before the entry is written.
     fn see_rates(&mut self, now: Instant) {
         let fresh = self.rows.iter().filter(|(_, row)| now.since(row.received) < PATIENCE);
         let others = fresh.map(|(node, row)| (*node, &row.report.traffic));
@@ -111,7 +111,7 @@ impl Mesh {
     }
 }
 
-/// The rate of this moment, or the highest of a flood that goes on: it may be shorter than what a rate is taken over.
+/// The current rate, or the peak of an ongoing flood, which may be shorter than the rate's window.
 fn most_out(traffic: &TrafficSeen) -> u32 {
     let flood = traffic.flood.as_ref().filter(|flood| flood.ended_unix_ms.is_none());
     flood.map_or(0, |flood| flood.peak).max(traffic.out.syn)
@@ -123,10 +123,10 @@ fn most_inbound(traffic: &TrafficSeen) -> u32 {
 }
 
 impl Chronicle {
-    /// For how long nobody served it, as far as that is known only now.
+    /// Returns the outage time that this sample adds.
     fn look(&mut self, now: Instant, name: &Name, holder: Option<(NodeId, Epoch, Instant)>) -> Span {
         let Some(before) = self.served.get(name).copied() else {
-            // Before the first holder was seen there is nothing to miss.
+            // There is no outage before the first holder is seen.
             if let Some((node, epoch, heard)) = holder {
                 let served = Served { by: Some((node, epoch)), until: heard, told: heard };
                 self.served.insert(name.clone(), served);
@@ -136,7 +136,7 @@ impl Chronicle {
         let from = before.until.max(before.told);
         let (after, missed) = match holder {
             None if before.by.is_some() => {
-                // It has just said that it ended.
+                // The holder has just reported that it stopped serving.
                 let until = if now.since(before.until) < HEARD_EVERY { now } else { before.until };
                 (Served { by: None, until, told: before.told }, Span::ZERO)
             }
@@ -164,7 +164,7 @@ mod tests {
         Instant::ZERO.after(Span::from_ms(ms))
     }
 
-    /// What is missed in all when these are seen, one after the other: (at, who serves it and was heard when).
+    /// The total outage in milliseconds for a series of samples: (time, (holder, time last heard)).
     fn missed(seen: &[(u64, Option<(u64, u64)>)]) -> u64 {
         let mut chronicle = Chronicle::default();
         let name: Name = "www".parse().unwrap();

@@ -1,7 +1,7 @@
-//! Messages: what the meshes of two nodes tell each other in datagrams.
+//! The datagrams that mesh cores exchange.
 //!
-//! Small, unordered, lossy, each meaningful by itself. Who sent one is proven by the session it came on
-//! and therefore not written in it.
+//! They are small and self-contained, and may be lost or reordered. They do not name their sender, because
+//! the connection authenticates it.
 
 use crate::codec::{self, CodecError};
 use crate::id::Name;
@@ -21,20 +21,20 @@ pub enum Message {
     Lease(Name, lease::Message),
     /// About the next leader.
     Election(election::Message),
-    /// What is the most that you ever saw of me?
+    /// Rollback check: asks for the highest progress that the receiver has seen from the sender.
     Recall,
-    /// This.
+    /// The answer to [`Self::Recall`].
     Recalled(Option<Memory>),
-    /// What its author, who need not be the sender, says against a node.
+    /// A signed accusation. The sender need not be its author.
     Testimony(Signed<Testimony>),
-    /// I hear you, and no report of yours: are you there? A report is the answer.
+    /// Asks a node whose reports are missing to send one.
     Challenge,
     /// Which mesh version the sender reads. Older releases drop it unread, so it is sent in a mesh of any version.
     Ready(Signed<Readiness>),
 }
 
 impl Message {
-    /// Its bytes.
+    /// Encodes the message.
     ///
     /// # Errors
     /// [`CodecError::TooLong`] if it does not fit a datagram.
@@ -42,10 +42,10 @@ impl Message {
         codec::encode(self, LEASE_FRAME_BYTES_MAX)
     }
 
-    /// Reads one.
+    /// Decodes a datagram.
     ///
     /// # Errors
-    /// [`CodecError`] for whatever a peer may have sent.
+    /// [`CodecError`] if it is invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode(bytes, LEASE_FRAME_BYTES_MAX)
     }

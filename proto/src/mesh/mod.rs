@@ -1,11 +1,10 @@
 //! The mesh core of one node: events in, effects out.
 //!
-//! [`Mesh::handle`] is the one place where decisions meet: leases, elections, reports, recall, and what a
-//! leader proposes. The same value runs in the agent and in simulations.
+//! [`Mesh::handle`] drives all decisions: leases, elections, reports, the rollback check and the leader's
+//! proposals. The same code runs in the agent and in simulations.
 //!
-//! **Invariant.** No effect happens before what it depends on: effects are carried out in their order, and
-//! [`Effect::StoreRecords`] precedes every answer that it makes binding. Before the recall is complete
-//! (DESIGN §11 P3) this node promises nothing, votes for nobody and reports nothing.
+//! **Invariant.** Effects are carried out in order, and [`Effect::StoreRecords`] precedes every answer that
+//! depends on it. Until the rollback check has passed (rule P3), this node does not promise, vote or report.
 
 pub mod admin;
 mod event;
@@ -62,24 +61,23 @@ use serving::rollback_check::Phase;
 use serving::tiebreak::Tiebreak;
 use upgrading::Upgrading;
 
-/// What a mesh core starts from.
+/// The initial inputs of a mesh core.
 #[derive(Debug)]
 pub struct Start {
-    /// This node.
     pub me: NodeId,
-    /// Its key, for reports.
+    /// This node's key, for signing reports.
     pub key: SecretKey,
     /// The replicated state as it was applied last.
     pub state: Arc<State>,
     /// The lease records of this boot.
     pub records: Records,
-    /// What the own store knew before this start.
+    /// The progress of the local store before this start.
     pub own: Memory,
-    /// The number of this start, durable already.
+    /// The number of this start, which must already be durable.
     pub incarnation: u64,
-    /// What this node saw of the others before.
+    /// The stored progress of the peers.
     pub memories: Memories,
-    /// The convictions that it kept.
+    /// The stored isolations.
     pub convictions: Vec<Conviction>,
     /// How long to wait for a leader.
     pub election_timeout: Span,
@@ -87,11 +85,11 @@ pub struct Start {
     pub seed: u64,
     /// How the kernel enforces leases here.
     pub gate: GateSeen,
-    /// Whether endpoint addresses can be put on the uplink, and what comes before.
+    /// Whether endpoint addresses can be claimed, and whether they are probed first.
     pub uplink: Uplink,
     /// When this node agrees to a higher mesh version.
     pub ready_when: ReadyWhen,
-    /// Whether this store took part last on another machine.
+    /// Whether this store last joined the mesh from another machine.
     pub moved: bool,
 }
 
@@ -108,7 +106,7 @@ pub struct Mesh {
     records: Records,
     serving: BTreeMap<Name, Serving>,
     troubles: BTreeMap<Name, String>,
-    /// The entry up to which an endpoint had another address.
+    /// The log index at which each endpoint got its current address.
     readdressed: BTreeMap<Name, u64>,
     probes: Probes,
     uplink: Uplink,
@@ -148,7 +146,7 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// A core that has just started and takes part in nothing yet.
+    /// Creates a core that begins with the rollback check.
     #[must_use]
     pub fn new(now: Instant, start: Start) -> Self {
         let recall = Recall::new(start.own, start.incarnation, start.moved && Rule::Copy.holds());
@@ -205,7 +203,7 @@ impl Mesh {
         mesh
     }
 
-    /// When the core wants [`Event::Timer`] next.
+    /// When the next [`Event::Timer`] is due.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         let leases = self.leases.values().map(Lease::deadline).min().unwrap_or(Instant::NEVER);
@@ -223,10 +221,10 @@ impl Mesh {
         }
     }
 
-    /// Takes in one event and says what has to happen.
+    /// Handles one event and appends the resulting effects to `out`.
     pub fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
         self.notice_stall(now.at);
-        // What an event of the isolated, or of an isolated one, would do must not happen first.
+        // Enforce isolations first: the event may come from an isolated node, or this node may be isolated.
         self.cut_off_the_isolated(now.at, out);
         match event {
             Event::Timer => {}
@@ -242,7 +240,7 @@ impl Mesh {
                     self.reporter.hurry();
                 }
             }
-            // What was on its way when it was forsaken.
+            // The message was in flight when the leader was rejected.
             Event::LeaderHeard if self.raft.leader.is_some_and(|l| self.leads_nobody(now.at, l)) => {}
             Event::LeaderHeard => self.election.leader_heard(now.at),
             Event::Service { name, seen } => self.take_service(now.at, name, seen, out),
@@ -283,7 +281,7 @@ impl Mesh {
         self.settle(now, out);
     }
 
-    /// Whatever is due by now.
+    /// Runs everything that is due.
     fn settle(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.cut_off_the_isolated(now.at, out);
         self.recall_if_due(now, out);
@@ -316,7 +314,8 @@ impl Mesh {
         match message {
             Message::Recall => self.answer_recall(from, out),
             Message::Recalled(memory) => self.take_recalled(now.at, from, memory),
-            // Who is demoted gets neither an endpoint that others could serve nor the lead; what it grants others counts.
+            // A demoted node gets neither leadership nor an endpoint that others could serve. Its own grants
+            // still count.
             Message::Lease(endpoint, lease::Message::Ask { .. })
                 if self.refuses_lease(now.at, &endpoint, from) => {}
             Message::Election(election::Message::Ask { .. }) if self.leads_nobody(now.at, from) => {}
@@ -365,7 +364,7 @@ impl Mesh {
         self.duties.hurry(now);
     }
 
-    /// Whoever is not in the roster any more, or is cut off, is forgotten.
+    /// Drops all data about removed and isolated nodes.
     fn forget_strangers(&mut self) {
         let trusted: BTreeSet<NodeId> = self.peers().chain([self.me]).collect();
         self.memories.retain(|node| trusted.contains(&node));
@@ -407,9 +406,10 @@ impl Mesh {
         self.reporter.hurry();
     }
 
-    /// A core that is called long after it wanted to be was stopped or starved, and says so.
+    /// Reports a stall if the core is called long after its deadline, as when the process was stopped or
+    /// starved.
     fn notice_stall(&mut self, now: Instant) {
-        // Before the recall nothing depends on it, and a start may take its time.
+        // Nothing depends on timing before the rollback check has passed, and startup may be slow.
         if matches!(self.phase, Phase::Running) && now.since(self.deadline()) >= STALL_MIN {
             self.stalled_until = now.after(Span::from_ms(5_000));
             self.reporter.hurry();

@@ -1,4 +1,4 @@
-//! Saying how this node is, and taking in what the others say.
+//! Sends this node's reports and handles those of its peers.
 
 use super::{Effect, Mesh, Now, Task};
 use crate::codec;
@@ -30,7 +30,7 @@ impl Reporter {
         Self { key, incarnation, sequence: 0, previous: [0; 32], last: Instant::ZERO, hurried: true }
     }
 
-    /// Something changed that the others should know at once.
+    /// Schedules the next report as soon as the rate limit allows.
     pub(super) const fn hurry(&mut self) {
         self.hurried = true;
     }
@@ -52,7 +52,7 @@ impl Mesh {
         }
     }
 
-    /// Tells everybody how this node is.
+    /// Sends a report to all peers.
     pub(super) fn report(&mut self, now: Now, out: &mut Vec<Effect>) {
         let report = self.compose_report(now);
         let signed = self.reporter.key.sign_for(self.state.cluster, self.state.version, &report);
@@ -61,7 +61,7 @@ impl Mesh {
         self.reporter.previous = report::link(&signed);
         self.reporter.last = now.at;
         self.reporter.hurried = false;
-        // Silence makes no noise: it is looked for whenever this node speaks itself.
+        // No event marks a missing report, so check here.
         self.mind_hosts(now.at);
         if self.finds_anything(now.at) {
             self.judging.hurry(now.at);
@@ -71,7 +71,6 @@ impl Mesh {
         self.remember_row(now.at, report, signed);
     }
 
-    /// What this node says of itself at `now`.
     pub(super) fn compose_report(&self, now: Now) -> Report {
         Report {
             from: self.me,
@@ -102,13 +101,13 @@ impl Mesh {
         }
     }
 
-    /// Those of the site: probes of an earlier site may still tell something late.
+    /// Only the services of the current site: checks of an earlier one may still deliver results.
     fn services_seen(&self) -> Vec<(Name, ServiceSeen)> {
         let current = self.services.iter().filter(|(name, _)| self.state.site.services.contains_key(*name));
         current.map(|(name, seen)| (name.clone(), seen.clone())).collect()
     }
 
-    /// A holder goes on under the epochs of later plans, and its name does not follow it anew.
+    /// Epochs are not compared, because a holder continues under later plans without routing again.
     fn routing_seen(&self) -> Vec<RoutingSeen> {
         let is_current =
             |seen: &&RoutingSeen| self.serving.contains_key(&seen.endpoint) == seen.epoch.is_some();
@@ -126,7 +125,7 @@ impl Mesh {
         self.leases.iter().map(seen).collect()
     }
 
-    /// Who was never heard since this start counts as silent for as long, once that says something.
+    /// A peer that was never heard counts as silent since this start, once [`PATIENCE`] has passed.
     fn reach(&self, now: Instant) -> Vec<(NodeId, Reach)> {
         let unheard = Some(self.started).filter(|started| now.since(*started) >= PATIENCE);
         self.peers()
@@ -147,7 +146,7 @@ impl Mesh {
         self.unwell.iter().copied().chain(stalled).collect()
     }
 
-    /// Believes a report only if it is signed by the node on whose session it came, and newer.
+    /// Accepts a report only if the sending peer signed it and it is newer than the last one.
     pub(super) fn take_report(
         &mut self,
         now: Instant,
@@ -197,7 +196,7 @@ impl Mesh {
         if told_news {
             self.duties.hurry(now);
             if !self.judging.demoted().is_empty() {
-                // Whoever is demoted serves if nobody else can.
+                // A demoted node may have to serve if no other node can.
                 self.judging.hurry(now);
             }
         }
@@ -221,12 +220,12 @@ impl Mesh {
     }
 }
 
-/// To whom a promise runs at `now`, under which epoch.
+/// The node and epoch of the promise that is in force at `now`.
 pub(super) fn promised(lease: &Lease, now: Instant) -> Option<(NodeId, Epoch)> {
     lease.promise().filter(|promise| promise.runs(now)).map(|promise| (promise.to, promise.epoch))
 }
 
-/// Whether two reports differ in something that the planner looks at.
+/// Whether two reports differ in a field that the planner reads.
 fn says_other(old: &Report, new: &Report) -> bool {
     old.leases != new.leases
         || old.services != new.services

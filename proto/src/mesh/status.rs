@@ -8,7 +8,7 @@ use crate::liveness;
 use alloc::{string::String, vec::Vec};
 
 impl Mesh {
-    /// The answer to `stead status`, but for the transport, the kernel and the vendor, of which the core knows nothing.
+    /// The answer to `stead status`. The agent fills in the transport, kernel and vendor fields.
     #[must_use]
     pub fn status(&self, now: Now, version: &str) -> Status {
         Status {

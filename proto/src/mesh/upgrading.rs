@@ -1,6 +1,8 @@
-//! Raising the mesh version after an upgrade: each node says what it reads, and the leader proposes what all read.
+//! Raises the mesh version after an upgrade: each node declares the newest version that it reads, and the
+//! leader proposes the minimum.
 //!
-//! **Invariant.** A node gives its word only when it could not be wanted back on the release before: it has run well for a while.
+//! **Invariant.** A node declares a version only when it is healthy and has run long enough that a downgrade
+//! is unlikely.
 
 use super::{Effect, Mesh, send};
 use crate::codec::versions::MeshVersion;
@@ -13,7 +15,7 @@ use crate::sign::Signed;
 use crate::time::Instant;
 use alloc::{collections::BTreeMap, vec::Vec};
 
-/// Who reads what, by their own word.
+/// The version declarations of all nodes.
 #[derive(Debug)]
 pub(super) struct Upgrading {
     when: ReadyWhen,
@@ -27,14 +29,14 @@ impl Upgrading {
         Self { when, said: BTreeMap::new(), due: started.after(when.up_for), is_given: false }
     }
 
-    /// A peer is there that has not heard this node's word, if it was given.
+    /// Resends this node's declaration, if it has made one, for a newly connected peer.
     pub(super) fn greet(&mut self, now: Instant) {
         if self.is_given {
             self.due = self.due.min(now);
         }
     }
 
-    /// When to say so next, in a mesh of `version`.
+    /// When the next declaration is due, in a mesh of `version`.
     pub(super) fn deadline(&self, version: MeshVersion) -> Instant {
         if self.when.version_max > version { self.due } else { Instant::NEVER }
     }
@@ -43,14 +45,14 @@ impl Upgrading {
         self.said.retain(|node, _| keep(node));
     }
 
-    /// What each node says that it reads.
+    /// The version that each node has declared.
     pub(super) fn readable(&self) -> BTreeMap<NodeId, MeshVersion> {
         self.said.iter().map(|(node, (version, _))| (*node, *version)).collect()
     }
 }
 
 impl Mesh {
-    /// Gives this node's word, if it is time.
+    /// Sends this node's declaration if it is due.
     pub(super) fn say_ready(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if now < self.upgrading.deadline(self.state.version) {
             return;
@@ -71,7 +73,7 @@ impl Mesh {
         self.duties.hurry(now);
     }
 
-    /// Takes a peer's word, in its own name only.
+    /// Records a peer's declaration, if it is the peer's own.
     pub(super) fn hear_ready(&mut self, from: NodeId, signed: Signed<Readiness>) {
         let key = self.state.members.get(&from).map(|member| member.key);
         let word = signed.verify(self.state.cluster).ok().filter(|word| word.node == from);
@@ -80,7 +82,7 @@ impl Mesh {
         }
     }
 
-    /// What a leader proposes once all members read more than the mesh writes.
+    /// The command that raises the version, once all members can read a newer one.
     pub(super) fn raise(&self) -> Option<Command> {
         let ready: Vec<_> = self.upgrading.said.values().map(|(_, signed)| signed.clone()).collect();
         let version = self.state.readable_by_all(self.state.applied.saturating_add(1), &ready)?;

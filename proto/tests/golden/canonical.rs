@@ -1,6 +1,6 @@
-//! How many forms one value has. Writing knows one; reading bears more: later versions, integers wider than they need be, and maps
-//! and sets in any order, also with an entry twice. Whatever compares, hashes or verifies therefore has to take the
-//! bytes that came, never those that it would write itself.
+//! Non-canonical encodings. The encoder writes one form, but the decoder also accepts later versions,
+//! over-wide integers, and maps and sets in any order or with duplicates. Code that compares, hashes or
+//! verifies must therefore use the received bytes, never a re-encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, SocketAddrV6};
@@ -27,7 +27,7 @@ fn no_flipped_bit_panics_and_what_is_read_has_one_written_form() {
     });
 }
 
-/// Of a long sample only some, unless all tests are wanted.
+/// In a long sample, flips only some bits unless the full test suite is requested.
 fn flip_each_bit(sample: &Sample) {
     let every = if all_wanted() { 1 } else { 1 + sample.frame.len() / 250 };
     for bit in (0..sample.frame.len() * 8).step_by(every) {
@@ -70,7 +70,7 @@ fn booleans_and_options_have_one_form_each() {
     assert_eq!(codec::decode::<Option<u8>>(&[1, 2, 0], 100), Err(CodecError::Malformed));
 }
 
-/// Nobody but the signer can give a statement another form.
+/// Only the signer can re-encode a statement.
 #[test]
 fn another_form_of_a_signed_statement_does_not_verify() {
     let order = Order { serial: 5, act: Act::Remove(NodeId(7)) };
@@ -81,7 +81,7 @@ fn another_form_of_a_signed_statement_does_not_verify() {
     assert_eq!(recast.verify(CLUSTER), Err(SignError::Signature));
 }
 
-/// The frame around a statement is not signed: whoever passes it on may write it otherwise, and changes nothing.
+/// The frame around a statement is not signed. A forwarder may re-encode it without effect.
 #[test]
 fn another_form_of_the_frame_around_a_statement_means_the_same() {
     let signed = &reports::signed()[1];

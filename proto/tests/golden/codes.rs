@@ -1,4 +1,4 @@
-//! Samples of what is stored as codes: why something was refused, what incidents say, and the errors within them.
+//! Samples of stored codes: refusal reasons, incident lines, and the errors inside them.
 
 use std::net::IpAddr;
 
@@ -262,7 +262,7 @@ fn disbeliefs() -> [(&'static str, Disbelief); 16] {
     )
 }
 
-/// Wherever a mesh of version 1 is left, these words are stored, and compared.
+/// Meshes of version 1 store and compare these texts.
 #[test]
 fn the_first_words_stay_what_they_are() {
     let reasons = reasons().map(|(word, reason)| format!("{word}: {reason:#}"));
@@ -281,7 +281,7 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add_all("tribunal::certificate::Disbelief", disbeliefs(), limit);
     samples.add("sentences::Listed<Unwell>", Listed(vec![Unwell::DiskFull]), limit);
 
-    // As they are stored: in frames of the version that has them.
+    // In their stored form: inside frames of the version that introduced them.
     let mut refuse = |word: String, reason| {
         samples.add(&format!("command::Refusal::Because {word}"), Refusal::Because(reason), limit);
     };

@@ -1,4 +1,4 @@
-//! Samples of what goes into the log and what comes of it: orders, commands, outcomes, incidents.
+//! Samples of log entries and their results: orders, commands, outcomes, incidents.
 
 use stead_proto::command::{Command, Ground, Outcome, Refusal};
 use stead_proto::id::NodeId;
@@ -50,12 +50,11 @@ fn recovery() -> Recovery {
     }
 }
 
-/// What the state tells those who were given up.
 pub(crate) fn recovered() -> Recovered {
     Recovered { index: 70_002, order: signed_order(), lost: vec![member()], followers: [NodeId(3)].into() }
 }
 
-/// Of a survivor that does not know whether its last command is committed.
+/// The log summary of a survivor that does not know whether its last command is committed.
 pub(crate) fn remains() -> Remains {
     let digests = vec![(70_000, [0xd1; 32]), (70_001, [0xd2; 32])];
     Remains { node: NodeId(1), term: 251, last: (250, 70_003), digests }
@@ -69,7 +68,7 @@ fn signed(act: Act) -> Signed<Order> {
     key(99).sign(CLUSTER, &order(act)).unwrap()
 }
 
-/// A short one.
+/// A short order.
 pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
@@ -190,7 +189,7 @@ fn incident(id: u64, matter: Matter) -> Incident {
     }
 }
 
-/// One about each matter of the first format, every other one closed.
+/// One incident for each matter of the first format. Every second one is closed.
 pub(crate) fn incidents() -> Incidents {
     let all =
         (250_u64..).zip(matters().into_iter().take(19)).map(|(id, (_, matter))| (id, incident(id, matter)));

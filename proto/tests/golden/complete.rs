@@ -1,4 +1,4 @@
-//! Whether every type has its sample, by reading the sources.
+//! Scans the sources to check that every serialised type has a sample.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -59,7 +59,7 @@ fn sources(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// `module::Type` of each type of a file that has bytes.
+/// `module::Type` for each serialised type in a file.
 fn serialised(src: &Path, file: &Path) -> Vec<String> {
     let module = file.strip_prefix(src).unwrap().with_extension("");
     let module = module.to_str().unwrap().replace('/', "::");
@@ -76,7 +76,7 @@ fn found_in(text: &str) -> Vec<String> {
     });
     let by_hand = text.split("Serialize for ").skip(1).map(word);
     let codes = text.split("\nsentences! {").skip(1).map(declared);
-    // What a macro will declare has no name yet.
+    // Types in a macro definition have no name.
     derived.chain(by_hand).chain(codes).filter(|name| !name.is_empty()).collect()
 }
 

@@ -1,4 +1,4 @@
-//! Samples of grants and of the certificate that they make.
+//! Samples of vote grants and the election certificate.
 
 use stead_proto::election::{ElectionCertificate, Grant};
 use stead_proto::id::NodeId;

@@ -1,4 +1,4 @@
-//! What every frame has to bear: the way there and back, its limit, its version, whatever a disk or a peer does.
+//! Properties of every frame: round trip, size limit, version, and handling of corrupt input.
 
 use stead_proto::codec::{self, CodecError, VERSION};
 
@@ -73,7 +73,7 @@ fn an_unknown_variant_is_refused_whatever_follows_it() {
         for tag in known.count..=u8::MAX {
             for bytes in 0..body.len() {
                 let frame = [&[VERSION, tag], &body[..bytes]].concat();
-                // Beyond 250 the byte says how wide the number is that follows.
+                // Above 250, the byte gives the width of the integer that follows.
                 let is_wide = (251..=253).contains(&tag);
                 assert!(is_wide || !(known.is_read)(&frame), "{} {tag}", known.name);
             }

@@ -1,4 +1,4 @@
-//! Random reports and commands: what was written is what is read, whatever it says.
+//! Round-trip tests with random reports and commands.
 
 use std::fmt::Debug;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

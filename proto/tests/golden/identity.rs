@@ -1,5 +1,5 @@
-//! What hangs on bytes: signatures, the mesh's identity, the chain of reports, the state's digest. If one of these
-//! differs from what was committed, nodes of two versions stop understanding each other.
+//! Values that depend on the encoding: signatures, the mesh's identity, the report chain and the state
+//! digest. If one of them changes, nodes of two releases become incompatible.
 
 use ed25519_dalek::{Signer, SigningKey};
 use stead_proto::codec::{self, CodecError, VERSION};
@@ -16,13 +16,12 @@ use crate::parts::{CLUSTER, UNIX_MS, genesis, key, made_of, public};
 use crate::reports;
 use crate::sample::hex;
 
-/// The signature of a signed statement.
 pub(crate) fn signature<T: Statement>(signed: &Signed<T>) -> Vec<u8> {
     let (_, _, signature): (PublicKey, Vec<u8>, Vec<u8>) = made_of(signed);
     signature
 }
 
-/// A statement signed by hand, as another implementation would do it.
+/// Signs a statement without this crate's signing code, as another implementation would.
 fn signed_by_hand<T: Statement>(seed: u8, context: &str, statement: &[u8]) -> Signed<T> {
     let length = u8::try_from(context.len()).unwrap();
     let covered = [&[length], context.as_bytes(), &CLUSTER.0, statement].concat();

@@ -1,5 +1,5 @@
-//! The largest values that the other limits allow, against the limits of the frames that they travel in. What a node
-//! cannot encode it cannot say: a report that is too long makes it mute.
+//! Checks that the largest values that the other limits allow fit their frames. A node whose report is too
+//! long could not report at all.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -47,7 +47,7 @@ fn name(number: usize) -> Name {
     format!("{number:0>NAME_BYTES_MAX$}").parse().unwrap()
 }
 
-/// One for each rung of the ladder that failed, one for a missing right, and one more.
+/// One for each failed fallback level, one for a missing privilege, and one spare.
 const SHORTFALLS: usize = 5;
 
 /// Every detector, target and program that a record may name.
@@ -145,7 +145,7 @@ fn seats() -> Vec<Seat> {
 fn the_largest_report_can_be_signed_and_sent() {
     let signed = key(1).sign(CLUSTER, &report()).unwrap();
     assert!(codec::encode(&signed, REPORT_FRAME_BYTES_MAX).is_ok());
-    // What surrounds a statement has room, too.
+    // The envelope of a statement must fit too.
     let longest = (key(1).public(), vec![0_u8; Report::BYTES_MAX], vec![0_u8; 64]);
     assert!(codec::encode(&longest, REPORT_FRAME_BYTES_MAX).is_ok());
 }
@@ -181,7 +181,7 @@ fn the_largest_order_fits_a_command() {
 
 #[test]
 fn the_largest_state_fits_a_snapshot() {
-    // The longest that may be: a free text and two names.
+    // The longest remark: a free text and two names.
     let (by, node) = (name(0), name(0).to_string());
     let remark = Remark::IsolatedByOperator { by, node, reason: text() };
     let line = || Line { unix_ms: u64::MAX, text: String::new(), remark: Some(remark.clone()) };
@@ -195,7 +195,7 @@ fn the_largest_state_fits_a_snapshot() {
     };
     let incidents: BTreeMap<u64, Incident> =
         (0..u64::try_from(INCIDENTS_MAX).unwrap()).map(|id| (u64::MAX - id, incident(id))).collect();
-    // The text of a version stands for text and site together: both were in one order.
+    // The text represents both text and site here, since both had to fit in one order.
     let version = || SiteVersion {
         version: u64::MAX,
         by: name(0).to_string(),
@@ -216,7 +216,7 @@ fn the_largest_state_fits_a_snapshot() {
         told: (0..NOTIFY_MAX).map(|number| (name(number), marks())).collect(),
         ..State::begin(CLUSTER, &genesis())
     };
-    // The newest site lies in the state once more, and the rest of a snapshot is small.
+    // The state holds a second copy of the newest site. The rest of a snapshot is small.
     let room = SNAPSHOT_BYTES_MAX - Order::BYTES_MAX - 128 * 1024;
     let bytes = codec::encode(&state, room).unwrap().len();
     assert!(bytes > room / 2, "{bytes} bytes are no large state");

@@ -1,11 +1,10 @@
-//! Golden bytes: one sample of each variant of each type that goes over the wire or onto a disk, compared with
-//! what was committed. A difference here is a difference between versions: older nodes, disks and signatures
-//! have the bytes of before.
+//! Golden bytes: one sample of each variant of each type that is sent or stored, compared with the committed
+//! bytes. A difference breaks compatibility with older nodes, stores and signatures.
 //!
 //! **Invariant.** No serialised type and no variant is left out: a variant without a sample does not compile
 //! (`sample::every`), a type without one fails a test that reads the sources.
 //!
-//! Deliberately absent: consensus frames and the files of `node`, which are tested where they are made.
+//! Deliberately absent: consensus frames and the files of `node`, which that crate tests.
 #![allow(missing_docs, clippy::as_conversions, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
 mod canonical;
@@ -57,7 +56,7 @@ fn lines_of(version: u8) -> String {
     samples().iter().filter(of_version).map(|sample| sample.line() + "\n").collect()
 }
 
-/// Releases that know nothing newer are out there: no line of this file is ever changed or accepted anew.
+/// Published releases read only this format, so the expected file must never be edited or regenerated.
 #[test]
 fn the_first_format_stays_what_it_is() {
     let now = lines_of(1);

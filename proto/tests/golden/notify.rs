@@ -1,4 +1,4 @@
-//! Samples of notifications: recipients, and what they were told.
+//! Samples of notification recipients and delivery records.
 
 use std::collections::BTreeMap;
 

@@ -54,7 +54,7 @@ pub(crate) fn member() -> Member {
     }
 }
 
-/// One that comes back after it was cut off.
+/// A readmitted member on probation.
 pub(crate) fn proving() -> Member {
     let standing = Standing::Probation { until_unix_ms: UNIX_MS, then: Role::Voter };
     Member { role: Role::Learner, standing, ..member() }
@@ -123,7 +123,7 @@ pub(crate) fn roles() -> [(&'static str, Role); 3] {
     every!(Role: Voter; Learner; Witness;)
 }
 
-/// They have no frame of their own: the limit is that of the smallest one in which they travel.
+/// These types have no frame of their own, so each uses the limit of the smallest frame that carries it.
 pub(crate) fn add(samples: &mut Samples) {
     let datagram = LEASE_FRAME_BYTES_MAX;
     for (edge, number) in

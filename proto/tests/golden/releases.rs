@@ -1,7 +1,7 @@
-//! What release 0.1.0 made of each kind of command. As long as a mesh has version 1, every later build makes the same of it, byte
-//! for byte: nodes of both compare their states.
+//! The results of release 0.1.0 for each kind of command. In a mesh of version 1, every later build must
+//! produce the same bytes, because nodes of both releases compare their states.
 //!
-//! **Invariant.** The sample was written by that release and is never edited or accepted anew.
+//! **Invariant.** That release wrote the sample. It is never edited or regenerated.
 
 use base64ct::{Base64, Encoding as _};
 use sha2::{Digest as _, Sha256};
@@ -19,7 +19,7 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 /// Commands in frames of version 2, which that release cannot read.
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
-/// Why the sample lacks some codes that `apply` can come to: nothing comes to them.
+/// Codes that the sample lacks because `apply` never reaches them, each with the reason.
 const UNREACHED: [(&str, &str); 5] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
@@ -28,7 +28,7 @@ const UNREACHED: [(&str, &str); 5] = [
     ("TiebreakerUnwanted", "its command is one of version 4"),
 ];
 
-/// What leaders propose in the words of their own release, and others write down as it comes.
+/// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
 const PROPOSED: [&str; 52] = [
     "TooLong",
     "Vacant",
@@ -84,16 +84,16 @@ const PROPOSED: [&str; 52] = [
     "TiebreakerDecides",
 ];
 
-/// One command, on the state that it met.
+/// One command and the state that it is applied to.
 struct Step {
-    /// Where it stands in the sample.
+    /// Its line number in the sample.
     line: usize,
     before: State,
     index: u64,
     command: Vec<u8>,
     /// The encoded outcome.
     outcome: Vec<u8>,
-    /// The SHA-256 of the encoded state behind it.
+    /// The SHA-256 of the encoded state afterwards.
     after: String,
 }
 
@@ -102,7 +102,7 @@ fn bytes(base64: &str) -> Vec<u8> {
     Base64::decode(base64, &mut bytes).unwrap().to_vec()
 }
 
-/// A line `state …` begins anew; each line `apply …` goes on from what the one before came to.
+/// A line `state …` sets the state. Each line `apply …` continues from the previous result.
 fn steps(sample: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut state: Option<State> = None;
@@ -124,7 +124,7 @@ fn steps(sample: &str) -> Vec<Step> {
 }
 
 impl Step {
-    /// What this build makes of it in a mesh of `version`.
+    /// This build's result in a mesh of `version`.
     fn applied(&self, version: u8) -> (Outcome, State) {
         let mut state = State { version: MeshVersion(version), ..self.before.clone() };
         (state.apply(self.index, &self.command), state)
@@ -155,7 +155,7 @@ fn in_a_mesh_of_version_1_each_command_comes_to_what_release_0_1_0_made_of_it() 
     assert!(all.is_empty(), "nodes of release 0.1.0 come to another state:\n{}", all.join("\n"));
 }
 
-/// Texts in every version: what people, their programs and leaders of version 1 wrote.
+/// Stored as text in every version: input from operators, their programs, and leaders of version 1.
 const WRITTEN: [&str; 11] = [
     "it mines coins",
     "visitors waited 20 ms at most",
@@ -165,13 +165,13 @@ const WRITTEN: [&str; 11] = [
     "it is cut off",
     "it is there and caught up",
     "nobody has reached it for long",
-    // Cut off at the end of a long text.
+    // Truncated at the end of a long text.
     "nobody has reached it",
     "there are two voters",
     "the endpoint moves",
 ];
 
-/// Whether there are two words in it that nobody wrote.
+/// Whether the encoding contains two consecutive words that are not from [`WRITTEN`].
 fn has_sentence(stored: &impl serde::Serialize) -> bool {
     let bytes = codec::encode(stored, SNAPSHOT_BYTES_MAX).unwrap();
     let text =
@@ -187,7 +187,7 @@ fn from_version_2_on_codes_are_stored_and_old_readers_get_their_words() {
         let line = step.line;
         assert!(!has_sentence(&second), "line {line}: {second:?}");
         match (first, second) {
-            // Later versions name the settings alone.
+            // Later versions name only the keys.
             (Outcome::Refused(Refusal::Site(_)), Outcome::Refused(Refusal::Because(_))) => continue,
             (Outcome::Refused(first), Outcome::Refused(second)) => {
                 assert_eq!(second.for_version(MeshVersion(1)), first, "line {line}");
@@ -195,10 +195,10 @@ fn from_version_2_on_codes_are_stored_and_old_readers_get_their_words() {
             (first, second) => assert_eq!(first, second, "line {line}"),
         }
         let (old, new) = (step.lines(&before), step.lines(&after));
-        // A code does not repeat the sentence of an earlier version, so one line may come once more.
+        // A code may not count as a repeat of an earlier version's text, so there may be an extra line.
         assert!(old.len() <= new.len(), "line {line}");
         for (old, new) in old.iter().zip(&new) {
-            // What a leader of version 1 proposed is kept as it is.
+            // Text proposed by a leader of version 1 is kept unchanged.
             let words = new.remark.as_ref().map_or(new.text.clone(), |remark| format!("{remark:#}"));
             assert!(words.starts_with(&old.text), "line {line}: {words}");
             assert!(

@@ -1,4 +1,4 @@
-//! Samples of what a node says about itself and remembers of others, and of its signature.
+//! Samples of reports, their signatures, and the recorded progress of peers.
 
 use stead_proto::flood::monitor::TrafficSeen;
 use stead_proto::health::Reason;
@@ -50,7 +50,7 @@ fn routing_seen() -> RoutingSeen {
     RoutingSeen { endpoint: name("www"), epoch: Some(epoch(70_000, 1)), progress }
 }
 
-/// One with what later versions have added.
+/// A report with the fields of later versions.
 fn with_routing() -> Report {
     Report { routing: vec![routing_seen()], ..first() }
 }
@@ -97,7 +97,7 @@ fn gate_seen() -> GateSeen {
     GateSeen { rung: "tcx".into(), slack_ms: 100, shortfalls: vec!["no announcement by IPv6".into()] }
 }
 
-/// The first of its incarnation: it follows none.
+/// The first report of an incarnation, which has no predecessor.
 fn first() -> Report {
     Report {
         from: NodeId(3),
@@ -119,7 +119,7 @@ fn first() -> Report {
     }
 }
 
-/// The one after it, with every field in use.
+/// The next report, with every field set.
 pub(crate) fn full() -> Report {
     Report {
         from: NodeId(300),
@@ -141,7 +141,7 @@ pub(crate) fn full() -> Report {
     }
 }
 
-/// As evidence: one full, one bare.
+/// A full and a minimal report, for use as evidence.
 pub(crate) fn signed() -> Vec<Signed<Report>> {
     vec![key(1).sign(CLUSTER, &full()).unwrap(), key(3).sign(CLUSTER, &first()).unwrap()]
 }

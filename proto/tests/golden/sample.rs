@@ -1,4 +1,4 @@
-//! A sample: one value, its bytes, and what a test may ask of it without knowing its type.
+//! A sample: one value and its bytes, with type-erased operations for tests.
 //!
 //! **Invariant.** [`every`] takes one pattern and one value for each variant and matches without `_`: a new
 //! variant without a sample does not compile.
@@ -10,10 +10,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 use stead_proto::codec::{self, CodecError};
 
-/// What is longer is shown by its length, its SHA-256 and as many bytes from its beginning.
+/// A longer frame is shown as its length, its SHA-256 and a prefix of this size.
 const SHOWN_BYTES_MAX: usize = 64;
 
-/// Reads a frame of at most that many bytes; gives back what it is written as, and whether it equals the sample.
+/// Decodes a frame with a size limit. Returns its re-encoding and whether it equals the sample.
 type Reread = Box<dyn Fn(&[u8], usize) -> Result<Reading, CodecError>>;
 
 /// Whether a frame can be read.
@@ -33,7 +33,7 @@ pub(crate) struct Reading {
 }
 
 impl Sample {
-    /// A name and bytes, for people and for the comparison.
+    /// The sample's line in the golden file.
     pub(crate) fn line(&self) -> String {
         let (name, length) = (&self.name, self.frame.len());
         if length <= SHOWN_BYTES_MAX {
@@ -51,7 +51,6 @@ impl Sample {
 /// An enum, of which each variant has its sample.
 pub(crate) struct Variants {
     pub(crate) name: String,
-    /// How many there are.
     pub(crate) count: u8,
     pub(crate) is_read: IsRead,
 }
@@ -70,7 +69,7 @@ impl Samples {
         let frame = codec::encode(&value, bytes_max).unwrap_or_else(|error| panic!("{name}: {error}"));
         let reread = move |frame: &[u8], bytes_max: usize| {
             let read: T = codec::decode(frame, bytes_max)?;
-            // What was read from a frame may take more bytes than the frame: all that counts is what it means.
+            // The re-encoding may be longer than the frame. Only the value matters.
             let frame = codec::encode(&read, 2 * bytes_max)?;
             Ok(Reading { frame, is_the_sample: read == value })
         };

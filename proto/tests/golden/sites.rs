@@ -1,4 +1,5 @@
-//! Samples of the site: services with every kind of check and restart, endpoints with every driver, the charter.
+//! Samples of the site: services with every kind of check and restart, endpoints with every driver, the
+//! policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,14 +73,14 @@ fn restart(how: RestartHow) -> Restart {
     Restart { how, patience_ms: 150, backoff_ms_min: 1_000, backoff_ms_max: 300_000 }
 }
 
-/// An http check with what later versions have added.
+/// An HTTP check with the fields of later versions.
 fn later_http() -> Check {
     let expect = StatusRange { from: 200, to: 299 };
     let socket = Some("/run/app.sock".into());
     Check::Http { port: 443, path: "/".into(), host: None, expect, tls: true, socket }
 }
 
-/// One with each check of the first version, in turn with a unit, a command and nothing to restart it.
+/// One service per check of the first version, restarted by a unit, by a command, and not at all.
 fn services() -> Vec<Service> {
     let mut hows = restarts().into_iter().map(|(_, how)| restart(how));
     let service = |(kind, check): (&str, Check)| {
@@ -90,7 +91,7 @@ fn services() -> Vec<Service> {
     checks().into_iter().take(3).map(service).collect()
 }
 
-/// One with each driver, the first with an IPv4 address, the others with IPv6 addresses.
+/// One endpoint per driver. The first has an IPv4 address, the others IPv6.
 pub(crate) fn endpoints() -> Vec<EndpointSpec> {
     let spec = |(place, (_, driver)): (usize, (&str, Driver))| EndpointSpec {
         address: if place == 0 { "192.0.2.10" } else { "2001:db8::10" }.parse().unwrap(),
@@ -143,7 +144,7 @@ const fn watch() -> Watch {
     Watch { ssh_port: 2_222 }
 }
 
-/// One that can be served.
+/// A valid site.
 pub(crate) fn site() -> Site {
     Site {
         services: services().into_iter().map(|service| (service.name.clone(), service)).collect(),

@@ -1,4 +1,4 @@
-//! Samples of what a node tells of its traffic, and of the policy that limits it.
+//! Samples of traffic reports and of the SYN limit policy.
 
 use std::net::IpAddr;
 
@@ -13,7 +13,7 @@ use stead_proto::sign::Statement;
 use crate::parts::UNIX_MS;
 use crate::sample::{Samples, every};
 
-/// What an idle node tells of its traffic, in every report: twice a second, to every peer.
+/// The size budget for an idle node's traffic data, which goes to every peer twice a second.
 const IDLE_BYTES_MAX: usize = 40;
 
 pub(crate) fn detectors() -> [(&'static str, Detector); 9] {
@@ -90,7 +90,7 @@ const fn attacked() -> Attacked {
     }
 }
 
-/// Everything in use.
+/// With every field set.
 pub(crate) fn seen() -> TrafficSeen {
     TrafficSeen {
         out: out_seen(),
@@ -104,7 +104,7 @@ pub(crate) fn seen() -> TrafficSeen {
     }
 }
 
-/// Under way, not ended.
+/// With floods that have not ended.
 fn lasting() -> TrafficSeen {
     TrafficSeen {
         flood: Some(Flood { ended_unix_ms: None, ..flood() }),
@@ -120,7 +120,7 @@ fn prefixes() -> [Prefix; 2] {
     [prefix("192.0.2.0", 24), prefix("2001:db8::", 32)]
 }
 
-/// Everything in use, and nothing that its check complains of.
+/// A valid policy with every field set.
 pub(crate) fn policy() -> GuardPolicy {
     let [four, six] = prefixes();
     GuardPolicy {
@@ -140,7 +140,7 @@ pub(crate) fn policy() -> GuardPolicy {
 fn what_an_idle_node_tells_of_its_traffic_is_short() {
     let mut node = TrafficSeen::default();
     let bare = codec::encode(&node, Report::BYTES_MAX).unwrap().len();
-    // A site that calls a few others, behind a limit, is idle too.
+    // A site with a SYN limit and a few outbound connections also counts as idle.
     node.posture = Posture::Free;
     node.out = OutSeen { syn: 12, destinations: 3, top: Some((victims()[0], 500)), ..OutSeen::default() };
     node.inbound = InSeen { syn: 40, state: Inbound::Quiet, ..InSeen::default() };

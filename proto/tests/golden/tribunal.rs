@@ -1,4 +1,4 @@
-//! Samples of what nodes say against each other.
+//! Samples of accusations and isolation certificates.
 
 use stead_proto::admin::CaseSeen;
 use stead_proto::id::NodeId;
@@ -50,7 +50,6 @@ fn testimony(by: u64) -> Testimony {
     }
 }
 
-/// One that its author signed.
 pub(crate) fn signed() -> Signed<Testimony> {
     signed_by(2)
 }

@@ -1,4 +1,4 @@
-//! Samples of the replicated state, as it lies in a snapshot, and of the admin plane, which shows it.
+//! Samples of the replicated state, as stored in a snapshot, and of the admin plane.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ fn begun() -> State {
     State::begin(CLUSTER, &genesis())
 }
 
-/// Everything in use; written out, so that a field of which no sample has anything does not compile.
+/// Sets every field explicitly, so that a new field without a sample does not compile.
 fn state() -> State {
     let genesis = genesis();
     State {

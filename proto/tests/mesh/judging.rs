@@ -92,7 +92,7 @@ fn the_accused_that_still_obeys_lets_go_of_everything_and_shuts_itself_in() {
     world.run_ms(50);
     assert!(world.nodes[&holder].quarantined);
     let status = world.nodes[&holder].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "");
-    assert!(status.waiting.unwrap().contains("cut off by its peers"));
+    assert!(status.waiting.unwrap().contains("isolated by its peers"));
     // Peers ignore its release, so their promises have to expire.
     world.until_served(Some(holder), 500);
 }

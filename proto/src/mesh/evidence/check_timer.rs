@@ -2,15 +2,15 @@
 
 use crate::time::{Instant, Span};
 
-/// How soon something that looks wrong is looked at again.
+/// The retry interval after a failed check.
 const AGAIN: Span = Span::from_ms(2_000);
-/// How soon, once it counts.
+/// The interval once the failure counts.
 pub(crate) const CONFIRM_EVERY: Span = Span::from_ms(10_000);
-/// How often in a row something has to look wrong.
+/// How many consecutive checks must fail before the failure counts.
 pub(crate) const TIMES: u32 = 3;
-/// How long something counts that was seen.
+/// How long a result stays valid.
 const COUNTS_FOR: Span = Span::from_ms(30_000);
-/// When to look, and how often in a row it looked wrong.
+/// The schedule of one check, and its consecutive failures.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CheckTimer {
     pub(crate) due: Instant,
@@ -19,7 +19,7 @@ pub(crate) struct CheckTimer {
 }
 
 impl CheckTimer {
-    /// Whether this is the look with which it begins to count.
+    /// Records a result. Returns whether the failure counts from this result on.
     pub(crate) fn saw(&mut self, now: Instant, wrong: bool, every: Span) -> bool {
         self.wrong = if wrong { self.wrong.saturating_add(1) } else { 0 };
         self.seen = now;
@@ -35,7 +35,7 @@ impl CheckTimer {
         self.wrong >= TIMES && now.since(self.seen) < COUNTS_FOR
     }
 
-    /// Whether it is time to look; then the next time is set.
+    /// Whether a check is due. If so, schedules the next one.
     pub(crate) fn take(&mut self, now: Instant, every: Span) -> bool {
         let due = self.due <= now;
         if due {

@@ -1,14 +1,15 @@
-//! Whether a node tells everybody the same: the last reports of each, and two that cannot both be of one honest chain.
+//! Detects equivocation: two signed reports of one node that cannot both belong to one hash chain.
 //!
 //! ```text
-//! a report, heard of its author ────▶ kept for a while ◀──── the head that a peer names, of the same author
-//! another one of that place, shown by a peer ──▶ proof           └─ another one? show ours to everybody
+//! report from its author ──▶ kept for a while ◀── compared with the head that a peer reports for that author
+//!                                 │                  └─ mismatch: forward our report to all peers
+//! conflicting report, forwarded ──┴─▶ proof
 //! ```
 //!
-//! Nobody is believed about anybody here: a proof is two signatures of one key (DESIGN §11 P4; PeerReview, SOSP 2007).
+//! No peer has to be trusted: a proof is two signatures by the same key (rule P4; PeerReview, SOSP 2007).
 //!
-//! **Invariant.** Bounded: [`KEPT`] reports and [`SHOWN`] exhibits of each author, one proof, and one exhibit sent in
-//! [`SHOW_EVERY`].
+//! **Invariant.** Bounded per author: [`KEPT`] direct and [`SHOWN`] forwarded reports, one proof, and one
+//! report forwarded per [`SHOW_EVERY`].
 
 use crate::id::NodeId;
 use crate::isolation::{Ground, Place};
@@ -19,28 +20,28 @@ use crate::sign::Signed;
 use crate::time::{Instant, Span};
 use alloc::collections::{BTreeMap, VecDeque};
 
-/// How many reports of each author are kept: as many as come until the others have named them.
+/// Reports kept per author: enough to cover the delay until peers name them as heads.
 const KEPT: usize = 16;
-/// How many that others show are kept beside.
+/// Forwarded reports kept per author.
 const SHOWN: usize = 4;
-/// How often a report of one author is shown to the others.
+/// The minimum interval between forwarding two reports of one author.
 const SHOW_EVERY: Span = Span::from_ms(500);
 
-/// What this node heard of the others, and what others show it.
+/// The recent reports of each peer.
 #[derive(Debug, Default)]
 pub(crate) struct Chains(BTreeMap<NodeId, Chain>);
 
 #[derive(Debug, Default)]
 struct Chain {
-    /// From the author himself, in the order in which they came.
+    /// Received from the author, in arrival order.
     heard: VecDeque<Link>,
-    /// From others.
+    /// Forwarded by other peers.
     shown: VecDeque<Link>,
     showed: Option<Instant>,
     proof: Option<[Signed<Report>; 2]>,
 }
 
-/// One signed report, with what it takes to compare it.
+/// A signed report and its position in the chain.
 #[derive(Clone, Debug)]
 struct Link {
     at: Place,
@@ -50,7 +51,7 @@ struct Link {
 }
 
 impl Chains {
-    /// A verified report of its author; whether it proves him a liar only now.
+    /// Records a verified report from its author. Returns whether it completes a proof.
     pub(crate) fn hear(&mut self, report: &Report, signed: &Signed<Report>) -> bool {
         let chain = self.0.entry(report.from).or_default();
         let link = Link::of(report, signed);
@@ -61,7 +62,7 @@ impl Chains {
         proves
     }
 
-    /// A verified report that somebody else shows; whether it proves its author a liar only now.
+    /// Records a verified report that a peer forwarded. Returns whether it completes a proof.
     pub(crate) fn see(&mut self, report: &Report, signed: &Signed<Report>) -> bool {
         let chain = self.0.entry(report.from).or_default();
         let link = Link::of(report, signed);
@@ -72,18 +73,18 @@ impl Chains {
         proves
     }
 
-    /// Whether this very report need not be verified any more.
+    /// Whether this exact report is already stored, and so needs no verification.
     pub(crate) fn knows(&self, author: NodeId, signed: &Signed<Report>) -> bool {
         self.0.get(&author).is_some_and(|chain| chain.all().any(|known| known.signed == *signed))
     }
 
-    /// The last report that was heard of a node.
+    /// The newest report received from `author`.
     pub(crate) fn head(&self, author: NodeId) -> Option<Head> {
         let latest = self.0.get(&author)?.heard.iter().max_by_key(|link| link.at)?;
         Some(Head { at: latest.at, link: latest.link })
     }
 
-    /// What to show everybody if a peer heard `head` of a node: a report that does not go with it.
+    /// The report to forward, if a stored one conflicts with the `head` that a peer has seen.
     pub(crate) fn objects(&mut self, now: Instant, author: NodeId, head: Head) -> Option<Signed<Report>> {
         let chain = self.0.get_mut(&author)?;
         if chain.proof.is_some() || chain.showed.is_some_and(|at| now.since(at) < SHOW_EVERY) {
@@ -97,18 +98,18 @@ impl Chains {
         Some(other.signed.clone())
     }
 
-    /// The ground that a proof makes.
+    /// The proof against `author`, as evidence for an accusation.
     pub(crate) fn ground(&self, author: NodeId) -> Option<Ground> {
         let [one, other] = self.proof(author)?;
         Some(Ground::Contradiction { one: report::link(one), other: report::link(other) })
     }
 
-    /// Two signed reports that cannot both be honest.
+    /// Two conflicting reports signed by `author`.
     pub(crate) fn proof(&self, author: NodeId) -> Option<&[Signed<Report>; 2]> {
         self.0.get(&author)?.proof.as_ref()
     }
 
-    /// Of how many there is a proof.
+    /// All proofs, by author.
     pub(crate) fn proven(&self) -> impl Iterator<Item = (NodeId, &[Signed<Report>; 2])> {
         self.0.iter().filter_map(|(author, chain)| Some((*author, chain.proof.as_ref()?)))
     }
@@ -135,7 +136,7 @@ impl Chain {
         let Some(other) = other else { return false };
         let mut both = [other, link.signed.clone()];
         Mark::Contradicted.hit();
-        // The same for everybody, whatever he heard first.
+        // Sort, so that the proof does not depend on arrival order.
         both.sort_by_key(report::link);
         self.proof = Some(both);
         true
@@ -155,7 +156,7 @@ fn keep(links: &mut VecDeque<Link>, link: Link, most: usize) {
     links.drain(..excess);
 }
 
-/// Whether no honest chain holds both: two at one place, or one that names another one before it than there is.
+/// Whether two different reports have the same position, or consecutive ones do not link.
 fn contradict(one: &Link, other: &Link) -> bool {
     let broken = |before: &Link, after: &Link| follows(before.at, after.at) && after.previous != before.link;
     (one.at == other.at && one.link != other.link) || broken(one, other) || broken(other, one)

@@ -1,18 +1,20 @@
-//! What this node sees of the others from outside, when it looks again, and what it makes of it.
+//! External checks of the other servers: their schedule and the evaluation of their results.
 //!
-//! | look | at | every | counts |
+//! | check | target | interval | fails on |
 //! |---|---|---|---|
-//! | SSH | each other node | 3 min, by one of the others | another host key than the mesh knows, or nobody there though its agent is |
-//! | front ([`super::public_ports`]) | the holder of each endpoint, port by port | 10 s | something else than this node has had there |
+//! | SSH | each other node | 3 min, by one peer | a changed host key, or a closed port while the agent runs |
+//! | [`super::public_ports`] | each port of each endpoint's holder | 10 s | a wrong answer where it used to be correct |
 //!
-//! What guards an SSH server against strangers counts who comes and does not log in, and locks him out. So the nodes take turns: nobody
-//! looks within three minutes after another one, unless that one saw something wrong, or the agent there has fallen silent since.
+//! Brute-force protection for SSH bans hosts that connect without logging in, so the nodes take turns. A node
+//! skips its check for three minutes after a peer's, unless that check failed or the target's agent has gone
+//! silent since.
 //!
-//! Each has to be so three times in a row. What looks wrong is looked at again after two seconds, and every ten once it
-//! counts. No answer at all may be the way, and counts only where the way was good before ([`super::public_ports`]). Whatever counts
-//! demotes at most, also while the node's agent is gone: a neighbour on its wire can show all of it in its name.
+//! A failure counts after three consecutive results. A failed check is repeated after 2 s, and every 10 s
+//! once it counts. A timeout may be a network fault, so it counts only where the path used to work
+//! ([`super::public_ports`]). A failure leads at most to demotion, even if the node's agent is gone, because
+//! a host on the same network can forge all of these results.
 //!
-//! **Invariant.** At most one look at a thing is under way, and nothing is looked at more often than every two seconds.
+//! **Invariant.** Each target has at most one check in flight, and is checked at most every 2 s.
 
 use super::check_timer::{CONFIRM_EVERY, CheckTimer};
 use super::public_ports::PublicPorts;
@@ -27,16 +29,16 @@ use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::net::{IpAddr, SocketAddr};
 
-/// By all nodes together.
+/// The interval between SSH checks of one server, over all nodes.
 const SSH_EVERY: Span = Span::from_ms(180_000);
-/// Before whose turn it is next looks, too: time for the first one's report.
+/// The offset between two nodes' turns: time for the first one's report to arrive.
 const TURN: Span = Span::from_ms(3_000);
-/// How many turns it is reported what an SSH server showed, besides one for each node.
+/// A host key is reported for one interval per peer, plus this many.
 const TURNS_REPORTED: u64 = 2;
-/// After a start, nobody is looked at before this.
+/// The delay between startup and the first check.
 const FIRST_AFTER: Span = Span::from_ms(2_000);
 
-/// What was seen, and when to look again.
+/// The results and schedule of all external checks.
 #[derive(Debug, Default)]
 pub(crate) struct Outside {
     hosts: BTreeMap<NodeId, Host>,
@@ -47,14 +49,14 @@ pub(crate) struct Outside {
 struct Host {
     timer: CheckTimer,
     shown: Option<(Instant, Ssh)>,
-    /// When it was looked at last, and where a key was shown.
+    /// The time of the last check, and the address that presented a key.
     looked: Option<(Instant, Option<IpAddr>)>,
-    /// Whether its agent was silent already at the last look.
+    /// Whether its agent was already silent at the last evaluation.
     was_silent: bool,
 }
 
 impl Outside {
-    /// What the SSH server of a node showed lately; that nobody gets to it only once that counts.
+    /// The recent SSH result of a node. A closed port is returned only once it counts.
     pub(crate) fn ssh(&self, now: Instant, node: NodeId) -> Option<Ssh> {
         let host = self.hosts.get(&node)?;
         let (at, shown) = host.shown?;
@@ -66,7 +68,7 @@ impl Outside {
         says.then_some(shown)
     }
 
-    /// The last look at the SSH server of a node.
+    /// The last SSH check of a node.
     pub(crate) fn looked(&self, now: Instant, node: NodeId) -> Option<Looked> {
         let (when, at) = self.hosts.get(&node)?.looked?;
         Some(Looked { s_ago: u32::try_from(now.since(when).as_ms() / 1_000).unwrap_or(u32::MAX), at })
@@ -77,27 +79,27 @@ impl Outside {
         hosts.chain([self.public_ports.deadline()]).min().unwrap_or(Instant::NEVER)
     }
 
-    /// Somebody accuses somebody: look at everybody at once.
+    /// Runs all checks as soon as possible, after an accusation.
     pub(crate) fn hurry(&mut self, now: Instant) {
         self.hosts.values_mut().for_each(|host| host.timer.hurry(now));
         self.public_ports.hurry(now);
     }
 
-    /// A node has moved: what shows its host key is where it is now.
+    /// Checks a node's host key soon, to confirm its new address.
     pub(crate) fn look_soon(&mut self, now: Instant, node: NodeId) {
         if let Some(host) = self.hosts.get_mut(&node) {
             host.timer.hurry(now);
         }
     }
 
-    /// Whether anything is wrong that may have to be said again.
+    /// Whether any failure counts now.
     pub(crate) fn finds_anything(&self, now: Instant) -> bool {
         self.hosts.values().any(|host| host.timer.counts(now)) || self.public_ports.finds_anything(now)
     }
 }
 
 impl Mesh {
-    /// Whom and what to look at, by the roster and the site.
+    /// Updates the check targets from the roster and the site.
     pub(crate) fn keep_watch(&mut self, now: Instant) {
         let ssh_port = self.state.site.watch.ssh_port;
         let findable = |node: &NodeId| !self.homes(*node, ssh_port).is_empty();
@@ -107,34 +109,34 @@ impl Mesh {
         for node in hosts {
             let due = first.due.after(self.turn(node));
             let timer = CheckTimer { due, ..first };
-            // Nobody was heard yet.
+            // No peer has been heard yet.
             let new = Host { timer, shown: None, looked: None, was_silent: true };
             self.outside.hosts.entry(node).or_insert(new);
         }
         self.outside.public_ports.follow(&self.state.site, first);
     }
 
-    /// How much later than the first of the others this node looks at a server.
+    /// The offset of this node's turn to check `node`.
     fn turn(&self, node: NodeId) -> Span {
         let before = self.peers().filter(|peer| *peer != node && *peer < self.me).count();
         let apart = if has_codes(self.state.version) { TURN } else { SSH_EVERY };
         apart.times(u64::try_from(before).unwrap_or(u64::MAX))
     }
 
-    /// How long after a look at a server this node looks again, if nothing is wrong. Nodes of the first version do not say when
-    /// they looked.
+    /// This node's SSH check interval while nothing fails. It is longer in mesh version 1, whose nodes do not
+    /// report when they checked.
     fn ssh_every(&self) -> Span {
         let others = u64::try_from(self.peers().count()).unwrap_or(u64::MAX);
         if has_codes(self.state.version) { SSH_EVERY } else { SSH_EVERY.times(others) }
     }
 
-    /// What each of the others says of a node, and how old that is.
+    /// Each peer's observation of `node`, with its age.
     fn seen_by_others(&self, now: Instant, node: NodeId) -> impl Iterator<Item = (Span, &Reach)> {
         let rows = self.rows.values().filter(|row| row.report.from != self.me);
         rows.filter_map(move |row| Some((now.since(row.received), row.report.reach_of(node)?)))
     }
 
-    /// Whether somebody else sees another host key than the mesh knows, or nobody there.
+    /// Whether a peer sees a changed host key or a closed SSH port.
     fn is_doubted(&self, now: Instant, node: NodeId) -> bool {
         let known = self.state.host_keys.get(&node);
         let differs = |reach: &Reach| match reach.ssh {
@@ -145,7 +147,7 @@ impl Mesh {
         known.is_some() && self.seen_by_others(now, node).any(|(age, reach)| age < PATIENCE && differs(reach))
     }
 
-    /// For how long somebody else's look will do.
+    /// How long this node can skip its check because a peer has checked recently.
     fn others_looked(&self, now: Instant, node: NodeId) -> Option<Span> {
         if self.is_doubted(now, node) {
             return None;
@@ -161,8 +163,8 @@ impl Mesh {
         (left > Span::ZERO && !fell_silent && !has_moved).then(|| left.plus(self.turn(node)))
     }
 
-    /// Looks soon where somebody else sees something wrong, and at a server whose agent has fallen silent: whoever has it now may
-    /// have killed that.
+    /// Checks a server soon if a peer's check failed, or if its agent went silent: an intruder may have
+    /// killed it.
     pub(crate) fn mind_hosts(&mut self, now: Instant) {
         let of = |node: &NodeId| (*node, (!self.hears(now, *node), self.is_doubted(now, *node)));
         let states: BTreeMap<NodeId, (bool, bool)> = self.outside.hosts.keys().map(of).collect();
@@ -176,7 +178,7 @@ impl Mesh {
         }
     }
 
-    /// Looks at whatever is due.
+    /// Starts the checks that are due.
     pub(crate) fn look_if_due(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if now < self.outside.deadline() {
             return;
@@ -196,7 +198,7 @@ impl Mesh {
         out.extend(self.look_at_fronts(now).into_iter().map(Task::Check).map(Effect::Task));
     }
 
-    /// What a look saw.
+    /// Records the result of a check.
     pub(crate) fn take_sight(&mut self, now: Instant, sight: Sight) {
         let news = match sight {
             Sight::Ssh { node, shown, at } => {
@@ -225,7 +227,7 @@ impl Mesh {
         let Some(host) = self.outside.hosts.get_mut(&node) else { return false };
         let wrong = match shown {
             Ssh::Key(key) => known.is_some_and(|known| *known != key),
-            // The host is gone, or never had one that the others see.
+            // The host is down, or its peers have never seen an SSH server there.
             Ssh::Closed if !heard || known.is_none() => return false,
             Ssh::Closed => true,
         };
@@ -241,8 +243,8 @@ impl Mesh {
         counts
     }
 
-    /// What speaks against a node that can be seen from outside. A closed SSH port does not: whoever puts up a firewall
-    /// closes one, and the incident tells him (`planner/host_keys.rs`).
+    /// The evidence against a node from external checks. A closed SSH port is not evidence, since the
+    /// operator may have added a firewall. It only opens an incident (`planner/host_keys.rs`).
     pub(crate) fn sights(&self, now: Instant, node: NodeId) -> Vec<Ground> {
         let mut grounds = Vec::new();
         let host = self.outside.hosts.get(&node).filter(|host| host.timer.counts(now));
@@ -253,7 +255,7 @@ impl Mesh {
         grounds
     }
 
-    /// Where a node's server may be found from elsewhere: where the roster has it, and where it reported from last, if it has moved.
+    /// The non-loopback addresses of a server: those in the roster, and the one that it last reported from.
     fn homes(&self, node: NodeId, port: u16) -> Vec<SocketAddr> {
         let member = self.state.members.get(&node);
         let homes = member.into_iter().flat_map(|member| &member.addresses);

@@ -1,15 +1,15 @@
-//! What this node finds against others by itself; what others say is only a reason to look.
+//! Collects this node's own evidence against its peers. An accusation by another node only triggers checks.
 //!
-//! | ground | found in |
+//! | evidence | source |
 //! |---|---|
-//! | confession, at home | its reports, on its own session ([`super::self_reports`]) |
-//! | contradiction | two reports of one place, one of them perhaps shown by a peer ([`super::equivocation`]) |
-//! | silence | lease messages without reports ([`super::missing_reports`]) |
-//! | withholding | leases that go on without a site ([`super::idle_holder`]) |
-//! | host key, content, certificate, ports | what anybody sees from outside ([`super::external_checks`]) |
-//! | flood | what its own sensors see arrive from an address of that node |
+//! | self-reported flood, from a roster address | the peer's reports, on its own connection ([`super::self_reports`]) |
+//! | equivocation | two conflicting reports, direct or forwarded ([`super::equivocation`]) |
+//! | missing reports | lease messages without reports ([`super::missing_reports`]) |
+//! | holder not serving | lease renewals without a working site ([`super::idle_holder`]) |
+//! | host key, content, certificate, ports | [`super::external_checks`] |
+//! | flood | SYNs that this node's sensors see from the peer's address |
 //!
-//! Deliberately absent: how the tribunal weighs them.
+//! Deliberately absent: how evidence is weighed, which is in [`crate::isolation`].
 
 use super::equivocation::Chains;
 use super::idle_holder::IdleHolders;
@@ -26,7 +26,7 @@ use crate::time::Instant;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-/// Everything that this node has seen of others that may speak against them.
+/// Observations that may become evidence against peers.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) self_reports: SelfReports,
@@ -36,8 +36,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// A verified report of its author, and where its session was opened from; whether there is a ground now that was
-    /// not there before.
+    /// Records a verified report that its author sent from `at`. Returns whether it yields new evidence.
     pub(crate) fn hear(
         &mut self,
         now: Instant,
@@ -49,7 +48,7 @@ impl Findings {
         self.self_reports.note(now, report, at, signed)
     }
 
-    /// What a conviction of this node would rest on, as signed reports of its own.
+    /// The reports signed by `node` that would support its isolation.
     pub(crate) fn evidence(&self, node: NodeId) -> Vec<Signed<Report>> {
         let both = self.chains.proof(node).into_iter().flatten();
         self.self_reports.sworn(node).into_iter().chain(both).cloned().collect()
@@ -64,9 +63,9 @@ impl Findings {
 }
 
 impl Mesh {
-    /// What this node finds against each of the others; nothing against most of them. If half of the mesh begins to
-    /// confess at once, this one perhaps among them, it is rather what they look with that is wrong: that is known
-    /// before the first of them has confessed for long.
+    /// The evidence against each peer, usually none. If half of the voters report a flood at once, this node
+    /// included, faulty sensors are the likelier cause and self-reports are ignored. That is known before the
+    /// first self-report has lasted long enough to count.
     pub(crate) fn findings(&self, now: Instant) -> Vec<(NodeId, Vec<Ground>)> {
         let bad = self.findings.self_reports.count(now) + usize::from(confesses(&self.traffic));
         let many = bad >= 2 && 2 * bad >= self.state.electorate().voters.len();
@@ -92,7 +91,7 @@ impl Mesh {
         its.then_some(Ground::Flooded { per_second })
     }
 
-    /// Whether there is anything to look at again soon.
+    /// Whether any finding needs another evaluation soon.
     pub(crate) fn finds_anything(&self, now: Instant) -> bool {
         self.findings.self_reports.count(now) > 0
             || self.traffic.inbound.member.is_some()
@@ -104,7 +103,8 @@ impl Mesh {
             })
     }
 
-    /// Whether this node trusts what it sees: it was not stalled, and hears at least half of the other voters.
+    /// Whether this node can trust its observations: it has not stalled, and hears at least half of the other
+    /// voters.
     pub(crate) fn is_well(&self, now: Instant) -> bool {
         let others =
             || self.state.config.voters.iter().filter(|voter| **voter != self.me && self.trusts(**voter));
@@ -116,7 +116,7 @@ impl Mesh {
         self.heard.get(&peer).is_some_and(|at| now.since(*at) < PATIENCE)
     }
 
-    /// A peer names the last reports that it heard of the others: where this node heard another one, it shows it.
+    /// Compares the chain heads in a peer's report with this node's, and forwards any conflicting report.
     pub(crate) fn compare_heads(&mut self, now: Instant, report: &Report, out: &mut Vec<Effect>) {
         for (author, head) in report.reach.iter().filter_map(|(author, reach)| Some((*author, reach.head?))) {
             self.object(now, author, head, out);
@@ -130,7 +130,7 @@ impl Mesh {
         }
     }
 
-    /// A report that a peer shows, of somebody else: of interest only if it goes against one that this node has.
+    /// Handles a forwarded report, which matters only if it conflicts with a stored one.
     pub(crate) fn take_exhibit(&mut self, now: Instant, from: NodeId, signed: &Signed<Report>) {
         let key = signed.claimed_signer();
         let author = self.state.members.values().find(|member| member.key == key).map(|member| member.id);
@@ -144,7 +144,7 @@ impl Mesh {
         }
     }
 
-    /// Both halves of each proof, for those who have not seen both.
+    /// Forwards both reports of each proof, for peers that lack one.
     pub(crate) fn show_proofs(&self, out: &mut Vec<Effect>) {
         let open = self.findings.chains.proven().filter(|(author, _)| self.trusts(*author));
         out.extend(open.flat_map(|(_, both)| both).map(exhibit));

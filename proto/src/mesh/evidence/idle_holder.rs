@@ -1,21 +1,21 @@
-//! Nodes that keep an endpoint from those who could serve it: they renew its lease, and by their own reports they do not hold
-//! it, or their site does not work.
+//! Detects a holder that is not serving: it renews its lease although another node is ready, while it reports
+//! that it does not hold the endpoint or that its services fail.
 //!
-//! Malware may want to be like that: nobody looks at the page of a holder that nobody knows of, or that says itself that it is
-//! ill. An honest node hands over within a second ([`crate::mesh::serving::leases`]):
+//! A compromised node could hide this way, because peers check only the pages of a holder that claims to be
+//! healthy. An honest node hands over within a second ([`crate::mesh::serving::leases`]):
 //!
-//! | an honest node | and its lease |
+//! | an honest node | its lease |
 //! |---|---|
-//! | has a service down, and another one is ready | is given to that one: the promise ends |
-//! | restarts a service, or probes it anew | waits for no longer than the site says, which is added to [`WITHHELD_FOR`] |
-//! | sees that nobody else is ready | goes on, and that is no charge |
-//! | stands alone, in two-voter mode or under `on_quorum_loss` | has no promise of others |
+//! | has a service down, and another node is ready | is handed over, which ends the promise |
+//! | restarts or rechecks a service | is kept as long as the site allows, which is added to [`WITHHELD_FOR`] |
+//! | sees no other ready node | is kept, and this is not evidence |
+//! | serves alone, in two-voter mode or under `on_quorum_loss` | has no promises from peers |
 //!
-//! A hostile one need not ask more voters than it takes, and those are too few to demote it. So whoever finds this does not
-//! only say so: it renews nothing for that node any more, for as long as a demotion lasts.
+//! A hostile holder can ask only as many voters as a lease needs, and those are too few to demote it. A node
+//! that detects this therefore also refuses to renew that lease, for the length of a demotion.
 //!
-//! **Invariant.** It takes this node's own promise, and each report of the holder that came in that time. Neither a holder that
-//! stops reporting for a moment nor one that gives its epoch back and asks for the next one begins anew.
+//! **Invariant.** Detection needs this node's own promise, and every report from the holder during that time.
+//! Neither a short pause in its reports nor a switch to the next epoch resets the timer.
 
 use crate::id::{Name, NodeId};
 use crate::inventory::serves;
@@ -28,12 +28,13 @@ use crate::site::EndpointSpec;
 use crate::time::{Instant, Span};
 use alloc::collections::BTreeMap;
 
-/// How long a node may keep what it does not serve.
+/// How long a node may hold a lease without serving.
 const WITHHELD_FOR: Span = Span::from_ms(30_000);
-/// How long a holder may report nothing and be taken for the same as before: longer than [`super::missing_reports`] bears.
+/// The longest pause in reports that does not reset the timer. Longer than [`super::missing_reports`]
+/// tolerates.
 const PAUSE_MAX: Span = Span::from_ms(10_000);
 
-/// Who keeps which endpoint, and for whom this node renews none, until when.
+/// By endpoint: the holder that is not serving, and the node whose renewals are refused until the given time.
 #[derive(Debug, Default)]
 pub(crate) struct IdleHolders {
     kept: BTreeMap<Name, Kept>,
@@ -43,7 +44,7 @@ pub(crate) struct IdleHolders {
 #[derive(Clone, Copy, Debug)]
 struct Kept {
     by: NodeId,
-    /// When it begins to count, and when it was seen last.
+    /// When the grace period ends.
     counts_from: Instant,
     seen: Instant,
 }
@@ -55,7 +56,7 @@ impl Kept {
 }
 
 impl IdleHolders {
-    /// A report of `by` came: whether it keeps an endpoint from others, and then for how long it may.
+    /// Records a report from `by`. `kept` is the grace period if it holds the lease without serving.
     fn note(&mut self, now: Instant, endpoint: &Name, by: NodeId, kept: Option<Span>) {
         let before = self.kept.get(endpoint).copied().filter(|before| before.by == by);
         match kept {
@@ -69,13 +70,13 @@ impl IdleHolders {
         }
     }
 
-    /// Whether a node keeps any endpoint from others and has for too long, or had to be refused one for it.
+    /// Whether a node has held any lease too long without serving, or is being refused for that reason.
     pub(crate) fn withholds(&self, now: Instant, node: NodeId) -> bool {
         let keeps = self.kept.values().any(|kept| kept.by == node && kept.counts(now));
         keeps || self.refused.values().any(|(by, until)| *by == node && now < *until)
     }
 
-    /// A node asks for an endpoint: whether it had it for too long without serving.
+    /// Whether to refuse a lease request because the node held the lease too long without serving.
     fn refuses(&mut self, now: Instant, endpoint: &Name, node: NodeId) -> bool {
         if self.kept.get(endpoint).is_some_and(|kept| kept.by == node && kept.counts(now)) {
             self.refused.insert(endpoint.clone(), (node, now.after(DEMOTED)));
@@ -90,7 +91,7 @@ impl IdleHolders {
 }
 
 impl Mesh {
-    /// Compares what a node just reported with what this one has promised it.
+    /// Compares the latest report of `by` with this node's promises to it.
     pub(crate) fn mind_withheld(&mut self, now: Instant, by: NodeId) {
         for (name, spec) in &self.state.site.endpoints {
             let promise = self.leases.get(name).and_then(|lease| lease.promise());
@@ -101,7 +102,7 @@ impl Mesh {
         }
     }
 
-    /// Whether this node leaves an endpoint to others than the one that asks for it.
+    /// Whether to ignore a lease request so that another node can take over.
     pub(crate) fn refuses_lease(&mut self, now: Instant, endpoint: &Name, from: NodeId) -> bool {
         self.has_to_yield(now, endpoint, from)
             || (self.findings.idle_holders.refuses(now, endpoint, from)
@@ -116,7 +117,7 @@ impl Mesh {
         })
     }
 
-    /// How long an honest holder may be undecided about its services at most, and as long again as none is.
+    /// The grace period: the longest that health checks and restarts can take, plus [`WITHHELD_FOR`].
     fn may_take(&self, spec: &EndpointSpec) -> Span {
         let undecided = |service: &Service| {
             let probes = u64::from(service.rise) + u64::from(service.fall);

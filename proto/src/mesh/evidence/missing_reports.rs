@@ -1,31 +1,31 @@
-//! Nodes that go on talking and say nothing of themselves any more: lease messages come, reports do not.
+//! Detects nodes that send lease messages but no reports.
 //!
-//! An honest node cannot be like that: reports and lease messages come from one loop. Malware may want to be, to go on
-//! serving while nobody sees what it sends.
+//! An honest node cannot do that, because one loop sends both. A compromised node might, to keep serving
+//! while hiding its traffic.
 //!
-//! **Invariant.** A node that is merely gone, or that asks what others remember of it, is not silent.
+//! **Invariant.** A node that is down, or in its rollback check, is never flagged.
 
 use crate::id::NodeId;
 use crate::limits::PATIENCE;
 use crate::time::{Instant, Span};
 use alloc::collections::BTreeMap;
 
-/// How long a node may talk without a report.
+/// How long a node may send lease messages without a report.
 const SILENT_AFTER: Span = Span::from_ms(5_000);
 
-/// Who talks, and who reports.
+/// The times of each peer's last lease message and report.
 #[derive(Debug, Default)]
 pub(crate) struct MissingReports(BTreeMap<NodeId, Talk>);
 
 #[derive(Clone, Copy, Debug)]
 struct Talk {
     last: Instant,
-    /// The last report, or when it began to talk.
+    /// The last report, or the start of the current series of lease messages.
     reported: Instant,
 }
 
 impl MissingReports {
-    /// It said something that no node says that does not report.
+    /// Records a message that an honest node sends only while it also reports.
     pub(crate) fn talks(&mut self, now: Instant, node: NodeId) {
         let talk = self.0.entry(node).or_insert(Talk { last: now, reported: now });
         if now.since(talk.last) >= PATIENCE {
@@ -34,14 +34,14 @@ impl MissingReports {
         talk.last = now;
     }
 
-    /// A new report of it came, or one that this version cannot read.
+    /// Records a new report, even one that this release cannot decode.
     pub(crate) fn reports(&mut self, now: Instant, node: NodeId) {
         if let Some(talk) = self.0.get_mut(&node) {
             talk.reported = now;
         }
     }
 
-    /// Whether it talks and does not report.
+    /// Whether `node` sends lease messages but no reports.
     pub(crate) fn is_silent(&self, now: Instant, node: NodeId) -> bool {
         self.0
             .get(&node)

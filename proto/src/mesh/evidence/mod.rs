@@ -1,4 +1,4 @@
-//! What this node itself observes against other nodes.
+//! Evidence against other nodes that this node observes itself.
 
 pub(super) mod check_timer;
 pub(super) mod equivocation;

@@ -1,17 +1,18 @@
-//! What visitors meet at the ports of each endpoint, and whether its holder is to blame for it.
+//! Checks each endpoint's ports as a visitor would, and decides whether a failure is the holder's fault.
 //!
-//! | port | what is asked |
+//! | port | check |
 //! |---|---|
-//! | that of an http check of its services | the page, by that check |
-//! | 443 and 8443, if the endpoint says its `host` | a certificate that a browser accepts for that name |
-//! | any other | whether anybody is there |
+//! | that of a service's HTTP health check | the same request |
+//! | 443 and 8443, if the endpoint has a `host` | a certificate that a browser accepts for that name |
+//! | any other | the port accepts connections |
 //!
-//! Once something is wrong there, the other servers are asked the same, each at its own address.
+//! After a failure, the other servers get the same check at their own addresses.
 //!
-//! **Invariant.** Wrong is only what this node has had right since it asks for it, while the holder calls it healthy, and what another
-//! server has right now: an operator may close a page, or a port, to everybody but the server itself. What is
-//! wrong with the next holder as well is no holder's fault. So an address that answers nobody counts, too, while its holder's
-//! agent is heard: a flood or a broken way has it moved once, and a hostile holder could else keep it for ever.
+//! **Invariant.** A failure counts only if this check has passed from this node before, the holder reports
+//! healthy services, and another server passes now: an operator may restrict a page or port to the server
+//! itself. A failure that persists under the next holder does not count against that one. A timeout can
+//! therefore count too, while the holder's agent is reachable. A flood or a broken route then causes only one
+//! move, and a hostile holder cannot keep the endpoint forever.
 
 use super::check_timer::{CheckTimer, TIMES};
 use crate::id::{Name, NodeId};
@@ -34,17 +35,17 @@ use alloc::{
 use core::net::{IpAddr, SocketAddr};
 
 const EVERY: Span = Span::from_ms(10_000);
-/// A port that is closed or mute, or a certificate that is bad, for less than this is a restart. A page is looked at by the
-/// holder's own check as well, which is quicker.
+/// A closed port, a timeout or a bad certificate for less than this is treated as a restart. Pages need no
+/// such delay, because the holder's own health check is faster.
 const NO_RESTART_AFTER: Span = Span::from_ms(30_000);
 
-/// How long it counts that another server gave the right answer.
+/// How long another server's correct answer stays valid.
 const RIGHT_FOR: Span = Span::from_ms(30_000);
 
 /// One port of one endpoint.
 pub(crate) type Port = (Name, u16);
 
-/// What was seen at each port.
+/// The check results for each port.
 #[derive(Debug, Default)]
 pub(crate) struct PublicPorts(BTreeMap<Port, Seen>);
 
@@ -53,20 +54,21 @@ struct Seen {
     timer: CheckTimer,
     at: SocketAddr,
     question: Question,
-    /// By whom, under which epoch, it was shown.
+    /// The holder and epoch at the last result.
     by: Option<(NodeId, Epoch)>,
-    /// What was wrong last, in words, too, and since when something is.
+    /// The kind of the last failure. `shown` describes it, and `since` is when the failures began.
     wrong: Probe,
     shown: String,
     since: Option<Instant>,
-    /// Whether this node has had the right answer, since it asks that and since a holder was found to give another one.
+    /// Whether this check has passed, both since it was defined and since a failure last outlasted a change
+    /// of holder.
     known: bool,
-    /// When another server gave the right one.
+    /// When another server last passed.
     right_elsewhere: Option<Instant>,
 }
 
 impl PublicPorts {
-    /// Keeps what is still asked, and forgets the answers to everything else.
+    /// Syncs the checks with the site. Only unchanged checks keep their results.
     pub(crate) fn follow(&mut self, site: &Site, first: CheckTimer) {
         let mut before = core::mem::take(&mut self.0);
         for (name, spec) in &site.endpoints {
@@ -104,14 +106,14 @@ impl PublicPorts {
 }
 
 impl Seen {
-    /// Whether what is wrong is so here alone.
+    /// Whether the check fails at the holder while it passes on another server.
     fn counts(&self, now: Instant) -> bool {
         let differs = self.right_elsewhere.is_some_and(|at| now.since(at) < RIGHT_FOR);
         differs && self.timer.counts(now)
     }
 }
 
-/// What to ask at a port of an endpoint.
+/// The check for one port of an endpoint.
 fn question(site: &Site, spec: &EndpointSpec, port: u16) -> Question {
     let services = spec.services.iter().filter_map(|name| site.services.get(name));
     let page = |service: &Service| match &service.check {
@@ -128,7 +130,7 @@ fn question(site: &Site, spec: &EndpointSpec, port: u16) -> Question {
 }
 
 impl Mesh {
-    /// Looks at every port that is due and that somebody holds, and elsewhere at what is wrong.
+    /// The due checks of endpoints that have a holder, plus checks of other servers for failing ports.
     pub(crate) fn look_at_fronts(&mut self, now: Instant) -> Vec<Look> {
         let public_ports = self.outside.public_ports.0.iter_mut();
         let due = public_ports.filter_map(|(place, seen)| {
@@ -154,7 +156,7 @@ impl Mesh {
         looks
     }
 
-    /// Who else calls the services of an endpoint healthy, and where; of two servers this one.
+    /// The servers to compare with: peers that report the endpoint's services as healthy, or else this node.
     fn other_servers(&self, now: Instant, endpoint: &Name, holder: NodeId) -> Vec<(NodeId, IpAddr)> {
         let Some(spec) = self.state.site.endpoints.get(endpoint) else { return Vec::new() };
         let home = |node: NodeId| {
@@ -166,7 +168,7 @@ impl Mesh {
         if others.is_empty() { home(self.me).into_iter().collect() } else { others }
     }
 
-    /// Where visitors find a port of an endpoint: at its own address, or at that of its holder.
+    /// The address that visitors use: the endpoint's, or for a DNS endpoint the holder's.
     fn front_of(&self, endpoint: &Name, holder: NodeId, at: SocketAddr) -> Option<SocketAddr> {
         match &self.state.site.endpoints.get(endpoint)?.driver {
             Driver::Vip | Driver::Exec(_) | Driver::FloatingIp(_) => Some(at),
@@ -174,13 +176,13 @@ impl Mesh {
         }
     }
 
-    /// Where a server is by its connections, or else by the roster.
+    /// The address that a server connects from, or else its roster address.
     fn home_of(&self, node: NodeId) -> Option<IpAddr> {
         let home = self.state.members.get(&node)?.addresses.first().map(|home| home.ip().to_canonical());
         self.places.of(node).or(home)
     }
 
-    /// What another server shows at the same port.
+    /// Records another server's result for the same port.
     pub(crate) fn saw_peer(&mut self, now: Instant, place: &Port, shown: &Front) {
         if let Some(seen) = self.outside.public_ports.0.get_mut(place).filter(|_| *shown == Front::AsExpected)
         {
@@ -188,7 +190,7 @@ impl Mesh {
         }
     }
 
-    /// What came; whether this is the look with which it begins to count.
+    /// Records the holder's result. Returns whether a failure counts from this result on.
     pub(crate) fn saw_front(
         &mut self,
         now: Instant,
@@ -226,7 +228,7 @@ impl Mesh {
         seen.timer.saw(now, wrong.is_some(), EVERY)
     }
 
-    /// What is wrong at the ports that a node serves, each kind once.
+    /// The distinct kinds of failure that count against `node`.
     pub(crate) fn wrong_fronts(&self, now: Instant, node: NodeId) -> impl Iterator<Item = Probe> {
         let shows_wrong = |((name, _), seen): &(&Port, &Seen)| {
             let by = seen.by.filter(|(holder, _)| *holder == node);
@@ -240,7 +242,7 @@ impl Mesh {
         wrong.into_iter()
     }
 
-    /// What visitors met at the ports of a node that is charged with it.
+    /// Incident lines that describe the failing ports of `node`.
     pub(crate) fn shown_wrong(&self, node: NodeId) -> impl Iterator<Item = Remark> {
         let public_ports = self.outside.public_ports.0.iter();
         let of_node = move |seen: &Seen| seen.by.is_some_and(|(holder, _)| holder == node);
@@ -251,7 +253,7 @@ impl Mesh {
         })
     }
 
-    /// Who says that it holds an endpoint.
+    /// The peer that reports holding `endpoint`.
     fn holder_by_report(&self, endpoint: &Name) -> Option<(NodeId, Epoch)> {
         self.peers().find_map(|peer| {
             let lease = self.rows.get(&peer)?.report.lease(endpoint)?;
@@ -259,7 +261,7 @@ impl Mesh {
         })
     }
 
-    /// Whether a node says that it holds an endpoint under this epoch, and that all is well there.
+    /// Whether a node reports that it holds `endpoint` under this epoch, with healthy services.
     fn serves_healthily(&self, endpoint: &Name, (node, epoch): (NodeId, Epoch)) -> bool {
         let Some(spec) = self.state.site.endpoints.get(endpoint) else { return false };
         self.rows.get(&node).is_some_and(|row| {

@@ -1,8 +1,8 @@
-//! Reports in which a node's own detectors convict it, and what makes them a ground.
+//! Self-reports: reports in which a node's own detectors confirm that it sends a flood.
 //!
-//! **Invariant.** A confession counts after it was told without a break for [`CONFESSED_FOR`]; what is sworn to is one
-//! signed report, the first that came after that. One report that convicts nobody takes it back, unless it was
-//! acted upon.
+//! **Invariant.** A self-report counts after it has lasted for [`CONFESSED_FOR`] without a break. The
+//! evidence is the first signed report after that. One clean report withdraws it, unless peers have already
+//! acted on it.
 
 use crate::detect::Level;
 use crate::flood::monitor::TrafficSeen;
@@ -15,12 +15,12 @@ use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::net::IpAddr;
 
-/// How long a node has to confess before it is taken at its word: an operator who scans for a moment is no flood.
+/// How long a node must report its own flood before peers act. An operator's brief port scan must not count.
 const CONFESSED_FOR: Span = Span::from_ms(1_000);
-/// How long a confession counts after which nothing came any more.
+/// How long a self-report counts after the node's last report.
 const LASTS: Span = Span::from_ms(10_000);
 
-/// What others have confessed to this node.
+/// The current self-report of each peer.
 #[derive(Debug, Default)]
 pub(crate) struct SelfReports(BTreeMap<NodeId, Confession>);
 
@@ -28,15 +28,14 @@ pub(crate) struct SelfReports(BTreeMap<NodeId, Confession>);
 struct Confession {
     first: Instant,
     last: Instant,
-    /// The first one after it has lasted long enough.
+    /// The first report after [`CONFESSED_FOR`].
     sworn: Option<Signed<Report>>,
-    /// Where the session of the last one was opened from.
+    /// The source address of the connection that delivered the last report.
     at: Option<IpAddr>,
 }
 
 impl SelfReports {
-    /// A report that was verified, and where its session was opened from; whether there is a ground now that was not
-    /// there before.
+    /// Records a verified report that was sent from `at`. Returns whether it yields new evidence.
     pub(crate) fn note(
         &mut self,
         now: Instant,
@@ -58,12 +57,12 @@ impl SelfReports {
         counts
     }
 
-    /// How many confess, for however short a time already. Who fell silent over it counts for a while.
+    /// How many peers report a flood, however briefly. One that has gone silent counts for [`LASTS`].
     pub(crate) fn count(&self, now: Instant) -> usize {
         self.0.values().filter(|confession| now.since(confession.last) < LASTS).count()
     }
 
-    /// What a node's confession comes to: the report, and whether it came from where the roster has the node.
+    /// The evidence from a self-report: the report, and whether it came from a roster address.
     pub(crate) fn grounds(&self, now: Instant, state: &State, node: NodeId) -> Vec<Ground> {
         let fresh = |confession: &&Confession| now.since(confession.last) < LASTS;
         let Some(confession) = self.0.get(&node).filter(fresh) else { return Vec::new() };
@@ -76,7 +75,7 @@ impl SelfReports {
         grounds
     }
 
-    /// What this node swore to about another one, or would.
+    /// The report that this node uses as evidence against `node`.
     pub(crate) fn sworn(&self, node: NodeId) -> Option<&Signed<Report>> {
         self.0.get(&node)?.sworn.as_ref()
     }
@@ -86,7 +85,7 @@ impl SelfReports {
     }
 }
 
-/// Whether a node's own detectors convict it at present.
+/// Whether a node's own detectors confirm an ongoing flood.
 pub(crate) fn confesses(traffic: &TrafficSeen) -> bool {
     let flood = traffic.flood.as_ref();
     flood.is_some_and(|flood| flood.ended_unix_ms.is_none() && flood.worst == Level::Convict)

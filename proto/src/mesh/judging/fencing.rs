@@ -1,7 +1,7 @@
-//! This node's part in fencing: it runs the operator's command when the log says that it is its turn, once for each epoch,
-//! and reports what came of it until the log has it.
+//! Runs the fencing attempts that the log assigns to this node, once per epoch, and reports each result until
+//! it is committed.
 //!
-//! **Invariant.** Nothing is run by a node that is cut off or demoted itself.
+//! **Invariant.** An isolated or demoted node runs no attempt.
 
 use crate::fence::{FenceOrder, Fenced};
 use crate::id::NodeId;
@@ -16,7 +16,7 @@ use alloc::{
 };
 use core::net::IpAddr;
 
-/// What was begun, and what came of it.
+/// The epochs of started attempts, and the results of finished ones.
 #[derive(Debug, Default)]
 pub(crate) struct Fences {
     begun: BTreeSet<u64>,
@@ -24,14 +24,14 @@ pub(crate) struct Fences {
 }
 
 impl Fences {
-    /// What the log does not have yet, as much as one report takes.
+    /// The uncommitted results, as many as fit in one report.
     pub(crate) fn told(&self) -> Vec<Fenced> {
         self.ended.values().take(FENCED_TOLD_MAX).cloned().collect()
     }
 }
 
 impl Mesh {
-    /// The state has changed: it may be this node's turn.
+    /// Starts any attempt that the new state assigns to this node.
     pub(crate) fn fence_if_it_is_our_turn(&mut self, out: &mut Vec<Effect>) {
         let current: BTreeSet<u64> = self.state.fences.values().map(|fencing| fencing.epoch).collect();
         self.fences.begun.retain(|epoch| current.contains(epoch));
@@ -67,7 +67,8 @@ impl Mesh {
         }
     }
 
-    /// A hostile server can connect from a floating IP or a shared gateway, which would lead the fence to another server.
+    /// The addresses that only `member` has. A hostile server can connect from a floating IP or a shared
+    /// gateway, and fencing that address would hit another server.
     fn addresses_of_only(&self, member: &Member) -> BTreeSet<IpAddr> {
         let others = self.state.members.values().filter(|other| other.id != member.id);
         let others = others.flat_map(|other| &other.addresses).map(|home| home.ip().to_canonical());
@@ -81,7 +82,7 @@ impl Mesh {
             .collect()
     }
 
-    /// The command has ended.
+    /// Records the result of an attempt.
     pub(crate) fn take_fenced(&mut self, node: NodeId, epoch: u64, failed: Option<String>) {
         let failed = failed.map(|why| bounded_text(&why));
         self.fences.ended.insert(node, Fenced { node, epoch, failed });

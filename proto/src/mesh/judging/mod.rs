@@ -1,17 +1,18 @@
-//! This node's part in the [tribunal](crate::isolation): what it finds against others, what it says and hears, and
-//! cutting off who was convicted.
+//! Connects the mesh core to the [isolation protocol](crate::isolation): supplies evidence, exchanges
+//! accusations and enforces isolations.
 //!
 //! ```text
-//! findings (super::evidence::findings) ─▶ tribunal ─▶ testimonies, to everybody and again ─▶ certificate ─▶ cut off
-//! an operator's order, committed ────────────────────────────────────────────────────────────▶ cut off
+//! evidence (super::evidence::findings) ─▶ signed accusations, sent to all peers ─▶ certificate ─▶ isolation
+//! committed operator command ──────────────────────────────────────────────────────────────────▶ isolation
 //! ```
 //!
-//! Only testimonies travel between the cores, in datagrams, said again to whoever does not report that he has acted;
-//! each node puts the certificate together by itself. The leader records it in the log, for those who come later.
+//! Nodes exchange only accusations, in datagrams, and resend them to each peer until it reports the
+//! isolation. Each node assembles the certificate itself. The leader records it in the log for nodes that
+//! join later.
 //!
-//! **Invariant.** From the event that convicts a node on, nothing that it says counts here: no datagram, no report, no
-//! vote. A promise that it was given runs out by itself (DESIGN §11 P7). A confession counts only if it came on a session
-//! that was opened from an address of the roster (P11).
+//! **Invariant.** From the event that isolates a node on, its datagrams, reports and votes are ignored. A
+//! promise that it holds expires normally (rule P7). A self-report counts only if its connection was opened
+//! from a roster address (rule P11).
 
 pub(super) mod fencing;
 mod verdicts;
@@ -33,40 +34,38 @@ use alloc::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How often this node looks and judges while there is anything to judge.
+/// The evaluation interval while there is evidence or an open case.
 const JUDGE_EVERY: Span = Span::from_ms(250);
-/// How often it says again what others may have missed.
+/// The interval for resending accusations.
 const TELL_EVERY: Span = Span::from_ms(500);
-/// How often it may be challenged to report.
+/// The minimum interval between challenges that this node answers.
 const CHALLENGED_EVERY: Span = Span::from_ms(500);
 
-/// What this node has against others, and what came of it.
+/// This node's accusations and the sanctions that it enforces.
 #[derive(Debug)]
 pub(super) struct Judging {
     tribunal: Tribunal,
-    /// Who was cut off already.
+    /// The nodes whose isolation is already enforced.
     outcasts: BTreeSet<NodeId>,
-    /// What this node's word against those who were cut off rests on.
+    /// This node's evidence against isolated nodes.
     kept: BTreeMap<NodeId, Vec<Signed<Report>>>,
-    /// Testimonies and exhibits that each session brought, and since when they are counted.
+    /// Per peer: the start of the rate limit window, and the accusations and forwarded reports received in
+    /// it.
     brought: BTreeMap<NodeId, (Instant, u32)>,
-    /// Who may neither lead nor hold for the time being.
     demoted: BTreeSet<NodeId>,
-    /// Endpoints that this node has to leave to others, being demoted itself.
+    /// Endpoints that this node leaves to others because it is demoted.
     yielded: BTreeSet<Name>,
     due: Instant,
     told: Instant,
-    /// When this node was asked last why it does not report.
+    /// When this node last answered a challenge.
     challenged: Instant,
 }
 
-/// What this node knows again after a restart: a certificate, and what its own word in it rests on.
+/// An isolation as it is stored across restarts: the certificate and this node's evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conviction {
-    /// The certificate.
     pub certificate: Certificate,
-    /// The reports of the convicted that this node swore to: a confession, two that contradict each other, both or
-    /// neither.
+    /// Reports signed by the isolated node: a self-report, two conflicting reports, both or neither.
     pub evidence: Vec<Signed<Report>>,
 }
 
@@ -79,7 +78,7 @@ impl Judging {
         let facts = Facts { now, unix_ms: 0, well: false, leader: None, voters, heard, key };
         let mut kept = BTreeMap::new();
         for Conviction { certificate, evidence } in convictions {
-            // What does not hold any more is not this node's to enforce; what follows is enforced at the first event.
+            // A certificate that is no longer valid is dropped. The others are enforced at the first event.
             let _ = tribunal.certified(&facts, certificate, &mut Vec::new());
             let author = evidence.first().and_then(|signed| signed.verify(state.cluster).ok());
             kept.extend(author.map(|report| (report.from, evidence)));
@@ -105,17 +104,16 @@ impl Judging {
         &self.outcasts
     }
 
-    /// Who may neither lead nor hold for the time being.
+    /// The nodes that may currently neither lead nor hold an endpoint.
     pub(super) const fn demoted(&self) -> &BTreeSet<NodeId> {
         &self.demoted
     }
 
-    /// Endpoints that this node has to leave to others, being demoted itself.
     pub(super) const fn yielded(&self) -> &BTreeSet<Name> {
         &self.yielded
     }
 
-    /// The log has come further.
+    /// Syncs with a new state.
     pub(super) fn follow(&mut self, state: &State) {
         self.tribunal.elect(state.electorate());
         self.tribunal.recorded(state.isolations.keys().copied().collect());
@@ -124,17 +122,17 @@ impl Judging {
         self.kept.retain(|node, _| state.members.contains_key(node));
     }
 
-    /// Something was found: judge at once.
+    /// Schedules an immediate evaluation.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.due = self.due.min(now);
     }
 
-    /// A node reports again: it is not silent.
+    /// Records that `node` has reported, which refutes an accusation of missing reports.
     pub(super) fn rebutted(&mut self, node: NodeId) {
         self.tribunal.rebutted(node);
     }
 
-    /// Everything that has to be known again after a restart.
+    /// The isolations to store.
     fn convictions(&self, findings: &Findings) -> Vec<Conviction> {
         let convictions = self.tribunal.isolated().into_iter().filter_map(|node| {
             let certificate = self.tribunal.certificate(node)?.clone();
@@ -144,7 +142,7 @@ impl Judging {
         convictions.collect()
     }
 
-    /// The reports that this node swore to, of those who were cut off.
+    /// This node's evidence against isolated nodes.
     pub(super) fn evidence(&self) -> Vec<Signed<Report>> {
         self.kept.values().flatten().cloned().collect()
     }
@@ -161,7 +159,7 @@ impl Judging {
         cases.collect()
     }
 
-    /// Whether one more testimony or exhibit of this session may cost a signature.
+    /// Rate-limits the signature checks that one peer causes with accusations and forwarded reports.
     pub(super) fn may_bring(&mut self, now: Instant, from: NodeId) -> bool {
         let (since, count) = self.brought.entry(from).or_insert((now, 0));
         if now.since(*since) >= Span::from_ms(1_000) {
@@ -173,7 +171,7 @@ impl Judging {
 }
 
 impl Mesh {
-    /// Whether a node is in the roster and not cut off.
+    /// Whether a node is in the roster and not isolated.
     pub(super) fn trusts(&self, node: NodeId) -> bool {
         self.state.members.contains_key(&node)
             && !self.state.is_isolated(node)
@@ -189,7 +187,7 @@ impl Mesh {
         self.judging.tribunal.demoted(now).contains(&node)
     }
 
-    /// Somebody's word against somebody came in.
+    /// Handles a signed accusation.
     pub(super) fn hear_testimony(
         &mut self,
         now: Now,
@@ -200,14 +198,14 @@ impl Mesh {
         if !matches!(self.phase, Phase::Running) || !self.judging.may_bring(now.at, from) {
             return;
         }
-        // What does not count changes nothing; the session's budget bounds what it costs.
+        // An invalid accusation changes nothing, and the rate limit bounds its cost.
         self.with_tribunal(now, out, |tribunal, facts, outputs| {
             let _ = tribunal.heard(facts, signed, outputs);
         });
         self.judging.due = self.judging.due.min(now.at.after(JUDGE_EVERY));
     }
 
-    /// A peer misses this node's reports.
+    /// Reports soon, because a peer has not received this node's reports.
     pub(super) fn take_challenge(&mut self, now: Instant) {
         if now.since(self.judging.challenged) >= CHALLENGED_EVERY {
             self.judging.challenged = now;
@@ -215,7 +213,7 @@ impl Mesh {
         }
     }
 
-    /// Looks at everybody, judges, and says again what others may have missed.
+    /// Evaluates the evidence against all peers, enforces sanctions and resends accusations.
     pub(super) fn judge_if_due(&mut self, now: Now, out: &mut Vec<Effect>) {
         if now.at < self.judging.due {
             return;
@@ -237,7 +235,7 @@ impl Mesh {
         self.judging.due = if busy { now.at.after(JUDGE_EVERY) } else { Instant::NEVER };
     }
 
-    /// A peer reported: if it has not acted on all that this node has, it is told again.
+    /// Schedules a resend if `peer` does not report all isolations that this node enforces.
     pub(super) fn tell_if_it_lags(&mut self, now: Instant, peer: NodeId) {
         if !self.has_acted(peer) {
             self.judging.due = self.judging.due.min(now.after(JUDGE_EVERY));
@@ -253,7 +251,7 @@ impl Mesh {
         let mut wanted = self.consult(now, act);
         while let Some(output) = wanted.pop_front() {
             match output {
-                // It asks so at most once a second.
+                // Requested at most once a second.
                 Output::Look => {
                     self.outside.hurry(now.at);
                     let found = self.findings(now.at);
@@ -269,7 +267,7 @@ impl Mesh {
                     self.judging.due = self.judging.due.min(now.at.after(JUDGE_EVERY));
                     self.demote(now.at, out);
                 }
-                // It is carried out with whatever else is due.
+                // `settle` enforces isolations.
                 Output::Enforce(_) => {}
                 Output::Challenge(node) => send(out, node, &Message::Challenge),
             }
@@ -298,14 +296,15 @@ impl Mesh {
         outputs.into()
     }
 
-    /// To everybody, the accused among them: what he knows by himself costs no certificate's way to him.
+    /// Sends an accusation to all peers. That includes the accused, so that it can assemble the certificate
+    /// itself.
     fn tell(&self, signed: &Signed<Testimony>, out: &mut Vec<Effect>) {
         for peer in self.peers() {
             send(out, peer, &Message::Testimony(signed.clone()));
         }
     }
 
-    /// Says again what is said in open cases; and to those who have not acted, what convicts whom.
+    /// Resends the accusations of open cases, the proofs, and the certificates that peers lack.
     fn tell_again(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if now.since(self.judging.told) < TELL_EVERY {
             return;
@@ -318,7 +317,7 @@ impl Mesh {
         self.tell_convictions(out);
     }
 
-    /// Tells each peer what convicts those whom this node has cut off, and that one has not.
+    /// Sends each peer the accusations behind the isolations that it does not report yet.
     fn tell_convictions(&self, out: &mut Vec<Effect>) {
         for peer in self.peers().filter(|peer| !self.has_acted(*peer)) {
             let missing =
@@ -330,7 +329,8 @@ impl Mesh {
         }
     }
 
-    /// Whoever talks to this node although it was cut off may have lost what he knew: he hears whose word convicted it.
+    /// If this node is isolated, a peer that still contacts it may have lost the certificate. Resends the
+    /// accusations.
     pub(super) fn tell_why_cut_off(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::CutOff) || now.since(self.judging.told) < TELL_EVERY {
             return;
@@ -339,7 +339,7 @@ impl Mesh {
         self.tell_convictions(out);
     }
 
-    /// Whether a peer says that it has cut off all whom this node has.
+    /// Whether a peer reports all isolations that this node enforces.
     fn has_acted(&self, peer: NodeId) -> bool {
         self.judging.outcasts.iter().all(|outcast| self.reports_outcast(peer, *outcast))
     }

@@ -1,6 +1,6 @@
-//! Acting on what was judged: cutting off, demoting, and what the log and the incidents should have of it.
+//! Enforces isolations and demotions, and produces their log entries and incident lines.
 //!
-//! **Invariant.** Nothing here asks whether a verdict is right: it was verified before it came here.
+//! **Invariant.** Every verdict is verified before it reaches this module.
 
 use super::{Effect, JUDGE_EVERY, Mesh, Now, Phase, Task};
 use crate::command::Command;
@@ -16,7 +16,7 @@ use crate::time::Instant;
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 impl Mesh {
-    /// Cuts off everybody whose isolation this node has come to know of, by a certificate or by the log.
+    /// Enforces each new isolation, whether it comes from a certificate or from the log.
     pub(in crate::mesh) fn cut_off_the_isolated(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let isolated = self.judging.tribunal.isolated();
         let new = isolated.difference(&self.judging.outcasts).filter_map(|node| self.state.members.get(node));
@@ -53,7 +53,7 @@ impl Mesh {
         }
     }
 
-    /// Isolations that are not in the log yet, and can be.
+    /// The commands that record isolations which are not in the log yet.
     pub(in crate::mesh) fn unrecorded(&self, unix_ms: u64) -> Vec<Command> {
         let unrecorded = self.unrecorded_isolations();
         unrecorded
@@ -61,14 +61,14 @@ impl Mesh {
             .collect()
     }
 
-    /// Whose isolation could be in the log and is not, with the certificate.
+    /// The isolations that the log would accept but does not have yet.
     pub(in crate::mesh) fn unrecorded_isolations(&self) -> impl Iterator<Item = (NodeId, &Certificate)> {
         let isolated = self.judging.tribunal.isolated().into_iter();
         let certificates = isolated.filter_map(|node| Some((node, self.judging.tribunal.certificate(node)?)));
         certificates.filter(|(_, certificate)| self.state.check_certificate(certificate).is_ok())
     }
 
-    /// What the incidents should say of demotions: why they are, and that they are over.
+    /// The missing incident lines about demotions: their evidence and their end.
     pub(in crate::mesh) fn demotions_untold(&self, now: Now) -> Vec<Command> {
         let told = |node| self.state.incidents.open(&Matter::Demoted(node));
         let note = |node, remark, closes| {
@@ -93,7 +93,7 @@ impl Mesh {
         notes
     }
 
-    /// Follows who may lead and serve, and what a demoted one has to give up.
+    /// Updates the demoted nodes, and the endpoints that this node must give up if it is one of them.
     pub(in crate::mesh) fn demote(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let demoted = self.judging.tribunal.demoted(now);
         let before = core::mem::replace(&mut self.judging.demoted, demoted);
@@ -114,14 +114,14 @@ impl Mesh {
         }
     }
 
-    /// Whether a node has to leave an endpoint to others: it is demoted, and another one could serve as well. What it is
-    /// charged with may be forged, so the last server whose site works is better than none.
+    /// Whether a node must give up an endpoint: it is demoted and another node is ready. The evidence may be
+    /// forged, so the last healthy server keeps serving.
     pub(in crate::mesh) fn has_to_yield(&self, now: Instant, endpoint: &Name, node: NodeId) -> bool {
         self.judging.demoted.contains(&node) && self.another_is_ready(now, endpoint, node)
     }
 
-    /// Whether somebody else in an endpoint's plan, who may serve, is ready to. Not everybody has heard of the same demotions: of
-    /// two who leave it to each other the first one has to serve.
+    /// Whether another node in the plan is ready and not demoted. Nodes may disagree about demotions: if two
+    /// yield to each other, the one with the lower ID serves.
     pub(in crate::mesh) fn another_is_ready(&self, now: Instant, endpoint: &Name, than: NodeId) -> bool {
         let Some((spec, Some(plan))) = self.state.endpoint(endpoint) else { return false };
         let may = |node: &NodeId| *node != than && !self.judging.demoted.contains(node);

@@ -1,4 +1,4 @@
-//! What this node owes the mesh while it leads: plans, membership, incidents.
+//! The leader's periodic work: plans, membership, incidents and notifications.
 
 use crate::id::NodeId;
 use crate::inventory::{Inventory, NodeNow};
@@ -13,7 +13,7 @@ use alloc::{
     vec::Vec,
 };
 
-/// Proposals under way, and when to look again.
+/// The proposals in flight, and the time of the next run.
 #[derive(Debug, Default)]
 pub(crate) struct Duties {
     tickets: BTreeSet<u64>,
@@ -21,9 +21,9 @@ pub(crate) struct Duties {
     due: Instant,
     last: Instant,
     not_before: Instant,
-    /// Since when peers follow nobody.
+    /// Since when each peer has had no leader.
     strayed: BTreeMap<NodeId, Instant>,
-    /// Before that this node does not try again to take the others' state.
+    /// The earliest time for the next attempt to rebuild the state.
     rebuild_after: Instant,
 }
 
@@ -32,7 +32,7 @@ impl Duties {
         self.due.max(self.not_before)
     }
 
-    /// Something changed: look soon.
+    /// Schedules a run as soon as the rate limit allows.
     pub(crate) fn hurry(&mut self, now: Instant) {
         self.due = self.due.min(now.max(self.last.after(DUTIES_GAP_MIN)));
     }
@@ -58,12 +58,12 @@ impl Mesh {
         self.mind_neglect(now, out);
         self.rebuild_if_diverged(now.at, out);
         self.notify_if_alone(now.at, out);
-        // Also without a majority, and then most of all: half of four may have voted above it for somebody who lost.
-        // Neither half can elect anybody, and no leader campaigns.
+        // This matters most without a majority: two of four voters may have voted for a losing candidate in a
+        // higher term. Neither half can elect a leader, and a leader never campaigns.
         if self.raft.leader == Some(self.me) {
             self.admit_stranded(now.at, out);
         }
-        // Who is demoted leads no more: what it proposed would keep it in the lead.
+        // A demoted leader proposes nothing, because new entries would keep it in the lead.
         if !self.raft.leading || self.leads_nobody(now.at, self.me) {
             self.duties.tickets.clear();
             return;
@@ -88,7 +88,7 @@ impl Mesh {
         }
     }
 
-    /// Whoever came to another state than most voters takes theirs.
+    /// Rebuilds this node's state if it differs from the majority's.
     fn rebuild_if_diverged(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let fresh = self.rows.values().filter(|row| now.since(row.received) < PATIENCE);
         let reports = fresh.map(|row| &row.report);
@@ -106,12 +106,12 @@ impl Mesh {
         }
     }
 
-    /// A peer whose vote is above the leader's follows nobody until it is beaten: it campaigned in vain, or voted
-    /// for somebody who did. Within a term the higher number is above, as openraft has it. That goes for whoever has no vote yet,
-    /// too: it is asked for one, and would never learn enough to get its own.
+    /// Brings back peers whose vote is higher than the leader's after a failed election. Such a peer follows
+    /// no leader until its vote is exceeded. Within a term, openraft orders votes by node ID. Learners are
+    /// included: they get vote requests too, and would otherwise never catch up and be promoted.
     ///
-    /// Nothing but its own word says how far above: one that claims more than what campaigns can have added since it was last seen
-    /// to follow is not believed yet, for the highest term of all would end the mesh.
+    /// The term comes from the peer's own report. It is accepted only up to what elections can have added
+    /// since the peer last had a leader, because the maximum term would stop the mesh permanently.
     fn admit_stranded(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let ours = (self.raft.term, self.raft.voted_for);
         for peer in self.peers().collect::<Vec<_>>() {

@@ -1,11 +1,13 @@
-//! A leader gives way to a voter that hears more of the others than it does itself.
+//! Leadership transfer: a leader steps down for a voter that reaches more of the others.
 //!
-//! Links break between two nodes while both reach everybody else (Alquraan et al., OSDI 2018). And a server that was away does not
-//! know the key of whoever was admitted meanwhile: if that one leads by now, it never learns of it from the only one that would tell.
-//! Whoever does not hear the leader gets no entries, and is no successor for the site; so the lead goes where everybody is heard.
+//! A link can break between two nodes that both reach all others (Alquraan et al., OSDI 2018). Also, a server
+//! that was away does not know the keys of nodes admitted since. If such a node leads, the server cannot
+//! receive the entry that admits it. A node that does not hear the leader gets no entries and cannot be a
+//! successor, so leadership should go to a node that reaches all voters.
 //!
-//! **Invariant.** Only to somebody who hears all that the leader hears, and more: no two nodes send the lead to and fro. One voter's word
-//! is enough for that, and it may be a lie: hence no more than once in [`AGAIN`].
+//! **Invariant.** The leader steps down only for a voter that reaches a strict superset of the voters that it
+//! reaches, so leadership cannot oscillate. One voter's report is enough and may be false, so this happens at
+//! most once per [`AGAIN`].
 
 use crate::id::NodeId;
 use crate::limits::PATIENCE;
@@ -15,31 +17,30 @@ use crate::mesh::{Effect, Mesh};
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// How long somebody else has to hear more: links break for a moment, and a restarted node takes one to connect.
+/// How long another voter must be better connected. Short link failures and restarts must not count.
 const LASTS: Span = Span::from_ms(10_000);
-/// How long the leader keeps out of the way: an election takes a second or two.
+/// How long the old leader stays out of elections, which take a second or two.
 const ASIDE: Span = Span::from_ms(5_000);
-/// How soon it may give way again.
+/// The minimum interval between transfers.
 const AGAIN: Span = Span::from_ms(600_000);
 
-/// Whether this node gives way.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderTransfer {
-    /// Since when it leads and somebody else hears more.
+    /// Since when another voter has been better connected than this leader.
     since: Option<Instant>,
-    /// When it gave way last.
+    /// When this node last stepped down.
     gave: Option<Instant>,
 }
 
 impl LeaderTransfer {
-    /// Whether it may not lead at `now`.
+    /// Whether this node must not lead, because it has just stepped down.
     pub(crate) fn is_aside(&self, now: Instant) -> bool {
         self.gave.is_some_and(|gave| now.since(gave) < ASIDE)
     }
 }
 
 impl Mesh {
-    /// Gives way, if it is time to.
+    /// Steps down if another voter has been better connected for long enough.
     pub(crate) fn give_way(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !self.raft.leading || !self.is_outheard(now) {
             self.leader_transfer.since = None;
@@ -54,7 +55,7 @@ impl Mesh {
         }
     }
 
-    /// Whether a voter that follows this leader hears all voters that it hears, and another one.
+    /// Whether a following voter reaches all voters that this leader reaches, and at least one more.
     fn is_outheard(&self, now: Instant) -> bool {
         let voters = &self.state.config.voters;
         let mine: BTreeSet<NodeId> =

@@ -1,13 +1,12 @@
-//! What the leader tells people of incidents.
+//! Schedules and formats the leader's notifications of incidents.
 //!
-//! An incident is told a moment after it began, so that one that is over at once takes one notice and not two; the same
-//! matter again within ten minutes waits for them to be over and is told together. Of many at a time there is one notice. One
-//! that cannot be delivered is tried again, less and less often, for as long as its incident is remembered.
+//! A notification is delayed briefly, so that a short incident needs one message rather than two. Repeats of
+//! the same matter within ten minutes are held back and sent together. Many simultaneous incidents are
+//! combined in one message. A failed delivery is retried with backoff for as long as the incident is stored.
 //!
-//! One of two voters that serves alone has no leader and no log. It sends one notice by itself.
+//! One of two voters that serves alone has no leader and cannot commit. It sends one notification by itself.
 //!
-//! **Invariant.** At most one notice to a recipient is under way. Nothing is forgotten by a change of leaders but how long
-//! to wait.
+//! **Invariant.** At most one notification per recipient is in flight. A leader change loses only the timers.
 
 use crate::command::Command;
 use crate::id::Name;
@@ -27,30 +26,30 @@ use alloc::{
 };
 use core::fmt::Write as _;
 
-/// Of more matters than this at a time there is one notice.
+/// More simultaneous matters than this are combined in one notification.
 const SINGLY_MAX: usize = 3;
-/// Lines of an incident in a notice.
+/// The most lines of one incident in a notification.
 const LINES_TOLD: usize = 8;
 
-/// How long the other one of two voters may be silent without a notice: a reboot takes less.
+/// How long the other of two voters may be silent before a notification. A reboot takes less.
 const ALONE_AFTER: Span = Span::from_ms(120_000);
 
-/// What is known of one recipient.
+/// The delivery state of one recipient.
 #[derive(Debug, Default)]
 struct Recipient {
-    /// When each thing that is to be told was first seen to be.
+    /// When each pending notification was first seen.
     seen: BTreeMap<(u64, Phase), Instant>,
-    /// When a matter was last told.
+    /// When each matter was last delivered.
     last: BTreeMap<Matter, Instant>,
-    /// What is under way.
+    /// The contents of the notification in flight.
     flying: Vec<((u64, Phase), Matter)>,
-    /// What was delivered and is not in the log yet.
+    /// Delivered, but not yet recorded in the log.
     delivered: BTreeSet<(u64, Phase)>,
     failing: Option<Failing>,
     alone: Alone,
 }
 
-/// How far the notice is that this node serves alone.
+/// The state of the notification that this node serves alone.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Alone {
     #[default]
@@ -67,12 +66,12 @@ struct Failing {
     why: String,
 }
 
-/// What is known of all of them.
+/// The delivery state of all recipients.
 #[derive(Debug, Default)]
 pub(crate) struct Notifying(BTreeMap<Name, Recipient>);
 
 impl Mesh {
-    /// Delivers what is due; only who leads does.
+    /// Sends the notifications that are due. Called only on the leader.
     pub(crate) fn notify(&mut self, now: Now, out: &mut Vec<Effect>) {
         let mut all = core::mem::take(&mut self.notifying);
         let site = &self.state.site.notify;
@@ -95,7 +94,7 @@ impl Mesh {
         self.notifying = all;
     }
 
-    /// Says once that this node serves without the other one of two voters.
+    /// Notifies once that this node serves without the other of two voters.
     pub(crate) fn notify_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let config = &self.state.config;
         let Some(other) = config.voters.iter().find(|voter| **voter != self.me) else { return };
@@ -129,7 +128,7 @@ impl Mesh {
         format!("{}", self.state.cluster).chars().take(12).collect()
     }
 
-    /// What an [`Task::Notify`] came to.
+    /// Records the result of a [`Task::Notify`].
     pub(crate) fn take_notified(&mut self, now: Instant, to: &Name, failed: Option<Undelivered>) {
         let Some(recipient) = self.notifying.0.get_mut(to) else { return };
         let flown = core::mem::take(&mut recipient.flying);
@@ -153,7 +152,7 @@ impl Mesh {
         self.duties.hurry(now);
     }
 
-    /// What was delivered, for the log.
+    /// The commands that record deliveries in the log.
     pub(crate) fn deliveries_untold(&self) -> Vec<Command> {
         let delivery = |(to, recipient): (&Name, &Recipient)| {
             let told: Vec<(u64, Phase)> = recipient.delivered.iter().copied().collect();
@@ -170,7 +169,7 @@ impl Mesh {
         self.notifying.0.iter().filter_map(delivery).collect()
     }
 
-    /// How it stands with each recipient; only who leads knows.
+    /// The delivery status of each recipient. Only the leader has it.
     pub(crate) fn recipients(&self, now: Instant) -> Vec<RecipientSeen> {
         if !self.raft.leading {
             return Vec::new();
@@ -195,8 +194,10 @@ impl Mesh {
         let matters: BTreeSet<&Matter> = due.iter().map(|one| &one.incident.matter).collect();
         let heading = match due {
             [one] => title(one),
-            [.., last] if matters.len() == 1 => format!("{}, the last of {}", title(last), due.len()),
-            all => format!("{} things happened", all.len()),
+            [.., last] if matters.len() == 1 => {
+                format!("{} (the last of {} such incidents)", title(last), due.len())
+            }
+            all => format!("{} incidents", all.len()),
         };
         let mut text = String::new();
         let told = if matters.len() == 1 { LINES_TOLD } else { 1 };
@@ -210,8 +211,8 @@ impl Mesh {
             }
         }
         let _ = match due {
-            [one] => writeln!(text, "\n`stead incidents {}` tells more.", one.incident.id),
-            _ => writeln!(text, "\n`stead incidents` tells more."),
+            [one] => writeln!(text, "\nRun `stead incidents {}` for details.", one.incident.id),
+            _ => writeln!(text, "\nRun `stead incidents` for details."),
         };
         let (id, over) = due.last().map_or((0, false), |one| (one.incident.id, one.phase == Phase::Over));
         let cluster = self.short_cluster();
@@ -227,14 +228,14 @@ impl Mesh {
 }
 
 impl Recipient {
-    /// Whether a notice is under way, or the last one failed a short time ago.
+    /// Whether a notification is in flight or a retry is not due yet.
     fn is_busy(&self, now: Instant) -> bool {
         !self.flying.is_empty()
             || self.alone == Alone::Sending
             || self.failing.as_ref().is_some_and(|failing| now < failing.next)
     }
 
-    /// What is untold, and what of the delivered is in the log by now.
+    /// Tracks new pending notifications, and forgets deliveries that the log has recorded.
     fn look(&mut self, now: Instant, untold: &[Untold<'_>]) {
         let all: BTreeSet<(u64, Phase)> = untold.iter().map(Untold::key).collect();
         self.delivered.retain(|one| all.contains(one));
@@ -245,13 +246,13 @@ impl Recipient {
         self.last.retain(|_, at| now.since(*at) < NOTICE_QUIET);
     }
 
-    /// What should be told now, in one notice.
+    /// The incidents for the next notification.
     fn due<'i>(&self, now: Instant, untold: &[Untold<'i>]) -> Vec<Untold<'i>> {
         let ripe = |one: &Untold<'_>| {
             let matter = &one.incident.matter;
             let seen = self.seen.get(&one.key()).copied().unwrap_or(now);
             let ripe = now.since(seen) >= NOTICE_AFTER || *matter == Matter::Trial;
-            // The end of a thing that somebody knows of does not wait.
+            // The end of an incident is not held back if its start was sent.
             let quiet = self.last.contains_key(matter) && !one.begun && *matter != Matter::Trial;
             ripe && !quiet && !self.delivered.contains(&one.key())
         };

@@ -1,11 +1,12 @@
-//! How often a leader plans an endpoint anew.
+//! Limits how often a leader refreshes an endpoint's plan.
 //!
-//! Each plan begins the successors' turns from the front, so a leader that never stops planning keeps everybody from
-//! taking over an endpoint that nobody serves. An honest one restrains itself, whoever gives it reasons, and so can be
-//! told from a hostile one by counting.
+//! Each new plan restarts the successors' turns, so constant replanning would block the takeover of an
+//! unserved endpoint. An honest leader limits its rate whatever the cause, so followers can detect a hostile
+//! one by counting.
 //!
-//! **Invariant.** Followers see what was committed within [`REPLANNED_WITHIN`] later, and then maybe within no time: they
-//! allow twice what a leader allows itself. Planning for another holder takes witnesses or an operator, and is not counted.
+//! **Invariant.** Followers allow twice the leader's limit per [`REPLANNED_WITHIN`], because entries may
+//! reach them late and in a burst. A plan with a new holder needs signed reports or an operator, and is not
+//! counted.
 
 use crate::command::{Command, Ground};
 use crate::id::{Name, NodeId};
@@ -18,7 +19,7 @@ use alloc::{
     vec::Vec,
 };
 
-/// When each endpoint was planned anew for the same holder, under the present leader.
+/// When each endpoint's plan was refreshed under the current leader.
 #[derive(Debug, Default)]
 pub(crate) struct Replanning {
     times: BTreeMap<Name, VecDeque<Instant>>,
@@ -26,14 +27,14 @@ pub(crate) struct Replanning {
 }
 
 impl Replanning {
-    /// Takes note of who leads; somebody else begins at nothing.
+    /// Resets the counts when the leader changes.
     pub(crate) fn led_by(&mut self, leader: Option<NodeId>) {
         if leader.is_some() && leader != self.under {
             (self.under, self.times) = (leader, BTreeMap::new());
         }
     }
 
-    /// Whether the leader does nothing else.
+    /// Whether the leader has exceeded the limit that followers allow.
     pub(crate) fn is_endless(&self, now: Instant) -> bool {
         self.times.keys().any(|name| self.lately(now, name) > 2 * REPLANNED_MAX)
     }
@@ -60,14 +61,15 @@ impl Replanning {
 }
 
 impl Mesh {
-    /// Counts what came with the latest state. What a node that lagged is told later says nothing of when it was planned.
+    /// Counts the refreshes in the latest state, unless this node is catching up and cannot tell when they
+    /// were made.
     pub(crate) fn mind_replanning(&mut self, now: Instant, before: &State) {
         if self.keeps_up(now) {
             self.replanning.follow(now, before, &self.state);
         }
     }
 
-    /// Whether at least half of the others, the leader aside, are hardly further in the log, as they just said.
+    /// Whether at least half of the other voters, excluding the leader, report being at most slightly ahead.
     fn keeps_up(&self, now: Instant) -> bool {
         let others =
             || self.state.config.voters.iter().filter(|v| **v != self.me && Some(**v) != self.raft.leader);
@@ -76,7 +78,7 @@ impl Mesh {
         2 * others().filter(near).count() >= others().count()
     }
 
-    /// Leaves out the plans that have to wait.
+    /// Drops the refreshes that would exceed the limit.
     pub(crate) fn restrain(&self, now: Instant, commands: &mut Vec<Command>) {
         commands.retain(|command| {
             let Command::Plan { endpoint, ground: Ground::Refresh, .. } = command else { return true };

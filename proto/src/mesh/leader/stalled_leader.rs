@@ -1,18 +1,20 @@
-//! Whether the leader commits what has to be committed (DESIGN §11 P12).
+//! Detects and rejects a leader that does not commit required entries (rule P12).
 //!
-//! A leader that was elected lawfully, and says nothing false, can still leave undone what it does not like: the
-//! isolation of its own host, the order of an operator. Nothing that it sends shows that. But every node knows of such
-//! things by itself, and sees in its own log that they do not come; so each one forsakes that leader for a while by
-//! itself, takes nothing from it as a leader, and grants it no pre-vote. More than half of the voters together elect
-//! another one; fewer change nothing but their own logs, which lag until the time is over. Unless the leader needs them:
-//! where only a bare majority is left, nobody else may be electable, and then they come back to it after a few seconds.
+//! A properly elected leader can drop entries, such as its own isolation or an operator command, without
+//! sending anything false. Every node learns of such entries independently and sees that its log lacks them.
+//! It then rejects that leader for a while: it accepts no entries from it and grants it no pre-vote. If a
+//! majority does so, it elects another leader. A minority only lags until the rejection ends. With a bare
+//! majority left, no other node may be electable, so the nodes accept the old leader again after a few
+//! seconds.
 //!
-//! Whoever is demoted leads nobody either, with the same way back.
+//! A demoted node is rejected as leader too, with the same fallback.
 //!
-//! **Invariant.** Nobody else's word makes a node forsake a leader: an order counts only with its operator's signature, and
-//! an isolation with its certificate. Whoever lags, was stalled, or hears too few of the others forsakes nobody.
+//! **Invariant.** A peer's claim alone never makes a node reject a leader: an order needs its operator's
+//! signature, and an isolation its certificate. A node that lags, has stalled or hears too few peers rejects
+//! no leader.
 //!
-//! Deliberately absent: demotion. A slow disk looks the same, and its server may go on serving.
+//! Deliberately absent: demoting a stalled leader. A slow disk looks the same, and that server can keep
+//! serving.
 
 use crate::command::Command;
 use crate::id::{NodeId, PublicKey};
@@ -36,52 +38,50 @@ use alloc::{
 /// Something that a leader has to commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
-    /// The isolation of this node, of which there is a certificate.
+    /// The isolation of a node, for which a certificate exists.
     Isolation(NodeId),
-    /// The order of that operator with that serial number.
+    /// An order, by operator key and serial number.
     Order(PublicKey, u64),
-    /// An end of planning an endpoint anew.
+    /// A plan that is not replaced again at once.
     Plan,
 }
 
-/// A leader that was forsaken.
+/// The rejection of one leader.
 #[derive(Clone, Copy, Debug)]
 struct Forsaken {
-    /// Since when.
     since: Instant,
-    /// Until when nothing is taken from it.
     until: Instant,
-    /// For how long that was; the next time it is twice as long.
+    /// Its length, which doubles each time.
     span: Span,
-    /// What it left undone.
+    /// What the leader did not commit.
     why: Wait,
 }
 
-/// What this node waits for, and whom it has stopped waiting for.
+/// The entries that this node waits for, and the leaders that it rejects.
 #[derive(Debug, Default)]
 pub(crate) struct StalledLeaders {
-    /// Since when each of them waits, under this leader.
+    /// Since when each entry has been pending under the current leader.
     waits: BTreeMap<Wait, Instant>,
-    /// Orders, and when each was first heard of.
+    /// The pending orders, with their arrival times.
     orders: BTreeMap<Wait, (Instant, Signed<Order>)>,
-    /// The entry after which they were all still to be carried out.
+    /// The applied index at which the orders were last checked.
     checked: u64,
     under: Option<NodeId>,
     forsaken: BTreeMap<NodeId, Forsaken>,
-    /// Since when each demoted node is refused as a leader while nobody else leads.
+    /// Since when each demoted node has been rejected without another node leading.
     refused: BTreeMap<NodeId, Instant>,
-    /// As it was told last.
+    /// The set in the last [`Task::RejectAsLeaders`].
     told: BTreeSet<NodeId>,
 }
 
 impl StalledLeaders {
-    /// Whether nothing is taken from this node as a leader.
+    /// Whether `node` is rejected as a stalled leader.
     pub(crate) fn forsakes(&self, now: Instant, node: NodeId) -> bool {
         self.forsaken.get(&node).is_some_and(|forsaken| now < forsaken.until)
     }
 
-    /// Whoever is demoted is refused, too, but not for long where nobody else leads: this node may be alone with what it has heard
-    /// against that one, or nobody else may be electable.
+    /// Rejects demoted nodes as leaders, but only briefly if no other node leads: the peers may not know of
+    /// the demotion, or no other node may be electable.
     pub(crate) fn refuse(&mut self, now: Instant, leader: Option<NodeId>, demoted: &BTreeSet<NodeId>) {
         self.refused.retain(|node, _| demoted.contains(node));
         for node in demoted {
@@ -92,12 +92,12 @@ impl StalledLeaders {
         }
     }
 
-    /// Whether a node is refused as a leader for being demoted.
+    /// Whether `node` is rejected as leader because it is demoted.
     fn refuses(&self, now: Instant, node: NodeId) -> bool {
         self.refused.get(&node).is_some_and(|since| now.since(*since) < FORSAKEN_IN_VAIN)
     }
 
-    /// An order that the leader was given and has not committed; one that would be refused is not waited for.
+    /// Tracks an order that the leader has not committed, unless it would be refused.
     pub(crate) fn order_waits(&mut self, now: Instant, state: &State, signed: Signed<Order>) {
         let Ok(order) = signed.verify(state.cluster) else { return };
         if self.orders.len() < ORDERS_WAITING_MAX && state.check_order(&signed).is_ok() {
@@ -106,7 +106,7 @@ impl StalledLeaders {
         }
     }
 
-    /// What waits now, in place of what waited: what is done is forgotten, and every leader has its own time.
+    /// Updates the pending entries. The timers restart for each new leader.
     fn look(&mut self, now: Instant, leader: Option<NodeId>, state: &State, isolations: &[NodeId]) {
         let unchanged = state.applied == self.checked;
         self.checked = state.applied;
@@ -116,7 +116,7 @@ impl StalledLeaders {
         if self.under != leader {
             self.under = leader;
             self.waits.clear();
-            // Whoever gives them to the next one tells.
+            // The node that submits them to the new leader announces them again.
             self.orders.clear();
         }
         let isolations = isolations.iter().copied().map(Wait::Isolation);
@@ -129,7 +129,7 @@ impl StalledLeaders {
         self.forsaken.retain(|node, forsaken| kept(forsaken) && state.members.contains_key(node));
     }
 
-    /// Comes back to whom it forsook in vain, since nobody else leads by now; what waits has its time anew.
+    /// Ends rejections that have not led to another leader, and restarts the timers.
     fn forgive_in_vain(&mut self, now: Instant, leader: Option<NodeId>) {
         let in_vain = |node: NodeId, forsaken: &Forsaken| {
             now < forsaken.until
@@ -145,7 +145,7 @@ impl StalledLeaders {
         }
     }
 
-    /// What has waited for too long.
+    /// An entry that has been pending for too long.
     fn overdue(&self, now: Instant) -> Option<Wait> {
         if !Rule::StalledLeader.holds() {
             return None;
@@ -153,8 +153,7 @@ impl StalledLeaders {
         self.waits.iter().find(|(_, since)| now.since(**since) >= NEGLECT_AFTER).map(|(wait, _)| *wait)
     }
 
-    /// Forsakes `leader`. With more than `most` at a time, nobody might be left whom a majority elects: the one that was
-    /// forsaken first is forgiven for it.
+    /// Rejects `leader`. With more than `most` rejections no node might be electable, so the oldest one ends.
     fn forsake(&mut self, now: Instant, leader: NodeId, why: Wait, most: usize) {
         Mark::Forsaken.hit();
         let before = self.forsaken.get(&leader);
@@ -171,8 +170,8 @@ impl StalledLeaders {
 }
 
 impl Mesh {
-    /// Whether nothing is taken from this node as a leader, because it was cut off, is demoted, was forsaken or gives way, as it does
-    /// while its disk takes no writes.
+    /// Whether `node` is rejected as leader: it is isolated, demoted or stalled, or it is this node and is
+    /// transferring leadership or cannot write to its disk.
     pub(crate) fn leads_nobody(&self, now: Instant, node: NodeId) -> bool {
         let stores_nothing = || self.unwell.iter().any(|it| it.stores_nothing());
         let gives_way = node == self.me && (self.leader_transfer.is_aside(now) || stores_nothing());
@@ -183,7 +182,8 @@ impl Mesh {
             || self.stalled_leaders.forsakes(now, node)
     }
 
-    /// Who leads and is heard. Consensus names the last leader until this node votes for somebody else, also when that one is long gone.
+    /// The leader, if it is still heard. Raft keeps naming the last leader until this node votes for another,
+    /// even if that leader is long gone.
     pub(crate) fn led_by(&self, now: Instant) -> Option<NodeId> {
         let leads = |leader: &NodeId| match *leader == self.me {
             true => self.raft.leading,
@@ -192,7 +192,7 @@ impl Mesh {
         self.raft.leader.filter(leads)
     }
 
-    /// Looks whether the leader leaves something undone.
+    /// Rejects the leader if a required entry is overdue.
     pub(crate) fn mind_neglect(&mut self, now: Now, out: &mut Vec<Effect>) {
         let isolations: Vec<NodeId> = self.unrecorded_isolations().map(|(node, _)| node).collect();
         let leader = self.raft.leader.filter(|leader| *leader != self.me);
@@ -214,15 +214,15 @@ impl Mesh {
         self.tell_forsaken(now.at, out);
     }
 
-    /// Whether anybody could be elected in the place of `leader`. If not, those without whom it has no majority would forsake it in
-    /// turns, each for what could not be done while the other one was away.
+    /// Whether another node could be elected. If not, the voters that `leader` needs for its majority would
+    /// reject it in turns, each for a stall that the other caused.
     fn is_replaceable(&self, now: Instant, leader: NodeId) -> bool {
         let others = self.state.config.voters.iter().filter(|voter| **voter != leader);
         let mut may_lead = others.filter(|voter| !self.leads_nobody(now, **voter));
         may_lead.any(|voter| *voter == self.me || self.hears(now, *voter))
     }
 
-    /// Tells from whom nothing is taken as a leader, if that changed.
+    /// Emits the set of rejected leaders if it has changed.
     pub(crate) fn tell_forsaken(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let members = self.state.members.keys().copied();
         let all: BTreeSet<NodeId> = members.filter(|node| self.leads_nobody(now, *node)).collect();
@@ -232,7 +232,7 @@ impl Mesh {
         }
     }
 
-    /// Whether half of the others have applied more than this node has; the leader's own word does not count.
+    /// Whether half of the other voters, excluding the leader, have applied more than this node.
     fn lags(&self) -> bool {
         let others = self.state.config.voters.iter();
         let others = others.filter(|voter| **voter != self.me && Some(**voter) != self.raft.leader);
@@ -242,13 +242,13 @@ impl Mesh {
         2 * ahead >= others.len().max(1)
     }
 
-    /// What the incidents should say of leaders that were forsaken.
+    /// The missing incident lines about stalled leaders.
     pub(crate) fn neglect_untold(&self, now: Now) -> Vec<Command> {
         let open = |node| self.state.incidents.open(&Matter::Neglect(node)).is_some();
         let note = |node, remark, closes| {
             Command::note(self.state.version, Matter::Neglect(node), Some(remark), closes, now.unix_ms)
         };
-        // What those did that were cut off is told there.
+        // An isolated node has its own incident.
         let begun = self
             .stalled_leaders
             .forsaken
@@ -264,7 +264,7 @@ impl Mesh {
         begun.chain(over.map(|node| note(*node, again(*node), true))).collect()
     }
 
-    /// "b led, and left undone for 3 s: the isolation of c; another one was elected".
+    /// The incident line that names what the leader did not commit.
     fn reproach(&self, node: NodeId, why: Wait) -> Remark {
         let (leader, seconds) = (self.state.name_of(node), NEGLECT_AFTER.as_ms() / 1_000);
         match why {

@@ -1,7 +1,8 @@
-//! Whether another host has an endpoint's address: what the probes found, and what to make of it.
+//! Detects, from probe results, whether another host uses an endpoint's address.
 //!
-//! **Invariant.** An address that anybody answers for is not claimed, unless the mesh's own holder is known to
-//! have it. A first answer calls nobody a stranger yet: after a start, the holder answers before he is heard.
+//! **Invariant.** An address that a host answers for is not claimed, unless that host is known to be the
+//! holder. A first answer is not yet a conflict: after a start, the holder may answer before its report
+//! arrives.
 
 use crate::id::Name;
 use crate::limits::PATIENCE;
@@ -11,7 +12,7 @@ use crate::time::Instant;
 use alloc::{collections::BTreeMap, format, string::String};
 use core::net::IpAddr;
 
-/// What was found out about each endpoint's address.
+/// The probe result for each endpoint's address.
 #[derive(Debug, Default)]
 pub(crate) struct Probes {
     found: BTreeMap<Name, Found>,
@@ -25,26 +26,27 @@ struct Found {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Answered {
-    /// By nobody, or by the mesh's own holder.
+    /// No host answered, or only the holder.
     Nobody,
-    /// By somebody who may turn out to be the holder, since then.
+    /// A host has answered since this time, and may turn out to be the holder.
     Lately(Instant),
-    /// By this MAC address, for so long that a holder would have been heard.
+    /// This MAC address has answered for so long that a holder's report would have arrived.
     Stranger(String),
 }
 
 impl Probes {
-    /// Whether nobody but the mesh had this address when it was asked.
+    /// Whether the probe found no host outside the mesh.
     pub(crate) fn found_free(&self, endpoint: &Name, address: IpAddr) -> bool {
         self.found.get(endpoint).is_some_and(|found| found.address == address && found.by == Answered::Nobody)
     }
 
-    /// Who else has the address, as a sentence.
+    /// The error message for a conflict.
     pub(crate) fn trouble(&self, endpoint: &Name) -> Option<String> {
         match &self.found.get(endpoint)?.by {
             Answered::Nobody | Answered::Lately(_) => None,
             Answered::Stranger(mac) => Some(format!(
-                "another host ({mac}) has this address already: free it there or choose another"
+                "another host ({mac}) already uses this address: remove it from that host, or choose \
+                 another address"
             )),
         }
     }
@@ -79,7 +81,7 @@ impl Mesh {
         self.take_unwell(Unwell::AddressTaken, self.probes.any_taken());
     }
 
-    /// A report may name the holder who answered.
+    /// Clears conflicts once a report shows that the holder answered.
     pub(crate) fn judge_probes(&mut self, now: Instant) {
         let doubtful = self.probes.found.iter().filter(|(_, found)| found.by != Answered::Nobody);
         let ours = doubtful.filter(|(name, found)| self.is_ours(now, name, found.address));
@@ -89,7 +91,7 @@ impl Mesh {
         }
     }
 
-    /// Whether this node, or one that was heard lately, serves the endpoint under this address.
+    /// Whether this node, or a peer with a fresh report, serves the endpoint at this address.
     fn is_ours(&self, now: Instant, endpoint: &Name, address: IpAddr) -> bool {
         let since = self.readdressed.get(endpoint).copied().unwrap_or_default();
         let held = |row: &Row| {

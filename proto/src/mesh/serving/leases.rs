@@ -1,4 +1,4 @@
-//! The leases of this node's endpoints: feeding them, and turning what they decide into effects.
+//! Drives the lease of each endpoint, and turns its outputs into effects.
 
 use crate::config::Confirmation;
 use crate::id::{Name, NodeId};
@@ -18,7 +18,7 @@ use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr};
 
 impl Mesh {
-    /// One lease for each endpoint of the site, and for none besides.
+    /// Keeps exactly one lease for each endpoint of the site.
     pub(crate) fn match_leases_to_state(&mut self, now: Instant) {
         let wanted = &self.state.site.endpoints;
         self.leases.retain(|name, _| wanted.contains_key(name) || self.serving.contains_key(name));
@@ -32,21 +32,21 @@ impl Mesh {
         }
     }
 
-    /// Where an endpoint is, also when it was removed and is still served here.
+    /// The address of an endpoint, even if it was removed and is still served here.
     fn address_of(&self, name: &Name) -> Option<IpAddr> {
         let spec = self.state.site.endpoints.get(name);
         Some(spec.or_else(|| Some(&self.serving.get(name)?.spec))?.address)
     }
 
-    /// Until when an address may be served under the name that it had before: the holder may not know yet, but each
-    /// majority that backs him shares a voter with each that backs a new one.
+    /// Until when `address` may still be served under another endpoint's name. That holder may not know of
+    /// the change, but its majority shares a voter with the majority of any new holder.
     fn free_at(&self, name: &Name, address: IpAddr) -> Instant {
         let elsewhere = self.records.promises().filter(|(other, p)| *other != name && p.address == address);
         elsewhere.map(|(_, promise)| promise.end()).max().unwrap_or(Instant::ZERO)
     }
 
-    /// Serves what the last agent of this boot left behind: whatever ends it then closes the gate, which is
-    /// open, before anybody hears of it.
+    /// Adopts the leases that the previous agent of this boot held. Their gates are open, and must be closed
+    /// before any release is sent.
     fn adopt_tenures(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let tenure =
             |(name, lease): (&Name, &Lease)| Some((name.clone(), lease.holding()?, lease.held_at()?));
@@ -59,7 +59,7 @@ impl Mesh {
             if until > now && spec.address == address {
                 self.serve(&name, epoch, until, out);
             } else {
-                // It has run out, or went elsewhere meanwhile, and is closed for good in a moment.
+                // The lease has expired or the address has changed. The gate is closed in the next step.
                 let spec = EndpointSpec { address, ..spec };
                 self.serving.insert(name, Serving { epoch, until, spec, holding_page: false });
             }
@@ -74,7 +74,7 @@ impl Mesh {
         }
     }
 
-    /// Somebody was heard, which may be all that a lease waits for.
+    /// Wakes the leases that were waiting to hear from a peer.
     pub(crate) fn tell_waiting_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::Running) {
             return;
@@ -102,7 +102,7 @@ impl Mesh {
         });
     }
 
-    /// From when on any lease of this node needs the third vote.
+    /// The earliest time at which any lease needs the third vote.
     pub(crate) fn needs_third_vote_at(&self, now: Instant) -> Instant {
         let of = |(name, lease): (&Name, &Lease)| {
             Some(lease.needs_third_vote_at(&self.view(now, &self.state, name)?))
@@ -110,7 +110,7 @@ impl Mesh {
         self.leases.iter().filter_map(of).min().unwrap_or(Instant::NEVER)
     }
 
-    /// `state` is this node's own. It is passed apart, so that a lease can change while the view lives.
+    /// `state` is `self.state`, passed separately so that a lease can be mutated while the view is borrowed.
     fn view<'a>(&self, now: Instant, state: &'a State, name: &Name) -> Option<View<'a>> {
         let address = self.address_of(name)?;
         Some(View {
@@ -184,7 +184,7 @@ impl Mesh {
         out.push(Effect::StopServing { endpoint: name.clone(), serving: Box::new(serving) });
     }
 
-    /// Whether this node's own services would do for an endpoint.
+    /// Whether all services of an endpoint are healthy on this node.
     pub(crate) fn is_ready(&self, spec: &EndpointSpec) -> bool {
         spec.services.iter().all(|name| self.services.get(name) == Some(&ServiceSeen::Healthy))
     }
@@ -199,7 +199,7 @@ impl Mesh {
         let may = may && !self.judging.yielded().contains(name) && !self.state.is_isolated(self.me);
         let slack =
             |plan: &crate::plan::Plan| plan.seats.iter().find(|s| s.node == self.me).map(|s| s.slack_ms);
-        // A plan that credits this node's gate with more speed than it has must not be acted upon.
+        // Never act on a plan that allows this node's gate less time to close than it needs.
         let gate_fits = plan.and_then(slack).is_none_or(|slack| slack >= self.gate.slack_ms);
         let able = !self.stopping && self.trouble(name, spec).is_none() && self.has_asked(name, spec);
         if !may || !gate_fits || !able {
@@ -211,11 +211,11 @@ impl Mesh {
         }
     }
 
-    /// Why this node cannot serve an endpoint, if something is in the way.
+    /// Why this node cannot serve an endpoint, if it cannot.
     pub(crate) fn trouble(&self, name: &Name, spec: &EndpointSpec) -> Option<String> {
         let uplink = match (&self.uplink, &spec.driver) {
             (Uplink::Useless(why), Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_)) => Some(why.clone()),
-            // The nodes may hear one another over another interface than the one that visitors come in by.
+            // Peers may still be reachable over another interface than the one that visitors use.
             (Uplink::Trusted | Uplink::Asked, Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_))
                 if self.unwell.contains(&Unwell::UplinkMissing) =>
             {
@@ -226,8 +226,8 @@ impl Mesh {
         uplink.or_else(|| self.probes.trouble(name)).or_else(|| self.troubles.get(name).cloned())
     }
 
-    /// Whether nobody else had the address when it was asked. A tenure that the last agent of this boot left
-    /// behind goes on unasked: it is ours.
+    /// Whether the address conflict probe has passed or is not needed. A lease adopted from the previous
+    /// agent of this boot needs none.
     fn has_asked(&self, name: &Name, spec: &EndpointSpec) -> bool {
         let asks = self.uplink == Uplink::Asked && spec.driver == Driver::Vip;
         let holds = self.leases.get(name).is_some_and(|lease| lease.holding().is_some());
@@ -244,8 +244,7 @@ impl Mesh {
         self.reports_at(now, node).is_some_and(|report| report.routing.iter().any(could))
     }
 
-    /// Looks at every endpoint again, because something that readiness depends on has changed: a lease that
-    /// waits for nothing else is not woken by itself.
+    /// Re-evaluates every lease after a change that affects readiness. A lease has no timer for that.
     pub(crate) fn reconsider_all(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::Running) {
             return;
@@ -257,7 +256,7 @@ impl Mesh {
         }
     }
 
-    /// Gives endpoints away that others could serve better, and sees to the holding page.
+    /// Hands over endpoints that another node could serve better, and updates the holding page.
     pub(crate) fn improve_placement(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let names: Vec<Name> = self.serving.keys().cloned().collect();
         for name in names {
@@ -270,7 +269,7 @@ impl Mesh {
         }
     }
 
-    /// The next in line that is ready, if this node is not and will not be in a moment.
+    /// The first ready successor, if this node is not ready and not about to recover.
     fn better_holder(&self, now: Instant, name: &Name) -> Option<NodeId> {
         let (spec, plan) = self.state.endpoint(name)?;
         let others =
@@ -293,17 +292,17 @@ impl Mesh {
             .or_else(|| others().find(|node| leaving && self.reports_at(now, *node).is_some()))
     }
 
-    /// What a node said last, if that was just now.
+    /// A node's latest report, if it is fresh.
     pub(crate) fn reports_at(&self, now: Instant, node: NodeId) -> Option<&Report> {
         self.rows.get(&node).filter(|row| now.since(row.received) < PATIENCE).map(|row| &row.report)
     }
 
-    /// Whether a node says just now that all services of an endpoint are healthy there.
+    /// Whether a node's fresh report shows all services of an endpoint as healthy.
     pub(crate) fn says_it_serves(&self, now: Instant, node: NodeId, spec: &EndpointSpec) -> bool {
         self.reports_at(now, node).is_some_and(|report| inventory::serves(report, spec))
     }
 
-    /// Whether a service of the endpoint has failed for good here (not: is being brought back).
+    /// Whether a service of the endpoint is down on this node, rather than being restarted.
     fn has_failed(&self, spec: &EndpointSpec) -> bool {
         spec.services.iter().any(|name| matches!(self.services.get(name), Some(ServiceSeen::Down(_))))
     }
@@ -316,7 +315,7 @@ impl Mesh {
         out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec: Box::new(spec), on }));
     }
 
-    /// An endpoint that was removed, or got another address or driver, is not what the lease was for.
+    /// Releases the lease of an endpoint that was removed, or whose address or driver changed.
     pub(crate) fn cease_what_changed(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if matches!(self.phase, Phase::Running) {
             self.adopt_tenures(now, out);
@@ -339,17 +338,17 @@ impl Mesh {
             };
             serving.spec = spec.clone();
             if serving.holding_page {
-                // Its words or ports may have changed.
+                // Its text or ports may have changed.
                 let spec = Box::new(spec.clone());
                 out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec, on: true }));
             }
         }
         self.match_leases_to_state(now);
-        // A new plan or configuration may want something at once.
+        // A new plan or configuration may need immediate action.
         self.reconsider_all(now, out);
     }
 
-    /// Stops in good order: gives each endpoint to who can take it, or just gives it back.
+    /// Graceful shutdown: hands each endpoint over to a successor, or else releases it.
     pub(crate) fn stop(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.stopping = true;
         self.improve_placement(now, out);
@@ -358,11 +357,11 @@ impl Mesh {
             self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
             self.cease(&name, out);
         }
-        // Whatever is being asked for is given back too.
+        // Cancel pending lease requests too.
         self.reconsider_all(now, out);
     }
 
-    /// What this node's report says about the configuration: the least of what its leases say.
+    /// The configuration status for this node's report: the minimum over all its leases.
     pub(crate) fn config_seen(&self, now: Instant) -> ConfigSeen {
         let config = &self.state.config;
         let age_ms = now.since(self.config_since).as_ms();
@@ -398,7 +397,7 @@ impl Mesh {
         voters.filter_map(|voter| self.heard.get(voter)).max().copied().unwrap_or(Instant::ZERO)
     }
 
-    /// Whether every voter has confirmed the two-voter mode (DESIGN §11 P1).
+    /// Whether every voter has confirmed two-voter mode (rule P1).
     fn pair_confirmed(&self) -> bool {
         if self.state.config.pair != Some(self.me) {
             return false;
@@ -407,7 +406,7 @@ impl Mesh {
         self.state.config.pair_confirmed(&said)
     }
 
-    /// For the planner and the status: who holds what here.
+    /// The endpoints that this node serves.
     #[must_use]
     pub fn serving(&self) -> &BTreeMap<Name, Serving> {
         &self.serving

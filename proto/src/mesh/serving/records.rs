@@ -1,8 +1,8 @@
-//! The lease records of this boot, for all endpoints together: one value, written as one.
+//! The lease records of this boot for all endpoints, written as one value.
 //!
-//! **Invariant.** What is not in the records was never promised in this boot, because the whole value is
-//! written before any promise is given. What may have been promised before this boot is covered by silence
-//! and by treating the epochs of all plans up to [`Records::floor`] as burned (DESIGN §11 P7).
+//! **Invariant.** The records contain every promise of this boot, because they are written before a promise
+//! is sent. Promises of earlier boots are covered by a silent period, and by treating the epochs of all plans
+//! up to [`Records::floor`] as used (rule P7).
 
 use crate::id::Name;
 use crate::lease::{BootId, OUTLIVED, Promise, Record};
@@ -22,10 +22,10 @@ pub struct Records {
 }
 
 impl Records {
-    /// What the last agent of this boot left behind, or a start without memory.
+    /// Resumes from the records of the previous agent of this boot, or starts with empty ones.
     ///
-    /// `durable_index` is the last log index in the store. `newborn` says that this store, and with it the
-    /// node's id, was made by this very start: then there is nothing that could have been forgotten.
+    /// `durable_index` is the last log index in the store. `newborn` means that this start created the store,
+    /// and with it the node's ID, so no promise can have been lost.
     #[must_use]
     pub fn resume(
         found: Option<Self>,
@@ -43,13 +43,12 @@ impl Records {
         })
     }
 
-    /// In which boot they were made.
     #[must_use]
     pub const fn boot_id(&self) -> BootId {
         self.boot_id
     }
 
-    /// What is known of one endpoint.
+    /// The record of one endpoint, or its initial value.
     #[must_use]
     pub fn of(&self, endpoint: &Name, now: Instant) -> Record {
         self.endpoints.get(endpoint).copied().unwrap_or_else(|| Record {
@@ -64,13 +63,13 @@ impl Records {
         })
     }
 
-    /// Whom this node backs, or backed last.
+    /// This node's current or last promise for each endpoint.
     pub fn promises(&self) -> impl Iterator<Item = (&Name, &Promise)> {
         self.endpoints.iter().filter_map(|(name, record)| Some((name, record.promise.as_ref()?)))
     }
 
-    /// This node may have made promises under any plan up to this log index, and forgotten them: they run out in silence, and the epochs
-    /// of these plans count as used.
+    /// Assumes that promises under any plan up to the log index `plans` were lost: stays silent until they
+    /// have expired, and treats the epochs of those plans as used.
     pub(crate) fn forget(&mut self, now: Instant, plans: u64) {
         let (last, silent_until_ns) = (Epoch::last_of(plans), now.after(OUTLIVED).as_ns());
         (self.floor, self.silent_until_ns) = (self.floor.max(plans), silent_until_ns);
@@ -86,7 +85,7 @@ impl Records {
         self.endpoints.insert(endpoint.clone(), record);
     }
 
-    /// Forgets endpoints that are gone and bind nobody any more.
+    /// Drops removed endpoints that have neither a held lease nor a running promise.
     pub(crate) fn retain(&mut self, now: Instant, wanted: impl Fn(&Name) -> bool) {
         self.endpoints.retain(|name, record| {
             wanted(name) || record.held.is_some() || record.promise.is_some_and(|p| p.runs(now))

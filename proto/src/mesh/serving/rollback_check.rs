@@ -1,26 +1,26 @@
-//! The recall at start: nothing is promised before a majority has said what it remembers of this node.
+//! The rollback check at startup: a node promises nothing until a majority has answered with the progress
+//! that it has seen from this node.
 //!
-//! Answers are authenticated by the session they come on, not signed, and each is taken at its word. So one
-//! peer that lies can
-//! - say *more* than it ever saw: this node takes its store for an old image, and restarts again and again for as long as the liar
-//!   answers. Nothing is promised or voted meanwhile: one node is denied its restart, which the mesh survives as it survives any
-//!   one node that is down;
-//! - say *less*: this hides nothing as long as the store is whole, for then there is nothing to hide. Only
-//!   together with a second fault, a store that really was set back, can it let a restored image vote again,
-//!   in a mesh whose majority is this node and the liar before any honest peer is heard.
+//! Answers are authenticated by their connection, not signed, and each is trusted. One lying peer can:
+//! - claim *more* than it saw. This node then treats its store as an old image and restarts for as long as
+//!   the liar answers, without promising or voting. For the mesh, that is the same as one node being down.
+//! - claim *less*. This is harmless while the store is intact. A restored image can vote again only with a
+//!   second fault: the store was really rolled back, and this node and the liar form a majority before an
+//!   honest peer answers.
 //!
-//! A majority is enough, but whoever is silent is waited for a moment: he may know that these voters are none any more
-//! ([`crate::recovery`]), and then says so before this node takes part.
+//! A majority is enough, but the node waits briefly for silent peers. One of them may know that a
+//! [`crate::recovery`] has replaced these voters.
 //!
-//! A voter that hears too few others for a majority asks again before it goes on: meanwhile they may have taken another machine for
-//! it ([`crate::memory::Recall`]).
+//! A voter that loses contact with a majority repeats the check, because its peers may have accepted another
+//! machine in its place ([`crate::memory::Recall`]).
 //!
-//! Deliberately absent: a way around voters that never answer. A node that was away while most voters that it knows were replaced
-//! waits until an operator adds it anew. Those who took their place can prove nothing to it: whoever has the keys of a few old
-//! members could tell it of a mesh that there never was, and have it serve there. The others go on without it.
+//! Deliberately absent: a way around voters that never answer. If most voters that a node knows were replaced
+//! while it was away, it waits until an operator adds it again, and the mesh continues without it. The new
+//! voters cannot prove their role: an attacker with a few old keys could present a fake mesh and make the
+//! node serve there.
 //!
-//! Deliberately absent, too: waiting for two that say the same before a store counts as old. In a mesh of three there may be
-//! only one other, and his word must do.
+//! Also absent: requiring two matching answers before a store counts as old. In a mesh of three, only one
+//! peer may be up.
 
 use crate::config::Config;
 use crate::id::NodeId;
@@ -36,33 +36,32 @@ use crate::sign::Signed;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// After this long it is told what to do if those who are asked are no more.
+/// After this wait, the status also explains what to do if the voters were replaced.
 const LONG_WAIT: Span = Span::from_ms(60_000);
 /// A peer that reports more starts or terms than this since the image was made is lying.
 const LEAP_MAX: u64 = 1 << 32;
 
-/// How far this node has come.
+/// Whether this node has joined the mesh.
 #[derive(Debug)]
 pub(crate) enum Phase {
-    /// Asks what the others remember.
+    /// The rollback check is running.
     Recalling {
-        /// The question.
         recall: Recall,
         /// When to ask again.
         ask_at: Instant,
     },
-    /// Takes part.
+    /// The node has joined.
     Running,
-    /// Was restored from an old image, and is about to restart.
+    /// The node was restored from an old image, and is about to restart.
     Rejoining,
-    /// Was convicted by its peers and takes part in nothing.
+    /// The node was isolated by its peers.
     CutOff,
 }
 
 impl Mesh {
     pub(crate) fn answer_recall(&self, from: NodeId, out: &mut Vec<Effect>) {
-        // A restored image has forgotten what it saw of others, too. Of two voters it answers all the same: the other one has nobody
-        // else to ask, and would wait for it, as it waits for the other one.
+        // A restored image has also lost its records of the peers, so it does not answer. With two voters it
+        // must, or each would wait for the other.
         let has_forgotten = self.is_outdated() || matches!(self.phase, Phase::Rejoining);
         if !has_forgotten || self.state.config.voters.len() < 3 {
             send(out, from, &Message::Recalled(self.memories.of(from)));
@@ -78,7 +77,7 @@ impl Mesh {
         }
     }
 
-    /// A peer has a connection with this node already, and closes those of this machine.
+    /// Handles a peer's refusal: it is already connected to another machine with this node's key.
     pub(crate) fn take_refused(&mut self) {
         if let Phase::Recalling { recall, .. } = &mut self.phase
             && Rule::Copy.holds()
@@ -87,7 +86,8 @@ impl Mesh {
         }
     }
 
-    /// Takes no part any more once this node could decide nothing anyhow.
+    /// Returns to the rollback check after [`LONE_AFTER`] without a majority, when this node can decide
+    /// nothing anyway.
     pub(crate) fn withdraw_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let voters = &self.state.config.voters;
         let heard = voters.iter().filter(|voter| **voter == self.me || self.hears(now, **voter)).count();
@@ -104,14 +104,14 @@ impl Mesh {
         }
     }
 
-    /// What the others remember of this node once they have its next report.
+    /// The progress that peers will record from this node's next report.
     fn as_told(&self) -> Memory {
         let (incarnation, term) = (self.reporter.incarnation(), self.raft.term);
         // Peers remember the longest log that this node ever had.
         Memory { incarnation, term, durable: self.raft.durable.max(self.known), shared: 0 }
     }
 
-    /// A peer is there that was not: what was asked before never arrived, and it may wait for a word of this node.
+    /// Handles a newly connected peer, which has missed earlier requests and may be waiting for a report.
     pub(crate) fn greet(&mut self, now: Instant) {
         self.upgrading.greet(now);
         if let Phase::Recalling { ask_at, .. } = &mut self.phase {
@@ -130,7 +130,7 @@ impl Mesh {
             self.phase = Phase::Running;
             return out.push(Effect::Task(Task::Join));
         }
-        // Whoever ends before it promised anything has still promised nothing when it starts again.
+        // Store the empty records, so that the next agent of this boot knows that nothing was promised.
         out.push(Effect::StoreRecords(self.records.clone()));
         let voters = &self.state.config.voters;
         let patience_ends = self.started.after(RECALL_PATIENCE);
@@ -183,7 +183,8 @@ impl Mesh {
         matches!(&self.phase, Phase::Recalling { recall, .. } if recall.is_outdated())
     }
 
-    /// The point up to which this node may have forgotten something, if enough other voters report theirs.
+    /// The point up to which this node may have lost votes and entries, once enough other voters have
+    /// reported.
     fn beyond(&self, now: Instant, seen: Memory) -> Option<Memory> {
         let voters = &self.state.config.voters;
         let others: BTreeSet<NodeId> =
@@ -219,7 +220,7 @@ impl Mesh {
         reports.len() == others.len() && reports.iter().all(knows)
     }
 
-    /// What keeps this node from taking part, as a sentence.
+    /// The status text that explains why this node has not joined.
     pub(crate) fn waiting(&self, now: Instant) -> Option<alloc::string::String> {
         match &self.phase {
             Phase::Running => None,
@@ -230,9 +231,9 @@ impl Mesh {
                 needed = one_of_each_majority(self.me, &self.state.config.voters)
             )),
             Phase::Recalling { recall, .. } if recall.may_be_copy() => Some(alloc::format!(
-                "this machine has the key and the data of {name}, but {name} was another machine when it took part last. It waits \
-                 until that one has been silent for 10 s. If it is a copy, switch it off, or give it a name of its own: delete its \
-                 data and join it as a new server",
+                "this machine has the key and the data of {name}, but {name} last ran on another \
+                 machine. It joins when that machine has been silent for 10 s. If this is a copy, switch \
+                 it off, or delete its data and join it as a new server",
                 name = self.state.name_of(self.me)
             )),
             Phase::Recalling { recall, .. } => {
@@ -243,15 +244,19 @@ impl Mesh {
                 let remedy = if now.since(self.in_touch) < LONG_WAIT {
                     ""
                 } else {
-                    ". If these were replaced for good while it was away, remove this server, delete its data and join it as a new one"
+                    ". If these were replaced while this server was away, remove this server, delete its \
+                     data and join it as a new one"
                 };
                 Some(alloc::format!(
-                    "asks what the others remember of it; not answered yet: {}{remedy}",
+                    "waiting for the other voters to confirm that its data is current; not answered yet: \
+                     {}{remedy}",
                     missing.join(", ")
                 ))
             }
-            Phase::CutOff => Some("was cut off by its peers: see `stead cases` on one of them".into()),
-            Phase::Rejoining => Some("its data was older than what the others saw of it: it restarts".into()),
+            Phase::CutOff => {
+                Some("it was isolated by its peers: run `stead cases` on one of them to see why".into())
+            }
+            Phase::Rejoining => Some("its data is outdated: the agent restarts to rejoin".into()),
         }
     }
 }
