@@ -11,14 +11,14 @@ mod digests;
 mod fences;
 pub mod foresight;
 mod host_keys;
+mod incidents;
 pub mod inventory;
 mod invitations;
 pub mod liveness;
 mod membership;
-mod notes;
+mod plans;
 mod probation;
 mod routing;
-mod seats;
 
 pub(crate) use digests::differs;
 
@@ -38,14 +38,14 @@ pub fn next_voters(state: &State, inventory: &Inventory) -> Option<Change> {
 /// Everything that a leader should propose now, the most urgent first, at most [`PROPOSALS_MAX`].
 #[must_use]
 pub fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
-    let mut commands = seats::plan(state, inventory, unix_ms);
+    let mut commands = plans::plan(state, inventory, unix_ms);
     commands.extend(membership::plan(state, inventory, unix_ms));
     commands.extend(fences::plan(state, inventory, unix_ms));
     commands.extend(host_keys::plan(state, inventory));
     commands.extend(addresses::plan(state, inventory));
     commands.extend(probation::plan(state, inventory, unix_ms));
     commands.extend(invitations::plan(state, inventory));
-    commands.extend(notes::plan(state, inventory, unix_ms));
+    commands.extend(incidents::plan(state, inventory, unix_ms));
     commands.truncate(PROPOSALS_MAX);
     commands
 }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use stead_proto::incident::Matter;
 
-use crate::outside::{demoted, known, state, told};
+use crate::external_checks::{demoted, known, state, told};
 use crate::world::{World, home};
 
 const NEW: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 7));

@@ -3,7 +3,7 @@
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 
-use crate::judging::others;
+use crate::isolation::others;
 use crate::world::{World, settled};
 
 fn joined(world: &World, node: NodeId) -> bool {

@@ -7,8 +7,8 @@ use stead_proto::mesh::Event;
 use stead_proto::message::Message;
 use stead_proto::outside::Front;
 
-use crate::judging::{others, refused_by};
-use crate::outside::{NEW, demoted, known};
+use crate::external_checks::{NEW, demoted, known};
+use crate::isolation::{others, refused_by};
 use crate::world::{World, key};
 
 /// Shows all peers a wrong host key and a wrong page for `victim`.

@@ -2,32 +2,32 @@
 //! and a shared log in place of Raft.
 #![allow(missing_docs, clippy::as_conversions, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
+mod accusations;
 mod address_conflicts;
 mod addresses;
 mod alarms;
 mod codes;
 mod copies;
 mod diverged;
+mod equivocation;
+mod external_checks;
 mod faults;
 mod fences;
-mod foresight;
 mod forged;
 mod fuzz;
+mod idle_holder;
 mod invitations;
-mod judging;
-mod neglect;
-mod notices;
+mod isolation;
+mod notifications;
 mod operators;
-mod outside;
 mod probation;
 mod recovery;
 mod roster;
 mod routing;
-mod secrets;
 mod snapshots;
+mod stalled_leader;
 mod takeover;
-mod testimonies;
 mod tiebreaker;
 mod upgrades;
-mod withholding;
+mod what_if;
 mod world;

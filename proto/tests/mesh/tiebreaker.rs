@@ -1,7 +1,7 @@
 //! Two voters with a DNS record as their third vote. The DNS service takes 800 ms for each request.
 
 use crate::codes::raise;
-use crate::notices::{name_recipient, titles};
+use crate::notifications::{name_recipient, titles};
 use crate::world::{World, settled, www};
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::config::Config;

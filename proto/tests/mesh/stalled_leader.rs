@@ -13,7 +13,7 @@ use stead_proto::report::Unwell;
 use stead_proto::roster::Role;
 use stead_proto::time::Span;
 
-use crate::judging::{others, until_refused};
+use crate::isolation::{others, until_refused};
 use crate::world::{Story, World, key, settled, www};
 
 /// Informs `nodes` of an order that is pending at the leader.

@@ -8,7 +8,7 @@ use stead_proto::sign::Signed;
 use stead_proto::state::Authority;
 use stead_proto::{codec, limits::REPORT_FRAME_BYTES_MAX};
 
-use crate::judging::{others, refused_by, until_refused};
+use crate::isolation::{others, refused_by, until_refused};
 use crate::world::{World, key, settled};
 
 fn demoted(world: &World, by: NodeId, node: NodeId) -> bool {

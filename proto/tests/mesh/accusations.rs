@@ -10,8 +10,8 @@ use stead_proto::message::Message;
 use stead_proto::order::Act;
 use stead_proto::roster::Role;
 
-use crate::judging::others;
-use crate::neglect::give_order;
+use crate::isolation::others;
+use crate::stalled_leader::give_order;
 use crate::world::{World, key, settled};
 
 fn confessing() -> TrafficSeen {

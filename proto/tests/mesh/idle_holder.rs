@@ -11,8 +11,8 @@ use stead_proto::outside::Front;
 use stead_proto::plan::Seat;
 use stead_proto::report::{Report, ServiceSeen};
 
-use crate::judging::{others, refused_by};
-use crate::outside::told;
+use crate::external_checks::told;
+use crate::isolation::{others, refused_by};
 use crate::world::{Story, World, settled, web, www};
 
 /// Reports that it holds nothing.

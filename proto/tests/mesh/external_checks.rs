@@ -12,7 +12,7 @@ use stead_proto::service::Check;
 use stead_proto::sign::Signed;
 use stead_proto::state::State;
 
-use crate::judging::{others, refused_by, until_refused};
+use crate::isolation::{others, refused_by, until_refused};
 use crate::world::{World, home, key, settled};
 
 pub(crate) const OLD: HostKey = HostKey([1; 32]);
