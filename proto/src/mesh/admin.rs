@@ -113,7 +113,7 @@ impl Answer {
             Self::Refused(refusal) | Self::Committed { outcome: Outcome::Refused(refusal), .. } => {
                 *refusal = refusal.clone().for_version(version);
             }
-            Self::Status(status) if !has_codes(version) => status.state.incidents.say_in_first_words(),
+            Self::Status(status) if !has_codes(version) => status.state.incidents.use_first_wording(),
             Self::Status(_)
             | Self::Committed { .. }
             | Self::Unavailable { .. }

@@ -17,9 +17,9 @@ use crate::time::{Instant, Span};
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 
 /// The sampling interval.
-const LOOK_EVERY: Span = Span::from_ms(20);
+const SAMPLE_EVERY: Span = Span::from_ms(20);
 /// The interval between history entries.
-const TELL_EVERY: Span = Span::from_ms(1_000);
+const APPEND_EVERY: Span = Span::from_ms(1_000);
 /// After a longer gap between calls, the core has missed events and sampling restarts.
 const ABSENT_AFTER: Span = Span::from_ms(3_000);
 /// The longest normal silence of a holder. A learner hears only its reports, twice a second.
@@ -31,14 +31,14 @@ struct Served {
     by: Option<(NodeId, Epoch)>,
     until: Instant,
     /// Outages up to this time are already counted.
-    told: Instant,
+    recorded: Instant,
 }
 
 /// The samples since the last history entry.
 #[derive(Debug, Default)]
-pub(super) struct Chronicle {
-    looked: Option<Instant>,
-    told: Option<Instant>,
+pub(super) struct HistorySampler {
+    sampled: Option<Instant>,
+    recorded: Option<Instant>,
     served: BTreeMap<Name, Served>,
     unserved: BTreeMap<Name, Span>,
     /// The most SYNs in a second that each node sent and received.
@@ -47,28 +47,28 @@ pub(super) struct Chronicle {
 
 impl Mesh {
     /// Takes a sample, and emits a history entry when one is due.
-    pub(super) fn keep_chronicle(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        match self.chronicle.looked {
-            Some(looked) if now.since(looked) < LOOK_EVERY => return,
-            Some(looked) if now.since(looked) < ABSENT_AFTER => {}
+    pub(super) fn sample_history(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        match self.history_sampler.sampled {
+            Some(sampled) if now.since(sampled) < SAMPLE_EVERY => return,
+            Some(sampled) if now.since(sampled) < ABSENT_AFTER => {}
             Some(_) | None => {
-                self.chronicle = Chronicle { told: Some(now), ..Chronicle::default() };
+                self.history_sampler = HistorySampler { recorded: Some(now), ..HistorySampler::default() };
             }
         }
-        self.chronicle.looked = Some(now);
+        self.history_sampler.sampled = Some(now);
         let names: Vec<Name> = self.state.plans.keys().cloned().collect();
-        self.chronicle.served.retain(|name, _| names.contains(name));
+        self.history_sampler.served.retain(|name, _| names.contains(name));
         for name in names {
             let holder = self.seen_holder(now, &name);
-            let missed = self.chronicle.look(now, &name, holder);
-            let sum = self.chronicle.unserved.entry(name).or_default();
+            let missed = self.history_sampler.sample(now, &name, holder);
+            let sum = self.history_sampler.unserved.entry(name).or_default();
             *sum = sum.plus(missed);
         }
         self.see_rates(now);
-        let told = self.chronicle.told.unwrap_or(now);
-        if now.since(told) >= TELL_EVERY {
-            self.chronicle.told = Some(now);
-            out.push(Effect::Task(Task::AppendHistory(Box::new(self.moment(now, now.since(told))))));
+        let recorded = self.history_sampler.recorded.unwrap_or(now);
+        if now.since(recorded) >= APPEND_EVERY {
+            self.history_sampler.recorded = Some(now);
+            out.push(Effect::Task(Task::AppendHistory(Box::new(self.moment(now, now.since(recorded))))));
         }
     }
 
@@ -89,7 +89,7 @@ impl Mesh {
         let fresh = self.rows.iter().filter(|(_, row)| now.since(row.received) < PATIENCE);
         let others = fresh.map(|(node, row)| (*node, &row.report.traffic));
         for (node, traffic) in others.chain([(self.me, &self.traffic)]) {
-            let (out, inbound) = self.chronicle.rates.entry(node).or_default();
+            let (out, inbound) = self.history_sampler.rates.entry(node).or_default();
             *out = (*out).max(most_out(traffic));
             *inbound = (*inbound).max(most_inbound(traffic));
         }
@@ -97,7 +97,7 @@ impl Mesh {
 
     fn moment(&mut self, now: Instant, span: Span) -> Moment {
         let ms = |span: Span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX);
-        let rates = core::mem::take(&mut self.chronicle.rates);
+        let rates = core::mem::take(&mut self.history_sampler.rates);
         let seen = |node: &NodeId| {
             let heard = self.heard.get(node).copied().unwrap_or(self.started);
             let silent = *node != self.me && now.since(heard) >= PATIENCE;
@@ -105,7 +105,7 @@ impl Mesh {
             NodeSeen { out, inbound, silent_ms: if silent { ms(span) } else { 0 } }
         };
         let nodes = self.state.members.keys().map(|node| (*node, seen(node))).collect();
-        let unserved = core::mem::take(&mut self.chronicle.unserved).into_iter();
+        let unserved = core::mem::take(&mut self.history_sampler.unserved).into_iter();
         let unserved_ms = unserved.map(|(name, span)| (name, ms(span))).filter(|(_, ms)| *ms > 0).collect();
         Moment { span_ms: ms(span), nodes, unserved_ms }
     }
@@ -122,32 +122,35 @@ fn most_inbound(traffic: &TrafficSeen) -> u32 {
     attack.map_or(0, |attack| attack.peak).max(traffic.inbound.syn)
 }
 
-impl Chronicle {
+impl HistorySampler {
     /// Returns the outage time that this sample adds.
-    fn look(&mut self, now: Instant, name: &Name, holder: Option<(NodeId, Epoch, Instant)>) -> Span {
+    fn sample(&mut self, now: Instant, name: &Name, holder: Option<(NodeId, Epoch, Instant)>) -> Span {
         let Some(before) = self.served.get(name).copied() else {
             // There is no outage before the first holder is seen.
             if let Some((node, epoch, heard)) = holder {
-                let served = Served { by: Some((node, epoch)), until: heard, told: heard };
+                let served = Served { by: Some((node, epoch)), until: heard, recorded: heard };
                 self.served.insert(name.clone(), served);
             }
             return Span::ZERO;
         };
-        let from = before.until.max(before.told);
+        let from = before.until.max(before.recorded);
         let (after, missed) = match holder {
             None if before.by.is_some() => {
                 // The holder has just reported that it stopped serving.
                 let until = if now.since(before.until) < HEARD_EVERY { now } else { before.until };
-                (Served { by: None, until, told: before.told }, Span::ZERO)
+                (Served { by: None, until, recorded: before.recorded }, Span::ZERO)
             }
-            None => (Served { told: now, ..before }, now.since(from)),
+            None => (Served { recorded: now, ..before }, now.since(from)),
             Some((node, epoch, heard)) if heard > before.until => {
                 let same = before.by == Some((node, epoch)) && heard.since(before.until) < HEARD_EVERY;
                 let missed = if same { Span::ZERO } else { heard.since(from) };
-                (Served { by: Some((node, epoch)), until: heard, told: before.told.max(heard) }, missed)
+                (
+                    Served { by: Some((node, epoch)), until: heard, recorded: before.recorded.max(heard) },
+                    missed,
+                )
             }
             Some(_) if now.since(before.until) >= HEARD_EVERY => {
-                (Served { told: now, ..before }, now.since(from))
+                (Served { recorded: now, ..before }, now.since(from))
             }
             Some(_) => (before, Span::ZERO),
         };
@@ -166,30 +169,30 @@ mod tests {
 
     /// The total outage in milliseconds for a series of samples: (time, (holder, time last heard)).
     fn missed(seen: &[(u64, Option<(u64, u64)>)]) -> u64 {
-        let mut chronicle = Chronicle::default();
+        let mut history_sampler = HistorySampler::default();
         let name: Name = "www".parse().unwrap();
-        let look = |(at, holder): &(u64, Option<(u64, u64)>)| {
+        let sample = |(at, holder): &(u64, Option<(u64, u64)>)| {
             let holder = holder.map(|(node, heard)| (NodeId(node), Epoch::default(), ms(heard)));
-            chronicle.look(ms(*at), &name, holder).as_ms()
+            history_sampler.sample(ms(*at), &name, holder).as_ms()
         };
-        seen.iter().map(look).sum()
+        seen.iter().map(sample).sum()
     }
 
     #[test]
-    fn a_holder_that_is_heard_now_and_then_misses_nothing() {
+    fn regular_reports_from_the_holder_mean_no_outage() {
         let seen: Vec<_> = (0..50).map(|i| (1_000 + 20 * i, Some((1, 1_000 + 20 * i / 500 * 500)))).collect();
         assert_eq!(missed(&seen), 0);
     }
 
     #[test]
-    fn a_holder_that_dies_is_missed_since_it_was_heard_last() {
+    fn an_outage_starts_when_the_dead_holder_was_last_heard() {
         let dead = (1_000..1_380).step_by(20).map(|at| (at, Some((1, 1_000))));
         let next = (1_380..2_000).step_by(20).map(|at| (at, Some((2, at))));
         assert_eq!(missed(&dead.chain(next).collect::<Vec<_>>()), 380);
     }
 
     #[test]
-    fn an_outage_is_told_while_it_lasts_and_not_twice() {
+    fn an_ongoing_outage_is_counted_once() {
         let dead = (1_000..60_000).step_by(20).map(|at| (at, Some((1, 1_000))));
         let all: Vec<_> = dead.collect();
         assert_eq!(missed(&all), 58_980);
@@ -198,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_that_says_that_it_ended_is_missed_from_then_on() {
+    fn an_outage_starts_when_the_holder_reports_that_it_stopped() {
         let seen = [(1_000, Some((1, 1_000))), (1_020, None), (1_040, None), (1_060, Some((2, 1_060)))];
         assert_eq!(missed(&seen), 40);
     }

@@ -29,7 +29,7 @@ use crate::id::{Name, NodeId};
 use crate::lease::{self, Lease};
 use crate::limits::STALL_MIN;
 use crate::liveness::{Liveness, Row};
-use crate::memory::{Memories, Memory, Recall, Trail};
+use crate::memory::{Memories, Memory, RollbackCheck, Trail};
 use crate::message::Message;
 use crate::readiness::ReadyWhen;
 use crate::report::{GateSeen, Report, ServiceSeen, Unwell};
@@ -44,12 +44,12 @@ use alloc::{
     sync::Arc,
     vec::Vec,
 };
-use evidence::external_checks::Outside;
+use evidence::external_checks::ExternalChecks;
 use evidence::findings::Findings;
-use history_log::Chronicle;
-use judging::Judging;
+use history_log::HistorySampler;
+use judging::Sanctions;
 use judging::fencing::Fences;
-use leader::leader_loop::Duties;
+use leader::leader_loop::LeaderLoop;
 use leader::leader_transfer::LeaderTransfer;
 use leader::notifications::Notifying;
 use leader::replanning::Replanning;
@@ -128,17 +128,17 @@ pub struct Mesh {
     election: Election,
     reporter: Reporter,
     findings: Findings,
-    outside: Outside,
+    external_checks: ExternalChecks,
     fences: Fences,
-    judging: Judging,
+    sanctions: Sanctions,
     stalled_leaders: StalledLeaders,
     leader_transfer: LeaderTransfer,
     replanning: Replanning,
-    duties: Duties,
-    chronicle: Chronicle,
+    leader_loop: LeaderLoop,
+    history_sampler: HistorySampler,
     notifying: Notifying,
     upgrading: Upgrading,
-    places: PeerAddresses,
+    peer_addresses: PeerAddresses,
     tiebreak: Tiebreak,
     /// When this node last heard enough voters for a majority.
     in_touch: Instant,
@@ -149,8 +149,8 @@ impl Mesh {
     /// Creates a core that begins with the rollback check.
     #[must_use]
     pub fn new(now: Instant, start: Start) -> Self {
-        let recall = Recall::new(start.own, start.incarnation, start.moved && Rule::Copy.holds());
-        let judging = Judging::new(start.me, &start.state, start.convictions, &start.key);
+        let check = RollbackCheck::new(start.own, start.incarnation, start.moved && Rule::Copy.holds());
+        let sanctions = Sanctions::new(start.me, &start.state, start.convictions, &start.key);
         let mut mesh = Self {
             me: start.me,
             started: now,
@@ -178,28 +178,28 @@ impl Mesh {
             liveness: BTreeMap::new(),
             memories: start.memories,
             known: start.own.durable,
-            phase: Phase::Recalling { recall, ask_at: now },
+            phase: Phase::CheckingRollback { check, ask_at: now },
             election: Election::new(now, start.election_timeout, start.seed),
             reporter: Reporter::new(start.key, start.incarnation),
             findings: Findings::default(),
-            outside: Outside::default(),
+            external_checks: ExternalChecks::default(),
             fences: Fences::default(),
-            judging,
+            sanctions,
             stalled_leaders: StalledLeaders::default(),
             leader_transfer: LeaderTransfer::default(),
             replanning: Replanning::default(),
-            duties: Duties::default(),
-            chronicle: Chronicle::default(),
+            leader_loop: LeaderLoop::default(),
+            history_sampler: HistorySampler::default(),
             notifying: Notifying::default(),
             upgrading: Upgrading::new(now, start.ready_when),
-            places: PeerAddresses::default(),
+            peer_addresses: PeerAddresses::default(),
             tiebreak: Tiebreak::new(start.seed),
             in_touch: now,
             stopping: false,
         };
         mesh.match_leases_to_state(now);
         mesh.match_tiebreaker_to_state();
-        mesh.keep_watch(now);
+        mesh.sync_check_targets(now);
         mesh
     }
 
@@ -208,24 +208,24 @@ impl Mesh {
     pub fn deadline(&self) -> Instant {
         let leases = self.leases.values().map(Lease::deadline).min().unwrap_or(Instant::NEVER);
         match &self.phase {
-            Phase::Recalling { ask_at, .. } => *ask_at,
-            Phase::Rejoining | Phase::CutOff => Instant::NEVER,
+            Phase::CheckingRollback { ask_at, .. } => *ask_at,
+            Phase::Rejoining | Phase::Isolated => Instant::NEVER,
             Phase::Running => leases
                 .min(self.tiebreak.deadline())
                 .min(self.election.deadline())
                 .min(self.reporter.deadline())
-                .min(self.judging.deadline())
-                .min(self.outside.deadline())
-                .min(self.duties.deadline())
+                .min(self.sanctions.deadline())
+                .min(self.external_checks.deadline())
+                .min(self.leader_loop.deadline())
                 .min(self.upgrading.deadline(self.state.version)),
         }
     }
 
     /// Handles one event and appends the resulting effects to `out`.
     pub fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
-        self.notice_stall(now.at);
+        self.detect_stall(now.at);
         // Enforce isolations first: the event may come from an isolated node, or this node may be isolated.
-        self.cut_off_the_isolated(now.at, out);
+        self.enforce_isolations(now.at, out);
         match event {
             Event::Timer => {}
             Event::Datagram { from, bytes } => self.datagram(now, from, &bytes, out),
@@ -236,17 +236,18 @@ impl Mesh {
             Event::Reached => self.greet(now.at),
             Event::Refused => self.take_refused(),
             Event::Copied { node, at } => {
-                if self.places.see_copy(now.at, node, at) {
+                if self.peer_addresses.see_copy(now.at, node, at) {
                     self.reporter.hurry();
                 }
             }
             // The message was in flight when the leader was rejected.
-            Event::LeaderHeard if self.raft.leader.is_some_and(|l| self.leads_nobody(now.at, l)) => {}
+            Event::LeaderHeard if self.raft.leader.is_some_and(|l| self.is_rejected_as_leader(now.at, l)) => {
+            }
             Event::LeaderHeard => self.election.leader_heard(now.at),
             Event::Service { name, seen } => self.take_service(now.at, name, seen, out),
             Event::Traffic { seen, urgent } => {
                 self.traffic = *seen;
-                if !matches!(self.phase, Phase::CutOff) {
+                if !matches!(self.phase, Phase::Isolated) {
                     out.push(Effect::ResetDeadManTimer);
                 }
                 if urgent {
@@ -255,7 +256,7 @@ impl Mesh {
             }
             Event::Unwell { what, on } => {
                 self.take_unwell(what, on);
-                self.tell_forsaken(now.at, out);
+                self.publish_rejected_leaders(now.at, out);
                 self.reconsider_all(now.at, out);
             }
             Event::Trouble { endpoint, text } => {
@@ -273,9 +274,9 @@ impl Mesh {
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),
             Event::Notified { to, failed } => self.take_notified(now.at, &to, failed),
-            Event::Saw(sight) => self.take_sight(now.at, sight),
+            Event::Saw(sight) => self.take_check_result(now.at, sight),
             Event::OrderWaits(order) => self.stalled_leaders.order_waits(now.at, &self.state, *order),
-            Event::Proposed { ticket, done } => self.duties.ended(now.at, ticket, done),
+            Event::Proposed { ticket, done } => self.leader_loop.ended(now.at, ticket, done),
             Event::Stop => self.stop(now.at, out),
         }
         self.settle(now, out);
@@ -283,8 +284,8 @@ impl Mesh {
 
     /// Runs everything that is due.
     fn settle(&mut self, now: Now, out: &mut Vec<Effect>) {
-        self.cut_off_the_isolated(now.at, out);
-        self.recall_if_due(now, out);
+        self.enforce_isolations(now.at, out);
+        self.run_rollback_check(now, out);
         if matches!(self.phase, Phase::Running) {
             self.withdraw_if_alone(now.at, out);
         }
@@ -294,12 +295,12 @@ impl Mesh {
         self.tick_leases(now.at, out);
         self.tick_tiebreaker(now.at, out);
         self.tick_election(now.at, out);
-        self.look_if_due(now.at, out);
+        self.start_due_checks(now.at, out);
         self.judge_if_due(now, out);
         self.report_if_due(now, out);
-        self.say_ready(now.at, out);
-        self.do_duties(now, out);
-        self.keep_chronicle(now.at, out);
+        self.declare_version(now.at, out);
+        self.run_leader_loop(now, out);
+        self.sample_history(now.at, out);
     }
 
     fn datagram(&mut self, now: Now, from: NodeId, bytes: &[u8], out: &mut Vec<Effect>) {
@@ -312,27 +313,27 @@ impl Mesh {
             self.findings.missing_reports.talks(now.at, from);
         }
         match message {
-            Message::Recall => self.answer_recall(from, out),
-            Message::Recalled(memory) => self.take_recalled(now.at, from, memory),
+            Message::Recall => self.answer_rollback_check(from, out),
+            Message::Recalled(memory) => self.take_rollback_answer(now.at, from, memory),
             // A demoted node gets neither leadership nor an endpoint that others could serve. Its own grants
             // still count.
             Message::Lease(endpoint, lease::Message::Ask { .. })
                 if self.refuses_lease(now.at, &endpoint, from) => {}
-            Message::Election(election::Message::Ask { .. }) if self.leads_nobody(now.at, from) => {}
+            Message::Election(election::Message::Ask { .. }) if self.is_rejected_as_leader(now.at, from) => {}
             Message::Lease(endpoint, message) => self.lease_message(now.at, &endpoint, from, message, out),
             Message::Election(message) => self.election_message(now.at, from, &message, out),
-            Message::Testimony(signed) => self.hear_testimony(now, from, signed, out),
+            Message::Testimony(signed) => self.take_accusation(now, from, signed, out),
             Message::Challenge => self.take_challenge(now.at),
-            Message::Ready(signed) => self.hear_ready(from, signed),
+            Message::Ready(signed) => self.take_version_declaration(from, signed),
         }
     }
 
     fn hear(&mut self, now: Instant, from: NodeId, out: &mut Vec<Effect>) {
         self.heard.insert(from, now);
-        self.tell_why_cut_off(now, out);
-        self.tell_waiting_leases(now, out);
+        self.resend_own_certificate(now, out);
+        self.wake_waiting_leases(now, out);
         if self.liveness.get(&from).is_none_or(|(liveness, _)| *liveness != Liveness::Up) {
-            self.duties.hurry(now);
+            self.leader_loop.hurry(now);
         }
     }
 
@@ -348,24 +349,24 @@ impl Mesh {
         let before = core::mem::replace(&mut self.state, state);
         self.match_tiebreaker_to_state();
         self.trail.follow(&self.state);
-        self.mind_replanning(now, &before);
-        self.judging.follow(&self.state);
+        self.count_refreshes(now, &before);
+        self.sanctions.follow(&self.state);
         self.readdressed.retain(|name, _| self.state.site.endpoints.contains_key(name));
         self.services.retain(|name, _| self.state.site.services.contains_key(name));
         self.routing.retain(|name, _| self.state.site.endpoints.contains_key(name));
         self.probes.retain(|name| self.state.site.endpoints.contains_key(name));
-        self.forget_strangers();
+        self.forget_untrusted();
         self.take_unwell(Unwell::AddressTaken, self.probes.any_taken());
-        self.keep_watch(now);
-        self.fence_if_it_is_our_turn(out);
+        self.sync_check_targets(now);
+        self.start_assigned_fencing(out);
         self.match_leases_to_state(now);
-        self.cease_what_changed(now, out);
+        self.release_changed_endpoints(now, out);
         self.reporter.hurry();
-        self.duties.hurry(now);
+        self.leader_loop.hurry(now);
     }
 
     /// Drops all data about removed and isolated nodes.
-    fn forget_strangers(&mut self) {
+    fn forget_untrusted(&mut self) {
         let trusted: BTreeSet<NodeId> = self.peers().chain([self.me]).collect();
         self.memories.retain(|node| trusted.contains(&node));
         self.heard.retain(|node, _| trusted.contains(node));
@@ -375,13 +376,13 @@ impl Mesh {
         self.liveness.retain(|node, _| trusted.contains(node));
         self.findings.retain(|node| trusted.contains(&node));
         self.upgrading.retain(|node| trusted.contains(node));
-        self.places.retain(|node| trusted.contains(&node));
+        self.peer_addresses.retain(|node| trusted.contains(&node));
     }
 
     fn take_raft(&mut self, now: Instant, facts: RaftFacts) {
         if facts.leader != self.raft.leader || facts.leading != self.raft.leading {
             self.reporter.hurry();
-            self.duties.hurry(now);
+            self.leader_loop.hurry(now);
         }
         self.replanning.led_by(facts.leader);
         self.raft = facts;
@@ -408,7 +409,7 @@ impl Mesh {
 
     /// Reports a stall if the core is called long after its deadline, as when the process was stopped or
     /// starved.
-    fn notice_stall(&mut self, now: Instant) {
+    fn detect_stall(&mut self, now: Instant) {
         // Nothing depends on timing before the rollback check has passed, and startup may be slow.
         if matches!(self.phase, Phase::Running) && now.since(self.deadline()) >= STALL_MIN {
             self.stalled_until = now.after(Span::from_ms(5_000));
@@ -427,14 +428,16 @@ impl Mesh {
             return;
         }
         let mut wanted = Vec::new();
-        let facts = election_facts(self.me, &self.state, &self.raft, !self.leads_nobody(now, self.me));
+        let facts =
+            election_facts(self.me, &self.state, &self.raft, !self.is_rejected_as_leader(now, self.me));
         self.election.message(now, &facts, from, message, &mut wanted);
         self.carry_election(wanted, out);
     }
 
     fn tick_election(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let mut wanted = Vec::new();
-        let facts = election_facts(self.me, &self.state, &self.raft, !self.leads_nobody(now, self.me));
+        let facts =
+            election_facts(self.me, &self.state, &self.raft, !self.is_rejected_as_leader(now, self.me));
         self.election.tick(now, &facts, &mut wanted);
         self.carry_election(wanted, out);
     }

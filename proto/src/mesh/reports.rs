@@ -62,9 +62,9 @@ impl Mesh {
         self.reporter.last = now.at;
         self.reporter.hurried = false;
         // No event marks a missing report, so check here.
-        self.mind_hosts(now.at);
+        self.expedite_ssh_checks(now.at);
         if self.finds_anything(now.at) {
-            self.judging.hurry(now.at);
+            self.sanctions.hurry(now.at);
         }
         let bytes = codec::encode(&signed, REPORT_FRAME_BYTES_MAX);
         out.push(Effect::Report(bytes.expect("a signed report fits its frame")));
@@ -90,10 +90,10 @@ impl Mesh {
             services: self.services_seen(),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
-            isolated: self.judging.outcasts().iter().copied().collect(),
+            isolated: self.sanctions.isolated().iter().copied().collect(),
             fenced: self.fences.told(),
             gate: self.gate.clone(),
-            unwell: self.unwell_now(now.at),
+            unwell: self.health_problems(now.at),
             traffic: self.traffic.clone(),
             routing: self.routing_seen(),
             #[cfg(feature = "next")]
@@ -120,7 +120,7 @@ impl Mesh {
             highest: lease.highest(),
             promised: promised(lease, now),
             holding: self.serving.get(name).map(|s| s.epoch),
-            yields: self.judging.yielded().contains(name),
+            yields: self.sanctions.yielded().contains(name),
         };
         self.leases.iter().map(seen).collect()
     }
@@ -133,15 +133,15 @@ impl Mesh {
                 let at = self.heard.get(&peer).copied().or(unheard)?;
                 let heard_ms_ago = u32::try_from(now.since(at).as_ms()).unwrap_or(u32::MAX);
                 let rtt_us = self.rtt_us.get(&peer).copied().unwrap_or_default();
-                let (head, ssh) = (self.findings.chains.head(peer), self.outside.ssh(now, peer));
-                let (at, copy) = (self.places.of(peer), self.places.copy_of(now, peer));
-                let looked = self.outside.looked(now, peer);
+                let (head, ssh) = (self.findings.chains.head(peer), self.external_checks.ssh(now, peer));
+                let (at, copy) = (self.peer_addresses.of(peer), self.peer_addresses.copy_of(now, peer));
+                let looked = self.external_checks.looked(now, peer);
                 Some((peer, Reach { heard_ms_ago, rtt_us, head, ssh, at, looked, copy }))
             })
             .collect()
     }
 
-    pub(super) fn unwell_now(&self, now: Instant) -> Vec<Unwell> {
+    pub(super) fn health_problems(&self, now: Instant) -> Vec<Unwell> {
         let stalled = (now < self.stalled_until).then_some(Unwell::Stalled);
         self.unwell.iter().copied().chain(stalled).collect()
     }
@@ -161,43 +161,44 @@ impl Mesh {
             return self.findings.missing_reports.reports(now, from);
         };
         if self.state.members.get(&from).is_some_and(|member| member.key != signed.claimed_signer()) {
-            return self.take_exhibit(now, from, &signed);
+            return self.take_forwarded_report(now, from, &signed);
         }
         let Some(report) = self.read(&signed).filter(|r| r.from == from) else {
             return self.findings.missing_reports.reports(now, from);
         };
         if self.findings.chains.hear(&report, &signed) {
-            self.judging.hurry(now);
+            self.sanctions.hurry(now);
         }
         if self.rows.get(&from).is_some_and(|row| report.place() <= row.report.place()) {
             return;
         }
         self.hear(now, from, out);
-        if self.places.see(from, at) {
-            self.outside.look_soon(now, from);
+        if self.peer_addresses.see(from, at) {
+            self.external_checks.check_soon(now, from);
         }
         if self.memories.saw(&report, &self.trail) {
             out.push(Effect::Task(Task::StoreMemories(self.memories.clone())));
         }
-        self.judging.rebutted(from);
+        self.sanctions.rebutted(from);
         if self.findings.hear(now, &report, at, &signed) {
-            self.judging.hurry(now);
+            self.sanctions.hurry(now);
         }
         self.compare_heads(now, &report, out);
         self.remember_row(now, report, signed);
-        self.mind_withheld(now, from);
-        self.tell_if_it_lags(now, from);
+        self.check_idle_holder(now, from);
+        self.resend_if_peer_lags(now, from);
         self.judge_probes(now);
         self.improve_placement(now, out);
     }
 
     fn remember_row(&mut self, now: Instant, report: Report, signed: Signed<Report>) {
-        let told_news = self.rows.get(&report.from).is_none_or(|row| says_other(&row.report, &report));
+        let told_news =
+            self.rows.get(&report.from).is_none_or(|row| differs_for_planner(&row.report, &report));
         if told_news {
-            self.duties.hurry(now);
-            if !self.judging.demoted().is_empty() {
+            self.leader_loop.hurry(now);
+            if !self.sanctions.demoted().is_empty() {
                 // A demoted node may have to serve if no other node can.
-                self.judging.hurry(now);
+                self.sanctions.hurry(now);
             }
         }
         self.signed.insert(report.from, signed);
@@ -226,7 +227,7 @@ pub(super) fn promised(lease: &Lease, now: Instant) -> Option<(NodeId, Epoch)> {
 }
 
 /// Whether two reports differ in a field that the planner reads.
-fn says_other(old: &Report, new: &Report) -> bool {
+fn differs_for_planner(old: &Report, new: &Report) -> bool {
     old.leases != new.leases
         || old.services != new.services
         || old.unwell != new.unwell

@@ -19,19 +19,19 @@ use alloc::{collections::BTreeMap, vec::Vec};
 #[derive(Debug)]
 pub(super) struct Upgrading {
     when: ReadyWhen,
-    said: BTreeMap<NodeId, (MeshVersion, Signed<Readiness>)>,
+    declared: BTreeMap<NodeId, (MeshVersion, Signed<Readiness>)>,
     due: Instant,
-    is_given: bool,
+    has_declared: bool,
 }
 
 impl Upgrading {
     pub(super) fn new(started: Instant, when: ReadyWhen) -> Self {
-        Self { when, said: BTreeMap::new(), due: started.after(when.up_for), is_given: false }
+        Self { when, declared: BTreeMap::new(), due: started.after(when.up_for), has_declared: false }
     }
 
     /// Resends this node's declaration, if it has made one, for a newly connected peer.
     pub(super) fn greet(&mut self, now: Instant) {
-        if self.is_given {
+        if self.has_declared {
             self.due = self.due.min(now);
         }
     }
@@ -42,49 +42,50 @@ impl Upgrading {
     }
 
     pub(super) fn retain(&mut self, keep: impl Fn(&NodeId) -> bool) {
-        self.said.retain(|node, _| keep(node));
+        self.declared.retain(|node, _| keep(node));
     }
 
     /// The version that each node has declared.
     pub(super) fn readable(&self) -> BTreeMap<NodeId, MeshVersion> {
-        self.said.iter().map(|(node, (version, _))| (*node, *version)).collect()
+        self.declared.iter().map(|(node, (version, _))| (*node, *version)).collect()
     }
 }
 
 impl Mesh {
     /// Sends this node's declaration if it is due.
-    pub(super) fn say_ready(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    pub(super) fn declare_version(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if now < self.upgrading.deadline(self.state.version) {
             return;
         }
         self.upgrading.due = now.after(READY_EVERY);
-        if !self.unwell_now(now).is_empty() {
+        if !self.health_problems(now).is_empty() {
             return;
         }
         let version = self.upgrading.when.version_max;
-        let word = Readiness { node: self.me, version, applied: self.state.applied };
-        let signed = self.reporter.key.sign(self.state.cluster, &word);
+        let declaration = Readiness { node: self.me, version, applied: self.state.applied };
+        let signed = self.reporter.key.sign(self.state.cluster, &declaration);
         let signed = signed.expect("three numbers fit");
         for peer in self.peers() {
             send(out, peer, &Message::Ready(signed.clone()));
         }
-        self.upgrading.is_given = true;
-        self.upgrading.said.insert(self.me, (version, signed));
-        self.duties.hurry(now);
+        self.upgrading.has_declared = true;
+        self.upgrading.declared.insert(self.me, (version, signed));
+        self.leader_loop.hurry(now);
     }
 
     /// Records a peer's declaration, if it is the peer's own.
-    pub(super) fn hear_ready(&mut self, from: NodeId, signed: Signed<Readiness>) {
+    pub(super) fn take_version_declaration(&mut self, from: NodeId, signed: Signed<Readiness>) {
         let key = self.state.members.get(&from).map(|member| member.key);
-        let word = signed.verify(self.state.cluster).ok().filter(|word| word.node == from);
-        if let Some(word) = word.filter(|_| key == Some(signed.claimed_signer())) {
-            self.upgrading.said.insert(from, (word.version, signed));
+        let declaration =
+            signed.verify(self.state.cluster).ok().filter(|declaration| declaration.node == from);
+        if let Some(declaration) = declaration.filter(|_| key == Some(signed.claimed_signer())) {
+            self.upgrading.declared.insert(from, (declaration.version, signed));
         }
     }
 
     /// The command that raises the version, once all members can read a newer one.
     pub(super) fn raise(&self) -> Option<Command> {
-        let ready: Vec<_> = self.upgrading.said.values().map(|(_, signed)| signed.clone()).collect();
+        let ready: Vec<_> = self.upgrading.declared.values().map(|(_, signed)| signed.clone()).collect();
         let version = self.state.readable_by_all(self.state.applied.saturating_add(1), &ready)?;
         (version > self.state.version).then_some(Command::Raise(ready))
     }

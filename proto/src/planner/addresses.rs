@@ -14,8 +14,9 @@ pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
     let moved = |node: &NodeId| {
         let seen: BTreeSet<IpAddr> =
             inventory.live_reports().filter_map(|report| report.reach_of(*node)?.at).collect();
-        let is_new =
-            |at: &IpAddr| state.seen_only_at(inventory.live_reports(), *node, *at) >= state.sights_needed();
+        let is_new = |at: &IpAddr| {
+            state.count_new_address(inventory.live_reports(), *node, *at) >= state.confirmations_needed()
+        };
         let address = seen.into_iter().find(is_new)?;
         let witnesses = inventory.nodes.keys().copied().filter(|witness| witness != node).collect();
         Some(Command::Address { node: *node, address, reports: inventory.evidence(&witnesses) })

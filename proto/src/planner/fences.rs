@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let told = state.fences.iter().filter_map(|(node, fencing)| {
         let by = inventory.nodes.get(&fencing.by)?;
-        state.fencing_told(*node, &by.report)?;
+        state.new_fencing_result(*node, &by.report)?;
         Some(Command::Fenced { node: *node, report: by.signed.clone(), unix_ms })
     });
     let index = state.applied.saturating_add(1);

@@ -60,16 +60,16 @@ pub struct Server {
 pub struct Foresight {
     state: State,
     /// The reports of the nodes that are up.
-    there: BTreeMap<NodeId, Report>,
+    up: BTreeMap<NodeId, Report>,
 }
 
 impl Foresight {
     /// Starts from the real state and the latest reports of the nodes that answer.
     #[must_use]
-    pub fn of(state: &State, there: BTreeMap<NodeId, Report>) -> Self {
-        let mut there = there;
-        there.retain(|node, _| state.members.contains_key(node) && !state.is_isolated(*node));
-        Self { state: state.clone(), there }
+    pub fn of(state: &State, up: BTreeMap<NodeId, Report>) -> Self {
+        let mut up = up;
+        up.retain(|node, _| state.members.contains_key(node) && !state.is_isolated(*node));
+        Self { state: state.clone(), up }
     }
 
     /// The simulated state, including added nodes.
@@ -88,19 +88,19 @@ impl Foresight {
         seed.iter_mut().zip(id.0.to_le_bytes()).for_each(|(place, byte)| *place = byte);
         let key = SecretKey::from_seed(&seed).public();
         let member = Member { id, name, key, role, addresses: Vec::new(), standing: Standing::Active };
-        self.state.enlist(member)?;
-        let like = self.there.values().next().cloned();
+        self.state.add_member(member)?;
+        let like = self.up.values().next().cloned();
         let like = like.ok_or_else(|| Refusal::Forbidden("no server is up that could admit it".into()))?;
         let services = self.state.site.services.keys();
         let services = services.map(|service| (service.clone(), ServiceSeen::Healthy)).collect();
-        self.there.insert(id, Report { from: id, services, unwell: Vec::new(), ..like });
+        self.up.insert(id, Report { from: id, services, unwell: Vec::new(), ..like });
         self.settle();
         Ok(id)
     }
 
     /// Simulates the simultaneous loss of `nodes`.
     pub fn lose(&mut self, nodes: &BTreeSet<NodeId>) {
-        self.there.retain(|node, _| !nodes.contains(node));
+        self.up.retain(|node, _| !nodes.contains(node));
     }
 
     /// Applies all automatic voter changes that the policy allows.
@@ -125,7 +125,7 @@ impl Foresight {
         let names = self.state.site.endpoints.keys();
         Outlook {
             voters: config.voters.clone(),
-            present: config.voters.iter().copied().filter(|voter| self.there.contains_key(voter)).collect(),
+            present: config.voters.iter().copied().filter(|voter| self.up.contains_key(voter)).collect(),
             decides: self.decides(),
             endpoints: names.map(|name| (name.clone(), self.server_of(name))).collect(),
             isolates: self.isolates(),
@@ -135,7 +135,7 @@ impl Foresight {
 
     fn decides(&self) -> bool {
         let voters = &self.state.config.voters;
-        voters.iter().filter(|voter| self.there.contains_key(voter)).count() >= self.state.config.majority()
+        voters.iter().filter(|voter| self.up.contains_key(voter)).count() >= self.state.config.majority()
     }
 
     /// The first healthy node in the plan. If there is none, the first node that is up, with the holding
@@ -167,7 +167,7 @@ impl Foresight {
     /// The accused node never counts, so the hardest case is a hostile voter.
     fn isolates(&self) -> bool {
         let electorate = self.state.electorate();
-        let judges = electorate.voters.keys().filter(|judge| self.there.contains_key(judge)).count();
+        let judges = electorate.voters.keys().filter(|judge| self.up.contains_key(judge)).count();
         electorate.judges
             && judges.saturating_sub(1) >= electorate.threshold(Sanction::Isolate)
             && self.state.isolations.len() < electorate.budget()
@@ -179,9 +179,9 @@ impl Foresight {
         if !self.decides() || endpoints.keys().any(|name| self.server_of(name).is_none()) {
             return 0;
         }
-        let there = |nodes: &BTreeSet<NodeId>| nodes.iter().filter(|n| self.there.contains_key(n)).count();
-        let voting = there(&self.state.config.voters).saturating_sub(self.state.config.takeover_quorum());
-        let serving = there(&self.state.candidates()).saturating_sub(1);
+        let up = |nodes: &BTreeSet<NodeId>| nodes.iter().filter(|n| self.up.contains_key(n)).count();
+        let voting = up(&self.state.config.voters).saturating_sub(self.state.config.takeover_quorum());
+        let serving = up(&self.state.candidates()).saturating_sub(1);
         if endpoints.is_empty() { voting } else { voting.min(serving) }
     }
 
@@ -195,7 +195,7 @@ impl Foresight {
             let signed: Signed<Report> = key.sign(self.state.cluster, &report).ok()?;
             Some((*id, NodeNow { liveness: Liveness::Up, since, report, signed }))
         };
-        Inventory { nodes: self.there.iter().filter_map(node).collect() }
+        Inventory { nodes: self.up.iter().filter_map(node).collect() }
     }
 
     fn as_reported(&self, id: NodeId, report: &Report) -> Report {
@@ -206,7 +206,7 @@ impl Foresight {
         report.log.applied = self.state.applied;
         report.leases.clear();
         let reach = |node: NodeId| {
-            let heard_ms_ago = if self.there.contains_key(&node) { 0 } else { LONG_MS };
+            let heard_ms_ago = if self.up.contains_key(&node) { 0 } else { LONG_MS };
             (node, Reach { heard_ms_ago, ..Reach::default() })
         };
         report.reach =

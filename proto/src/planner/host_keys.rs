@@ -21,8 +21,9 @@ pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
         state.members.keys().filter(|node| !state.host_keys.contains_key(node) && !state.is_isolated(**node));
     let first = |node: &NodeId| {
         let keys: BTreeSet<HostKey> = seen(inventory, *node).map(|(_, key)| key).collect();
-        let enough =
-            |key: &HostKey| state.seen_with(inventory.live_reports(), *node, *key) >= state.sights_needed();
+        let enough = |key: &HostKey| {
+            state.count_host_key(inventory.live_reports(), *node, *key) >= state.confirmations_needed()
+        };
         let key = keys.into_iter().find(enough)?;
         let witnesses = seen(inventory, *node).filter(|(_, seen)| *seen == key).map(|(witness, _)| witness);
         let reports = inventory.evidence(&witnesses.collect());
@@ -64,7 +65,7 @@ pub(super) fn locked_out(state: &State, inventory: &Inventory, node: NodeId) -> 
 }
 
 /// The closing line of a lockout incident, or `None` while it lasts.
-pub(super) fn entered(state: &State, inventory: &Inventory, node: NodeId) -> Option<Remark> {
+pub(super) fn lockout_ending(state: &State, inventory: &Inventory, node: NodeId) -> Option<Remark> {
     seen(inventory, node).next().map(|_| Remark::SshOpen { node: state.name_of(node) })
 }
 

@@ -33,7 +33,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     }
     let vacant = state.plans.keys().filter(|name| is_vacant(inventory, name));
     current.extend(vacant.map(|name| (Matter::Vacant(name.clone()), Remark::Vacant)));
-    current.extend(routing::stuck(state, inventory));
+    current.extend(routing::failures(state, inventory));
 
     // One line per matter at a time: proposals can be reordered, and the first line opens the incident.
     let mut opened: Vec<(Matter, Option<Remark>, bool)> = Vec::new();
@@ -183,7 +183,7 @@ fn last_line(state: &State, inventory: &Inventory, matter: &Matter) -> Option<Re
             Some(Remark::SshUnwatched)
         }
         Matter::HostKey(node) => host_keys::ending(state, inventory, *node),
-        Matter::LockedOut(node) => host_keys::entered(state, inventory, *node),
+        Matter::LockedOut(node) => host_keys::lockout_ending(state, inventory, *node),
         Matter::ServiceDown(_, service) if !state.site.services.contains_key(service) => {
             Some(Remark::ServiceRemoved)
         }

@@ -108,7 +108,7 @@ fn refresh(
         || plan.index < state.config.index
         || plan.seats.iter().any(slower)
         || is_burned(state, inventory, name, plan)
-        || successor_is_useless(inventory, spec, plan, &wanted);
+        || has_better_successor(inventory, spec, plan, &wanted);
     (outdated && !is_contested(state, inventory, name, plan) && !wanted.is_empty())
         .then_some((wanted, Ground::Refresh))
 }
@@ -139,7 +139,7 @@ fn is_burned(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> 
 }
 
 /// Whether the first successor has been unable to serve for a while, and another node is able.
-fn successor_is_useless(inventory: &Inventory, spec: &EndpointSpec, plan: &Plan, wanted: &[Seat]) -> bool {
+fn has_better_successor(inventory: &Inventory, spec: &EndpointSpec, plan: &Plan, wanted: &[Seat]) -> bool {
     let (Some(next), Some(better)) = (plan.seats.get(1), wanted.get(1)) else { return false };
     let settled = inventory.nodes.get(&next.node).is_none_or(|n| n.since >= REORDER_AFTER);
     next.node != better.node

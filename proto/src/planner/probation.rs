@@ -11,7 +11,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     let over = |node: &&NodeId| {
         inventory.is_up(**node)
             && !state.is_isolated(**node)
-            && state.think_probation_over(inventory.live_reports(), **node) >= state.config.majority()
+            && state.count_probation_ended(inventory.live_reports(), **node) >= state.config.majority()
     };
     let end = |node: &NodeId| {
         let reports = inventory.evidence(&state.config.voters);

@@ -13,7 +13,7 @@ use crate::text::bounded_text;
 use alloc::string::{String, ToString as _};
 
 /// The routing failures, those of holders first. A mesh of an older version has no such endpoints.
-pub(super) fn stuck(state: &State, inventory: &Inventory) -> impl Iterator<Item = (Matter, Remark)> {
+pub(super) fn failures(state: &State, inventory: &Inventory) -> impl Iterator<Item = (Matter, Remark)> {
     let of = move |holds: bool| said(inventory).filter(move |(_, seen)| seen.epoch.is_some() == holds);
     of(true).chain(of(false)).filter_map(|(report, seen)| {
         let (Progress::Blocked(why) | Progress::Unable(why)) = &seen.progress else { return None };

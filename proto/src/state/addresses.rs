@@ -26,7 +26,7 @@ impl State {
     /// Counts the other voters of the electorate that see `node` and its host key at the new `address`.
     /// Returns 0 if any of them sees it at an address in the roster.
     #[must_use]
-    pub fn seen_only_at<'a>(
+    pub fn count_new_address<'a>(
         &self,
         reports: impl IntoIterator<Item = &'a Report>,
         node: NodeId,
@@ -64,7 +64,8 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         let verified = evidence::verified(self, reports);
         let unix_ms = verified.values().map(|report| report.unix_ms).max().unwrap_or_default();
-        let (seen, needed) = (self.seen_only_at(verified.values(), node, address), self.sights_needed());
+        let (seen, needed) =
+            (self.count_new_address(verified.values(), node, address), self.confirmations_needed());
         let member = self.members.get_mut(&node).ok_or(Reason::NoSuchNode { node })?;
         if seen < needed {
             return Err(Reason::AddressUnseen { seen, needed }.into());

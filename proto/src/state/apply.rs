@@ -56,7 +56,9 @@ impl State {
                 self.end_probation(index, node, &reports, unix_ms)
             }
             Command::HostKey { node, key, reports } => self.learn_host_key(node, key, &reports),
-            Command::Isolate { certificate, unix_ms } => self.isolate_convicted(index, certificate, unix_ms),
+            Command::Isolate { certificate, unix_ms } => {
+                self.isolate_by_certificate(index, certificate, unix_ms)
+            }
             Command::Delivered(signed) => self.record_delivery(&signed),
             Command::Lapse { ticket, reports } => self.lapse(&ticket, &reports),
             Command::Probe => Ok(Outcome::Done),

@@ -12,7 +12,7 @@ use crate::sign::Signed;
 use alloc::{format, string::String, vec::Vec};
 
 /// When a node is isolated, its deliveries are repeated for incidents that are open or closed this recently.
-const DOUBTFUL_MS: u64 = 3_600_000;
+const RESEND_WITHIN_MS: u64 = 3_600_000;
 
 impl State {
     /// The pending notifications of a recipient, oldest first.
@@ -23,7 +23,7 @@ impl State {
             let mark = marks.and_then(|marks| marks.get(&incident.id)).map(|mark| mark.phase);
             (mark < Some(phase(incident))).then_some(mark.is_some())
         };
-        let told = self.incidents.iter().filter(|incident| incident.matter.is_told());
+        let told = self.incidents.iter().filter(|incident| incident.matter.is_notified());
         told.filter_map(|incident| {
             Some(Untold { incident, phase: phase(incident), begun: untold(incident)? })
         })
@@ -85,7 +85,7 @@ impl State {
 
     /// Syncs the recipients with the site. A new recipient is not notified of incidents that are already
     /// closed.
-    pub(super) fn follow_recipients(&mut self) {
+    pub(super) fn sync_recipients(&mut self) {
         let recipients = &self.site.notify;
         self.told.retain(|name, _| recipients.contains_key(name));
         for name in
@@ -99,11 +99,11 @@ impl State {
     }
 
     /// Discards the recent deliveries that `node` claimed, so that they are sent again.
-    pub(super) fn doubt_deliveries(&mut self, node: NodeId, unix_ms: u64) {
+    pub(super) fn discard_recent_deliveries(&mut self, node: NodeId, unix_ms: u64) {
         let incidents = &self.incidents;
         let recent = |id: &u64| {
             incidents.get(*id).is_some_and(|incident| {
-                incident.closed_unix_ms.is_none_or(|closed| unix_ms.saturating_sub(closed) < DOUBTFUL_MS)
+                incident.closed_unix_ms.is_none_or(|closed| unix_ms.saturating_sub(closed) < RESEND_WITHIN_MS)
             })
         };
         for marks in self.told.values_mut() {
@@ -112,7 +112,7 @@ impl State {
     }
 
     /// Creates the incident for a test notification.
-    pub(super) fn try_notices(
+    pub(super) fn test_notifications(
         &mut self,
         index: u64,
         by: &Operator,

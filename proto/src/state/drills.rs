@@ -28,7 +28,7 @@ impl State {
             Drill::There(to) => {
                 self.check_no_drill(endpoint, unix_ms)?;
                 let from = self.plans.get(endpoint).and_then(|plan| plan.seats.first()).map(|seat| seat.node);
-                self.reseat(index, endpoint, to)?;
+                self.move_to_front(index, endpoint, to)?;
                 self.end_stale_drills(unix_ms);
                 let (from, to) = (self.name_of(from.unwrap_or_default()), self.name_of(to));
                 let (by, endpoint) = (by.name.clone(), endpoint.clone());
@@ -36,7 +36,7 @@ impl State {
             }
             Drill::Back(to) => {
                 self.check_drilled(&matter)?;
-                self.reseat(index, endpoint, to)?;
+                self.move_to_front(index, endpoint, to)?;
                 self.note(index, &matter, unix_ms, Remark::DrillBack { to: self.name_of(to) });
             }
             Drill::Over(result) => {

@@ -105,7 +105,7 @@ impl State {
 
     /// The result in `report`, if its author made the current attempt and no result is recorded yet.
     #[must_use]
-    pub fn fencing_told<'a>(&self, node: NodeId, report: &'a Report) -> Option<&'a Fenced> {
+    pub fn new_fencing_result<'a>(&self, node: NodeId, report: &'a Report) -> Option<&'a Fenced> {
         let fencing = self.fences.get(&node).filter(|fencing| fencing.by == report.from)?;
         let told = report.fenced.iter().find(|told| told.node == node && told.epoch == fencing.epoch);
         told.filter(|_| fencing.outcome.is_none())
@@ -119,7 +119,7 @@ impl State {
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let report = evidence::verify(self, report).ok_or(Refusal::Signature)?;
-        let Some(told) = self.fencing_told(node, &report).cloned() else {
+        let Some(told) = self.new_fencing_result(node, &report).cloned() else {
             return Err(Reason::FenceNoNews { node: self.name_of(node) }.into());
         };
         let by = self.name_of(report.from);

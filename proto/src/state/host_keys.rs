@@ -21,7 +21,7 @@ use crate::sign::Signed;
 impl State {
     /// Counts the other voters of the electorate whose reports show `key` for `node`.
     #[must_use]
-    pub fn seen_with<'a>(
+    pub fn count_host_key<'a>(
         &self,
         reports: impl IntoIterator<Item = &'a Report>,
         node: NodeId,
@@ -39,7 +39,7 @@ impl State {
 
     /// How many peers must confirm a first host key or a new address.
     #[must_use]
-    pub fn sights_needed(&self) -> usize {
+    pub fn confirmations_needed(&self) -> usize {
         self.electorate().threshold(Sanction::Isolate)
     }
 
@@ -56,7 +56,7 @@ impl State {
             return Err(Reason::HostKeyKnown { node: self.name_of(node) }.into());
         }
         let verified = evidence::verified(self, reports);
-        let (seen, needed) = (self.seen_with(verified.values(), node, key), self.sights_needed());
+        let (seen, needed) = (self.count_host_key(verified.values(), node, key), self.confirmations_needed());
         if seen < needed {
             return Err(Reason::HostKeyUnseen { seen, needed }.into());
         }

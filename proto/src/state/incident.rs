@@ -218,7 +218,7 @@ impl Incidents {
     }
 
     /// Replaces codes by what release 0.1.0 would have stored, for clients of that release.
-    pub(crate) fn say_in_first_words(&mut self) {
+    pub(crate) fn use_first_wording(&mut self) {
         let has_codes = |incident: &Arc<Incident>| incident.lines.iter().any(|line| line.remark.is_some());
         for incident in self.0.values_mut().filter(|incident| has_codes(incident)) {
             let incident = Arc::make_mut(incident);
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_sign_of_the_same_matter_is_a_line_not_an_incident() {
+    fn a_second_event_of_the_same_matter_adds_a_line() {
         let mut all = Incidents::default();
         all.note(3, &Matter::Voters, Line::written(10, "one"));
         all.note(4, &Matter::Voters, Line::written(11, "two"));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_leaders_say_one_after_the_other_is_one_line() {
+    fn a_repeat_of_the_last_line_is_skipped() {
         let mut all = Incidents::default();
         for (index, text) in [(3, "b is silent"), (4, "b is silent"), (5, "b is back"), (6, "b is silent")] {
             all.note(index, &Matter::NodeLost(NodeId(2)), Line::written(index, text));
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_over_and_over_washes_nothing_else_away() {
+    fn a_recurring_incident_does_not_evict_others() {
         let mut all = Incidents::default();
         all.note(0, &Matter::Voters, Line::written(0, "the one that counts"));
         all.close(&Matter::Voters, Line::written(0, ""));

@@ -87,7 +87,7 @@ impl State {
 
     /// Marks a ticket as used. It keeps read access for a short grace period, even past its expiry, so that
     /// the server can fetch its files. `unix_ms` comes from that server, so the extension is capped.
-    pub(super) fn has_come(&mut self, key: &PublicKey, unix_ms: u64) {
+    pub(super) fn mark_ticket_used(&mut self, key: &PublicKey, unix_ms: u64) {
         if let Some(invitation) = self.invitations.get_mut(key) {
             invitation.used = true;
             let leaves = unix_ms.saturating_add(LEAVES_AFTER_MS);
@@ -97,7 +97,7 @@ impl State {
 
     pub(super) fn lapse(&mut self, key: &PublicKey, reports: &[Signed<Report>]) -> Result<Outcome, Refusal> {
         let verified = evidence::verified(self, reports);
-        let (agree, needed) = (self.think_ticket_over(verified.values(), key), self.config.majority());
+        let (agree, needed) = (self.count_ticket_expired(verified.values(), key), self.config.majority());
         if agree < needed {
             return Err(Reason::TicketGoesOn { agree, needed }.into());
         }
@@ -107,7 +107,7 @@ impl State {
 
     /// Counts the voters whose clocks are past the ticket's expiry.
     #[must_use]
-    pub fn think_ticket_over<'a>(
+    pub fn count_ticket_expired<'a>(
         &self,
         reports: impl IntoIterator<Item = &'a Report>,
         key: &PublicKey,
@@ -121,7 +121,7 @@ impl State {
 
     /// Revokes all unused tickets when an operator loses the admin role. The state does not record which
     /// admin created a ticket, and a new one is easy to create.
-    pub(super) fn withdraw_unused(&mut self) {
+    pub(super) fn revoke_unused_tickets(&mut self) {
         let unused = self.invitations.iter().filter(|(_, invitation)| !invitation.used);
         let unused: Vec<PublicKey> = unused.map(|(key, _)| *key).collect();
         unused.iter().for_each(|key| self.withdraw(key));

@@ -99,7 +99,7 @@ impl State {
         Ok(verdict)
     }
 
-    pub(super) fn isolate_convicted(
+    pub(super) fn isolate_by_certificate(
         &mut self,
         index: u64,
         certificate: Certificate,
@@ -110,14 +110,14 @@ impl State {
         let matter = Matter::Isolated(node);
         self.note(index, &matter, unix_ms, Remark::IsolatedByPeers { node: self.name_of(node) });
         for testimony in &verdict.testimonies {
-            self.note(index, &matter, testimony.unix_ms, self.testified(testimony));
+            self.note(index, &matter, testimony.unix_ms, self.accusation_line(testimony));
         }
         self.isolations.insert(node, Isolation { index, unix_ms, by: Authority::Peers(certificate) });
-        self.doubt_deliveries(node, unix_ms);
+        self.discard_recent_deliveries(node, unix_ms);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn isolate_ordered(
+    pub(super) fn isolate_by_operator(
         &mut self,
         index: u64,
         node: NodeId,
@@ -137,7 +137,7 @@ impl State {
         self.note(index, &Matter::Isolated(node), unix_ms, isolated);
         let by = Authority::Operator { name: by, reason };
         self.isolations.insert(node, Isolation { index, unix_ms, by });
-        self.doubt_deliveries(node, unix_ms);
+        self.discard_recent_deliveries(node, unix_ms);
         Ok(Outcome::Done)
     }
 
@@ -152,7 +152,7 @@ impl State {
     }
 
     /// The incident line for one accusation.
-    pub(crate) fn testified(&self, testimony: &Testimony) -> Remark {
+    pub(crate) fn accusation_line(&self, testimony: &Testimony) -> Remark {
         Remark::Testifies { by: self.name_of(testimony.by), grounds: Listed(testimony.grounds.clone()) }
     }
 }

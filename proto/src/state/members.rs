@@ -31,14 +31,14 @@ impl State {
                 Remark::Admitted { by, name, node, role: member.role.as_str().into() }
             }
         };
-        self.enlist(member)?;
+        self.add_member(member)?;
         self.roster_index = index;
         self.note(index, &Matter::Roster, unix_ms, admitted);
         Ok(Outcome::Done)
     }
 
     /// Validates a node and adds it to the roster.
-    pub(crate) fn enlist(&mut self, member: Member) -> Result<(), Refusal> {
+    pub(crate) fn add_member(&mut self, member: Member) -> Result<(), Refusal> {
         self.check_newcomer(&member)?;
         self.check_votes(None, member.role)?;
         self.node_id_max = member.id;

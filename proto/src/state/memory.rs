@@ -5,7 +5,7 @@
 //! highest progress that they have seen from it, and continues only if its store is at least as recent. Peers
 //! persist these records.
 //!
-//! A restored server rejoins automatically ([`Recalled::Outdated`]). Each vote and each acknowledged log
+//! A restored server rejoins automatically ([`RollbackStatus::Outdated`]). Each vote and each acknowledged log
 //! entry that it lost involved a majority, so it first waits for enough other voters to intersect every such
 //! majority. It then votes only in terms later than theirs, and only for candidates whose log is as long as
 //! the longest of theirs.
@@ -92,7 +92,7 @@ impl Trail {
 /// then announces its start and waits until those peers have recorded it. From then on the original finds
 /// itself outdated.
 #[derive(Debug)]
-pub struct Recall {
+pub struct RollbackCheck {
     own: Memory,
     seen: Memory,
     answered: BTreeMap<NodeId, Contact>,
@@ -113,7 +113,7 @@ struct Contact {
 
 /// The result of a rollback check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Recalled {
+pub enum RollbackStatus {
     /// Not enough answers yet.
     Waiting,
     /// The store is as recent as everything that a majority has seen from this node.
@@ -128,7 +128,7 @@ pub enum Recalled {
     },
 }
 
-impl Recall {
+impl RollbackCheck {
     /// `own` describes the local store, with its incarnation *before* it was raised to `start`.
     #[must_use]
     pub const fn new(own: Memory, start: u64, may_be_copy: bool) -> Self {
@@ -175,37 +175,44 @@ impl Recall {
         me: NodeId,
         voters: &'a BTreeSet<NodeId>,
     ) -> impl Iterator<Item = NodeId> + 'a {
-        voters.iter().copied().filter(move |v| *v != me && (self.asks_on() || !self.answered.contains_key(v)))
+        voters
+            .iter()
+            .copied()
+            .filter(move |v| *v != me && (self.keeps_asking() || !self.answered.contains_key(v)))
     }
 
     /// Whether voters that have answered are asked again.
     #[must_use]
-    pub fn asks_on(&self) -> bool {
+    pub fn keeps_asking(&self) -> bool {
         self.may_be_copy || self.is_outdated()
     }
 
     /// The result so far.
     #[must_use]
-    pub fn judge(&self, now: Instant, me: NodeId, voters: &BTreeSet<NodeId>) -> Recalled {
+    pub fn judge(&self, now: Instant, me: NodeId, voters: &BTreeSet<NodeId>) -> RollbackStatus {
         let others = || voters.iter().filter(|voter| **voter != me);
         let steady = || others().filter_map(|voter| self.steady(now, *voter));
         let needed = one_of_each_majority(me, voters);
         if self.is_outdated() {
             let enough = steady().count() >= needed;
-            return if enough { Recalled::Outdated { seen: self.seen } } else { Recalled::Waiting };
+            return if enough {
+                RollbackStatus::Outdated { seen: self.seen }
+            } else {
+                RollbackStatus::Waiting
+            };
         }
         let (half, votes) = (voters.len() / 2, voters.contains(&me));
         if !self.may_be_copy || others().next().is_none() {
             let answered = others().filter(|voter| self.answered.contains_key(voter)).count();
             let is_enough = answered + usize::from(votes) > half;
-            return if is_enough { Recalled::Complete } else { Recalled::Waiting };
+            return if is_enough { RollbackStatus::Complete } else { RollbackStatus::Waiting };
         }
         if steady().filter(|contact| contact.knows).count() >= needed {
-            Recalled::Complete
+            RollbackStatus::Complete
         } else if steady().count() >= needed {
-            Recalled::Announce
+            RollbackStatus::Announce
         } else {
-            Recalled::Waiting
+            RollbackStatus::Waiting
         }
     }
 
@@ -262,58 +269,58 @@ mod tests {
     const NOW: Instant = Instant::from_ns(1_000_000_000);
 
     #[test]
-    fn a_restored_image_is_found_out_by_one_who_remembers_and_goes_on_once_all_majorities_are_heard() {
+    fn one_peer_detects_a_restored_image_which_rejoins_once_enough_voters_answer() {
         for seen in
             [Memory { incarnation: 6, ..OWN }, Memory { term: 8, ..OWN }, Memory { durable: (7, 101), ..OWN }]
         {
-            let mut recall = Recall::new(OWN, 6, false);
+            let mut check = RollbackCheck::new(OWN, 6, false);
             let judged =
-                |recall: &Recall, ms| recall.judge(NOW.after(Span::from_ms(ms)), NodeId(1), &voters());
+                |check: &RollbackCheck, ms| check.judge(NOW.after(Span::from_ms(ms)), NodeId(1), &voters());
             for ms in (0..=10_000).step_by(200) {
-                assert_eq!(judged(&recall, ms), Recalled::Waiting, "after {ms} ms");
-                recall.answer(NOW.after(Span::from_ms(ms)), NodeId(2), Some(seen));
-                recall.answer(NOW.after(Span::from_ms(ms)), NodeId(3), None);
+                assert_eq!(judged(&check, ms), RollbackStatus::Waiting, "after {ms} ms");
+                check.answer(NOW.after(Span::from_ms(ms)), NodeId(2), Some(seen));
+                check.answer(NOW.after(Span::from_ms(ms)), NodeId(3), None);
             }
-            assert!(recall.is_outdated());
-            assert_eq!(judged(&recall, 10_000), Recalled::Outdated { seen });
+            assert!(check.is_outdated());
+            assert_eq!(judged(&check, 10_000), RollbackStatus::Outdated { seen });
         }
     }
 
     #[test]
     fn a_log_that_a_later_term_cut_back_is_no_loss() {
-        let mut recall = Recall::new(Memory { term: 8, durable: (7, 90), ..OWN }, 6, false);
-        recall.answer(NOW, NodeId(2), Some(OWN));
-        assert_eq!(recall.judge(NOW, NodeId(1), &voters()), Recalled::Complete);
+        let mut check = RollbackCheck::new(Memory { term: 8, durable: (7, 90), ..OWN }, 6, false);
+        check.answer(NOW, NodeId(2), Some(OWN));
+        assert_eq!(check.judge(NOW, NodeId(1), &voters()), RollbackStatus::Complete);
     }
 
     #[test]
     fn a_minority_of_answers_is_not_enough() {
         let five: BTreeSet<_> = [1, 2, 3, 4, 5].map(NodeId).into();
-        let mut recall = Recall::new(OWN, 6, false);
-        recall.answer(NOW, NodeId(2), None);
-        assert_eq!(recall.judge(NOW, NodeId(1), &five), Recalled::Waiting);
-        recall.answer(NOW, NodeId(9), None);
-        assert_eq!(recall.judge(NOW, NodeId(1), &five), Recalled::Waiting);
-        recall.answer(NOW, NodeId(3), Some(OWN));
-        assert_eq!(recall.judge(NOW, NodeId(1), &five), Recalled::Complete);
+        let mut check = RollbackCheck::new(OWN, 6, false);
+        check.answer(NOW, NodeId(2), None);
+        assert_eq!(check.judge(NOW, NodeId(1), &five), RollbackStatus::Waiting);
+        check.answer(NOW, NodeId(9), None);
+        assert_eq!(check.judge(NOW, NodeId(1), &five), RollbackStatus::Waiting);
+        check.answer(NOW, NodeId(3), Some(OWN));
+        assert_eq!(check.judge(NOW, NodeId(1), &five), RollbackStatus::Complete);
     }
 
     /// Milliseconds until a copy among `of` voters joins, if `answering` peers answer every 200 ms except
     /// during `gap`.
     fn waits(of: u64, answering: u64, gap: core::ops::Range<u64>) -> Option<u64> {
         let voters: BTreeSet<_> = (1..=of).map(NodeId).collect();
-        let (mut recall, mut seen) = (Recall::new(OWN, 6, true), OWN);
+        let (mut check, mut seen) = (RollbackCheck::new(OWN, 6, true), OWN);
         (0..40_000).step_by(200).find(|ms| {
             let now = NOW.after(Span::from_ms(*ms));
             if !gap.contains(ms) {
-                (2..2 + answering).for_each(|from| recall.answer(now, NodeId(from), Some(seen)));
+                (2..2 + answering).for_each(|from| check.answer(now, NodeId(from), Some(seen)));
             }
-            let judged = recall.judge(now, NodeId(1), &voters);
-            if judged == Recalled::Announce {
+            let judged = check.judge(now, NodeId(1), &voters);
+            if judged == RollbackStatus::Announce {
                 seen.incarnation = 6;
-                recall.announced(seen);
+                check.announced(seen);
             }
-            judged == Recalled::Complete
+            judged == RollbackStatus::Complete
         })
     }
 

@@ -105,7 +105,7 @@ pub struct RecipientSeen {
 impl Matter {
     /// Whether recipients are notified. Voter changes are routine, and `stead drill` shows its own result.
     #[must_use]
-    pub const fn is_told(&self) -> bool {
+    pub const fn is_notified(&self) -> bool {
         !matches!(self, Self::Voters | Self::Drill(_))
     }
 

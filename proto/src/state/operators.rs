@@ -51,7 +51,7 @@ impl State {
         let serial = known.map_or(serial, |known| known.serial);
         self.operators.insert(key, Operator { name, role, serial });
         if was_admin && role < OperatorRole::Admin {
-            self.withdraw_unused();
+            self.revoke_unused_tickets();
         }
         self.note(index, &Matter::Roster, unix_ms, made);
         Ok(Outcome::Done)
@@ -70,7 +70,7 @@ impl State {
         self.invitations.remove(key);
         let gone = self.operators.remove(key).ok_or(Reason::NoSuchOperator)?;
         if gone.role == OperatorRole::Admin {
-            self.withdraw_unused();
+            self.revoke_unused_tickets();
         }
         let dismissed = Remark::OperatorDismissed { by: by.name.clone(), name: gone.name };
         self.note(index, &Matter::Roster, unix_ms, dismissed);

@@ -67,7 +67,7 @@ impl State {
             Act::SetRole { node, role } => self.set_role(index, node, role, &operator, unix_ms)?,
             Act::Remove(node) => self.remove(index, node, &operator, unix_ms)?,
             Act::AcceptHostKey { node, key } => self.accept_host_key(index, node, key, &operator, unix_ms)?,
-            Act::TryNotices => self.try_notices(index, &operator, unix_ms)?,
+            Act::TryNotices => self.test_notifications(index, &operator, unix_ms)?,
             Act::SetOperator { key, name, role } => {
                 self.set_operator(index, (key, name, role), &operator, (order.serial, unix_ms))?
             }
@@ -77,13 +77,13 @@ impl State {
             }
             Act::DismissOperator(key) => self.dismiss_operator(index, &key, &operator, unix_ms)?,
             Act::Isolate { node, reason } => {
-                self.isolate_ordered(index, node, &reason, &operator, unix_ms)?
+                self.isolate_by_operator(index, node, &reason, &operator, unix_ms)?
             }
             Act::Drill { endpoint, step } => self.drill(index, &endpoint, step, &operator, unix_ms)?,
             Act::Recover(recovery) => self.recover(index, &recovery, signed, &operator, unix_ms)?,
         };
         if invited {
-            self.has_come(&key, unix_ms);
+            self.mark_ticket_used(&key, unix_ms);
         }
         if let Some(operator) = self.operators.get_mut(&key) {
             operator.serial = order.serial;
@@ -133,7 +133,7 @@ impl State {
         let excess = self.site_history.len().saturating_sub(SITE_HISTORY_MAX);
         self.site_history.drain(..excess);
         (self.site, self.site_version) = (site, version);
-        self.follow_recipients();
+        self.sync_recipients();
         Ok(Outcome::Site(version))
     }
 
@@ -172,7 +172,7 @@ impl State {
         by: &Operator,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
-        self.reseat(index, endpoint, to)?;
+        self.move_to_front(index, endpoint, to)?;
         let ordered = Remark::Ordered { by: by.name.clone(), to: self.name_of(to) };
         self.note(index, &Matter::Move(endpoint.clone()), unix_ms, ordered.clone());
         // An explicit move ends an interrupted drill.
@@ -181,7 +181,7 @@ impl State {
     }
 
     /// Moves an endpoint by making `to` the first node of its plan.
-    pub(super) fn reseat(&mut self, index: u64, endpoint: &Name, to: NodeId) -> Result<(), Refusal> {
+    pub(super) fn move_to_front(&mut self, index: u64, endpoint: &Name, to: NodeId) -> Result<(), Refusal> {
         if !self.members.contains_key(&to) {
             return Err(Reason::NoSuchNode { node: to }.into());
         }
@@ -223,7 +223,7 @@ impl State {
             }
             Standing::Probation { .. } => {
                 let ended = Remark::ProbationEnded { by: by.name.clone(), node: member.name.clone() };
-                return self.trust_again(index, node, ended, unix_ms);
+                return self.finish_probation(index, node, ended, unix_ms);
             }
             Standing::Active | Standing::Drained => {}
         }

@@ -54,17 +54,17 @@ impl State {
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let verified = evidence::verified(self, reports);
-        let (agree, needed) = (self.think_probation_over(verified.values(), node), self.config.majority());
+        let (agree, needed) = (self.count_probation_ended(verified.values(), node), self.config.majority());
         if agree < needed {
             return Err(Reason::ProbationGoesOn { agree, node: self.name_of(node), needed }.into());
         }
         let over = Remark::ProbationOver { node: self.name_of(node) };
-        self.trust_again(index, node, over, unix_ms)
+        self.finish_probation(index, node, over, unix_ms)
     }
 
     /// Counts the voters that reach `node` and whose clocks are past the end of its probation.
     #[must_use]
-    pub fn think_probation_over<'a>(
+    pub fn count_probation_ended<'a>(
         &self,
         reports: impl IntoIterator<Item = &'a Report>,
         node: NodeId,
@@ -83,7 +83,7 @@ impl State {
         reports.into_iter().filter(agrees).count()
     }
 
-    pub(super) fn trust_again(
+    pub(super) fn finish_probation(
         &mut self,
         index: u64,
         node: NodeId,

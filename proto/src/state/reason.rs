@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 sentences! {
     /// Why a command was refused. Node names are those at the time of the refusal.
     pub enum Reason {
-        // Unknown names. `in_first_words` depends on their common prefix.
+        // Unknown names. `into_first_wording` depends on their common prefix.
         NoSuchNode { node: NodeId } = "there is no node {node}";
         NoSuchEndpoint { endpoint: Name } = "there is no endpoint {endpoint}";
         NoSuchOperator = "there is no this operator"
@@ -229,7 +229,7 @@ sentences! {
 
 impl Reason {
     /// The refusal that release 0.1.0 stored for this reason.
-    pub(crate) fn in_first_words(self) -> Refusal {
+    pub(crate) fn into_first_wording(self) -> Refusal {
         let words = format!("{self:#}");
         match (self, words.strip_prefix("there is no ")) {
             (Self::SiteUnsound { keys }, _) => Refusal::Site(keys.0),
@@ -326,7 +326,7 @@ impl Refusal {
         if has_codes(version) {
             return self;
         }
-        if let Self::Because(reason) = self { reason.in_first_words() } else { self }
+        if let Self::Because(reason) = self { reason.into_first_wording() } else { self }
     }
 }
 

@@ -50,7 +50,7 @@ impl State {
         self.check_recovery(index, recovery)?;
         let heir = self.name_of(recovery.heir);
         let names: Vec<String> = recovery.lost.iter().map(|node| self.name_of(*node)).collect();
-        let lost = self.give_up(recovery);
+        let lost = self.remove_lost(recovery);
         let recovered =
             Remark::Recovered { by: by.name.clone(), heir, lost: bounded_text(&names.join(", ")) };
         self.note(index, &Matter::Recovery, unix_ms, recovered);
@@ -80,7 +80,7 @@ impl State {
     }
 
     /// Removes the lost nodes and returns them. Makes the recovery node the only voter.
-    pub(crate) fn give_up(&mut self, recovery: &Recovery) -> Vec<Member> {
+    pub(crate) fn remove_lost(&mut self, recovery: &Recovery) -> Vec<Member> {
         let index = recovery.index();
         let lost = recovery.lost.iter().filter_map(|node| self.forget(*node)).collect();
         if let Some(heir) = self.members.get_mut(&recovery.heir)

@@ -169,7 +169,7 @@ impl Recovery {
             return state;
         }
         let mut view = State::clone(&state);
-        view.give_up(self);
+        view.remove_lost(self);
         Arc::new(view)
     }
 }

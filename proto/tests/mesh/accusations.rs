@@ -14,13 +14,13 @@ use crate::isolation::others;
 use crate::stalled_leader::give_order;
 use crate::world::{World, key, settled};
 
-fn confessing() -> TrafficSeen {
+fn flooding() -> TrafficSeen {
     let flood = Flood { worst: Level::Convict, detectors: vec![Detector::Provenance], ..Flood::default() };
     TrafficSeen { posture: Posture::Throttled, flood: Some(flood), ..TrafficSeen::default() }
 }
 
 fn flood(world: &mut World, node: NodeId) {
-    world.push(world.now, node, Event::Traffic { seen: Box::new(confessing()), urgent: true });
+    world.push(world.now, node, Event::Traffic { seen: Box::new(flooding()), urgent: true });
 }
 
 fn against(world: &World, subject: u64, by: u64) -> Testimony {
@@ -64,7 +64,7 @@ fn cases(world: &World, node: u64) -> usize {
 }
 
 #[test]
-fn what_is_forged_garbled_or_about_nobody_opens_no_case() {
+fn an_invalid_accusation_opens_no_case() {
     let (mut world, _) = settled(5);
     let good = against(&world, 2, 5);
     say(&mut world, 5, &good, 4);
@@ -110,7 +110,7 @@ fn what_is_forged_garbled_or_about_nobody_opens_no_case() {
 }
 
 #[test]
-fn words_of_one_time_do_not_help_those_of_another() {
+fn accusations_from_different_times_do_not_combine() {
     let (mut world, _) = settled(3);
     // An honest node's old, mistaken accusation is replayed together with a fresh one from a liar.
     let old = Testimony { unix_ms: 1, ..against(&world, 2, 1) };
@@ -122,7 +122,7 @@ fn words_of_one_time_do_not_help_those_of_another() {
 }
 
 #[test]
-fn where_too_few_are_left_to_agree_nobody_is_isolated() {
+fn no_node_is_isolated_without_an_isolation_quorum() {
     for (nodes, dead) in [(2, None), (3, Some(NodeId(3)))] {
         let (mut world, _) = settled(nodes);
         if let Some(dead) = dead {
@@ -136,7 +136,7 @@ fn where_too_few_are_left_to_agree_nobody_is_isolated() {
 }
 
 #[test]
-fn of_two_that_flood_at_once_half_of_three_is_no_crime_and_a_third_of_seven_goes_one_after_the_other() {
+fn two_flooding_nodes_are_isolated_in_a_mesh_of_seven_but_not_of_three() {
     let (mut world, _) = settled(3);
     flood(&mut world, NodeId(2));
     flood(&mut world, NodeId(3));
@@ -157,7 +157,7 @@ fn of_two_that_flood_at_once_half_of_three_is_no_crime_and_a_third_of_seven_goes
 }
 
 #[test]
-fn a_conviction_outlives_a_change_of_the_roster_and_an_election() {
+fn an_isolation_survives_a_roster_change_and_an_election() {
     let (mut world, _) = settled(5);
     let bad = world.leader.unwrap();
     world.deaf.insert(bad);
@@ -177,7 +177,7 @@ fn a_conviction_outlives_a_change_of_the_roster_and_an_election() {
 }
 
 #[test]
-fn who_is_isolated_convicts_nobody_and_is_heard_by_nobody() {
+fn accusations_by_an_isolated_node_are_ignored() {
     let (mut world, _) = settled(5);
     let bad = NodeId(5);
     world.deaf.insert(bad);
@@ -206,7 +206,7 @@ fn demoted(world: &World, node: u64) -> Vec<NodeId> {
 
 /// Two of five may be demoted. After two others are isolated, that would leave only one node that may lead.
 #[test]
-fn of_those_whom_isolations_left_most_may_lead() {
+fn demotions_end_when_isolations_leave_too_few_possible_leaders() {
     let (mut world, _) = settled(5);
     for victim in [1, 2] {
         for by in (1..=5).filter(|by| *by != victim) {
@@ -225,7 +225,7 @@ fn of_those_whom_isolations_left_most_may_lead() {
 }
 
 #[test]
-fn a_pair_of_five_demotes_nobody_and_a_majority_of_five_never_all() {
+fn two_of_five_demote_no_node_and_a_majority_never_demotes_all() {
     let (mut world, holder) = settled(5);
     let liars = [4, 5];
     for round in 0..40 {
@@ -254,10 +254,10 @@ fn a_pair_of_five_demotes_nobody_and_a_majority_of_five_never_all() {
 /// After a partition, nodes can hold different accusations for minutes. If two each consider only themselves
 /// demoted, one must still serve, and keep serving.
 #[test]
-fn two_who_each_leave_the_site_to_the_other_one_do_not_leave_it_to_nobody() {
+fn one_of_two_nodes_that_yield_to_each_other_serves() {
     for (one, other, third) in [(1, 2, 3), (2, 3, 1), (3, 1, 2)] {
         let (mut world, _) = settled(3);
-        world.stubborn.extend([NodeId(one), NodeId(other)]);
+        world.ignores_accusations.extend([NodeId(one), NodeId(other)]);
         for (victim, liar) in [(one, other), (other, one)] {
             for by in [liar, third] {
                 let words = Testimony { sanction: Sanction::Demote, ..against(&world, victim, by) };
@@ -280,7 +280,7 @@ fn two_who_each_leave_the_site_to_the_other_one_do_not_leave_it_to_nobody() {
 
 /// Otherwise each would reject the leader for a stall that the other's absence caused.
 #[test]
-fn a_leader_is_not_forsaken_by_those_who_may_not_lead_themselves() {
+fn a_leader_is_not_rejected_if_no_other_node_may_lead() {
     let (mut world, _) = settled(5);
     let leader = world.leader.unwrap();
     let [one, other, third, fourth] = others(&world, leader)[..] else { panic!("five nodes") };
@@ -297,7 +297,7 @@ fn a_leader_is_not_forsaken_by_those_who_may_not_lead_themselves() {
     give_order(&mut world, &[one, other]);
     for _ in 0..100 {
         world.run_ms(100);
-        let left = [one, other].map(|node| world.nodes[&node].forsakes.contains(&leader));
+        let left = [one, other].map(|node| world.nodes[&node].rejected_leaders.contains(&leader));
         assert_eq!((left, world.leader), ([false, false], Some(leader)), "{:?}", world.now);
     }
 }

@@ -18,7 +18,7 @@ fn newest(nodes: u64) -> (World, stead_proto::id::NodeId) {
 }
 
 #[test]
-fn the_roster_follows_a_server_that_moved_and_nobody_accuses_it_for_the_stranger_at_its_old_address() {
+fn the_roster_follows_a_moved_server_and_ignores_the_host_at_its_old_address() {
     let (mut world, holder) = newest(3);
     world.moved_to.insert(holder, NEW);
     world.elsewhere.insert(holder, NEW);
@@ -42,7 +42,7 @@ fn a_stolen_key_moves_no_server() {
 }
 
 #[test]
-fn an_ssh_server_is_looked_at_once_in_three_minutes_by_all_the_others_together() {
+fn an_ssh_server_is_checked_once_in_three_minutes_by_all_peers_together() {
     let (mut world, holder) = newest(5);
     world.ssh_looks.clear();
     world.run_ms(3_600_000);

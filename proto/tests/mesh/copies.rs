@@ -17,7 +17,7 @@ fn move_and_boot(world: &mut World, node: NodeId) {
 }
 
 #[test]
-fn who_boots_on_another_machine_takes_part_once_the_first_one_was_silent_for_ten_seconds() {
+fn a_node_on_a_new_machine_joins_after_ten_seconds_without_the_old_one() {
     for nodes in [2, 3, 5] {
         let (mut world, holder) = settled(nodes);
         world.crash(holder);
@@ -30,7 +30,7 @@ fn who_boots_on_another_machine_takes_part_once_the_first_one_was_silent_for_ten
 }
 
 #[test]
-fn a_copy_takes_no_part_while_the_first_machine_may_have_a_majority_that_it_does_not_see() {
+fn a_copy_does_not_join_while_the_original_may_have_a_majority() {
     let (mut world, holder) = settled(3);
     let unseen = others(&world, holder)[0];
     world.crash(holder);
@@ -44,7 +44,7 @@ fn a_copy_takes_no_part_while_the_first_machine_may_have_a_majority_that_it_does
 }
 
 #[test]
-fn who_is_turned_away_by_a_peer_waits_like_a_copy_though_it_looks_like_the_same_machine() {
+fn a_node_that_a_peer_refuses_waits_like_a_copy() {
     let (mut world, holder) = settled(3);
     world.crash(holder);
     world.isolate(holder, true);
@@ -60,7 +60,7 @@ fn who_is_turned_away_by_a_peer_waits_like_a_copy_though_it_looks_like_the_same_
 }
 
 #[test]
-fn a_voter_that_hears_too_few_others_asks_before_it_goes_on_and_loses_no_time_by_it() {
+fn a_voter_without_a_majority_withdraws_and_rejoins_quickly() {
     let (mut world, holder) = settled(3);
     let alone = others(&world, holder)[0];
     world.isolate(alone, true);
@@ -75,7 +75,7 @@ fn a_voter_that_hears_too_few_others_asks_before_it_goes_on_and_loses_no_time_by
 }
 
 #[test]
-fn of_two_the_one_that_may_go_on_alone_does() {
+fn in_two_voter_mode_the_holder_stays_joined_without_its_peer() {
     let (mut world, holder) = settled(2);
     world.run_ms(30_000);
     assert_eq!(world.state_at(world.log.len()).config.pair, Some(holder));

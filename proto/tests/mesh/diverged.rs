@@ -35,7 +35,7 @@ fn told(world: &World) -> Vec<Incident> {
 }
 
 #[test]
-fn it_takes_their_state_and_the_incident_says_so() {
+fn a_diverged_node_rebuilds_its_state_and_gets_an_incident() {
     for odd in [1, 3] {
         let mut world = upgraded(3);
         diverge(&mut world, &[odd]);
@@ -49,7 +49,7 @@ fn it_takes_their_state_and_the_incident_says_so() {
 }
 
 #[test]
-fn where_no_majority_agrees_nobody_is_told_to_follow() {
+fn no_node_rebuilds_without_a_majority_digest() {
     let mut world = upgraded(3);
     world.crash(NodeId(2));
     world.run_ms(3_000);

@@ -18,13 +18,13 @@ fn demoted(world: &World, by: NodeId, node: NodeId) -> bool {
 }
 
 #[test]
-fn who_tells_each_something_else_is_cut_off_by_all() {
+fn an_equivocating_node_is_isolated_by_all_peers() {
     for nodes in [3, 4, 5, 7] {
         for leads in [false, true] {
             let (mut world, _) = settled(nodes);
             let leader = world.leader.unwrap();
             let bad = if leads { leader } else { others(&world, leader)[0] };
-            world.two_faced.insert(bad, [0; 32]);
+            world.equivocating.insert(bad, [0; 32]);
             world.deaf.insert(bad);
             let ms = until_refused(&mut world, bad, 4_000);
             assert!(ms < 3_000, "n = {nodes}: {ms} ms");
@@ -42,7 +42,7 @@ fn who_tells_each_something_else_is_cut_off_by_all() {
 }
 
 #[test]
-fn honest_nodes_show_nothing_and_contradict_nobody_through_restarts_and_cuts() {
+fn restarts_and_partitions_do_not_look_like_equivocation() {
     let (mut world, _) = settled(5);
     for round in 0..10 {
         let node = NodeId(1 + round % 5);
@@ -55,15 +55,15 @@ fn honest_nodes_show_nothing_and_contradict_nobody_through_restarts_and_cuts() {
         world.boot(node);
         world.run_ms(1_500);
     }
-    assert_eq!(world.exhibits, 0);
+    assert_eq!(world.forwarded, 0);
     assert!(world.nodes.keys().all(|node| refused_by(&world, *node).is_empty()));
 }
 
 #[test]
-fn who_lies_about_what_it_heard_makes_others_show_a_little_and_convicts_nobody() {
+fn false_chain_heads_cause_bounded_forwarding_and_no_isolation() {
     let (mut world, _) = settled(5);
     let (liar, victim) = (NodeId(5), NodeId(2));
-    let (exhibits, begun) = (world.exhibits, world.now);
+    let (forwarded, begun) = (world.forwarded, world.now);
     for sequence in 1..=500 {
         let own = world.nodes[&liar].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "").own;
         let head = own.reach.iter().find(|(node, _)| *node == victim).unwrap().1.head.unwrap();
@@ -81,14 +81,14 @@ fn who_lies_about_what_it_heard_makes_others_show_a_little_and_convicts_nobody()
         }
         world.run_ms(20);
     }
-    let shown = world.exhibits - exhibits;
+    let shown = world.forwarded - forwarded;
     let seconds = world.now.since(begun).as_ms() / 1_000;
     assert!(shown > 0 && shown as u64 <= 3 * 2 * (seconds + 1), "{shown} in {seconds} s");
     assert_eq!(refused_by(&world, victim), []);
 }
 
 #[test]
-fn exhibits_that_are_forged_or_of_nobody_prove_nothing() {
+fn forged_forwarded_reports_prove_nothing() {
     let (mut world, _) = settled(3);
     let (liar, victim) = (NodeId(3), NodeId(2));
     let own = world.nodes[&victim].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "").own;
@@ -108,7 +108,7 @@ fn exhibits_that_are_forged_or_of_nobody_prove_nothing() {
 }
 
 #[test]
-fn one_broken_chain_is_a_proof_as_well_as_two_reports_of_one_place() {
+fn a_broken_report_chain_proves_equivocation() {
     let (mut world, _) = settled(3);
     let (bad, now) = (NodeId(2), world.now);
     let own = world.nodes[&bad].mesh.as_ref().unwrap().status(Now { at: now, unix_ms: 0 }, "").own;
@@ -156,7 +156,7 @@ fn a_holder_that_serves_and_reports_no_more_is_demoted_and_comes_back_when_it_re
 }
 
 #[test]
-fn who_answers_when_it_is_asked_why_it_is_silent_is_not_demoted() {
+fn a_node_that_answers_a_challenge_is_not_demoted() {
     let (mut world, holder) = settled(3);
     world.mute.insert(holder);
     world.run_ms(6_000);

@@ -48,7 +48,7 @@ pub(crate) fn told(world: &World, matter: &Matter) -> Option<Incident> {
 }
 
 #[test]
-fn the_first_host_keys_that_enough_peers_see_are_kept_and_looking_is_rare() {
+fn first_host_keys_are_recorded_and_checks_are_infrequent() {
     let (mut world, _) = known(3);
     let before = world.looks;
     world.run_ms(600_000);
@@ -84,7 +84,7 @@ fn a_holder_with_another_host_key_is_demoted_until_an_operator_accepts_it() {
 }
 
 #[test]
-fn a_server_with_another_host_key_and_without_its_agent_is_told_of_until_an_operator_cuts_it_off() {
+fn a_changed_host_key_without_an_agent_demotes_until_an_operator_isolates() {
     for nodes in [3, 5] {
         let (mut world, holder) = known(nodes);
         world.host_keys.insert(holder, NEW);
@@ -99,7 +99,7 @@ fn a_server_with_another_host_key_and_without_its_agent_is_told_of_until_an_oper
 }
 
 #[test]
-fn a_server_whose_keys_were_changed_before_it_boots_is_not_cut_off() {
+fn a_server_whose_keys_changed_before_it_boots_is_not_isolated() {
     let (mut world, holder) = known(3);
     world.host_keys.insert(holder, NEW);
     world.run_ms(100_000);
@@ -116,7 +116,7 @@ fn a_server_whose_keys_were_changed_before_it_boots_is_not_cut_off() {
 }
 
 #[test]
-fn a_server_that_is_merely_gone_or_answers_nothing_is_not_cut_off() {
+fn a_server_that_is_down_or_does_not_answer_is_not_isolated() {
     let (mut world, holder) = known(3);
     world.crash(holder);
     world.run_ms(60_000);
@@ -127,7 +127,7 @@ fn a_server_that_is_merely_gone_or_answers_nothing_is_not_cut_off() {
 }
 
 #[test]
-fn a_glimpse_of_another_key_or_page_is_nothing() {
+fn a_briefly_wrong_key_or_page_does_not_demote() {
     let (mut world, holder) = known(3);
     for _ in 0..20 {
         world.host_keys.insert(holder, NEW);
@@ -142,7 +142,7 @@ fn a_glimpse_of_another_key_or_page_is_nothing() {
 }
 
 #[test]
-fn who_shows_visitors_something_else_than_it_says_is_demoted_and_the_site_served_elsewhere() {
+fn a_holder_with_a_wrong_page_is_demoted_and_replaced() {
     let (mut world, holder) = known(3);
     world.fronts.insert((holder, 80), Front::Other("status 404, expected 200 to 299".into()));
     world.run_ms(20_000);
@@ -158,7 +158,7 @@ fn who_shows_visitors_something_else_than_it_says_is_demoted_and_the_site_served
 }
 
 #[test]
-fn who_is_demoted_does_not_lead_and_helps_another_one_to() {
+fn a_demoted_node_does_not_lead_but_still_votes() {
     let (mut world, holder) = known(3);
     world.fronts.insert((holder, 80), Front::Other("status 404".into()));
     assert_eq!(world.leader, Some(holder));
@@ -174,7 +174,7 @@ fn who_is_demoted_does_not_lead_and_helps_another_one_to() {
 }
 
 #[test]
-fn a_page_that_was_never_right_from_here_says_nothing() {
+fn a_page_that_was_never_correct_is_not_evidence() {
     let (mut world, holder) = settled(3);
     for node in world.nodes.keys().copied().collect::<Vec<_>>() {
         world.fronts.insert((node, 80), Front::Other("status 403".into()));
@@ -193,7 +193,7 @@ fn a_page_that_was_never_right_from_here_says_nothing() {
 }
 
 #[test]
-fn a_page_that_is_closed_to_everybody_but_its_own_server_costs_nobody_anything() {
+fn a_page_restricted_to_its_own_server_is_not_evidence() {
     for nodes in [2, 3, 5] {
         let (mut world, holder) = settled(nodes);
         world.run_ms(15_000);
@@ -210,7 +210,7 @@ fn a_page_that_is_closed_to_everybody_but_its_own_server_costs_nobody_anything()
 }
 
 #[test]
-fn a_page_that_is_wrong_everywhere_costs_one_node_at_most_and_the_site_nothing() {
+fn a_page_that_is_wrong_everywhere_demotes_at_most_one_node() {
     let (mut world, first) = known(5);
     for node in world.nodes.keys().copied().collect::<Vec<_>>() {
         world.fronts.insert((node, 80), Front::Other("status 403".into()));
@@ -231,7 +231,7 @@ fn a_page_that_is_wrong_everywhere_costs_one_node_at_most_and_the_site_nothing()
 }
 
 #[test]
-fn another_check_begins_anew() {
+fn a_changed_health_check_resets_its_results() {
     let (mut world, holder) = known(3);
     let before = state(&world);
     let mut site = before.site.clone();
@@ -245,7 +245,7 @@ fn another_check_begins_anew() {
 }
 
 #[test]
-fn two_signs_of_different_kinds_demote_and_no_more() {
+fn two_kinds_of_failed_checks_only_demote() {
     let (mut world, holder) = known(3);
     world.host_keys.insert(holder, NEW);
     world.fronts.insert((holder, 80), Front::Other("status 404".into()));
@@ -279,7 +279,7 @@ fn with_more_ports() -> (World, NodeId) {
 }
 
 #[test]
-fn a_bad_certificate_or_a_closed_port_costs_the_endpoint_and_no_more() {
+fn a_bad_certificate_or_a_closed_port_only_demotes() {
     let expired = Front::Other("its certificate: expired".into());
     for (port, shown, word) in
         [(443, expired, "certificate"), (25, Front::Closed, "port"), (80, Front::Closed, "port")]
@@ -299,7 +299,7 @@ fn a_bad_certificate_or_a_closed_port_costs_the_endpoint_and_no_more() {
 }
 
 #[test]
-fn one_slip_that_shows_at_every_port_cuts_nobody_off() {
+fn failures_on_every_port_do_not_isolate() {
     let (mut world, holder) = with_more_ports();
     world.fronts.insert((holder, 80), Front::Other("status 404".into()));
     world.fronts.insert((holder, 443), Front::Other("its certificate: not valid for name".into()));
@@ -310,7 +310,7 @@ fn one_slip_that_shows_at_every_port_cuts_nobody_off() {
 }
 
 #[test]
-fn a_port_that_never_answered_says_nothing() {
+fn a_port_that_never_answered_is_not_evidence() {
     let (mut world, holder) = settled(3);
     for node in world.nodes.keys().copied().collect::<Vec<_>>() {
         world.fronts.insert((node, 25), Front::Closed);
@@ -327,7 +327,7 @@ fn a_port_that_never_answered_says_nothing() {
 }
 
 #[test]
-fn who_is_locked_out_is_told_and_nobody_is_blamed() {
+fn a_closed_ssh_port_opens_an_incident_without_a_sanction() {
     let (mut world, holder) = known(3);
     world.shut.insert(holder);
     world.run_ms(NOTICED_MS);
@@ -350,7 +350,7 @@ fn who_is_locked_out_is_told_and_nobody_is_blamed() {
 }
 
 #[test]
-fn a_flood_that_a_stranger_can_forge_cuts_nobody_off_whatever_is_seen_beside_it() {
+fn a_forgeable_flood_does_not_isolate_even_with_other_evidence() {
     let (mut world, holder) = known(3);
     let witnesses = others(&world, holder);
     let flooded = |world: &mut World| {
@@ -382,7 +382,7 @@ fn showing(world: &World, by: u64, of: NodeId, shown: HostKey) -> Signed<Report>
 }
 
 #[test]
-fn a_minority_teaches_nobody_a_false_first_key_and_nobody_changes_a_known_one() {
+fn a_minority_cannot_set_a_first_host_key_and_peers_cannot_change_one() {
     let (mut world, _) = settled(5);
     let victim = NodeId(1);
     let learn = |reports: Vec<Signed<Report>>| Command::HostKey { node: victim, key: NEW, reports };

@@ -51,7 +51,7 @@ fn a_holder_that_restarts_closes_its_gate_before_it_steps_aside() {
 }
 
 #[test]
-fn an_address_that_changed_its_endpoint_waits_for_the_holder_who_does_not_know_yet() {
+fn a_reassigned_address_waits_for_the_lease_of_its_old_holder() {
     let (mut world, holder) = settled(3);
     world.leader = Some(other_than(&[holder]));
     world.run_ms(500);
@@ -66,7 +66,7 @@ fn an_address_that_changed_its_endpoint_waits_for_the_holder_who_does_not_know_y
 }
 
 #[test]
-fn what_a_holder_has_for_an_address_is_not_renewed_once_that_is_another_endpoints() {
+fn a_lease_is_not_renewed_after_its_address_is_reassigned() {
     let (mut world, holder) = settled(3);
     world.leader = Some(other_than(&[holder]));
     world.run_ms(500);
@@ -98,7 +98,7 @@ fn an_endpoint_whose_troubles_are_over_everywhere_is_served_again() {
 }
 
 #[test]
-fn an_endpoint_that_nobody_serves_is_not_called_served_because_a_node_restarts() {
+fn a_restart_does_not_close_the_incident_of_an_unserved_endpoint() {
     let (mut world, _) = settled(3);
     for id in ALL {
         world.push(world.now, id, Event::Trouble { endpoint: www(), text: Some("cannot".into()) });
@@ -122,7 +122,7 @@ fn part(world: &mut World, one: NodeId, other: NodeId) {
 }
 
 #[test]
-fn a_leader_leaves_the_lead_to_who_hears_a_voter_that_it_does_not_hear() {
+fn leadership_moves_to_a_better_connected_voter() {
     for nodes in [3, 5] {
         let (mut world, _) = settled(nodes);
         let leader = world.leader.unwrap();
@@ -140,7 +140,7 @@ fn a_leader_leaves_the_lead_to_who_hears_a_voter_that_it_does_not_hear() {
 }
 
 #[test]
-fn a_leader_that_does_not_hear_what_nobody_hears_goes_on() {
+fn a_leader_stays_if_no_voter_is_better_connected() {
     let (mut world, _) = settled(5);
     let leader = world.leader;
     world.crash(NodeId(5));
@@ -152,7 +152,7 @@ fn a_leader_that_does_not_hear_what_nobody_hears_goes_on() {
 }
 
 #[test]
-fn a_peer_that_boasts_of_a_slow_gate_cannot_keep_others_from_being_planned() {
+fn an_excessive_gate_slack_does_not_block_planning() {
     let mut world = World::start(3);
     world.crash(NodeId(3));
     world.node(NodeId(3)).slack_ms = u32::MAX;
@@ -191,7 +191,7 @@ fn round_trips_are_reported_until_the_peer_is_not_connected_any_more() {
 }
 
 #[test]
-fn a_peer_that_boasts_of_a_high_term_is_not_let_through() {
+fn an_implausibly_high_term_is_not_accepted() {
     let (mut world, _) = settled(3);
     world.leader = Some(NodeId(1));
     world.node(NodeId(3)).term = u64::MAX;
@@ -248,7 +248,7 @@ fn answer_probe(world: &mut World, id: NodeId) {
 }
 
 #[test]
-fn a_node_that_comes_back_does_not_take_the_holder_for_a_stranger() {
+fn a_restarted_node_does_not_mistake_the_holder_for_an_address_conflict() {
     let (mut world, holder) = settled(3);
     world.uplink = Uplink::Asked;
     let back = other_than(&[holder]);
@@ -295,7 +295,7 @@ fn a_move_to_a_dead_node_stays_open_until_it_serves() {
 }
 
 #[test]
-fn an_address_that_is_no_endpoint_any_more_makes_nobody_unwell() {
+fn removing_an_endpoint_clears_its_address_conflict() {
     let mut world = World::start(3);
     world.uplink = Uplink::Asked;
     for id in ALL {
@@ -318,7 +318,7 @@ fn an_address_that_is_no_endpoint_any_more_makes_nobody_unwell() {
 }
 
 #[test]
-fn a_dead_voter_that_a_restarted_one_never_heard_is_missed_by_it() {
+fn a_restarted_node_reports_a_voter_that_it_never_heard_as_silent() {
     let (mut world, holder) = settled(3);
     let dead = other_than(&[holder]);
     let restarted = other_than(&[holder, dead]);
@@ -376,7 +376,7 @@ fn a_node_that_reaches_its_peers_late_asks_them_at_once() {
 }
 
 #[test]
-fn no_order_uses_up_the_numbers_of_those_after_it() {
+fn no_order_can_exhaust_node_ids_or_serial_numbers() {
     let member = Member {
         id: NodeId(u64::MAX - 1),
         name: "d".parse().unwrap(),
@@ -412,7 +412,7 @@ fn a_voter_that_campaigned_in_the_leaders_own_term_is_brought_back() {
 /// Of four voters, the leader and one follower are in one term, and two voted for a losing candidate in a
 /// later term. Neither side can elect a leader, and openraft does not let a leader campaign.
 #[test]
-fn a_leader_without_a_majority_gives_way_to_those_who_voted_above_it() {
+fn a_leader_without_a_majority_accepts_a_higher_term() {
     let (mut world, _) = settled(4);
     world.leader = Some(NodeId(2));
     world.powerless = true;

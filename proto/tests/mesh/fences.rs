@@ -28,7 +28,7 @@ fn unix_ms(world: &World) -> u64 {
 }
 
 /// Applies a fence policy that allows one node and expires after `lasts_ms`.
-fn warrant(world: &mut World, lasts_ms: u64) {
+fn allow_fencing(world: &mut World, lasts_ms: u64) {
     let (now, before) = (unix_ms(world), state(world));
     let policy = FencePolicy {
         command: vec!["/usr/local/bin/fence".into()],
@@ -49,9 +49,9 @@ fn isolate(world: &mut World, node: NodeId) {
 }
 
 #[test]
-fn who_is_cut_off_is_fenced_once_and_the_incident_says_so() {
+fn an_isolated_node_is_fenced_once_and_the_incident_records_it() {
     let (mut world, _) = settled(3);
-    warrant(&mut world, 10_000_000);
+    allow_fencing(&mut world, 10_000_000);
     isolate(&mut world, BAD);
     world.run_ms(10_000);
     let [(by, order)] = &world.fenced[..] else { panic!("{:?}", world.fenced) };
@@ -67,36 +67,36 @@ fn who_is_cut_off_is_fenced_once_and_the_incident_says_so() {
 }
 
 #[test]
-fn without_a_warrant_or_after_it_or_beyond_it_nobody_is_fenced() {
+fn no_node_is_fenced_if_the_policy_is_missing_expired_or_used_up() {
     let (mut world, _) = settled(3);
     isolate(&mut world, BAD);
     world.run_ms(20_000);
     assert_eq!(world.fenced, []);
 
     let (mut world, _) = settled(3);
-    warrant(&mut world, 5_000);
+    allow_fencing(&mut world, 5_000);
     world.run_ms(6_000);
     isolate(&mut world, BAD);
     world.run_ms(20_000);
     assert_eq!(world.fenced, []);
 
     let (mut world, _) = settled(7);
-    warrant(&mut world, 10_000_000);
+    allow_fencing(&mut world, 10_000_000);
     isolate(&mut world, BAD);
     world.run_ms(20_000);
     isolate(&mut world, NodeId(4));
     world.run_ms(60_000);
     assert_eq!(world.fenced.iter().map(|(_, order)| order.node).collect::<Vec<_>>(), [BAD]);
     // The operator renews the policy.
-    warrant(&mut world, 20_000_000);
+    allow_fencing(&mut world, 20_000_000);
     world.run_ms(20_000);
     assert_eq!(world.fenced.iter().map(|(_, order)| order.node).collect::<Vec<_>>(), [BAD, NodeId(4)]);
 }
 
 #[test]
-fn who_fails_or_never_ends_is_followed_by_the_next_one_with_a_higher_epoch_and_not_for_ever() {
+fn a_failed_or_hung_attempt_is_retried_by_the_next_node_up_to_a_limit() {
     let (mut world, _) = settled(5);
-    warrant(&mut world, 100_000_000);
+    allow_fencing(&mut world, 100_000_000);
     world.fence_fails = world.nodes.keys().copied().collect();
     isolate(&mut world, BAD);
     world.run_ms(60_000);
@@ -105,7 +105,7 @@ fn who_fails_or_never_ends_is_followed_by_the_next_one_with_a_higher_epoch_and_n
     assert!(world.fenced.windows(2).all(|two| two[0].0 != two[1].0 && two[0].1.epoch < two[1].1.epoch));
 
     let (mut world, _) = settled(5);
-    warrant(&mut world, 100_000_000);
+    allow_fencing(&mut world, 100_000_000);
     let all: Vec<NodeId> = world.nodes.keys().copied().collect();
     world.fence_hangs = all.iter().copied().collect();
     isolate(&mut world, BAD);
@@ -125,7 +125,7 @@ fn who_fails_or_never_ends_is_followed_by_the_next_one_with_a_higher_epoch_and_n
 #[test]
 fn a_node_that_restarts_in_the_middle_runs_it_again_under_the_same_epoch() {
     let (mut world, _) = settled(3);
-    warrant(&mut world, 10_000_000);
+    allow_fencing(&mut world, 10_000_000);
     world.fence_hangs = world.nodes.keys().copied().collect();
     isolate(&mut world, BAD);
     world.run_ms(5_000);
@@ -149,9 +149,9 @@ fn said(world: &World, by: u64, change: impl Fn(&mut Report)) -> Signed<Report> 
 }
 
 #[test]
-fn no_leader_and_no_minority_fences_anybody() {
+fn neither_a_leader_nor_a_minority_can_fence_a_node() {
     let (mut world, _) = settled(5);
-    warrant(&mut world, 10_000_000);
+    allow_fencing(&mut world, 10_000_000);
     let outcome = |world: &World, command: &Command| {
         let mut state = state(world);
         let bytes = stead_proto::codec::encode(command, 1 << 18).unwrap();

@@ -28,7 +28,7 @@ fn unserved_ms(world: &mut World, ms: u64) -> u64 {
 }
 
 #[test]
-fn who_answers_for_a_server_that_he_keeps_from_its_peers_has_it_cut_off_by_nobody() {
+fn impersonating_a_partitioned_server_does_not_isolate_it() {
     for nodes in [3, 5] {
         let (mut world, victim) = known(nodes);
         frame(&mut world, victim);
@@ -43,7 +43,7 @@ fn who_answers_for_a_server_that_he_keeps_from_its_peers_has_it_cut_off_by_nobod
 
 /// Lease messages are small and reports are large, so dropping large packets makes a node look silent.
 #[test]
-fn who_swallows_the_reports_of_a_server_and_answers_for_it_has_it_cut_off_by_nobody() {
+fn impersonating_a_server_and_dropping_its_reports_does_not_isolate_it() {
     for nodes in [3, 5] {
         let (mut world, victim) = known(nodes);
         frame(&mut world, victim);
@@ -55,7 +55,7 @@ fn who_swallows_the_reports_of_a_server_and_answers_for_it_has_it_cut_off_by_nob
 }
 
 #[test]
-fn who_answers_for_one_server_after_the_other_does_not_take_the_site_down() {
+fn impersonating_each_server_in_turn_does_not_take_the_site_down() {
     for nodes in [3, 4, 5] {
         let (mut world, first) = known(nodes);
         for victim in [first].into_iter().chain(others(&world, first)) {
@@ -70,7 +70,7 @@ fn who_answers_for_one_server_after_the_other_does_not_take_the_site_down() {
 }
 
 #[test]
-fn a_member_who_does_it_and_swears_to_it_does_not_take_the_site_down_either() {
+fn impersonation_with_false_accusations_does_not_take_the_site_down() {
     let (mut world, _) = known(3);
     let liar = NodeId(3);
     // The liar grants no lease and follows no leader.
@@ -83,7 +83,7 @@ fn a_member_who_does_it_and_swears_to_it_does_not_take_the_site_down_either() {
     let mut unserved = 0;
     for _ in 0..300 {
         for victim in honest {
-            swear(&mut world, liar, victim);
+            accuse(&mut world, liar, victim);
         }
         unserved += unserved_ms(&mut world, 1_000);
     }
@@ -114,7 +114,7 @@ fn the_last_server_whose_site_works_goes_on_serving_it() {
 
 /// A member replays an honest node's old accusation together with its own from the same time.
 #[test]
-fn who_repeats_an_old_word_of_an_honest_witness_has_nobody_demoted() {
+fn replaying_an_old_accusation_demotes_no_node() {
     let (mut world, victim) = known(3);
     let [witness, liar] = others(&world, victim)[..] else { panic!("three nodes") };
     let then = [witness, liar].map(|by| word(&world, by, victim, Sanction::Demote));
@@ -142,7 +142,7 @@ fn word(world: &World, by: NodeId, victim: NodeId, sanction: Sanction) -> Vec<u8
 }
 
 /// Sends the liar's accusations against `victim`, for both sanctions, to all other nodes.
-fn swear(world: &mut World, liar: NodeId, victim: NodeId) {
+fn accuse(world: &mut World, liar: NodeId, victim: NodeId) {
     for sanction in [Sanction::Isolate, Sanction::Demote] {
         let bytes = word(world, liar, victim, sanction);
         for to in others(world, liar) {

@@ -16,14 +16,14 @@ use crate::world::{World, home, key, settled};
 const LIAR: NodeId = NodeId(3);
 /// Virtual time per mesh.
 const LASTS_MS: u64 = 1_500;
-const WORDS_PER_MS: usize = 3;
+const MESSAGES_PER_MS: usize = 3;
 /// How many observed messages are kept for mutation.
 const HEARD_MAX: usize = 500;
 
 /// SplitMix64.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -63,7 +63,7 @@ impl Dice {
 
 /// A node that records messages and sends mutations of them.
 struct Liar {
-    dice: Dice,
+    rng: Rng,
     /// Whether it was a report, and its bytes.
     heard: Vec<(bool, Vec<u8>)>,
     /// How many mutations could be decoded.
@@ -83,7 +83,7 @@ impl Liar {
             if self.heard.len() < HEARD_MAX {
                 self.heard.push(heard);
             } else {
-                let forgotten = self.dice.below(HEARD_MAX);
+                let forgotten = self.rng.below(HEARD_MAX);
                 self.heard[forgotten] = heard;
             }
         }
@@ -93,18 +93,18 @@ impl Liar {
         if self.heard.is_empty() {
             return;
         }
-        let (is_report, bytes) = self.heard[self.dice.below(self.heard.len())].clone();
-        let other = self.heard[self.dice.below(self.heard.len())].1.clone();
-        let bytes = match self.dice.below(2) {
+        let (is_report, bytes) = self.heard[self.rng.below(self.heard.len())].clone();
+        let other = self.heard[self.rng.below(self.heard.len())].1.clone();
+        let bytes = match self.rng.below(2) {
             0 => {
-                let changed = self.dice.changed(&bytes, &other);
+                let changed = self.rng.changed(&bytes, &other);
                 self.understood += u64::from(changed != bytes && Message::decode(&changed).is_ok());
                 changed
             }
             _ if is_report => self.signed_report(world, &bytes).unwrap_or(bytes),
             _ => self.signed_testimony(world, &bytes).unwrap_or(bytes),
         };
-        let to = NodeId(1 + self.dice.below(2) as u64);
+        let to = NodeId(1 + self.rng.below(2) as u64);
         let event = if is_report {
             Event::Report { from: LIAR, at: Some(home(LIAR)), bytes }
         } else {
@@ -127,27 +127,27 @@ impl Liar {
     /// A mutation of `signed`, with the liar's signature.
     fn own<T: Statement>(&mut self, world: &World, signed: &Signed<T>) -> Option<Signed<T>> {
         let plain = codec::encode(&signed.verify(world.cluster).ok()?, T::BYTES_MAX).ok()?;
-        let other: T = codec::decode(&self.dice.changed(&plain, &plain), T::BYTES_MAX).ok()?;
+        let other: T = codec::decode(&self.rng.changed(&plain, &plain), T::BYTES_MAX).ok()?;
         self.understood += 1;
         key(LIAR.0 as u8).sign(world.cluster, &other).ok()
     }
 
     /// Appends a mutation of an earlier command, as a hostile leader could.
     fn commit(&mut self, world: &mut World) {
-        let command = world.log[self.dice.below(world.log.len())].clone();
-        let other = self.heard[self.dice.below(self.heard.len())].1.clone();
-        world.log.push(self.dice.changed(&command, &other));
+        let command = world.log[self.rng.below(world.log.len())].clone();
+        let other = self.heard[self.rng.below(self.heard.len())].1.clone();
+        world.log.push(self.rng.changed(&command, &other));
         world.publish();
     }
 }
 
 #[test]
-fn whatever_one_node_says_the_others_stay_sane() {
+fn mutated_messages_from_one_node_do_not_harm_the_others() {
     let meshes = std::env::var("STEAD_MESHES").ok().and_then(|meshes| meshes.parse().ok()).unwrap_or(40);
     for seed in 0..meshes {
         let (mut world, _) = settled(3);
         let before = world.state_at(world.log.len());
-        let mut liar = Liar { dice: Dice(seed), heard: Vec::new(), understood: 0 };
+        let mut liar = Liar { rng: Rng(seed), heard: Vec::new(), understood: 0 };
         let leads = seed % 2 == 1;
         if leads {
             world.leader = Some(LIAR);
@@ -156,7 +156,7 @@ fn whatever_one_node_says_the_others_stay_sane() {
         for ms in 0..LASTS_MS {
             world.run_ms(1);
             liar.listen(&world);
-            (0..WORDS_PER_MS).for_each(|_| liar.speak(&mut world));
+            (0..MESSAGES_PER_MS).for_each(|_| liar.speak(&mut world));
             if leads && ms % 20 == 19 {
                 liar.commit(&mut world);
             }

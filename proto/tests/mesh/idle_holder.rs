@@ -13,7 +13,7 @@ use stead_proto::report::{Report, ServiceSeen};
 
 use crate::external_checks::told;
 use crate::isolation::{others, refused_by};
-use crate::world::{Story, World, settled, web, www};
+use crate::world::{Falsify, World, settled, web, www};
 
 /// Reports that it holds nothing.
 fn denies(report: &mut Report) {
@@ -40,12 +40,12 @@ fn accusers(world: &World) -> Vec<NodeId> {
 }
 
 #[test]
-fn who_renews_a_lease_that_it_denies_or_does_not_use_loses_it_within_forty_seconds() {
-    let stories: [Story; 3] = [denies, is_ill, ails];
-    for (nodes, story) in [3, 4, 5].into_iter().flat_map(|nodes| stories.map(|story| (nodes, story))) {
+fn an_idle_holder_loses_its_lease_within_forty_seconds() {
+    let lies: [Falsify; 3] = [denies, is_ill, ails];
+    for (nodes, falsify) in [3, 4, 5].into_iter().flat_map(|nodes| lies.map(|falsify| (nodes, falsify))) {
         let (mut world, bad) = settled(nodes);
-        world.stubborn.insert(bad);
-        world.dishonest.insert(bad, (story, None));
+        world.ignores_accusations.insert(bad);
+        world.dishonest.insert(bad, (falsify, None));
         world.run_ms(29_000);
         assert_eq!((world.holders(), accusers(&world)), (vec![bad], vec![]), "n = {nodes}");
         let (next, _) = world.until_served(Some(bad), 11_000);
@@ -61,13 +61,13 @@ fn who_renews_a_lease_that_it_denies_or_does_not_use_loses_it_within_forty_secon
 
 /// A lease needs fewer peers than a demotion.
 #[test]
-fn who_asks_no_more_voters_than_it_takes_loses_the_site_all_the_same() {
+fn an_idle_holder_that_asks_only_a_bare_quorum_still_loses_its_lease() {
     for nodes in [3, 4, 5] {
         let (mut world, bad) = settled(nodes);
-        world.stubborn.insert(bad);
+        world.ignores_accusations.insert(bad);
         world.dishonest.insert(bad, (denies, None));
-        let courted = others(&world, bad).into_iter().take(nodes as usize / 2).collect();
-        world.courts.insert(bad, courted);
+        let asked = others(&world, bad).into_iter().take(nodes as usize / 2).collect();
+        world.asks_only.insert(bad, asked);
         let (next, _) = world.until_served(Some(bad), 41_000);
         world.run_ms(60_000);
         assert_eq!((world.holders(), refused_by(&world, bad)), (vec![next], vec![]), "n = {nodes}");
@@ -75,9 +75,9 @@ fn who_asks_no_more_voters_than_it_takes_loses_the_site_all_the_same() {
 }
 
 #[test]
-fn who_stops_reporting_for_a_moment_does_not_begin_anew() {
+fn a_pause_in_reports_does_not_reset_the_idle_timer() {
     let (mut world, bad) = settled(3);
-    world.stubborn.insert(bad);
+    world.ignores_accusations.insert(bad);
     world.dishonest.insert(bad, (denies, None));
     for _ in 0..5 {
         world.run_ms(8_000);
@@ -105,7 +105,7 @@ fn no_leader_plans_an_endpoint_for_itself_alone() {
 
 /// The holder reports that it is healthy, but drops all traffic except the mesh's.
 #[test]
-fn who_holds_the_site_and_answers_no_visitor_loses_it() {
+fn a_holder_that_answers_no_visitor_loses_the_endpoint() {
     for nodes in [3, 5] {
         let (mut world, bad) = settled(nodes);
         world.run_ms(15_000);
@@ -118,7 +118,7 @@ fn who_holds_the_site_and_answers_no_visitor_loses_it() {
 
 /// A flood or a broken route affects the next holder too, so no holder is at fault.
 #[test]
-fn an_address_that_answers_nobody_whoever_holds_it_goes_round_once() {
+fn an_address_that_is_unreachable_on_every_holder_moves_once() {
     let (mut world, first) = settled(3);
     world.run_ms(15_000);
     for node in others(&world, NodeId(0)) {
@@ -132,7 +132,7 @@ fn an_address_that_answers_nobody_whoever_holds_it_goes_round_once() {
 }
 
 #[test]
-fn who_says_that_its_site_is_ill_keeps_it_while_nobody_else_can_serve() {
+fn an_unhealthy_holder_keeps_its_lease_while_no_other_node_is_ready() {
     let (mut world, holder) = settled(3);
     for node in others(&world, NodeId(0)) {
         world.service(node, false);
@@ -142,7 +142,7 @@ fn who_says_that_its_site_is_ill_keeps_it_while_nobody_else_can_serve() {
 }
 
 #[test]
-fn no_honest_node_is_charged_with_it_whatever_happens_to_it() {
+fn an_honest_holder_is_never_accused_of_idling() {
     let (mut world, _) = settled(3);
     let at_holder = |world: &mut World| world.until_served(None, 5_000).0;
     for round in 0..10 {

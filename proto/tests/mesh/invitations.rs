@@ -1,6 +1,6 @@
 //! Tickets: what they allow, and when they expire.
 
-use crate::roster::Paper;
+use crate::roster::BareState;
 use crate::world::{key, member, settled};
 use stead_proto::command::{Command, Outcome, Refusal};
 use stead_proto::id::NodeId;
@@ -30,59 +30,57 @@ fn name(id: u64) -> String {
 
 #[test]
 fn a_ticket_admits_one_server_under_the_name_and_role_that_was_signed() {
-    let mut paper = Paper::new(3);
-    assert_eq!(paper.order_of(ANN, 10, invite(TICKET, &name(4), 1_000)), Outcome::Done);
+    let mut bare = BareState::new(3);
+    assert_eq!(bare.order_of(ANN, 10, invite(TICKET, &name(4), 1_000)), Outcome::Done);
     let refused = |outcome: Outcome| matches!(outcome, Outcome::Refused(Refusal::Role { .. }));
-    assert!(refused(paper.order_of(TICKET, 11, coming(4, Role::Voter))), "another role");
-    assert!(refused(paper.order_of(TICKET, 11, coming(5, Role::Learner))), "another name");
-    assert!(refused(paper.order_of(TICKET, 11, Act::Remove(NodeId(1)))));
-    assert!(refused(paper.order_of(TICKET, 11, Act::Drain { node: NodeId(1), drained: true })));
-    assert_eq!(paper.order_of(TICKET, 11, coming(4, Role::Learner)), Outcome::Done);
-    assert!(paper.state.members.contains_key(&NodeId(4)));
+    assert!(refused(bare.order_of(TICKET, 11, coming(4, Role::Voter))), "another role");
+    assert!(refused(bare.order_of(TICKET, 11, coming(5, Role::Learner))), "another name");
+    assert!(refused(bare.order_of(TICKET, 11, Act::Remove(NodeId(1)))));
+    assert!(refused(bare.order_of(TICKET, 11, Act::Drain { node: NodeId(1), drained: true })));
+    assert_eq!(bare.order_of(TICKET, 11, coming(4, Role::Learner)), Outcome::Done);
+    assert!(bare.state.members.contains_key(&NodeId(4)));
     // A removed node cannot rejoin with the same ticket.
-    assert_eq!(paper.order_of(ANN, 12, Act::Remove(NodeId(4))), Outcome::Done);
+    assert_eq!(bare.order_of(ANN, 12, Act::Remove(NodeId(4))), Outcome::Done);
     let again = Member { key: key(44).public(), id: NodeId(5), role: Role::Learner, ..member(4) };
-    assert!(refused(paper.order_of(TICKET, 13, Act::Admit(Box::new(again)))));
+    assert!(refused(bare.order_of(TICKET, 13, Act::Admit(Box::new(again)))));
 }
 
 #[test]
-fn who_is_invited_again_has_the_new_ticket_alone() {
-    let mut paper = Paper::new(3);
-    paper.order_of(ANN, 10, invite(TICKET, &name(4), 1_000));
-    paper.order_of(ANN, 11, invite(TICKET + 1, &name(4), 1_000));
-    let outcome = paper.order_of(TICKET, 12, coming(4, Role::Learner));
+fn a_new_ticket_replaces_the_old_one_for_the_same_name() {
+    let mut bare = BareState::new(3);
+    bare.order_of(ANN, 10, invite(TICKET, &name(4), 1_000));
+    bare.order_of(ANN, 11, invite(TICKET + 1, &name(4), 1_000));
+    let outcome = bare.order_of(TICKET, 12, coming(4, Role::Learner));
     assert!(matches!(outcome, Outcome::Refused(Refusal::UnknownOperator)));
-    assert_eq!(paper.order_of(TICKET + 1, 12, coming(4, Role::Learner)), Outcome::Done);
+    assert_eq!(bare.order_of(TICKET + 1, 12, coming(4, Role::Learner)), Outcome::Done);
     for (act, why) in [
         (invite(TICKET + 2, &name(1), 1_000), "there already"),
         (invite(ANN, "x", 1_000), "cannot be a ticket's"),
         (invite(TICKET + 2, "x", 40 * 86_400_000), "good for"),
     ] {
-        let Outcome::Refused(Refusal::Forbidden(text)) = paper.order_of(ANN, 20, act) else {
-            panic!("{why}")
-        };
+        let Outcome::Refused(Refusal::Forbidden(text)) = bare.order_of(ANN, 20, act) else { panic!("{why}") };
         assert!(text.contains(why) || text.contains("already"), "{text}");
     }
 }
 
 #[test]
-fn who_invites_with_a_clock_that_is_ahead_gets_a_ticket_for_the_hour_of_the_mesh() {
-    let mut paper = Paper::new(3);
+fn an_operator_whose_clock_is_ahead_can_create_a_ticket() {
+    let mut bare = BareState::new(3);
     let (hour, three_hours) = (3_600_000, 3 * 3_600_000);
-    assert_eq!(paper.order_of(ANN, three_hours * 1_000, invite(TICKET, &name(4), hour)), Outcome::Done);
+    assert_eq!(bare.order_of(ANN, three_hours * 1_000, invite(TICKET, &name(4), hour)), Outcome::Done);
 }
 
 #[test]
-fn a_stranger_with_a_ticket_gets_no_more_than_one_server_with_one_address() {
-    let mut paper = Paper::new(3);
-    paper.order_of(ANN, 10, invite(TICKET, &name(4), 1_000));
+fn a_ticket_admits_only_one_server_with_one_address() {
+    let mut bare = BareState::new(3);
+    bare.order_of(ANN, 10, invite(TICKET, &name(4), 1_000));
     let home = member(4).addresses[0];
     let everywhere = Member { role: Role::Learner, addresses: vec![home, home], ..member(4) };
-    let outcome = paper.order_of(TICKET, 11, Act::Admit(Box::new(everywhere)));
+    let outcome = bare.order_of(TICKET, 11, Act::Admit(Box::new(everywhere)));
     assert!(matches!(outcome, Outcome::Refused(Refusal::Role { .. })), "{outcome:?}");
     let promoted = set(TICKET, OperatorRole::Admin);
     for (act, why) in [(promoted, "key of a ticket"), (invite(1, "x", 1_000), "cannot be a ticket's")] {
-        let outcome = paper.order_of(ANN, 12, act);
+        let outcome = bare.order_of(ANN, 12, act);
         assert!(
             matches!(&outcome, Outcome::Refused(Refusal::Forbidden(text)) if text.contains(why)),
             "{outcome:?}"
@@ -91,33 +89,33 @@ fn a_stranger_with_a_ticket_gets_no_more_than_one_server_with_one_address() {
 }
 
 #[test]
-fn no_stranger_comes_with_a_ticket_of_an_admin_who_is_none_any_more() {
+fn tickets_are_revoked_when_their_admin_loses_the_role() {
     const BOB: u8 = 98;
     for ends in [set(BOB, OperatorRole::Caretaker), Act::DismissOperator(key(BOB).public())] {
-        let mut paper = Paper::new(3);
-        assert_eq!(paper.order_of(ANN, 10, set(BOB, OperatorRole::Admin)), Outcome::Done);
-        assert_eq!(paper.order_of(BOB, 11, invite(TICKET, &name(4), 1_000)), Outcome::Done);
-        assert_eq!(paper.order_of(ANN, 12, ends), Outcome::Done);
-        let outcome = paper.order_of(TICKET, 13, coming(4, Role::Learner));
+        let mut bare = BareState::new(3);
+        assert_eq!(bare.order_of(ANN, 10, set(BOB, OperatorRole::Admin)), Outcome::Done);
+        assert_eq!(bare.order_of(BOB, 11, invite(TICKET, &name(4), 1_000)), Outcome::Done);
+        assert_eq!(bare.order_of(ANN, 12, ends), Outcome::Done);
+        let outcome = bare.order_of(TICKET, 13, coming(4, Role::Learner));
         assert!(matches!(outcome, Outcome::Refused(Refusal::UnknownOperator)), "{outcome:?}");
     }
 }
 
 #[test]
-fn who_comes_at_the_last_moment_gets_his_files_and_a_strangers_clock_gives_him_no_more() {
+fn a_used_ticket_gets_a_grace_period_that_a_wrong_clock_cannot_extend() {
     let until = 60_000;
     for (comes, leaves) in
         [(10, 10 + LEAVES_AFTER_MS), (59_999, 59_999 + LEAVES_AFTER_MS), (1 << 40, until + LEAVES_AFTER_MS)]
     {
-        let mut paper = Paper::new(3);
-        paper.order_of(ANN, 10, invite(TICKET, &name(4), until));
-        assert_eq!(paper.order_of(TICKET, comes * 1_000, coming(4, Role::Learner)), Outcome::Done);
-        assert_eq!(paper.state.invitations[&key(TICKET).public()].until_unix_ms, leaves);
+        let mut bare = BareState::new(3);
+        bare.order_of(ANN, 10, invite(TICKET, &name(4), until));
+        assert_eq!(bare.order_of(TICKET, comes * 1_000, coming(4, Role::Learner)), Outcome::Done);
+        assert_eq!(bare.state.invitations[&key(TICKET).public()].until_unix_ms, leaves);
     }
 }
 
 #[test]
-fn a_ticket_ends_by_the_clocks_of_most_whether_it_was_used_or_not() {
+fn a_ticket_expires_by_the_clocks_of_a_majority() {
     let (mut world, _) = settled(3);
     let until = world.now.as_ns() / 1_000_000 + 60_000;
     // The ticket's lifetime is checked against the serial number, which is a time in microseconds.

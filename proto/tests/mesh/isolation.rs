@@ -12,7 +12,7 @@ use stead_proto::roster::{Member, Role};
 use stead_proto::seed::Seed;
 use stead_proto::state::Authority;
 
-use crate::world::{World, home, key, member, settled, unjudged};
+use crate::world::{World, home, key, member, settled, without_auto_isolation};
 
 fn flooding() -> TrafficSeen {
     let flood = Flood {
@@ -51,7 +51,7 @@ pub(crate) fn until_refused(world: &mut World, node: NodeId, within_ms: u64) -> 
 }
 
 #[test]
-fn who_confesses_a_flood_is_cut_off_everywhere_and_serves_no_more_whatever_it_is() {
+fn a_node_that_reports_its_own_flood_is_isolated_in_any_role() {
     for nodes in [3, 4, 5, 7] {
         for role in 0..3 {
             let (mut world, holder) = settled(nodes);
@@ -85,7 +85,7 @@ fn who_confesses_a_flood_is_cut_off_everywhere_and_serves_no_more_whatever_it_is
 }
 
 #[test]
-fn the_accused_that_still_obeys_lets_go_of_everything_and_shuts_itself_in() {
+fn a_cooperative_node_stops_serving_and_isolates_itself() {
     let (mut world, holder) = settled(3);
     flood(&mut world, holder, &flooding());
     until_refused(&mut world, holder, 2_000);
@@ -98,7 +98,7 @@ fn the_accused_that_still_obeys_lets_go_of_everything_and_shuts_itself_in() {
 }
 
 #[test]
-fn a_stranger_who_floods_in_the_name_of_the_honest_shields_nobody() {
+fn floods_forged_from_honest_nodes_do_not_prevent_an_isolation() {
     let (mut world, bad) = settled(3);
     let [one, other] = others(&world, bad)[..] else { panic!("three nodes") };
     for (node, from) in [(one, other), (other, one)] {
@@ -113,7 +113,7 @@ fn a_stranger_who_floods_in_the_name_of_the_honest_shields_nobody() {
 }
 
 #[test]
-fn a_moment_of_flooding_isolates_nobody() {
+fn a_brief_flood_isolates_no_node() {
     let (mut world, _) = settled(3);
     let bad = NodeId(2);
     for _ in 0..5 {
@@ -127,7 +127,7 @@ fn a_moment_of_flooding_isolates_nobody() {
 }
 
 #[test]
-fn a_stolen_key_cannot_confess_from_elsewhere() {
+fn a_self_report_from_another_address_does_not_isolate() {
     let (mut world, holder) = settled(3);
     world.elsewhere.insert(holder, "203.0.113.9".parse().unwrap());
     flood(&mut world, holder, &flooding());
@@ -141,7 +141,7 @@ fn a_stolen_key_cannot_confess_from_elsewhere() {
 }
 
 #[test]
-fn who_was_away_learns_of_it_and_who_restarts_has_not_forgotten() {
+fn an_isolation_reaches_absent_nodes_and_survives_restarts() {
     let (mut world, _) = settled(5);
     let (bad, away) = (NodeId(2), NodeId(5));
     world.deaf.insert(bad);
@@ -167,7 +167,7 @@ fn who_was_away_learns_of_it_and_who_restarts_has_not_forgotten() {
 }
 
 #[test]
-fn who_forgot_its_own_word_takes_it_from_others() {
+fn a_node_that_lost_its_certificate_gets_it_from_peers() {
     let (mut world, _) = settled(3);
     let bad = world.leader.unwrap();
     let [_, forgets] = others(&world, bad)[..] else { panic!("three nodes") };
@@ -184,7 +184,7 @@ fn who_forgot_its_own_word_takes_it_from_others() {
 }
 
 #[test]
-fn whom_its_judges_forgot_says_itself_that_it_was_cut_off() {
+fn an_isolated_node_forwards_its_certificate_to_its_accusers() {
     let (mut world, _) = settled(3);
     let bad = NodeId(2);
     // Only the accused hears both of the others.
@@ -196,7 +196,7 @@ fn whom_its_judges_forgot_says_itself_that_it_was_cut_off() {
 }
 
 #[test]
-fn once_the_isolated_was_removed_nothing_is_left_of_it_and_the_next_one_can_be_judged() {
+fn after_an_isolated_node_is_removed_another_can_be_isolated() {
     let (mut world, _) = settled(3);
     world.deaf.insert(NodeId(3));
     flood(&mut world, NodeId(3), &flooding());
@@ -225,7 +225,7 @@ fn once_the_isolated_was_removed_nothing_is_left_of_it_and_the_next_one_can_be_j
 }
 
 #[test]
-fn who_died_while_it_confessed_shields_nobody_for_long() {
+fn self_reports_of_dead_nodes_expire() {
     let (mut world, _) = settled(5);
     for dead in [4, 5] {
         flood(&mut world, NodeId(dead), &flooding());
@@ -242,15 +242,15 @@ fn who_died_while_it_confessed_shields_nobody_for_long() {
 }
 
 #[test]
-fn a_mesh_whose_charter_forbids_it_judges_nobody() {
-    let (mut world, _) = unjudged(3);
+fn no_node_is_isolated_if_the_policy_forbids_it() {
+    let (mut world, _) = without_auto_isolation(3);
     flood(&mut world, NodeId(2), &flooding());
     world.run_ms(10_000);
     assert_eq!(refused_by(&world, NodeId(2)), []);
 }
 
 #[test]
-fn an_operator_cuts_a_node_off_but_never_the_majority() {
+fn an_operator_can_isolate_a_node_but_not_a_majority() {
     let (mut world, _) = settled(3);
     let isolate = |node| Act::Isolate { node: NodeId(node), reason: "it mines coins".into() };
     world.deaf.insert(NodeId(3));
@@ -272,7 +272,7 @@ fn an_operator_cuts_a_node_off_but_never_the_majority() {
 }
 
 #[test]
-fn one_liar_isolates_nobody_however_much_it_says() {
+fn one_liar_cannot_isolate_a_node() {
     let (mut world, _) = settled(3);
     let (liar, victim) = (NodeId(3), NodeId(2));
     let spent = |world: &World| world.log.len();

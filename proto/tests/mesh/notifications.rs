@@ -9,7 +9,7 @@ use stead_proto::order::Act;
 const MINUTES_10: u64 = 600_000;
 
 /// A mesh of three with one recipient, whose leader is not the holder.
-fn telling() -> (World, NodeId) {
+fn with_recipient() -> (World, NodeId) {
     let (mut world, holder) = settled(3);
     let leader = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     world.leader = Some(leader);
@@ -38,8 +38,8 @@ pub(crate) fn titles(world: &World) -> Vec<&str> {
 }
 
 #[test]
-fn a_loss_is_told_when_it_begins_and_when_it_is_over() {
-    let (mut world, holder) = telling();
+fn a_lost_node_causes_a_notification_at_the_start_and_at_the_end() {
+    let (mut world, holder) = with_recipient();
     let idle = (1..=3).map(NodeId).find(|id| *id != holder && Some(*id) != world.leader).unwrap();
     world.crash(idle);
     world.run_ms(30_000);
@@ -56,8 +56,8 @@ fn a_loss_is_told_when_it_begins_and_when_it_is_over() {
 }
 
 #[test]
-fn what_is_over_at_once_takes_one_notice() {
-    let (mut world, holder) = telling();
+fn a_short_incident_causes_one_notification() {
+    let (mut world, holder) = with_recipient();
     let to = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     world.order(Act::Move { endpoint: crate::world::www(), to });
     world.run_ms(60_000);
@@ -67,10 +67,10 @@ fn what_is_over_at_once_takes_one_notice() {
 }
 
 #[test]
-fn the_next_leader_goes_on_where_the_last_one_died_and_tells_nothing_twice() {
+fn the_next_leader_sends_pending_notifications_but_not_recorded_ones() {
     // Kill the leader before, during and after the delivery.
     for killed_after in (0..6_000).step_by(250).chain([3_980, 3_990, 4_010, 4_020, 4_030, 4_040, 4_060]) {
-        let (mut world, holder) = telling();
+        let (mut world, holder) = with_recipient();
         let first = world.leader.unwrap();
         world.order(Act::TryNotices);
         world.service(holder, false);
@@ -104,8 +104,8 @@ fn the_next_leader_goes_on_where_the_last_one_died_and_tells_nothing_twice() {
 }
 
 #[test]
-fn who_cannot_be_reached_is_tried_now_and_then_and_told_in_the_end() {
-    let (mut world, _) = telling();
+fn a_failed_delivery_is_retried_with_backoff() {
+    let (mut world, _) = with_recipient();
     world.notices_fail = true;
     world.order(Act::TryNotices);
     world.run_ms(3 * MINUTES_10);
@@ -118,8 +118,8 @@ fn who_cannot_be_reached_is_tried_now_and_then_and_told_in_the_end() {
 }
 
 #[test]
-fn one_thing_over_and_over_is_told_now_and_then() {
-    let (mut world, holder) = telling();
+fn repeated_incidents_are_batched() {
+    let (mut world, holder) = with_recipient();
     let idle = (1..=3).map(NodeId).find(|id| *id != holder && Some(*id) != world.leader).unwrap();
     for _ in 0..60 {
         world.service(idle, false);
@@ -134,8 +134,8 @@ fn one_thing_over_and_over_is_told_now_and_then() {
 }
 
 #[test]
-fn who_is_named_later_is_not_told_what_was_over_before() {
-    let (mut world, holder) = telling();
+fn a_new_recipient_is_not_notified_of_closed_incidents() {
+    let (mut world, holder) = with_recipient();
     let to = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     world.order(Act::Move { endpoint: crate::world::www(), to });
     world.run_ms(30_000);
@@ -147,8 +147,8 @@ fn who_is_named_later_is_not_told_what_was_over_before() {
 }
 
 #[test]
-fn what_somebody_said_to_have_told_who_was_cut_off_then_is_told_again() {
-    let (mut world, holder) = telling();
+fn deliveries_of_an_isolated_node_are_repeated() {
+    let (mut world, holder) = with_recipient();
     let leader = world.leader.unwrap();
     world.service(holder, false);
     world.run_ms(20_000);

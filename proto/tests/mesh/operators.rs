@@ -1,6 +1,6 @@
 //! Adding operators, changing their roles and removing them.
 
-use crate::roster::Paper;
+use crate::roster::BareState;
 use crate::world::key;
 use stead_proto::command::{Outcome, Refusal};
 use stead_proto::id::{Name, NodeId, PublicKey};
@@ -29,46 +29,46 @@ fn forbidden(outcome: Outcome, because: &str) {
 }
 
 #[test]
-fn a_caretaker_looks_after_the_site_and_changes_no_trust() {
-    let mut paper = Paper::new(3);
-    assert!(matches!(paper.order_of(BOB, 10, drain(true)), Outcome::Refused(Refusal::UnknownOperator)));
-    assert_eq!(paper.order_of(ANN, 11, set(BOB, "bob", Caretaker)), Outcome::Done);
-    assert_eq!(paper.order_of(BOB, 12, drain(true)), Outcome::Done);
+fn a_caretaker_can_drain_but_cannot_change_operators_or_members() {
+    let mut bare = BareState::new(3);
+    assert!(matches!(bare.order_of(BOB, 10, drain(true)), Outcome::Refused(Refusal::UnknownOperator)));
+    assert_eq!(bare.order_of(ANN, 11, set(BOB, "bob", Caretaker)), Outcome::Done);
+    assert_eq!(bare.order_of(BOB, 12, drain(true)), Outcome::Done);
     for act in [set(BOB, "bob", Admin), dismiss(ANN), Act::Remove(NodeId(1))] {
-        assert!(matches!(paper.order_of(BOB, 13, act), Outcome::Refused(Refusal::Role { .. })));
+        assert!(matches!(bare.order_of(BOB, 13, act), Outcome::Refused(Refusal::Role { .. })));
     }
-    assert_eq!(paper.order_of(ANN, 14, set(BOB, "bob", Viewer)), Outcome::Done);
-    assert!(matches!(paper.order_of(BOB, 15, drain(false)), Outcome::Refused(Refusal::Role { .. })));
+    assert_eq!(bare.order_of(ANN, 14, set(BOB, "bob", Viewer)), Outcome::Done);
+    assert!(matches!(bare.order_of(BOB, 15, drain(false)), Outcome::Refused(Refusal::Role { .. })));
 }
 
 #[test]
-fn what_somebody_ordered_before_he_was_dismissed_does_not_count_when_he_is_back() {
-    let mut paper = Paper::new(3);
-    paper.order_of(ANN, 10, set(BOB, "bob", Caretaker));
+fn old_orders_cannot_be_replayed_after_an_operator_is_added_again() {
+    let mut bare = BareState::new(3);
+    bare.order_of(ANN, 10, set(BOB, "bob", Caretaker));
     // The order with the serial number `kept` is intercepted and replayed later.
     let (kept, later) = (20, 40);
-    assert_eq!(paper.order_of(ANN, 30, dismiss(BOB)), Outcome::Done);
-    assert!(matches!(paper.order_of(BOB, kept, drain(true)), Outcome::Refused(Refusal::UnknownOperator)));
-    assert_eq!(paper.order_of(ANN, later, set(BOB, "bob", Caretaker)), Outcome::Done);
-    assert!(matches!(paper.order_of(BOB, kept, drain(true)), Outcome::Refused(Refusal::Replayed)));
-    assert_eq!(paper.order_of(BOB, later + 1, drain(true)), Outcome::Done);
+    assert_eq!(bare.order_of(ANN, 30, dismiss(BOB)), Outcome::Done);
+    assert!(matches!(bare.order_of(BOB, kept, drain(true)), Outcome::Refused(Refusal::UnknownOperator)));
+    assert_eq!(bare.order_of(ANN, later, set(BOB, "bob", Caretaker)), Outcome::Done);
+    assert!(matches!(bare.order_of(BOB, kept, drain(true)), Outcome::Refused(Refusal::Replayed)));
+    assert_eq!(bare.order_of(BOB, later + 1, drain(true)), Outcome::Done);
     // A role change does not reset the serial number.
-    paper.order_of(ANN, 50, set(BOB, "bob", Admin));
-    assert!(matches!(paper.order_of(BOB, later + 1, drain(false)), Outcome::Refused(Refusal::Replayed)));
+    bare.order_of(ANN, 50, set(BOB, "bob", Admin));
+    assert!(matches!(bare.order_of(BOB, later + 1, drain(false)), Outcome::Refused(Refusal::Replayed)));
 }
 
 #[test]
-fn there_is_always_an_admin_and_nobody_is_two() {
-    let mut paper = Paper::new(3);
-    forbidden(paper.order_of(ANN, 10, dismiss(ANN)), "nobody else is an admin");
-    forbidden(paper.order_of(ANN, 10, set(ANN, "ann", Caretaker)), "nobody else is an admin");
-    forbidden(paper.order_of(ANN, 10, set(BOB, "ann", Admin)), "another operator is called ann");
-    forbidden(paper.order_of(ANN, 10, set(1, "bob", Admin)), "key of a node");
+fn one_admin_always_remains_and_names_and_keys_are_unique() {
+    let mut bare = BareState::new(3);
+    forbidden(bare.order_of(ANN, 10, dismiss(ANN)), "nobody else is an admin");
+    forbidden(bare.order_of(ANN, 10, set(ANN, "ann", Caretaker)), "nobody else is an admin");
+    forbidden(bare.order_of(ANN, 10, set(BOB, "ann", Admin)), "another operator is called ann");
+    forbidden(bare.order_of(ANN, 10, set(1, "bob", Admin)), "key of a node");
     let name: Name = "bob".parse().unwrap();
     let no_key = Act::SetOperator { key: PublicKey([2; 32]), name, role: Admin };
-    forbidden(paper.order_of(ANN, 10, no_key), "no public key");
-    assert_eq!(paper.order_of(ANN, 10, set(BOB, "bob", Admin)), Outcome::Done);
-    assert_eq!(paper.order_of(BOB, 11, dismiss(ANN)), Outcome::Done);
-    assert!(matches!(paper.order_of(ANN, 12, drain(true)), Outcome::Refused(Refusal::UnknownOperator)));
-    assert!(matches!(paper.order_of(BOB, 13, dismiss(ANN)), Outcome::Refused(Refusal::Unknown(_))));
+    forbidden(bare.order_of(ANN, 10, no_key), "no public key");
+    assert_eq!(bare.order_of(ANN, 10, set(BOB, "bob", Admin)), Outcome::Done);
+    assert_eq!(bare.order_of(BOB, 11, dismiss(ANN)), Outcome::Done);
+    assert!(matches!(bare.order_of(ANN, 12, drain(true)), Outcome::Refused(Refusal::UnknownOperator)));
+    assert!(matches!(bare.order_of(BOB, 13, dismiss(ANN)), Outcome::Refused(Refusal::Unknown(_))));
 }

@@ -30,7 +30,7 @@ fn state(world: &World) -> State {
 }
 
 /// A mesh in which one node is isolated and has lost its vote.
-fn after_the_night() -> World {
+fn with_isolated_node() -> World {
     let (mut world, _) = settled(3);
     world.order(Act::Isolate { node: OLD, reason: "sshd was replaced".into() });
     world.crash(OLD);
@@ -47,8 +47,8 @@ fn readmit(world: &mut World, lasts: Span) {
 }
 
 #[test]
-fn it_follows_without_vote_and_endpoint_until_the_others_clocks_say_that_it_is_over() {
-    let mut world = after_the_night();
+fn a_node_on_probation_neither_votes_nor_serves_until_its_time_ends() {
+    let mut world = with_isolated_node();
     readmit(&mut world, Span::from_ms(300_000));
     let back = state(&world);
     assert!(!back.members.contains_key(&OLD) && back.isolations.is_empty());
@@ -65,8 +65,8 @@ fn it_follows_without_vote_and_endpoint_until_the_others_clocks_say_that_it_is_o
 }
 
 #[test]
-fn while_it_is_not_there_its_time_does_not_end() {
-    let mut world = after_the_night();
+fn probation_does_not_end_while_the_node_is_down() {
+    let mut world = with_isolated_node();
     readmit(&mut world, Span::from_ms(100_000));
     world.run_ms(10_000);
     world.crash(NEW);
@@ -78,8 +78,8 @@ fn while_it_is_not_there_its_time_does_not_end() {
 }
 
 #[test]
-fn an_operator_ends_it_sooner_and_gives_it_nothing_else_meanwhile() {
-    let mut world = after_the_night();
+fn an_admin_can_end_probation_early_but_cannot_change_the_role_before() {
+    let mut world = with_isolated_node();
     readmit(&mut world, Span::from_ms(86_400_000));
     world.run_ms(5_000);
     let refused = |world: &World, act: Act| {
@@ -101,8 +101,8 @@ fn an_operator_ends_it_sooner_and_gives_it_nothing_else_meanwhile() {
 }
 
 #[test]
-fn whoever_is_not_cut_off_or_comes_back_as_it_was_is_refused_and_nothing_changes() {
-    let world = after_the_night();
+fn invalid_readmissions_are_refused() {
+    let world = with_isolated_node();
     let check = |old: NodeId, member: Member| {
         let act = Act::Readmit { old, member: Box::new(member) };
         let order = key(99).sign(world.cluster, &Order { serial: 1 << 60, act }).unwrap();
@@ -125,8 +125,8 @@ fn whoever_is_not_cut_off_or_comes_back_as_it_was_is_refused_and_nothing_changes
 }
 
 #[test]
-fn no_leader_ends_it_by_itself() {
-    let mut world = after_the_night();
+fn a_leader_alone_cannot_end_probation() {
+    let mut world = with_isolated_node();
     readmit(&mut world, Span::from_ms(86_400_000));
     world.run_ms(5_000);
     let report = |world: &World, by: u64, ahead_ms: u64, heard_ms_ago: u32| -> Signed<Report> {

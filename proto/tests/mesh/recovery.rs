@@ -66,7 +66,7 @@ fn refused(state: &State, order: &Signed<Order>, because: &str) {
 }
 
 #[test]
-fn one_survivor_becomes_the_only_voter_and_the_others_are_strangers_for_ever() {
+fn one_survivor_becomes_the_only_voter_and_lost_nodes_are_banned() {
     let before = state();
     let order = signed(&before, 99, 10, recovery(&before));
     let (mut state, outcome) = applied(&before, &order);
@@ -86,7 +86,7 @@ fn one_survivor_becomes_the_only_voter_and_the_others_are_strangers_for_ever() {
 }
 
 #[test]
-fn the_order_counts_in_one_place_of_one_log_by_an_admins_word() {
+fn a_recovery_needs_an_admin_and_fits_one_position_of_one_log() {
     let mut state = state();
     let watcher = Operator { name: "bob".parse().unwrap(), role: OperatorRole::Caretaker, serial: 0 };
     state.operators.insert(key(98).public(), watcher);
@@ -108,7 +108,7 @@ fn the_order_counts_in_one_place_of_one_log_by_an_admins_word() {
 }
 
 #[test]
-fn an_order_that_a_later_one_overtook_gives_nobody_up() {
+fn a_superseded_recovery_order_is_refused() {
     let mut state = state();
     let order = signed(&state, 99, 10, recovery(&state));
     assert_eq!(state.recovery_in(&order).unwrap().part_of(NodeId(2)), Part::Lost);
@@ -117,7 +117,7 @@ fn an_order_that_a_later_one_overtook_gives_nobody_up() {
 }
 
 #[test]
-fn an_order_that_was_not_carried_out_is_void_once_the_heir_went_on_with_the_others() {
+fn an_unused_order_is_void_once_the_recovery_node_advances_with_its_peers() {
     let (mut world, _) = settled(3);
     let heir = NodeId(1);
     let state = world.state_at(world.log.len());
@@ -138,7 +138,7 @@ fn an_order_that_was_not_carried_out_is_void_once_the_heir_went_on_with_the_othe
 }
 
 #[test]
-fn a_heir_that_always_reports_one_entry_less_cannot_keep_an_order_for_later() {
+fn a_recovery_node_cannot_keep_an_order_valid_by_lagging_one_entry() {
     let (mut world, _) = settled(3);
     let heir = NodeId(1);
     let state = world.state_at(world.log.len());
@@ -156,7 +156,7 @@ fn a_heir_that_always_reports_one_entry_less_cannot_keep_an_order_for_later() {
 }
 
 #[test]
-fn a_heir_that_is_started_too_late_does_not_begin_any_more() {
+fn a_recovery_node_that_restarts_too_late_does_not_begin() {
     let told = 2_000_000_000_000;
     assert!(Recovery::may_begin(told, told + RECOVERY_BEGINS_MS_MAX));
     assert!(!Recovery::may_begin(told, told + RECOVERY_BEGINS_MS_MAX + 1));
@@ -164,7 +164,7 @@ fn a_heir_that_is_started_too_late_does_not_begin_any_more() {
 }
 
 #[test]
-fn who_could_hold_alone_keeps_the_plan_and_a_learner_gets_a_vote() {
+fn recovery_keeps_plans_in_two_voter_mode_and_gives_a_learner_a_vote() {
     let mut state = state();
     state.config.voters.remove(&NodeId(3));
     state.config.pair = Some(NodeId(1));
@@ -185,7 +185,7 @@ fn who_could_hold_alone_keeps_the_plan_and_a_learner_gets_a_vote() {
 }
 
 #[test]
-fn a_follower_goes_by_the_recovery_until_it_has_read_it() {
+fn a_follower_uses_the_recovered_roster_before_it_applies_the_entry() {
     let state = state();
     let recovery = recovery(&state);
     let view = recovery.view(state.clone().into());
@@ -200,7 +200,7 @@ fn a_follower_goes_by_the_recovery_until_it_has_read_it() {
 }
 
 #[test]
-fn the_heir_lacks_nothing_that_anybody_knows_to_be_committed() {
+fn the_recovery_node_has_every_entry_known_to_be_committed() {
     let state = state();
     let remains = |node: u64, last: (u64, u64), digests: &[(u64, u8)]| Remains {
         node: NodeId(node),
@@ -223,7 +223,7 @@ fn the_heir_lacks_nothing_that_anybody_knows_to_be_committed() {
 }
 
 #[test]
-fn a_restarted_node_waits_a_moment_for_who_is_silent_and_for_nobody_else() {
+fn a_restarted_node_waits_briefly_for_silent_peers() {
     let (mut world, _) = settled(3);
     let restart = |world: &mut World, ids: &[u64]| {
         ids.iter().for_each(|id| world.crash(NodeId(*id)));

@@ -20,11 +20,11 @@ use stead_proto::state::State;
 const PROMOTED_WITHIN_MS: u64 = 60_000;
 
 /// A state without nodes, to which orders are applied directly.
-pub(crate) struct Paper {
+pub(crate) struct BareState {
     pub(crate) state: State,
 }
 
-impl Paper {
+impl BareState {
     pub(crate) fn new(nodes: u64) -> Self {
         let genesis = genesis(nodes);
         Self { state: State::begin(genesis.cluster().unwrap(), &genesis) }
@@ -95,21 +95,21 @@ fn admitted(world: &mut World, member: Member) {
 
 #[test]
 fn a_removed_nodes_name_is_free_again_and_its_id_and_key_never_are() {
-    let mut paper = Paper::new(3);
-    assert_eq!(paper.admit(learner(4)), Outcome::Done);
-    assert_eq!(paper.order(Act::Remove(NodeId(4))), Outcome::Done);
+    let mut bare = BareState::new(3);
+    assert_eq!(bare.admit(learner(4)), Outcome::Done);
+    assert_eq!(bare.order(Act::Remove(NodeId(4))), Outcome::Done);
     let again = |id, key: PublicKey| Member { id: NodeId(id), key, ..learner(4) };
-    paper.refuses(again(4, key(44).public()), "never used twice");
-    paper.refuses(again(5, key(4).public()), "was removed");
-    assert_eq!(paper.admit(again(5, key(44).public())), Outcome::Done);
-    assert_eq!(paper.state.member_named("n4").unwrap().id, NodeId(5));
-    paper.refuses(again(6, key(45).public()), "is there already");
-    assert!(paper.state.incidents.open(&Matter::Roster).is_some_and(|i| i.lines.len() == 3));
+    bare.refuses(again(4, key(44).public()), "never used twice");
+    bare.refuses(again(5, key(4).public()), "was removed");
+    assert_eq!(bare.admit(again(5, key(44).public())), Outcome::Done);
+    assert_eq!(bare.state.member_named("n4").unwrap().id, NodeId(5));
+    bare.refuses(again(6, key(45).public()), "is there already");
+    assert!(bare.state.incidents.open(&Matter::Roster).is_some_and(|i| i.lines.len() == 3));
 }
 
 #[test]
 fn the_memory_of_removed_keys_is_bounded() {
-    let mut paper = Paper::new(1);
+    let mut bare = BareState::new(1);
     let secret = |i: u64| {
         let mut seed = [7; 32];
         seed[..8].copy_from_slice(&i.to_le_bytes());
@@ -117,57 +117,54 @@ fn the_memory_of_removed_keys_is_bounded() {
     };
     for id in 2..FORMER_KEYS_MAX as u64 + 5 {
         let node = Member { key: secret(id).public(), ..learner(id) };
-        assert_eq!(paper.admit(node), Outcome::Done);
-        assert_eq!(paper.order(Act::Remove(NodeId(id))), Outcome::Done);
+        assert_eq!(bare.admit(node), Outcome::Done);
+        assert_eq!(bare.order(Act::Remove(NodeId(id))), Outcome::Done);
     }
-    assert_eq!(paper.state.former_keys.len(), FORMER_KEYS_MAX);
+    assert_eq!(bare.state.former_keys.len(), FORMER_KEYS_MAX);
 }
 
 #[test]
 fn a_key_that_is_an_operators_or_none_at_all_is_refused() {
-    let mut paper = Paper::new(3);
-    let operator = paper.state.operators.keys().copied().next().unwrap();
-    paper.refuses(Member { key: operator, ..learner(4) }, "operator's key");
+    let mut bare = BareState::new(3);
+    let operator = bare.state.operators.keys().copied().next().unwrap();
+    bare.refuses(Member { key: operator, ..learner(4) }, "operator's key");
     // All zeros is a point of small order, for which signatures can be forged.
-    paper.refuses(Member { key: PublicKey([0; 32]), ..learner(4) }, "no public key");
+    bare.refuses(Member { key: PublicKey([0; 32]), ..learner(4) }, "no public key");
 }
 
 #[test]
 fn more_voters_than_there_can_be_are_refused_at_once_instead_of_waiting_for_ever() {
-    let mut paper = Paper::new(VOTERS_MAX as u64);
-    paper.refuses(member(20), "make it a learner");
-    assert_eq!(paper.admit(learner(21)), Outcome::Done);
+    let mut bare = BareState::new(VOTERS_MAX as u64);
+    bare.refuses(member(20), "make it a learner");
+    assert_eq!(bare.admit(learner(21)), Outcome::Done);
     let promote = |role| Act::SetRole { node: NodeId(21), role };
-    assert!(matches!(paper.order(promote(Role::Witness)), Outcome::Refused(_)));
-    assert_eq!(paper.order(Act::SetRole { node: NodeId(1), role: Role::Learner }), Outcome::Done);
-    assert_eq!(paper.order(promote(Role::Voter)), Outcome::Done);
+    assert!(matches!(bare.order(promote(Role::Witness)), Outcome::Refused(_)));
+    assert_eq!(bare.order(Act::SetRole { node: NodeId(1), role: Role::Learner }), Outcome::Done);
+    assert_eq!(bare.order(promote(Role::Voter)), Outcome::Done);
 }
 
 #[test]
 fn a_node_that_still_votes_is_not_removed() {
-    let mut paper = Paper::new(3);
-    let Outcome::Refused(refusal) = paper.order(Act::Remove(NodeId(2))) else { panic!("removed") };
+    let mut bare = BareState::new(3);
+    let Outcome::Refused(refusal) = bare.order(Act::Remove(NodeId(2))) else { panic!("removed") };
     assert!(refusal.to_string().contains("still votes"), "{refusal}");
-    assert_eq!(paper.order(Act::SetRole { node: NodeId(2), role: Role::Learner }), Outcome::Done);
-    assert!(
-        matches!(paper.order(Act::Remove(NodeId(2))), Outcome::Refused(_)),
-        "it votes until that is safe"
-    );
+    assert_eq!(bare.order(Act::SetRole { node: NodeId(2), role: Role::Learner }), Outcome::Done);
+    assert!(matches!(bare.order(Act::Remove(NodeId(2))), Outcome::Refused(_)), "it votes until that is safe");
 }
 
 #[test]
-fn a_seed_is_looked_at_until_the_log_has_come_as_far() {
-    let mut paper = Paper::new(3);
-    let begun = Arc::new(paper.state.clone());
-    paper.admit(learner(4));
-    let seed = Seed::of(&paper.state, 70);
+fn a_seed_is_used_until_the_log_catches_up() {
+    let mut bare = BareState::new(3);
+    let begun = Arc::new(bare.state.clone());
+    bare.admit(learner(4));
+    let seed = Seed::of(&bare.state, 70);
     assert_eq!(seed.id_of(&learner(4).name, &key(4).public()), Some(NodeId(4)));
     assert_eq!(seed.id_of(&learner(4).name, &key(5).public()), None);
     let view = seed.view(begun.clone());
-    assert_eq!(view.members, paper.state.members);
+    assert_eq!(view.members, bare.state.members);
     assert_eq!((view.applied, view.digest), (0, begun.digest), "it claims nothing that it has not applied");
-    paper.order(Act::Remove(NodeId(4)));
-    let later = Arc::new(paper.state.clone());
+    bare.order(Act::Remove(NodeId(4)));
+    let later = Arc::new(bare.state.clone());
     assert_eq!(seed.view(later.clone()), later);
     let bytes = seed.encode().unwrap();
     assert_eq!(Seed::decode(&bytes, seed.cluster), Ok(seed));
@@ -176,7 +173,7 @@ fn a_seed_is_looked_at_until_the_log_has_come_as_far() {
 }
 
 #[test]
-fn an_admitted_node_is_promoted_when_the_charter_says_so_and_may_then_hold() {
+fn an_admitted_node_is_promoted_after_the_policys_delay_and_can_serve() {
     let (mut world, holder) = settled(3);
     admitted(&mut world, member(4));
     world.run_ms(20_000);
@@ -233,7 +230,7 @@ fn a_newcomer_whose_vote_is_above_the_leaders_is_brought_back_before_it_may_vote
 }
 
 #[test]
-fn a_node_with_a_seed_joins_a_mesh_in_which_nobody_of_the_genesis_is_left() {
+fn a_node_with_a_seed_joins_a_mesh_without_founding_members() {
     let (mut world, _) = settled(1);
     for id in [2, 3] {
         admitted(&mut world, member(id));
@@ -257,7 +254,7 @@ fn a_node_with_a_seed_joins_a_mesh_in_which_nobody_of_the_genesis_is_left() {
 }
 
 #[test]
-fn what_a_removed_holder_held_is_served_by_another_one_and_it_is_planned_nowhere() {
+fn a_removed_holder_is_replaced_and_leaves_all_plans() {
     let (mut world, holder) = settled(4);
     let rest: Vec<u64> = (1..=4).filter(|id| NodeId(*id) != holder).collect();
     world.leader = Some(NodeId(rest[0]));
@@ -276,7 +273,7 @@ fn what_a_removed_holder_held_is_served_by_another_one_and_it_is_planned_nowhere
 }
 
 #[test]
-fn no_voter_is_given_up_whom_the_rest_could_not_do_without() {
+fn a_voter_keeps_its_vote_while_the_quorum_needs_it() {
     let (mut world, _) = settled(3);
     let leader = world.leader.unwrap();
     let [dead, leaving] =

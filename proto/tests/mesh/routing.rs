@@ -32,7 +32,7 @@ fn unable() -> Progress {
 }
 
 #[test]
-fn who_could_not_have_visitors_led_to_it_takes_over_only_if_nobody_else_can() {
+fn a_node_that_cannot_route_visitors_takes_over_last() {
     let (mut world, holder) = settled(3);
     world.crash(holder);
     let (first, _) = world.until_served(Some(holder), 3_000);
@@ -52,7 +52,7 @@ fn who_could_not_have_visitors_led_to_it_takes_over_only_if_nobody_else_can() {
 }
 
 #[test]
-fn a_holder_to_whom_nobody_is_led_gives_the_endpoint_to_one_who_can_do_that() {
+fn a_holder_that_cannot_route_visitors_hands_over_to_a_node_that_can() {
     let (mut world, holder) = settled(3);
     let [one, other] = [1, 2, 3].map(NodeId).into_iter().filter(|id| *id != holder).collect::<Vec<_>>()[..]
     else {
@@ -91,7 +91,7 @@ fn found_by_name() -> World {
 }
 
 #[test]
-fn it_is_an_incident_until_visitors_are_led_to_the_holder() {
+fn a_routing_incident_stays_open_until_visitors_reach_the_holder() {
     let mut world = found_by_name();
     let holder = world.holders()[0];
     let other = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();

@@ -14,7 +14,7 @@ use stead_proto::roster::Role;
 use stead_proto::time::Span;
 
 use crate::isolation::{others, until_refused};
-use crate::world::{Story, World, key, settled, www};
+use crate::world::{Falsify, World, key, settled, www};
 
 /// Informs `nodes` of an order that is pending at the leader.
 pub(crate) fn give_order(world: &mut World, nodes: &[NodeId]) {
@@ -51,7 +51,7 @@ fn a_leader_that_keeps_an_isolation_out_of_the_log_is_deposed() {
         let leader = world.leader.unwrap();
         let bad = others(&world, leader)[1];
         world.censors.insert(leader);
-        world.two_faced.insert(bad, [0; 32]);
+        world.equivocating.insert(bad, [0; 32]);
         until_refused(&mut world, bad, 4_000);
         let ms = until_led(&mut world, leader, 8_000).expect("another leader");
         assert!(ms > NEGLECT_AFTER.as_ms() / 2, "n = {nodes}: {ms} ms");
@@ -69,7 +69,7 @@ fn a_leader_that_keeps_an_isolation_out_of_the_log_is_deposed() {
 
 /// An incident about an isolated or removed node closes at once, so it would otherwise reopen in a loop.
 #[test]
-fn neglect_is_no_incident_any_more_once_the_node_is_cut_off_or_removed() {
+fn a_stalled_leader_incident_closes_when_the_node_is_isolated_or_removed() {
     for removed in [false, true] {
         let (mut world, _) = settled(5);
         let leader = world.leader.unwrap();
@@ -83,7 +83,7 @@ fn neglect_is_no_incident_any_more_once_the_node_is_cut_off_or_removed() {
             }
             world.order(Act::Remove(leader));
         } else {
-            world.two_faced.insert(leader, [0; 32]);
+            world.equivocating.insert(leader, [0; 32]);
             until_refused(&mut world, leader, 4_000);
         }
         world.run_ms(2_000);
@@ -95,7 +95,7 @@ fn neglect_is_no_incident_any_more_once_the_node_is_cut_off_or_removed() {
 }
 
 #[test]
-fn a_leader_that_sits_on_an_order_is_deposed_and_may_lead_again_later() {
+fn a_leader_that_drops_an_order_is_deposed_and_may_lead_again_later() {
     let (mut world, _) = settled(3);
     let leader = world.leader.unwrap();
     let followers = others(&world, leader);
@@ -113,7 +113,7 @@ fn a_leader_that_sits_on_an_order_is_deposed_and_may_lead_again_later() {
 }
 
 #[test]
-fn a_leader_that_does_it_again_is_forsaken_for_twice_as_long() {
+fn a_leader_that_stalls_again_is_rejected_twice_as_long() {
     let (mut world, _) = settled(3);
     let leader = world.leader.unwrap();
     let followers = others(&world, leader);
@@ -132,7 +132,7 @@ fn a_leader_that_does_it_again_is_forsaken_for_twice_as_long() {
 }
 
 #[test]
-fn one_leader_after_the_other_is_deposed_and_somebody_is_always_left_to_lead() {
+fn repeated_rejections_always_leave_an_electable_node() {
     for nodes in [3, 5] {
         let (mut world, _) = settled(nodes);
         for round in 0..6 {
@@ -140,9 +140,10 @@ fn one_leader_after_the_other_is_deposed_and_somebody_is_always_left_to_lead() {
             let followers = others(&world, leader);
             give_order(&mut world, &followers);
             let ms = until_led(&mut world, leader, 10_000);
-            let forsakes = world.nodes.values().map(|node| node.forsakes.clone()).collect::<Vec<_>>();
+            let rejected_leaders =
+                world.nodes.values().map(|node| node.rejected_leaders.clone()).collect::<Vec<_>>();
             let ms = ms.unwrap_or_else(|| {
-                panic!("n = {nodes}, round {round}: {leader} of {:?}: {forsakes:?}", world.leader)
+                panic!("n = {nodes}, round {round}: {leader} of {:?}: {rejected_leaders:?}", world.leader)
             });
             assert!(ms < 7_000, "n = {nodes}: {ms} ms");
             // The new leader commits a newer order, which ends the wait.
@@ -155,7 +156,7 @@ fn one_leader_after_the_other_is_deposed_and_somebody_is_always_left_to_lead() {
 }
 
 #[test]
-fn two_voters_depose_nobody() {
+fn two_voters_never_depose_their_leader() {
     let (mut world, _) = settled(2);
     let leader = world.leader.unwrap();
     let followers = others(&world, leader);
@@ -164,7 +165,7 @@ fn two_voters_depose_nobody() {
 }
 
 #[test]
-fn one_node_alone_deposes_nobody() {
+fn one_node_cannot_depose_the_leader() {
     for nodes in [3, 5, 7] {
         let (mut world, _) = settled(nodes);
         let leader = world.leader.unwrap();
@@ -177,7 +178,7 @@ fn one_node_alone_deposes_nobody() {
 
 /// Its heartbeats would prevent an election, although it can commit nothing.
 #[test]
-fn a_leader_whose_disk_is_full_makes_way_at_once() {
+fn a_leader_whose_disk_is_full_steps_down_at_once() {
     let (mut world, _) = settled(3);
     let leader = world.leader.unwrap();
     let full = |on| Event::Unwell { what: Unwell::DiskFull, on };
@@ -185,14 +186,14 @@ fn a_leader_whose_disk_is_full_makes_way_at_once() {
     let ms = until_led(&mut world, leader, 8_000).expect("another leader");
     assert!(ms < 3_000, "{ms} ms");
     // With free disk space it may lead again.
-    assert!(world.nodes[&leader].forsakes.contains(&leader));
+    assert!(world.nodes[&leader].rejected_leaders.contains(&leader));
     world.push(world.now, leader, full(false));
     world.run_ms(10);
-    assert!(!world.nodes[&leader].forsakes.contains(&leader));
+    assert!(!world.nodes[&leader].rejected_leaders.contains(&leader));
 }
 
 #[test]
-fn what_is_committed_in_time_deposes_nobody() {
+fn a_leader_that_commits_in_time_stays() {
     let (mut world, _) = settled(3);
     let leader = world.leader.unwrap();
     let followers = others(&world, leader);
@@ -205,7 +206,7 @@ fn what_is_committed_in_time_deposes_nobody() {
 }
 
 #[test]
-fn orders_that_would_be_refused_depose_nobody() {
+fn invalid_orders_do_not_depose_the_leader() {
     let (mut world, _) = settled(3);
     let leader = world.leader.unwrap();
     let serial = world.now.as_ns();
@@ -222,7 +223,7 @@ fn orders_that_would_be_refused_depose_nobody() {
 }
 
 #[test]
-fn who_lags_forsakes_nobody() {
+fn a_lagging_node_does_not_reject_the_leader() {
     let (mut world, _) = settled(5);
     let leader = world.leader.unwrap();
     let followers = others(&world, leader);
@@ -239,7 +240,7 @@ fn who_lags_forsakes_nobody() {
 /// holders at the end.
 fn replan(world: &mut World, every_ms: u64, within_ms: u64) -> Vec<NodeId> {
     let leader = world.leader.unwrap();
-    world.courts.insert(leader, BTreeSet::new());
+    world.asks_only.insert(leader, BTreeSet::new());
     let end = world.now.after(Span::from_ms(within_ms));
     while world.now < end {
         if world.leader == Some(leader) {
@@ -271,13 +272,13 @@ fn a_leader_that_plans_an_unserved_endpoint_for_ever_is_deposed() {
 }
 
 #[test]
-fn a_voter_that_forgets_every_plan_costs_neither_the_leader_its_office_nor_the_site_its_holder() {
+fn a_voter_that_forgets_every_plan_neither_deposes_the_leader_nor_blocks_a_takeover() {
     let (mut world, holder) = settled(5);
     world.order(Act::Drain { node: NodeId(5), drained: true });
     let leader = NodeId(2);
     world.leader = Some(leader);
     world.publish();
-    let forgets: Story = |report| {
+    let forgets: Falsify = |report| {
         for lease in &mut report.leases {
             lease.highest = Epoch::last_of(u64::MAX);
         }

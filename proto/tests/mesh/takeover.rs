@@ -1,6 +1,6 @@
 //! Takeovers: the right node serves the endpoint, in time.
 
-use crate::world::{Story, World, settled, www};
+use crate::world::{Falsify, World, settled, www};
 use stead_proto::id::NodeId;
 use stead_proto::mesh::{Event, Uplink};
 use stead_proto::order::Act;
@@ -92,7 +92,7 @@ fn a_drained_holder_gives_its_endpoint_away() {
 }
 
 #[test]
-fn an_isolated_holder_stops_before_another_starts_and_does_not_come_back_as_holder() {
+fn a_partitioned_holder_stops_before_its_successor_starts_and_does_not_resume() {
     let (mut world, holder) = settled(3);
     world.isolate(holder, true);
     let (successor, ms) = world.until_served(Some(holder), 2_000);
@@ -104,7 +104,7 @@ fn an_isolated_holder_stops_before_another_starts_and_does_not_come_back_as_hold
 }
 
 #[test]
-fn without_a_majority_nobody_serves_and_with_one_somebody_does_again() {
+fn serving_stops_without_a_majority_and_resumes_with_one() {
     let (mut world, _) = settled(3);
     for id in 1..=3 {
         world.isolate(NodeId(id), true);
@@ -143,7 +143,7 @@ fn after_all_hosts_rebooted_the_site_comes_back_by_itself() {
 }
 
 #[test]
-fn what_happened_is_written_into_incidents() {
+fn a_takeover_is_recorded_in_incidents() {
     let (mut world, holder) = settled(3);
     world.crash(holder);
     world.until_served(Some(holder), 3_000);
@@ -199,7 +199,7 @@ fn an_image_that_forgot_a_vote_is_found_out_by_peers_that_were_restarted_too() {
 }
 
 #[test]
-fn an_address_is_claimed_only_once_the_network_was_asked_and_never_while_another_host_has_it() {
+fn an_address_is_claimed_only_after_a_probe_finds_no_conflict() {
     let (mut world, _) = settled(3);
     let address = "192.0.2.10".parse().unwrap();
     world.uplink = Uplink::Asked;
@@ -224,7 +224,7 @@ fn an_address_is_claimed_only_once_the_network_was_asked_and_never_while_another
 }
 
 #[test]
-fn a_node_that_cannot_serve_votes_and_gives_a_move_to_it_on() {
+fn a_move_to_a_node_that_cannot_serve_goes_to_another_node() {
     let (mut world, holder) = settled(3);
     let useless = [1, 2, 3].map(NodeId).into_iter().find(|id| *id != holder).unwrap();
     world.crash(useless);
@@ -238,7 +238,7 @@ fn a_node_that_cannot_serve_votes_and_gives_a_move_to_it_on() {
 }
 
 #[test]
-fn what_visitors_missed_stands_in_the_chronicle_of_those_who_stayed() {
+fn surviving_nodes_record_the_outage_in_their_history() {
     let (mut world, holder) = settled(3);
     world.run_ms(60_000);
     for node in world.nodes.values_mut() {
@@ -259,7 +259,7 @@ fn what_visitors_missed_stands_in_the_chronicle_of_those_who_stayed() {
 }
 
 #[test]
-fn an_ordered_move_is_told_as_the_moment_that_it_is() {
+fn an_ordered_move_records_only_a_brief_outage() {
     let (mut world, holder) = settled(3);
     let to = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     world.order(Act::Move { endpoint: www(), to });
@@ -272,9 +272,9 @@ fn an_ordered_move_is_told_as_the_moment_that_it_is() {
 
 /// A plan that is never renewed is of no use after two changes of the voters.
 #[test]
-fn a_voter_that_claims_a_succession_keeps_no_plan_from_being_renewed() {
+fn a_false_takeover_claim_does_not_block_plan_renewal() {
     let (mut world, holder) = settled(5);
-    let claims: Story = |report| {
+    let claims: Falsify = |report| {
         for lease in &mut report.leases {
             lease.promised = Some((report.from, Epoch { rank: 1, ..lease.highest }));
         }

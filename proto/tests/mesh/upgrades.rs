@@ -66,7 +66,7 @@ fn raised(mut state: State, index: u64, words: Vec<Signed<Readiness>>) -> (Outco
 }
 
 #[test]
-fn a_leader_cannot_raise_the_version_over_the_head_of_a_member() {
+fn a_leader_cannot_raise_the_version_without_every_member() {
     let world = World::start(3);
     // The same outcome as on a release that does not know the command.
     let unreadable = (Outcome::Refused(Refusal::Unreadable), FIRST);
@@ -80,7 +80,7 @@ fn a_leader_cannot_raise_the_version_over_the_head_of_a_member() {
 }
 
 #[test]
-fn a_word_counts_for_who_signed_it_alone() {
+fn a_version_declaration_counts_only_for_its_signer() {
     let world = World::start(3);
     let (state, mut words) = words(&world, [1, 2], 1);
     let stolen = Readiness { node: NodeId(3), version: NEWEST, applied: 1 };

@@ -20,7 +20,7 @@ fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
 }
 
 /// A simulation of a settled mesh, and its holder.
-fn foreseen(count: u64) -> (Foresight, NodeId) {
+fn simulated(count: u64) -> (Foresight, NodeId) {
     let (world, holder) = settled(count);
     let state = world.state_at(world.log.len());
     let now = Now { at: world.now, unix_ms: 0 };
@@ -30,8 +30,8 @@ fn foreseen(count: u64) -> (Foresight, NodeId) {
 }
 
 #[test]
-fn of_three_one_may_be_lost_and_of_two_that_are_left_none() {
-    let (mut mesh, holder) = foreseen(3);
+fn three_nodes_tolerate_one_loss_and_the_remaining_two_none() {
+    let (mut mesh, holder) = simulated(3);
     let now = mesh.outlook();
     assert_eq!((now.decides, now.isolates, now.spare), (true, true, 1));
     assert_eq!(now.endpoints[&www()], Some(Server { node: holder, ready: true }));
@@ -46,8 +46,8 @@ fn of_three_one_may_be_lost_and_of_two_that_are_left_none() {
 }
 
 #[test]
-fn a_witness_more_would_have_helped_and_the_mesh_that_was_asked_is_as_it_was() {
-    let (mut mesh, _) = foreseen(4);
+fn an_added_witness_increases_the_tolerated_losses() {
+    let (mut mesh, _) = simulated(4);
     let before = mesh.clone().outlook();
     assert_eq!((before.voters.len(), before.spare), (4, 1));
     let name = free_name(mesh.state()).unwrap();
@@ -66,7 +66,7 @@ fn a_witness_more_would_have_helped_and_the_mesh_that_was_asked_is_as_it_was() {
 }
 
 #[test]
-fn one_drill_at_a_time_and_it_ends_with_what_came_of_it() {
+fn one_drill_runs_at_a_time_and_ends_with_its_result() {
     let (world, holder) = settled(3);
     let mut state: State = world.state_at(world.log.len());
     let other = NodeId(holder.0 % 3 + 1);
@@ -94,7 +94,7 @@ fn one_drill_at_a_time_and_it_ends_with_what_came_of_it() {
 }
 
 #[test]
-fn a_drill_that_nobody_came_back_to_names_its_end_and_ends_with_it() {
+fn an_abandoned_drill_ends_with_the_move_that_its_incident_names() {
     let (world, holder) = settled(3);
     let mut state: State = world.state_at(world.log.len());
     let other = NodeId(holder.0 % 3 + 1);

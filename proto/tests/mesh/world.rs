@@ -94,7 +94,7 @@ pub(crate) struct Node {
     /// The peers that it has isolated.
     pub(crate) refused: BTreeSet<NodeId>,
     /// The nodes that it rejects as leader.
-    pub(crate) forsakes: BTreeSet<NodeId>,
+    pub(crate) rejected_leaders: BTreeSet<NodeId>,
     pub(crate) quarantined: bool,
     pub(crate) healthy: bool,
     pub(crate) holding_page: bool,
@@ -143,7 +143,7 @@ pub(crate) struct World {
     /// The number of reports sent.
     pub(crate) reports: usize,
     /// The number of reports forwarded as evidence.
-    pub(crate) exhibits: usize,
+    pub(crate) forwarded: usize,
     /// The SSH host key that a server shows, if one answers there.
     pub(crate) host_keys: BTreeMap<NodeId, HostKey>,
     /// Nodes whose SSH port is closed.
@@ -172,13 +172,13 @@ pub(crate) struct World {
     /// Nodes whose reports are dropped.
     pub(crate) mute: BTreeSet<NodeId>,
     /// Nodes that send every second peer a different report, with the last link of that second chain.
-    pub(crate) two_faced: BTreeMap<NodeId, [u8; 32]>,
+    pub(crate) equivocating: BTreeMap<NodeId, [u8; 32]>,
     /// Nodes that falsify their reports, with the last link of the falsified chain.
-    pub(crate) dishonest: BTreeMap<NodeId, (Story, Option<[u8; 32]>)>,
+    pub(crate) dishonest: BTreeMap<NodeId, (Falsify, Option<[u8; 32]>)>,
     /// Nodes that ignore accusations.
-    pub(crate) stubborn: BTreeSet<NodeId>,
+    pub(crate) ignores_accusations: BTreeSet<NodeId>,
     /// Nodes that request leases only from the given peers.
-    pub(crate) courts: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    pub(crate) asks_only: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Whether a change of voters was left half done.
     pub(crate) joint: bool,
     /// The value of the tiebreaker record.
@@ -188,7 +188,7 @@ pub(crate) struct World {
 }
 
 /// Falsifies a report before it is sent.
-pub(crate) type Story = fn(&mut Report);
+pub(crate) type Falsify = fn(&mut Report);
 
 impl World {
     pub(crate) fn start(nodes: u64) -> Self {
@@ -216,7 +216,7 @@ impl World {
             moved_to: BTreeMap::new(),
             deaf: BTreeSet::new(),
             reports: 0,
-            exhibits: 0,
+            forwarded: 0,
             host_keys: BTreeMap::new(),
             shut: BTreeSet::new(),
             fronts: BTreeMap::new(),
@@ -232,10 +232,10 @@ impl World {
             lagging: BTreeSet::new(),
             diverged: BTreeSet::new(),
             mute: BTreeSet::new(),
-            two_faced: BTreeMap::new(),
+            equivocating: BTreeMap::new(),
             dishonest: BTreeMap::new(),
-            stubborn: BTreeSet::new(),
-            courts: BTreeMap::new(),
+            ignores_accusations: BTreeSet::new(),
+            asks_only: BTreeMap::new(),
             joint: false,
             ticket: None,
             swaps: 0,
@@ -257,7 +257,7 @@ impl World {
             memories: Memories::default(),
             convictions: Vec::new(),
             refused: BTreeSet::new(),
-            forsakes: BTreeSet::new(),
+            rejected_leaders: BTreeSet::new(),
             quarantined: false,
             healthy: true,
             holding_page: false,
@@ -299,7 +299,7 @@ impl World {
         node.incarnation += 1;
         node.joined = false;
         node.refused = BTreeSet::new();
-        node.forsakes = BTreeSet::new();
+        node.rejected_leaders = BTreeSet::new();
         let start = Start {
             me: id,
             key: key(id.0 as u8),
@@ -416,7 +416,9 @@ impl World {
         self.leader.is_some_and(|l| {
             let node = &self.nodes[&id];
             l == id
-                || !(self.cut.contains(&(l, id)) || node.refused.contains(&l) || node.forsakes.contains(&l))
+                || !(self.cut.contains(&(l, id))
+                    || node.refused.contains(&l)
+                    || node.rejected_leaders.contains(&l))
         })
     }
 
@@ -481,8 +483,9 @@ impl World {
             Effect::StoreRecords(records) => self.node(id).records = Some(records),
             Effect::Send { to, bytes } => {
                 let message = Message::decode(&bytes);
-                let spares = self.stubborn.contains(&to) && matches!(message, Ok(Message::Testimony(_)));
-                let passes_over = self.courts.get(&id).is_some_and(|courted| !courted.contains(&to))
+                let spares =
+                    self.ignores_accusations.contains(&to) && matches!(message, Ok(Message::Testimony(_)));
+                let passes_over = self.asks_only.get(&id).is_some_and(|asked| !asked.contains(&to))
                     && matches!(message, Ok(Message::Lease(_, lease::Message::Ask { .. })));
                 if !self.cut.contains(&(id, to)) && !self.deaf.contains(&to) && !spares && !passes_over {
                     self.push(arrival, to, Event::Datagram { from: id, bytes });
@@ -490,19 +493,19 @@ impl World {
             }
             Effect::Report(bytes) => {
                 self.reports += 1;
-                let bytes = self.as_told(id, bytes);
+                let bytes = self.falsified(id, bytes);
                 let others: Vec<NodeId> = self.nodes.keys().copied().filter(|n| *n != id).collect();
-                let other_face = self.other_face(id, &bytes);
+                let conflicting_report = self.conflicting_report(id, &bytes);
                 for (i, to) in others.into_iter().enumerate() {
                     let at = Some(self.elsewhere.get(&id).copied().unwrap_or(home(id)));
-                    let bytes = other_face.as_ref().filter(|_| i % 2 == 0).unwrap_or(&bytes).clone();
+                    let bytes = conflicting_report.as_ref().filter(|_| i % 2 == 0).unwrap_or(&bytes).clone();
                     if !self.mute.contains(&id) && !self.cut.contains(&(id, to)) {
                         self.push(arrival, to, Event::Report { from: id, at, bytes });
                     }
                 }
             }
             Effect::ForwardReport(bytes) => {
-                self.exhibits += 1;
+                self.forwarded += 1;
                 let others: Vec<NodeId> = self.nodes.keys().copied().filter(|n| *n != id).collect();
                 for to in others.into_iter().filter(|to| !self.cut.contains(&(id, *to))).collect::<Vec<_>>() {
                     self.push(arrival, to, Event::Report { from: id, at: None, bytes: bytes.clone() });
@@ -560,7 +563,7 @@ impl World {
                     self.leader = None;
                     self.tell_raft();
                 }
-                self.node(id).forsakes = nodes;
+                self.node(id).rejected_leaders = nodes;
                 let following = self.nodes.keys().filter(|node| self.follows(**node)).count();
                 if 2 * following <= self.nodes.len() {
                     self.leader = None;
@@ -631,20 +634,20 @@ impl World {
     }
 
     /// Falsifies the report if its author is dishonest.
-    fn as_told(&mut self, id: NodeId, bytes: Vec<u8>) -> Vec<u8> {
-        let Some((story, previous)) = self.dishonest.get_mut(&id) else { return bytes };
+    fn falsified(&mut self, id: NodeId, bytes: Vec<u8>) -> Vec<u8> {
+        let Some((falsify, previous)) = self.dishonest.get_mut(&id) else { return bytes };
         let signed: Signed<Report> = codec::decode(&bytes, REPORT_FRAME_BYTES_MAX).unwrap();
         let mut report = signed.verify(self.cluster).unwrap();
         report.previous = previous.unwrap_or(report.previous);
-        story(&mut report);
+        falsify(&mut report);
         let signed = key(id.0 as u8).sign(self.cluster, &report).unwrap();
         *previous = Some(report::link(&signed));
         codec::encode(&signed, REPORT_FRAME_BYTES_MAX).unwrap()
     }
 
     /// An equivocating node's second report: another timestamp, in a separate chain.
-    fn other_face(&mut self, id: NodeId, bytes: &[u8]) -> Option<Vec<u8>> {
-        let previous = self.two_faced.get_mut(&id)?;
+    fn conflicting_report(&mut self, id: NodeId, bytes: &[u8]) -> Option<Vec<u8>> {
+        let previous = self.equivocating.get_mut(&id)?;
         let signed: Signed<Report> = codec::decode(bytes, REPORT_FRAME_BYTES_MAX).unwrap();
         let report = signed.verify(self.cluster).unwrap();
         let unix_ms = report.unix_ms + 1;
@@ -699,7 +702,7 @@ pub(crate) fn settled(nodes: u64) -> (World, NodeId) {
 }
 
 /// Like [`settled`], with automatic isolation turned off.
-pub(crate) fn unjudged(nodes: u64) -> (World, NodeId) {
+pub(crate) fn without_auto_isolation(nodes: u64) -> (World, NodeId) {
     let (mut world, holder) = settled(nodes);
     let state = world.state_at(world.log.len());
     let mut site = state.site.clone();

@@ -8,8 +8,8 @@
 //!
 //! No peer has to be trusted: a proof is two signatures by the same key (rule P4; PeerReview, SOSP 2007).
 //!
-//! **Invariant.** Bounded per author: [`KEPT`] direct and [`SHOWN`] forwarded reports, one proof, and one
-//! report forwarded per [`SHOW_EVERY`].
+//! **Invariant.** Bounded per author: [`KEPT`] direct and [`FORWARDED_KEPT`] forwarded reports, one proof, and one
+//! report forwarded per [`FORWARD_EVERY`].
 
 use crate::id::NodeId;
 use crate::isolation::{Ground, Place};
@@ -23,9 +23,9 @@ use alloc::collections::{BTreeMap, VecDeque};
 /// Reports kept per author: enough to cover the delay until peers name them as heads.
 const KEPT: usize = 16;
 /// Forwarded reports kept per author.
-const SHOWN: usize = 4;
+const FORWARDED_KEPT: usize = 4;
 /// The minimum interval between forwarding two reports of one author.
-const SHOW_EVERY: Span = Span::from_ms(500);
+const FORWARD_EVERY: Span = Span::from_ms(500);
 
 /// The recent reports of each peer.
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ impl Chains {
         let link = Link::of(report, signed);
         let proves = chain.compare(&link);
         if !chain.knows(&link) {
-            keep(&mut chain.shown, link, SHOWN);
+            keep(&mut chain.shown, link, FORWARDED_KEPT);
         }
         proves
     }
@@ -85,9 +85,14 @@ impl Chains {
     }
 
     /// The report to forward, if a stored one conflicts with the `head` that a peer has seen.
-    pub(crate) fn objects(&mut self, now: Instant, author: NodeId, head: Head) -> Option<Signed<Report>> {
+    pub(crate) fn conflicting_report(
+        &mut self,
+        now: Instant,
+        author: NodeId,
+        head: Head,
+    ) -> Option<Signed<Report>> {
         let chain = self.0.get_mut(&author)?;
-        if chain.proof.is_some() || chain.showed.is_some_and(|at| now.since(at) < SHOW_EVERY) {
+        if chain.proof.is_some() || chain.showed.is_some_and(|at| now.since(at) < FORWARD_EVERY) {
             return None;
         }
         let other = chain.heard.iter().find(|link| {

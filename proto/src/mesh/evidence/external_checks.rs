@@ -40,7 +40,7 @@ const FIRST_AFTER: Span = Span::from_ms(2_000);
 
 /// The results and schedule of all external checks.
 #[derive(Debug, Default)]
-pub(crate) struct Outside {
+pub(crate) struct ExternalChecks {
     hosts: BTreeMap<NodeId, Host>,
     pub(crate) public_ports: PublicPorts,
 }
@@ -55,7 +55,7 @@ struct Host {
     was_silent: bool,
 }
 
-impl Outside {
+impl ExternalChecks {
     /// The recent SSH result of a node. A closed port is returned only once it counts.
     pub(crate) fn ssh(&self, now: Instant, node: NodeId) -> Option<Ssh> {
         let host = self.hosts.get(&node)?;
@@ -86,7 +86,7 @@ impl Outside {
     }
 
     /// Checks a node's host key soon, to confirm its new address.
-    pub(crate) fn look_soon(&mut self, now: Instant, node: NodeId) {
+    pub(crate) fn check_soon(&mut self, now: Instant, node: NodeId) {
         if let Some(host) = self.hosts.get_mut(&node) {
             host.timer.hurry(now);
         }
@@ -100,20 +100,20 @@ impl Outside {
 
 impl Mesh {
     /// Updates the check targets from the roster and the site.
-    pub(crate) fn keep_watch(&mut self, now: Instant) {
+    pub(crate) fn sync_check_targets(&mut self, now: Instant) {
         let ssh_port = self.state.site.watch.ssh_port;
         let findable = |node: &NodeId| !self.homes(*node, ssh_port).is_empty();
         let hosts: Vec<NodeId> = self.peers().filter(|_| ssh_port != 0).filter(findable).collect();
         let first = CheckTimer { due: now.max(self.started.after(FIRST_AFTER)), ..CheckTimer::default() };
-        self.outside.hosts.retain(|node, _| hosts.contains(node));
+        self.external_checks.hosts.retain(|node, _| hosts.contains(node));
         for node in hosts {
             let due = first.due.after(self.turn(node));
             let timer = CheckTimer { due, ..first };
             // No peer has been heard yet.
             let new = Host { timer, shown: None, looked: None, was_silent: true };
-            self.outside.hosts.entry(node).or_insert(new);
+            self.external_checks.hosts.entry(node).or_insert(new);
         }
-        self.outside.public_ports.follow(&self.state.site, first);
+        self.external_checks.public_ports.follow(&self.state.site, first);
     }
 
     /// The offset of this node's turn to check `node`.
@@ -148,7 +148,7 @@ impl Mesh {
     }
 
     /// How long this node can skip its check because a peer has checked recently.
-    fn others_looked(&self, now: Instant, node: NodeId) -> Option<Span> {
+    fn covered_by_peers_for(&self, now: Instant, node: NodeId) -> Option<Span> {
         if self.is_doubted(now, node) {
             return None;
         }
@@ -158,17 +158,17 @@ impl Mesh {
         let silent_for = self.heard.get(&node).map_or(Span::ZERO, |heard| now.since(*heard));
         let fell_silent = silent_for >= PATIENCE && latest > silent_for;
         let has_moved =
-            self.places.of(node).is_some_and(|at| looks().all(|(_, looked)| looked.at != Some(at)));
+            self.peer_addresses.of(node).is_some_and(|at| looks().all(|(_, looked)| looked.at != Some(at)));
         let left = Span::from_ns(SSH_EVERY.as_ns().saturating_sub(latest.as_ns()));
         (left > Span::ZERO && !fell_silent && !has_moved).then(|| left.plus(self.turn(node)))
     }
 
     /// Checks a server soon if a peer's check failed, or if its agent went silent: an intruder may have
     /// killed it.
-    pub(crate) fn mind_hosts(&mut self, now: Instant) {
+    pub(crate) fn expedite_ssh_checks(&mut self, now: Instant) {
         let of = |node: &NodeId| (*node, (!self.hears(now, *node), self.is_doubted(now, *node)));
-        let states: BTreeMap<NodeId, (bool, bool)> = self.outside.hosts.keys().map(of).collect();
-        for (node, host) in &mut self.outside.hosts {
+        let states: BTreeMap<NodeId, (bool, bool)> = self.external_checks.hosts.keys().map(of).collect();
+        for (node, host) in &mut self.external_checks.hosts {
             let (is_silent, is_doubted) = states.get(node).copied().unwrap_or_default();
             let is_old = host.looked.is_none_or(|(at, _)| now.since(at) >= CONFIRM_EVERY);
             if is_old && ((is_silent && !host.was_silent) || (is_doubted && host.timer.wrong == 0)) {
@@ -179,37 +179,37 @@ impl Mesh {
     }
 
     /// Starts the checks that are due.
-    pub(crate) fn look_if_due(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if now < self.outside.deadline() {
+    pub(crate) fn start_due_checks(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if now < self.external_checks.deadline() {
             return;
         }
-        let due = self.outside.hosts.iter().filter(|(_, host)| host.timer.due <= now);
+        let due = self.external_checks.hosts.iter().filter(|(_, host)| host.timer.due <= now);
         let due: Vec<(NodeId, bool)> = due.map(|(node, host)| (*node, host.timer.wrong > 0)).collect();
         let (ssh_port, every) = (self.state.site.watch.ssh_port, self.ssh_every());
         for (node, is_doubtful) in due {
-            let wait = if is_doubtful { None } else { self.others_looked(now, node) };
-            let Some(host) = self.outside.hosts.get_mut(&node) else { continue };
+            let wait = if is_doubtful { None } else { self.covered_by_peers_for(now, node) };
+            let Some(host) = self.external_checks.hosts.get_mut(&node) else { continue };
             host.timer.due = now.after(wait.unwrap_or(every));
             if wait.is_none() {
                 let (at, known) = (self.homes(node, ssh_port), self.state.host_keys.get(&node).copied());
                 out.push(Effect::Task(Task::Check(Look::Ssh { node, at, known })));
             }
         }
-        out.extend(self.look_at_fronts(now).into_iter().map(Task::Check).map(Effect::Task));
+        out.extend(self.due_port_checks(now).into_iter().map(Task::Check).map(Effect::Task));
     }
 
     /// Records the result of a check.
-    pub(crate) fn take_sight(&mut self, now: Instant, sight: Sight) {
+    pub(crate) fn take_check_result(&mut self, now: Instant, sight: Sight) {
         let news = match sight {
             Sight::Ssh { node, shown, at } => {
-                if let Some(host) = self.outside.hosts.get_mut(&node) {
+                if let Some(host) = self.external_checks.hosts.get_mut(&node) {
                     host.looked = Some((now, at));
                     self.reporter.hurry();
                 }
                 shown.is_some_and(|shown| self.saw_ssh(now, node, shown))
             }
             Sight::Front { endpoint, port, holder, shown } => {
-                self.saw_front(now, (endpoint, port), holder, &shown)
+                self.saw_holder(now, (endpoint, port), holder, &shown)
             }
             Sight::Peer { endpoint, port, shown, .. } => {
                 self.saw_peer(now, &(endpoint, port), &shown);
@@ -217,14 +217,14 @@ impl Mesh {
             }
         };
         if news {
-            self.judging.hurry(now);
+            self.sanctions.hurry(now);
         }
     }
 
     fn saw_ssh(&mut self, now: Instant, node: NodeId, shown: Ssh) -> bool {
         let (known, heard, every) =
             (self.state.host_keys.get(&node), self.hears(now, node), self.ssh_every());
-        let Some(host) = self.outside.hosts.get_mut(&node) else { return false };
+        let Some(host) = self.external_checks.hosts.get_mut(&node) else { return false };
         let wrong = match shown {
             Ssh::Key(key) => known.is_some_and(|known| *known != key),
             // The host is down, or its peers have never seen an SSH server there.
@@ -245,13 +245,13 @@ impl Mesh {
 
     /// The evidence against a node from external checks. A closed SSH port is not evidence, since the
     /// operator may have added a firewall. It only opens an incident (`planner/host_keys.rs`).
-    pub(crate) fn sights(&self, now: Instant, node: NodeId) -> Vec<Ground> {
+    pub(crate) fn external_evidence(&self, now: Instant, node: NodeId) -> Vec<Ground> {
         let mut grounds = Vec::new();
-        let host = self.outside.hosts.get(&node).filter(|host| host.timer.counts(now));
+        let host = self.external_checks.hosts.get(&node).filter(|host| host.timer.counts(now));
         if host.is_some_and(|host| matches!(host.shown, Some((_, Ssh::Key(_))))) {
             grounds.push(Ground::Probed(Probe::HostKey));
         }
-        grounds.extend(self.wrong_fronts(now, node).map(Ground::Probed));
+        grounds.extend(self.port_failures(now, node).map(Ground::Probed));
         grounds
     }
 
@@ -259,7 +259,7 @@ impl Mesh {
     fn homes(&self, node: NodeId, port: u16) -> Vec<SocketAddr> {
         let member = self.state.members.get(&node);
         let homes = member.into_iter().flat_map(|member| &member.addresses);
-        let homes = homes.map(|home| home.ip().to_canonical()).chain(self.places.of(node));
+        let homes = homes.map(|home| home.ip().to_canonical()).chain(self.peer_addresses.of(node));
         let mut homes: Vec<SocketAddr> =
             homes.filter(|home| !home.is_loopback()).map(|home| SocketAddr::new(home, port)).collect();
         homes.sort_unstable();

@@ -14,7 +14,7 @@
 use super::equivocation::Chains;
 use super::idle_holder::IdleHolders;
 use super::missing_reports::MissingReports;
-use super::self_reports::{SelfReports, confesses};
+use super::self_reports::{SelfReports, reports_flood};
 use crate::codec;
 use crate::id::NodeId;
 use crate::isolation::Ground;
@@ -51,7 +51,7 @@ impl Findings {
     /// The reports signed by `node` that would support its isolation.
     pub(crate) fn evidence(&self, node: NodeId) -> Vec<Signed<Report>> {
         let both = self.chains.proof(node).into_iter().flatten();
-        self.self_reports.sworn(node).into_iter().chain(both).cloned().collect()
+        self.self_reports.signed_report(node).into_iter().chain(both).cloned().collect()
     }
 
     pub(crate) fn retain(&mut self, belongs: impl Fn(NodeId) -> bool + Copy) {
@@ -67,7 +67,7 @@ impl Mesh {
     /// included, faulty sensors are the likelier cause and self-reports are ignored. That is known before the
     /// first self-report has lasted long enough to count.
     pub(crate) fn findings(&self, now: Instant) -> Vec<(NodeId, Vec<Ground>)> {
-        let bad = self.findings.self_reports.count(now) + usize::from(confesses(&self.traffic));
+        let bad = self.findings.self_reports.count(now) + usize::from(reports_flood(&self.traffic));
         let many = bad >= 2 && 2 * bad >= self.state.electorate().voters.len();
         let grounds = |peer| {
             let mut grounds = match many {
@@ -76,9 +76,9 @@ impl Mesh {
             };
             grounds.extend(self.findings.chains.ground(peer));
             grounds.extend(self.findings.missing_reports.is_silent(now, peer).then_some(Ground::Silence));
-            grounds.extend(self.findings.idle_holders.withholds(now, peer).then_some(Ground::Withholding));
+            grounds.extend(self.findings.idle_holders.is_idle(now, peer).then_some(Ground::Withholding));
             grounds.extend(self.flood_of(peer));
-            grounds.extend(self.sights(now, peer));
+            grounds.extend(self.external_evidence(now, peer));
             grounds
         };
         self.peers().map(|peer| (peer, grounds(peer))).collect()
@@ -95,17 +95,17 @@ impl Mesh {
     pub(crate) fn finds_anything(&self, now: Instant) -> bool {
         self.findings.self_reports.count(now) > 0
             || self.traffic.inbound.member.is_some()
-            || self.outside.finds_anything(now)
+            || self.external_checks.finds_anything(now)
             || self.peers().any(|peer| {
                 self.findings.missing_reports.is_silent(now, peer)
-                    || self.findings.idle_holders.withholds(now, peer)
+                    || self.findings.idle_holders.is_idle(now, peer)
                     || self.findings.chains.proof(peer).is_some()
             })
     }
 
     /// Whether this node can trust its observations: it has not stalled, and hears at least half of the other
     /// voters.
-    pub(crate) fn is_well(&self, now: Instant) -> bool {
+    pub(crate) fn trusts_own_observations(&self, now: Instant) -> bool {
         let others =
             || self.state.config.voters.iter().filter(|voter| **voter != self.me && self.trusts(**voter));
         let heard = others().filter(|voter| self.hears(now, **voter)).count();
@@ -125,33 +125,33 @@ impl Mesh {
 
     fn object(&mut self, now: Instant, author: NodeId, head: Head, out: &mut Vec<Effect>) {
         if author != self.me && self.trusts(author) {
-            let other = self.findings.chains.objects(now, author, head);
-            out.extend(other.map(|signed| exhibit(&signed)));
+            let other = self.findings.chains.conflicting_report(now, author, head);
+            out.extend(other.map(|signed| forward(&signed)));
         }
     }
 
     /// Handles a forwarded report, which matters only if it conflicts with a stored one.
-    pub(crate) fn take_exhibit(&mut self, now: Instant, from: NodeId, signed: &Signed<Report>) {
+    pub(crate) fn take_forwarded_report(&mut self, now: Instant, from: NodeId, signed: &Signed<Report>) {
         let key = signed.claimed_signer();
         let author = self.state.members.values().find(|member| member.key == key).map(|member| member.id);
         let Some(author) = author.filter(|author| *author != self.me && self.trusts(*author)) else { return };
-        if self.findings.chains.knows(author, signed) || !self.judging.may_bring(now, from) {
+        if self.findings.chains.knows(author, signed) || !self.sanctions.within_rate_limit(now, from) {
             return;
         }
         let report = crate::evidence::verify(&self.state, signed).filter(|report| report.from == author);
         if report.is_some_and(|report| self.findings.chains.see(&report, signed)) {
-            self.judging.hurry(now);
+            self.sanctions.hurry(now);
         }
     }
 
     /// Forwards both reports of each proof, for peers that lack one.
-    pub(crate) fn show_proofs(&self, out: &mut Vec<Effect>) {
+    pub(crate) fn forward_proofs(&self, out: &mut Vec<Effect>) {
         let open = self.findings.chains.proven().filter(|(author, _)| self.trusts(*author));
-        out.extend(open.flat_map(|(_, both)| both).map(exhibit));
+        out.extend(open.flat_map(|(_, both)| both).map(forward));
     }
 }
 
-fn exhibit(signed: &Signed<Report>) -> Effect {
+fn forward(signed: &Signed<Report>) -> Effect {
     let bytes = codec::encode(signed, REPORT_FRAME_BYTES_MAX);
     Effect::ForwardReport(bytes.expect("a report that was received fits its frame"))
 }

@@ -7,7 +7,7 @@
 //! | an honest node | its lease |
 //! |---|---|
 //! | has a service down, and another node is ready | is handed over, which ends the promise |
-//! | restarts or rechecks a service | is kept as long as the site allows, which is added to [`WITHHELD_FOR`] |
+//! | restarts or rechecks a service | is kept as long as the site allows, which is added to [`IDLE_MAX`] |
 //! | sees no other ready node | is kept, and this is not evidence |
 //! | serves alone, in two-voter mode or under `on_quorum_loss` | has no promises from peers |
 //!
@@ -29,7 +29,7 @@ use crate::time::{Instant, Span};
 use alloc::collections::BTreeMap;
 
 /// How long a node may hold a lease without serving.
-const WITHHELD_FOR: Span = Span::from_ms(30_000);
+const IDLE_MAX: Span = Span::from_ms(30_000);
 /// The longest pause in reports that does not reset the timer. Longer than [`super::missing_reports`]
 /// tolerates.
 const PAUSE_MAX: Span = Span::from_ms(10_000);
@@ -71,7 +71,7 @@ impl IdleHolders {
     }
 
     /// Whether a node has held any lease too long without serving, or is being refused for that reason.
-    pub(crate) fn withholds(&self, now: Instant, node: NodeId) -> bool {
+    pub(crate) fn is_idle(&self, now: Instant, node: NodeId) -> bool {
         let keeps = self.kept.values().any(|kept| kept.by == node && kept.counts(now));
         keeps || self.refused.values().any(|(by, until)| *by == node && now < *until)
     }
@@ -92,12 +92,12 @@ impl IdleHolders {
 
 impl Mesh {
     /// Compares the latest report of `by` with this node's promises to it.
-    pub(crate) fn mind_withheld(&mut self, now: Instant, by: NodeId) {
+    pub(crate) fn check_idle_holder(&mut self, now: Instant, by: NodeId) {
         for (name, spec) in &self.state.site.endpoints {
             let promise = self.leases.get(name).and_then(|lease| lease.promise());
             let promise = promise.filter(|promise: &&Promise| promise.to == by && promise.runs(now));
             let keeps = !self.holds_and_serves(name, spec, by) && self.another_is_ready(now, name, by);
-            let kept = promise.filter(|_| keeps).map(|_| self.may_take(spec));
+            let kept = promise.filter(|_| keeps).map(|_| self.grace_period(spec));
             self.findings.idle_holders.note(now, name, by, kept);
         }
     }
@@ -117,8 +117,8 @@ impl Mesh {
         })
     }
 
-    /// The grace period: the longest that health checks and restarts can take, plus [`WITHHELD_FOR`].
-    fn may_take(&self, spec: &EndpointSpec) -> Span {
+    /// The grace period: the longest that health checks and restarts can take, plus [`IDLE_MAX`].
+    fn grace_period(&self, spec: &EndpointSpec) -> Span {
         let undecided = |service: &Service| {
             let probes = u64::from(service.rise) + u64::from(service.fall);
             let probing = probes * (u64::from(service.every_ms) + u64::from(service.timeout_ms));
@@ -126,6 +126,6 @@ impl Mesh {
         };
         let services = spec.services.iter().filter_map(|name| self.state.site.services.get(name));
         let longest = services.map(undecided).max().unwrap_or_default();
-        Span::from_ms(longest.saturating_add(WITHHELD_FOR.as_ms()))
+        Span::from_ms(longest.saturating_add(IDLE_MAX.as_ms()))
     }
 }

@@ -131,8 +131,8 @@ fn question(site: &Site, spec: &EndpointSpec, port: u16) -> Question {
 
 impl Mesh {
     /// The due checks of endpoints that have a holder, plus checks of other servers for failing ports.
-    pub(crate) fn look_at_fronts(&mut self, now: Instant) -> Vec<Look> {
-        let public_ports = self.outside.public_ports.0.iter_mut();
+    pub(crate) fn due_port_checks(&mut self, now: Instant) -> Vec<Look> {
+        let public_ports = self.external_checks.public_ports.0.iter_mut();
         let due = public_ports.filter_map(|(place, seen)| {
             let due = seen.timer.take(now, EVERY);
             due.then(|| (place.0.clone(), seen.at, seen.question.clone(), seen.timer.wrong > 0))
@@ -141,7 +141,7 @@ impl Mesh {
         let mut looks = Vec::new();
         for (endpoint, at, question, is_wrong) in due {
             let Some(holder) = self.holder_by_report(&endpoint) else { continue };
-            let Some(at) = self.front_of(&endpoint, holder.0, at) else { continue };
+            let Some(at) = self.public_address(&endpoint, holder.0, at) else { continue };
             if is_wrong {
                 let others = self.other_servers(now, &endpoint, holder.0);
                 looks.extend(others.into_iter().map(|(node, ip)| Look::Peer {
@@ -163,13 +163,13 @@ impl Mesh {
             self.state.members.get(&node).filter(|member| member.role.serves())?;
             Some((node, self.home_of(node)?))
         };
-        let others = self.peers().filter(|node| *node != holder && self.says_it_serves(now, *node, spec));
+        let others = self.peers().filter(|node| *node != holder && self.reports_healthy(now, *node, spec));
         let others: Vec<_> = others.filter_map(home).collect();
         if others.is_empty() { home(self.me).into_iter().collect() } else { others }
     }
 
     /// The address that visitors use: the endpoint's, or for a DNS endpoint the holder's.
-    fn front_of(&self, endpoint: &Name, holder: NodeId, at: SocketAddr) -> Option<SocketAddr> {
+    fn public_address(&self, endpoint: &Name, holder: NodeId, at: SocketAddr) -> Option<SocketAddr> {
         match &self.state.site.endpoints.get(endpoint)?.driver {
             Driver::Vip | Driver::Exec(_) | Driver::FloatingIp(_) => Some(at),
             Driver::Dns(_) => Some(SocketAddr::new(self.home_of(holder)?, at.port())),
@@ -179,19 +179,20 @@ impl Mesh {
     /// The address that a server connects from, or else its roster address.
     fn home_of(&self, node: NodeId) -> Option<IpAddr> {
         let home = self.state.members.get(&node)?.addresses.first().map(|home| home.ip().to_canonical());
-        self.places.of(node).or(home)
+        self.peer_addresses.of(node).or(home)
     }
 
     /// Records another server's result for the same port.
     pub(crate) fn saw_peer(&mut self, now: Instant, place: &Port, shown: &Front) {
-        if let Some(seen) = self.outside.public_ports.0.get_mut(place).filter(|_| *shown == Front::AsExpected)
+        if let Some(seen) =
+            self.external_checks.public_ports.0.get_mut(place).filter(|_| *shown == Front::AsExpected)
         {
             seen.right_elsewhere = Some(now);
         }
     }
 
     /// Records the holder's result. Returns whether a failure counts from this result on.
-    pub(crate) fn saw_front(
+    pub(crate) fn saw_holder(
         &mut self,
         now: Instant,
         place: Port,
@@ -200,7 +201,7 @@ impl Mesh {
     ) -> bool {
         let calls_it_healthy = self.serves_healthily(&place.0, holder);
         let hears = self.hears(now, holder.0);
-        let Some(seen) = self.outside.public_ports.0.get_mut(&place) else { return false };
+        let Some(seen) = self.external_checks.public_ports.0.get_mut(&place) else { return false };
         let right = *shown == Front::AsExpected;
         seen.known |= right;
         if seen.by != Some(holder) {
@@ -229,7 +230,7 @@ impl Mesh {
     }
 
     /// The distinct kinds of failure that count against `node`.
-    pub(crate) fn wrong_fronts(&self, now: Instant, node: NodeId) -> impl Iterator<Item = Probe> {
+    pub(crate) fn port_failures(&self, now: Instant, node: NodeId) -> impl Iterator<Item = Probe> {
         let shows_wrong = |((name, _), seen): &(&Port, &Seen)| {
             let by = seen.by.filter(|(holder, _)| *holder == node);
             let lasts = seen.since.is_some_and(|since| now.since(since) >= NO_RESTART_AFTER);
@@ -237,14 +238,20 @@ impl Mesh {
                 && seen.counts(now)
                 && by.is_some_and(|by| self.serves_healthily(name, by))
         };
-        let wrong: BTreeSet<Probe> =
-            self.outside.public_ports.0.iter().filter(shows_wrong).map(|(_, seen)| seen.wrong).collect();
+        let wrong: BTreeSet<Probe> = self
+            .external_checks
+            .public_ports
+            .0
+            .iter()
+            .filter(shows_wrong)
+            .map(|(_, seen)| seen.wrong)
+            .collect();
         wrong.into_iter()
     }
 
     /// Incident lines that describe the failing ports of `node`.
     pub(crate) fn shown_wrong(&self, node: NodeId) -> impl Iterator<Item = Remark> {
-        let public_ports = self.outside.public_ports.0.iter();
+        let public_ports = self.external_checks.public_ports.0.iter();
         let of_node = move |seen: &Seen| seen.by.is_some_and(|(holder, _)| holder == node);
         let wrong = public_ports.filter(move |(_, seen)| seen.timer.wrong >= TIMES && of_node(seen));
         wrong.map(|((endpoint, port), seen)| {

@@ -1,6 +1,6 @@
 //! Self-reports: reports in which a node's own detectors confirm that it sends a flood.
 //!
-//! **Invariant.** A self-report counts after it has lasted for [`CONFESSED_FOR`] without a break. The
+//! **Invariant.** A self-report counts after it has lasted for [`COUNTS_AFTER`] without a break. The
 //! evidence is the first signed report after that. One clean report withdraws it, unless peers have already
 //! acted on it.
 
@@ -16,20 +16,20 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use core::net::IpAddr;
 
 /// How long a node must report its own flood before peers act. An operator's brief port scan must not count.
-const CONFESSED_FOR: Span = Span::from_ms(1_000);
+const COUNTS_AFTER: Span = Span::from_ms(1_000);
 /// How long a self-report counts after the node's last report.
 const LASTS: Span = Span::from_ms(10_000);
 
 /// The current self-report of each peer.
 #[derive(Debug, Default)]
-pub(crate) struct SelfReports(BTreeMap<NodeId, Confession>);
+pub(crate) struct SelfReports(BTreeMap<NodeId, SelfReport>);
 
 #[derive(Debug)]
-struct Confession {
+struct SelfReport {
     first: Instant,
     last: Instant,
-    /// The first report after [`CONFESSED_FOR`].
-    sworn: Option<Signed<Report>>,
+    /// The first report after [`COUNTS_AFTER`].
+    signed_report: Option<Signed<Report>>,
     /// The source address of the connection that delivered the last report.
     at: Option<IpAddr>,
 }
@@ -43,41 +43,41 @@ impl SelfReports {
         at: Option<IpAddr>,
         signed: &Signed<Report>,
     ) -> bool {
-        if !confesses(&report.traffic) {
+        if !reports_flood(&report.traffic) {
             self.0.remove(&report.from);
             return false;
         }
-        let begun = Confession { first: now, last: now, sworn: None, at };
-        let confession = self.0.entry(report.from).or_insert(begun);
-        (confession.last, confession.at) = (now, at);
-        let counts = now.since(confession.first) >= CONFESSED_FOR && confession.sworn.is_none();
+        let begun = SelfReport { first: now, last: now, signed_report: None, at };
+        let self_report = self.0.entry(report.from).or_insert(begun);
+        (self_report.last, self_report.at) = (now, at);
+        let counts = now.since(self_report.first) >= COUNTS_AFTER && self_report.signed_report.is_none();
         if counts {
-            confession.sworn = Some(signed.clone());
+            self_report.signed_report = Some(signed.clone());
         }
         counts
     }
 
     /// How many peers report a flood, however briefly. One that has gone silent counts for [`LASTS`].
     pub(crate) fn count(&self, now: Instant) -> usize {
-        self.0.values().filter(|confession| now.since(confession.last) < LASTS).count()
+        self.0.values().filter(|self_report| now.since(self_report.last) < LASTS).count()
     }
 
     /// The evidence from a self-report: the report, and whether it came from a roster address.
     pub(crate) fn grounds(&self, now: Instant, state: &State, node: NodeId) -> Vec<Ground> {
-        let fresh = |confession: &&Confession| now.since(confession.last) < LASTS;
-        let Some(confession) = self.0.get(&node).filter(fresh) else { return Vec::new() };
-        let Some(signed) = &confession.sworn else { return Vec::new() };
+        let fresh = |self_report: &&SelfReport| now.since(self_report.last) < LASTS;
+        let Some(self_report) = self.0.get(&node).filter(fresh) else { return Vec::new() };
+        let Some(signed) = &self_report.signed_report else { return Vec::new() };
         let mut grounds = Vec::from([Ground::Confession { report: report::link(signed) }]);
         let mut homes = state.members.get(&node).into_iter().flat_map(|member| &member.addresses);
-        if confession.at.is_some_and(|at| homes.any(|home| home.ip().to_canonical() == at)) {
+        if self_report.at.is_some_and(|at| homes.any(|home| home.ip().to_canonical() == at)) {
             grounds.push(Ground::AtHome);
         }
         grounds
     }
 
     /// The report that this node uses as evidence against `node`.
-    pub(crate) fn sworn(&self, node: NodeId) -> Option<&Signed<Report>> {
-        self.0.get(&node)?.sworn.as_ref()
+    pub(crate) fn signed_report(&self, node: NodeId) -> Option<&Signed<Report>> {
+        self.0.get(&node)?.signed_report.as_ref()
     }
 
     pub(crate) fn retain(&mut self, belongs: impl Fn(NodeId) -> bool) {
@@ -86,7 +86,7 @@ impl SelfReports {
 }
 
 /// Whether a node's own detectors confirm an ongoing flood.
-pub(crate) fn confesses(traffic: &TrafficSeen) -> bool {
+pub(crate) fn reports_flood(traffic: &TrafficSeen) -> bool {
     let flood = traffic.flood.as_ref();
     flood.is_some_and(|flood| flood.ended_unix_ms.is_none() && flood.worst == Level::Convict)
 }

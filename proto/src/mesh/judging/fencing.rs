@@ -32,14 +32,14 @@ impl Fences {
 
 impl Mesh {
     /// Starts any attempt that the new state assigns to this node.
-    pub(crate) fn fence_if_it_is_our_turn(&mut self, out: &mut Vec<Effect>) {
+    pub(crate) fn start_assigned_fencing(&mut self, out: &mut Vec<Effect>) {
         let current: BTreeSet<u64> = self.state.fences.values().map(|fencing| fencing.epoch).collect();
         self.fences.begun.retain(|epoch| current.contains(epoch));
         let open =
             |node: &NodeId| self.state.fences.get(node).is_some_and(|fencing| fencing.outcome.is_none());
         self.fences.ended.retain(|node, _| open(node));
         let Some(policy) = &self.state.site.fence else { return };
-        if !self.trusts(self.me) || self.judging.demoted().contains(&self.me) {
+        if !self.trusts(self.me) || self.sanctions.demoted().contains(&self.me) {
             return;
         }
         for (node, fencing) in

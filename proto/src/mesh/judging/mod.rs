@@ -37,26 +37,26 @@ use serde::{Deserialize, Serialize};
 /// The evaluation interval while there is evidence or an open case.
 const JUDGE_EVERY: Span = Span::from_ms(250);
 /// The interval for resending accusations.
-const TELL_EVERY: Span = Span::from_ms(500);
+const RESEND_EVERY: Span = Span::from_ms(500);
 /// The minimum interval between challenges that this node answers.
 const CHALLENGED_EVERY: Span = Span::from_ms(500);
 
 /// This node's accusations and the sanctions that it enforces.
 #[derive(Debug)]
-pub(super) struct Judging {
+pub(super) struct Sanctions {
     tribunal: Tribunal,
     /// The nodes whose isolation is already enforced.
-    outcasts: BTreeSet<NodeId>,
+    isolated: BTreeSet<NodeId>,
     /// This node's evidence against isolated nodes.
     kept: BTreeMap<NodeId, Vec<Signed<Report>>>,
     /// Per peer: the start of the rate limit window, and the accusations and forwarded reports received in
     /// it.
-    brought: BTreeMap<NodeId, (Instant, u32)>,
+    received: BTreeMap<NodeId, (Instant, u32)>,
     demoted: BTreeSet<NodeId>,
     /// Endpoints that this node leaves to others because it is demoted.
     yielded: BTreeSet<Name>,
     due: Instant,
-    told: Instant,
+    resent: Instant,
     /// When this node last answered a challenge.
     challenged: Instant,
 }
@@ -69,7 +69,7 @@ pub struct Conviction {
     pub evidence: Vec<Signed<Report>>,
 }
 
-impl Judging {
+impl Sanctions {
     pub(super) fn new(me: NodeId, state: &State, convictions: Vec<Conviction>, key: &SecretKey) -> Self {
         let mut tribunal = Tribunal::new(me, state.cluster, state.electorate(), Rules::SOUND);
         tribunal.recorded(state.isolations.keys().copied().collect());
@@ -85,13 +85,13 @@ impl Judging {
         }
         Self {
             tribunal,
-            outcasts: BTreeSet::new(),
+            isolated: BTreeSet::new(),
             kept,
-            brought: BTreeMap::new(),
+            received: BTreeMap::new(),
             demoted: BTreeSet::new(),
             yielded: BTreeSet::new(),
             due: Instant::NEVER,
-            told: Instant::ZERO,
+            resent: Instant::ZERO,
             challenged: Instant::ZERO,
         }
     }
@@ -100,8 +100,8 @@ impl Judging {
         self.due
     }
 
-    pub(super) const fn outcasts(&self) -> &BTreeSet<NodeId> {
-        &self.outcasts
+    pub(super) const fn isolated(&self) -> &BTreeSet<NodeId> {
+        &self.isolated
     }
 
     /// The nodes that may currently neither lead nor hold an endpoint.
@@ -117,8 +117,8 @@ impl Judging {
     pub(super) fn follow(&mut self, state: &State) {
         self.tribunal.elect(state.electorate());
         self.tribunal.recorded(state.isolations.keys().copied().collect());
-        self.outcasts.retain(|node| state.members.contains_key(node));
-        self.brought.retain(|node, _| state.members.contains_key(node));
+        self.isolated.retain(|node| state.members.contains_key(node));
+        self.received.retain(|node, _| state.members.contains_key(node));
         self.kept.retain(|node, _| state.members.contains_key(node));
     }
 
@@ -160,8 +160,8 @@ impl Judging {
     }
 
     /// Rate-limits the signature checks that one peer causes with accusations and forwarded reports.
-    pub(super) fn may_bring(&mut self, now: Instant, from: NodeId) -> bool {
-        let (since, count) = self.brought.entry(from).or_insert((now, 0));
+    pub(super) fn within_rate_limit(&mut self, now: Instant, from: NodeId) -> bool {
+        let (since, count) = self.received.entry(from).or_insert((now, 0));
         if now.since(*since) >= Span::from_ms(1_000) {
             (*since, *count) = (now, 0);
         }
@@ -175,7 +175,7 @@ impl Mesh {
     pub(super) fn trusts(&self, node: NodeId) -> bool {
         self.state.members.contains_key(&node)
             && !self.state.is_isolated(node)
-            && !self.judging.outcasts.contains(&node)
+            && !self.sanctions.isolated.contains(&node)
     }
 
     /// The others that this node trusts.
@@ -184,38 +184,38 @@ impl Mesh {
     }
 
     pub(super) fn is_demoted(&self, now: Instant, node: NodeId) -> bool {
-        self.judging.tribunal.demoted(now).contains(&node)
+        self.sanctions.tribunal.demoted(now).contains(&node)
     }
 
     /// Handles a signed accusation.
-    pub(super) fn hear_testimony(
+    pub(super) fn take_accusation(
         &mut self,
         now: Now,
         from: NodeId,
         signed: Signed<Testimony>,
         out: &mut Vec<Effect>,
     ) {
-        if !matches!(self.phase, Phase::Running) || !self.judging.may_bring(now.at, from) {
+        if !matches!(self.phase, Phase::Running) || !self.sanctions.within_rate_limit(now.at, from) {
             return;
         }
         // An invalid accusation changes nothing, and the rate limit bounds its cost.
         self.with_tribunal(now, out, |tribunal, facts, outputs| {
             let _ = tribunal.heard(facts, signed, outputs);
         });
-        self.judging.due = self.judging.due.min(now.at.after(JUDGE_EVERY));
+        self.sanctions.due = self.sanctions.due.min(now.at.after(JUDGE_EVERY));
     }
 
     /// Reports soon, because a peer has not received this node's reports.
     pub(super) fn take_challenge(&mut self, now: Instant) {
-        if now.since(self.judging.challenged) >= CHALLENGED_EVERY {
-            self.judging.challenged = now;
+        if now.since(self.sanctions.challenged) >= CHALLENGED_EVERY {
+            self.sanctions.challenged = now;
             self.reporter.hurry();
         }
     }
 
     /// Evaluates the evidence against all peers, enforces sanctions and resends accusations.
     pub(super) fn judge_if_due(&mut self, now: Now, out: &mut Vec<Effect>) {
-        if now.at < self.judging.due {
+        if now.at < self.sanctions.due {
             return;
         }
         let found = self.findings(now.at);
@@ -223,22 +223,22 @@ impl Mesh {
             tribunal.found(facts, found, outputs);
             tribunal.tick(facts, outputs);
         });
-        self.tell_again(now.at, out);
+        self.resend_accusations(now.at, out);
         self.demote(now.at, out);
-        self.cut_off_the_isolated(now.at, out);
-        let judging = &self.judging;
-        let busy = judging.tribunal.has_demotions(now.at)
-            || !judging.demoted.is_empty()
+        self.enforce_isolations(now.at, out);
+        let sanctions = &self.sanctions;
+        let busy = sanctions.tribunal.has_demotions(now.at)
+            || !sanctions.demoted.is_empty()
             || self.finds_anything(now.at)
-            || judging.tribunal.cases().next().is_some()
+            || sanctions.tribunal.cases().next().is_some()
             || self.peers().any(|peer| self.hears(now.at, peer) && !self.has_acted(peer));
-        self.judging.due = if busy { now.at.after(JUDGE_EVERY) } else { Instant::NEVER };
+        self.sanctions.due = if busy { now.at.after(JUDGE_EVERY) } else { Instant::NEVER };
     }
 
     /// Schedules a resend if `peer` does not report all isolations that this node enforces.
-    pub(super) fn tell_if_it_lags(&mut self, now: Instant, peer: NodeId) {
+    pub(super) fn resend_if_peer_lags(&mut self, now: Instant, peer: NodeId) {
         if !self.has_acted(peer) {
-            self.judging.due = self.judging.due.min(now.after(JUDGE_EVERY));
+            self.sanctions.due = self.sanctions.due.min(now.after(JUDGE_EVERY));
         }
     }
 
@@ -253,18 +253,18 @@ impl Mesh {
             match output {
                 // Requested at most once a second.
                 Output::Look => {
-                    self.outside.hurry(now.at);
+                    self.external_checks.hurry(now.at);
                     let found = self.findings(now.at);
                     wanted.extend(self.consult(now, |tribunal, facts, outputs| {
                         tribunal.found(facts, found, outputs);
                     }));
                 }
-                Output::Tell(signed) => self.tell(&signed, out),
+                Output::Tell(signed) => self.broadcast(&signed, out),
                 Output::Publish(_) => {
-                    out.push(Effect::Task(Task::StoreIsolations(self.judging.convictions(&self.findings))));
+                    out.push(Effect::Task(Task::StoreIsolations(self.sanctions.convictions(&self.findings))));
                 }
                 Output::Enforce(verdict) if verdict.sanction == Sanction::Demote => {
-                    self.judging.due = self.judging.due.min(now.at.after(JUDGE_EVERY));
+                    self.sanctions.due = self.sanctions.due.min(now.at.after(JUDGE_EVERY));
                     self.demote(now.at, out);
                 }
                 // `settle` enforces isolations.
@@ -279,7 +279,7 @@ impl Mesh {
         now: Now,
         act: impl FnOnce(&mut Tribunal, &Facts<'_>, &mut Vec<Output>),
     ) -> VecDeque<Output> {
-        let well = self.is_well(now.at);
+        let well = self.trusts_own_observations(now.at);
         let rows = &self.rows;
         let heard = |node| rows.get(&node).map(|row| row.report.place());
         let facts = Facts {
@@ -292,37 +292,36 @@ impl Mesh {
             key: &self.reporter.key,
         };
         let mut outputs = Vec::new();
-        act(&mut self.judging.tribunal, &facts, &mut outputs);
+        act(&mut self.sanctions.tribunal, &facts, &mut outputs);
         outputs.into()
     }
 
     /// Sends an accusation to all peers. That includes the accused, so that it can assemble the certificate
     /// itself.
-    fn tell(&self, signed: &Signed<Testimony>, out: &mut Vec<Effect>) {
+    fn broadcast(&self, signed: &Signed<Testimony>, out: &mut Vec<Effect>) {
         for peer in self.peers() {
             send(out, peer, &Message::Testimony(signed.clone()));
         }
     }
 
     /// Resends the accusations of open cases, the proofs, and the certificates that peers lack.
-    fn tell_again(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if now.since(self.judging.told) < TELL_EVERY {
+    fn resend_accusations(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if now.since(self.sanctions.resent) < RESEND_EVERY {
             return;
         }
-        self.judging.told = now;
-        for signed in self.judging.tribunal.testimonies() {
-            self.tell(signed, out);
+        self.sanctions.resent = now;
+        for signed in self.sanctions.tribunal.testimonies() {
+            self.broadcast(signed, out);
         }
-        self.show_proofs(out);
-        self.tell_convictions(out);
+        self.forward_proofs(out);
+        self.resend_certificates(out);
     }
 
     /// Sends each peer the accusations behind the isolations that it does not report yet.
-    fn tell_convictions(&self, out: &mut Vec<Effect>) {
+    fn resend_certificates(&self, out: &mut Vec<Effect>) {
         for peer in self.peers().filter(|peer| !self.has_acted(*peer)) {
-            let missing =
-                self.judging.outcasts.iter().filter(|outcast| !self.reports_outcast(peer, **outcast));
-            let certificates = missing.filter_map(|outcast| self.judging.tribunal.certificate(*outcast));
+            let missing = self.sanctions.isolated.iter().filter(|node| !self.reports_isolated(peer, **node));
+            let certificates = missing.filter_map(|node| self.sanctions.tribunal.certificate(*node));
             for signed in certificates.flat_map(Certificate::testimonies) {
                 send(out, peer, &Message::Testimony(signed.clone()));
             }
@@ -331,20 +330,20 @@ impl Mesh {
 
     /// If this node is isolated, a peer that still contacts it may have lost the certificate. Resends the
     /// accusations.
-    pub(super) fn tell_why_cut_off(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if !matches!(self.phase, Phase::CutOff) || now.since(self.judging.told) < TELL_EVERY {
+    pub(super) fn resend_own_certificate(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if !matches!(self.phase, Phase::Isolated) || now.since(self.sanctions.resent) < RESEND_EVERY {
             return;
         }
-        self.judging.told = now;
-        self.tell_convictions(out);
+        self.sanctions.resent = now;
+        self.resend_certificates(out);
     }
 
     /// Whether a peer reports all isolations that this node enforces.
     fn has_acted(&self, peer: NodeId) -> bool {
-        self.judging.outcasts.iter().all(|outcast| self.reports_outcast(peer, *outcast))
+        self.sanctions.isolated.iter().all(|node| self.reports_isolated(peer, *node))
     }
 
-    fn reports_outcast(&self, peer: NodeId, outcast: NodeId) -> bool {
-        self.rows.get(&peer).is_some_and(|row| row.report.isolated.contains(&outcast))
+    fn reports_isolated(&self, peer: NodeId, node: NodeId) -> bool {
+        self.rows.get(&peer).is_some_and(|row| row.report.isolated.contains(&node))
     }
 }

@@ -17,22 +17,23 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 impl Mesh {
     /// Enforces each new isolation, whether it comes from a certificate or from the log.
-    pub(in crate::mesh) fn cut_off_the_isolated(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let isolated = self.judging.tribunal.isolated();
-        let new = isolated.difference(&self.judging.outcasts).filter_map(|node| self.state.members.get(node));
+    pub(in crate::mesh) fn enforce_isolations(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let isolated = self.sanctions.tribunal.isolated();
+        let new =
+            isolated.difference(&self.sanctions.isolated).filter_map(|node| self.state.members.get(node));
         let new: Vec<Member> = new.cloned().collect();
         let any = !new.is_empty();
         for member in new {
             let node = member.id;
-            self.judging.outcasts.insert(node);
+            self.sanctions.isolated.insert(node);
             let evidence = self.findings.evidence(node);
             if !evidence.is_empty() {
-                self.judging.kept.insert(node, evidence);
+                self.sanctions.kept.insert(node, evidence);
             }
             if node == self.me {
                 Mark::Quarantined.hit();
                 self.stop(now, out);
-                self.phase = Phase::CutOff;
+                self.phase = Phase::Isolated;
                 out.push(Effect::IsolateSelf);
                 continue;
             }
@@ -43,12 +44,12 @@ impl Mesh {
             }
         }
         if any {
-            self.tell_forsaken(now, out);
-            self.forget_strangers();
-            self.keep_watch(now);
+            self.publish_rejected_leaders(now, out);
+            self.forget_untrusted();
+            self.sync_check_targets(now);
             self.reporter.hurry();
-            self.duties.hurry(now);
-            self.judging.due = self.judging.due.min(now.after(JUDGE_EVERY));
+            self.leader_loop.hurry(now);
+            self.sanctions.due = self.sanctions.due.min(now.after(JUDGE_EVERY));
             self.reconsider_all(now, out);
         }
     }
@@ -63,23 +64,26 @@ impl Mesh {
 
     /// The isolations that the log would accept but does not have yet.
     pub(in crate::mesh) fn unrecorded_isolations(&self) -> impl Iterator<Item = (NodeId, &Certificate)> {
-        let isolated = self.judging.tribunal.isolated().into_iter();
-        let certificates = isolated.filter_map(|node| Some((node, self.judging.tribunal.certificate(node)?)));
+        let isolated = self.sanctions.tribunal.isolated().into_iter();
+        let certificates =
+            isolated.filter_map(|node| Some((node, self.sanctions.tribunal.certificate(node)?)));
         certificates.filter(|(_, certificate)| self.state.check_certificate(certificate).is_ok())
     }
 
     /// The missing incident lines about demotions: their evidence and their end.
-    pub(in crate::mesh) fn demotions_untold(&self, now: Now) -> Vec<Command> {
+    pub(in crate::mesh) fn demotion_notes(&self, now: Now) -> Vec<Command> {
         let told = |node| self.state.incidents.open(&Matter::Demoted(node));
         let note = |node, remark, closes| {
             Command::note(self.state.version, Matter::Demoted(node), Some(remark), closes, now.unix_ms)
         };
         let mut notes = Vec::new();
-        for (subject, _, testimonies) in self.judging.tribunal.cases() {
+        for (subject, _, testimonies) in self.sanctions.tribunal.cases() {
             let node = subject.node;
             if self.is_demoted(now.at, node) && told(node).is_none() && !self.state.is_isolated(node) {
                 notes.push(note(node, Remark::Demoted { node: self.state.name_of(node) }, false));
-                notes.extend(testimonies.map(|testimony| note(node, self.state.testified(testimony), false)));
+                notes.extend(
+                    testimonies.map(|testimony| note(node, self.state.accusation_line(testimony), false)),
+                );
                 notes.extend(self.shown_wrong(node).map(|shown| note(node, shown, false)));
             }
         }
@@ -95,20 +99,20 @@ impl Mesh {
 
     /// Updates the demoted nodes, and the endpoints that this node must give up if it is one of them.
     pub(in crate::mesh) fn demote(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let demoted = self.judging.tribunal.demoted(now);
-        let before = core::mem::replace(&mut self.judging.demoted, demoted);
+        let demoted = self.sanctions.tribunal.demoted(now);
+        let before = core::mem::replace(&mut self.sanctions.demoted, demoted);
         let yielded = self.state.site.endpoints.keys().filter(|name| self.has_to_yield(now, name, self.me));
         let yielded: BTreeSet<Name> = yielded.cloned().collect();
-        self.stalled_leaders.refuse(now, self.led_by(now), &self.judging.demoted);
-        if before != self.judging.demoted {
-            if self.raft.leader.is_some_and(|leader| self.judging.demoted.contains(&leader)) {
+        self.stalled_leaders.refuse(now, self.led_by(now), &self.sanctions.demoted);
+        if before != self.sanctions.demoted {
+            if self.raft.leader.is_some_and(|leader| self.sanctions.demoted.contains(&leader)) {
                 Mark::DemotedLeader.hit();
                 self.election.forsake_leader(now);
             }
-            self.tell_forsaken(now, out);
+            self.publish_rejected_leaders(now, out);
         }
-        if yielded != self.judging.yielded {
-            self.judging.yielded = yielded;
+        if yielded != self.sanctions.yielded {
+            self.sanctions.yielded = yielded;
             self.reporter.hurry();
             self.reconsider_all(now, out);
         }
@@ -117,14 +121,14 @@ impl Mesh {
     /// Whether a node must give up an endpoint: it is demoted and another node is ready. The evidence may be
     /// forged, so the last healthy server keeps serving.
     pub(in crate::mesh) fn has_to_yield(&self, now: Instant, endpoint: &Name, node: NodeId) -> bool {
-        self.judging.demoted.contains(&node) && self.another_is_ready(now, endpoint, node)
+        self.sanctions.demoted.contains(&node) && self.another_is_ready(now, endpoint, node)
     }
 
     /// Whether another node in the plan is ready and not demoted. Nodes may disagree about demotions: if two
     /// yield to each other, the one with the lower ID serves.
     pub(in crate::mesh) fn another_is_ready(&self, now: Instant, endpoint: &Name, than: NodeId) -> bool {
         let Some((spec, Some(plan))) = self.state.endpoint(endpoint) else { return false };
-        let may = |node: &NodeId| *node != than && !self.judging.demoted.contains(node);
+        let may = |node: &NodeId| *node != than && !self.sanctions.demoted.contains(node);
         plan.seats.iter().map(|seat| seat.node).filter(may).any(|node| match node == self.me {
             true => self.readiness(endpoint) == Readiness::Ready,
             false => self.reports_at(now, node).is_some_and(|report| {

@@ -15,19 +15,19 @@ use alloc::{
 
 /// The proposals in flight, and the time of the next run.
 #[derive(Debug, Default)]
-pub(crate) struct Duties {
+pub(crate) struct LeaderLoop {
     tickets: BTreeSet<u64>,
     next_ticket: u64,
     due: Instant,
     last: Instant,
     not_before: Instant,
     /// Since when each peer has had no leader.
-    strayed: BTreeMap<NodeId, Instant>,
+    leaderless_since: BTreeMap<NodeId, Instant>,
     /// The earliest time for the next attempt to rebuild the state.
     rebuild_after: Instant,
 }
 
-impl Duties {
+impl LeaderLoop {
     pub(crate) fn deadline(&self) -> Instant {
         self.due.max(self.not_before)
     }
@@ -48,42 +48,42 @@ impl Duties {
 }
 
 impl Mesh {
-    pub(crate) fn do_duties(&mut self, now: Now, out: &mut Vec<Effect>) {
-        if now.at < self.duties.deadline() {
+    pub(crate) fn run_leader_loop(&mut self, now: Now, out: &mut Vec<Effect>) {
+        if now.at < self.leader_loop.deadline() {
             return;
         }
-        (self.duties.last, self.duties.due) = (now.at, now.at.after(DUTIES_EVERY));
-        self.judge_all(now.at);
-        self.give_way(now.at, out);
-        self.mind_neglect(now, out);
+        (self.leader_loop.last, self.leader_loop.due) = (now.at, now.at.after(DUTIES_EVERY));
+        self.update_liveness(now.at);
+        self.transfer_leadership_if_due(now.at, out);
+        self.check_leader_progress(now, out);
         self.rebuild_if_diverged(now.at, out);
         self.notify_if_alone(now.at, out);
         // This matters most without a majority: two of four voters may have voted for a losing candidate in a
         // higher term. Neither half can elect a leader, and a leader never campaigns.
         if self.raft.leader == Some(self.me) {
-            self.admit_stranded(now.at, out);
+            self.accept_higher_terms(now.at, out);
         }
         // A demoted leader proposes nothing, because new entries would keep it in the lead.
-        if !self.raft.leading || self.leads_nobody(now.at, self.me) {
-            self.duties.tickets.clear();
+        if !self.raft.leading || self.is_rejected_as_leader(now.at, self.me) {
+            self.leader_loop.tickets.clear();
             return;
         }
         self.notify(now, out);
         self.follow_membership(out);
-        if !self.duties.tickets.is_empty() {
+        if !self.leader_loop.tickets.is_empty() {
             return;
         }
         let mut judged = self.unrecorded(now.unix_ms);
-        judged.extend(self.demotions_untold(now));
-        judged.extend(self.neglect_untold(now));
-        judged.extend(self.deliveries_untold());
+        judged.extend(self.demotion_notes(now));
+        judged.extend(self.stalled_leader_notes(now));
+        judged.extend(self.unrecorded_deliveries());
         judged.extend(self.raise());
         let mut commands = planner::plan(&self.state, &self.inventory(now.at), now.unix_ms);
-        self.restrain(now.at, &mut commands);
+        self.limit_refreshes(now.at, &mut commands);
         for command in judged.into_iter().chain(commands) {
-            self.duties.next_ticket += 1;
-            let ticket = self.duties.next_ticket;
-            self.duties.tickets.insert(ticket);
+            self.leader_loop.next_ticket += 1;
+            let ticket = self.leader_loop.next_ticket;
+            self.leader_loop.tickets.insert(ticket);
             out.push(Effect::Task(Task::Propose { ticket, command: Box::new(command) }));
         }
     }
@@ -92,8 +92,10 @@ impl Mesh {
     fn rebuild_if_diverged(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let fresh = self.rows.values().filter(|row| now.since(row.received) < PATIENCE);
         let reports = fresh.map(|row| &row.report);
-        if now >= self.duties.rebuild_after && planner::differs(&self.state, reports, self.me) == Some(true) {
-            self.duties.rebuild_after = now.after(REBUILD_EVERY);
+        if now >= self.leader_loop.rebuild_after
+            && planner::differs(&self.state, reports, self.me) == Some(true)
+        {
+            self.leader_loop.rebuild_after = now.after(REBUILD_EVERY);
             out.push(Effect::Task(Task::Rebuild));
         }
     }
@@ -112,11 +114,11 @@ impl Mesh {
     ///
     /// The term comes from the peer's own report. It is accepted only up to what elections can have added
     /// since the peer last had a leader, because the maximum term would stop the mesh permanently.
-    fn admit_stranded(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    fn accept_higher_terms(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let ours = (self.raft.term, self.raft.voted_for);
         for peer in self.peers().collect::<Vec<_>>() {
             let Some(log) = self.rows.get(&peer).map(|row| row.report.log) else { continue };
-            let since = self.duties.strayed.entry(peer).or_insert(now);
+            let since = self.leader_loop.leaderless_since.entry(peer).or_insert(now);
             if log.leader.is_some() {
                 *since = now;
             }
@@ -126,10 +128,10 @@ impl Mesh {
                 out.push(Effect::Task(Task::AcceptTerm { term: log.term, node: log.voted_for }));
             }
         }
-        self.duties.strayed.retain(|peer, _| self.state.members.contains_key(peer));
+        self.leader_loop.leaderless_since.retain(|peer, _| self.state.members.contains_key(peer));
     }
 
-    fn judge_all(&mut self, now: Instant) {
+    fn update_liveness(&mut self, now: Instant) {
         let all: Vec<NodeId> = self.peers().chain([self.me]).collect();
         for id in all {
             let heard = self.heard.get(&id).copied();

@@ -34,15 +34,15 @@ pub(crate) struct LeaderTransfer {
 
 impl LeaderTransfer {
     /// Whether this node must not lead, because it has just stepped down.
-    pub(crate) fn is_aside(&self, now: Instant) -> bool {
+    pub(crate) fn has_stepped_down(&self, now: Instant) -> bool {
         self.gave.is_some_and(|gave| now.since(gave) < ASIDE)
     }
 }
 
 impl Mesh {
     /// Steps down if another voter has been better connected for long enough.
-    pub(crate) fn give_way(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if !self.raft.leading || !self.is_outheard(now) {
+    pub(crate) fn transfer_leadership_if_due(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if !self.raft.leading || !self.has_better_connected_voter(now) {
             self.leader_transfer.since = None;
             return;
         }
@@ -51,12 +51,12 @@ impl Mesh {
         {
             Mark::GaveWay.hit();
             self.leader_transfer = LeaderTransfer { since: None, gave: Some(now) };
-            self.tell_forsaken(now, out);
+            self.publish_rejected_leaders(now, out);
         }
     }
 
     /// Whether a following voter reaches all voters that this leader reaches, and at least one more.
-    fn is_outheard(&self, now: Instant) -> bool {
+    fn has_better_connected_voter(&self, now: Instant) -> bool {
         let voters = &self.state.config.voters;
         let mine: BTreeSet<NodeId> =
             voters.iter().copied().filter(|voter| *voter == self.me || self.hears(now, *voter)).collect();
@@ -65,7 +65,7 @@ impl Mesh {
         }
         let follows = |node: &NodeId| {
             let row = self.rows.get(node)?;
-            let follows = row.report.log.leader == Some(self.me) && !self.leads_nobody(now, *node);
+            let follows = row.report.log.leader == Some(self.me) && !self.is_rejected_as_leader(now, *node);
             follows.then_some(row)
         };
         mine.iter().filter(|voter| **voter != self.me).any(|voter| {

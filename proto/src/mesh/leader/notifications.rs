@@ -29,7 +29,7 @@ use core::fmt::Write as _;
 /// More simultaneous matters than this are combined in one notification.
 const SINGLY_MAX: usize = 3;
 /// The most lines of one incident in a notification.
-const LINES_TOLD: usize = 8;
+const LINES_MAX: usize = 8;
 
 /// How long the other of two voters may be silent before a notification. A reboot takes less.
 const ALONE_AFTER: Span = Span::from_ms(120_000);
@@ -42,7 +42,7 @@ struct Recipient {
     /// When each matter was last delivered.
     last: BTreeMap<Matter, Instant>,
     /// The contents of the notification in flight.
-    flying: Vec<((u64, Phase), Matter)>,
+    in_flight: Vec<((u64, Phase), Matter)>,
     /// Delivered, but not yet recorded in the log.
     delivered: BTreeSet<(u64, Phase)>,
     failing: Option<Failing>,
@@ -87,7 +87,7 @@ impl Mesh {
             if due.is_empty() {
                 continue;
             }
-            recipient.flying = due.iter().map(|one| (one.key(), one.incident.matter.clone())).collect();
+            recipient.in_flight = due.iter().map(|one| (one.key(), one.incident.matter.clone())).collect();
             let notice = self.notice(name, means, &due);
             out.push(Effect::Task(Task::Notify(Box::new(notice))));
         }
@@ -131,7 +131,7 @@ impl Mesh {
     /// Records the result of a [`Task::Notify`].
     pub(crate) fn take_notified(&mut self, now: Instant, to: &Name, failed: Option<Undelivered>) {
         let Some(recipient) = self.notifying.0.get_mut(to) else { return };
-        let flown = core::mem::take(&mut recipient.flying);
+        let flown = core::mem::take(&mut recipient.in_flight);
         let before = recipient.failing.take();
         if recipient.alone == Alone::Sending {
             recipient.alone = if failed.is_some() { Alone::Unsent } else { Alone::Delivered };
@@ -149,11 +149,11 @@ impl Mesh {
                 recipient.last.insert(matter, now);
             }
         }
-        self.duties.hurry(now);
+        self.leader_loop.hurry(now);
     }
 
     /// The commands that record deliveries in the log.
-    pub(crate) fn deliveries_untold(&self) -> Vec<Command> {
+    pub(crate) fn unrecorded_deliveries(&self) -> Vec<Command> {
         let delivery = |(to, recipient): (&Name, &Recipient)| {
             let told: Vec<(u64, Phase)> = recipient.delivered.iter().copied().collect();
             if told.is_empty() {
@@ -200,7 +200,7 @@ impl Mesh {
             all => format!("{} incidents", all.len()),
         };
         let mut text = String::new();
-        let told = if matters.len() == 1 { LINES_TOLD } else { 1 };
+        let told = if matters.len() == 1 { LINES_MAX } else { 1 };
         for one in due {
             if due.len() > 1 {
                 let _ = writeln!(text, "{} (incident {})", title(one), one.incident.id);
@@ -230,7 +230,7 @@ impl Mesh {
 impl Recipient {
     /// Whether a notification is in flight or a retry is not due yet.
     fn is_busy(&self, now: Instant) -> bool {
-        !self.flying.is_empty()
+        !self.in_flight.is_empty()
             || self.alone == Alone::Sending
             || self.failing.as_ref().is_some_and(|failing| now < failing.next)
     }

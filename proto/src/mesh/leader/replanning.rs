@@ -63,7 +63,7 @@ impl Replanning {
 impl Mesh {
     /// Counts the refreshes in the latest state, unless this node is catching up and cannot tell when they
     /// were made.
-    pub(crate) fn mind_replanning(&mut self, now: Instant, before: &State) {
+    pub(crate) fn count_refreshes(&mut self, now: Instant, before: &State) {
         if self.keeps_up(now) {
             self.replanning.follow(now, before, &self.state);
         }
@@ -79,7 +79,7 @@ impl Mesh {
     }
 
     /// Drops the refreshes that would exceed the limit.
-    pub(crate) fn restrain(&self, now: Instant, commands: &mut Vec<Command>) {
+    pub(crate) fn limit_refreshes(&self, now: Instant, commands: &mut Vec<Command>) {
         commands.retain(|command| {
             let Command::Plan { endpoint, ground: Ground::Refresh, .. } = command else { return true };
             self.replanning.lately(now, endpoint) < REPLANNED_MAX

@@ -48,7 +48,7 @@ enum Wait {
 
 /// The rejection of one leader.
 #[derive(Clone, Copy, Debug)]
-struct Forsaken {
+struct Rejection {
     since: Instant,
     until: Instant,
     /// Its length, which doubles each time.
@@ -67,7 +67,7 @@ pub(crate) struct StalledLeaders {
     /// The applied index at which the orders were last checked.
     checked: u64,
     under: Option<NodeId>,
-    forsaken: BTreeMap<NodeId, Forsaken>,
+    rejections: BTreeMap<NodeId, Rejection>,
     /// Since when each demoted node has been rejected without another node leading.
     refused: BTreeMap<NodeId, Instant>,
     /// The set in the last [`Task::RejectAsLeaders`].
@@ -76,8 +76,8 @@ pub(crate) struct StalledLeaders {
 
 impl StalledLeaders {
     /// Whether `node` is rejected as a stalled leader.
-    pub(crate) fn forsakes(&self, now: Instant, node: NodeId) -> bool {
-        self.forsaken.get(&node).is_some_and(|forsaken| now < forsaken.until)
+    pub(crate) fn rejects(&self, now: Instant, node: NodeId) -> bool {
+        self.rejections.get(&node).is_some_and(|rejection| now < rejection.until)
     }
 
     /// Rejects demoted nodes as leaders, but only briefly if no other node leads: the peers may not know of
@@ -125,21 +125,21 @@ impl StalledLeaders {
         for wait in waits {
             self.waits.entry(wait).or_insert(now);
         }
-        let kept = |forsaken: &Forsaken| now < forsaken.until.after(FORSAKEN_MAX);
-        self.forsaken.retain(|node, forsaken| kept(forsaken) && state.members.contains_key(node));
+        let kept = |rejection: &Rejection| now < rejection.until.after(FORSAKEN_MAX);
+        self.rejections.retain(|node, rejection| kept(rejection) && state.members.contains_key(node));
     }
 
     /// Ends rejections that have not led to another leader, and restarts the timers.
-    fn forgive_in_vain(&mut self, now: Instant, leader: Option<NodeId>) {
-        let in_vain = |node: NodeId, forsaken: &Forsaken| {
-            now < forsaken.until
-                && now.since(forsaken.since) >= FORSAKEN_IN_VAIN
+    fn end_futile_rejections(&mut self, now: Instant, leader: Option<NodeId>) {
+        let in_vain = |node: NodeId, rejection: &Rejection| {
+            now < rejection.until
+                && now.since(rejection.since) >= FORSAKEN_IN_VAIN
                 && leader.is_none_or(|leader| leader == node)
         };
-        for (node, forsaken) in &mut self.forsaken {
-            if in_vain(*node, forsaken) {
+        for (node, rejection) in &mut self.rejections {
+            if in_vain(*node, rejection) {
                 Mark::ForsakenInVain.hit();
-                forsaken.until = now;
+                rejection.until = now;
                 self.waits.clear();
             }
         }
@@ -154,16 +154,16 @@ impl StalledLeaders {
     }
 
     /// Rejects `leader`. With more than `most` rejections no node might be electable, so the oldest one ends.
-    fn forsake(&mut self, now: Instant, leader: NodeId, why: Wait, most: usize) {
+    fn reject(&mut self, now: Instant, leader: NodeId, why: Wait, most: usize) {
         Mark::Forsaken.hit();
-        let before = self.forsaken.get(&leader);
+        let before = self.rejections.get(&leader);
         let span = before.map_or(FORSAKEN, |before| {
             Span::from_ns(before.span.as_ns().saturating_mul(2).min(FORSAKEN_MAX.as_ns()))
         });
-        self.forsaken.insert(leader, Forsaken { since: now, until: now.after(span), span, why });
-        while self.forsaken.values().filter(|forsaken| now < forsaken.until).count() > most {
-            let all = self.forsaken.values_mut().filter(|forsaken| now < forsaken.until);
-            let Some(first) = all.min_by_key(|forsaken| forsaken.since) else { return };
+        self.rejections.insert(leader, Rejection { since: now, until: now.after(span), span, why });
+        while self.rejections.values().filter(|rejection| now < rejection.until).count() > most {
+            let all = self.rejections.values_mut().filter(|rejection| now < rejection.until);
+            let Some(first) = all.min_by_key(|rejection| rejection.since) else { return };
             first.until = now;
         }
     }
@@ -172,14 +172,14 @@ impl StalledLeaders {
 impl Mesh {
     /// Whether `node` is rejected as leader: it is isolated, demoted or stalled, or it is this node and is
     /// transferring leadership or cannot write to its disk.
-    pub(crate) fn leads_nobody(&self, now: Instant, node: NodeId) -> bool {
+    pub(crate) fn is_rejected_as_leader(&self, now: Instant, node: NodeId) -> bool {
         let stores_nothing = || self.unwell.iter().any(|it| it.stores_nothing());
-        let gives_way = node == self.me && (self.leader_transfer.is_aside(now) || stores_nothing());
-        let is_out = self.judging.outcasts().contains(&node);
+        let gives_way = node == self.me && (self.leader_transfer.has_stepped_down(now) || stores_nothing());
+        let is_out = self.sanctions.isolated().contains(&node);
         is_out
             || gives_way
             || self.stalled_leaders.refuses(now, node)
-            || self.stalled_leaders.forsakes(now, node)
+            || self.stalled_leaders.rejects(now, node)
     }
 
     /// The leader, if it is still heard. Raft keeps naming the last leader until this node votes for another,
@@ -193,39 +193,39 @@ impl Mesh {
     }
 
     /// Rejects the leader if a required entry is overdue.
-    pub(crate) fn mind_neglect(&mut self, now: Now, out: &mut Vec<Effect>) {
+    pub(crate) fn check_leader_progress(&mut self, now: Now, out: &mut Vec<Effect>) {
         let isolations: Vec<NodeId> = self.unrecorded_isolations().map(|(node, _)| node).collect();
         let leader = self.raft.leader.filter(|leader| *leader != self.me);
         let led_by = self.led_by(now.at);
-        self.stalled_leaders.forgive_in_vain(now.at, led_by);
-        self.stalled_leaders.refuse(now.at, led_by, self.judging.demoted());
+        self.stalled_leaders.end_futile_rejections(now.at, led_by);
+        self.stalled_leaders.refuse(now.at, led_by, self.sanctions.demoted());
         self.stalled_leaders.look(now.at, leader, &self.state, &isolations);
         let endless = self.replanning.is_endless(now.at).then_some(Wait::Plan);
         if let (Some(leader), Some(why)) = (leader, self.stalled_leaders.overdue(now.at).or(endless))
-            && !self.stalled_leaders.forsakes(now.at, leader)
-            && self.is_well(now.at)
+            && !self.stalled_leaders.rejects(now.at, leader)
+            && self.trusts_own_observations(now.at)
             && !self.lags()
             && self.is_replaceable(now.at, leader)
         {
             let most = self.state.config.voters.len().saturating_sub(1) / 2;
-            self.stalled_leaders.forsake(now.at, leader, why, most);
+            self.stalled_leaders.reject(now.at, leader, why, most);
             self.election.forsake_leader(now.at);
         }
-        self.tell_forsaken(now.at, out);
+        self.publish_rejected_leaders(now.at, out);
     }
 
     /// Whether another node could be elected. If not, the voters that `leader` needs for its majority would
     /// reject it in turns, each for a stall that the other caused.
     fn is_replaceable(&self, now: Instant, leader: NodeId) -> bool {
         let others = self.state.config.voters.iter().filter(|voter| **voter != leader);
-        let mut may_lead = others.filter(|voter| !self.leads_nobody(now, **voter));
+        let mut may_lead = others.filter(|voter| !self.is_rejected_as_leader(now, **voter));
         may_lead.any(|voter| *voter == self.me || self.hears(now, *voter))
     }
 
     /// Emits the set of rejected leaders if it has changed.
-    pub(crate) fn tell_forsaken(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    pub(crate) fn publish_rejected_leaders(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let members = self.state.members.keys().copied();
-        let all: BTreeSet<NodeId> = members.filter(|node| self.leads_nobody(now, *node)).collect();
+        let all: BTreeSet<NodeId> = members.filter(|node| self.is_rejected_as_leader(now, *node)).collect();
         if all != self.stalled_leaders.told {
             self.stalled_leaders.told.clone_from(&all);
             out.push(Effect::Task(Task::RejectAsLeaders(all)));
@@ -243,7 +243,7 @@ impl Mesh {
     }
 
     /// The missing incident lines about stalled leaders.
-    pub(crate) fn neglect_untold(&self, now: Now) -> Vec<Command> {
+    pub(crate) fn stalled_leader_notes(&self, now: Now) -> Vec<Command> {
         let open = |node| self.state.incidents.open(&Matter::Neglect(node)).is_some();
         let note = |node, remark, closes| {
             Command::note(self.state.version, Matter::Neglect(node), Some(remark), closes, now.unix_ms)
@@ -251,25 +251,25 @@ impl Mesh {
         // An isolated node has its own incident.
         let begun = self
             .stalled_leaders
-            .forsaken
+            .rejections
             .iter()
             .filter(|(node, f)| now.at < f.until && !open(**node) && !self.state.is_isolated(**node));
-        let begun = begun.map(|(node, forsaken)| note(*node, self.reproach(*node, forsaken.why), false));
+        let begun = begun.map(|(node, rejection)| note(*node, self.stall_line(*node, rejection.why), false));
         let over = self
             .state
             .members
             .keys()
-            .filter(|node| open(**node) && !self.stalled_leaders.forsakes(now.at, **node));
+            .filter(|node| open(**node) && !self.stalled_leaders.rejects(now.at, **node));
         let again = |node| Remark::MayLeadAgain { node: self.state.name_of(node) };
         begun.chain(over.map(|node| note(*node, again(*node), true))).collect()
     }
 
     /// The incident line that names what the leader did not commit.
-    fn reproach(&self, node: NodeId, why: Wait) -> Remark {
+    fn stall_line(&self, node: NodeId, why: Wait) -> Remark {
         let (leader, seconds) = (self.state.name_of(node), NEGLECT_AFTER.as_ms() / 1_000);
         match why {
-            Wait::Isolation(outcast) => {
-                Remark::LeftIsolation { leader, seconds, node: self.state.name_of(outcast) }
+            Wait::Isolation(isolated) => {
+                Remark::LeftIsolation { leader, seconds, node: self.state.name_of(isolated) }
             }
             Wait::Order(operator, _) => match self.state.operators.get(&operator) {
                 Some(known) => Remark::LeftOrder { leader, seconds, operator: known.name.clone() },
@@ -285,17 +285,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_nobody_was_elected_in_place_of_gets_another_chance() {
+    fn a_rejection_ends_early_if_no_other_leader_is_elected() {
         let (bad, other) = (NodeId(2), NodeId(3));
-        for (leader, forsaken) in [(Some(bad), false), (None, false), (Some(other), true)] {
+        for (leader, rejected) in [(Some(bad), false), (None, false), (Some(other), true)] {
             let mut stalled_leaders = StalledLeaders::default();
-            stalled_leaders.forsake(Instant::ZERO, bad, Wait::Isolation(other), 1);
+            stalled_leaders.reject(Instant::ZERO, bad, Wait::Isolation(other), 1);
             let before = Instant::ZERO.after(Span::from_ms(FORSAKEN_IN_VAIN.as_ms() - 1));
-            stalled_leaders.forgive_in_vain(before, leader);
-            assert!(stalled_leaders.forsakes(before, bad));
+            stalled_leaders.end_futile_rejections(before, leader);
+            assert!(stalled_leaders.rejects(before, bad));
             let then = Instant::ZERO.after(FORSAKEN_IN_VAIN);
-            stalled_leaders.forgive_in_vain(then, leader);
-            assert_eq!(stalled_leaders.forsakes(then, bad), forsaken, "{leader:?}");
+            stalled_leaders.end_futile_rejections(then, leader);
+            assert_eq!(stalled_leaders.rejects(then, bad), rejected, "{leader:?}");
         }
     }
 

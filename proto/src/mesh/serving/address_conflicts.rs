@@ -29,9 +29,9 @@ enum Answered {
     /// No host answered, or only the holder.
     Nobody,
     /// A host has answered since this time, and may turn out to be the holder.
-    Lately(Instant),
+    Unconfirmed(Instant),
     /// This MAC address has answered for so long that a holder's report would have arrived.
-    Stranger(String),
+    UnknownHost(String),
 }
 
 impl Probes {
@@ -43,8 +43,8 @@ impl Probes {
     /// The error message for a conflict.
     pub(crate) fn trouble(&self, endpoint: &Name) -> Option<String> {
         match &self.found.get(endpoint)?.by {
-            Answered::Nobody | Answered::Lately(_) => None,
-            Answered::Stranger(mac) => Some(format!(
+            Answered::Nobody | Answered::Unconfirmed(_) => None,
+            Answered::UnknownHost(mac) => Some(format!(
                 "another host ({mac}) already uses this address: remove it from that host, or choose \
                  another address"
             )),
@@ -56,19 +56,19 @@ impl Probes {
     }
 
     pub(crate) fn any_taken(&self) -> bool {
-        self.found.values().any(|found| matches!(found.by, Answered::Stranger(_)))
+        self.found.values().any(|found| matches!(found.by, Answered::UnknownHost(_)))
     }
 
     fn note(&mut self, now: Instant, endpoint: Name, address: IpAddr, mac: Option<String>) {
         let before = self.found.get(&endpoint).filter(|found| found.address == address);
         let by = match (mac, before.map(|found| &found.by)) {
             (None, _) => Answered::Nobody,
-            (Some(mac), Some(Answered::Stranger(_))) => Answered::Stranger(mac),
-            (Some(mac), Some(Answered::Lately(since))) if now.since(*since) >= PATIENCE => {
-                Answered::Stranger(mac)
+            (Some(mac), Some(Answered::UnknownHost(_))) => Answered::UnknownHost(mac),
+            (Some(mac), Some(Answered::Unconfirmed(since))) if now.since(*since) >= PATIENCE => {
+                Answered::UnknownHost(mac)
             }
-            (Some(_), Some(Answered::Lately(since))) => Answered::Lately(*since),
-            (Some(_), Some(Answered::Nobody) | None) => Answered::Lately(now),
+            (Some(_), Some(Answered::Unconfirmed(since))) => Answered::Unconfirmed(*since),
+            (Some(_), Some(Answered::Nobody) | None) => Answered::Unconfirmed(now),
         };
         self.found.insert(endpoint, Found { address, by });
     }
@@ -76,8 +76,8 @@ impl Probes {
 
 impl Mesh {
     pub(crate) fn take_probe(&mut self, now: Instant, endpoint: &Name, address: IpAddr, mac: Option<String>) {
-        let stranger = mac.filter(|_| !self.is_ours(now, endpoint, address));
-        self.probes.note(now, endpoint.clone(), address, stranger);
+        let unknown_host = mac.filter(|_| !self.is_ours(now, endpoint, address));
+        self.probes.note(now, endpoint.clone(), address, unknown_host);
         self.take_unwell(Unwell::AddressTaken, self.probes.any_taken());
     }
 

@@ -47,7 +47,7 @@ impl Mesh {
 
     /// Adopts the leases that the previous agent of this boot held. Their gates are open, and must be closed
     /// before any release is sent.
-    fn adopt_tenures(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    fn adopt_held_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let tenure =
             |(name, lease): (&Name, &Lease)| Some((name.clone(), lease.holding()?, lease.held_at()?));
         let held: Vec<_> = self.leases.iter().filter_map(tenure).collect();
@@ -75,7 +75,7 @@ impl Mesh {
     }
 
     /// Wakes the leases that were waiting to hear from a peer.
-    pub(crate) fn tell_waiting_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    pub(crate) fn wake_waiting_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::Running) {
             return;
         }
@@ -159,7 +159,7 @@ impl Mesh {
                 (serving.epoch, serving.until) = (epoch, until);
                 out.push(Effect::Extend { endpoint: name.clone(), until });
             }
-            Output::Close { .. } => self.cease(name, out),
+            Output::Close { .. } => self.stop_serving(name, out),
         }
     }
 
@@ -173,7 +173,7 @@ impl Mesh {
         self.settle_holding_page(name, out);
     }
 
-    fn cease(&mut self, name: &Name, out: &mut Vec<Effect>) {
+    fn stop_serving(&mut self, name: &Name, out: &mut Vec<Effect>) {
         let Some(serving) = self.serving.remove(name) else { return };
         self.routing.remove(name);
         self.reporter.hurry();
@@ -196,12 +196,13 @@ impl Mesh {
             .members
             .get(&self.me)
             .is_some_and(|m| m.role.serves() && m.standing == Standing::Active);
-        let may = may && !self.judging.yielded().contains(name) && !self.state.is_isolated(self.me);
+        let may = may && !self.sanctions.yielded().contains(name) && !self.state.is_isolated(self.me);
         let slack =
             |plan: &crate::plan::Plan| plan.seats.iter().find(|s| s.node == self.me).map(|s| s.slack_ms);
         // Never act on a plan that allows this node's gate less time to close than it needs.
         let gate_fits = plan.and_then(slack).is_none_or(|slack| slack >= self.gate.slack_ms);
-        let able = !self.stopping && self.trouble(name, spec).is_none() && self.has_asked(name, spec);
+        let able =
+            !self.stopping && self.trouble(name, spec).is_none() && self.passed_conflict_probe(name, spec);
         if !may || !gate_fits || !able {
             Readiness::Never
         } else if self.is_ready(spec) && !self.is_unable_to_route(name) {
@@ -228,7 +229,7 @@ impl Mesh {
 
     /// Whether the address conflict probe has passed or is not needed. A lease adopted from the previous
     /// agent of this boot needs none.
-    fn has_asked(&self, name: &Name, spec: &EndpointSpec) -> bool {
+    fn passed_conflict_probe(&self, name: &Name, spec: &EndpointSpec) -> bool {
         let asks = self.uplink == Uplink::Asked && spec.driver == Driver::Vip;
         let holds = self.leases.get(name).is_some_and(|lease| lease.holding().is_some());
         !asks || holds || self.probes.found_free(name, spec.address)
@@ -239,7 +240,7 @@ impl Mesh {
         self.routing.get(name).is_some_and(|seen| matches!(seen.progress, Progress::Unable(_)))
     }
 
-    fn says_it_could_route(&self, now: Instant, node: NodeId, name: &Name) -> bool {
+    fn reports_routable(&self, now: Instant, node: NodeId, name: &Name) -> bool {
         let could = |seen: &RoutingSeen| seen.endpoint == *name && seen.progress == Progress::Ready;
         self.reports_at(now, node).is_some_and(|report| report.routing.iter().any(could))
     }
@@ -275,7 +276,7 @@ impl Mesh {
         let others =
             || plan.into_iter().flat_map(|p| &p.seats).map(|s| s.node).filter(|node| *node != self.me);
         let ready =
-            |node: &NodeId| self.says_it_serves(now, *node, spec) && !self.has_to_yield(now, name, *node);
+            |node: &NodeId| self.reports_healthy(now, *node, spec) && !self.has_to_yield(now, name, *node);
         let must_go = match self.readiness(name) {
             Readiness::Ready => false,
             Readiness::Reluctant => self.has_failed(spec),
@@ -283,7 +284,7 @@ impl Mesh {
         };
         if !must_go {
             // The service is healthy here, but visitors do not arrive: a node that can route them to itself takes over.
-            let could_route = |node: &NodeId| ready(node) && self.says_it_could_route(now, *node, name);
+            let could_route = |node: &NodeId| ready(node) && self.reports_routable(now, *node, name);
             return others().find(could_route).filter(|_| self.is_unable_to_route(name));
         }
         let leaving = self.readiness(name) == Readiness::Never;
@@ -298,7 +299,7 @@ impl Mesh {
     }
 
     /// Whether a node's fresh report shows all services of an endpoint as healthy.
-    pub(crate) fn says_it_serves(&self, now: Instant, node: NodeId, spec: &EndpointSpec) -> bool {
+    pub(crate) fn reports_healthy(&self, now: Instant, node: NodeId, spec: &EndpointSpec) -> bool {
         self.reports_at(now, node).is_some_and(|report| inventory::serves(report, spec))
     }
 
@@ -316,9 +317,9 @@ impl Mesh {
     }
 
     /// Releases the lease of an endpoint that was removed, or whose address or driver changed.
-    pub(crate) fn cease_what_changed(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    pub(crate) fn release_changed_endpoints(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if matches!(self.phase, Phase::Running) {
-            self.adopt_tenures(now, out);
+            self.adopt_held_leases(now, out);
         }
         let changed = |(name, serving): (&Name, &Serving)| {
             let spec = self.state.site.endpoints.get(name);
@@ -330,7 +331,7 @@ impl Mesh {
         let changed: Vec<Name> = self.serving.iter().filter_map(changed).collect();
         for name in changed {
             self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
-            self.cease(&name, out);
+            self.stop_serving(&name, out);
         }
         for (name, spec) in &self.state.site.endpoints {
             let Some(serving) = self.serving.get_mut(name).filter(|serving| serving.spec != *spec) else {
@@ -355,7 +356,7 @@ impl Mesh {
         let rest: Vec<Name> = self.serving.keys().cloned().collect();
         for name in rest {
             self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
-            self.cease(&name, out);
+            self.stop_serving(&name, out);
         }
         // Cancel pending lease requests too.
         self.reconsider_all(now, out);

@@ -100,7 +100,7 @@ mod tests {
     const HERE: BootId = BootId([1; 16]);
 
     #[test]
-    fn after_a_reboot_everything_known_is_burned_and_silence_is_kept() {
+    fn a_reboot_marks_known_epochs_as_used_and_starts_a_silent_period() {
         let now = Instant::from_ns(5);
         let old = Records::resume(None, BootId([2; 16]), 3, false, now);
         let records = Records::resume(Some(old), HERE, 7, false, now);

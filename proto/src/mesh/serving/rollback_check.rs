@@ -12,7 +12,7 @@
 //! [`crate::recovery`] has replaced these voters.
 //!
 //! A voter that loses contact with a majority repeats the check, because its peers may have accepted another
-//! machine in its place ([`crate::memory::Recall`]).
+//! machine in its place ([`crate::memory::RollbackCheck`]).
 //!
 //! Deliberately absent: a way around voters that never answer. If most voters that a node knows were replaced
 //! while it was away, it waits until an operator adds it again, and the mesh continues without it. The new
@@ -27,7 +27,7 @@ use crate::id::NodeId;
 use crate::limits::{LONE_AFTER, PATIENCE, RECALL_EVERY, RECALL_PATIENCE};
 use crate::liveness::Row;
 use crate::marks::Mark;
-use crate::memory::{Memory, Recall, Recalled, one_of_each_majority};
+use crate::memory::{Memory, RollbackCheck, RollbackStatus, one_of_each_majority};
 use crate::mesh::{Effect, Mesh, Now, Task, send};
 use crate::message::Message;
 use crate::report::Report;
@@ -45,8 +45,8 @@ const LEAP_MAX: u64 = 1 << 32;
 #[derive(Debug)]
 pub(crate) enum Phase {
     /// The rollback check is running.
-    Recalling {
-        recall: Recall,
+    CheckingRollback {
+        check: RollbackCheck,
         /// When to ask again.
         ask_at: Instant,
     },
@@ -55,11 +55,11 @@ pub(crate) enum Phase {
     /// The node was restored from an old image, and is about to restart.
     Rejoining,
     /// The node was isolated by its peers.
-    CutOff,
+    Isolated,
 }
 
 impl Mesh {
-    pub(crate) fn answer_recall(&self, from: NodeId, out: &mut Vec<Effect>) {
+    pub(crate) fn answer_rollback_check(&self, from: NodeId, out: &mut Vec<Effect>) {
         // A restored image has also lost its records of the peers, so it does not answer. With two voters it
         // must, or each would wait for the other.
         let has_forgotten = self.is_outdated() || matches!(self.phase, Phase::Rejoining);
@@ -68,10 +68,10 @@ impl Mesh {
         }
     }
 
-    pub(crate) fn take_recalled(&mut self, now: Instant, from: NodeId, memory: Option<Memory>) {
-        if let Phase::Recalling { recall, ask_at } = &mut self.phase {
-            recall.answer(now, from, memory);
-            if !recall.asks_on() {
+    pub(crate) fn take_rollback_answer(&mut self, now: Instant, from: NodeId, memory: Option<Memory>) {
+        if let Phase::CheckingRollback { check, ask_at } = &mut self.phase {
+            check.answer(now, from, memory);
+            if !check.keeps_asking() {
                 *ask_at = Instant::ZERO;
             }
         }
@@ -79,10 +79,10 @@ impl Mesh {
 
     /// Handles a peer's refusal: it is already connected to another machine with this node's key.
     pub(crate) fn take_refused(&mut self) {
-        if let Phase::Recalling { recall, .. } = &mut self.phase
+        if let Phase::CheckingRollback { check, .. } = &mut self.phase
             && Rule::Copy.holds()
         {
-            recall.suspect();
+            check.suspect();
         }
     }
 
@@ -98,14 +98,17 @@ impl Mesh {
         if may_go_on {
             self.in_touch = now;
         } else if now.since(self.in_touch) >= LONE_AFTER {
-            let own = self.as_told();
-            self.phase = Phase::Recalling { recall: Recall::new(own, own.incarnation, false), ask_at: now };
+            let own = self.own_progress();
+            self.phase = Phase::CheckingRollback {
+                check: RollbackCheck::new(own, own.incarnation, false),
+                ask_at: now,
+            };
             out.push(Effect::Task(Task::Withdraw));
         }
     }
 
     /// The progress that peers will record from this node's next report.
-    fn as_told(&self) -> Memory {
+    fn own_progress(&self) -> Memory {
         let (incarnation, term) = (self.reporter.incarnation(), self.raft.term);
         // Peers remember the longest log that this node ever had.
         Memory { incarnation, term, durable: self.raft.durable.max(self.known), shared: 0 }
@@ -114,15 +117,15 @@ impl Mesh {
     /// Handles a newly connected peer, which has missed earlier requests and may be waiting for a report.
     pub(crate) fn greet(&mut self, now: Instant) {
         self.upgrading.greet(now);
-        if let Phase::Recalling { ask_at, .. } = &mut self.phase {
+        if let Phase::CheckingRollback { ask_at, .. } = &mut self.phase {
             *ask_at = Instant::ZERO;
         }
         self.reporter.hurry();
     }
 
-    pub(crate) fn recall_if_due(&mut self, unix: Now, out: &mut Vec<Effect>) {
-        let (now, told) = (unix.at, self.as_told());
-        let Phase::Recalling { recall, ask_at } = &mut self.phase else { return };
+    pub(crate) fn run_rollback_check(&mut self, unix: Now, out: &mut Vec<Effect>) {
+        let (now, told) = (unix.at, self.own_progress());
+        let Phase::CheckingRollback { check, ask_at } = &mut self.phase else { return };
         if now < *ask_at {
             return;
         }
@@ -134,9 +137,9 @@ impl Mesh {
         out.push(Effect::StoreRecords(self.records.clone()));
         let voters = &self.state.config.voters;
         let patience_ends = self.started.after(RECALL_PATIENCE);
-        let is_heard_out = now >= patience_ends || recall.missing(self.me, voters).next().is_none();
-        let judged = recall.judge(now, self.me, voters);
-        if let Recalled::Outdated { seen } = judged
+        let is_heard_out = now >= patience_ends || check.missing(self.me, voters).next().is_none();
+        let judged = check.judge(now, self.me, voters);
+        if let RollbackStatus::Outdated { seen } = judged
             && let Some(beyond) = self.beyond(now, seen)
         {
             Mark::Rejoined.hit();
@@ -145,19 +148,22 @@ impl Mesh {
             return out
                 .extend([Effect::StoreRecords(self.records.clone()), Effect::Task(Task::Rejoin(beyond))]);
         }
-        let Phase::Recalling { recall, ask_at } = &mut self.phase else { return };
+        let Phase::CheckingRollback { check, ask_at } = &mut self.phase else { return };
         match judged {
-            Recalled::Complete if is_heard_out || recall.may_be_copy() => {
+            RollbackStatus::Complete if is_heard_out || check.may_be_copy() => {
                 (self.phase, self.in_touch) = (Phase::Running, now);
                 out.push(Effect::Task(Task::Join));
-                self.cease_what_changed(now, out);
+                self.release_changed_endpoints(now, out);
             }
-            Recalled::Waiting | Recalled::Complete | Recalled::Announce | Recalled::Outdated { .. } => {
-                let is_due = judged == Recalled::Announce;
+            RollbackStatus::Waiting
+            | RollbackStatus::Complete
+            | RollbackStatus::Announce
+            | RollbackStatus::Outdated { .. } => {
+                let is_due = judged == RollbackStatus::Announce;
                 if is_due {
-                    recall.announced(told);
+                    check.announced(told);
                 }
-                for peer in recall.missing(self.me, voters) {
+                for peer in check.missing(self.me, voters) {
                     send(out, peer, &Message::Recall);
                 }
                 *ask_at = now.after(RECALL_EVERY);
@@ -180,7 +186,7 @@ impl Mesh {
 
     /// Whether this node knows that its store is an old image.
     fn is_outdated(&self) -> bool {
-        matches!(&self.phase, Phase::Recalling { recall, .. } if recall.is_outdated())
+        matches!(&self.phase, Phase::CheckingRollback { check, .. } if check.is_outdated())
     }
 
     /// The point up to which this node may have lost votes and entries, once enough other voters have
@@ -191,7 +197,7 @@ impl Mesh {
             self.peers().filter(|peer| voters.contains(peer) || self.state.wants_vote(*peer)).collect();
         let is_fresh = |row: &&Row| others.contains(&row.report.from) && now.since(row.received) < PATIENCE;
         let reports: Vec<&Report> = self.rows.values().filter(is_fresh).map(|row| &row.report).collect();
-        let own = self.as_told();
+        let own = self.own_progress();
         let terms = reports.iter().map(|report| report.log.term);
         let term = terms.fold(seen.term.max(own.term), u64::max).saturating_add(1);
         let durable = reports.iter().map(|report| report.log.durable).fold(seen.durable, Ord::max);
@@ -224,20 +230,20 @@ impl Mesh {
     pub(crate) fn waiting(&self, now: Instant) -> Option<alloc::string::String> {
         match &self.phase {
             Phase::Running => None,
-            Phase::Recalling { recall, .. } if recall.is_outdated() => Some(alloc::format!(
+            Phase::CheckingRollback { check, .. } if check.is_outdated() => Some(alloc::format!(
                 "the data of {name} is older than what the other servers saw of it: it was restored from an old image, or its disk lost \
                  data. It rejoins by itself when it has been connected with {needed} of them for 10 s",
                 name = self.state.name_of(self.me),
                 needed = one_of_each_majority(self.me, &self.state.config.voters)
             )),
-            Phase::Recalling { recall, .. } if recall.may_be_copy() => Some(alloc::format!(
+            Phase::CheckingRollback { check, .. } if check.may_be_copy() => Some(alloc::format!(
                 "this machine has the key and the data of {name}, but {name} last ran on another \
                  machine. It joins when that machine has been silent for 10 s. If this is a copy, switch \
                  it off, or delete its data and join it as a new server",
                 name = self.state.name_of(self.me)
             )),
-            Phase::Recalling { recall, .. } => {
-                let missing: Vec<_> = recall
+            Phase::CheckingRollback { check, .. } => {
+                let missing: Vec<_> = check
                     .missing(self.me, &self.state.config.voters)
                     .map(|node| self.state.name_of(node))
                     .collect();
@@ -253,7 +259,7 @@ impl Mesh {
                     missing.join(", ")
                 ))
             }
-            Phase::CutOff => {
+            Phase::Isolated => {
                 Some("it was isolated by its peers: run `stead cases` on one of them to see why".into())
             }
             Phase::Rejoining => Some("its data is outdated: the agent restarts to rejoin".into()),
