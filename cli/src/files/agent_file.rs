@@ -1,7 +1,6 @@
-//! `agent.toml`: what one agent is told from outside the mesh.
+//! Parses `agent.toml`, the local configuration of one agent.
 //!
-//! **Invariant.** Relative paths are relative to the file, never to the directory that the agent was
-//! started in.
+//! **Invariant.** Relative paths are relative to the file, never to the working directory.
 
 use crate::document::{Document, Problem, Table, Value};
 use crate::uplink;
@@ -16,35 +15,35 @@ use stead_proto::limits::ADDRESSES_MAX;
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::time::Span;
 
-/// The one UDP port.
+/// The default UDP port for all mesh traffic.
 pub const PORT: u16 = 7832;
-/// Where the agent keeps its store, unless the file says otherwise.
+/// The default directory of the store.
 pub const DATA_DIR: &str = "/var/lib/stead";
-/// Where the agent's socket lies, unless the file says otherwise.
+/// The default directory of the agent's socket.
 pub const RUN_DIR: &str = "/run/stead";
-/// How often a leader shows itself, unless the file says otherwise, in milliseconds.
+/// The default interval between a leader's heartbeats.
 pub const HEARTBEAT_MS: u32 = 250;
-/// How long followers wait for it, unless the file says otherwise, in milliseconds.
+/// The default election timeout.
 pub const ELECTION_TIMEOUT_MS: u32 = 1_000;
-/// The longest that a server can be told to wait until it agrees to a higher mesh version: 30 days.
+/// The upper bound of `mesh_version.after`: 30 days.
 const MESH_VERSION_AFTER_MS_MAX: u32 = 30 * 86_400_000;
-/// How many heartbeats have to fit into one election timeout, so that one lost packet elects nobody.
+/// The minimum number of heartbeats per election timeout, so that one lost packet triggers no election.
 const HEARTBEATS_PER_TIMEOUT: u32 = 3;
 
-/// Reads the file at `path`. `create` says whether this is the node's first start.
+/// Reads the file at `path`. `create` is true on the node's first start.
 ///
 /// # Errors
-/// Everything that is wrong with it.
+/// All problems in the file.
 pub fn load(path: &Path, create: bool) -> Result<Config, Vec<Problem>> {
     let text = crate::file::read_text(path)?;
     let base = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
     parse(&path.display().to_string(), base, &text, create)
 }
 
-/// Reads `text`; problems name `file`, relative paths are below `base`.
+/// Parses `text`. Problems refer to `file`; relative paths are resolved against `base`.
 ///
 /// # Errors
-/// Everything that is wrong with it.
+/// All problems in the text.
 pub fn parse(file: &str, base: &Path, text: &str, create: bool) -> Result<Config, Vec<Problem>> {
     let document = Document::parse(file, text);
     let config = read(&document.root(), base, create);
@@ -71,7 +70,7 @@ fn read(root: &Table<'_>, base: &Path, create: bool) -> Option<Config> {
     };
     let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, PORT));
     let listen = match root.get("listen") {
-        Some(value) => value.parse("address with a port", "\"[::]:7832\""),
+        Some(value) => value.parse("address and port", "\"[::]:7832\""),
         None => Some(everywhere),
     };
     let uplink = uplink(root);
@@ -86,7 +85,10 @@ fn read(root: &Table<'_>, base: &Path, create: bool) -> Option<Config> {
     {
         root.complain(
             "election_timeout",
-            format!("{election} ms is too short; write at least {HEARTBEATS_PER_TIMEOUT} heartbeats of {heartbeat} ms"),
+            format!(
+                "{election} ms is too short; it must cover at least {HEARTBEATS_PER_TIMEOUT} heartbeats \
+                 of {heartbeat} ms"
+            ),
         );
     }
     let realtime = root.get("realtime").map_or(Some(true), |value| value.flag());
@@ -120,14 +122,14 @@ fn read(root: &Table<'_>, base: &Path, create: bool) -> Option<Config> {
     })
 }
 
-/// The interface that is named, or the one that this machine reaches the world through.
+/// The configured interface, or else the interface of the default route.
 fn uplink(root: &Table<'_>) -> Option<String> {
     if let Some(value) = root.get("uplink") {
         let text = value.text()?;
         let fits = !text.is_empty() && text.len() <= uplink::NAME_BYTES_MAX && !text.contains(['/', ' ']);
         if !fits {
             value.complain(format!(
-                "{text:?} is not a network interface; write for example \"eth0\" (see `ip link`)"
+                "{text:?} is not a valid interface name; write for example \"eth0\" (see `ip link`)"
             ));
         }
         return fits.then(|| text.into());
@@ -142,23 +144,23 @@ fn uplink(root: &Table<'_>) -> Option<String> {
     found
 }
 
-/// Where the metrics may be read. They tell who serves and what is wrong, to everybody who asks: nobody from outside may.
+/// The metrics address. It must be loopback: metrics reveal holders and faults without authentication.
 fn metrics(table: Table<'_>) -> Option<SocketAddr> {
     const EXAMPLE: &str = "\"127.0.0.1:7833\"";
     let value = table.require("listen", EXAMPLE);
-    let listen = value.as_ref().and_then(|value| value.parse::<SocketAddr>("address with a port", EXAMPLE));
+    let listen = value.as_ref().and_then(|value| value.parse::<SocketAddr>("address and port", EXAMPLE));
     table.finish();
     let is_outside = listen.filter(|listen| !listen.ip().to_canonical().is_loopback());
     if let (Some(outside), Some(value)) = (is_outside, value) {
         value.complain(format!(
-            "{outside} can be reached from outside, where anybody could read what is wrong with this server; write \
-             {EXAMPLE} and let a collector on this machine pass it on, or use `stead metrics` elsewhere"
+            "{outside} can be reached from outside and would expose this server's state; write {EXAMPLE} \
+             and forward the metrics with a local collector, or run `stead metrics` on another machine"
         ));
     }
     listen
 }
 
-/// The collector that gets the traces.
+/// The URL of the trace collector.
 fn traces(table: &Table<'_>) -> Option<String> {
     const EXAMPLE: &str = "\"http://127.0.0.1:4318\"";
     let value = table.require("otlp", EXAMPLE);
@@ -168,14 +170,13 @@ fn traces(table: &Table<'_>) -> Option<String> {
     let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
     let fits = host.is_some_and(|host| !host.is_empty() && !host.contains(char::is_whitespace));
     if !fits {
-        value.complain(format!(
-            "{url:?} is no URL of a collector that takes OTLP over HTTP; write for example {EXAMPLE}"
-        ));
+        value.complain(format!("{url:?} is not an OTLP/HTTP collector URL; write for example {EXAMPLE}"));
     }
     fits.then(|| url.into())
 }
 
-/// Up to which version, and how long after its start, this server agrees to write what older releases cannot read.
+/// The highest mesh version that this server agrees to, and the uptime it needs first. Older releases cannot
+/// read what a higher version writes.
 fn ready_when(table: &Table<'_>) -> ReadyWhen {
     let default = ReadyWhen::default();
     let max = table.get("max").and_then(|value| value.number(1..=u8::MAX));
@@ -192,7 +193,7 @@ fn peers(table: Table<'_>) -> BTreeMap<Name, Vec<String>> {
     for (name, value) in table.entries() {
         let Some(addresses) = value.list("[\"10.0.0.2:7832\"]") else { continue };
         if addresses.len() > ADDRESSES_MAX {
-            value.complain(format!("{} addresses; at most {ADDRESSES_MAX}", addresses.len()));
+            value.complain(format!("too many addresses: {}; the limit is {ADDRESSES_MAX}", addresses.len()));
         }
         let addresses: Vec<String> = addresses.iter().filter_map(address).collect();
         match name.parse() {
@@ -203,17 +204,16 @@ fn peers(table: Table<'_>) -> BTreeMap<Name, Vec<String>> {
     peers
 }
 
-/// `host:port`; names are looked up later, again and again.
+/// Parses `host:port`. Host names are not resolved here, but repeatedly at run time.
 pub(crate) fn address(value: &Value<'_>) -> Option<String> {
     let text = value.text()?;
     let fits = is_host_and_port(text);
     if !fits {
-        value.complain(format!("{text:?} is no host with a port; write for example \"10.0.0.2:{PORT}\""));
+        value.complain(format!("expected HOST:PORT, got {text:?}; write for example \"10.0.0.2:{PORT}\""));
     }
     fits.then(|| text.into())
 }
 
-/// Whether a text names a host and a port.
 #[must_use]
 pub fn is_host_and_port(text: &str) -> bool {
     if text.parse::<SocketAddr>().is_ok() {
@@ -229,9 +229,9 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Config, String> {
-        let told =
+        let reported =
             |problems: Vec<Problem>| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-        parse("agent.toml", Path::new("/etc/stead"), text, false).map_err(told)
+        parse("agent.toml", Path::new("/etc/stead"), text, false).map_err(reported)
     }
 
     #[test]
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_has_a_safe_default_and_paths_are_beside_the_file() {
+    fn omitted_keys_have_safe_defaults_and_paths_are_relative_to_the_file() {
         let config = read("name = \"a\"\nuplink = \"eth0\"\ndata = \"store\"\n").unwrap();
         assert_eq!(config.data_dir, Path::new("/etc/stead/store"));
         assert_eq!(config.run_dir, Path::new(RUN_DIR));
@@ -252,12 +252,13 @@ mod tests {
     }
 
     #[test]
-    fn an_election_timeout_that_one_lost_packet_ends_is_refused() {
+    fn an_election_timeout_below_three_heartbeats_is_rejected() {
         let error =
             read("name='a'\nuplink='eth0'\nheartbeat='200ms'\nelection_timeout='500ms'\n").unwrap_err();
         assert_eq!(
             error,
-            "agent.toml:4: election_timeout: 500 ms is too short; write at least 3 heartbeats of 200 ms"
+            "agent.toml:4: election_timeout: 500 ms is too short; it must cover at least 3 heartbeats of \
+             200 ms"
         );
     }
 
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn metrics_are_for_this_machine_alone() {
+    fn metrics_listen_only_on_loopback() {
         let with = |listen: &str| read(&format!("name='a'\nuplink='eth0'\n[metrics]\nlisten='{listen}'\n"));
         for inside in ["127.0.0.1:7833", "[::1]:7833"] {
             assert_eq!(with(inside).unwrap().metrics, inside.parse().ok());
@@ -288,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn traces_go_to_a_url_that_speaks_http() {
+    fn traces_require_an_http_url() {
         let with = |url: &str| read(&format!("name='a'\nuplink='eth0'\n[traces]\notlp='{url}'\n"));
         assert_eq!(with("http://127.0.0.1:4318/").unwrap().traces.as_deref(), Some("http://127.0.0.1:4318"));
         for wrong in ["127.0.0.1:4318", "grpc://127.0.0.1:4317", "http://", "https://a b"] {

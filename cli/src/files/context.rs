@@ -1,10 +1,11 @@
-//! `mesh.toml`: which mesh an operator speaks to, and with which key.
+//! `mesh.toml`, the context file: which mesh an operator connects to, and with which key.
 //!
-//! Looked for in this order: `--context`, `$STEAD_CONTEXT`, `./mesh.toml`, `~/.config/stead/mesh.toml`,
-//! `/etc/stead/mesh.toml`. Root on a server needs none: the agent's local socket is there. Who has several meshes keeps
-//! each in a directory below `~/.config/stead`, and names it by that.
+//! Search order: `--context`, `$STEAD_CONTEXT`, `./mesh.toml`, `~/.config/stead/mesh.toml`, the directory of
+//! `stead deploy`, `/etc/stead/mesh.toml`. Root on a server needs no context and uses the agent's local
+//! socket. With several meshes, each has a directory under `~/.config/stead` and is selected by that
+//! directory's name.
 //!
-//! **Invariant.** A mesh that was named explicitly is used or complained about, never passed over.
+//! **Invariant.** An explicitly named mesh is used or reported as an error, never skipped.
 
 use crate::agent_file::address;
 use crate::document::{Document, Problem, Table, Value};
@@ -18,67 +19,60 @@ use stead_proto::limits::{ADDRESSES_MAX, NODES_MAX};
 use stead_proto::roster::Member;
 use stead_proto::state::State;
 
-/// Where `stead deploy` keeps a mesh's files, below the operator's configuration.
+/// Where `stead deploy` keeps a mesh's files, relative to the operator's configuration directory.
 pub const DEPLOYED: &str = "stead/mesh";
 /// The agent's local socket.
 pub const SOCKET: &str = "/run/stead/agent.sock";
 
-/// One mesh, as an operator reaches it.
+/// An operator's connection settings for one mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Context {
-    /// Which mesh.
     pub cluster: ClusterId,
     /// The file of the operator's secret key.
     pub operator_key: PathBuf,
-    /// Its nodes, as they were when the file was written; later ones are learnt from these.
+    /// The nodes at the time the file was written. Newer nodes are discovered through them.
     pub nodes: Vec<Contact>,
 }
 
 /// How to reach one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contact {
-    /// What people call it.
     pub name: Name,
-    /// Its number.
     pub id: NodeId,
-    /// Its identity.
     pub key: PublicKey,
-    /// Where it may be: `host:port`.
+    /// Candidate addresses, as `host:port`.
     pub addresses: Vec<String>,
 }
 
-/// The ways in which a mesh is reached.
+/// How to reach the mesh: through a context file or an agent's local socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// By a context file.
     Context(PathBuf),
-    /// By the local socket of an agent.
     Socket(PathBuf),
 }
 
-/// Where to look.
+/// The locations to search for a context.
 #[derive(Clone, Debug, Default)]
 pub struct Places {
     /// `--context` or `$STEAD_CONTEXT`.
     pub named: Option<PathBuf>,
-    /// The directory that the command was started in.
+    /// The working directory.
     pub here: PathBuf,
-    /// `$XDG_CONFIG_HOME`, or `.config` below `$HOME`.
+    /// `$XDG_CONFIG_HOME`, or `$HOME/.config`.
     pub config_home: Option<PathBuf>,
     /// `/etc/stead`.
     pub system: PathBuf,
-    /// The agent's socket.
     pub socket: PathBuf,
 }
 
-/// `$XDG_CONFIG_HOME`, or `.config` below `$HOME`.
+/// `$XDG_CONFIG_HOME`, or `$HOME/.config`.
 pub(crate) fn config_home(environment: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
     let path = |name: &str| environment(name).filter(|v| !v.is_empty()).map(PathBuf::from);
     path("XDG_CONFIG_HOME").or_else(|| path("HOME").map(|home| home.join(".config")))
 }
 
 impl Places {
-    /// The usual ones, given what `--context` says and how the environment reads.
+    /// The default locations. `named` is the value of `--context`.
     #[must_use]
     pub fn usual(named: Option<PathBuf>, environment: impl Fn(&str) -> Option<OsString>) -> Self {
         Self {
@@ -90,10 +84,10 @@ impl Places {
         }
     }
 
-    /// The first that is there.
+    /// Returns the first location that exists.
     ///
     /// # Errors
-    /// All places that were looked at, in words.
+    /// A message that lists the searched locations, or the meshes to choose from.
     pub fn find(&self) -> Result<Found, String> {
         if let Some(named) = &self.named {
             let by_name = self.meshes().into_iter().find(|(name, _)| Path::new(name) == named);
@@ -113,12 +107,12 @@ impl Places {
         }
         let meshes: Vec<String> = self.meshes().into_iter().map(|(name, _)| name).collect();
         if !meshes.is_empty() {
-            return Err(format!("which mesh? Name one with --context NAME: {}", meshes.join(", ")));
+            return Err(format!("no mesh selected; choose one with --context NAME: {}", meshes.join(", ")));
         }
         let looked: Vec<String> = looked.iter().map(|path| path.display().to_string()).collect();
         Err(format!(
-            "no mesh found: none of {} is there, and no agent runs here ({}).\nName the operator's file with --context FILE or \
-             $STEAD_CONTEXT; `stead init` writes one to OUT_DIR/operator/mesh.toml.",
+            "no mesh found: no context file at {}, and no local agent at {}.\nSpecify the context file \
+             with --context FILE or $STEAD_CONTEXT; `stead init` writes it to OUT_DIR/operator/mesh.toml.",
             looked.join(", "),
             self.socket.display()
         ))
@@ -126,7 +120,7 @@ impl Places {
 }
 
 impl Places {
-    /// The meshes that have a directory below the operator's configuration, by name, with their files.
+    /// The name and context file of each mesh in the operator's configuration directory.
     #[must_use]
     pub fn meshes(&self) -> Vec<(String, PathBuf)> {
         let home = self.config_home.iter().filter_map(|home| home.join("stead").read_dir().ok());
@@ -148,16 +142,16 @@ impl Context {
     /// Reads the file at `path`.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// All problems in the file.
     pub fn load(path: &Path) -> Result<Self, Vec<Problem>> {
         let base = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
         Self::parse(&path.display().to_string(), base, &crate::file::read_text(path)?)
     }
 
-    /// Reads `text`; problems name `file`, a relative key file is below `base`.
+    /// Parses `text`. Problems refer to `file`; a relative key path is resolved against `base`.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// All problems in the text.
     pub fn parse(file: &str, base: &Path, text: &str) -> Result<Self, Vec<Problem>> {
         let document = Document::parse(file, text);
         let context = read(&document.root(), base);
@@ -167,8 +161,8 @@ impl Context {
         }
     }
 
-    /// The same mesh with the nodes that `state` knows. What was written about a node that is still there stays;
-    /// `newcomer` is one of them, and where its operator said it would be.
+    /// Returns this context updated to the roster in `state`. Entries of remaining nodes are unchanged.
+    /// `newcomer` is a new member and the address that the operator gave for it.
     #[must_use]
     pub fn following(&self, state: &State, newcomer: Option<(NodeId, &str)>) -> Self {
         let contact = |member: &Member| {
@@ -184,23 +178,23 @@ impl Context {
         Self { nodes: state.members.values().map(contact).collect(), ..self.clone() }
     }
 
-    /// Replaces the file at `path` by this, in one step.
+    /// Atomically replaces the file at `path`.
     ///
     /// # Errors
-    /// What the system says; the file is as it was then.
+    /// An I/O error; the file is then unchanged.
     pub fn replace(&self, path: &Path) -> io::Result<()> {
         let beside = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let key = self.operator_key.strip_prefix(beside).unwrap_or(&self.operator_key);
         crate::file::replace(path, self.write(&key.to_string_lossy()).as_bytes())
     }
 
-    /// The text of a file that says this.
+    /// Serializes the context as TOML.
     #[must_use]
     pub fn write(&self, operator_key: &str) -> String {
         let quoted = |text: &str| toml::Value::from(text).to_string();
         let mut text = format!(
-            "# How the operator's `stead` reaches the mesh. Not secret; the key beside it is.\n\
-             cluster = \"{}\"\noperator_key = {}\n",
+            "# Tells the `stead` command how to reach the mesh. This file is not secret; the operator \
+             key is.\ncluster = \"{}\"\noperator_key = {}\n",
             self.cluster,
             quoted(operator_key)
         );
@@ -229,10 +223,10 @@ fn read(root: &Table<'_>, base: &Path) -> Option<Context> {
     let ids: BTreeSet<NodeId> = nodes.iter().flatten().map(|node| node.id).collect();
     let complete = nodes.iter().flatten().count();
     if names.len() != complete || ids.len() != complete {
-        root.complain("node", "two nodes share a name or an id; give each its own, as the roster has it");
+        root.complain("node", "two nodes have the same name or id; use the names and ids from the roster");
     }
     if listed.len() > NODES_MAX {
-        root.complain("node", format!("{} nodes; at most {NODES_MAX}", listed.len()));
+        root.complain("node", format!("too many nodes: {}; the limit is {NODES_MAX}", listed.len()));
     }
     root.finish();
     let nodes = nodes.into_iter().collect::<Option<Vec<Contact>>>()?;
@@ -249,7 +243,7 @@ fn contact(value: &Value<'_>) -> Option<Contact> {
     let addresses = addresses.and_then(|value| {
         let items = value.list("[\"10.0.0.1:7832\"]")?;
         if items.len() > ADDRESSES_MAX {
-            value.complain(format!("{} addresses; at most {ADDRESSES_MAX}", items.len()));
+            value.complain(format!("too many addresses: {}; the limit is {ADDRESSES_MAX}", items.len()));
         }
         items.iter().map(address).collect::<Option<Vec<String>>>()
     });
@@ -258,7 +252,6 @@ fn contact(value: &Value<'_>) -> Option<Contact> {
     Some(Contact { name: name?, id, key: key?, addresses: addresses? })
 }
 
-/// How to reach a member of the roster.
 pub(crate) fn contact_of(member: &Member) -> Contact {
     Contact {
         name: member.name.clone(),
@@ -288,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn formatting_and_parsing_round_trip() {
         let text = context().write("operator.key");
         assert_eq!(Context::parse("mesh.toml", Path::new("/x"), &text), Ok(context()));
     }
@@ -305,12 +298,12 @@ mod tests {
         let now = known.following(&state, Some((NodeId(3), "w.example.org:7832")));
         now.replace(&path).unwrap();
         let read = Context::load(&path).unwrap();
-        let said: Vec<(&str, &str)> =
+        let actual: Vec<(&str, &str)> =
             read.nodes.iter().map(|node| (node.name.as_str(), node.addresses[0].as_str())).collect();
-        assert_eq!(said, [("b", "10.0.0.2:7832"), ("w", "w.example.org:7832")]);
-        assert_eq!(read.nodes[0].addresses.len(), 2, "the name of the host that he wrote");
+        assert_eq!(actual, [("b", "10.0.0.2:7832"), ("w", "w.example.org:7832")]);
+        assert_eq!(read.nodes[0].addresses.len(), 2, "the configured host name is kept");
         assert_eq!((read.operator_key, read.cluster), (known.operator_key, known.cluster));
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "nothing half-written stays");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "no partial file is left");
     }
 
     #[test]
@@ -322,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn the_places_are_searched_in_their_order_and_a_named_file_is_never_passed_over() {
+    fn locations_are_searched_in_order_and_a_named_file_is_never_skipped() {
         let directory = tempfile::tempdir().unwrap();
         let below = |name: &str| directory.path().join(name);
         for name in ["here", "home/stead", "etc"] {
@@ -350,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_meshes_each_has_a_name_and_none_is_guessed() {
+    fn one_of_several_meshes_must_be_selected_by_name() {
         let directory = tempfile::tempdir().unwrap();
         let below = |name: &str| directory.path().join("stead").join(name);
         for name in ["shop/operator", "blog", "empty"] {
@@ -361,7 +354,10 @@ mod tests {
         fs::write(&blog, "").unwrap();
         let mut places = Places { config_home: Some(directory.path().into()), ..Places::default() };
         places.here = below("empty");
-        assert_eq!(places.find().unwrap_err(), "which mesh? Name one with --context NAME: blog, shop");
+        assert_eq!(
+            places.find().unwrap_err(),
+            "no mesh selected; choose one with --context NAME: blog, shop"
+        );
         for (name, file) in [("shop", shop), ("blog", blog), ("empty", "empty".into())] {
             places.named = Some(name.into());
             assert_eq!(places.find(), Ok(Found::Context(file)));

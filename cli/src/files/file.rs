@@ -1,38 +1,38 @@
-//! Reading files whose problems are told like those of their contents, and replacing files in one step.
+//! Reads text files, reporting I/O errors like syntax errors, and replaces files atomically.
 
 use crate::document::Problem;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-/// The text of a file, in UTF-8 or UTF-16, with or without a byte-order mark.
+/// Reads a file in UTF-8 or UTF-16, with or without a byte-order mark.
 ///
 /// # Errors
-/// One problem: why it cannot be read, and what to do.
+/// A single problem with the cause and the fix.
 pub(crate) fn read_text(path: &Path) -> Result<String, Vec<Problem>> {
     let problem =
         |line, text| vec![Problem { file: path.display().to_string(), line, key: String::new(), text }];
     let bytes = fs::read(path).map_err(|error| {
         let kind = error.kind();
         let text = if kind == ErrorKind::NotFound {
-            "there is no such file; check the path".to_string()
+            "no such file; check the path".to_string()
         } else if kind == ErrorKind::PermissionDenied {
-            "you may not read this file; try as root, or change its owner".to_string()
+            "permission denied; run as root, or change the file's owner".to_string()
         } else {
-            format!("cannot be read: {error}")
+            format!("cannot read the file: {error}")
         };
         problem(1, text)
     })?;
     decode(&bytes).map_err(|(line, text)| problem(line, text.into()))
 }
 
-/// The text, or in which line something is wrong with its encoding.
+/// Decodes the text. The error carries a line number.
 fn decode(bytes: &[u8]) -> Result<String, (usize, &'static str)> {
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err((1, "this file is UTF-32: save it as UTF-8")),
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Files of ours begin with ASCII.
+        // UTF-16 without a byte-order mark: configuration files start with an ASCII character.
         [1..=u8::MAX, 0, ..] => utf16(bytes, u16::from_le_bytes),
         [0, 1..=u8::MAX, ..] => utf16(bytes, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
@@ -44,7 +44,7 @@ fn utf8(bytes: &[u8]) -> Result<String, (usize, &'static str)> {
     str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
         let before = bytes.iter().take(error.valid_up_to());
         let line = 1 + before.filter(|byte| **byte == b'\n').count();
-        (line, "a character here is not UTF-8, but probably Latin-1 or Windows-1252: save the file as UTF-8")
+        (line, "this line is not valid UTF-8 (probably Latin-1 or Windows-1252): save the file as UTF-8")
     })
 }
 
@@ -52,13 +52,13 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, (usize, &'sta
     let (pairs, rest) = bytes.as_chunks();
     let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
     let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-    text.ok_or((1, "this file looks like UTF-16, and is damaged: save it as UTF-8"))
+    text.ok_or((1, "this file looks like damaged UTF-16: save it as UTF-8"))
 }
 
-/// Writes a file, or replaces it, so that whoever reads it sees the old or the new content. Durable on return.
+/// Atomically creates or replaces a file. The content is durable on return.
 ///
 /// # Errors
-/// What the system says; the file is as it was then.
+/// An I/O error; the file is then unchanged.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -80,7 +80,7 @@ mod tests {
     const TEXT: &str = "# Grüße\r\n[charter]\r\npair = true\r\n";
 
     #[test]
-    fn a_file_is_the_same_in_whatever_way_windows_saves_it() {
+    fn utf8_and_utf16_decode_to_the_same_text() {
         let units = |bytes: fn(u16) -> [u8; 2]| TEXT.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
         let (little, big) = (units(u16::to_le_bytes), units(u16::to_be_bytes));
         for bytes in [

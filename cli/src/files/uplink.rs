@@ -1,9 +1,9 @@
-//! Which interface this machine reaches the world through.
+//! Finds this machine's uplink interface.
 
-/// The longest name that the kernel gives an interface (`IFNAMSIZ` - 1).
+/// `IFNAMSIZ` - 1.
 pub(crate) const NAME_BYTES_MAX: usize = 15;
 
-/// The interface of the default route with the lowest metric, of IPv4 first.
+/// The interface of the default route with the lowest metric. IPv4 is preferred.
 #[must_use]
 pub(crate) fn of_default_route() -> Option<String> {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Which driver fits the providers of the servers, and what its token can do besides. Pure.
+//! Recommends a driver for the servers' providers, and describes the risk of its token. No I/O.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use stead_proto::site::{Driver, Site};
 
 use super::Server;
 
-/// The system vendor in the DMI data of a provider's virtual servers, and its `service`.
+/// Maps the DMI system vendor of a provider's virtual servers to its `service` name.
 const VENDORS: [(&str, &str); 5] = [
     ("Amazon EC2", "aws"),
     ("DigitalOcean", "digitalocean"),
@@ -26,7 +26,7 @@ pub(super) fn for_site(site: &Site, servers: &[Server]) -> Findings {
     for (name, spec) in &site.endpoints {
         let unreached = known().find(|(_, service)| match &spec.driver {
             Driver::Vip => true,
-            // Dedicated servers may name Hetzner as their vendor, too.
+            // Dedicated servers (`hetzner-robot`) may also report Hetzner as their vendor.
             Driver::FloatingIp(floating) => floating.dns.is_none() && !floating.service.starts_with(service),
             Driver::Dns(_) | Driver::Exec(_) => false,
         });
@@ -38,28 +38,34 @@ pub(super) fn for_site(site: &Site, servers: &[Server]) -> Findings {
         }));
     }
     if site.endpoints.is_empty() && known().next().is_some() {
-        found.notes.push(format!("to move a site between these servers, give its endpoint {proposal}"));
+        found
+            .notes
+            .push(format!("to move a site between these servers, configure its endpoint with {proposal}"));
     }
     if servers.iter().filter(|server| server.role.votes()).count() == 2 && site.charter.tiebreaker.is_none() {
         let mut domains = site.endpoints.iter().filter_map(|(name, spec)| Some((name, spec.domain()?.0)));
-        found.notes.extend(domains.find(|(_, dns)| CONDITIONAL.contains(&dns.service.as_str())).map(|(name, _)| {
-            format!(
-                "two voters do not survive the loss of the serving one. Add a witness (takeover within 1 s), or write \
-                 tiebreaker = \"{name}\" under [charter] (about 6 s)"
-            )
-        }));
+        found.notes.extend(domains.find(|(_, dns)| CONDITIONAL.contains(&dns.service.as_str())).map(
+            |(name, _)| {
+                format!(
+                    "with only two voters, the site goes down if the serving one fails. Add a witness \
+                 (takeover within 1 s), or write tiebreaker = \"{name}\" under [charter] (about 6 s)"
+                )
+            },
+        ));
     }
     found
 }
 
-/// What an intruder can do with the token that lies on each server.
-pub(super) fn reach_of(service: &str) -> Option<String> {
+/// Describes what an intruder can do with the token, which is stored on each server.
+pub(super) fn token_risk(service: &str) -> Option<String> {
     let reach = match service {
-        "cloudflare" => "change every record of the zone, those for mail included",
-        "digitalocean" => "change every domain or reserved IP of the team, as far as its scopes go",
+        "cloudflare" => "change every record of the zone, including mail records",
+        "digitalocean" => "change every domain or reserved IP of the team, within its scopes",
         "hetzner" | "scaleway" => "delete every server of its project",
-        "hetzner-robot" | "vultr" => "do everything with every server of the account",
-        "aws" | "ovh" | "rfc2136" | "route53" => "do all that its policy allows: limit that to this endpoint",
+        "hetzner-robot" | "vultr" => "fully control every server of the account",
+        "aws" | "ovh" | "rfc2136" | "route53" => {
+            "do everything that its policy allows: restrict the policy to this endpoint"
+        }
         _ => return None,
     };
     Some(format!("an intruder on a server gets the {service} token, which can {reach}"))
@@ -114,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn two_voters_hear_of_the_tiebreaker_until_they_have_one() {
+    fn a_tiebreaker_is_suggested_for_two_voters_without_one() {
         let site = include_str!("../../../deploy/examples/domain.toml");
         assert!(advice(site, ["", ""]).contains("tiebreaker = \"www\""));
         assert_eq!(advice(&format!("{site}[charter]\ntiebreaker = 'www'"), ["", ""]), "");

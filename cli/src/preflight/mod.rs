@@ -1,6 +1,6 @@
 //! Checks a site against its providers and DNS services, for `deploy`, `init` and `apply --check`.
 //!
-//! **Invariant.** Nothing is changed, and a token that could not be tested is named as untested.
+//! **Invariant.** Nothing is changed, and every token that could not be tested is reported as untested.
 
 mod advice;
 
@@ -17,18 +17,18 @@ use stead_proto::site::{Driver, EndpointSpec, Site};
 
 use crate::output::note;
 
-/// A server of the mesh, or of the one to be.
+/// A current or planned server of the mesh.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     pub(crate) name: Name,
     pub(crate) role: Role,
-    /// Each an IP address or a host name, with or without a port.
+    /// IP addresses or host names, with or without a port.
     pub(crate) addresses: Vec<String>,
-    /// The system vendor in its DMI data; empty if that is not known.
+    /// The DMI system vendor; empty if unknown.
     pub(crate) vendor: String,
 }
 
-/// Checks the site that was read from `file`. Blocks; endpoints are checked side by side.
+/// Checks the site that was read from `file`. Blocks; endpoints are checked in parallel.
 pub(crate) fn check(site: &Site, file: &Path, servers: &[Server]) -> Findings {
     let mut all = advice::for_site(site, servers);
     std::thread::scope(|scope| {
@@ -51,11 +51,11 @@ pub(crate) fn check(site: &Site, file: &Path, servers: &[Server]) -> Findings {
 pub(crate) async fn check_with_progress(site: &Site, file: &Path, servers: Vec<Server>) -> Findings {
     let (site, file) = (site.clone(), file.to_owned());
     let checking = tokio::task::spawn_blocking(move || check(&site, &file, &servers));
-    let checked = crate::progress::during("asking DNS services and providers", checking).await;
+    let checked = crate::progress::during("checking DNS services and providers", checking).await;
     checked.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
-/// Prints findings beside the result of a command that goes on.
+/// Prints findings as notes, separate from the command's result.
 pub(crate) fn print(findings: &Findings) {
     findings.warnings.iter().for_each(|text| note(&format!("warning: {text}")));
     findings.notes.iter().for_each(|text| note(&format!("note: {text}")));
@@ -70,10 +70,14 @@ fn endpoint(spec: &EndpointSpec, file: &Path, servers: &[Server]) -> Findings {
     if let Driver::FloatingIp(floating) = &spec.driver {
         let mut floating = floating.clone();
         if locate(&mut floating.token_file, file, &mut found) && serving.is_empty() {
-            found.notes.push("the floating IP was not tested, because no server is known yet: `stead deploy --check` does that".into());
+            found.notes.push(
+                "the floating IP was not tested, because no server is known yet: run `stead deploy \
+                 --check` to test it"
+                    .into(),
+            );
         }
         found.warnings.extend(floating::survey(&floating, spec.address, &serving));
-        found.notes.extend(advice::reach_of(&floating.service));
+        found.notes.extend(advice::token_risk(&floating.service));
     }
     if let Some((records, host)) = spec.domain() {
         let mut records = records.clone();
@@ -82,7 +86,7 @@ fn endpoint(spec: &EndpointSpec, file: &Path, servers: &[Server]) -> Findings {
         let addresses = serving.values().flatten().flat_map(|address| [*address, spec.address]).collect();
         let Findings { warnings, notes } = dns::inspect(&records, host, &addresses);
         found.warnings.extend(warnings);
-        found.notes.extend(advice::reach_of(&records.service).into_iter().chain(notes));
+        found.notes.extend(advice::token_risk(&records.service).into_iter().chain(notes));
     }
     found
 }
@@ -92,7 +96,7 @@ fn fencing(policy: &FencePolicy, file: &Path, servers: &[Server]) -> Findings {
     let learners = servers.iter().filter(|server| policy.by.contains(&server.name) && !server.role.votes());
     found.warnings.extend(
         learners
-            .map(|server| format!("{} has no vote, so it never fences: let `by` name a voter", server.name)),
+            .map(|server| format!("{} has no vote, so it never fences: list a voter in `by`", server.name)),
     );
     let mut steps = policy.steps.clone();
     steps.retain_mut(|step| locate(&mut step.token_file, file, &mut found));
@@ -102,14 +106,15 @@ fn fencing(policy: &FencePolicy, file: &Path, servers: &[Server]) -> Findings {
     found
 }
 
-/// Finds a token on this machine: at its path on the servers, or beside the site file. Returns whether it is there.
+/// Looks for a token on this machine, at its server path or next to the site file. If found, updates
+/// `token_file` and returns true.
 fn locate(token_file: &mut String, site_file: &Path, found: &mut Findings) -> bool {
     let on_servers = Path::new(token_file);
     let beside = site_file.with_file_name(on_servers.file_name().unwrap_or_default());
     let Some(here) = [on_servers, &beside].into_iter().find(|path| path.is_file()) else {
         found
             .notes
-            .push(format!("the token was not tested: save a copy as {} to have it tested", beside.display()));
+            .push(format!("the token was not tested: to test it, save a copy as {}", beside.display()));
         return false;
     };
     *token_file = here.display().to_string();

@@ -1,11 +1,11 @@
-//! Walks over a TOML document and collects *all* problems, each with file, line, key and what to write.
+//! Reads a TOML document and collects *all* problems, each with file, line, key and a suggested fix.
 //!
-//! A reader asks a [`Table`] for the keys that it knows; [`Table::finish`] then complains about all others.
-//! Values that are missing or wrong come back as `None` after the problem was noted, so that the reader goes
-//! on with the next key instead of stopping at the first mistake.
+//! The caller requests the keys that it knows from a [`Table`]; [`Table::finish`] then reports all others. A
+//! missing or invalid value records a problem and returns `None`, so that parsing continues with the next
+//! key.
 //!
-//! **Invariant.** A reader that got `None` for something required has left a problem behind, so that
-//! [`Document::finish`] is content only with a document that was understood completely.
+//! **Invariant.** `None` for a required value always records a problem, so [`Document::finish`] returns no
+//! problems only if the whole document is valid.
 //!
 //! Deliberately absent: the meaning of any key.
 
@@ -22,16 +22,16 @@ use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// One thing that is wrong with a file.
+/// One error in a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
-    /// The file, as the operator named it.
+    /// The path as the operator typed it.
     pub file: String,
-    /// The line, from 1.
+    /// Starts at 1.
     pub line: usize,
-    /// The key, such as `endpoint.www.lease`; empty if the file as a whole is meant.
+    /// The full key, such as `endpoint.www.lease`; empty for the whole file.
     pub key: String,
-    /// What is wrong, and what to write.
+    /// The error and how to fix it.
     pub text: String,
 }
 
@@ -45,7 +45,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Where the keys of a document stand, for problems that show only later.
+/// The line of each key, for problems that are found after parsing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lines {
     file: String,
@@ -53,7 +53,7 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// A problem with `key`, at its line or at that of the nearest table around it.
+    /// Creates a problem at the line of `key`, or else of the nearest enclosing table.
     #[must_use]
     pub fn problem(&self, key: &str, text: impl Into<String>) -> Problem {
         let mut place = key;
@@ -70,7 +70,6 @@ impl Lines {
     }
 }
 
-/// A document that is being read.
 #[derive(Debug)]
 pub struct Document<'t> {
     file: String,
@@ -86,25 +85,24 @@ struct Notes {
 }
 
 impl<'t> Document<'t> {
-    /// Parses `text`; what is no TOML at all is a problem like any other, and the rest is read all the same.
+    /// Parses `text`. Syntax errors are recorded as problems, and the rest is still read.
     #[must_use]
     pub fn parse(file: &str, text: &'t str) -> Self {
         let (root, errors) = DeTable::parse_recoverable(text);
         let document = Self { file: file.into(), text, root, notes: RefCell::default() };
         for error in errors {
             let at = error.span().map_or(0, |span| span.start);
-            document.note(at, String::new(), format!("not TOML: {}", error.message().trim()));
+            document.note(at, String::new(), format!("invalid TOML: {}", error.message().trim()));
         }
         document
     }
 
-    /// Its outermost table.
     #[must_use]
     pub fn root(&self) -> Table<'_> {
         Table::new(self, String::new(), self.root.get_ref(), self.root.span())
     }
 
-    /// Everything that is wrong, in the order of the lines; and where the keys stand.
+    /// Returns all problems in line order, and the line of each key.
     #[must_use]
     pub fn finish(self) -> (Vec<Problem>, Lines) {
         let Notes { mut problems, lines } = self.notes.into_inner();
@@ -124,7 +122,6 @@ impl<'t> Document<'t> {
     }
 }
 
-/// A table of a document.
 #[derive(Debug)]
 pub struct Table<'d> {
     document: &'d Document<'d>,
@@ -139,14 +136,13 @@ impl<'d> Table<'d> {
         Self { document, path, entries, span, asked: RefCell::default() }
     }
 
-    /// The value of `key`, if it is there.
     pub fn get(&self, key: &'static str) -> Option<Value<'d>> {
         self.asked.borrow_mut().insert(key);
         let (name, value) = self.entries.get_key_value(key)?;
         Some(self.value(name, value))
     }
 
-    /// The value of `key`; a problem if it is missing.
+    /// Returns the value of `key`, or records a problem with `write` as the example.
     pub fn require(&self, key: &'static str, write: &str) -> Option<Value<'d>> {
         let value = self.get(key);
         if value.is_none() {
@@ -170,13 +166,13 @@ impl<'d> Table<'d> {
         table.map(|table| table.entries().collect()).unwrap_or_default()
     }
 
-    /// A problem with this table as a whole, or with one of its keys.
+    /// Records a problem with `key`, or with the whole table if `key` is empty.
     pub fn complain(&self, key: &str, text: impl Into<String>) {
         let at = self.entries.get_key_value(key).map_or(self.span.start, |(name, _)| name.span().start);
         self.document.note(at, self.under(key), text.into());
     }
 
-    /// Complains about every key that nobody asked for.
+    /// Reports every key that was never requested as unknown.
     pub fn finish(&self) {
         let asked = self.asked.borrow();
         for (name, _) in self.entries.iter().filter(|(name, _)| !asked.contains(name.get_ref().as_ref())) {
@@ -184,7 +180,7 @@ impl<'d> Table<'d> {
                 Some(known) => format!("unknown key; did you mean `{known}`?"),
                 None => {
                     let known: Vec<&str> = asked.iter().copied().collect();
-                    format!("unknown key; known here are: {}", known.join(", "))
+                    format!("unknown key; expected one of: {}", known.join(", "))
                 }
             };
             self.document.note(name.span().start, self.under(name.get_ref()), text);
@@ -212,7 +208,7 @@ impl<'d> Table<'d> {
     }
 }
 
-/// The known word that was most probably meant.
+/// The known word most similar to `word`, if any is close enough.
 #[must_use]
 pub fn nearest<'k>(word: &str, known: &BTreeSet<&'k str>) -> Option<&'k str> {
     let likeness = |candidate: &&'k str| (strsim::jaro_winkler(word, candidate), *candidate);
@@ -233,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_keys_are_told_with_the_nearest_known_one() {
+    fn unknown_keys_are_reported_with_a_suggestion() {
         let problems = read("adress = 1\nzzz = 2\n", |root| {
             root.get("address");
             root.get("ports");
@@ -242,20 +238,20 @@ mod tests {
             problems,
             [
                 "t.toml:1: adress: unknown key; did you mean `address`?",
-                "t.toml:2: zzz: unknown key; known here are: address, ports"
+                "t.toml:2: zzz: unknown key; expected one of: address, ports"
             ]
         );
     }
 
     #[test]
-    fn what_is_no_toml_is_a_problem_and_the_rest_is_read_all_the_same() {
+    fn parsing_continues_after_a_syntax_error() {
         let problems = read("a = \nb = 5\n", |root| {
             root.get("a");
             root.get("b").and_then(|b| b.flag());
         });
         assert_eq!(problems.len(), 2, "{problems:?}");
-        assert!(problems[0].starts_with("t.toml:1: not TOML:"), "{problems:?}");
-        assert_eq!(problems[1], "t.toml:2: b: 5 is neither true nor false; write true or false");
+        assert!(problems[0].starts_with("t.toml:1: invalid TOML:"), "{problems:?}");
+        assert_eq!(problems[1], "t.toml:2: b: expected true or false, got 5");
     }
 
     #[test]

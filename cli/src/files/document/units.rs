@@ -1,4 +1,4 @@
-//! Times with their units, as operators write them.
+//! Parses and formats durations with units.
 
 /// Reads `350ms`, `1.5 s`, `10m`, `2h` or `1d` as milliseconds.
 #[must_use]
@@ -21,12 +21,12 @@ pub fn parse_ms(text: &str) -> Option<u64> {
     }
     let scale = 10_u64.checked_pow(u32::try_from(part.len()).ok()?)?;
     let part_ms = part.parse::<u64>().ok()?.checked_mul(unit_ms)?;
-    // Less than a millisecond cannot be said.
+    // Reject fractions of a millisecond.
     (part_ms % scale == 0).then_some(())?;
     whole_ms.checked_add(part_ms / scale)
 }
 
-/// Milliseconds in the largest unit that says them exactly; the reverse of reading.
+/// Formats milliseconds in the largest exact unit. The inverse of [`parse_ms`].
 #[must_use]
 pub fn ms_text(ms: u32) -> String {
     match ms {
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_need_a_number_and_a_unit() {
+    fn durations_need_a_number_and_a_unit() {
         for (text, ms) in [("350ms", 350), ("1.5 s", 1_500), ("10m", 600_000), ("2h", 7_200_000), ("0s", 0)] {
             assert_eq!(parse_ms(text), Some(ms), "{text}");
         }
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn formatting_and_parsing_round_trip() {
         for ms in [0, 1, 350, 1_000, 1_500, 60_000, 90_000, 3_600_000, 86_400_000, u32::MAX] {
             assert_eq!(parse_ms(&ms_text(ms)), Some(ms.into()), "{ms}");
         }

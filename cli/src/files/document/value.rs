@@ -1,4 +1,4 @@
-//! One value of a document, read as what the reader expects.
+//! Typed access to one TOML value. A mismatch records a problem and returns `None`.
 
 use super::units::{self, ms_text};
 use super::{Document, Table};
@@ -8,7 +8,7 @@ use std::str::FromStr;
 use toml::Spanned;
 use toml::de::DeValue;
 
-/// A value and where it stands.
+/// A value and its position in the document.
 #[derive(Clone, Debug)]
 pub struct Value<'d> {
     document: &'d Document<'d>,
@@ -27,58 +27,59 @@ impl<'d> Value<'d> {
         Self { document, path, node, offset }
     }
 
-    /// The whole key, such as `endpoint.www.lease`.
+    /// The full key, such as `endpoint.www.lease`.
     #[must_use]
     pub fn key(&self) -> &str {
         &self.path
     }
 
-    /// A problem with this value.
+    /// Records a problem with this value.
     pub fn complain(&self, text: impl Into<String>) {
         self.document.note(self.offset, self.path.clone(), text.into());
     }
 
-    /// A text.
     #[must_use]
     pub fn text(&self) -> Option<&'d str> {
         let text = self.node.get_ref().as_str();
         if text.is_none() {
-            self.complain(format!("{} is no text; write it in quotes", self.shown()));
+            self.complain(format!("expected a string, got {}; write it in quotes", self.shown()));
         }
         text
     }
 
-    /// A text that reads as a `T`; `write` is an example of one.
+    /// Parses a string as a `T`. In the error, `what` names the type and `write` is an example.
     #[must_use]
     pub fn parse<T: FromStr>(&self, what: &str, write: &str) -> Option<T> {
         let text = self.text()?;
         let parsed = text.parse().ok();
         if parsed.is_none() {
-            self.complain(format!("{text:?} is no {what}; write for example {write}"));
+            self.complain(format!("{text:?} is not a valid {what}; write for example {write}"));
         }
         parsed
     }
 
-    /// A time with its unit, in milliseconds within `allowed`.
+    /// Parses a duration with a unit into milliseconds.
     #[must_use]
     pub fn ms(&self, allowed: RangeInclusive<u32>, example: &str) -> Option<u32> {
         let Some(text) = self.node.get_ref().as_str() else {
-            self.complain(format!("{} has no unit; write for example {example:?}", self.shown()));
+            self.complain(format!(
+                "expected a duration with a unit, got {}; write for example {example:?}",
+                self.shown()
+            ));
             return None;
         };
         let Some(ms) = units::parse_ms(text) else {
-            self.complain(format!("{text:?} is no time; write for example {example:?}"));
+            self.complain(format!("{text:?} is not a valid duration; write for example {example:?}"));
             return None;
         };
         let within = u32::try_from(ms).ok().filter(|ms| allowed.contains(ms));
         if within.is_none() {
             let (least, most) = (ms_text(*allowed.start()), ms_text(*allowed.end()));
-            self.complain(format!("{text:?} is out of range; write a time from {least:?} to {most:?}"));
+            self.complain(format!("{text:?} is out of range; write a duration from {least:?} to {most:?}"));
         }
         within
     }
 
-    /// A whole number within `allowed`.
     #[must_use]
     pub fn number<T: TryFrom<i64> + PartialOrd + Display>(&self, allowed: RangeInclusive<T>) -> Option<T> {
         let integer = self.node.get_ref().as_integer();
@@ -88,26 +89,25 @@ impl<'d> Value<'d> {
             .filter(|n| allowed.contains(n));
         if number.is_none() {
             let (least, most) = (allowed.start(), allowed.end());
-            self.complain(format!("{} does not fit; write a number from {least} to {most}", self.shown()));
+            self.complain(format!("expected a whole number from {least} to {most}, got {}", self.shown()));
         }
         number
     }
 
-    /// True or false.
     #[must_use]
     pub fn flag(&self) -> Option<bool> {
         let flag = self.node.get_ref().as_bool();
         if flag.is_none() {
-            self.complain(format!("{} is neither true nor false; write true or false", self.shown()));
+            self.complain(format!("expected true or false, got {}", self.shown()));
         }
         flag
     }
 
-    /// A list; the problems of its items are told with their place in it.
+    /// The items of a list. Each item's key includes its index.
     #[must_use]
     pub fn list(&self, write: &str) -> Option<Vec<Self>> {
         let Some(array) = self.node.get_ref().as_array() else {
-            self.complain(format!("{} is no list; write for example {write}", self.shown()));
+            self.complain(format!("expected a list, got {}; write for example {write}", self.shown()));
             return None;
         };
         let item = |(place, node): (usize, &'d Spanned<DeValue<'d>>)| {
@@ -116,7 +116,6 @@ impl<'d> Value<'d> {
         Some(array.iter().enumerate().map(item).collect())
     }
 
-    /// A list of which every item reads as a text.
     #[must_use]
     pub fn texts(&self, write: &str) -> Option<Vec<String>> {
         let items = self.list(write)?;
@@ -124,7 +123,7 @@ impl<'d> Value<'d> {
         texts.into_iter().collect()
     }
 
-    /// A list of which every item reads as a `T`.
+    /// Applies [`Self::parse`] to every item of a list.
     #[must_use]
     pub fn parse_all<T: FromStr>(&self, what: &str, write: &str) -> Option<Vec<T>> {
         let items = self.list(write)?;
@@ -132,7 +131,6 @@ impl<'d> Value<'d> {
         parsed.into_iter().collect()
     }
 
-    /// A table.
     #[must_use]
     pub fn table(&self) -> Option<Table<'d>> {
         let table = self.node.get_ref().as_table();
@@ -140,26 +138,24 @@ impl<'d> Value<'d> {
             let write = if self.path.ends_with(']') {
                 "{ key = value, … } here".into()
             } else {
-                format!("[{}] and its keys below it", self.path)
+                format!("[{}] with its keys below it", self.path)
             };
-            self.complain(format!("{} is no table; write {write}", self.shown()));
+            self.complain(format!("expected a table, got {}; write {write}", self.shown()));
         }
         Some(Table::new(self.document, self.path.clone(), table?, self.offset..self.node.span().end))
     }
 
-    /// Whether it is a number, for keys that take a number or a list.
     #[must_use]
     pub fn is_number(&self) -> bool {
         self.node.get_ref().is_integer()
     }
 
-    /// Whether it is a list, for keys that others would take one for.
     #[must_use]
     pub fn is_list(&self) -> bool {
         self.node.get_ref().is_array()
     }
 
-    /// The value as it stands in the file, cut to a line's worth.
+    /// The source text of the value, truncated for a message.
     fn shown(&self) -> String {
         let written = self.document.text.get(self.node.span()).unwrap_or_default();
         let line = written.lines().next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The files of a new mesh.
+//! Writes the files of a new mesh.
 
 use super::{InitError, NewNode};
 use crate::agent_file::{DATA_DIR, RUN_DIR};
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use stead_node::identity::Identity;
 use stead_proto::id::{Name, PublicKey};
 
-/// The directory of the first operator; those of others have their name behind it.
+/// The first operator's directory. Other operators get `operator-NAME`.
 pub(super) const OPERATOR_DIR: &str = "operator";
 
 pub(super) fn create_private_directory(path: &Path) -> Result<(), InitError> {
@@ -21,13 +21,13 @@ pub(super) fn create_private_directory(path: &Path) -> Result<(), InitError> {
         .map_err(|source| InitError::Write { path: path.into(), source })
 }
 
-/// The directory of a node, with its new key in it.
+/// Creates a node's directory, and its key unless it already has one.
 pub(super) fn node_key(directory: &Path, node: &NewNode) -> Result<PublicKey, InitError> {
     let directory = directory.join(node.name.as_str());
     match create_private_directory(&directory) {
-        Err(InitError::Write { source, .. }) if source.kind() == std::io::ErrorKind::AlreadyExists => Err(
-            InitError::Unsound(vec![format!("two nodes are called {}; give each its own name", node.name)]),
-        ),
+        Err(InitError::Write { source, .. }) if source.kind() == std::io::ErrorKind::AlreadyExists => {
+            Err(InitError::Unsound(vec![format!("two nodes are named {}; names must be unique", node.name)]))
+        }
         Err(error) => Err(error),
         Ok(()) => match node.key {
             Some(key) => Ok(key),
@@ -36,7 +36,7 @@ pub(super) fn node_key(directory: &Path, node: &NewNode) -> Result<PublicKey, In
     }
 }
 
-/// The rest of a node's directory.
+/// Writes a node's `genesis.bin` and `agent.toml`.
 pub(super) fn node_config(
     directory: &Path,
     node: &NewNode,
@@ -49,14 +49,14 @@ pub(super) fn node_config(
     sync(&directory)
 }
 
-/// The directory of an operator, with his new key in it.
+/// Creates an operator's directory and key.
 pub(super) fn operator_key(directory: &Path, place: usize, name: &Name) -> Result<PublicKey, InitError> {
     let directory = directory.join(operator_directory(place, name));
     create_private_directory(&directory)?;
     Ok(Identity::create(&directory.join("operator.key"))?.public())
 }
 
-/// An operator's context file; its path below the mesh's directory.
+/// Writes an operator's context file and returns its path relative to `directory`.
 pub(super) fn operator_context(
     directory: &Path,
     place: usize,
@@ -94,11 +94,13 @@ pub(super) fn agent_toml(node: &NewNode, all: &[NewNode]) -> String {
         ("genesis", quoted("genesis.bin")),
     ]);
     settings.extend(node.settings.iter().map(|(key, value)| (key.as_str(), value.clone())));
-    let mut lines =
-        vec![format!("# The agent of node {}. Relative paths are relative to this file.", node.name)];
+    let mut lines = vec![format!(
+        "# Agent configuration of node {}. Relative paths are relative to this file.",
+        node.name
+    )];
     lines.extend(settings.iter().map(|(key, value)| format!("{key} = {value}")));
     lines.push(String::new());
-    lines.push("# Where the others may be found, besides what the roster says.".into());
+    lines.push("# Addresses of the other nodes, in addition to those in the roster.".into());
     lines.push("[peers]".into());
     for peer in all.iter().filter(|peer| peer.name != node.name) {
         let addresses: Vec<String> = peer.addresses.iter().map(|address| quoted(address)).collect();

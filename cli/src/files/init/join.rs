@@ -1,7 +1,7 @@
-//! The files of a node that joins a mesh: its key first, the rest once it is admitted.
+//! Writes the files of a joining node: the key first, the rest after admission.
 //!
-//! **Invariant.** Begun twice, it goes on with the same key, so that an interrupted admission is finished and
-//! never repeated under another key. A key, or an `agent.toml` that somebody may have edited, is not overwritten.
+//! **Invariant.** A second run reuses the key, so an interrupted admission is completed, never repeated with
+//! another key. An existing key or `agent.toml` is never overwritten.
 
 use super::{InitError, NewNode, files};
 use crate::file::replace;
@@ -13,23 +13,22 @@ use stead_proto::id::PublicKey;
 
 const KEY: &str = "node.key";
 
-/// What all of them need to know about the mesh.
+/// The mesh data that a joining node needs.
 pub(crate) struct Mesh<'a> {
-    /// The others.
     pub(crate) peers: &'a [NewNode],
-    /// How it began, encoded.
+    /// The encoded genesis.
     pub(crate) genesis: &'a [u8],
-    /// Who belongs to it now, encoded.
+    /// The encoded current roster.
     pub(crate) roster: &'a [u8],
 }
 
-/// The public half of the key in a directory of an earlier run, if there is one.
+/// The public key from an earlier run in `directory`, if any.
 pub(crate) fn key_in(directory: &Path) -> Result<Option<PublicKey>, InitError> {
     let path = directory.join(KEY);
     if path.exists() { Ok(Some(Identity::load(&path)?.public())) } else { Ok(None) }
 }
 
-/// Makes the directory, which has to be free, and a key in it unless the node has one elsewhere.
+/// Creates the directory, which must be unused, and generates a key unless `key` is given.
 pub(crate) fn begin(directory: &Path, key: Option<PublicKey>) -> Result<PublicKey, InitError> {
     if !super::is_free(directory) && (key.is_none() || !is_ours(directory)) {
         return Err(InitError::Exists(directory.into()));
@@ -44,7 +43,7 @@ pub(crate) fn begin(directory: &Path, key: Option<PublicKey>) -> Result<PublicKe
     }
 }
 
-/// Writes what the node's agent needs beside its key.
+/// Writes the agent's remaining files.
 pub(crate) fn finish(directory: &Path, node: &NewNode, mesh: &Mesh<'_>) -> Result<(), InitError> {
     let text = files::agent_toml(&node.clone().with("roster", "roster.bin"), mesh.peers);
     let config = directory.join("agent.toml");
@@ -53,11 +52,11 @@ pub(crate) fn finish(directory: &Path, node: &NewNode, mesh: &Mesh<'_>) -> Resul
     };
     write(directory.join("genesis.bin"), mesh.genesis)?;
     write(directory.join("roster.bin"), mesh.roster)?;
-    // What was there before speaks of this node, or `begin` would have refused.
+    // An existing file belongs to this node; otherwise `begin` would have failed.
     if config.exists() { Ok(()) } else { write(config, text.as_bytes()) }
 }
 
-/// Whether nothing is in a directory but what `finish` writes there.
+/// Whether the directory contains only files that `finish` writes.
 fn is_ours(directory: &Path) -> bool {
     let names =
         fs::read_dir(directory).map(|entries| entries.flatten().map(|entry| entry.file_name()).collect());
@@ -75,13 +74,16 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_admission_goes_on_with_the_same_key_and_keeps_what_was_edited() {
+    fn an_interrupted_admission_resumes_with_the_same_key_and_keeps_edits() {
         let here = tempfile::tempdir().unwrap();
         let out = here.path().join("d");
         assert_eq!(key_in(&out).unwrap(), None);
         let key = begin(&out, None).unwrap();
         assert_eq!(key_in(&out).unwrap(), Some(key));
-        assert!(matches!(begin(&out, None), Err(InitError::Exists(_))), "the caller looks for a key first");
+        assert!(
+            matches!(begin(&out, None), Err(InitError::Exists(_))),
+            "the caller must check for a key first"
+        );
         let mesh = |genesis| Mesh { peers: &[], genesis, roster: b"r" };
         finish(&out, &node("d").with("uplink", "lo"), &mesh(b"one")).unwrap();
         let config = crate::agent_file::load(&out.join("agent.toml"), false).unwrap();
@@ -94,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_elses_directory_is_left_alone() {
+    fn a_directory_with_unrelated_files_is_rejected() {
         let here = tempfile::tempdir().unwrap();
         fs::write(here.path().join("mine.txt"), "").unwrap();
         for key in [None, Some(PublicKey([1; 32]))] {

@@ -1,7 +1,7 @@
-//! `stead init`: the keys and the configuration of a new mesh.
+//! `stead init`: creates the keys and configuration of a new mesh.
 //!
-//! **Invariant.** All or nothing: everything is written to a directory beside the wanted one and renamed at
-//! the end, so that a half-made mesh never lies around; what is there already is never overwritten.
+//! **Invariant.** Creation is atomic: files are written to a sibling directory, which is renamed at the end.
+//! Existing files are never overwritten.
 
 mod files;
 pub(crate) mod join;
@@ -19,41 +19,34 @@ use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
 use stead_proto::roster::{Member, Operator, OperatorRole, Role, Standing};
 use stead_proto::site::Site;
 
-/// A mesh that is to be made.
+/// The specification of a new mesh.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Its nodes; they get the ids 1, 2, … in this order.
+    /// The nodes get the ids 1, 2, … in this order.
     pub nodes: Vec<NewNode>,
-    /// Its first operators; each gets a key of its own.
+    /// A key is generated for each operator.
     pub operators: Vec<(Name, OperatorRole)>,
-    /// Its first site.
     pub site: Site,
-    /// Where everything is written. Must not exist, or be empty.
+    /// The output directory. Must be empty or not exist.
     pub out: PathBuf,
 }
 
-/// One node of it.
 #[derive(Clone, Debug)]
 pub struct NewNode {
-    /// What people call it.
     pub name: Name,
-    /// What it is there for.
     pub role: Role,
-    /// Where the others find it: `host:port`.
+    /// Addresses for peers to dial, as `host:port`.
     pub addresses: Vec<String>,
-    /// Its key, if it has made one by itself; otherwise one is made for it.
+    /// The node's existing key. `None` generates one.
     pub key: Option<PublicKey>,
-    /// Lines for its `agent.toml`, as key and TOML value, such as `("uplink", "\"eth0\"")`; they replace
-    /// the defaults.
+    /// Overrides for `agent.toml`, as key and TOML value, such as `("uplink", "\"eth0\"")`.
     pub settings: Vec<(String, String)>,
 }
 
-/// A mesh that was made.
+/// The result of creating a mesh.
 #[derive(Clone, Debug)]
 pub struct Written {
-    /// Its identity.
     pub cluster: ClusterId,
-    /// How it begins.
     pub genesis: Genesis,
     /// The directory of each node, in the order of the plan.
     pub nodes: Vec<(NodeId, PathBuf)>,
@@ -61,39 +54,29 @@ pub struct Written {
     pub contexts: Vec<PathBuf>,
 }
 
-/// Why a mesh was not made. Nothing was written then.
+/// Why a mesh could not be created. Nothing was written.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
-    /// Something is there already.
-    #[error("{0} exists already, and keys are never overwritten: choose another directory, or move it away")]
+    #[error("{0} already exists, and keys are never overwritten: choose another directory, or move it away")]
     Exists(PathBuf),
-    /// No mesh can begin like this.
     #[error("{}", .0.join("\n"))]
     Unsound(Vec<String>),
-    /// No key could be made.
     #[error(transparent)]
     Key(#[from] IdentityError),
-    /// Too large.
-    #[error("the site is too large for a genesis: {0}")]
+    #[error("the site configuration is too large for genesis.bin: {0}")]
     Size(#[from] CodecError),
-    /// The disk said no.
     #[error("cannot write {path}: {source}")]
-    Write {
-        /// The file or directory.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Write { path: PathBuf, source: io::Error },
 }
 
 impl NewNode {
-    /// A node at `address`; the port is 7832 if it names none.
+    /// A node at `address`. The port defaults to 7832.
     #[must_use]
     pub fn new(name: Name, role: Role, address: &str) -> Self {
         Self { name, role, addresses: vec![with_port(address)], key: None, settings: Vec::new() }
     }
 
-    /// With one more line in its `agent.toml`.
+    /// Adds a setting to the node's `agent.toml`.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl Into<toml::Value>) -> Self {
         self.settings.push((key.into(), value.into().to_string()));
@@ -101,7 +84,7 @@ impl NewNode {
     }
 }
 
-/// An address with its port: `10.0.0.1` and `fd00::1` get 7832.
+/// Appends the default port, 7832, to an address without one.
 #[must_use]
 pub fn with_port(address: &str) -> String {
     match address.parse::<std::net::IpAddr>() {
@@ -111,17 +94,17 @@ pub fn with_port(address: &str) -> String {
     }
 }
 
-/// Makes keys and files.
+/// Creates all keys and files.
 ///
 /// # Errors
-/// [`InitError`]; nothing was written then.
+/// [`InitError`]; nothing is written in that case.
 pub fn write(plan: &Plan) -> Result<Written, InitError> {
     if !is_free(&plan.out) {
         return Err(InitError::Exists(plan.out.clone()));
     }
-    let unsound = complaints(plan);
-    if !unsound.is_empty() {
-        return Err(InitError::Unsound(unsound));
+    let invalid = complaints(plan);
+    if !invalid.is_empty() {
+        return Err(InitError::Unsound(invalid));
     }
     let partial = Partial::create(&plan.out)?;
     let written = write_into(plan, &partial.path)?;
@@ -129,7 +112,7 @@ pub fn write(plan: &Plan) -> Result<Written, InitError> {
     Ok(written)
 }
 
-/// What is wrong with a plan beside what its genesis will say.
+/// The errors in a plan that the genesis check does not cover.
 fn complaints(plan: &Plan) -> Vec<String> {
     let mut complaints = Vec::new();
     for node in &plan.nodes {
@@ -139,7 +122,7 @@ fn complaints(plan: &Plan) -> Vec<String> {
         }
         if node.name.as_str().starts_with(files::OPERATOR_DIR) {
             complaints.push(format!(
-                "{}: no node's name begins with \"operator\", as operators' directories do",
+                "{}: node names cannot begin with \"operator\", which is reserved for operator directories",
                 node.name
             ));
         }
@@ -168,9 +151,9 @@ fn write_into(plan: &Plan, directory: &Path) -> Result<Written, InitError> {
         operators: operators.iter().map(operator).collect(),
         site: plan.site.clone(),
     };
-    let unsound = genesis.check();
-    if !unsound.is_empty() {
-        return Err(InitError::Unsound(unsound));
+    let invalid = genesis.check();
+    if !invalid.is_empty() {
+        return Err(InitError::Unsound(invalid));
     }
     let (cluster, bytes) = (genesis.cluster()?, genesis.encode()?);
     for node in &plan.nodes {
@@ -195,7 +178,7 @@ fn write_into(plan: &Plan, directory: &Path) -> Result<Written, InitError> {
 }
 
 fn member(id: NodeId, node: &NewNode, key: PublicKey) -> Member {
-    // Names are looked up by those who dial; the roster carries what is an address by itself.
+    // The roster holds only IP addresses. Host names are resolved when dialing.
     let addresses = node.addresses.iter().filter_map(|address| address.parse().ok()).collect();
     Member { id, name: node.name.clone(), key, role: node.role, addresses, standing: Standing::Active }
 }
@@ -207,7 +190,7 @@ fn is_free(out: &Path) -> bool {
     }
 }
 
-/// A directory that vanishes unless it is renamed.
+/// A temporary directory that is deleted on drop unless it was renamed.
 struct Partial {
     path: PathBuf,
 }
@@ -231,7 +214,7 @@ impl Partial {
 
 impl Drop for Partial {
     fn drop(&mut self) {
-        // After the renaming there is nothing left to remove.
+        // Fails harmlessly after the rename.
         let _ = fs::remove_dir_all(&self.path);
     }
 }
@@ -267,7 +250,7 @@ mod tests {
             assert_eq!(Identity::load(&config.key_file).unwrap().public(), member.key);
             let genesis = Genesis::decode(&fs::read(&config.genesis_file).unwrap()).unwrap();
             assert_eq!(genesis.cluster().unwrap(), written.cluster);
-            assert_eq!(config.peers.len(), 2, "the others");
+            assert_eq!(config.peers.len(), 2, "all other nodes are peers");
         }
         let context = Context::load(&written.contexts[0]).unwrap();
         assert_eq!(context.cluster, written.cluster);
@@ -280,15 +263,15 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_ever_overwritten_and_nothing_half_made_stays() {
+    fn init_never_overwrites_or_leaves_partial_output() {
         let directory = tempfile::tempdir().unwrap();
         let out = directory.path().join("out");
         write(&plan(out.clone())).unwrap();
         assert!(matches!(write(&plan(out)), Err(InitError::Exists(_))));
-        let mut unsound = plan(directory.path().join("other"));
-        unsound.operators.clear();
-        unsound.nodes[1].name = "a".parse().unwrap();
-        assert!(write(&unsound).is_err());
+        let mut invalid = plan(directory.path().join("other"));
+        invalid.operators.clear();
+        invalid.nodes[1].name = "a".parse().unwrap();
+        assert!(write(&invalid).is_err());
         let left: Vec<_> = fs::read_dir(directory.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
         assert_eq!(left, ["out"]);
     }

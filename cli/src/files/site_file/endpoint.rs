@@ -1,4 +1,4 @@
-//! `[endpoint.NAME]`.
+//! Parses `[endpoint.NAME]`.
 
 use crate::files::document::{Table, Value};
 use std::collections::BTreeSet;
@@ -11,11 +11,10 @@ use stead_proto::id::Name;
 use stead_proto::limits::{LEASE_MAX, LEASE_MIN};
 use stead_proto::site::{Driver, EndpointSpec, HoldingText};
 
-/// The leases of the two profiles, in milliseconds.
+/// The lease duration of each profile, in milliseconds.
 pub(super) const PROFILES: [(&str, u32); 2] = [("default", 350), ("lan", 80)];
 
-/// Reads the one at `place` in the file; what is wrong with it is noted, and stood in for by something
-/// harmless.
+/// Parses the endpoint with index `place`. Invalid values are reported and replaced by placeholders.
 pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     let dns = table.get("dns").map(|value| value.table().map(|table| dns(&table)));
     let ports = table.require("ports", "[80, 443]").and_then(|value| ports(&value));
@@ -31,7 +30,10 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
         None => table.require("address", "\"192.0.2.10\"").and_then(|value| address_of(&value)),
         Some(_) => {
             if let Some(value) = table.get("address") {
-                value.complain("leave it out: with dns, visitors come to the address of the server that holds the endpoint");
+                value.complain(
+                    "not used with `dns`, which points the name at the holder's own address; remove this \
+                     key",
+                );
             }
             host.as_deref().map(stead_proto::dns::stand_in)
         }
@@ -46,7 +48,7 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     let holding = table.get("holding").and_then(|value| value.table()).map(holding);
     table.finish();
     EndpointSpec {
-        address: address.unwrap_or_else(|| stand_in(place)),
+        address: address.unwrap_or_else(|| placeholder_address(place)),
         ports: ports.unwrap_or_else(|| vec![80]),
         host,
         services: services.map(BTreeSet::from_iter).unwrap_or_default(),
@@ -57,21 +59,19 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     }
 }
 
-/// The name that visitors use; a dot behind it says no more.
+/// The public host name, without a trailing dot.
 fn host(value: &Value<'_>) -> Option<String> {
     let text = value.text()?;
     let host = text.strip_suffix('.').unwrap_or(text);
     if !host.is_ascii() {
-        value.complain(
-            "write it as name servers do: each part with other letters than a to z begins with \"xn--\"",
-        );
+        value.complain("must be ASCII; write an international name in Punycode (\"xn--…\")");
     } else if host.contains("..") {
-        value.complain("has an empty part; write for example \"www.example.org\"");
+        value.complain("contains two dots in a row; write for example \"www.example.org\"");
     }
     Some(host.into())
 }
 
-/// One address. Whoever writes several, as for keepalived, needs an endpoint for each: they move one by one.
+/// Parses a single address. Unlike in keepalived, each address moves separately and needs its own endpoint.
 fn address_of(value: &Value<'_>) -> Option<IpAddr> {
     const EXAMPLE: &str = "\"192.0.2.10\"";
     if !value.is_list() {
@@ -79,7 +79,7 @@ fn address_of(value: &Value<'_>) -> Option<IpAddr> {
     }
     let addresses: Vec<IpAddr> = value.parse_all("address", EXAMPLE)?;
     let [first, others @ ..] = addresses.as_slice() else {
-        value.complain(format!("names no address; write for example {EXAMPLE}"));
+        value.complain(format!("the list is empty; write for example {EXAMPLE}"));
         return None;
     };
     if others.is_empty() {
@@ -90,15 +90,15 @@ fn address_of(value: &Value<'_>) -> Option<IpAddr> {
         others.iter().zip(2..).map(|(other, place)| format!("[{endpoint}-{place}] address = \"{other}\""));
     let more: Vec<String> = more.collect();
     value.complain(format!(
-        "an endpoint has one address; write address = \"{first}\" here, and another endpoint with the same ports and services \
-         for each other one: {}",
+        "an endpoint has only one address; write address = \"{first}\" here, and add an endpoint with \
+         the same ports and services for each other address: {}",
         more.join(", ")
     ));
     None
 }
 
-/// An address that nobody else has, so that one mistake does not look like two.
-fn stand_in(place: usize) -> IpAddr {
+/// A unique placeholder address, so that an invalid address is not also reported as a duplicate.
+fn placeholder_address(place: usize) -> IpAddr {
     let place = u16::try_from(place).unwrap_or(u16::MAX);
     Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0xffff, 0xffff, 0xffff, place).into()
 }
@@ -107,19 +107,18 @@ fn ports(value: &Value<'_>) -> Option<Vec<u16>> {
     let items = value.list("[80, 443]")?;
     let ports: Vec<Option<u16>> = items.iter().map(|item| item.number(1..=u16::MAX)).collect();
     if ports.is_empty() {
-        value.complain("name the ports that visitors use, such as [80, 443]");
+        value.complain("the list is empty; add the ports that visitors use, such as [80, 443]");
         return None;
     }
     ports.into_iter().collect()
 }
 
-/// The records of the endpoint's name, and where they are kept.
 fn dns(table: &Table<'_>) -> Option<Dns> {
     let service = table.require("service", "\"rfc2136\"").and_then(|value| {
         let word = value.text()?.to_ascii_lowercase();
         let least_s = least_ttl_s(&word);
         if least_s.is_none() {
-            value.complain(format!("{word:?} is no DNS service that is known; write one of: {}", words()));
+            value.complain(format!("unknown DNS service {word:?}; write one of: {}", words()));
         }
         Some((word, least_s?))
     });
@@ -129,10 +128,10 @@ fn dns(table: &Table<'_>) -> Option<Dns> {
         let (least, most) = (dns::TTL_S.start() * 1_000, dns::TTL_S.end() * 1_000);
         let ms = value.ms(least..=most, "60s")?;
         if ms % 1_000 != 0 {
-            value.complain("a TTL is in whole seconds; write for example \"60s\"");
+            value.complain("must be a whole number of seconds; write for example \"60s\"");
         }
         if let Some((word, least_s)) = service.as_ref().filter(|(_, least_s)| ms < least_s * 1_000) {
-            value.complain(format!("{word} takes {least_s} s at least; write \"{least_s}s\""));
+            value.complain(format!("{word} requires a TTL of at least {least_s} s; write \"{least_s}s\""));
         }
         Some(ms / 1_000)
     });
@@ -143,7 +142,7 @@ fn dns(table: &Table<'_>) -> Option<Dns> {
             table.get("server").and_then(|value| url(&value))
         }
         Some(_) => table.get("server").and_then(|value| {
-            value.complain("leave it out: lexicon knows where the service is");
+            value.complain("not used with lexicon, which knows the service's address; remove this key");
             None
         }),
         None => table.get("server").and_then(text),
@@ -158,25 +157,22 @@ fn dns(table: &Table<'_>) -> Option<Dns> {
     })
 }
 
-/// The interface of a service, if it is not the public one.
+/// An API URL that overrides the service's public one.
 pub(super) fn url(value: &Value<'_>) -> Option<String> {
     let url = value.text()?;
     if !is_safe(url) {
-        value.complain("a token would travel there in clear text; write \"https://…\", or leave it out");
+        value.complain("the token would be sent in clear text; write \"https://…\", or remove this key");
     }
     Some(url.into())
 }
 
-/// A provider that routes the address to one of its servers.
 fn floating_ip(table: &Table<'_>) -> Option<FloatingIp> {
     let service = table.require("service", "\"hetzner\"").and_then(|value| {
         let word = value.text()?.to_ascii_lowercase();
         let is_known = PROVIDERS.contains(&word.as_str());
         if !is_known {
             let known = PROVIDERS.join(", ");
-            value.complain(format!(
-                "{word:?} is no provider whose floating IPs are known; write one of: {known}"
-            ));
+            value.complain(format!("unknown floating IP provider {word:?}; write one of: {known}"));
         }
         is_known.then_some(word)
     });
@@ -188,10 +184,10 @@ fn floating_ip(table: &Table<'_>) -> Option<FloatingIp> {
     Some(FloatingIp { service: service?, token_file: token_file?, server, dns: None, region })
 }
 
-/// The region, at a provider that needs one.
+/// The region, if the provider requires one.
 pub(super) fn region(table: &Table<'_>, service: Option<&str>) -> Option<String> {
     let Some((_, example)) = REGIONS.iter().find(|(provider, _)| Some(*provider) == service) else {
-        table.get("region")?.complain(format!("{} needs no region; leave it out", service?));
+        table.get("region")?.complain(format!("{} needs no region; remove this key", service?));
         return None;
     };
     let value = table.require("region", &format!("{example:?}"))?;
@@ -208,7 +204,9 @@ fn driver(table: &Table<'_>, is_routed: bool) -> Option<Driver> {
     if is_routed {
         for key in ["driver", "exec"] {
             if let Some(value) = table.get(key) {
-                value.complain("an endpoint is moved in one way; leave out this one, or dns or floating-ip");
+                value.complain(
+                    "cannot be combined with `dns` or `floating-ip`; keep only one way to move the endpoint",
+                );
             }
         }
         return None;
@@ -217,16 +215,16 @@ fn driver(table: &Table<'_>, is_routed: bool) -> Option<Driver> {
         (None, None) | (Some(("vip", _)), None) => Some(Driver::Vip),
         (None | Some(("exec", _)), Some(command)) => Some(Driver::Exec(command)),
         (Some(("exec", value)), None) => {
-            value.complain("needs its command beside it; write for example exec = [\"/usr/local/bin/move\"]");
+            value.complain("\"exec\" requires a command; add for example exec = [\"/usr/local/bin/move\"]");
             None
         }
         (Some(("vip", value)), Some(_)) => {
-            value.complain("\"vip\" runs no command; leave out driver or exec");
+            value.complain("\"vip\" runs no command; remove either `driver` or `exec`");
             None
         }
         (Some((other, value)), _) => {
             value.complain(format!(
-                "{other:?} is no driver; write \"vip\", or exec = [\"/usr/local/bin/move\"] instead"
+                "unknown driver {other:?}; write \"vip\", or use exec = [\"/usr/local/bin/move\"] instead"
             ));
             None
         }
@@ -238,7 +236,7 @@ fn lease(table: &Table<'_>) -> u32 {
     let lease = table.get("lease");
     let profile = table.get("profile").and_then(|value| profile(&value));
     if let (Some(value), Some(_)) = (&lease, &profile) {
-        value.complain("says the same as profile; leave one of them out");
+        value.complain("`profile` also sets the lease; remove either `lease` or `profile`");
     }
     lease
         .and_then(|value| value.ms(allowed(LEASE_MIN.as_ms())..=allowed(LEASE_MAX.as_ms()), "350ms"))
@@ -251,7 +249,8 @@ fn profile(value: &Value<'_>) -> Option<u32> {
     let known = PROFILES.iter().find(|(name, _)| *name == text).map(|(_, ms)| *ms);
     if known.is_none() {
         value.complain(format!(
-            "{text:?} is no profile; write \"default\" (350 ms), \"lan\" (80 ms), or lease = \"500ms\" instead"
+            "unknown profile {text:?}; write \"default\" (350 ms) or \"lan\" (80 ms), or use lease = \
+             \"500ms\" instead"
         ));
     }
     known
@@ -270,7 +269,7 @@ fn holding(table: Table<'_>) -> HoldingText {
     {
         holding.retry_after_s = ms / 1_000;
         if ms % 1_000 != 0 {
-            value.complain("Retry-After counts whole seconds; write for example \"2m\"");
+            value.complain("must be a whole number of seconds; write for example \"2m\"");
         }
     }
     table.finish();

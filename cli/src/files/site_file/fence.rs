@@ -1,4 +1,4 @@
-//! `[fence]`: the warrant to have servers that were cut off fenced.
+//! Parses `[fence]`, the policy for fencing isolated servers.
 
 use super::endpoint::{region, url};
 use crate::files::document::{Table, Value};
@@ -10,7 +10,7 @@ use stead_proto::fence::{FenceAction, FencePolicy, FenceStep};
 const EXEC_EXAMPLE: &str = "[\"/usr/local/bin/fence\"]";
 const UNTIL_EXAMPLE: &str = "\"2027-03-01\"";
 
-/// Reads it; nothing if something that it needs is missing, which is noted.
+/// Returns `None`, and records a problem, if a required value is missing or invalid.
 pub(super) fn read(table: &Table<'_>) -> Option<FencePolicy> {
     let actions = [FenceAction::PowerOff, FenceAction::Firewall(String::new()), FenceAction::Revoke];
     let steps: Vec<Option<FenceStep>> = actions.iter().flat_map(|action| steps(table, action)).collect();
@@ -45,7 +45,7 @@ fn step(table: &Table<'_>, action: &FenceAction) -> Option<FenceStep> {
         let service = Some(value.text()?.to_ascii_lowercase()).filter(|word| known.contains(&word.as_str()));
         if service.is_none() {
             value.complain(format!(
-                "{} works with {}; for others, use `exec`",
+                "{} supports only {}; use `exec` for other providers",
                 action.key(),
                 known.join(", ")
             ));
@@ -66,7 +66,7 @@ fn step(table: &Table<'_>, action: &FenceAction) -> Option<FenceStep> {
 fn firewall(value: &Value<'_>) -> Option<FenceAction> {
     let id = if value.is_number() { value.number(1..=i64::MAX)?.to_string() } else { value.text()?.into() };
     if !is_identifier(&id) {
-        value.complain("expected the id of a firewall, as the provider shows it");
+        value.complain("expected a firewall id, as shown by the provider");
     }
     Some(FenceAction::Firewall(id))
 }
@@ -75,12 +75,14 @@ fn until(value: &Value<'_>) -> Option<u64> {
     let text = value.text()?;
     let unix_ms = midnight(text);
     if unix_ms.is_none() {
-        value.complain(format!("{text:?} is no day from 1970 to 2999; write for example {UNTIL_EXAMPLE}"));
+        value.complain(format!(
+            "{text:?} is not a date between 1970 and 2999; write for example {UNTIL_EXAMPLE}"
+        ));
     }
     unix_ms
 }
 
-/// The day as it is written.
+/// Formats a date as `YYYY-MM-DD`.
 pub(super) fn day_text(unix_ms: u64) -> String {
     date(unix_ms).split(' ').next().unwrap_or_default().into()
 }

@@ -1,4 +1,4 @@
-//! `[guard]`: how many connections its servers may open to strangers.
+//! Parses `[guard]`, the limits on each server's outbound connections.
 
 use crate::files::document::{Table, Value};
 use std::net::IpAddr;
@@ -7,14 +7,14 @@ use stead_proto::guard::{Allowed, GuardPolicy, LICENCE_MS_MAX, LICENCE_MS_MIN, P
 const RATE_EXAMPLE: &str = "\"10/s\", or \"10/s burst 20\"";
 const ALLOW_EXAMPLE: &str = "{ to = \"192.0.2.0/24\", port = 443, rate = \"100/s\" }";
 
-/// What stands in for a rate that cannot be read: nothing is below it, so that one mistake does not look like two.
-const LEAST: Rate = Rate { per_second: 1, burst: 1 };
+/// The placeholder for an invalid rate. No rate is lower, so it causes no follow-up error.
+const LOWEST_RATE: Rate = Rate { per_second: 1, burst: 1 };
 
-/// Reads it; what is wrong with it is noted, and stood in for by something harmless.
+/// Invalid values are reported and replaced by placeholders.
 pub(super) fn read(table: &Table<'_>) -> GuardPolicy {
     let mut policy = GuardPolicy::default();
     if let Some(value) = table.get("limit") {
-        policy.limit = rate(&value, RATE_EXAMPLE).unwrap_or(LEAST);
+        policy.limit = rate(&value, RATE_EXAMPLE).unwrap_or(LOWEST_RATE);
     }
     if let Some(value) = table.get("ceiling") {
         policy.ceiling = ceiling(&value);
@@ -22,7 +22,7 @@ pub(super) fn read(table: &Table<'_>) -> GuardPolicy {
     if let Some(value) = table.get("licence") {
         policy.licence_ms = value.ms(LICENCE_MS_MIN..=LICENCE_MS_MAX, "3s").unwrap_or(LICENCE_MS_MAX);
     }
-    // A short licence is renewed more often without being asked to.
+    // A short dead-man timer (`licence`) shortens the default renewal interval.
     policy.renew_every_ms = policy.renew_every_ms.min(policy.licence_ms / 3);
     if let Some(value) = table.get("renew")
         && let Some(ms) = value.ms(1..=LICENCE_MS_MAX / 3, "500ms")
@@ -53,11 +53,11 @@ fn allowed(value: &Value<'_>) -> Option<Allowed> {
     Some(Allowed { to: to?, port: port.flatten(), rate: rate? })
 }
 
-/// `10/s` or `10/s burst 20`; without a burst it is what one second may have.
+/// Parses `10/s` or `10/s burst 20`. The burst defaults to the rate per second.
 fn rate(value: &Value<'_>, write: &str) -> Option<Rate> {
     let text = value.text()?;
     let Some((per_second, burst)) = parts(text) else {
-        value.complain(format!("{text:?} is no rate; write for example {write}"));
+        value.complain(format!("{text:?} is not a valid rate; write for example {write}"));
         return None;
     };
     let within = |number: u64| u32::try_from(number).ok().filter(|number| (1..=RATE_MAX).contains(number));
@@ -74,21 +74,21 @@ fn parts(text: &str) -> Option<(u64, u64)> {
     Some((per_second, burst.map_or(Some(per_second), digits)?))
 }
 
-/// A number without a sign, and what is too large for any rate as a large one.
+/// Parses an unsigned number, saturating on overflow.
 fn digits(text: &str) -> Option<u64> {
     let text = text.trim();
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| text.parse().unwrap_or(u64::MAX))
 }
 
-/// `192.0.2.0/24`, or an address alone.
+/// Parses `192.0.2.0/24` or a single address.
 fn prefix(value: &Value<'_>, write: &str) -> Option<Prefix> {
     let text = value.text()?;
     let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
     let (Ok(address), Some(bits)) =
         (address.parse::<IpAddr>(), bits.map_or(Some(None), |b| digits(b).map(Some)))
     else {
-        value.complain(format!("{text:?} is neither an address nor a prefix; write for example {write}"));
+        value.complain(format!("{text:?} is not an IP address or prefix; write for example {write}"));
         return None;
     };
     let whole = Prefix::host(address);
@@ -101,7 +101,7 @@ fn prefix(value: &Value<'_>, write: &str) -> Option<Prefix> {
     if prefix.address != address {
         let meant = prefix_text(prefix);
         value.complain(format!(
-            "{text:?} has bits behind its prefix; write {meant:?}, or {:?}",
+            "{text:?} has host bits set; write {meant:?} for the network, or {:?} for the host",
             address.to_string()
         ));
         return None;
@@ -109,7 +109,7 @@ fn prefix(value: &Value<'_>, write: &str) -> Option<Prefix> {
     Some(prefix)
 }
 
-/// The first address of the prefix of so many bits that `address` lies in.
+/// The network address of `address`/`bits`.
 fn first(address: IpAddr, bits: u8) -> IpAddr {
     let mask = |width: u32| u128::MAX.checked_shl(width.saturating_sub(bits.into())).unwrap_or_default();
     match address {
@@ -121,7 +121,7 @@ fn first(address: IpAddr, bits: u8) -> IpAddr {
     }
 }
 
-/// A prefix as it is written; an address alone without its bits.
+/// Formats a prefix, omitting the length for a single address.
 pub(super) fn prefix_text(prefix: Prefix) -> String {
     if prefix == Prefix::host(prefix.address) {
         return prefix.address.to_string();
@@ -129,7 +129,6 @@ pub(super) fn prefix_text(prefix: Prefix) -> String {
     format!("{}/{}", prefix.address, prefix.bits)
 }
 
-/// A rate as it is written.
 pub(super) fn rate_text(rate: Rate) -> String {
     format!("{}/s burst {}", rate.per_second, rate.burst)
 }
@@ -149,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_is_the_default() {
+    fn omitted_keys_use_the_defaults() {
         assert_eq!(policy(""), GuardPolicy::default());
         let boundless = GuardPolicy { ceiling: None, ..GuardPolicy::default() };
         assert_eq!(policy("ceiling = \"none\""), boundless);
     }
 
     #[test]
-    fn a_rate_allows_as_much_at_once_as_in_a_second_unless_it_says_more() {
+    fn the_burst_defaults_to_the_rate_per_second() {
         let rate = |text: &str| policy(&format!("limit = {text:?}")).limit;
         assert_eq!(rate("20/s"), Rate { per_second: 20, burst: 20 });
         for text in ["20/s burst 50", " 20/s  burst  50 ", "20/sburst50"] {
@@ -165,27 +164,32 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rate_is_told_once_whatever_else_it_would_contradict() {
+    fn an_invalid_rate_causes_no_follow_up_errors() {
         for text in ["", "10", "10/m", "/s", "-1/s", "10/s burst", "1.5/s", "10/s 20", "é/s"] {
-            let told = problems(&format!("limit = {text:?}\nceiling = \"5/s\""));
-            let expected =
-                format!("site.toml:2: guard.limit: {text:?} is no rate; write for example {RATE_EXAMPLE}");
-            assert_eq!(told, [expected], "{text}");
+            let reported = problems(&format!("limit = {text:?}\nceiling = \"5/s\""));
+            let expected = format!(
+                "site.toml:2: guard.limit: {text:?} is not a valid rate; write for example \
+                     {RATE_EXAMPLE}"
+            );
+            assert_eq!(reported, [expected], "{text}");
         }
         for text in ["0/s", "5/s burst 0", "100001/s", "99999999999999999999999/s"] {
-            let told = problems(&format!("limit = {text:?}"));
-            assert!(told.len() == 1 && told[0].contains("is out of range; write a rate"), "{told:?}");
+            let reported = problems(&format!("limit = {text:?}"));
+            assert!(
+                reported.len() == 1 && reported[0].contains("is out of range; write a rate"),
+                "{reported:?}"
+            );
         }
     }
 
     #[test]
-    fn a_short_licence_is_renewed_often_enough_by_itself() {
+    fn a_short_dead_man_timer_shortens_the_default_renewal() {
         assert_eq!(
             (policy("licence = \"1s\"").renew_every_ms, policy("licence = \"9s\"").renew_every_ms),
             (333, 500)
         );
-        let told = problems("licence = \"3s\"\nrenew = \"2s\"");
-        assert_eq!(told, ["site.toml:3: guard.renew: write 1 to 1000 ms, a third of the licence"]);
+        let reported = problems("licence = \"3s\"\nrenew = \"2s\"");
+        assert_eq!(reported, ["site.toml:3: guard.renew: write 1 to 1000 ms, a third of the licence"]);
     }
 
     #[test]
@@ -197,17 +201,17 @@ mod tests {
         }
         assert_eq!((&*read("192.0.2.1/32"), &*read("2001:db8::1/128")), ("192.0.2.1", "2001:db8::1"));
         for (text, hint) in [
-            ("192.0.2.1/24", "write \"192.0.2.0/24\", or \"192.0.2.1\""),
-            ("2001:db8::1/32", "write \"2001:db8::/32\", or \"2001:db8::1\""),
+            ("192.0.2.1/24", "write \"192.0.2.0/24\" for the network, or \"192.0.2.1\""),
+            ("2001:db8::1/32", "write \"2001:db8::/32\" for the network, or \"2001:db8::1\""),
             ("192.0.2.0/33", "write a prefix from /1 to /32"),
             ("0.0.0.0/0", "write a prefix from /1 to /32"),
             ("::/129", "write a prefix from /1 to /128"),
-            ("192.0.2.0/", "neither an address nor a prefix"),
-            ("example.org", "neither an address nor a prefix"),
+            ("192.0.2.0/", "not an IP address or prefix"),
+            ("example.org", "not an IP address or prefix"),
         ] {
-            let told = problems(&format!("friends = [{text:?}]"));
-            assert!(told.len() == 1 && told[0].contains(hint), "{told:?}");
-            assert!(told[0].starts_with("site.toml:2: guard.friends[0]: "), "{told:?}");
+            let reported = problems(&format!("friends = [{text:?}]"));
+            assert!(reported.len() == 1 && reported[0].contains(hint), "{reported:?}");
+            assert!(reported[0].starts_with("site.toml:2: guard.friends[0]: "), "{reported:?}");
         }
     }
 

@@ -1,7 +1,7 @@
-//! `site.toml`: the site as its operator writes it.
+//! Parses `site.toml`, the operator's description of the site.
 //!
-//! **Invariant.** A [`SiteFile`] holds a site that [`Site::check`] has nothing against; whatever else a file
-//! says comes back as problems, all at once, each with its line.
+//! **Invariant.** The site in a [`SiteFile`] passes [`Site::check`]. For an invalid file, all problems are
+//! returned at once, each with its line.
 
 mod endpoint;
 mod fence;
@@ -18,17 +18,14 @@ use stead_proto::id::Name;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, VOTERS_MAX};
 use stead_proto::site::{Charter, Complaint, Site};
 
-/// Room for the rest of an order beside the text of the file.
+/// Leaves room in the frame for the rest of the operator command.
 const TEXT_BYTES_MAX: usize = COMMAND_FRAME_BYTES_MAX / 4;
 
-/// A site that can be served, and the file that it comes from.
+/// A valid site and its source text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SiteFile {
-    /// What it says.
     pub site: Site,
-    /// How it says it.
     pub text: String,
-    /// Where it says it.
     pub lines: Lines,
 }
 
@@ -36,23 +33,24 @@ impl SiteFile {
     /// Reads the file at `path`.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// All problems in the file.
     pub fn load(path: &Path) -> Result<Self, Vec<Problem>> {
         let (file, text) = (path.display().to_string(), crate::file::read_text(path)?);
-        // What an export leaves that failed would take every endpoint away.
+        // A failed export leaves an empty file. Applying it would remove every endpoint.
         if text.lines().all(|line| matches!(line.trim_start().chars().next(), None | Some('#'))) {
             let text =
-                "this file is empty: has its export failed? For a site without endpoints write `[charter]`"
+                "this file is empty, perhaps after a failed export; for a site without endpoints, write \
+                 `[charter]`"
                     .into();
             return Err(vec![Problem { file, line: 1, key: String::new(), text }]);
         }
         Self::parse(&file, &text)
     }
 
-    /// Reads `text`; problems name `file`.
+    /// Parses `text`. Problems refer to `file`.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// All problems in the text.
     pub fn parse(file: &str, text: &str) -> Result<Self, Vec<Problem>> {
         let document = Document::parse(file, text);
         let root = document.root();
@@ -90,16 +88,19 @@ impl SiteFile {
             }
         }
         if text.len() > TEXT_BYTES_MAX {
-            root.complain("", format!("{} bytes; keep the file below {TEXT_BYTES_MAX}", text.len()));
+            root.complain(
+                "",
+                format!("the file is too large: {} bytes; the limit is {TEXT_BYTES_MAX}", text.len()),
+            );
         }
         root.finish();
         let (mut problems, lines) = document.finish();
-        problems.extend(site.check().into_iter().map(|complaint| placed(&lines, complaint)));
+        problems.extend(site.check().into_iter().map(|complaint| to_problem(&lines, complaint)));
         problems.sort();
         if problems.is_empty() { Ok(Self { site, text: text.into(), lines }) } else { Err(problems) }
     }
 
-    /// What does not fit a mesh of these nodes.
+    /// Reports each reference to a node that is not in `nodes`.
     #[must_use]
     pub fn unknown_nodes(&self, nodes: &[&Name]) -> Vec<Problem> {
         let known = nodes.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
@@ -119,7 +120,7 @@ impl SiteFile {
     }
 }
 
-/// The table of a service or an endpoint, under its name.
+/// Validates the name and table of a `[SECTION.NAME]` entry.
 fn named<'d>(name: &str, value: &Value<'d>) -> Option<(Name, Table<'d>)> {
     let table = value.table();
     match name.parse() {
@@ -155,8 +156,8 @@ fn charter(table: Table<'_>) -> Charter {
     charter
 }
 
-/// A complaint about checked types, in the keys and units of the file.
-fn placed(lines: &Lines, complaint: Complaint) -> Problem {
+/// Translates a validation error into the keys, units and lines of the file.
+fn to_problem(lines: &Lines, complaint: Complaint) -> Problem {
     let Complaint { key, text } = complaint;
     let Some(rest) = key.strip_prefix("service.") else { return lines.problem(&key, text) };
     let text = if rest.contains("_ms") { in_units(&text).unwrap_or(text) } else { text };
@@ -164,11 +165,11 @@ fn placed(lines: &Lines, complaint: Complaint) -> Problem {
     lines.problem(&format!("service.{rest}"), format!("write {text}"))
 }
 
-/// "a number from 20 to 60000" counts milliseconds; the file does not.
+/// Converts a range in milliseconds, such as "a number from 20 to 60000", to durations with units.
 fn in_units(text: &str) -> Option<String> {
     let (least, most) = text.strip_prefix("a number from ")?.split_once(" to ")?;
     let (least, most) = (ms_text(least.parse().ok()?), ms_text(most.parse().ok()?));
-    Some(format!("a time from {least:?} to {most:?}"))
+    Some(format!("a duration from {least:?} to {most:?}"))
 }
 
 #[cfg(test)]
@@ -195,17 +196,18 @@ mod tests {
     }
 
     #[test]
-    fn who_writes_two_addresses_is_told_how_to_write_two_endpoints() {
+    fn the_error_for_two_addresses_suggests_two_endpoints() {
         let text = "[endpoint.www]\naddress = ['192.0.2.100', '2001:db8::100']\nports = [80]\n";
         assert_eq!(
             problems(text),
-            "site.toml:2: endpoint.www.address: an endpoint has one address; write address = \"192.0.2.100\" here, and \
-             another endpoint with the same ports and services for each other one: [endpoint.www-2] address = \"2001:db8::100\""
+            "site.toml:2: endpoint.www.address: an endpoint has only one address; write address = \
+             \"192.0.2.100\" here, and add an endpoint with the same ports and services for each other \
+             address: [endpoint.www-2] address = \"2001:db8::100\""
         );
     }
 
     #[test]
-    fn a_domain_is_read_as_people_write_it_and_what_no_server_could_use_is_refused() {
+    fn dns_settings_accept_common_spellings_and_reject_unusable_values() {
         let site = |host: &str, dns: &str| {
             format!(
                 "[endpoint.www]\nhost = '{host}'\nports = [80]\n\
@@ -225,19 +227,19 @@ mod tests {
         }
         for (host, dns, wanted) in [
             ("www.example.org", "service = 'godaddy'", "lexicon:SERVICE"),
-            ("www.example.org", "service = 'lexicon:../gandi'", "no DNS service"),
+            ("www.example.org", "service = 'lexicon:../gandi'", "unknown DNS service"),
             ("www.example.org", "service = 'rfc2136'", "server"),
             (
                 "www.example.org",
                 "service = 'lexicon:ovh', server = 'https://api.example.net'",
-                "leave it out",
+                "remove this key",
             ),
             ("www.example.org", "service = 'cloudflare', server = 'http://api.example.net'", "clear text"),
-            ("www..example.org", "service = 'cloudflare'", "empty part"),
+            ("www..example.org", "service = 'cloudflare'", "two dots"),
             ("www.münchen.example", "service = 'cloudflare'", "xn--"),
         ] {
-            let told = problems(&site(host, dns));
-            assert!(told.contains(wanted), "{host}, {dns}: {told}");
+            let reported = problems(&site(host, dns));
+            assert!(reported.contains(wanted), "{host}, {dns}: {reported}");
         }
     }
 
@@ -249,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_says_nothing_is_refused() {
+    fn an_empty_file_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
         for (text, is_taken) in [("", false), ("\r\n  # later\n", false), ("[charter]\n", true)] {
             std::fs::write(file.path(), text).unwrap();
@@ -258,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preference_for_a_node_that_is_not_there_is_found_with_its_line() {
+    fn an_unknown_preferred_node_is_reported_with_its_line() {
         let file = SiteFile::parse("site.toml", include_str!("example.toml")).unwrap();
         let (a, b): (Name, Name) = ("a".parse().unwrap(), "b".parse().unwrap());
         assert_eq!(file.unknown_nodes(&[&a, &b]), []);

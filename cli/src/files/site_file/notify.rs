@@ -1,28 +1,31 @@
-//! `[notify.NAME]`: who is told of incidents, and how.
+//! Parses `[notify.NAME]`, a recipient of incident notifications.
 
 use crate::files::document::{Table, Value};
 use stead_proto::notify::{Means, Secret, Security, Style};
 
 const TO_EXAMPLE: &str = "[\"me@example.org\"]";
 const SERVER_EXAMPLE: &str = "\"smtp.example.org:587\"";
-/// The port on which mail servers speak TLS from the first byte (RFC 8314).
+/// The SMTP port with implicit TLS (RFC 8314).
 const TLS_PORT: &str = ":465";
 
-/// Reads one; nothing if something that it needs is missing, which is noted.
+/// Returns `None`, and records a problem, if a required value is missing or invalid.
 pub(super) fn read(table: &Table<'_>) -> Option<Means> {
     let hook = secret(table, "webhook", "webhook_file");
     let means = match (hook, table.get("mail")) {
         (Some(hook), None) => webhook(table, hook),
         (None, Some(mail)) => mail_to(table, &mail),
         (Some(_), Some(mail)) => {
-            mail.complain("one recipient has one way; give the webhook a section of its own");
+            mail.complain(
+                "cannot be combined with a webhook; move the webhook to its own [notify.NAME] section",
+            );
             None
         }
         (None, None) => {
             table.complain(
                 "",
                 format!(
-                    "say how: webhook = \"https://ntfy.sh/your-topic\", webhook_file, or mail = {TO_EXAMPLE}"
+                    "has no destination; add webhook = \"https://ntfy.sh/your-topic\", webhook_file, or \
+                     mail = {TO_EXAMPLE}"
                 ),
             );
             None
@@ -43,16 +46,17 @@ fn webhook(table: &Table<'_>, url: Option<Secret>) -> Option<Means> {
             ("discord", None) => Style::Discord,
             ("telegram", Some((_, chat))) => Style::Telegram(chat.clone()),
             ("telegram", None) => {
-                value.complain("needs the chat beside it; write for example chat = \"-1001234567890\"");
+                value.complain("\"telegram\" requires a chat; add for example chat = \"-1001234567890\"");
                 return None;
             }
             ("json" | "ntfy" | "slack" | "discord", Some((chat, _))) => {
-                chat.complain("only telegram has chats; leave it out");
+                chat.complain("only used with style = \"telegram\"; remove this key");
                 return None;
             }
             (other, _) => {
                 value.complain(format!(
-                    "{other:?} is no style; write \"ntfy\", \"slack\", \"discord\", \"telegram\" or \"json\""
+                    "unknown style {other:?}; write \"ntfy\", \"slack\", \"discord\", \"telegram\" or \
+                     \"json\""
                 ));
                 return None;
             }
@@ -76,7 +80,9 @@ fn mail_to(table: &Table<'_>, mail: &Value<'_>) -> Option<Means> {
         Some(("starttls", _)) => Some(Security::StartTls),
         Some(("none", _)) => Some(Security::None),
         Some((other, value)) => {
-            value.complain(format!("{other:?} protects nothing; write \"tls\", \"starttls\" or \"none\""));
+            value.complain(format!(
+                "unknown security mode {other:?}; write \"tls\", \"starttls\" or \"none\""
+            ));
             None
         }
     };
@@ -85,22 +91,23 @@ fn mail_to(table: &Table<'_>, mail: &Value<'_>) -> Option<Means> {
         (None, None) => None,
         (Some((_, user)), Some(password)) => Some((user, password?)),
         (Some((value, _)), None) => {
-            value.complain("needs password_file beside it, a file on every node");
+            value.complain("requires a password; add `password_file`, and put that file on every node");
             return None;
         }
         (None, Some(_)) => {
-            table.complain("password", "says nothing without user; write for example user = \"stead\"");
+            table.complain("password", "requires a user; add for example user = \"stead\"");
             return None;
         }
     };
     if let (Some(Security::None), Some(_)) = (security, &login) {
-        table.complain("security", "\"none\" would send the password in the clear; write \"starttls\"");
+        table.complain("security", "\"none\" would send the password in clear text; write \"starttls\"");
         return None;
     }
     Some(Means::Mail { server: server?, security: security?, login, from: from?, to: to? })
 }
 
-/// Under one of two keys, as itself or as the file that has it: nothing if neither is there.
+/// Reads a secret given inline (key `here`) or as a path (key `file`). Returns `None` if neither key is set,
+/// and `Some(None)` if the value is invalid.
 fn secret(table: &Table<'_>, here: &'static str, file: &'static str) -> Option<Option<Secret>> {
     let text = |value: Value<'_>| value.text().map(str::to_owned);
     match (table.get(here), table.get(file)) {
@@ -108,7 +115,7 @@ fn secret(table: &Table<'_>, here: &'static str, file: &'static str) -> Option<O
         (Some(value), None) => Some(text(value).map(Secret::Here)),
         (None, Some(value)) => Some(text(value).map(Secret::File)),
         (Some(_), Some(value)) => {
-            value.complain(format!("says the same as {here}; leave one of them out"));
+            value.complain(format!("cannot be combined with `{here}`; remove one of them"));
             Some(None)
         }
     }

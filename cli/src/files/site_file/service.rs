@@ -1,4 +1,4 @@
-//! `[service.NAME]`.
+//! Parses `[service.NAME]`.
 
 use crate::files::document::{Table, Value};
 use std::collections::BTreeMap;
@@ -10,16 +10,15 @@ use stead_proto::limits::{
 use stead_proto::service::{Check, Restart, RestartHow, Service, StatusRange};
 use stead_proto::site::EndpointSpec;
 
-/// Those of the same file.
 type Endpoints = BTreeMap<Name, EndpointSpec>;
 
-/// How people call the server itself, also as its programs print it.
-const HERE: [&str; 5] = ["127.0.0.1", "localhost", "::1", "0.0.0.0", "::"];
+/// Hosts that mean the local server, including the wildcard addresses that applications print.
+const LOCAL_HOSTS: [&str; 5] = ["127.0.0.1", "localhost", "::1", "0.0.0.0", "::"];
 
 const CHECK_EXAMPLE: &str = "{ http = \"http://127.0.0.1:8080/health\" }";
 const COMMAND_EXAMPLE: &str = "[\"/usr/local/bin/check\", \"--quick\"]";
 
-/// Reads one; what is wrong with it is noted, and stood in for by something harmless.
+/// Invalid values are reported and replaced by placeholders.
 pub(super) fn read(name: Name, table: Table<'_>, endpoints: &Endpoints) -> Service {
     let check = table.require("check", CHECK_EXAMPLE).and_then(|value| check(&value, endpoints));
     let mut service = Service::new(name, check.unwrap_or(Check::Tcp { port: 1 }));
@@ -55,12 +54,13 @@ fn check(value: &Value<'_>, endpoints: &Endpoints) -> Option<Check> {
     let host = table.get("host").and_then(|value| value.text().map(String::from));
     let expect = table.get("expect").and_then(|value| statuses(&value));
     if http.is_none() && (host.is_some() || expect.is_some()) {
-        value.complain("host and expect go with http; leave them out");
+        value.complain("`host` and `expect` are only used with `http`; remove them");
     }
     let ways = [http.is_some(), tcp.is_some(), exec.is_some(), unix.is_some() && http.is_none()];
     if ways.into_iter().filter(|way| *way).count() != 1 {
         value.complain(format!(
-            "takes exactly one of http, tcp, exec and unix (or http and unix together); write for example {CHECK_EXAMPLE}"
+            "needs exactly one of `http`, `tcp`, `exec` and `unix` (or `http` with `unix`); write for \
+             example {CHECK_EXAMPLE}"
         ));
     }
     let target = http.and_then(|url| target(&url, endpoints));
@@ -77,28 +77,26 @@ fn check(value: &Value<'_>, endpoints: &Endpoints) -> Option<Check> {
     http.or(tcp).or(exec).or_else(|| socket.map(|path| Check::Socket { path }))
 }
 
-/// What a URL asks of the server itself.
+/// The parts of a health check URL.
 struct Target {
     tls: bool,
     port: u16,
     path: String,
-    /// The site's own name, if the URL has that.
+    /// The site's public name or address, if the URL uses it.
     named: Option<String>,
 }
 
-/// Reads `http://127.0.0.1:8080/health`. Each server asks itself and nobody else: by a name of `localhost`, or by one that visitors
-/// use for the site.
+/// Parses a URL such as `http://127.0.0.1:8080/health`. Each server checks only itself, so the host must be
+/// local or belong to an endpoint.
 fn target(url: &Value<'_>, endpoints: &Endpoints) -> Option<Target> {
-    const SELF: &str = "each server asks itself; write for example";
+    const SELF: &str = "each server checks only itself, so write for example";
     let text = url.text()?;
     let Some((host, target)) = split(text) else {
-        url.complain(format!(
-            "{text:?} is no URL of an application; {SELF} \"http://127.0.0.1:8080/health\""
-        ));
+        url.complain(format!("{text:?} is not a valid HTTP URL; {SELF} \"http://127.0.0.1:8080/health\""));
         return None;
     };
     let bare = host.trim_start_matches('[').trim_end_matches(']');
-    let is_here = HERE.iter().any(|own| bare.eq_ignore_ascii_case(own));
+    let is_here = LOCAL_HOSTS.iter().any(|own| bare.eq_ignore_ascii_case(own));
     let is_ours = endpoints.values().any(|spec| {
         let named = spec.host.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(host));
         named || bare.parse() == Ok(spec.address)
@@ -107,13 +105,13 @@ fn target(url: &Value<'_>, endpoints: &Endpoints) -> Option<Target> {
         let Target { tls, port, path, .. } = &target;
         let scheme = if *tls { "https" } else { "http" };
         let write = format!("{{ http = \"{scheme}://127.0.0.1:{port}{path}\", host = \"{host}\" }}");
-        url.complain(format!("{text:?} may be another machine; {SELF} {write}"));
+        url.complain(format!("{text:?} may point to another machine; {SELF} {write}"));
         return None;
     }
     Some(Target { named: (!is_here).then(|| host.into()), ..target })
 }
 
-/// The host of a URL, and what is asked there.
+/// Splits a URL into its host and the rest.
 fn split(text: &str) -> Option<(&str, Target)> {
     let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
     let tls = scheme.eq_ignore_ascii_case("https");
@@ -139,7 +137,7 @@ fn statuses(value: &Value<'_>) -> Option<StatusRange> {
         ([_, _], [from, to]) => Some(StatusRange { from: *from, to: *to }),
         ([_, _], _) => None,
         _ => {
-            value.complain("write one status such as 200, or the lowest and the highest, such as [200, 399]");
+            value.complain("expected one status, such as 200, or a range, such as [200, 399]");
             None
         }
     }
@@ -151,8 +149,11 @@ fn restart(table: Table<'_>) -> Option<Restart> {
         (Some(unit), None) => unit.text().map(|unit| RestartHow::Unit(unit.into())),
         (None, Some(command)) => command.texts("[\"/usr/bin/myapp\"]").map(RestartHow::Command),
         (Some(_), Some(_)) | (None, None) => {
-            table
-                .complain("", "takes either unit or command; write for example { unit = \"nginx.service\" }");
+            table.complain(
+                "",
+                "needs exactly one of `unit` and `command`; write for example { unit = \
+                     \"nginx.service\" }",
+            );
             None
         }
     };
@@ -172,7 +173,7 @@ mod tests {
     use crate::files::site_file::SiteFile;
     use stead_proto::service::Check;
 
-    /// The check of a site at 192.0.2.100 and `www.example.org`, or what is wrong with it.
+    /// Parses `check` for a site at 192.0.2.100 and `www.example.org`.
     fn read(check: &str) -> Result<Check, String> {
         let text = format!(
             "[service.web]\ncheck = {check}\n[endpoint.www]\naddress = [\"192.0.2.100\"]\nhost = \"www.example.org\"\nports = [80]\n"
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn people_name_their_own_server_in_many_ways() {
+    fn a_check_accepts_every_name_of_the_local_server() {
         let of = |port, path: &str, name: Option<&str>, has_tls| {
             let mut check = Check::http(port, path);
             if let Check::Http { host, tls, .. } = &mut check {
@@ -206,19 +207,22 @@ mod tests {
     }
 
     #[test]
-    fn another_machine_is_not_asked_and_the_answer_says_what_to_write() {
-        let said = read("{ http = \"https://example.net/up\" }").unwrap_err();
-        assert!(said.ends_with("{ http = \"https://127.0.0.1:443/up\", host = \"example.net\" }"), "{said}");
+    fn a_check_of_another_machine_is_rejected_with_a_suggestion() {
+        let actual = read("{ http = \"https://example.net/up\" }").unwrap_err();
+        assert!(
+            actual.ends_with("{ http = \"https://127.0.0.1:443/up\", host = \"example.net\" }"),
+            "{actual}"
+        );
         for url in
             ["ftp://localhost/", "http://", "http://:80/", "http://localhost:http/", "unix:/run/app.sock"]
         {
-            let said = read(&format!("{{ http = \"{url}\" }}")).unwrap_err();
-            assert!(said.contains("http://127.0.0.1:8080/health"), "{url}: {said}");
+            let actual = read(&format!("{{ http = \"{url}\" }}")).unwrap_err();
+            assert!(actual.contains("http://127.0.0.1:8080/health"), "{url}: {actual}");
         }
     }
 
     #[test]
-    fn a_unix_socket_is_asked_for_a_page_or_only_whether_it_is_open() {
+    fn a_unix_socket_is_checked_by_http_or_by_connecting() {
         let open = read("{ unix = \"/run/mysqld/mysqld.sock\" }");
         assert_eq!(open, Ok(Check::Socket { path: "/run/mysqld/mysqld.sock".into() }));
         let page = read("{ http = \"http://localhost/up\", unix = \"/run/app.sock\" }").unwrap();

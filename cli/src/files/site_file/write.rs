@@ -1,6 +1,6 @@
-//! A site in the form of a file, for versions that no file was kept of.
+//! Generates a `site.toml` for site versions whose source file was not stored.
 //!
-//! **Invariant.** What is written reads back as the same site.
+//! **Invariant.** The output parses to the same site.
 
 use super::fence::day_text;
 use super::guard::{prefix_text, rate_text};
@@ -16,25 +16,24 @@ use stead_proto::notify::{Means, Secret, Security, Style};
 use stead_proto::service::{Check, Restart, RestartHow, Service};
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
-/// The text of a `site.toml` that says exactly `site`.
 #[must_use]
 pub fn write(site: &Site) -> String {
     let mut sections: Vec<String> = site.services.values().map(service).collect();
     sections.extend(site.endpoints.iter().map(|(name, spec)| endpoint(name, spec)));
     let charter = &site.charter;
     let mut lines = Lines::under("[charter]");
-    lines.say("demote_after", quoted(&ms_text(charter.demote_after_ms)));
-    lines.say("promote_after", quoted(&ms_text(charter.promote_after_ms)));
-    lines.say("voters_min", charter.voters_min);
-    lines.say("pair", charter.pair);
-    lines.say("isolate", charter.isolate);
+    lines.set("demote_after", quoted(&ms_text(charter.demote_after_ms)));
+    lines.set("promote_after", quoted(&ms_text(charter.promote_after_ms)));
+    lines.set("voters_min", charter.voters_min);
+    lines.set("pair", charter.pair);
+    lines.set("isolate", charter.isolate);
     if let Some(endpoint) = &charter.tiebreaker {
-        lines.say("tiebreaker", quoted(endpoint.as_str()));
+        lines.set("tiebreaker", quoted(endpoint.as_str()));
     }
     sections.push(lines.0);
     sections.push(guard(&site.guard));
     let mut lines = Lines::under("[watch]");
-    lines.say("ssh_port", site.watch.ssh_port);
+    lines.set("ssh_port", site.watch.ssh_port);
     sections.push(lines.0);
     sections.extend(site.fence.as_ref().map(fence));
     sections.extend(site.notify.iter().map(|(name, means)| notify(name, means)));
@@ -48,7 +47,7 @@ impl Lines {
         Self(format!("{heading}\n"))
     }
 
-    fn say(&mut self, key: &str, value: impl std::fmt::Display) {
+    fn set(&mut self, key: &str, value: impl std::fmt::Display) {
         // Writing to a string cannot fail.
         let _ = writeln!(self.0, "{key} = {value}");
     }
@@ -70,11 +69,11 @@ fn service(service: &Service) -> String {
         Check::Exec { command } => format!("{{ exec = {} }}", list(command)),
         Check::Socket { path } => format!("{{ unix = {} }}", quoted(path)),
     };
-    lines.say("check", check);
-    lines.say("every", quoted(&ms_text(service.every_ms)));
-    lines.say("timeout", quoted(&ms_text(service.timeout_ms)));
-    lines.say("rise", service.rise);
-    lines.say("fall", service.fall);
+    lines.set("check", check);
+    lines.set("every", quoted(&ms_text(service.every_ms)));
+    lines.set("timeout", quoted(&ms_text(service.timeout_ms)));
+    lines.set("rise", service.rise);
+    lines.set("fall", service.fall);
     if let Some(Restart { how, patience_ms, backoff_ms_min, backoff_ms_max }) = &service.restart {
         let how = match how {
             RestartHow::Unit(unit) => format!("unit = {}", quoted(unit)),
@@ -83,7 +82,7 @@ fn service(service: &Service) -> String {
         let [patience, min, max] =
             [patience_ms, backoff_ms_min, backoff_ms_max].map(|ms| quoted(&ms_text(*ms)));
         let value = format!("{{ {how}, patience = {patience}, backoff_min = {min}, backoff_max = {max} }}");
-        lines.say("restart", value);
+        lines.set("restart", value);
     }
     lines.0
 }
@@ -91,32 +90,32 @@ fn service(service: &Service) -> String {
 fn endpoint(name: &Name, spec: &EndpointSpec) -> String {
     let mut lines = Lines::under(&format!("[endpoint.{}]", key(name)));
     if !matches!(spec.driver, Driver::Dns(_)) {
-        lines.say("address", quoted(&spec.address.to_string()));
+        lines.set("address", quoted(&spec.address.to_string()));
     }
     let ports: Vec<String> = spec.ports.iter().map(u16::to_string).collect();
-    lines.say("ports", format!("[{}]", ports.join(", ")));
+    lines.set("ports", format!("[{}]", ports.join(", ")));
     if let Some(host) = &spec.host {
-        lines.say("host", quoted(host));
+        lines.set("host", quoted(host));
     }
-    lines.say("services", names(spec.services.iter()));
+    lines.set("services", names(spec.services.iter()));
     match &spec.driver {
-        Driver::Vip => lines.say("driver", quoted("vip")),
-        Driver::Exec(command) => lines.say("exec", list(command)),
+        Driver::Vip => lines.set("driver", quoted("vip")),
+        Driver::Exec(command) => lines.set("exec", list(command)),
         Driver::FloatingIp(FloatingIp { service, token_file, server, dns: name, region }) => {
-            lines.say(
+            lines.set(
                 "floating-ip",
                 account(service, token_file, &[("server", server.as_ref()), ("region", region.as_ref())]),
             );
-            name.iter().for_each(|name| lines.say("dns", dns(name)));
+            name.iter().for_each(|name| lines.set("dns", dns(name)));
         }
-        Driver::Dns(name) => lines.say("dns", dns(name)),
+        Driver::Dns(name) => lines.set("dns", dns(name)),
     }
-    lines.say("lease", quoted(&ms_text(spec.lease_ms)));
-    lines.say("prefer", names(spec.prefer.iter()));
+    lines.set("lease", quoted(&ms_text(spec.lease_ms)));
+    lines.set("prefer", names(spec.prefer.iter()));
     lines.0.push_str(&format!("\n[endpoint.{}.holding]\n", key(name)));
-    lines.say("title", quoted(&spec.holding.title));
-    lines.say("message", quoted(&spec.holding.message));
-    lines.say("retry_after", quoted(&format!("{}s", spec.holding.retry_after_s)));
+    lines.set("title", quoted(&spec.holding.title));
+    lines.set("message", quoted(&spec.holding.message));
+    lines.set("retry_after", quoted(&format!("{}s", spec.holding.retry_after_s)));
     lines.0
 }
 
@@ -136,10 +135,10 @@ fn account(service: &str, token_file: &str, more: &[(&str, Option<&String>)]) ->
 fn fence(policy: &FencePolicy) -> String {
     let mut lines = Lines::under("[fence]");
     if !policy.command.is_empty() {
-        lines.say("exec", list(&policy.command));
+        lines.set("exec", list(&policy.command));
     }
     if !policy.by.is_empty() {
-        lines.say("by", names(policy.by.iter()));
+        lines.set("by", names(policy.by.iter()));
     }
     let mut accounts = BTreeMap::<_, Vec<_>>::new();
     for FenceStep { action, service, token_file, server, region } in &policy.steps {
@@ -148,18 +147,18 @@ fn fence(policy: &FencePolicy) -> String {
         accounts.entry(action.key()).or_default().push(account(service, token_file, &more));
     }
     for (action, accounts) in accounts {
-        lines.say(action, format!("[{}]", accounts.join(", ")));
+        lines.set(action, format!("[{}]", accounts.join(", ")));
     }
-    lines.say("nodes", policy.nodes_max);
-    lines.say("until", quoted(&day_text(policy.until_unix_ms)));
+    lines.set("nodes", policy.nodes_max);
+    lines.set("until", quoted(&day_text(policy.until_unix_ms)));
     lines.0
 }
 
 fn notify(name: &Name, means: &Means) -> String {
     let mut lines = Lines::under(&format!("[notify.{}]", key(name)));
     let secret = |lines: &mut Lines, key: &str, secret: &Secret| match secret {
-        Secret::Here(text) => lines.say(key, quoted(text)),
-        Secret::File(path) => lines.say(&format!("{key}_file"), quoted(path)),
+        Secret::Here(text) => lines.set(key, quoted(text)),
+        Secret::File(path) => lines.set(&format!("{key}_file"), quoted(path)),
     };
     match means {
         Means::Webhook { url, style } => {
@@ -170,24 +169,24 @@ fn notify(name: &Name, means: &Means) -> String {
                 Style::Slack => "slack",
                 Style::Discord => "discord",
                 Style::Telegram(chat) => {
-                    lines.say("chat", quoted(chat));
+                    lines.set("chat", quoted(chat));
                     "telegram"
                 }
             };
-            lines.say("style", quoted(word));
+            lines.set("style", quoted(word));
         }
         Means::Mail { server, security, login, from, to } => {
-            lines.say("mail", list(to));
-            lines.say("from", quoted(from));
-            lines.say("server", quoted(server));
+            lines.set("mail", list(to));
+            lines.set("from", quoted(from));
+            lines.set("server", quoted(server));
             let word = match security {
                 Security::Tls => "tls",
                 Security::StartTls => "starttls",
                 Security::None => "none",
             };
-            lines.say("security", quoted(word));
+            lines.set("security", quoted(word));
             if let Some((user, password)) = login {
-                lines.say("user", quoted(user));
+                lines.set("user", quoted(user));
                 secret(&mut lines, "password", password);
             }
         }
@@ -198,19 +197,19 @@ fn notify(name: &Name, means: &Means) -> String {
 fn guard(policy: &GuardPolicy) -> String {
     let mut lines = Lines::under("[guard]");
     let rate = |rate| quoted(&rate_text(rate));
-    lines.say("limit", rate(policy.limit));
-    lines.say("ceiling", policy.ceiling.map_or_else(|| quoted("none"), rate));
-    lines.say("licence", quoted(&ms_text(policy.licence_ms)));
-    lines.say("renew", quoted(&ms_text(policy.renew_every_ms)));
+    lines.set("limit", rate(policy.limit));
+    lines.set("ceiling", policy.ceiling.map_or_else(|| quoted("none"), rate));
+    lines.set("licence", quoted(&ms_text(policy.licence_ms)));
+    lines.set("renew", quoted(&ms_text(policy.renew_every_ms)));
     let entry = |allowed: &Allowed| {
         let port = allowed.port.map(|port| format!(", port = {port}")).unwrap_or_default();
         let to = quoted(&prefix_text(allowed.to));
         format!("\n  {{ to = {to}{port}, rate = {} }},", rate(allowed.rate))
     };
     let entries: String = policy.allowed.iter().map(entry).collect();
-    lines.say("allow", if entries.is_empty() { "[]".into() } else { format!("[{entries}\n]") });
+    lines.set("allow", if entries.is_empty() { "[]".into() } else { format!("[{entries}\n]") });
     let friends: Vec<String> = policy.friends.iter().map(|friend| prefix_text(*friend)).collect();
-    lines.say("friends", list(&friends));
+    lines.set("friends", list(&friends));
     lines.0
 }
 
@@ -227,7 +226,7 @@ fn quoted(text: &str) -> String {
     toml::Value::from(text).to_string()
 }
 
-/// A name as a key: dots would make it several.
+/// Quotes a name that contains dots, which TOML would read as nested keys.
 fn key(name: &Name) -> String {
     if name.as_str().contains('.') { quoted(name.as_str()) } else { name.to_string() }
 }
@@ -238,7 +237,7 @@ mod tests {
     use crate::files::site_file::SiteFile;
 
     #[test]
-    fn what_is_written_reads_back_as_the_same_site() {
+    fn a_generated_file_parses_to_the_same_site() {
         let example = include_str!("example.toml").replace("[service.queue]", "[service.\"queue.v2\"]");
         let example = example.replace("[\"queue\"]", "[\"queue.v2\"]");
         let site = SiteFile::parse("site.toml", &example).unwrap().site;
