@@ -1,8 +1,9 @@
-//! The bundle of an isolation: everything that speaks against a node, in one file that anybody can verify without a mesh.
+//! The evidence bundle of an isolation: one file that can be verified without a mesh.
 //!
-//! JSON, so that it can be read by eye; bytes are hexadecimal digits. Signed statements stand as they were signed.
+//! The format is JSON, for readability, with bytes in hexadecimal. Signed statements keep their exact signed
+//! bytes.
 //!
-//! **Invariant.** A bundle proves nothing by what it says, only by what [`verify`] finds in it.
+//! **Invariant.** Nothing in a bundle is trusted until [`verify`] has checked it.
 
 mod reader;
 pub mod verify;
@@ -13,26 +14,25 @@ use stead_proto::report::Report;
 use stead_proto::sign::{Signed, Statement};
 use stead_proto::state::{Authority, State};
 
-/// The version of the shape.
+/// The version of the file format.
 pub const VERSION: u32 = 1;
-/// The largest bundle that is read.
 pub const BYTES_MAX: usize = 4 << 20;
 
-/// Everything about one isolation.
+/// All evidence for one isolation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bundle {
     /// [`VERSION`].
     pub stead_evidence: u32,
-    /// The genesis of the mesh, whose hash is its identity.
+    /// The encoded genesis. Its hash is the mesh id.
     pub genesis: String,
-    /// The number of the node that was cut off.
+    /// The id of the isolated node.
     pub subject: u64,
-    /// The roster, as far as it concerns judging.
+    /// The roster, reduced to what the isolation quorum needs.
     pub members: Vec<Named>,
-    /// What its peers signed.
+    /// The signed accusations of its peers.
     pub testimonies: Vec<Sealed>,
-    /// Its own reports that speak against it, as the witnesses kept them.
+    /// The isolated node's own reports that the accusers kept as evidence.
     pub reports: Vec<Sealed>,
 }
 
@@ -40,13 +40,13 @@ pub struct Bundle {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Named {
-    /// Its number.
+    /// The node id.
     pub id: u64,
-    /// Its name.
+    /// The node name.
     pub name: String,
-    /// Its key.
+    /// The node's public key.
     pub key: String,
-    /// Whether the operators gave it a vote, and so a say.
+    /// Whether the node has a voting role, and so counts towards the isolation quorum.
     pub judges: bool,
 }
 
@@ -54,16 +54,16 @@ pub struct Named {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sealed {
-    /// Whose key.
+    /// The signer's public key.
     pub key: String,
-    /// What was signed.
+    /// The signed bytes.
     pub statement: String,
     /// The signature (Ed25519, RFC 8032).
     pub signature: String,
 }
 
 impl Bundle {
-    /// What a state and its nodes' evidence say of one isolation; nothing if the node's peers did not do it.
+    /// Builds the bundle for `node`. Returns `None` unless its peers isolated it.
     #[must_use]
     pub fn of(state: &State, genesis: &[u8], node: NodeId, evidence: &[Signed<Report>]) -> Option<Self> {
         let Authority::Peers(certificate) = &state.isolations.get(&node)?.by else { return None };
@@ -103,7 +103,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The bytes of hexadecimal digits, in the one form in which they are written.
+/// Decodes hexadecimal. Only the canonical lowercase form is accepted.
 fn unhex(digits: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),

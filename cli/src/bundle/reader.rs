@@ -1,25 +1,24 @@
-//! Reads a testimony from its signed bytes, without the mesh's own code: a second path to the same answer.
+//! Decodes a signed accusation independently of the mesh's own decoder.
 //!
-//! The format is that of `proto/src/base/codec`, written down once more: a version byte, then fields in order; numbers of
-//! several bytes in bincode's variable width (below 251 as they are; 251, 252, 253 before 2, 4, 8 bytes, little
-//! endian); arrays as they are; lists after their length; variants by their number.
+//! This reimplements the format of `proto/src/base/codec`: a version byte, then the fields in order. Integers
+//! use bincode's variable width: one byte below 251; otherwise 251, 252 or 253, followed by 2, 4 or 8
+//! little-endian bytes. Arrays are raw, lists have a length prefix, and variants are encoded by index.
 
-/// What one testimony says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Said {
     pub(super) subject: u64,
     pub(super) subject_key: [u8; 32],
-    /// Whether it asks for isolation.
+    /// True for isolation, false for demotion.
     pub(super) isolates: bool,
     pub(super) electorate: u64,
     pub(super) by: u64,
     pub(super) grounds: Vec<Ground>,
     pub(super) unix_ms: u64,
-    /// The last report of the accused that the witness had heard: its incarnation and its number.
+    /// The incarnation and sequence number of the last report that the accuser received from the accused.
     pub(super) heard: Option<(u64, u64)>,
 }
 
-/// One ground.
+/// One piece of evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ground {
     Contradiction([u8; 32], [u8; 32]),
@@ -33,7 +32,7 @@ pub(super) enum Ground {
 
 const GROUNDS_MAX: u64 = 10;
 
-/// The testimony in these bytes, if that is all that is in them.
+/// Returns `None` for malformed input or trailing bytes.
 pub(super) fn testimony(bytes: &[u8]) -> Option<Said> {
     let mut reader = Reader(bytes);
     if reader.byte()? != 1 {

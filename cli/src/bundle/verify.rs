@@ -1,17 +1,17 @@
-//! Verifies a bundle without a mesh, by another path than the mesh itself took: other code for signatures (ring), for reading
-//! testimonies, and for the rules.
+//! Verifies a bundle offline. Signature checks (ring), decoding of accusations and the rules are implemented
+//! independently of the mesh's own code.
 //!
-//! | rule | of |
-//! |---|---|
-//! | the genesis hashes to the mesh under whose name everything was signed | `proto/src/state/genesis.rs` |
-//! | more than half of those who judge, each once, none of them the accused | DESIGN §8 |
-//! | about one node under one key, of one electorate, within a minute by clocks or by the accused's reports | DESIGN §8 |
-//! | it signed against itself: a contradiction, or a confession with anything beside it that is no flood | `proto/src/isolation/testimony.rs` |
-//! | a confession is the accused's own signed report, and that report convicts it | DESIGN §11 P11 |
-//! | a contradiction is two of its signed reports that no honest chain holds | DESIGN §11 P4 |
+//! - The genesis hashes to the mesh id that all signatures cover (`proto/src/state/genesis.rs`).
+//! - The accusers are a majority of the voting nodes, are distinct, and do not include the accused.
+//! - All accusations name the same node, key and electorate, and lie within one minute, measured by clocks or
+//!   by the accused's reports.
+//! - Each accusation cites evidence signed by the accused: an equivocation, or a self-report plus any other
+//!   evidence except a flood (`proto/src/isolation`).
+//! - A self-report is the accused's own signed report of a flood that justifies isolation (rule P11).
+//! - An equivocation is two of its signed reports that cannot both be in one honest chain (rule P4).
 //!
-//! **Invariant.** Nothing is believed for being in the file: the roster counts only as far as the genesis has it, and
-//! what it does not have is said.
+//! **Invariant.** The file is not trusted. Its roster is compared with the genesis, and whatever the genesis
+//! does not confirm is reported.
 
 use super::reader::{self, Ground, Said};
 use super::{BYTES_MAX, Bundle, Sealed, VERSION, unhex};
@@ -31,47 +31,51 @@ const SPREAD_MS_MAX: u64 = 60_000;
 const SPREAD_REPORTS_MAX: u64 = 300;
 const CLOCKS_APART_MS_MAX: u64 = 86_400_000;
 
-/// What a bundle that holds says.
+/// The contents of a valid bundle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// Which mesh, 64 hexadecimal digits.
+    /// The mesh id, as 64 hexadecimal digits.
     pub cluster: String,
-    /// Who was cut off.
+    /// The isolated node.
     pub subject: String,
-    /// Who testified, and on what.
+    /// Each accuser with its evidence.
     pub witnesses: Vec<(String, Vec<String>)>,
-    /// What the accused's own reports said.
+    /// Summaries of the accused's own reports.
     pub reports: Vec<String>,
-    /// How many witnesses it takes.
+    /// The size of the isolation quorum.
     pub needed: usize,
-    /// Witnesses, or the accused, whom the genesis does not name: their keys are known from the file alone.
+    /// Accusers, or the accused, that are not in the genesis. Their keys are known only from the file.
     pub unanchored: Vec<String>,
-    /// Who judges by the genesis and does not by the file: unless an operator took their vote, it takes more witnesses
-    /// than the file says.
+    /// Nodes that vote in the genesis but not in the file. Unless an operator removed their vote, the real
+    /// quorum is larger than `needed`.
     pub absent: Vec<String>,
-    /// Reports that testimonies name and the file does not hold.
+    /// The number of cited reports that the file lacks.
     pub missing: usize,
 }
 
-/// Reads and verifies a bundle; `own_genesis` is the operator's own copy, if he has one at hand.
+/// Parses and verifies a bundle. `own_genesis` is the operator's trusted copy, if available.
 ///
 /// # Errors
-/// The first thing that does not hold, as a sentence.
+/// A description of the first failed check.
 pub fn verify(text: &[u8], own_genesis: Option<&[u8]>) -> Result<Verdict, String> {
     if text.len() > BYTES_MAX {
-        return Err(format!("the file has {} bytes; no bundle has more than {BYTES_MAX}", text.len()));
+        return Err(format!(
+            "the file is too large for an evidence bundle: {} bytes; the limit is {BYTES_MAX}",
+            text.len()
+        ));
     }
-    let bundle: Bundle =
-        serde_json::from_slice(text).map_err(|error| format!("the file is no bundle: {error}"))?;
+    let bundle: Bundle = serde_json::from_slice(text)
+        .map_err(|error| format!("the file is not an evidence bundle: {error}"))?;
     if bundle.stead_evidence != VERSION {
         let theirs = bundle.stead_evidence;
         return Err(format!(
-            "the bundle has version {theirs}, this program reads {VERSION}: use the one that wrote it"
+            "the bundle has version {theirs}, but this release reads version {VERSION}: use the release \
+             that exported it"
         ));
     }
-    let genesis = unhex(&bundle.genesis).ok_or("its genesis is not hexadecimal")?;
+    let genesis = unhex(&bundle.genesis).ok_or("the genesis is not hexadecimal")?;
     if own_genesis.is_some_and(|own| own != genesis) {
-        return Err("it is of another mesh: its genesis is not the one that you gave".into());
+        return Err("the bundle is from another mesh: its genesis differs from yours".into());
     }
     let cluster = cluster(&genesis);
     let roster = roster(&bundle)?;
@@ -99,11 +103,11 @@ pub fn verify(text: &[u8], own_genesis: Option<&[u8]>) -> Result<Verdict, String
     })
 }
 
-/// The mesh that begins with this genesis.
+/// The mesh id of this genesis.
 fn cluster(genesis: &[u8]) -> [u8; 32] {
     let mut hash = Context::new(&SHA256);
     hash.update(b"stead genesis");
-    // The hash outlives versions of the wire: it is over version 1 for ever.
+    // Always hash version 1, so that the id does not change with the wire version.
     hash.update(&[1]);
     hash.update(genesis.get(1..).unwrap_or_default());
     let mut cluster = [0; 32];
@@ -121,18 +125,18 @@ fn roster(bundle: &Bundle) -> Result<BTreeMap<u64, Judge>, String> {
     let mut roster = BTreeMap::new();
     for member in &bundle.members {
         let key = unhex(&member.key).and_then(|key| key.try_into().ok());
-        let key = key.ok_or_else(|| format!("the key of {} is none", member.name))?;
+        let key = key.ok_or_else(|| format!("the key of {} is invalid", member.name))?;
         let judge = Judge { name: member.name.clone(), key, judges: member.judges };
         if roster.insert(member.id, judge).is_some() {
-            return Err(format!("node #{} is in its roster twice", member.id));
+            return Err(format!("node #{} appears twice in the roster", member.id));
         }
     }
     Ok(roster)
 }
 
-/// Whom the genesis names, with their keys.
+/// The members listed in the genesis.
 fn founders(genesis: &[u8]) -> Result<BTreeMap<u64, Judge>, String> {
-    let genesis = Genesis::decode(genesis).map_err(|error| format!("its genesis is none: {error}"))?;
+    let genesis = Genesis::decode(genesis).map_err(|error| format!("the genesis is invalid: {error}"))?;
     let judge = |member: &Member| Judge {
         name: member.name.to_string(),
         key: member.key.0,
@@ -149,10 +153,10 @@ fn testimonies(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Said>, String>
     let read = |(number, sealed): (usize, &Sealed)| {
         let testimony = number + 1;
         let (key, statement) = opened(sealed, TESTIMONY, cluster).ok_or_else(|| {
-            format!("testimony {testimony} is forged or altered: its signature does not hold")
+            format!("accusation {testimony} is forged or altered: its signature is invalid")
         })?;
         let said =
-            reader::testimony(&statement).ok_or_else(|| format!("testimony {testimony} cannot be read"))?;
+            reader::testimony(&statement).ok_or_else(|| format!("cannot decode accusation {testimony}"))?;
         Ok((key, said))
     };
     let all: Result<Vec<_>, String> = bundle.testimonies.iter().enumerate().map(read).collect();
@@ -160,12 +164,12 @@ fn testimonies(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Said>, String>
     let roster = roster(bundle)?;
     for (key, said) in &all {
         let judge = roster.get(&said.by).filter(|judge| judge.judges && judge.key == *key);
-        judge.ok_or_else(|| format!("node #{} does not judge here, or not with this key", said.by))?;
+        judge.ok_or_else(|| format!("node #{} is not a voter, or signed with a different key", said.by))?;
     }
     Ok(all.into_iter().map(|(_, said)| said).collect())
 }
 
-/// Key and statement, if the signature over them holds.
+/// Returns the key and statement if the signature is valid.
 fn opened(sealed: &Sealed, context: &str, cluster: &[u8; 32]) -> Option<([u8; 32], Vec<u8>)> {
     let (key, statement) = (unhex(&sealed.key)?, unhex(&sealed.statement)?);
     let signature = unhex(&sealed.signature)?;
@@ -175,38 +179,39 @@ fn opened(sealed: &Sealed, context: &str, cluster: &[u8; 32]) -> Option<([u8; 32
     Some((key.try_into().ok()?, statement))
 }
 
-/// Whom enough of the others convict.
+/// Checks the isolation quorum and returns the accused's id and key.
 fn judge(bundle: &Bundle, roster: &BTreeMap<u64, Judge>, said: &[Said]) -> Result<(u64, [u8; 32]), String> {
-    let first = said.first().ok_or("it holds no testimony")?;
+    let first = said.first().ok_or("the bundle contains no accusation")?;
     let one = |said: &Said| (said.subject, said.subject_key, said.electorate, said.isolates);
     if said.iter().any(|other| one(other) != one(first)) {
-        return Err("its testimonies are not about one thing".into());
+        return Err("the accusations differ in node, key, electorate or sanction".into());
     }
     let (subject, key) = (first.subject, first.subject_key);
     if !first.isolates || subject != bundle.subject {
-        return Err("its testimonies do not ask to isolate the node that it names".into());
+        return Err("the accusations do not ask to isolate the node that the bundle names".into());
     }
     if roster.get(&subject).is_none_or(|named| named.key != key) {
-        return Err("the accused is not in its roster under that key".into());
+        return Err("the accused node is not in the roster with that key".into());
     }
     let witnesses: BTreeSet<u64> = said.iter().map(|one| one.by).collect();
     if witnesses.len() != said.len() || witnesses.contains(&subject) {
-        return Err("somebody testifies twice, or against himself".into());
+        return Err("a node signed twice, or accuses itself".into());
     }
     let needed = needed(roster);
     if witnesses.len() < needed {
-        return Err(format!("{} witnesses, where it takes {needed}", witnesses.len()));
+        return Err(format!("too few accusers: {} of the required {needed}", witnesses.len()));
     }
     if !at_one_time(said) {
-        return Err("its testimonies are more than a minute apart".into());
+        return Err("the accusations are more than a minute apart".into());
     }
     match said.iter().find(|one| !suffices(&one.grounds)) {
-        Some(one) => Err(format!("what node #{} found does not suffice to isolate anybody", one.by)),
+        Some(one) => Err(format!("the evidence of node #{} is not sufficient for isolation", one.by)),
         None => Ok((subject, key)),
     }
 }
 
-/// Within a minute by their clocks, or within a day by those and a minute's worth of the accused's reports.
+/// True if the accusers' timestamps lie within a minute, or within a day and also within a minute's worth of
+/// the accused's reports.
 fn at_one_time(said: &[Said]) -> bool {
     let apart = |numbers: &[u64]| match (numbers.iter().max(), numbers.iter().min()) {
         (Some(most), Some(least)) => most - least,
@@ -220,8 +225,9 @@ fn at_one_time(said: &[Said]) -> bool {
     clocks <= SPREAD_MS_MAX || (clocks <= CLOCKS_APART_MS_MAX && together)
 }
 
-/// Two reports of the accused that contradict each other; or one that convicts it, and anything else beside it, be it only
-/// that it came from home. What was merely seen of it never suffices, and a flood adds nothing: others can forge both.
+/// Sufficient evidence is an equivocation, or a self-report plus any other evidence, even just that it came
+/// from the node's registered address. Observations alone are never sufficient and a received flood does not
+/// count, because third parties can forge both.
 fn suffices(grounds: &[Ground]) -> bool {
     let confessions = grounds.iter().filter(|ground| matches!(ground, Ground::Confession(_))).count();
     let floods = grounds.iter().filter(|ground| matches!(ground, Ground::Flooded)).count();
@@ -229,7 +235,7 @@ fn suffices(grounds: &[Ground]) -> bool {
     contradicts || (confessions > 0 && grounds.len() > confessions + floods)
 }
 
-/// What the reports say that testimonies name, and how many of those are not in the file.
+/// Verifies and summarizes the cited reports, and counts those missing from the file.
 fn own_words(
     bundle: &Bundle,
     cluster: &[u8; 32],
@@ -239,13 +245,14 @@ fn own_words(
     let mut reports = BTreeMap::new();
     for sealed in &bundle.reports {
         let (key, statement) = opened(sealed, REPORT, cluster)
-            .ok_or("a report in it is forged or altered: its signature does not hold")?;
+            .ok_or("a report is forged or altered: its signature is invalid")?;
         if key != accused {
-            return Err("a report in it is not the accused's".into());
+            return Err("a report is not signed by the accused node".into());
         }
-        let hash: [u8; 32] = digest(&SHA256, &statement).as_ref().try_into().map_err(|_| "no hash")?;
+        let hash: [u8; 32] =
+            digest(&SHA256, &statement).as_ref().try_into().map_err(|_| "invalid hash length")?;
         let report: Report = codec::decode(&statement, REPORT_FRAME_BYTES_MAX)
-            .map_err(|error| format!("a report in it cannot be read: {error}"))?;
+            .map_err(|error| format!("cannot decode a report: {error}"))?;
         reports.insert(hash, report);
     }
     let (mut named, mut told) = (BTreeSet::new(), BTreeSet::new());
@@ -265,41 +272,41 @@ fn own_words(
         }
     }
     if reports.keys().any(|hash| !named.contains(hash)) {
-        return Err("a report in it is none that a testimony names".into());
+        return Err("a report is not cited by any accusation".into());
     }
     Ok((told.into_iter().collect(), named.len() - reports.len()))
 }
 
-/// How two reports cannot both be of one honest chain.
+/// Describes why two reports cannot both be in one honest chain.
 fn contradiction(one: ([u8; 32], &Report), other: ([u8; 32], &Report)) -> Result<String, String> {
     let ((_, first), (_, second)) = (one, other);
     let place = |report: &Report| format!("{}.{}", report.incarnation, report.sequence);
     if first.incarnation == second.incarnation && first.sequence == second.sequence && one.0 != other.0 {
-        return Ok(format!("report {}, twice, and not the same", place(first)));
+        return Ok(format!("two different versions of report {}", place(first)));
     }
     for ((hash, before), (_, after)) in [(one, other), (other, one)] {
         let next =
             before.incarnation == after.incarnation && after.sequence.checked_sub(1) == Some(before.sequence);
         if next && after.previous != hash {
             return Ok(format!(
-                "report {}, and report {} that follows another one",
+                "report {}, and report {} with a different predecessor",
                 place(before),
                 place(after)
             ));
         }
     }
-    Err("two reports in it do not contradict each other".into())
+    Err("two reports cited as equivocation do not contradict each other".into())
 }
 
-/// What a report says against its own node.
+/// Summarizes the flood in a self-report.
 fn confession(report: &Report) -> Result<String, String> {
     let flood = report.traffic.flood.as_ref();
     let flood = flood.filter(|flood| flood.worst == Level::Convict && flood.ended_unix_ms.is_none());
-    let flood = flood.ok_or("a report in it does not convict its own node")?;
+    let flood = flood.ok_or("a cited report shows no flood that justifies isolation")?;
     let detectors: Vec<&str> = flood.detectors.iter().map(|detector| detector.finds()).collect();
     let targets: Vec<String> = flood.targets.iter().map(ToString::to_string).collect();
     Ok(format!(
-        "report {}.{}: {}; at most {} SYNs a second, {} in all, {} left the host{}",
+        "report {}.{}: {}; peak {} SYNs/s, {} in total, {} left the host{}",
         report.incarnation,
         report.sequence,
         detectors.join("; "),
@@ -316,15 +323,15 @@ fn words(ground: &Ground) -> String {
             let [one, other] = [one, other].map(|hash| super::hex(&hash[..4]));
             format!("its own reports {one}… and {other}… contradict each other")
         }
-        Ground::Confession(hash) => format!("its own report {}… convicts it", super::hex(&hash[..4])),
-        Ground::AtHome => "which came from an address of its own".into(),
-        Ground::Probed(0) => "another SSH host key".into(),
+        Ground::Confession(hash) => format!("its own report {}… shows a flood", super::hex(&hash[..4])),
+        Ground::AtHome => "the report came from its registered address".into(),
+        Ground::Probed(0) => "a changed SSH host key".into(),
         Ground::Probed(1) => "a closed port of the site".into(),
-        Ground::Probed(2) => "other content".into(),
-        Ground::Probed(_) => "a TLS certificate that browsers refuse".into(),
-        Ground::Flooded => "a flood that arrived there".into(),
-        Ground::Silence => "silence that it did not explain".into(),
-        Ground::Withholding => "an endpoint that it keeps and does not serve".into(),
+        Ground::Probed(2) => "different page content".into(),
+        Ground::Probed(_) => "a TLS certificate that browsers reject".into(),
+        Ground::Flooded => "a flood received from its address".into(),
+        Ground::Silence => "reports missing without explanation".into(),
+        Ground::Withholding => "an endpoint that it holds but does not serve".into(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! A real bundle, and every way in which one is not.
+//! Verification of a valid bundle and of tampered ones.
 
 use super::*;
 use crate::bundle::Named;
@@ -84,9 +84,11 @@ fn what_a_mesh_wrote_holds_and_both_paths_agree() {
     let verdict = verify(&text(&bundle), Some(&night.genesis)).unwrap();
     assert_eq!((verdict.subject.as_str(), verdict.needed, verdict.missing), ("b", 2, 0));
     assert_eq!(verdict.witnesses.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["a", "w"]);
-    assert!(verdict.reports[0].contains("4000 in all, 21 left the host"), "{:?}", verdict.reports);
+    assert!(verdict.reports[0].contains("4000 in total, 21 left the host"), "{:?}", verdict.reports);
     assert_eq!((verdict.unanchored.len(), verdict.cluster), (0, night.state.cluster.to_string()));
-    let Authority::Peers(certificate) = &night.state.isolations[&NodeId(BAD)].by else { panic!("by peers") };
+    let Authority::Peers(certificate) = &night.state.isolations[&NodeId(BAD)].by else {
+        panic!("not isolated by peers")
+    };
     let mut before = night.state.clone();
     before.isolations.clear();
     assert!(before.check_certificate(certificate).is_ok());
@@ -139,7 +141,7 @@ fn no_flipped_byte_anywhere_makes_another_verdict() {
             let mut bent = whole.clone();
             bent[place] ^= flip;
             if let Ok(other) = verify(&bent, None) {
-                // Names are for people and signed by nobody but the genesis.
+                // Names are only labels: nothing but the genesis authenticates them.
                 let same = (other.cluster, other.needed, other.reports)
                     == (verdict.cluster.clone(), verdict.needed, verdict.reports.clone());
                 assert!(same, "byte {place} ^ {flip}");
@@ -150,13 +152,11 @@ fn no_flipped_byte_anywhere_makes_another_verdict() {
 
 #[test]
 fn too_few_of_one_time_or_thing_and_the_accused_himself_do_not_convict() {
-    assert!(refused(|bundle| drop(bundle.testimonies.pop())).contains("1 witnesses, where it takes 2"));
-    assert!(refused(|bundle| bundle.testimonies.clear()).contains("no testimony"));
-    assert!(
-        refused(|bundle| bundle.testimonies[1] = bundle.testimonies[0].clone()).contains("testifies twice")
-    );
+    assert!(refused(|bundle| drop(bundle.testimonies.pop())).contains("1 of the required 2"));
+    assert!(refused(|bundle| bundle.testimonies.clear()).contains("no accusation"));
+    assert!(refused(|bundle| bundle.testimonies[1] = bundle.testimonies[0].clone()).contains("signed twice"));
     assert!(refused(|bundle| bundle.subject = 3).contains("not ask to isolate the node"));
-    assert!(refused(|bundle| bundle.members[2].judges = false).contains("does not judge"));
+    assert!(refused(|bundle| bundle.members[2].judges = false).contains("is not a voter"));
     let with = |change: fn(&mut Testimony)| verify(&text(&bundle(change)), None).unwrap_err();
     assert!(
         with(|t| if t.by.0 == 3 {
@@ -168,19 +168,18 @@ fn too_few_of_one_time_or_thing_and_the_accused_himself_do_not_convict() {
         with(|t| if t.by.0 == 3 {
             t.electorate = 8
         })
-        .contains("about one thing")
+        .contains("differ in node, key, electorate")
     );
     assert!(with(|t| t.sanction = Sanction::Demote).contains("do not ask to isolate"));
-    assert!(with(|t| t.grounds = vec![Found::AtHome, Found::Silence]).contains("does not suffice"));
-    assert!(with(|t| t.grounds = vec![Found::Probed(Probe::Ports); 2]).contains("does not suffice"));
+    assert!(with(|t| t.grounds = vec![Found::AtHome, Found::Silence]).contains("not sufficient"));
+    assert!(with(|t| t.grounds = vec![Found::Probed(Probe::Ports); 2]).contains("not sufficient"));
     let seen = |t: &mut Testimony| {
         let probes = [Probe::HostKey, Probe::Content, Probe::Certificate].map(Found::Probed);
         t.grounds = [&probes[..], &[Found::Silence]].concat();
     };
-    assert!(with(seen).contains("does not suffice"));
+    assert!(with(seen).contains("not sufficient"));
 }
 
-/// Every set of grounds, judged by the mesh and by this path.
 #[test]
 fn both_paths_draw_the_same_line() {
     let all = [
@@ -210,15 +209,15 @@ fn both_paths_draw_the_same_line() {
         assert_eq!(suffices(&said.grounds), testimony.suffices(), "{grounds:?}");
         enough += usize::from(testimony.suffices());
     }
-    assert_eq!(enough, 128 + 62, "a contradiction with anything; a confession with anything but a flood");
+    assert_eq!(enough, 128 + 62, "equivocation with anything; self-report with anything but a flood");
 }
 
 #[test]
 fn a_padded_electorate_needs_more_witnesses_and_strangers_are_named() {
     let extra =
         |id: u64| Named { id, name: format!("x{id}"), key: key(id).public().to_string(), judges: true };
-    assert!(refused(|bundle| bundle.members.push(extra(9))).contains("2 witnesses, where it takes 3"));
-    // Whoever leaves a judge out is found out by the genesis.
+    assert!(refused(|bundle| bundle.members.push(extra(9))).contains("2 of the required 3"));
+    // The genesis reveals a voter that was omitted from the roster.
     let mut bundle = bundle(|_| ());
     bundle.members.retain(|member| member.id != 3);
     bundle.testimonies.pop();
@@ -233,12 +232,12 @@ fn a_confession_that_is_missing_is_said_and_another_one_is_refused() {
     let confession = bundle.reports.pop().unwrap();
     assert_eq!(verify(&text(&bundle), None).unwrap().missing, 1);
     bundle.reports = vec![confession.clone(), confession];
-    assert!(verify(&text(&bundle), None).is_ok(), "the same twice is the same");
+    assert!(verify(&text(&bundle), None).is_ok(), "duplicates are ignored");
     let mut other = night(|_| ());
     let calm = Report { traffic: TrafficSeen::default(), ..report() };
     other.confession = key(BAD).sign(other.state.cluster, &calm).unwrap();
     let calm = Bundle::of(&other.state, &other.genesis, NodeId(BAD), &[other.confession]).unwrap();
-    assert!(verify(&text(&calm), None).unwrap_err().contains("none that a testimony names"));
+    assert!(verify(&text(&calm), None).unwrap_err().contains("not cited by any accusation"));
 }
 
 #[test]
@@ -247,17 +246,19 @@ fn other_meshes_versions_sizes_and_shapes_are_refused() {
     let own = codec::encode(&Genesis { nonce: [9; 16], ..genesis() }, 1 << 20).unwrap();
     assert!(verify(&text(&good), Some(&own)).unwrap_err().contains("another mesh"));
     assert!(refused(|bundle| bundle.stead_evidence = 2).contains("version 2"));
-    assert!(verify(&vec![b' '; BYTES_MAX + 1], None).unwrap_err().contains("no bundle has more"));
+    assert!(
+        verify(&vec![b' '; BYTES_MAX + 1], None).unwrap_err().contains("too large for an evidence bundle")
+    );
     let whole = text(&good);
     for length in (0..whole.len()).step_by(37) {
-        assert!(verify(&whole[..length], None).unwrap_err().contains("no bundle"), "{length}");
+        assert!(verify(&whole[..length], None).unwrap_err().contains("not an evidence bundle"), "{length}");
     }
     let mut more: Value = serde_json::from_slice(&whole).unwrap();
     more["note"] = "trust me".into();
     assert!(verify(&serde_json::to_vec(&more).unwrap(), None).unwrap_err().contains("unknown field"));
 }
 
-/// What two reports come to in a bundle whose witnesses swear that they contradict each other.
+/// Verifies a bundle whose accusers cite these two reports as an equivocation.
 fn contradicting(one: &Report, other: &Report) -> Result<Vec<String>, String> {
     let cluster = genesis().cluster().unwrap();
     let both = [one, other].map(|report| key(BAD).sign(cluster, report).unwrap());
@@ -271,9 +272,9 @@ fn contradicting(one: &Report, other: &Report) -> Result<Vec<String>, String> {
 fn a_contradiction_is_two_reports_that_no_honest_chain_holds() {
     let one = Report { sequence: 40, ..report() };
     let twice = contradicting(&one, &Report { unix_ms: one.unix_ms + 1, ..one.clone() }).unwrap();
-    assert_eq!(twice, [format!("report {}.40, twice, and not the same", one.incarnation)]);
+    assert_eq!(twice, [format!("two different versions of report {}.40", one.incarnation)]);
     let next = Report { sequence: 41, previous: [7; 32], ..one.clone() };
-    assert!(contradicting(&next, &one).unwrap()[0].ends_with(".41 that follows another one"));
+    assert!(contradicting(&next, &one).unwrap()[0].ends_with(".41 with a different predecessor"));
 
     let previous = link(&key(BAD).sign(genesis().cluster().unwrap(), &one).unwrap());
     let honest = Report { sequence: 41, previous, ..one.clone() };

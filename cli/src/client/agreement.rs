@@ -1,11 +1,12 @@
-//! What a majority of the voters agrees on, who differs, and who is silent. Pure.
+//! Compares the nodes' answers: what a majority of voters agrees on, and which nodes differ or are silent. No
+//! I/O.
 //!
-//! Answers are not of one instant: a node that lacks the last entries is behind, not in disagreement, as long
-//! as what it says fits. At an equal applied index the state's digest decides; otherwise all that was decided is
-//! compared: site, voters, plans, roster, operators.
+//! Answers are not simultaneous, so a node that only lacks the latest entries is behind, not in disagreement.
+//! At the same applied index the state digests are compared; otherwise the site, voters, plans, roster and
+//! operators.
 //!
-//! **Invariant.** Nothing is called agreed that less than a majority of the voters has said, and who votes
-//! is read from the configuration that most of the answering nodes share, not from any single one.
+//! **Invariant.** Agreement requires a majority of voters. The voter set comes from the configuration that
+//! most answering nodes share, never from a single node.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,50 +20,45 @@ use stead_proto::state::State;
 /// The common view of the mesh.
 #[derive(Debug)]
 pub struct Agreement<'a> {
-    /// Everybody's answer.
     pub answers: &'a Answers,
-    /// The answer that most others fit; its state is what gets shown. Nobody answered if there is none.
+    /// The answer that most others match, whose state is displayed. `None` if no node answered.
     pub basis: Option<&'a Status>,
-    /// The voters whose answers fit that.
+    /// The voters whose answers match `basis`.
     pub agreeing: BTreeSet<NodeId>,
-    /// Whether they are a majority.
+    /// Whether `agreeing` is a majority.
     pub quorum: bool,
-    /// The leader that a majority of the voters follows and has lately heard.
+    /// The leader that a majority of voters follows and has recently heard from.
     pub leader: Option<NodeId>,
-    /// How each node's answer stands to the rest.
     pub opinions: BTreeMap<NodeId, Opinion>,
 }
 
-/// How one node's answer stands to what most say.
+/// How one node's answer compares with the majority's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Opinion {
-    /// It fits.
     Agrees,
-    /// It lacks this many entries, and what it says is older.
+    /// The state is outdated by this many log entries.
     Behind(u64),
-    /// It does not fit, in these points.
+    /// Lists the differences.
     Differs(Vec<String>),
-    /// There is none, because.
+    /// The node did not answer, for this reason.
     Silent(String),
 }
 
-/// Who serves an endpoint, and who is promised it.
+/// The holder of an endpoint and the promises for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holding {
-    /// Whom the mesh takes for its holder: the only one that serves it, or to whom a majority has promised it.
+    /// The node with a majority of promises, or else the only node that serves the endpoint.
     pub holder: Option<NodeId>,
-    /// Under which epoch.
     pub epoch: Option<Epoch>,
-    /// Every node that says that it serves it now.
+    /// Every node that claims to serve the endpoint.
     pub serving: BTreeSet<NodeId>,
-    /// Whether a majority of the voters has promised it to the holder, or he may go on alone.
+    /// Whether the holder has a majority of promises, or may hold the endpoint alone.
     pub agreed: bool,
-    /// To whom each voter has promised it, as far as known.
+    /// Each answering voter's promise.
     pub promises: BTreeMap<NodeId, Option<(NodeId, Epoch)>>,
 }
 
 impl<'a> Agreement<'a> {
-    /// Compares everybody's answer.
     #[must_use]
     pub fn of(answers: &'a Answers) -> Self {
         let heard: Vec<&Status> = answers.values().filter_map(|heard| heard.answer.as_deref().ok()).collect();
@@ -71,7 +67,7 @@ impl<'a> Agreement<'a> {
             let fitting = heard.iter().filter(|other| voters.contains(&other.node) && fits(basis, other));
             fitting.map(|status| status.node).collect()
         };
-        // Of equally supported ones, what several say word for word comes before what one says alone.
+        // On equal support, prefer a state that several nodes report identically.
         let twins = |basis: &Status| {
             let same =
                 |s: &&&Status| s.state.applied == basis.state.applied && s.state.digest == basis.state.digest;
@@ -98,8 +94,8 @@ impl<'a> Agreement<'a> {
         self.basis.map(|status| &status.state)
     }
 
-    /// Whether a voter says that more was decided than what a majority shows: it may have been, just now. Where no majority shows
-    /// anything, whoever lags may make one in a moment.
+    /// Whether asking again may give a newer result: a voter is ahead of the majority, perhaps by a very
+    /// recent commit, or there is no majority and a lagging voter may soon complete one.
     #[must_use]
     pub fn trails(&self) -> bool {
         let Some(basis) = self.basis else { return false };
@@ -112,8 +108,8 @@ impl<'a> Agreement<'a> {
         voters.into_iter().any(|voter| trails(voter) && !fits(basis, voter))
     }
 
-    /// The highest number that as many agreeing voters have come to as make a majority: no single node can raise it
-    /// or hold it down.
+    /// The highest value that a majority of voters has reached, counting only agreeing voters. No single node
+    /// can raise or lower it.
     #[must_use]
     pub fn majority_has(&self, number: impl Fn(&Status) -> u64) -> u64 {
         let said = self.agreeing.iter().filter_map(|id| self.status_of(*id)).map(number);
@@ -123,8 +119,8 @@ impl<'a> Agreement<'a> {
         said.get(majority.saturating_sub(1)).copied().unwrap_or_default()
     }
 
-    /// The time by the clocks of most voters, in milliseconds since 1970, or `own` if no majority tells one. A mesh judges by
-    /// its own clocks what an operator ordered, and a new server's may be wrong by hours.
+    /// The time according to a majority of voters, or `own` without a majority. The mesh checks operator
+    /// commands against its own clocks, and a new server's clock may be off by hours.
     #[must_use]
     pub fn unix_ms(&self, own: u64) -> u64 {
         match self.majority_has(|status| status.own.unix_ms) {
@@ -133,7 +129,6 @@ impl<'a> Agreement<'a> {
         }
     }
 
-    /// What a node itself answered.
     #[must_use]
     pub fn status_of(&self, node: NodeId) -> Option<&'a Status> {
         self.answers.get(&node)?.answer.as_deref().ok()
@@ -145,8 +140,7 @@ impl<'a> Agreement<'a> {
         self.status_of(node)?.endpoints.iter().find(|e| e.name == *endpoint)
     }
 
-    /// The latest report of a node: its own, or the freshest that another one holds, with its age in
-    /// milliseconds.
+    /// A node's latest report and its age in milliseconds, from the node itself or else from a peer.
     #[must_use]
     pub fn report_of(&self, node: NodeId) -> Option<(u64, &'a Report)> {
         if let Some(status) = self.status_of(node) {
@@ -159,7 +153,6 @@ impl<'a> Agreement<'a> {
             .min_by_key(|(age, _)| *age)
     }
 
-    /// Who holds an endpoint.
     #[must_use]
     pub fn holding(&self, endpoint: &Name) -> Holding {
         let says_so =
@@ -186,7 +179,7 @@ impl<'a> Agreement<'a> {
     }
 }
 
-/// The configuration that most answering nodes share; the newest of equally common ones.
+/// The configuration that most answering nodes share; the newest one on a tie.
 fn shared_config<'a>(heard: &[&'a Status]) -> Option<&'a Config> {
     let configs = heard.iter().map(|status| &status.state.config);
     configs.max_by_key(|config| {
@@ -200,7 +193,7 @@ fn fits(one: &Status, other: &Status) -> bool {
         return false;
     }
     if one.state.applied == other.state.applied {
-        // An equal digest stands for equal decisions; who shows it beside others does not tell the truth.
+        // Equal digests imply equal state. Check it anyway: a node may lie about its digest.
         return one.state.digest == other.state.digest && same_decisions(&one.state, &other.state);
     }
     same_decisions(&one.state, &other.state)
@@ -208,7 +201,7 @@ fn fits(one: &Status, other: &Status) -> bool {
 
 fn same_decisions(one: &State, other: &State) -> bool {
     let operators = |state: &State| -> Vec<_> {
-        // Their serial numbers change with each order.
+        // Ignore serial numbers, which change with every operator command.
         let told = state.operators.iter().map(|(key, operator)| (*key, operator.name.clone(), operator.role));
         told.collect()
     };
@@ -239,7 +232,8 @@ fn opinion(status: &Status, basis: &Status, leader: Option<NodeId>) -> Opinion {
         return Opinion::Differs(vec![format!("belongs to another mesh ({})", own.cluster)]);
     }
     if own.applied == common.applied && own.digest != common.digest {
-        differences.push(format!("different data at entry {}; it will copy that of the others", own.applied));
+        differences
+            .push(format!("different data at entry {}; it will copy the data of its peers", own.applied));
     }
     if own.applied == common.applied && own.digest == common.digest && !same_decisions(own, common) {
         differences.push(format!(
@@ -268,21 +262,19 @@ fn opinion(status: &Status, basis: &Status, leader: Option<NodeId>) -> Opinion {
     Opinion::Agrees
 }
 
-/// What one node answered, or why it did not.
+/// The result of querying one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heard {
-    /// What people call it.
     pub name: Name,
-    /// What it sees, or a sentence.
+    /// The node's status, or an error message.
     pub answer: Result<Box<Status>, String>,
-    /// The node that passed question and answer on, if it was not reached directly.
+    /// The node that relayed the query, if any.
     pub via: Option<Name>,
 }
 
-/// What all nodes answered.
 pub type Answers = BTreeMap<NodeId, Heard>;
 
-/// What people call a node.
+/// A node's name, or its id if the name is unknown.
 pub(crate) fn node_name(agreement: &Agreement<'_>, node: NodeId) -> String {
     match (agreement.state(), agreement.answers.get(&node)) {
         (Some(state), _) if state.members.contains_key(&node) => state.name_of(node),
@@ -341,14 +333,14 @@ mod tests {
     fn a_voter_with_a_newer_site_shows_that_the_majority_trails() {
         let mut answers = sample::healthy();
         assert!(!Agreement::of(&answers).trails());
-        // Entries that decided nothing are no reason to ask again.
+        // Entries that change nothing are no reason to ask again.
         sample::status(&mut answers, 1).state.applied += 1;
         assert!(!Agreement::of(&answers).trails());
         sample::status(&mut answers, 1).state.site_version += 1;
         assert!(Agreement::of(&answers).trails());
         sample::status(&mut answers, 2).state.applied += 1;
         sample::status(&mut answers, 2).state.site_version += 1;
-        assert!(!Agreement::of(&answers).trails(), "the newer one is the majority's");
+        assert!(!Agreement::of(&answers).trails(), "the majority has the newer site");
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! An operator's key file, with a passphrase or without.
+//! An operator's key file, with or without a passphrase.
 //!
-//! Without one it is what a node's key file is (`stead_node::identity`). With one it is an encrypted PKCS#8 key in PEM (RFC 5958,
-//! RFC 8018; scrypt and AES), as other tools read it, too: `openssl pkey -in operator.key`.
+//! Without a passphrase, the format is that of a node key (`stead_node::identity`). With one, it is encrypted
+//! PKCS#8 in PEM (RFC 5958, RFC 8018; scrypt and AES), which `openssl pkey -in operator.key` can read.
 //!
-//! **Invariant.** A key is on the disk only in files that nobody else may read, and what is replaced is replaced in one step.
+//! **Invariant.** Key files are readable only by their owner and are replaced atomically.
 
 use ed25519::KeypairBytes;
 use pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _, LineEnding};
@@ -15,28 +15,26 @@ use stead_node::identity::{Identity, IdentityError};
 use zeroize::Zeroizing;
 
 const BEGINS: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
-/// Several times what such a file has.
+/// Several times the size of a real key file.
 const FILE_BYTES_MAX: u64 = 4_096;
 
-/// A passphrase; erased when dropped.
 pub(crate) type Passphrase = Zeroizing<String>;
 
-/// Why an operator's key cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeyError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    #[error("this is not the passphrase of {0}, or the file is damaged")]
+    #[error("wrong passphrase for {0}, or the file is damaged")]
     Passphrase(PathBuf),
     #[error("{0}")]
     Ask(String),
     #[error("cannot write the key file {path}: {source}")]
     Write { path: PathBuf, source: io::Error },
-    #[error("the key cannot be encrypted: {0}")]
+    #[error("cannot encrypt the key: {0}")]
     Encrypt(pkcs8::Error),
 }
 
-/// Reads a key file; asks for its passphrase if it has one.
+/// Reads a key file. Calls `ask` if it is encrypted.
 pub(crate) fn load(
     path: &Path,
     ask: impl FnOnce(&Path) -> Result<Passphrase, String>,
@@ -49,12 +47,11 @@ pub(crate) fn load(
     }
 }
 
-/// Whether a key file has a passphrase.
 pub(crate) fn is_encrypted(path: &Path) -> bool {
     text(path).is_some_and(|text| text.starts_with(BEGINS))
 }
 
-/// Writes a new key into a new file.
+/// Generates a key. Fails if the file exists.
 pub(crate) fn create(path: &Path, passphrase: Option<&Passphrase>) -> Result<Identity, KeyError> {
     let Some(passphrase) = passphrase else { return Ok(Identity::create(path)?) };
     let identity = Identity::generate()?;
@@ -63,7 +60,7 @@ pub(crate) fn create(path: &Path, passphrase: Option<&Passphrase>) -> Result<Ide
     Ok(identity)
 }
 
-/// Replaces a key file by the same key under another passphrase, or under none.
+/// Changes or removes the passphrase of a key file.
 pub(crate) fn protect(
     path: &Path,
     identity: &Identity,
@@ -119,7 +116,7 @@ mod tests {
     }
 
     fn nobody_asks(_: &Path) -> Result<Passphrase, String> {
-        Err("nobody is there".into())
+        Err("no terminal".into())
     }
 
     #[test]

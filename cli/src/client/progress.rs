@@ -1,4 +1,4 @@
-//! Says what is being waited for, once that takes longer than a second.
+//! Shows a progress line for operations that take longer than a second.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 const AFTER: Duration = Duration::from_secs(1);
 
-/// Waits for `work`; meanwhile, on a terminal, a line counts the seconds and vanishes at the end.
+/// Awaits `work`. On a terminal, a temporary line shows the elapsed seconds.
 pub(crate) async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
     if !io::stderr().is_terminal() {
         return work.await;
@@ -24,7 +24,7 @@ pub(crate) async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
     }
 }
 
-/// A line that is wiped when dropped, also on Ctrl-C.
+/// Erased on drop, including after Ctrl-C.
 struct Shown(bool);
 
 impl Shown {

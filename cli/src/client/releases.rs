@@ -1,11 +1,11 @@
-//! Servers of two releases in one mesh: whom a higher mesh version waits for.
+//! Explains which nodes hold back the mesh version during an upgrade.
 
 use crate::agreement::{Agreement, node_name};
 use crate::words::span;
 use stead_proto::admin::Status;
 use stead_proto::codec::versions::MeshVersion;
 
-/// A reason for each member that does not read more than the mesh writes, if another one does.
+/// One reason per member that is not ready for a higher mesh version. Empty if no member is ready.
 pub(crate) fn waits_for(agreement: &Agreement<'_>) -> Vec<String> {
     let Some(state) = agreement.state() else { return Vec::new() };
     let heard = || state.trusted().filter_map(|node| agreement.status_of(node));
@@ -21,7 +21,7 @@ pub(crate) fn waits_for(agreement: &Agreement<'_>) -> Vec<String> {
             None => Some(format!("{name} does not answer")),
             Some(status) if is_ready(&status) => None,
             Some(status) if status.version == newest => {
-                Some(format!("{name} runs {newest} for {}", span(status.uptime_ms)))
+                Some(format!("{name} has run {newest} for {}", span(status.uptime_ms)))
             }
             Some(status) => Some(format!("{name} runs {}", status.version)),
         }

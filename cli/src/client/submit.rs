@@ -1,8 +1,9 @@
-//! Hands a signed order to the mesh, and finds out what became of it.
+//! Submits a signed operator command and determines its outcome.
 //!
-//! **Invariant.** No single node is believed, the leader neither: an order is carried out when a majority shows its serial
-//! number, which only this order has. The same signed order may be given to any number of nodes, since that number counts
-//! once. One that was overtaken by a later order of the same key can never be carried out any more, and is signed anew.
+//! **Invariant.** No single node is trusted, not even the leader: a command is committed when a majority
+//! shows its unique serial number. Each serial number applies once, so the command may be sent to any number
+//! of nodes. A command that was superseded by a later one from the same key can never apply, and is signed
+//! again with a new number.
 
 use crate::agreement::{Agreement, Answers};
 use crate::ask::{self, Link, Way, everybody, roster};
@@ -20,59 +21,50 @@ use stead_proto::order::{Act, Order};
 use stead_proto::sign::Signed;
 use tokio::time::{Instant, sleep};
 
-/// How long one node may take to answer before the next one is tried.
+/// The connect timeout per node.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long one node may take to carry an order out before the next one is given it, too.
+/// How long a node may take to commit before the command is also sent to the next node.
 const CARRY_OUT_WITHIN: Duration = Duration::from_secs(2);
-/// How long an order that got lost is looked for, at least.
+/// The minimum time to poll for a command whose outcome is unknown.
 const LOOK_AT_LEAST: Duration = Duration::from_secs(2);
-/// How long it is looked for before the next node is given it.
+/// How long to poll before trying the next node.
 const LOOK_BETWEEN: Duration = Duration::from_millis(500);
 
-/// An order that was carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Committed {
-    /// Its log entry; nothing if the answer got lost, and it was found in the state.
+    /// The log index. `None` if the answer was lost and the command was found in the state.
     pub(crate) index: Option<u64>,
-    /// What it came to, if that is known.
     pub(crate) outcome: Option<Outcome>,
 }
 
-/// Why an order was not carried out, as far as one knows.
+/// Why a command failed or could not be confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SubmitError {
-    /// The mesh said no.
     #[error("refused: {0}")]
     Refused(Refusal),
-    /// Nobody could take it.
     #[error("no server accepted the change: {0}; check `stead status`")]
     Unavailable(String),
-    /// It may or may not be carried out.
     #[error("the change may or may not be stored ({0}): check `stead status` before you try again")]
     Unknown(String),
-    /// Some servers could not read it.
+    /// Some servers cannot decode the command.
     #[error("needs mesh version {needed}: {waits_for}")]
     TooNew {
-        /// The lowest version that it can be written in.
+        /// The lowest version that can encode the command.
         needed: MeshVersion,
-        /// Why the mesh has a lower one.
+        /// Why the mesh version is still lower.
         waits_for: String,
     },
-    /// Too large.
     #[error("the change is too large: {0}; shorten the file")]
     Size(#[from] CodecError),
 }
 
-/// Who orders.
+/// Signs and submits commands for one operator.
 pub(crate) struct Orderer<'a> {
-    /// How the mesh is reached.
     pub(crate) way: &'a Way,
-    /// Which mesh.
     pub(crate) cluster: ClusterId,
-    /// Whose key signs.
     pub(crate) operator: &'a Identity,
-    /// Set while an order is on its way, so that an interruption can say so.
+    /// Set while a command is in flight, so that Ctrl-C can report that.
     pub(crate) under_way: &'a AtomicBool,
 }
 
@@ -84,7 +76,7 @@ enum Attempt {
 }
 
 impl Orderer<'_> {
-    /// Signs and submits; `answers` say whom to turn to.
+    /// Signs and submits `act`. `answers` determine which nodes to try first.
     pub(crate) async fn submit(
         &self,
         act: Act,
@@ -102,22 +94,21 @@ impl Orderer<'_> {
             for node in takers(answers) {
                 match self.attempt(node, &signed, answers, end).await {
                     Attempt::Done(committed) => {
-                        // A later order of the same key may have come after it by now.
+                        // A later command from the same key may already have followed.
                         if self.shows(order.serial.., Instant::now() + LOOK_AT_LEAST).await {
                             return Ok(committed);
                         }
-                        (doubtful, last) = (true, format!("only {node} says that it is carried out"));
+                        (doubtful, last) = (true, format!("only {node} confirms it"));
                     }
                     Attempt::Refused(Refusal::Replayed) => {
-                        // One node's word is not enough: it may have been carried out by now, or never.
+                        // Do not trust one node: ask a majority whether the command was applied.
                         last = Refusal::Replayed.to_string();
                         let now = everybody(self.way, LOOK_AT_LEAST / 2).await;
                         match self.serial_seen(&now).cmp(&order.serial) {
                             Less => doubtful = true,
                             Equal => return Ok(self.found()),
                             Greater => {
-                                // Another command of the same operator overtook it: under this number it never
-                                // counts.
+                                // A later command from the same key superseded this serial number.
                                 order.serial = self.serial(&now, now_unix_ms);
                                 signed = self.operator.key().sign(self.cluster, &order)?;
                                 doubtful = false;
@@ -143,7 +134,8 @@ impl Orderer<'_> {
         Err(SubmitError::Unavailable(last))
     }
 
-    /// Signs an order for who cannot look for a majority first: above every order of this key that anybody shows.
+    /// Signs a command when there may be no majority. Its serial number exceeds every one that any node shows
+    /// for this key.
     pub(crate) fn sign(
         &self,
         act: Act,
@@ -158,15 +150,18 @@ impl Orderer<'_> {
         Ok(self.operator.key().sign(self.cluster, &Order { serial, act })?)
     }
 
-    /// It stands in the state, whatever became of the answer.
+    /// The result for a command that was found in the state.
     fn found(&self) -> Committed {
         self.under_way.store(false, Ordering::Relaxed);
         Committed { index: None, outcome: None }
     }
 
-    /// Above every order of this key that the mesh knows, and the time by custom: the mesh's, where this machine's clock is
-    /// behind, or a ticket would seem to have been used long ago, and be withdrawn before its server has its files. Two commands of one millisecond must not
-    /// take each other's order for their own, so chance stands where the microseconds would.
+    /// The next serial number: higher than all known ones for this key, and by convention the time in
+    /// microseconds.
+    ///
+    /// If the local clock is behind, the mesh's time is used. Otherwise a ticket would appear to have been
+    /// used long ago, and be revoked before its server has its files. The last three digits are random, so
+    /// that two commands in the same millisecond are not mistaken for each other.
     fn serial(&self, answers: &Answers, now_unix_ms: u64) -> u64 {
         let mut chance = [0; 2];
         let _ = rustix::rand::getrandom(&mut chance, rustix::rand::GetRandomFlags::empty());
@@ -209,7 +204,7 @@ impl Orderer<'_> {
         attempt
     }
 
-    /// Looks for an order that may have been taken.
+    /// Polls for a command that may have been accepted.
     async fn look(&self, serial: u64, why: String, end: Instant) -> Result<Committed, SubmitError> {
         match self.shows(serial..=serial, end.max(Instant::now() + LOOK_AT_LEAST)).await {
             true => Ok(self.found()),
@@ -217,7 +212,7 @@ impl Orderer<'_> {
         }
     }
 
-    /// Whether a majority comes to show one of these serial numbers as the last one of this key, until then.
+    /// Polls until `end`. True once a majority shows one of `serials` as the latest for this key.
     async fn shows(&self, serials: impl RangeBounds<u64>, end: Instant) -> bool {
         loop {
             let answers = everybody(self.way, LOOK_AT_LEAST / 2).await;
@@ -232,7 +227,7 @@ impl Orderer<'_> {
     }
 }
 
-/// Whether all servers can read an order.
+/// Fails if the command needs a higher mesh version.
 fn check_version(signed: &Signed<Order>, answers: &Answers) -> Result<(), SubmitError> {
     let agreement = Agreement::of(answers);
     if agreement.state().is_none_or(|state| state.version.has(signed.bytes())) {
@@ -262,13 +257,13 @@ fn judge(answer: Result<Answer, ask::LinkError>) -> Attempt {
             | Answer::History(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
-        ) => Attempt::MaybeTaken("it answered something else".into()),
+        ) => Attempt::MaybeTaken("unexpected answer type".into()),
         Err(error) if error.may_have_arrived() => Attempt::MaybeTaken(error.to_string()),
         Err(error) => Attempt::NotTaken(error.to_string()),
     }
 }
 
-/// Whom to turn to: the leader, then those who answered, then the rest.
+/// The nodes to try: the leader, then those that answered, then the rest.
 fn takers(answers: &Answers) -> Vec<NodeId> {
     let leader = Agreement::of(answers).leader;
     let mut nodes: Vec<NodeId> = answers.keys().copied().collect();
@@ -321,15 +316,18 @@ mod tests {
         for node in [1, 2] {
             sample::status(&mut answers, node).own.unix_ms = 70_000;
         }
-        assert!((70_000_000..70_001_000).contains(&orderer.serial(&answers, 10_000)), "this clock is behind");
+        assert!(
+            (70_000_000..70_001_000).contains(&orderer.serial(&answers, 10_000)),
+            "the local clock is behind"
+        );
         assert!((80_000_000..80_001_000).contains(&orderer.serial(&answers, 80_000)));
         let all: std::collections::BTreeSet<u64> =
             (0..20).map(|_| orderer.serial(&answers, 10_000)).collect();
-        assert!(all.len() > 10, "two commands of one millisecond: {all:?}");
+        assert!(all.len() > 10, "commands in the same millisecond must differ: {all:?}");
     }
 
-    /// Submits a drain to an agent that gives these answers to orders, and shows them as carried out from
-    /// the one with the number `lands` on.
+    /// Submits a drain to a mock agent that replies with `orders`. The state shows the command as applied
+    /// from submission number `lands` on.
     async fn submitted(orders: Vec<Answer>, lands: usize) -> (Result<Committed, SubmitError>, usize) {
         let operator = Arc::new(Identity::from_seed([5; 32].into()));
         let answers = sample::healthy();
@@ -354,7 +352,7 @@ mod tests {
                 | Request::History(_)
                 | Request::Remains
                 | Request::Recover(_) => {
-                    panic!("nobody asks for that")
+                    panic!("unexpected request")
                 }
                 Request::Submit(signed) => {
                     let order: Order = signed.verify(ClusterId([0xab; 32])).unwrap();

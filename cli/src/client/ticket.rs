@@ -1,7 +1,7 @@
-//! A ticket: all that one new server needs to come by itself, as one word to paste.
+//! A one-time ticket: everything that a new server needs to join, encoded as one word.
 //!
-//! It names the mesh, some of its nodes with their keys, and the secret half of a key that is good for one thing, once
-//! (`stead_proto::state::Invitation`). Whoever reads it first can use it.
+//! It contains the mesh id, some nodes with their keys, and a single-use secret key
+//! (`stead_proto::state::Invitation`). Anyone who obtains an unused ticket can use it.
 
 use crate::context::{Contact, Context};
 use base64ct::{Base64UrlUnpadded, Encoding as _};
@@ -14,21 +14,19 @@ use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
 use stead_proto::roster::Role;
 use zeroize::{Zeroize as _, Zeroizing};
 
-/// Begins each ticket; the number is that of its form.
+/// The digit is the format version.
 const PREFIX: &str = "stead1-";
 const BYTES_MAX: usize = 2_048;
-/// Nodes that a ticket names: one of them will answer.
+/// The maximum number of nodes in a ticket. One reachable node is enough.
 const NODES_MAX: usize = 4;
 const ADDRESSES_MAX: usize = 2;
 
-/// What a ticket says.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ticket {
     cluster: ClusterId,
     secret: [u8; 32],
-    /// What the server will be called.
+    /// The new server's name.
     pub(crate) name: Name,
-    /// What it is there for.
     pub(crate) role: Role,
     nodes: Vec<(NodeId, Name, PublicKey, Vec<String>)>,
 }
@@ -40,7 +38,7 @@ impl Drop for Ticket {
 }
 
 impl Ticket {
-    /// One for a server of this name, with its own key.
+    /// `identity` is the ticket's single-use key.
     pub(crate) fn new(
         cluster: ClusterId,
         identity: &Identity,
@@ -53,14 +51,13 @@ impl Ticket {
         Self { cluster, secret: **identity.seed(), name, role, nodes: nodes.collect() }
     }
 
-    /// As people pass it on.
+    /// Encodes the ticket for copying and pasting.
     pub(crate) fn text(&self) -> Result<Zeroizing<String>, codec::CodecError> {
         let bytes = Zeroizing::new(codec::encode(self, BYTES_MAX)?);
         let digits = Zeroizing::new(Base64UrlUnpadded::encode_string(&bytes));
         Ok(Zeroizing::new(format!("{PREFIX}{}", *digits)))
     }
 
-    /// Reads one.
     pub(crate) fn read(text: &str) -> Result<Self, &'static str> {
         let digits = text.trim().strip_prefix(PREFIX);
         let digits = digits
@@ -73,7 +70,7 @@ impl Ticket {
         codec::decode(&bytes, BYTES_MAX).map_err(|_| damaged)
     }
 
-    /// The mesh as the ticket reaches it, and with which key.
+    /// The context and key with which the ticket connects to the mesh.
     pub(crate) fn way(&self) -> (Context, Arc<Identity>) {
         let contact = |(id, name, key, addresses): &(NodeId, Name, PublicKey, Vec<String>)| Contact {
             name: name.clone(),
@@ -114,7 +111,7 @@ mod tests {
     fn what_is_pasted_reaches_the_same_mesh_with_the_same_key() {
         let (ticket, identity) = ticket();
         let text = ticket.text().unwrap();
-        assert!(text.len() < 700, "{} letters: {}", text.len(), *text);
+        assert!(text.len() < 700, "{} characters: {}", text.len(), *text);
         let read = Ticket::read(&format!("  {}\n", *text)).unwrap();
         assert_eq!(read, ticket);
         let (context, key) = read.way();

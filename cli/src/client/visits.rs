@@ -1,6 +1,7 @@
-//! Connections to an endpoint from where the operator is, again and again, to see how long a visitor would have waited.
+//! Measures an outage from the operator's machine by connecting to an endpoint repeatedly.
 //!
-//! **Invariant.** Bounded: one attempt every [`EVERY`], each of at most [`PATIENCE`], for as long as the value lives.
+//! **Invariant.** The load is bounded: one attempt per [`EVERY`], each limited to [`PATIENCE`], until the
+//! value is dropped.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,26 +13,26 @@ use tokio::time::{Instant, interval, timeout};
 
 const EVERY: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Attempts that are remembered: ten minutes of them.
+/// Ten minutes of attempts.
 const ATTEMPTS_MAX: usize = 30_000;
 
-/// One attempt: when it began, and when it was through, if it was; since the first one.
+/// The start of an attempt and, if it succeeded, its end. Both are relative to the first attempt.
 type Attempt = (Duration, Option<Duration>);
 
-/// Visits that go on until they are ended.
+/// A running measurement.
 pub(crate) struct Visits {
-    /// Sent or dropped, it ends them.
+    /// Sending or dropping stops the measurement.
     stop: oneshot::Sender<()>,
     visiting: JoinHandle<Vec<Attempt>>,
 }
 
 impl Visits {
-    /// Begins, if the address takes connections from here at all.
+    /// Starts measuring. Returns `None` if the address is unreachable from here.
     pub(crate) async fn begin(to: SocketAddr) -> Option<Self> {
         Self::follow(watch::channel(to).1).await
     }
 
-    /// The same for a visitor whose resolver asks the name servers, and keeps each answer for `keep`.
+    /// Like [`Self::begin`], but resolves `host` at its name servers and caches each answer for `keep`.
     pub(crate) async fn by_name(
         authorities: Authorities,
         host: &str,
@@ -68,13 +69,13 @@ impl Visits {
                     (begun, through.then(|| first.elapsed()))
                 });
             }
-            // Those under way count, too.
+            // Include the attempts still in flight.
             attempts.join_all().await
         });
         Some(Self { stop, visiting })
     }
 
-    /// Ends, and says how long a visitor who tried at the worst moment, and went on trying, would have waited.
+    /// Stops and returns the worst-case wait of a visitor who keeps retrying.
     pub(crate) async fn end(self) -> Duration {
         drop(self.stop);
         match self.visiting.await {
@@ -92,7 +93,7 @@ fn longest_wait(mut attempts: Vec<Attempt>) -> Duration {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         };
-        // Nobody came through after the last ones: they waited as long as they had patience.
+        // Attempts with no later success count as a full timeout.
         longest = longest.max(through.map_or(PATIENCE, |through| through.saturating_sub(begun)));
     }
     longest
@@ -113,7 +114,7 @@ mod tests {
         let refused = vec![quick(0), (ms(20), None), (ms(40), None), quick(60)];
         assert_eq!(longest_wait(refused), ms(41));
         let slow = vec![quick(0), (ms(20), Some(ms(900))), quick(40)];
-        assert_eq!(longest_wait(slow), ms(21), "the next one was quicker");
+        assert_eq!(longest_wait(slow), ms(21), "the next attempt finished first");
         assert_eq!(longest_wait(vec![quick(0), (ms(20), None)]), PATIENCE);
     }
 }

@@ -1,6 +1,6 @@
-//! What `stead deploy` is asked for: which servers, as which nodes, with which program, and what of it has begun already.
+//! The inputs of `stead deploy`: the servers and their roles, the binary, and the files of an earlier run.
 //!
-//! Deliberately absent: anything that reaches a server ([`stead_deploy::servers`] does).
+//! Deliberately absent: access to servers (see [`stead_deploy::servers`]).
 
 pub(crate) mod program;
 
@@ -15,16 +15,14 @@ use stead_proto::genesis::Genesis;
 use stead_proto::id::Name;
 use stead_proto::roster::Role;
 
-/// A server, and what it shall be.
+/// A server to deploy to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
-    /// The node's name.
     pub(crate) name: Name,
-    /// What it is there for.
     pub(crate) role: Role,
-    /// What ssh is given.
+    /// The destination argument for ssh.
     pub(crate) destination: String,
-    /// Where the others find it: `host:port`.
+    /// The address that peers dial, as `host:port`.
     pub(crate) address: String,
 }
 
@@ -45,7 +43,7 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
             targets.iter().find(|other| other.name == name || other.destination == destination)
         {
             return Err(Failure::Usage(format!(
-                "{} and {destination} are both {}",
+                "{} and {destination} are both node {}: list each server once, with a unique name",
                 other.destination, other.name
             )));
         }
@@ -63,7 +61,7 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
     Ok(targets)
 }
 
-/// The name that is given, or the first label of the host's.
+/// The given name, or else the first label of the host name.
 fn name_of(given: Option<&str>, destination: &str) -> Result<Name, Failure> {
     let host = destination.rsplit_once('@').map_or(destination, |(_, host)| host);
     let host = host.strip_prefix("ssh://").unwrap_or(host);
@@ -73,23 +71,21 @@ fn name_of(given: Option<&str>, destination: &str) -> Result<Name, Failure> {
     name.parse().map_err(|error| {
         Failure::Usage(match given {
             Some(given) => format!("{given:?} is not a valid name: {error}"),
-            None => format!("{host} cannot be used as a name: put one before it, as in a={destination}"),
+            None => format!("cannot derive a node name from {host}: specify one, as in a={destination}"),
         })
     })
 }
 
-/// A mesh whose files lie on the operator's machine.
+/// A mesh whose files already exist on the operator's machine.
 pub(crate) struct Begun {
-    /// How it began.
     pub(crate) genesis: Genesis,
-    /// The same, encoded.
+    /// The encoded genesis.
     pub(crate) bytes: Vec<u8>,
-    /// How its operator reaches it.
     pub(crate) context: Context,
 }
 
 impl Begun {
-    /// What an earlier run has left in this directory.
+    /// Loads the files of an earlier run, if any.
     pub(crate) fn load(directory: &Path) -> Result<Option<Self>, Failure> {
         let context_file = context_file(directory);
         if !context_file.exists() {
@@ -97,20 +93,23 @@ impl Begun {
         }
         let context = Context::load(&context_file).map_err(Failure::Problems)?;
         let unusable = |why: String| {
-            Failure::Failed(format!("{}: {why}: give another --out, or move it away", directory.display()))
+            Failure::Failed(format!(
+                "{}: {why}; choose another --out, or move the directory away",
+                directory.display()
+            ))
         };
         let mut entries =
             std::fs::read_dir(directory).map_err(|error| unusable(error.to_string()))?.flatten();
         let bytes = entries.find_map(|entry| std::fs::read(entry.path().join("genesis.bin")).ok());
-        let bytes = bytes.ok_or_else(|| unusable("no genesis.bin of any node is there".into()))?;
+        let bytes = bytes.ok_or_else(|| unusable("no node directory contains a genesis.bin".into()))?;
         let genesis = Genesis::decode(&bytes).map_err(|error| unusable(error.to_string()))?;
         if genesis.cluster().ok() != Some(context.cluster) {
-            return Err(unusable("its mesh.toml is of another mesh than its genesis.bin".into()));
+            return Err(unusable("mesh.toml and genesis.bin belong to different meshes".into()));
         }
         Ok(Some(Self { genesis, bytes, context }))
     }
 
-    /// That the servers are the ones that this mesh began with.
+    /// Checks that every target is in the genesis with the same role.
     pub(crate) fn fits(&self, targets: &[Target], directory: &Path) -> Result<(), Failure> {
         let strangers: Vec<&str> = targets
             .iter()
@@ -123,15 +122,15 @@ impl Begun {
             return Ok(());
         }
         Err(Failure::Usage(format!(
-            "the mesh in {} did not begin with {} in that role: admit it with `stead admit`, or give another --out for another \
-             mesh",
+            "the mesh in {} was not created with {} in that role: add servers with `stead admit`, or \
+             choose another --out for a new mesh",
             directory.display(),
             strangers.join(", ")
         )))
     }
 }
 
-/// Where a mesh's files are kept.
+/// The local directory of the mesh's files.
 pub(crate) fn directory(args: &DeployArgs) -> Result<PathBuf, Failure> {
     if let Some(out) = &args.out {
         return Ok(out.clone());
@@ -141,7 +140,6 @@ pub(crate) fn directory(args: &DeployArgs) -> Result<PathBuf, Failure> {
     Ok(home.join(DEPLOYED))
 }
 
-/// The operator's context file in it.
 pub(crate) fn context_file(directory: &Path) -> PathBuf {
     directory.join("operator").join("mesh.toml")
 }

@@ -1,43 +1,46 @@
-//! The program that servers are given.
+//! The binary that is installed on the servers.
 
 use crate::exit::Failure;
 use std::path::Path;
 use stead_deploy::servers::Glibc;
 
-/// Where an ELF file says which processor it is for (elf(5), `e_machine`), and what it says.
+/// The offset of `e_machine` in an ELF header (elf(5)).
 const MACHINE_AT: usize = 18;
 const MACHINES: [(u8, &str); 2] = [(62, "x86_64"), (183, "aarch64")];
 
-/// A program for servers.
 pub(crate) struct Program {
-    /// The file.
     pub(crate) bytes: Vec<u8>,
-    /// SHA-256 of it.
+    /// SHA-256, in hexadecimal.
     pub(crate) hash: String,
-    /// The processor that it is for, as `uname -m` calls it.
+    /// The architecture, as printed by `uname -m`.
     pub(crate) machine: &'static str,
-    /// The oldest C library that it runs with, unless it brings its own.
+    /// The minimum glibc version; `None` for a static binary.
     pub(crate) glibc: Option<Glibc>,
 }
 
 impl Program {
-    /// Reads it; without a path, this very program.
+    /// Reads the binary at `path`, or else the running one.
     pub(crate) fn load(path: Option<&Path>) -> Result<Self, Failure> {
         let own = std::env::current_exe();
         let path = match path {
             Some(path) => path.to_path_buf(),
-            None => own.map_err(|error| Failure::Failed(format!("{error}: say --program FILE")))?,
+            None => own.map_err(|error| {
+                Failure::Failed(format!("cannot locate the stead binary: {error}; add --program FILE"))
+            })?,
         };
         let bytes = std::fs::read(&path)
-            .map_err(|error| Failure::Usage(format!("{} cannot be read: {error}", path.display())))?;
+            .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))?;
         let machine = machine(&bytes).ok_or_else(|| {
-            Failure::Usage(format!("{} is not a program for Linux: add --program FILE", path.display()))
+            Failure::Usage(format!(
+                "{} is not a Linux binary for x86_64 or aarch64: specify one with --program FILE",
+                path.display()
+            ))
         })?;
         Ok(Self { hash: hash(&bytes), glibc: Glibc::needed_by(&bytes), bytes, machine })
     }
 }
 
-/// SHA-256, as `sha256sum` writes it.
+/// SHA-256, formatted like `sha256sum`.
 pub(crate) fn hash(bytes: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()

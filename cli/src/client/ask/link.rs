@@ -1,6 +1,6 @@
-//! A connection to one agent: over QUIC with the operator's key, or over its local socket.
+//! A connection to one agent: over QUIC with the operator's key, or over the agent's local socket.
 //!
-//! A frame on the socket is a little-endian `u32` length and that many bytes of codec.
+//! A frame on the socket is a little-endian `u32` length followed by that many encoded bytes.
 
 use super::Way;
 use crate::context::{Contact, contact_of};
@@ -23,46 +23,33 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Enough to send the good-bye; the other end finds out by itself otherwise.
+/// Long enough to send the close frame. If it is lost, the peer times out.
 const CLOSE_WITHIN: Duration = Duration::from_millis(5);
-/// Addresses that one name may stand for.
+/// The maximum number of addresses used per host name.
 const LOOKED_UP_MAX: usize = 8;
 
-/// Why a node was not asked, or did not answer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
-    /// The name server knows no such name, or does not answer.
-    #[error("{address}: {source}; check the name, or write the IP address into the context file")]
-    Lookup {
-        /// What was looked up.
-        address: String,
-        /// Why.
-        source: io::Error,
-    },
-    /// The context has no way to it.
-    #[error("no address is known for it: add one to its [[node]] in the context file")]
+    #[error("cannot resolve {address}: {source}; check the name, or put the IP address in the context file")]
+    Lookup { address: String, source: io::Error },
+    #[error("no known address: add one to this node's [[node]] section in the context file")]
     NoAddress,
-    /// Over the network. Nothing was asked.
+    /// The request was not sent.
     #[error(transparent)]
     Connect(ClientError),
-    /// Over the network. The request may have arrived.
+    /// The request may have arrived.
     #[error(transparent)]
     Request(ClientError),
-    /// The socket is not there, or not for us. Nothing was asked.
+    /// The socket is missing or access was denied. The request was not sent.
     #[error("{path}: {source}; is the agent running (`systemctl status stead`), and are you root?")]
-    Socket {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Socket { path: PathBuf, source: io::Error },
     /// The socket broke. The request may have arrived.
-    #[error("the agent hung up: {0}; see its log (`journalctl -u stead`)")]
+    #[error("the agent closed the connection: {0}; see its log (`journalctl -u stead`)")]
     HungUp(#[source] io::Error),
-    /// Not in time. The request may have arrived.
+    /// Timeout. The request may have arrived.
     #[error("no answer within {} ms", .0.as_millis())]
     Late(Duration),
-    /// Another version, or not an agent.
+    /// The peer has an incompatible version, or is not an agent.
     #[error("unreadable answer: {0}")]
     Codec(#[from] CodecError),
 }
@@ -77,18 +64,15 @@ impl LinkError {
     }
 }
 
-/// A connection to one agent.
 #[derive(Debug)]
 pub(crate) enum Link {
-    /// Over the network.
     Quic(AdminClient),
-    /// On this machine.
     Socket(Mutex<UnixStream>),
 }
 
 impl Link {
-    /// Connects to `node` in whichever way there is: the context's addresses first, then the roster's; the
-    /// local socket leads to the agent of this machine, whoever is asked for.
+    /// Connects to `node` at its addresses in the context, or else in the roster. A local socket always
+    /// connects to the local agent, regardless of `node`.
     pub(crate) async fn to_node(
         way: &Way,
         node: NodeId,
@@ -106,7 +90,7 @@ impl Link {
         }
     }
 
-    /// Connects to the first address of a node that answers; all are tried at once.
+    /// Tries all addresses of a node in parallel and uses the first that answers.
     pub(crate) async fn to(
         contact: &Contact,
         cluster: ClusterId,
@@ -123,14 +107,14 @@ impl Link {
         Ok(Self::Quic(client))
     }
 
-    /// Connects to the agent of this machine.
     pub(crate) async fn to_socket(path: &Path) -> Result<Self, LinkError> {
         let stream = UnixStream::connect(path).await;
         let stream = stream.map_err(|source| LinkError::Socket { path: path.into(), source })?;
         Ok(Self::Socket(Mutex::new(stream)))
     }
 
-    /// Asks, and waits for the answer for at most `deadline`. An agent of an older release is asked again in older versions.
+    /// Sends a request and waits up to `deadline`. For an agent of an older release, retries in older wire
+    /// versions.
     pub(crate) async fn ask(&self, request: &Request, deadline: Duration) -> Result<Answer, LinkError> {
         let mut frames = request.frames()?.into_iter();
         loop {
@@ -154,7 +138,7 @@ impl Link {
         Ok(codec::decode(&answer, ADMIN_FRAME_BYTES_MAX)?)
     }
 
-    /// Frees the place at the other end.
+    /// Frees the agent's connection slot.
     pub(crate) async fn close(self) {
         match self {
             Self::Quic(client) => client.close(CLOSE_WITHIN).await,
@@ -163,7 +147,7 @@ impl Link {
     }
 }
 
-/// The addresses that these texts stand for, and the reason if there is none.
+/// Resolves `texts`. Also returns the error to report if no address was found.
 async fn look_up(texts: &[String], deadline: Duration) -> (Vec<SocketAddr>, LinkError) {
     let mut tasks = JoinSet::new();
     for text in texts.iter().cloned() {
@@ -191,7 +175,7 @@ async fn exchange(stream: &mut UnixStream, frame: &[u8]) -> io::Result<Vec<u8>> 
     stream.read_exact(&mut length).await?;
     let length = usize::try_from(u32::from_le_bytes(length)).map_err(io::Error::other)?;
     if length > ADMIN_FRAME_BYTES_MAX {
-        return Err(io::Error::other("it answers with more than an answer may hold"));
+        return Err(io::Error::other("the answer exceeds the size limit"));
     }
     let mut answer = vec![0; length];
     stream.read_exact(&mut answer).await?;
@@ -205,7 +189,8 @@ mod tests {
     use stead_proto::command::Refusal;
     use tokio::net::UnixListener;
 
-    /// An agent whose release reads no version above `version_max`: answers one request, and returns the versions in which it was asked.
+    /// A mock agent that reads versions up to `version_max`. Answers one request and returns the versions
+    /// that the client tried.
     async fn agent(listener: UnixListener, version_max: u8) -> Vec<u8> {
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut asked_in = Vec::new();

@@ -1,11 +1,11 @@
-//! Asks every node at once what it sees, with a deadline.
+//! Queries the status of all nodes in parallel, with a deadline.
 //!
-//! Nodes of the context are asked directly; nodes that joined later are learnt from the first answers; who
-//! stays silent is asked once more through a node that answers, so that an operator who reaches one node
-//! sees the whole mesh.
+//! Nodes in the context are queried directly; newer nodes are discovered from the first answers. A node that
+//! does not answer is queried again through one that does, so one reachable node is enough to see the whole
+//! mesh.
 //!
-//! **Invariant.** Every node of the mesh has an entry in the result: its answer, or why there is none. Who was
-//! removed has none, once a majority says so.
+//! **Invariant.** The result has an answer or an error for every node. A removed node is omitted once a
+//! majority confirms the removal.
 
 mod link;
 
@@ -25,24 +25,19 @@ use stead_proto::roster::Member;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// How a mesh is reached.
+/// How the CLI connects to a mesh.
 #[derive(Clone, Debug)]
 pub enum Way {
-    /// By an operator's key, over the network.
-    Network {
-        /// Where the nodes are.
-        context: Context,
-        /// The operator's key.
-        operator: Arc<Identity>,
-    },
-    /// By the socket of the agent on this machine.
+    /// Over the network, authenticated by an operator key.
+    Network { context: Context, operator: Arc<Identity> },
+    /// Through the local agent's socket.
     Socket(PathBuf),
 }
 
-/// Asks everybody. Takes at most `deadline`.
+/// Queries all nodes within `deadline`.
 pub async fn everybody(way: &Way, deadline: Duration) -> Answers {
     let end = Instant::now() + deadline;
-    // What is left over is for those who have to be asked through others.
+    // The remaining time is for relayed queries.
     let direct = deadline.mul_f32(0.6);
     let mut answers = match way {
         Way::Network { context, operator } => over_network(context, operator, direct, end).await,
@@ -57,7 +52,7 @@ pub async fn everybody(way: &Way, deadline: Duration) -> Answers {
     answers
 }
 
-/// A context file may name nodes that have been removed since; a majority says who belongs to the mesh.
+/// Drops nodes that the context file still lists but that a majority reports as removed.
 fn forget_removed(answers: &mut Answers) {
     let agreement = Agreement::of(answers);
     let Some(state) = agreement.state().filter(|_| agreement.quorum) else { return };
@@ -114,7 +109,7 @@ async fn one(
     match tokio::time::timeout(deadline, asked).await {
         Ok(Ok(Answer::Status(status))) if status.node == contact.id => Ok(status),
         Ok(Ok(Answer::Status(status))) => {
-            Err(format!("calls itself {}: correct `id` in the context file", status.node))
+            Err(format!("reports the id {}: correct `id` in the context file", status.node))
         }
         Ok(Ok(Answer::Unavailable { why, .. })) => Err(why),
         Ok(Ok(Answer::Refused(refusal))) => Err(refusal.to_string()),
@@ -124,13 +119,13 @@ async fn one(
             | Answer::History(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
-        )) => Err("answered something else".into()),
+        )) => Err("unexpected answer type".into()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no answer within {} ms", deadline.as_millis())),
     }
 }
 
-/// The agent of this machine; the others are still to be asked, through it.
+/// Queries the local agent. The other nodes get placeholders, to be filled by relayed queries.
 async fn over_socket(path: &Path, deadline: Duration) -> Answers {
     let asked = async {
         let link = Link::to_socket(path).await?;
@@ -152,9 +147,9 @@ async fn over_socket(path: &Path, deadline: Duration) -> Answers {
     answers
 }
 
-/// Nothing is known but that the agent of this machine does not answer.
+/// The result when the local agent does not answer.
 fn alone(why: String) -> Answers {
-    let name: Name = "local".parse().expect("a name");
+    let name: Name = "local".parse().expect("\"local\" is a valid name");
     Answers::from([(NodeId(0), Heard { name, answer: Err(why), via: None })])
 }
 
@@ -197,12 +192,12 @@ async fn through(
     }
 }
 
-/// Everybody whom anybody's state knows.
+/// The union of the rosters in all answers.
 pub(crate) fn roster(answers: &Answers) -> BTreeMap<NodeId, Member> {
     let states = answers.values().filter_map(|heard| heard.answer.as_ref().ok());
     let mut states: Vec<_> = states.map(|status| &status.state).collect();
     states.sort_by_key(|state| state.applied);
-    // The newest word on each node wins.
+    // The newest state wins for each node.
     states.into_iter().flat_map(|state| state.members.clone()).collect()
 }
 
@@ -226,7 +221,7 @@ mod tests {
             | Request::History(_)
             | Request::Remains
             | Request::Recover(_) => {
-                panic!("nobody ordered anything")
+                panic!("unexpected request")
             }
         });
         let heard = everybody(&agent.way(), Duration::from_secs(5)).await;
@@ -247,7 +242,7 @@ mod tests {
         let mut answers = sample::silent(&[2, 3]);
         sample::status(&mut answers, 1).state.members.remove(&NodeId(3));
         forget_removed(&mut answers);
-        assert_eq!(answers.len(), 3, "one node alone hides nobody");
+        assert_eq!(answers.len(), 3, "a single node cannot hide a member");
     }
 
     #[tokio::test]
