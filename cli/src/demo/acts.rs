@@ -1,4 +1,4 @@
-//! The acts of the demo: a misfortune, what the mesh makes of it, and what a visitor noticed.
+//! The demo's scenes: each injects a fault, waits for the mesh to react, and measures the outage.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use stead_proto::time::{Instant, Span};
 
 use super::stage::Stage;
 
-/// How long an act may take until the site is served again.
+/// The time limit for the site to be served again.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long the visitor watches after it is.
+/// How long measuring continues after recovery.
 pub(super) const AFTERMATH: Duration = Duration::from_millis(1_500);
 
-/// One misfortune, or its end.
+/// A fault or a repair. The variant names appear in the JSON output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Act {
     HostLost,
@@ -27,15 +27,15 @@ pub(super) enum Act {
     PartitionEnds,
     PlannedMove,
     AgentKilled,
-    /// The last one, of which its node does not come back: played by [`super::night`].
+    /// Runs last, because its node does not return. See [`super::night`].
     Malware,
-    /// On another mesh, played by [`super::rented`].
+    /// Runs on a second mesh. See [`super::rented`].
     RentedServerLost,
     ProviderLost,
 }
 
 impl Act {
-    /// All acts that leave a whole mesh, in the order in which they are played.
+    /// The scenes that every node can recover from, in order.
     pub(super) const ALL: [Self; 8] = [
         Self::HostLost,
         Self::HostReturns,
@@ -47,28 +47,27 @@ impl Act {
         Self::AgentKilled,
     ];
 
-    /// What the watcher reads.
     pub(super) const fn title(self) -> &'static str {
         match self {
-            Self::HostLost => "the server that serves the site dies: no power, no cable",
-            Self::HostReturns => "it comes back",
-            Self::ApplicationDies => "the application on the serving server is killed",
-            Self::ApplicationReturns => "the application is started again",
-            Self::Partition => "the serving server is cut off from the others, and does not know it",
-            Self::PartitionEnds => "the network is whole again",
+            Self::HostLost => "the active server loses power and network",
+            Self::HostReturns => "the failed server comes back",
+            Self::ApplicationDies => "the application on the active server is killed",
+            Self::ApplicationReturns => "the application is restarted",
+            Self::Partition => "the active server loses its network, but keeps running",
+            Self::PartitionEnds => "the network is restored",
             Self::PlannedMove => "the operator moves the site: stead move www --to …",
-            Self::AgentKilled => "the agent on the serving server is killed (kill -9)",
-            Self::Malware => "malware on the server that leads and serves floods a stranger",
-            Self::RentedServerLost => "the server that the domain points to dies",
-            Self::ProviderLost => "the whole network of the next server's provider goes offline",
+            Self::AgentKilled => "the agent on the active server is killed (kill -9)",
+            Self::Malware => "malware starts a SYN flood on the active server, the leader",
+            Self::RentedServerLost => "the server that the domain points to fails",
+            Self::ProviderLost => "the provider of the new active server goes offline",
         }
     }
 
-    /// The longest outage that the design allows, without the gate's slack.
+    /// The longest acceptable outage, excluding the gate's slack.
     pub(super) const fn goal(self) -> Span {
         match self {
             Self::Malware => Span::from_ms(1_000),
-            // The TTL, and a second.
+            // The TTL plus one second.
             Self::RentedServerLost | Self::ProviderLost => Span::from_ms(11_000),
             Self::HostLost | Self::Partition | Self::AgentKilled => Span::from_ms(800),
             Self::ApplicationDies => Span::from_ms(400),
@@ -77,13 +76,13 @@ impl Act {
         }
     }
 
-    /// Whether a lease has to run out, so that the gate's slack counts.
+    /// Whether the takeover waits for a lease to expire, which adds the gate's slack.
     const fn waits_for_lease(self) -> bool {
         matches!(self, Self::HostLost | Self::Partition | Self::AgentKilled | Self::Malware)
     }
 }
 
-/// Plays one act and measures it at the visitor.
+/// Runs one scene and measures the outage at the visitor.
 pub(super) fn play(
     act: Act,
     stage: &mut Stage,
@@ -115,7 +114,7 @@ fn serves(stage: &Stage, i: usize) -> bool {
     stage.status(i).is_ok_and(|status| status.endpoints.iter().any(|e| e.serving.is_some()))
 }
 
-/// Does it; says to whom, and whether the endpoint has to move.
+/// Injects the fault or repair. Returns the affected node and whether the endpoint must move.
 fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, bool)> {
     let others = |stage: &Stage| (0..stage.players.len()).filter(|i| *i != holder).collect::<Vec<_>>();
     match act {
@@ -123,7 +122,7 @@ fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, 
         Act::HostReturns => {
             let gone = find(stage, |stage, i| stage.status(i).is_err())?;
             stage.return_host(gone)?;
-            stage.until("the node takes part again", PATIENCE, |stage| takes_part(stage, gone))?;
+            stage.until("the node has rejoined", PATIENCE, |stage| takes_part(stage, gone))?;
             Ok((gone, false))
         }
         Act::ApplicationDies => stage.kill_site(holder).map(|()| (holder, true)),
@@ -131,7 +130,7 @@ fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, 
             let dead =
                 find(stage, |stage, i| stage.status(i).is_ok_and(|s| s.endpoints.iter().any(|e| !e.ready)))?;
             stage.start_site(dead)?;
-            stage.until("its application is healthy", PATIENCE, |stage| {
+            stage.until("the application is healthy", PATIENCE, |stage| {
                 let status = stage.status(dead).ok()?;
                 status.endpoints.iter().all(|e| e.ready).then_some(())
             })?;
@@ -147,9 +146,9 @@ fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, 
                         *from == p.place && stage.lab.cuts().iter().filter(|(f, _)| f == from).count() > 1
                     })
                 })
-                .ok_or_else(|| anyhow!("nobody is cut off"))?;
+                .ok_or_else(|| anyhow!("no node is partitioned"))?;
             stage.cut_off(cut, false)?;
-            stage.until("the node takes part again", PATIENCE, |stage| takes_part(stage, cut))?;
+            stage.until("the node has rejoined", PATIENCE, |stage| takes_part(stage, cut))?;
             Ok((cut, false))
         }
         Act::PlannedMove => {
@@ -157,12 +156,12 @@ fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, 
             let order = Order::Move { endpoint: "www".parse()?, to: stage.player(to)?.id };
             let answer = stage.order(to, order)?;
             let Answer::Committed { outcome: Outcome::Done, .. } = answer else {
-                bail!("the order was not carried out: {answer:?}")
+                bail!("the move command failed: {answer:?}")
             };
             Ok((to, true))
         }
         Act::AgentKilled => stage.kill_agent(holder).map(|()| (holder, true)),
-        Act::Malware | Act::RentedServerLost | Act::ProviderLost => bail!("this act is played by itself"),
+        Act::Malware | Act::RentedServerLost | Act::ProviderLost => bail!("this scene has its own runner"),
     }
 }
 
@@ -170,32 +169,30 @@ fn find(stage: &Stage, wanted: impl Fn(&Stage, usize) -> bool) -> anyhow::Result
     (0..stage.players.len()).find(|i| wanted(stage, *i)).ok_or_else(|| anyhow!("no such node"))
 }
 
-/// A node takes part when it follows a leader, and its services are known.
+/// `Some` once the node follows a leader and its services are healthy.
 fn takes_part(stage: &Stage, i: usize) -> Option<()> {
     let status = stage.status(i).ok()?;
     let ready = status.endpoints.iter().all(|e| e.ready);
     (status.waiting.is_none() && status.leader_fresh && ready).then_some(())
 }
 
-/// All of them do.
 pub(super) fn all_take_part(stage: &mut Stage) -> Option<()> {
     (0..stage.players.len()).try_for_each(|i| takes_part(stage, i))
 }
 
-/// The visitor has been answered for a while.
+/// `Some` once 50 requests have succeeded.
 pub(super) fn is_answered(visitor: &Visitor) -> Option<()> {
     let good = visitor.so_far().visits.iter().filter(|visit| outage::is_good(visit)).count();
     (good >= 50).then_some(())
 }
 
-/// The longest outage that the visitor saw since `begin`; none if every request was answered.
+/// The longest outage since `begin`; `None` if every request was answered.
 pub(super) fn longest_outage(visitor: &Visitor, begin: Instant) -> Option<Span> {
     let gaps = outage::outages(&visitor.so_far().visits);
     let since_begin = gaps.iter().filter(|gap| gap.until.is_none_or(|until| until >= begin));
     since_begin.map(|gap| gap.length().unwrap_or_else(|| now().since(begin))).max()
 }
 
-/// An act that was played.
 #[derive(Clone, Debug)]
 pub(super) struct Played {
     pub(super) act: Act,

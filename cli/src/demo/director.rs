@@ -1,4 +1,4 @@
-//! The operator of a mesh on the stage: asks its agents over their local sockets, and signs orders.
+//! The operator of a lab mesh: queries the agents over their local sockets and signs commands.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use stead_proto::order::{Act, Order};
 
 use super::socket;
 
-/// An operator with the role `admin`. Clones are the same person.
+/// An operator with the role `admin`. Clones share the key.
 #[derive(Clone)]
 pub struct Director {
     pub(super) sockets: Vec<PathBuf>,
@@ -28,33 +28,27 @@ impl std::fmt::Debug for Director {
 }
 
 impl Director {
-    /// How many nodes there are.
+    /// The number of nodes.
     #[must_use]
     pub const fn nodes(&self) -> usize {
         self.sockets.len()
     }
 
-    /// How node `i` sees the mesh.
-    ///
-    /// # Errors
-    /// That it does not answer.
+    /// Queries node `i`.
     pub fn status(&self, i: usize) -> anyhow::Result<Status> {
         let answer = self.ask(i, &Request::Status)?;
-        let Answer::Status(status) = answer else { bail!("no status: {answer:?}") };
+        let Answer::Status(status) = answer else { bail!("expected a status, got {answer:?}") };
         Ok(*status)
     }
 
-    /// Signs an order and gives it to node `i`.
-    ///
-    /// # Errors
-    /// That the node does not answer.
+    /// Signs a command and submits it to node `i`.
     pub fn order(&self, i: usize, act: Act) -> anyhow::Result<Answer> {
         loop {
             let unix = SystemTime::now().duration_since(UNIX_EPOCH)?;
             let order = Order { serial: u64::try_from(unix.as_micros())?, act: act.clone() };
             let signed = self.operator.key().sign(self.cluster, &order)?;
             let answer = self.ask(i, &Request::Submit(signed))?;
-            // A later order from another thread came first: under this number it never counts.
+            // If another thread's later command arrived first, retry with a new serial number.
             let is_overtaken = matches!(
                 answer,
                 Answer::Refused(Refusal::Replayed)
@@ -66,7 +60,7 @@ impl Director {
         }
     }
 
-    /// Somebody else, who asks the same agents and signs with his own key.
+    /// A client for the same agents that signs with another operator's key.
     #[must_use]
     pub fn colleague(&self, operator: Identity) -> Self {
         Self { operator: Arc::new(operator), ..self.clone() }

@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM during the demo: the files go, and with this process everything in the lab.
+//! Handles Ctrl-C and SIGTERM during the demo: deletes the files and exits, which tears down the lab.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,17 +7,17 @@ use std::sync::mpsc::{Receiver, channel};
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What a shell expects of a program that was interrupted.
+/// The shell's convention: 128 + SIGINT.
 const EXIT_CODE: i32 = 130;
 
-/// Waits for an interruption beside the play.
+/// A background signal handler.
 pub(super) struct Interrupt {
     awaited: Arc<AtomicBool>,
     happened: Receiver<()>,
 }
 
 impl Interrupt {
-    /// From now on an interruption removes `directory` and ends this process, unless it is waited for.
+    /// Installs the handler. A signal deletes `directory` and exits, unless [`Self::wait`] was called.
     pub(super) fn watch(directory: PathBuf) -> std::io::Result<Self> {
         let awaited = Arc::new(AtomicBool::new(false));
         let (sender, happened) = channel();
@@ -32,13 +32,13 @@ impl Interrupt {
                 return;
             }
             let _ = std::fs::remove_dir_all(&directory);
-            // Nodes and sites die with this process; namespaces, links and mounts with them.
+            // Agents and sites die with this process, which releases namespaces, links and mounts.
             std::process::exit(EXIT_CODE);
         })?;
         Ok(Self { awaited, happened })
     }
 
-    /// Waits for the interruption, which then ends nothing.
+    /// Blocks until a signal arrives. The process then keeps running.
     pub(super) fn wait(&self) {
         self.awaited.store(true, Ordering::Release);
         let _ = self.happened.recv();

@@ -1,7 +1,7 @@
-//! `stead demo`: a mesh on this machine, a visitor who never stops asking, and one misfortune after another.
+//! `stead demo`: runs a mesh on this machine and injects faults while a visitor keeps requesting the site.
 //!
-//! **Invariant.** Every figure is measured at the visitor, who is outside of the mesh; nothing is printed
-//! that was not seen. Whatever happens, nothing is left behind.
+//! **Invariant.** Every outage is measured at the visitor, outside the mesh, and only observed results are
+//! printed. The demo always cleans up.
 
 mod acts;
 mod director;
@@ -32,28 +32,27 @@ use interrupt::Interrupt;
 use stage::{Cast, SITE_PORT, Stage};
 use timeline::Timeline;
 
-/// The hidden subcommand that is the sample site of a node.
+/// The hidden subcommand that runs a node's sample site.
 pub const SAMPLE_SITE: &str = "sample-site";
 
-/// What the demo shall show.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How many nodes, 3 to 7.
+    /// 3 to 7.
     pub nodes: u8,
-    /// Play on without waiting for the watcher.
+    /// Do not wait for Enter between scenes.
     pub auto: bool,
     /// Keep the mesh running at the end, until Ctrl-C.
     pub keep: bool,
-    /// Print one JSON object at the end instead of the play.
+    /// Print only one JSON object, at the end.
     pub json: bool,
     /// Draw the run into this SVG file.
     pub picture: Option<PathBuf>,
 }
 
-/// Plays it.
+/// Runs the demo. Returns whether every outage was within its limit.
 ///
 /// # Errors
-/// What could not be set up, or an act that did not end; the lab is gone then.
+/// Setup failed or a scene timed out. The lab is still torn down.
 pub fn run(options: &Options) -> anyhow::Result<bool> {
     let privilege = user_namespace::enter_if_needed()?;
     let directory = Scratch(stage::scratch(&std::env::temp_dir())?);
@@ -61,7 +60,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     let cast = Cast {
         nodes: options.nodes,
         lease_ms: 350,
-        program: std::env::current_exe().context("find this program")?,
+        program: std::env::current_exe().context("cannot locate the stead binary")?,
         directory: directory.0.clone(),
         gate: None,
         family: Family::Ip4,
@@ -69,18 +68,18 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     };
     let mut timeline = Timeline::begin(options.json, options.auto);
     timeline.say(&format!(
-        "{} servers and a visitor, as network namespaces of this machine{}",
+        "starting {} servers and a visitor in network namespaces on this machine{}",
         options.nodes,
         match privilege {
             Privilege::Root => "",
-            Privilege::UserNamespace => " (not root: in a user namespace)",
+            Privilege::UserNamespace => " (without root, in a user namespace)",
         }
     ));
     let mut stage = Stage::raise_with_room(&cast, 1)?;
     let holder = stage.until_served()?;
     let status = stage.status(holder)?;
     timeline.say(&format!(
-        "{} serves http://{}/, the lease of {} ms is enforced by {}",
+        "server {} is active: it serves http://{}/ with a {} ms lease, enforced by {}",
         stage.player(holder)?.name,
         stage.address,
         cast.lease_ms,
@@ -89,9 +88,9 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     for shortfall in &status.own.gate.shortfalls {
         timeline.say(&format!("note: {shortfall}"));
     }
-    stage.until("every node takes part", Duration::from_secs(10), acts::all_take_part)?;
+    stage.until("every node has joined", Duration::from_secs(10), acts::all_take_part)?;
     let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
-    stage.until("the visitor is answered", Duration::from_secs(5), |_| acts::is_answered(&visitor))?;
+    stage.until("the visitor gets responses", Duration::from_secs(5), |_| acts::is_answered(&visitor))?;
     let slack = Duration::from_millis(u64::from(status.own.gate.slack_ms));
     let mut begun = Vec::new();
     for act in Act::ALL {
@@ -101,8 +100,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     }
     let mut arrived = Vec::new();
     match night::prepare(&mut stage)? {
-        None => timeline
-            .say("note: no sensor of this kernel can see a flood here: the act of the malware is left out"),
+        None => timeline.say("note: skipping the malware scene, because no flood sensor is available here"),
         Some(bad) => {
             timeline.curtain(Act::Malware)?;
             begun.push((now(), Act::Malware));
@@ -120,7 +118,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
             }
         }
         timeline.say(&format!(
-            "kept running in {} until Ctrl-C; ask it from another terminal:",
+            "the mesh keeps running in {} until Ctrl-C; query it from another terminal:",
             directory.0.display()
         ));
         timeline.say(&how_to_ask(&stage, privilege)?);
@@ -129,27 +127,27 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     let diary = visitor.stop()?;
     if let Some(file) = &options.picture {
         std::fs::write(file, picture::draw(&diary, &begun, &arrived))
-            .with_context(|| format!("write {}", file.display()))?;
+            .with_context(|| format!("cannot write {}", file.display()))?;
     }
     drop(stage);
     match (options.keep, status.own.gate.rung.starts_with("BPF")) {
         (true, _) => {}
         (false, true) => rented::play(&cast, &mut timeline)?,
         (false, false) => {
-            timeline.say("note: the scene with rented servers and a domain needs BPF: run the demo as root")
+            timeline.say("note: skipping the DNS failover scenes, which need BPF: run the demo as root")
         }
     }
     Ok(timeline.end(&diary))
 }
 
-/// A command line that speaks to the mesh from the visitor's place: this process holds all the networks.
+/// A command line that queries the mesh from the visitor's namespace, which only this process holds open.
 fn how_to_ask(stage: &Stage, privilege: Privilege) -> anyhow::Result<String> {
     let (pid, network) = (std::process::id(), stage.lab.namespace(Place::Visitor)?.as_raw_fd());
     let user = match privilege {
         Privilege::Root => "",
         Privilege::UserNamespace => "-U --preserve-credentials ",
     };
-    let program = std::env::current_exe().context("find this program")?;
+    let program = std::env::current_exe().context("cannot locate the stead binary")?;
     let context = stage.directory.join("operator/mesh.toml");
     Ok(format!(
         "  nsenter -t {pid} {user}--net=/proc/{pid}/fd/{network} {} --context {} status",
@@ -158,16 +156,16 @@ fn how_to_ask(stage: &Stage, privilege: Privilege) -> anyhow::Result<String> {
     ))
 }
 
-/// The sample site of one node; runs until it is killed.
+/// Serves one node's sample site until killed.
 ///
 /// # Errors
-/// That the name is none, or the port is taken.
+/// The name is invalid or the port is in use.
 pub fn sample_site(name: &str, hang_while: PathBuf) -> anyhow::Result<Infallible> {
     let site = SampleSite { port: SITE_PORT, name: name.parse()?, hang_while: Some(hang_while) };
     Ok(sample_site::serve(&site)?)
 }
 
-/// The directory of one run, gone with it.
+/// The run's temporary directory, deleted on drop.
 struct Scratch(PathBuf);
 
 impl Drop for Scratch {

@@ -1,8 +1,9 @@
-//! The name server of the demo, so that the demo needs no BIND: one zone in memory, with signed updates (RFC 2136, TSIG).
+//! A minimal name server, so that the demo needs no BIND: one in-memory zone with signed updates (RFC 2136,
+//! TSIG).
 //!
-//! **Invariant.** It listens only in a network of the lab, and ends with the process.
+//! **Invariant.** It listens only in a lab network and ends with the process.
 //!
-//! Deliberately absent: all that the agents do not ask for. Tests use real name servers.
+//! Deliberately absent: features that the agents do not use. Tests use real name servers.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
@@ -19,9 +20,8 @@ use domain::rdata::{A, Ns, tsig::Time48};
 use domain::tsig::{Algorithm, Key, ServerTransaction};
 use stead_deploy::lab::namespace::Namespace;
 
-/// How long resolvers may keep an answer, in seconds.
 pub(super) const TTL_S: u32 = 10;
-/// The name of the key that may change the zone.
+/// The name of the TSIG key.
 pub(super) const KEY_NAME: &str = "stead";
 const PORT: u16 = 53;
 
@@ -34,7 +34,7 @@ struct Zone {
     records: Mutex<BTreeSet<Record>>,
 }
 
-/// Starts to answer at `at`.
+/// Starts serving at `at` in background threads.
 pub(super) fn start(namespace: &Namespace, at: Ipv4Addr, secret: &[u8]) -> anyhow::Result<()> {
     let udp = namespace.run(|| UdpSocket::bind((at, PORT)))??;
     let tcp = namespace.run(|| TcpListener::bind((at, PORT)))??;
@@ -79,7 +79,8 @@ impl Zone {
             return self.answer(&records, &request);
         }
         let signed = ServerTransaction::request(&&self.key, &mut request, Time48::now());
-        let signed = signed.ok().flatten().ok_or_else(|| anyhow!("the update is not signed with the key"))?;
+        let signed =
+            signed.ok().flatten().ok_or_else(|| anyhow!("the update has no valid TSIG signature"))?;
         let code = update(&mut records, &request)?;
         let mut reply = MessageBuilder::new_vec().start_answer(&request, code)?.additional();
         signed.answer(&mut reply, Time48::now())?;
@@ -105,7 +106,7 @@ impl Zone {
     }
 }
 
-/// Applies all changes, or none if a record set that the prerequisites name is not exactly as they say.
+/// Applies all changes, or none if a prerequisite record set does not match exactly.
 fn update(records: &mut BTreeSet<Record>, request: &Message<Vec<u8>>) -> anyhow::Result<Rcode> {
     let same_set = |one: &Record, other: &Record| one.0 == other.0 && one.1 == other.1;
     let conditions = read(request.answer()?)?;

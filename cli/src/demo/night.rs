@@ -1,6 +1,6 @@
-//! The act that stead is for: malware on the server that leads the mesh and serves the site.
+//! The malware scene: a SYN flood from the server that is both leader and holder.
 //!
-//! **Invariant.** What is told is what the other servers, the visitor and the flooded stranger saw.
+//! **Invariant.** Results are observed by the other servers, the visitor and the victim.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,39 +20,38 @@ const PATIENCE: Duration = Duration::from_secs(15);
 const PER_S: u32 = 1_000;
 const LASTS: Duration = Duration::from_secs(4);
 
-/// What became of it.
 #[derive(Debug)]
 pub(super) struct Night {
     pub(super) played: Played,
-    /// What had reached the stranger, moment by moment.
+    /// The cumulative number of SYNs that reached the victim, over time.
     pub(super) arrived: Vec<(Instant, u64)>,
-    /// What there is to tell besides.
+    /// Extra lines for the timeline.
     pub(super) told: Vec<String>,
 }
 
-/// Starts what an earlier act killed, and lets one server lead and serve: `None` if this machine's kernel lets no
-/// agent see a flood, for then nothing would follow.
+/// Restarts killed agents and makes one node both leader and holder. Returns `None` if the agents cannot
+/// detect a flood on this kernel.
 pub(super) fn prepare(stage: &mut Stage) -> anyhow::Result<Option<usize>> {
     for i in 0..stage.players.len() {
         if stage.agent(i).is_err() {
             stage.start_agent(i)?;
         }
     }
-    stage.until("every node takes part", PATIENCE, acts::all_take_part)?;
-    if !stage.until("every agent tells of its sensors", PATIENCE, all_see)? {
+    stage.until("every node has joined", PATIENCE, acts::all_take_part)?;
+    if !stage.until("every agent reports its sensors", PATIENCE, all_see)? {
         return Ok(None);
     }
     let leads_and_serves =
         |stage: &mut Stage| stage.leader().filter(|leader| stage.holder() == Some(*leader));
-    let leader = stage.until("a node leads", PATIENCE, |stage| stage.leader())?;
+    let leader = stage.until("a leader is elected", PATIENCE, |stage| stage.leader())?;
     if leads_and_serves(stage).is_none() {
         let order = Order::Move { endpoint: "www".parse()?, to: stage.player(leader)?.id };
         stage.order(leader, order)?;
     }
-    stage.until("one node leads and serves", PATIENCE, leads_and_serves).map(Some)
+    stage.until("the leader serves the site", PATIENCE, leads_and_serves).map(Some)
 }
 
-/// Whether every agent has a sensor that sees raw packets, once all have told.
+/// Whether every agent has a sensor for raw packets; `None` until all have reported.
 fn all_see(stage: &mut Stage) -> Option<bool> {
     let sees = |i: usize| {
         let rungs = stage.status(i).ok()?.rungs;
@@ -64,7 +63,7 @@ fn all_see(stage: &mut Stage) -> Option<bool> {
     Some(told.into_iter().all(|sees| sees))
 }
 
-/// Lets the malware loose there and watches.
+/// Starts the malware on node `bad` and measures the reaction.
 pub(super) fn play(
     stage: &mut Stage,
     visitor: &Visitor,
@@ -79,18 +78,18 @@ pub(super) fn play(
     let (cut_off, after) = watch(stage, bad, id)?;
     let led = now();
     let sent = malware.ended()?;
-    std::thread::sleep(acts::AFTERMATH); // for as long as visitors shall be watched
+    std::thread::sleep(acts::AFTERMATH); // the measurement period
     let arrived = counting.told()?;
     let reached = arrived.last().map_or(0, |(_, count)| *count);
     let name = stage.player(bad)?.name.to_string();
     let told = vec![
-        format!("{name} told what its kernel saw, against itself; the others looked, and agreed"),
+        format!("{name} detected the flood and reported itself; the others checked the report and agreed"),
         format!(
-            "after {} nobody talks to {name} any more; a new leader after {}",
+            "after {} all servers had isolated {name}; after {} there was a new leader",
             ms(begin, cut_off),
             ms(begin, led)
         ),
-        format!("{reached} of {sent} SYNs reached the stranger"),
+        format!("{reached} of {sent} SYNs reached the victim"),
     ];
     let played = Played {
         act: Act::Malware,
@@ -103,11 +102,11 @@ pub(super) fn play(
     Ok(Night { played, arrived, told })
 }
 
-/// When all others had cut it off, and who serves instead; waits until another one leads.
+/// Waits for a new leader. Returns the time by which all peers had isolated `bad`, and the new holder.
 fn watch(stage: &mut Stage, bad: usize, id: NodeId) -> anyhow::Result<(Instant, usize)> {
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| *i != bad).collect();
     let (mut done, mut all, mut serves) = (BTreeSet::new(), None, None);
-    stage.until("it is cut off and replaced", PATIENCE, |stage| {
+    stage.until("the compromised node is isolated and replaced", PATIENCE, |stage| {
         let mut led = false;
         for i in &honest {
             let Ok(status) = stage.status(*i) else { continue };
@@ -124,7 +123,7 @@ fn watch(stage: &mut Stage, bad: usize, id: NodeId) -> anyhow::Result<(Instant, 
         }
         (all.is_some() && serves.is_some() && led).then_some(())
     })?;
-    all.zip(serves).ok_or_else(|| anyhow!("nobody cut it off"))
+    all.zip(serves).ok_or_else(|| anyhow!("the compromised node was not isolated"))
 }
 
 fn ms(from: Instant, to: Instant) -> String {

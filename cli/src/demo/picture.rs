@@ -1,7 +1,7 @@
-//! A picture of one run of the demo, as SVG: every request that the visitor made, by who answered it.
+//! Draws a demo run as SVG, from the visitor's request log.
 //!
-//! One row for each node and one for requests that nobody answered; a column is a few requests wide. Drawn
-//! from the visitor's diary alone.
+//! Each node has a row with the requests that it answered; the last row shows failed requests. One pixel
+//! column covers a few requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ const ROW: u64 = 34;
 const BAR: u64 = 20;
 const COLOURS: [&str; 7] = ["#2f6f9f", "#3f8f5f", "#a06f2f", "#6f5fa0", "#4f8f8f", "#8f5f6f", "#5f6f5f"];
 
-/// Draws the diary, with a mark where each act began, and the SYNs that had reached the stranger moment by moment.
+/// Draws the requests, the start of each scene, and the SYNs that reached the victim.
 pub(super) fn draw(diary: &Diary, acts: &[(Instant, Act)], arrived: &[(Instant, u64)]) -> String {
     let mut visits: Vec<&Visit> = diary.visits.iter().collect();
     visits.sort_by_key(|visit| visit.due);
@@ -38,7 +38,7 @@ pub(super) fn draw(diary: &Diary, acts: &[(Instant, Act)], arrived: &[(Instant, 
     for (name, row) in &rows {
         label(&mut svg, 10, TOP + row * ROW + 15, &format!("node {name}"), "#222");
     }
-    label(&mut svg, 10, TOP + unserved * ROW + 15, "nobody", "#b02020");
+    label(&mut svg, 10, TOP + unserved * ROW + 15, "failed", "#b02020");
     for (row, colour, from, to) in runs(&visits, &rows, unserved) {
         let (x, end) = (scale.x(from), scale.x(to));
         let (y, width) = (TOP + row * ROW, (end.saturating_sub(x)).max(1));
@@ -66,7 +66,7 @@ pub(super) fn draw(diary: &Diary, acts: &[(Instant, Act)], arrived: &[(Instant, 
         &mut svg,
         LEFT,
         bottom + 16,
-        &format!("{seconds} s, one request every 5 ms, each drawn where it was answered"),
+        &format!("{seconds} s, one request every 5 ms; the row shows which server answered"),
         "#666",
     );
     svg.push_str("</svg>\n");
@@ -86,7 +86,7 @@ impl Scale {
     }
 }
 
-/// The sum of what arrived, as a line that ends a row above `bottom`.
+/// Plots the cumulative SYN count, rising by one bar height from `bottom`.
 fn plot(svg: &mut String, scale: &Scale, bottom: u64, arrived: &[(Instant, u64)]) {
     let most = arrived.last().map_or(1, |(_, all)| (*all).max(1));
     let points: Vec<String> = arrived
@@ -113,7 +113,7 @@ fn served_by(visit: &Visit) -> Option<&str> {
     }
 }
 
-/// Requests in a row with the same fate, as bars: (row, colour, from, to).
+/// Merges consecutive requests with the same result into bars: (row, colour, from, to).
 fn runs(
     visits: &[&Visit],
     rows: &BTreeMap<&str, u64>,

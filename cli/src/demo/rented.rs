@@ -1,6 +1,7 @@
-//! The last scene of the demo: three rented servers in three networks, a domain, and a visitor whose resolver has a cache.
+//! The DNS failover scenes: three rented servers in three networks, a domain, and a visitor with a caching
+//! resolver.
 //!
-//! **Invariant.** The resolver asks just before each fault, so the outage is the longest that the TTL allows.
+//! **Invariant.** The resolver queries just before each fault, so the outage is the worst case for the TTL.
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -28,12 +29,13 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(200);
 
 pub(super) fn play(cast: &Cast, timeline: &mut Timeline) -> anyhow::Result<()> {
     timeline.say(&format!(
-        "now {SERVERS} servers at {SERVERS} providers, and a name server for {HOST} with a TTL of {TTL_S} s"
+        "starting {SERVERS} servers at {SERVERS} simulated providers, and a name server for {HOST} with \
+         a TTL of {TTL_S} s"
     ));
     let (mut stage, authorities) = raise(cast)?;
     let lost = fault(Act::RentedServerLost, &mut stage, &authorities, timeline, Stage::lose_host)?;
     stage.return_host(lost)?;
-    timeline.say("it comes back");
+    timeline.say("the failed server comes back");
     fault(Act::ProviderLost, &mut stage, &authorities, timeline, |stage, i| stage.cut_off(i, true)).map(drop)
 }
 
@@ -57,7 +59,7 @@ fn raise(cast: &Cast) -> anyhow::Result<(Stage, Authorities)> {
     Ok((stage, authorities.map_err(|why| anyhow!(why))?))
 }
 
-/// Strikes the server that the name points to, and returns it once the visitor is answered again.
+/// Injects a fault into the server that the name points to. Returns that server once the site responds again.
 fn fault(
     act: Act,
     stage: &mut Stage,
@@ -69,10 +71,10 @@ fn fault(
     timeline.curtain(act)?;
     let mut cache = None;
     let from =
-        stage.until("the visitor is answered", PATIENCE, |stage| visit(stage, authorities, &mut cache))?;
+        stage.until("the visitor gets responses", PATIENCE, |stage| visit(stage, authorities, &mut cache))?;
     let (begin, old) = (now(), cache.map(|(address, _)| address));
     strike(stage, from)?;
-    let (new, _) = stage.until("the name follows", PATIENCE, |stage| {
+    let (new, _) = stage.until("the DNS record is updated", PATIENCE, |stage| {
         resolve(stage, authorities).filter(|(address, _)| Some(*address) != old)
     })?;
     timeline.say(&format!(
@@ -80,7 +82,7 @@ fn fault(
         now().since(begin).as_ms()
     ));
     let to = stage
-        .until("the visitor is answered again", PATIENCE, |stage| visit(stage, authorities, &mut cache))?;
+        .until("the visitor gets responses again", PATIENCE, |stage| visit(stage, authorities, &mut cache))?;
     let (who, to) = (stage.player(from)?.name.to_string(), stage.player(to)?.name.to_string());
     timeline.played(Played {
         act,
@@ -93,7 +95,7 @@ fn fault(
     Ok(from)
 }
 
-/// The address that the name server returns, and until when a resolver may keep it.
+/// The resolved address and its cache expiry.
 fn resolve(stage: &Stage, authorities: &Authorities) -> Option<(IpAddr, Instant)> {
     let records = stage.lab.namespace(Place::Visitor).ok()?.run(|| authorities.look(HOST)).ok()?.ok()??;
     Some((*records.addresses.first()?, now().after(Span::from_ms(1_000 * u64::from(records.ttl_s)))))

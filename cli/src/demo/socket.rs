@@ -1,4 +1,4 @@
-//! Asks an agent on this machine over its local socket, blocking.
+//! A blocking client for an agent's local socket.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -10,13 +10,10 @@ use stead_proto::admin::{Answer, Request};
 use stead_proto::codec;
 use stead_proto::limits::ADMIN_FRAME_BYTES_MAX;
 
-/// Longer than an order may take.
+/// Longer than an operator command may take.
 const PATIENCE: Duration = Duration::from_secs(8);
 
-/// One question, one answer.
-///
-/// # Errors
-/// That nobody answers there, or not in time.
+/// Sends one request and waits for the answer.
 pub fn ask(socket: &Path, request: &Request) -> anyhow::Result<Answer> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(PATIENCE))?;
@@ -28,7 +25,7 @@ pub fn ask(socket: &Path, request: &Request) -> anyhow::Result<Answer> {
             break;
         }
     }
-    answer.context("no version has such a request")
+    answer.context("no wire version can encode this request")
 }
 
 fn exchange(stream: &mut UnixStream, frame: &[u8]) -> anyhow::Result<Answer> {
@@ -38,7 +35,7 @@ fn exchange(stream: &mut UnixStream, frame: &[u8]) -> anyhow::Result<Answer> {
     stream.read_exact(&mut length)?;
     let length = usize::try_from(u32::from_le_bytes(length))?;
     if length > ADMIN_FRAME_BYTES_MAX {
-        bail!("an answer of {length} bytes");
+        bail!("the answer is too large: {length} bytes");
     }
     let mut frame = vec![0; length];
     stream.read_exact(&mut frame)?;

@@ -1,8 +1,7 @@
-//! A stage: a whole mesh in the lab, with a small site on each node. The demo plays on it, and so do the
-//! chaos tests.
+//! A complete mesh in the lab, with a sample site on each node. Used by the demo and the chaos tests.
 //!
-//! **Invariant.** Everything is real but the cables: the nodes are `stead agent` processes of this very
-//! binary with the files that `stead init` writes. All of it ends with the stage.
+//! **Invariant.** Only the network is simulated: the nodes are real `stead agent` processes with the files
+//! that `stead init` writes. Dropping the mesh stops all of them.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -28,42 +27,33 @@ use stead_proto::site::{Driver, EndpointSpec, HoldingText, Site};
 pub use super::director::Director;
 use crate::init::{self, NewNode};
 
-/// The last number of the endpoint's address.
+/// The host part of the endpoint's address.
 const ENDPOINT_HOST: u8 = 100;
-/// The port of the sample site.
 pub const SITE_PORT: u16 = 80;
-/// How long a mesh may take until somebody serves.
+/// The time limit for a new mesh to start serving.
 const RAISED_WITHIN: Duration = Duration::from_secs(20);
-/// How often a condition is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// What kind of mesh to raise.
 #[derive(Clone, Debug)]
 pub struct Cast {
-    /// How many nodes.
     pub nodes: u8,
-    /// The lease, in milliseconds.
     pub lease_ms: u32,
-    /// The program that is every node: a `stead` binary.
+    /// The `stead` binary that every node runs.
     pub program: PathBuf,
-    /// Where files and logs go; a new directory is made in it.
+    /// The parent directory for files and logs.
     pub directory: PathBuf,
-    /// The rung of the lease gate to use; the best if `None`.
+    /// The gate's fallback level; the best available if `None`.
     pub gate: Option<String>,
-    /// By which addresses the nodes meet and visitors come.
+    /// The address family of nodes and visitors.
     pub family: Family,
-    /// Whether the nodes may isolate one of theirs by themselves.
+    /// Whether automatic isolation is enabled.
     pub judges: bool,
 }
 
-/// One node on the stage.
 #[derive(Debug)]
 pub struct Player {
-    /// Its name.
     pub name: Name,
-    /// Its id.
     pub id: NodeId,
-    /// Where it stands.
     pub place: Place,
     directory: PathBuf,
     program: PathBuf,
@@ -73,7 +63,7 @@ pub struct Player {
 }
 
 impl Player {
-    /// Where its files and its log are.
+    /// The directory of the node's files and logs.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
@@ -83,13 +73,11 @@ impl Player {
 /// A mesh in the lab.
 #[derive(Debug)]
 pub struct Stage {
-    /// The network.
     pub lab: Lab,
-    /// The nodes.
     pub players: Vec<Player>,
     /// The public address of the sample site.
     pub address: IpAddr,
-    /// Its family, and that of the addresses by which the nodes meet.
+    /// The address family of the site and the nodes.
     pub family: Family,
     /// The files of the mesh.
     pub directory: PathBuf,
@@ -98,26 +86,17 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Makes the network and the files, and starts every node and every site.
-    ///
-    /// # Errors
-    /// What could not be made or started, with the log's end.
+    /// Creates the network and files, and starts every agent and site.
     pub fn raise(cast: &Cast) -> anyhow::Result<Self> {
         Self::raise_with_room(cast, 0)
     }
 
-    /// The same, with more hosts in the network, for nodes that join later.
-    ///
-    /// # Errors
-    /// As [`Stage::raise`].
+    /// Like [`Self::raise`], with `hosts` spare hosts for nodes that join later.
     pub fn raise_with_room(cast: &Cast, hosts: u8) -> anyhow::Result<Self> {
         Self::raise_in(Shape::of(cast.nodes.saturating_add(hosts)), cast)
     }
 
-    /// The same, in a network of another shape.
-    ///
-    /// # Errors
-    /// As [`Stage::raise`].
+    /// Like [`Self::raise`], in a given topology.
     pub fn raise_in(shape: Shape, cast: &Cast) -> anyhow::Result<Self> {
         let lab = Lab::start(shape)?;
         let address = lab.shape().address(cast.family, ENDPOINT_HOST);
@@ -149,7 +128,7 @@ impl Stage {
             out: directory.clone(),
         };
         let written = init::write(&plan)?;
-        let context = written.contexts.first().ok_or_else(|| anyhow!("no operator was made"))?;
+        let context = written.contexts.first().ok_or_else(|| anyhow!("no operator was created"))?;
         let key = context.with_file_name("operator.key");
         let operator = stead_node::identity::Identity::load(&key)?;
         let player = |(i, (id, directory)): (usize, &(NodeId, PathBuf))| -> anyhow::Result<Player> {
@@ -182,11 +161,11 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Puts a node that was admitted on the stage, at the place of host `i`: a new player, or in the stead of the
-    /// one that stands there, whose agent has ended. `directory` has its files. Nothing is started yet.
+    /// Places an admitted node, whose files are in `directory`, on host `i` without starting it. Replaces any
+    /// previous node there, whose agent must have stopped.
     ///
     /// # Errors
-    /// That a place before it is still free.
+    /// A host before `i` is still unused.
     pub fn enlist(&mut self, i: usize, name: Name, id: NodeId, directory: PathBuf) -> anyhow::Result<()> {
         let place = Place::Node(u8::try_from(i)?);
         let socket = directory.join("run").join(SOCKET_NAME);
@@ -203,23 +182,20 @@ impl Stage {
                 self.players.push(player);
                 self.director.sockets.push(socket);
             }
-            (_, _) => bail!("host {i} is not the next one"),
+            (_, _) => bail!("host {i} is not the next unused host"),
         }
         Ok(())
     }
 
-    /// Waits until exactly one node serves; says which.
-    ///
-    /// # Errors
-    /// That nobody does in time, with what each node said.
+    /// Waits until a node serves, and returns its index.
     pub fn until_served(&mut self) -> anyhow::Result<usize> {
-        self.until("somebody serves", RAISED_WITHIN, |stage| stage.holder())
+        self.until("a node serves", RAISED_WITHIN, |stage| stage.holder())
     }
 
-    /// Waits for a condition.
+    /// Polls until `look` returns a value.
     ///
     /// # Errors
-    /// That it did not come about in time, with the nodes' logs.
+    /// A timeout, with the nodes' logs.
     pub fn until<T>(
         &mut self,
         what: &str,
@@ -232,20 +208,20 @@ impl Stage {
                 return Ok(found);
             }
             if Instant::now() >= deadline {
-                bail!("not within {patience:?}: {what}\n{}", self.logs());
+                bail!("timed out after {patience:?} waiting for: {what}\n{}", self.logs());
             }
             std::thread::sleep(LOOK_EVERY);
         }
     }
 
-    /// Who serves, by his own word.
+    /// The first node that claims to serve.
     #[must_use]
     pub fn holder(&self) -> Option<usize> {
         let serves = |status: &Status| status.endpoints.iter().any(|e| e.serving.is_some());
         (0..self.players.len()).find(|i| self.status(*i).is_ok_and(|status| serves(&status)))
     }
 
-    /// Who leads, by the word of most.
+    /// The leader that most nodes report.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         let said: Vec<NodeId> = (0..self.players.len())
@@ -255,29 +231,23 @@ impl Stage {
         self.players.iter().position(|p| p.id == *most)
     }
 
-    /// How node `i` sees the mesh.
-    ///
-    /// # Errors
-    /// That it does not answer.
+    /// Queries node `i`.
     pub fn status(&self, i: usize) -> anyhow::Result<Status> {
         self.director.status(i)
     }
 
-    /// Signs an order as the operator and gives it to node `i`.
-    ///
-    /// # Errors
-    /// That the node does not answer.
+    /// Signs an operator command and submits it to node `i`.
     pub fn order(&self, i: usize, act: Act) -> anyhow::Result<Answer> {
         self.director.order(i, act)
     }
 
-    /// Has the operator change the site, once the mesh writes the newest version.
+    /// Applies a site change once the mesh has reached the newest version.
     ///
     /// # Errors
-    /// That there is no leader in time, or the change is refused.
+    /// No leader was found in time, or the change was refused.
     pub fn change_site(&mut self, change: impl FnOnce(&mut Site)) -> anyhow::Result<()> {
         let (leader, mut state) =
-            self.until("a leader writes the newest version", RAISED_WITHIN, |stage| {
+            self.until("a leader has the newest mesh version", RAISED_WITHIN, |stage| {
                 let leader = stage.leader()?;
                 Some((leader, stage.status(leader).ok()?.state))
                     .filter(|(_, state)| state.version == MeshVersion::NEWEST)
@@ -289,25 +259,18 @@ impl Stage {
         Ok(())
     }
 
-    /// The operator, for another thread.
+    /// An operator handle for use in another thread.
     #[must_use]
     pub fn director(&self) -> Director {
         self.director.clone()
     }
 
-    /// Has node `i` run another program from its next start on.
-    ///
-    /// # Errors
-    /// That there is no such node.
+    /// Sets the binary for the next start of node `i`.
     pub fn replace_program(&mut self, i: usize, program: &Path) -> anyhow::Result<()> {
         self.players.get_mut(i).ok_or_else(|| anyhow!("no node {i}"))?.program = program.into();
         Ok(())
     }
 
-    /// Starts the agent of node `i`.
-    ///
-    /// # Errors
-    /// That the program cannot be started.
     pub fn start_agent(&mut self, i: usize) -> anyhow::Result<()> {
         let player = self.players.get_mut(i).ok_or_else(|| anyhow!("no node {i}"))?;
         let config = player.directory.join("agent.toml");
@@ -323,10 +286,6 @@ impl Stage {
         Ok(())
     }
 
-    /// Starts the sample site of node `i`.
-    ///
-    /// # Errors
-    /// That the program cannot be started.
     pub fn start_site(&mut self, i: usize) -> anyhow::Result<()> {
         let player = self.players.get_mut(i).ok_or_else(|| anyhow!("no node {i}"))?;
         let argv = [
@@ -340,10 +299,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Lets the site of node `i` hang (accept and never answer), or answer again.
-    ///
-    /// # Errors
-    /// That the switch file cannot be written.
+    /// Makes the site of node `i` hang (accept but never answer), or recover.
     pub fn hang_site(&self, i: usize, hangs: bool) -> anyhow::Result<()> {
         let switch = self.player(i)?.directory.join("hang");
         if hangs {
@@ -354,46 +310,29 @@ impl Stage {
         Ok(())
     }
 
-    /// Kills the agent of node `i` without a word.
-    ///
-    /// # Errors
-    /// That it cannot be killed.
+    /// Kills the agent of node `i` with SIGKILL.
     pub fn kill_agent(&mut self, i: usize) -> anyhow::Result<()> {
         kill(self.players.get_mut(i).and_then(|p| p.agent.take()))
     }
 
-    /// Kills the sample site of node `i`.
-    ///
-    /// # Errors
-    /// That it cannot be killed.
     pub fn kill_site(&mut self, i: usize) -> anyhow::Result<()> {
         kill(self.players.get_mut(i).and_then(|p| p.site.take()))
     }
 
-    /// The agent's process of node `i`.
-    ///
-    /// # Errors
-    /// That it does not run.
+    /// The agent process of node `i`. Fails if none is running.
     pub fn agent(&mut self, i: usize) -> anyhow::Result<&mut Process> {
         let player = self.players.get_mut(i).ok_or_else(|| anyhow!("no node {i}"))?;
-        player.agent.as_mut().ok_or_else(|| anyhow!("no agent runs there"))
+        player.agent.as_mut().ok_or_else(|| anyhow!("the agent is not running"))
     }
 
-    /// Node `i`.
-    ///
-    /// # Errors
-    /// That there is none.
     pub fn player(&self, i: usize) -> anyhow::Result<&Player> {
         self.players.get(i).ok_or_else(|| anyhow!("no node {i}"))
     }
 
-    /// Cuts node `i` off from everybody, or connects it again.
-    ///
-    /// # Errors
-    /// What the kernel refused.
+    /// Disconnects node `i` from all other hosts, or reconnects it.
     pub fn cut_off(&mut self, i: usize, cut: bool) -> anyhow::Result<()> {
         let place = self.player(i)?.place;
-        // Behind a router, nobody's frames can be told from those of others.
+        // Behind a router, frames cannot be filtered by sender.
         if self.lab.shape().routed {
             if cut { self.lab.link_down(place)? } else { self.lab.link_up(place)? }
         } else if cut {
@@ -406,27 +345,21 @@ impl Stage {
         Ok(())
     }
 
-    /// A whole host is gone: its cable first, then every process.
-    ///
-    /// # Errors
-    /// What the kernel refused.
+    /// Simulates a host failure: disconnects the host, then kills its processes.
     pub fn lose_host(&mut self, i: usize) -> anyhow::Result<()> {
         self.cut_off(i, true)?;
         self.kill_agent(i)?;
         self.kill_site(i)
     }
 
-    /// The host is back.
-    ///
-    /// # Errors
-    /// What could not be started.
+    /// Reverses [`Self::lose_host`].
     pub fn return_host(&mut self, i: usize) -> anyhow::Result<()> {
         self.cut_off(i, false)?;
         self.start_site(i)?;
         self.start_agent(i)
     }
 
-    /// What the agents' journals say of when they began to serve.
+    /// The times at which the agents began to serve, from their logs.
     #[must_use]
     pub fn claims(&self) -> Vec<Claim> {
         let journal =
@@ -451,7 +384,7 @@ impl Stage {
     }
 }
 
-/// A line of a journal that says that a gate opens.
+/// Parses the log line that an agent writes when its gate opens.
 fn claim(line: &str, node: u8) -> Option<Claim> {
     let (_, rest) = line.split_once("the gate opens")?;
     let field =
@@ -474,10 +407,7 @@ fn name_of(i: u8) -> anyhow::Result<Name> {
     Ok(letter.to_string().parse()?)
 }
 
-/// One service, one endpoint.
-///
-/// # Errors
-/// Never: the names are names.
+/// A site with one service and one endpoint.
 pub fn sample_site(address: IpAddr, lease_ms: u32) -> anyhow::Result<Site> {
     let (web, www): (Name, Name) = ("web".parse()?, "www".parse()?);
     let check = Check::http(SITE_PORT, "/health");
@@ -497,13 +427,10 @@ pub fn sample_site(address: IpAddr, lease_ms: u32) -> anyhow::Result<Site> {
     Ok(site)
 }
 
-/// A new, empty directory; a process may have several.
-///
-/// # Errors
-/// What the system says.
+/// Creates a unique, empty directory under `parent`.
 pub fn scratch(parent: &Path) -> anyhow::Result<PathBuf> {
     static MADE: AtomicU32 = AtomicU32::new(0);
     let path = parent.join(format!("stead-{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed)));
-    std::fs::create_dir(&path).with_context(|| format!("cannot make {}", path.display()))?;
+    std::fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
     Ok(path)
 }

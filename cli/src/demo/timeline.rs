@@ -1,4 +1,4 @@
-//! What the watcher of the demo sees: one line for each thing that happened, and a table at the end.
+//! The demo's output: one line per event, and a summary table.
 
 use std::io::{BufRead, Write};
 use std::time::Instant;
@@ -9,7 +9,6 @@ use stead_proto::time::Span;
 
 use super::acts::{Act, Played};
 
-/// The running account.
 #[derive(Debug)]
 pub(super) struct Timeline {
     begin: Instant,
@@ -23,7 +22,7 @@ impl Timeline {
         Self { begin: Instant::now(), json, auto, acts: Vec::new() }
     }
 
-    /// One line, with the seconds since the start.
+    /// Prints a line with the seconds since the start.
     pub(super) fn say(&self, text: &str) {
         if !self.json {
             println!("{:6.1} s  {text}", self.begin.elapsed().as_secs_f64());
@@ -31,7 +30,7 @@ impl Timeline {
         }
     }
 
-    /// Announces an act and, unless it plays on by itself, waits for the watcher.
+    /// Announces a scene and, in interactive mode, waits for Enter.
     pub(super) fn curtain(&self, act: Act) -> std::io::Result<()> {
         if !self.auto && !self.json {
             print!("\n          next: {} [Enter] ", act.title());
@@ -44,18 +43,18 @@ impl Timeline {
 
     pub(super) fn played(&mut self, played: Played) {
         let moved = match played.from == played.to {
-            true => format!("{} goes on serving", played.to),
-            false => format!("{} serves instead of {}", played.to, played.from),
+            true => format!("{} keeps serving", played.to),
+            false => format!("{} took over from {}", played.to, played.from),
         };
         let noticed = match played.outage {
-            None => "no visitor noticed".into(),
+            None => "no outage".into(),
             Some(outage) => format!("visitors waited {}", milliseconds(outage)),
         };
         self.say(&format!("  └ {moved}; {noticed}"));
         self.acts.push(played);
     }
 
-    /// Prints the table; says whether all acts passed.
+    /// Prints the summary. Returns whether all scenes passed.
     pub(super) fn end(self, diary: &Diary) -> bool {
         let passed = self.acts.iter().all(Played::passed);
         let (asked, good) = (diary.visits.len(), diary.visits.iter().filter(|v| outage::is_good(v)).count());
@@ -63,7 +62,7 @@ impl Timeline {
             println!("{}", self.to_json(asked, good, passed));
             return passed;
         }
-        println!("\n{:<66} {:>8} {:>9} {:>8}  ", "what happened", "who", "outage", "at most");
+        println!("\n{:<66} {:>8} {:>9} {:>8}  ", "event", "server", "outage", "limit");
         for act in &self.acts {
             let outage = act.outage.map_or("none".into(), milliseconds);
             let verdict = if act.passed() { "ok" } else { "TOO LONG" };
@@ -76,7 +75,8 @@ impl Timeline {
             );
         }
         println!(
-            "\n{good} of {asked} requests to the shared address were answered. The demo took {:.0} s; nothing is left behind",
+            "\n{good} of {asked} requests to the shared address were answered. The demo took {:.0} s and \
+             leaves nothing behind.",
             self.begin.elapsed().as_secs_f64()
         );
         passed

@@ -1,11 +1,12 @@
-//! Whom a bad line keeps from answering here, the others hear: they hold a report of him that is half a second old.
+//! Fills in nodes that are unreachable from here, using the reports that their peers hold (about half a
+//! second old).
 
 use crate::agreement::Answers;
 use stead_proto::admin::{EndpointStatus, Status, TransportSeen};
 use stead_proto::limits::PATIENCE;
 use stead_proto::report::{LeaseSeen, Report, ServiceSeen};
 
-/// The same answers; in the place of one that is missing, what the node told another one just now.
+/// Replaces each missing answer with the node's latest report to a peer, if that is recent.
 pub(super) fn filled(answers: &Answers) -> Answers {
     let heard: Vec<_> =
         answers.values().filter_map(|heard| Some((&heard.name, heard.answer.as_deref().ok()?))).collect();
@@ -24,7 +25,7 @@ pub(super) fn filled(answers: &Answers) -> Answers {
     filled
 }
 
-/// What the author of a report would answer, as far as the report says.
+/// Approximates a node's status from its report.
 fn told_by(status: &Status, report: &Report) -> Status {
     let mut state = status.state.clone();
     if report.log.applied == state.applied {

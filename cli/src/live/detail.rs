@@ -1,4 +1,4 @@
-//! One thing in full, and the help: texts, as long as they are.
+//! The scrollable detail and help pages.
 
 use super::grid::wrapped;
 use super::scene::Scene;
@@ -11,27 +11,28 @@ use stead_proto::limits::PATIENCE;
 
 const HELP: &str = "\
 KEYS
-up, down     choose, or read on
-PgUp, PgDn   the same by pages
-Tab          go to the next kind
-Enter, right show what is chosen in full
-1 to 9       show that node in full
+up, down     select or scroll
+PgUp, PgDn   move by one page
+Tab          go to the next section
+Enter, right show details
+1 to 9       show details of that node
 Esc, left    go back
-?            this help
-q, Ctrl-C    leave
+?            show this help
+q, Ctrl-C    quit
 
-THE FIRST LINES
-How the mesh is, as most voters say, and how well they are heard here. Whom this line does not reach is shown as another node hears it. \
-If nobody answers, all that is below is faint and of the time that is named.
+HEADER
+The state of the mesh according to a majority of voters, and how many nodes answered. A node that is \
+unreachable from here is shown as another node sees it. If no node answers, the last known state is dimmed \
+and its age is shown.
 
 NODES
-The figures say how many milliseconds a packet takes from the node of the line to the node of the column and back; lost: it does \
-not hear it.
+Round-trip time in milliseconds from the node in the row to the node in the column; lost means no contact.
 
 SYN/s
-New connections out of each node and into it, each second, and their course. A ! marks a flood.";
+New outbound and inbound connections per second, with recent history.
+A ! marks a flood.";
 
-/// The text of the page, in lines that fit.
+/// The page's text, wrapped to the terminal width.
 pub(super) fn text(live: &Live, canvas: Canvas, now_unix_ms: u64) -> Vec<String> {
     let text = match (live.page, &live.scene, &live.chosen) {
         (Page::Help(_), _, _) => HELP.into(),
@@ -58,7 +59,7 @@ fn of(item: &Item, scene: &Scene, now_unix_ms: u64) -> String {
             node.map(|node| about(node, scene, now_unix_ms))
         }
     };
-    found.unwrap_or_else(|| "It is not there any more: press Esc.".into())
+    found.unwrap_or_else(|| "This item no longer exists. Press Esc.".into())
 }
 
 fn about(node: &Node, scene: &Scene, now_unix_ms: u64) -> String {
@@ -70,11 +71,11 @@ fn about(node: &Node, scene: &Scene, now_unix_ms: u64) -> String {
     };
     say("", node_role(node));
     say("serves ", node.serves.join(", "));
-    say("found at ", node.addresses.join(", "));
+    say("addresses: ", node.addresses.join(", "));
     say("stead ", node.version.clone().unwrap_or_default());
     say("up for ", node.uptime_ms.filter(|ms| *ms > 0).map(span).unwrap_or_default());
-    say("ends a lease by ", node.gate.clone().unwrap_or_default());
-    say("hears ", node.reach.iter().map(hearing).collect::<Vec<_>>().join(", "));
+    say("lease enforced by ", node.gate.clone().unwrap_or_default());
+    say("peers: ", node.reach.iter().map(hearing).collect::<Vec<_>>().join(", "));
     for service in &scene.mesh.services {
         say("", at(service, &node.name));
     }
@@ -89,10 +90,10 @@ fn about(node: &Node, scene: &Scene, now_unix_ms: u64) -> String {
 fn hearing(reach: &Reach) -> String {
     let Reach { node, heard_ms_ago, rtt_us } = reach;
     if u64::from(*heard_ms_ago) > PATIENCE.as_ms() {
-        return format!("{node} not for {}", span((*heard_ms_ago).into()));
+        return format!("{node} lost for {}", span((*heard_ms_ago).into()));
     }
     match rtt_us {
-        Some(us) => format!("{node} in {}.{} ms", us / 1_000, us % 1_000 / 100),
+        Some(us) => format!("{node} {}.{} ms", us / 1_000, us % 1_000 / 100),
         None => node.clone(),
     }
 }

@@ -1,4 +1,4 @@
-//! The frame: two lines on how it is and how well that is known, the page, the keys.
+//! Draws a frame: two header lines (mesh state and freshness), the page, and the key hints.
 
 use super::grid::{Row, faint, style, width};
 use super::scene::{Hearing, Scene};
@@ -10,17 +10,16 @@ use ratatui_core::buffer::Buffer;
 use ratatui_core::style::{Modifier, Style};
 use ratatui_core::text::{Line, Span};
 
-/// Lines above and below the page.
+/// Header and footer lines.
 const AROUND: u16 = 3;
-/// Answers that are older than this are not of now any more.
+/// Older answers are shown with their age.
 const FRESH_MS: u64 = 3_000;
 
-/// How many lines of a page are seen at once.
+/// The number of visible page lines.
 pub(super) fn body_lines(canvas: Canvas) -> usize {
     canvas.lines.saturating_sub(AROUND).max(1).into()
 }
 
-/// Draws everything.
 pub(crate) fn draw(live: &Live, canvas: Canvas, now_unix_ms: u64, buffer: &mut Buffer) {
     let (first, second) = head(live, canvas, now_unix_ms);
     let (body, keys) = match live.page {
@@ -28,7 +27,7 @@ pub(crate) fn draw(live: &Live, canvas: Canvas, now_unix_ms: u64, buffer: &mut B
         Page::Detail(from) | Page::Help(from) => {
             let text = detail::text(live, canvas, now_unix_ms);
             let lines = text.into_iter().skip(from).map(Line::from).collect();
-            (lines, "up/down read on  Esc back  q quit")
+            (lines, "up/down scroll  Esc back  q quit")
         }
     };
     let body = body.into_iter().chain(std::iter::repeat_with(Line::default)).take(body_lines(canvas));
@@ -38,7 +37,7 @@ pub(crate) fn draw(live: &Live, canvas: Canvas, now_unix_ms: u64, buffer: &mut B
     }
 }
 
-/// What does not fit ends in a mark that says so.
+/// Writes a line, truncated with an ellipsis.
 fn put(line: &Line<'_>, y: u16, canvas: Canvas, buffer: &mut Buffer) {
     buffer.set_line(0, y, line, canvas.columns);
     let is_cut = line.to_string().trim_end().chars().count() > usize::from(canvas.columns);
@@ -47,7 +46,7 @@ fn put(line: &Line<'_>, y: u16, canvas: Canvas, buffer: &mut Buffer) {
     }
 }
 
-/// As much of the overview as fits, with what is chosen in sight.
+/// The visible part of the overview, scrolled to the selection.
 fn page(live: &Live, canvas: Canvas, now_unix_ms: u64) -> Vec<Line<'static>> {
     let sections = overview::sections(live, canvas, now_unix_ms);
     let room = body_lines(canvas);
@@ -60,12 +59,12 @@ fn page(live: &Live, canvas: Canvas, now_unix_ms: u64) -> Vec<Line<'static>> {
         rows.extend(section);
     }
     let chosen = rows.iter().position(|row| row.item.is_some() && row.item == live.chosen);
-    // One line more than the chosen one, so that it is seen whether there are others.
+    // Keep one line below the selection visible, to show that more follows.
     let from =
         chosen.map_or(0, |chosen| (chosen + 2).saturating_sub(room)).min(rows.len().saturating_sub(room));
     let is_old = live.unheard.is_some();
     let lines = rows.into_iter().enumerate().skip(from).map(|(place, row)| {
-        // What to do is of now.
+        // Advice is always current.
         let is_old = is_old && !matches!(row.item, Some(Item::Advice(_)));
         let line = if is_old { row.line.patch_style(faint()) } else { row.line };
         if Some(place) == chosen { marked(line, canvas) } else { line }
@@ -80,13 +79,15 @@ fn marked(mut line: Line<'static>, canvas: Canvas) -> Line<'static> {
     line.style(Style::new().add_modifier(Modifier::REVERSED))
 }
 
-/// How the mesh is, and how well that is known.
+/// The two header lines.
 fn head(live: &Live, canvas: Canvas, now_unix_ms: u64) -> (Line<'static>, Line<'static>) {
     let clock = date(now_unix_ms).get(11..).unwrap_or_default().to_string();
     let (word, told) = match (&live.scene, &live.unheard) {
         (None, None) => ("asking", Vec::new()),
         (None, Some(_)) => ("unknown", Vec::new()),
-        (Some(scene), Some(_)) => ("unknown", vec![format!("it was {}", health_word(scene.mesh.health))]),
+        (Some(scene), Some(_)) => {
+            ("unknown", vec![format!("last known: {}", health_word(scene.mesh.health))])
+        }
         (Some(scene), None) => (health_word(scene.mesh.health), facts(scene)),
     };
     let how = Span::styled(word, style(canvas.paint, tone(word)).add_modifier(Modifier::BOLD));
@@ -106,7 +107,7 @@ fn head(live: &Live, canvas: Canvas, now_unix_ms: u64) -> (Line<'static>, Line<'
     (Line::from(spans), Line::styled(text, style))
 }
 
-/// What else there is to say of the mesh, the most important first.
+/// Further header facts, most important first.
 fn facts(scene: &Scene) -> Vec<String> {
     let mesh = &scene.mesh;
     let leader = mesh.leader.as_ref().map_or_else(|| "no leader".into(), |leader| format!("{leader} leads"));
@@ -118,7 +119,7 @@ fn facts(scene: &Scene) -> Vec<String> {
     facts
 }
 
-/// Whether the answers are of now and from everybody; and what there is to say of that.
+/// Whether all nodes answered recently, and the text of the second header line.
 fn hearing(live: &Live, now_unix_ms: u64) -> (bool, String) {
     let age = |unix_ms: u64| now_unix_ms.saturating_sub(unix_ms);
     match (&live.scene, &live.unheard) {
@@ -126,7 +127,7 @@ fn hearing(live: &Live, now_unix_ms: u64) -> (bool, String) {
         (None, Some(unheard)) => (false, format!("no answer for {}", span(age(unheard.since_unix_ms)))),
         (Some(scene), Some(unheard)) => {
             let (silent, old) = (span(age(unheard.since_unix_ms)), span(age(scene.asked.unix_ms)));
-            (false, format!("no answer for {silent}; this is {old} old"))
+            (false, format!("no answer for {silent}; data is {old} old"))
         }
         (Some(scene), None) => {
             let old = age(scene.asked.unix_ms + scene.asked.took_ms);

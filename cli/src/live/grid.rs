@@ -1,18 +1,17 @@
-//! Aligned columns of styled cells, and text that fits between two edges.
+//! Aligned columns of styled cells, and word wrapping.
 
 use super::Item;
 use crate::render::{Paint, Tone, tone};
 use ratatui_core::style::{Color, Modifier, Style};
 use ratatui_core::text::{Line, Span};
 
-/// A line on the screen, and what it is about.
+/// A screen line and its selectable item.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) item: Option<Item>,
     pub(super) line: Line<'static>,
 }
 
-/// A cell.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cell {
     text: String,
@@ -21,18 +20,17 @@ pub(super) struct Cell {
 }
 
 impl Cell {
-    /// A text; one of state is known by its word.
+    /// Left-aligned text. State words are coloured automatically.
     pub(super) fn text(text: impl Into<String>) -> Self {
         let text = text.into();
         Self { tone: Some(tone(&text)), text, to_the_right: false }
     }
 
-    /// A figure.
+    /// A right-aligned number.
     pub(super) fn figure(text: impl Into<String>) -> Self {
         Self { text: text.into(), tone: None, to_the_right: true }
     }
 
-    /// The same in another tone.
     pub(super) fn toned(self, tone: Tone) -> Self {
         Self { tone: Some(tone), ..self }
     }
@@ -42,14 +40,14 @@ impl Cell {
     }
 }
 
-/// Rows below a heading. A column is as wide as it wants to be.
+/// A table whose columns are as wide as their content.
 #[derive(Debug)]
 pub(super) struct Grid {
     rows: Vec<(Option<Item>, Vec<Cell>)>,
 }
 
 impl Grid {
-    /// A heading stands over its column like the cells of it.
+    /// Heading cells are aligned like any other cell.
     pub(super) fn new(heading: Vec<Cell>) -> Self {
         Self { rows: vec![(None, heading)] }
     }
@@ -58,7 +56,7 @@ impl Grid {
         self.rows.push((item, cells));
     }
 
-    /// The lines, with a column in front for the mark of what is chosen.
+    /// Renders the rows, with a leading column for the selection mark.
     pub(super) fn rows(self, paint: Paint) -> Vec<Row> {
         let columns = self.rows.iter().map(|(_, cells)| cells.len()).max().unwrap_or_default();
         let wide = |column: usize| {
@@ -80,7 +78,6 @@ impl Grid {
     }
 }
 
-/// How a tone looks. Without colours there is only what the words say.
 pub(super) fn style(paint: Paint, tone: Tone) -> Style {
     match (paint, tone) {
         (Paint::Plain, _) | (_, Tone::Plain) => Style::new(),
@@ -90,17 +87,17 @@ pub(super) fn style(paint: Paint, tone: Tone) -> Style {
     }
 }
 
-/// What is not the matter itself.
+/// The style of secondary text.
 pub(super) const fn faint() -> Style {
     Style::new().add_modifier(Modifier::DIM)
 }
 
-/// How many columns a text takes.
+/// The display width in columns.
 pub(super) fn width(text: &str) -> usize {
     Span::raw(text).width()
 }
 
-/// A text in lines of at most so many columns, broken between words. What belongs to a line stands below its beginning.
+/// Wraps text between words, with a hanging indent.
 pub(super) fn wrapped(text: &str, columns: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for line in text.lines() {
@@ -117,7 +114,7 @@ pub(super) fn wrapped(text: &str, columns: usize) -> Vec<String> {
                 now.push(' ');
             }
             for letter in word.chars() {
-                // A word that is longer than the line.
+                // Split a word that is longer than the line.
                 if width(&now) >= columns {
                     lines.push(std::mem::replace(&mut now, hanging.clone()));
                 }

@@ -1,29 +1,24 @@
-//! What keys mean.
+//! Key bindings.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-/// What somebody wants.
+/// The action of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Key {
-    /// To leave.
     Quit,
-    /// To go back; from the overview, to leave.
+    /// Go back, or quit from the overview.
     Escape,
-    /// To go back.
     Back,
-    /// To know the keys.
     Help,
-    /// To know more of what is chosen.
+    /// Show details of the selection.
     Open,
-    /// To know more of the node at this place, from 0.
+    /// Show details of the node with this index, from 0.
     Node(usize),
-    /// To choose among things of the next kind.
+    /// Select the next section.
     Section,
-    /// To go up or down.
     Move(Step),
 }
 
-/// How far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Up,
@@ -33,7 +28,7 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    /// In lines, where `page` of them are seen at once.
+    /// The distance in lines, for a page of `page` lines.
     pub(super) fn lines(self, page: usize) -> isize {
         let page = isize::try_from(page.max(1)).unwrap_or(isize::MAX);
         match self {
@@ -46,8 +41,8 @@ impl Step {
 }
 
 impl Key {
-    /// What a key of the terminal means; nothing, if nothing.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "most keys of a keyboard mean nothing here")]
+    /// Returns `None` for an unbound key.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most keys are unbound")]
     pub(crate) fn of(event: KeyEvent) -> Option<Self> {
         if event.kind == KeyEventKind::Release {
             return None;

@@ -1,7 +1,7 @@
-//! `stead watch` on a terminal: answers and keys in, a frame out.
+//! The terminal UI of `stead watch`: turns answers and key presses into frames.
 //!
-//! **Invariant.** Pure: nothing here asks, waits, or holds a terminal. What is old is never shown without saying how old,
-//! and a bad line from here never looks like a dead mesh.
+//! **Invariant.** No I/O. Stale data is always shown with its age, and a poor connection from here never
+//! looks like a dead mesh.
 
 mod afar;
 mod detail;
@@ -27,7 +27,7 @@ use scene::Scene;
 use std::mem::discriminant;
 use std::time::Duration;
 
-/// Something that can be chosen. By name, so that it stays chosen while the picture changes.
+/// A selectable item. Identified by name, so that the selection survives updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Item {
     Endpoint(String),
@@ -36,7 +36,7 @@ enum Item {
     Incident(u64),
 }
 
-/// What fills the screen; texts from this line on.
+/// The current page. Text pages carry their scroll offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Page {
     #[default]
@@ -45,7 +45,7 @@ enum Page {
     Help(usize),
 }
 
-/// A terminal, as far as drawing has to know it.
+/// The terminal's size and colour mode.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Canvas {
     pub(crate) columns: u16,
@@ -53,10 +53,10 @@ pub(crate) struct Canvas {
     pub(crate) paint: Paint,
 }
 
-/// What is shown.
+/// The UI state.
 #[derive(Debug, Default)]
 pub(crate) struct Live {
-    /// How it was when somebody last answered.
+    /// The last state that any node answered with.
     scene: Option<Scene>,
     traces: Traces,
     unheard: Option<Unheard>,
@@ -65,7 +65,7 @@ pub(crate) struct Live {
     page: Page,
 }
 
-/// That nobody answers.
+/// A period in which no node answers.
 #[derive(Debug)]
 struct Unheard {
     since_unix_ms: u64,
@@ -73,7 +73,7 @@ struct Unheard {
 }
 
 impl Live {
-    /// Takes in what everybody said.
+    /// Updates the state with a round of answers.
     pub(crate) fn take(&mut self, answers: &Answers, asked: Asked) {
         if answers.values().any(|heard| heard.answer.is_ok()) {
             let scene = Scene::of(answers, asked, &mut self.traces);
@@ -86,12 +86,12 @@ impl Live {
         self.unheard = Some(Unheard { since_unix_ms, advice: scene::advice(answers) });
     }
 
-    /// How long the next answers may take.
+    /// The timeout for the next round.
     pub(crate) const fn patience(&self) -> Duration {
         Duration::from_millis(self.patience.ms)
     }
 
-    /// Follows a key. Whether it says to leave.
+    /// Handles a key press. Returns true to quit.
     pub(crate) fn press(&mut self, key: Key, canvas: Canvas, now_unix_ms: u64) -> bool {
         match (key, self.page) {
             (Key::Quit, _) | (Key::Escape, Page::Overview) => return true,
@@ -119,7 +119,7 @@ impl Live {
         false
     }
 
-    /// Chooses what stands so many places further down.
+    /// Moves the selection down by `places`.
     fn choose(&mut self, places: isize, canvas: Canvas, now_unix_ms: u64) {
         let items = overview::items(self, canvas, now_unix_ms);
         let at = self.chosen.as_ref().and_then(|chosen| items.iter().position(|item| item == chosen));
@@ -127,7 +127,7 @@ impl Live {
         self.chosen = items.into_iter().nth(next);
     }
 
-    /// Chooses the first one of the next kind.
+    /// Selects the first item of the next section.
     fn next_section(&mut self, canvas: Canvas, now_unix_ms: u64) {
         self.page = Page::Overview;
         let items = overview::items(self, canvas, now_unix_ms);
@@ -137,7 +137,7 @@ impl Live {
         self.chosen = items.iter().skip(from).find(others).or(items.first()).cloned();
     }
 
-    /// The first line of a text after a step, so that its end stays at the end of the screen.
+    /// The scroll offset after a step, clamped to the end of the text.
     fn scrolled(&self, from: usize, step: Step, canvas: Canvas, now_unix_ms: u64) -> usize {
         let seen = draw::body_lines(canvas);
         let last = detail::text(self, canvas, now_unix_ms).len().saturating_sub(seen);

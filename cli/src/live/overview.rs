@@ -1,4 +1,4 @@
-//! Everything on one page, a line each: endpoints, nodes and whom they hear, new connections, what to do, incidents.
+//! The overview page: endpoints, nodes and their links, connection rates, advice and incidents.
 
 use super::grid::{Cell, Grid, Row, faint, width, wrapped};
 use super::scene::Scene;
@@ -10,11 +10,11 @@ use crate::words::{ago, span};
 use ratatui_core::text::Line;
 use stead_proto::limits::PATIENCE;
 
-/// From so many columns on there is room for what can also be looked up.
+/// The terminal width from which optional columns are shown.
 const WIDE: u16 = 70;
-/// Columns of a round-trip time with its gap.
+/// The width of a round-trip time, including padding.
 const RTT_COLUMNS: usize = 6;
-/// Columns of a rate with its gap.
+/// The width of a rate, including padding.
 const RATE_COLUMNS: usize = 7;
 
 /// The sections, from top to bottom.
@@ -35,7 +35,7 @@ pub(super) fn sections(live: &Live, canvas: Canvas, now_unix_ms: u64) -> Vec<Vec
     sections.into_iter().filter(|section| !section.is_empty()).collect()
 }
 
-/// What can be chosen, from top to bottom.
+/// The selectable items, from top to bottom.
 pub(super) fn items(live: &Live, canvas: Canvas, now_unix_ms: u64) -> Vec<Item> {
     sections(live, canvas, now_unix_ms).into_iter().flatten().filter_map(|row| row.item).collect()
 }
@@ -58,11 +58,11 @@ fn endpoints(mesh: &Mesh, canvas: Canvas) -> Vec<Row> {
         let mut cells = vec![
             Cell::text(&endpoint.name),
             Cell::text(endpoint.state.replace('-', " ")),
-            Cell::text(endpoint.holder.as_deref().unwrap_or("nobody")),
+            Cell::text(endpoint.holder.as_deref().unwrap_or("none")),
             Cell::text(endpoint.epoch.clone().unwrap_or_default()),
         ];
         if is_wide {
-            cells.push(Cell::text(endpoint.next.as_deref().unwrap_or("nobody")));
+            cells.push(Cell::text(endpoint.next.as_deref().unwrap_or("none")));
             cells.push(Cell::text(&endpoint.address));
         }
         grid.row(Some(Item::Endpoint(endpoint.name.clone())), cells);
@@ -70,7 +70,7 @@ fn endpoints(mesh: &Mesh, canvas: Canvas) -> Vec<Row> {
     grid.rows(canvas.paint)
 }
 
-/// The nodes, and how long a packet takes from each to each and back; where that has no room, the longest.
+/// The nodes with a matrix of round-trip times, or only the longest time if the matrix does not fit.
 fn nodes(mesh: &Mesh, canvas: Canvas) -> Vec<Row> {
     let is_wide = canvas.columns >= WIDE;
     let names = mesh.nodes.iter().map(|node| width(&node.name)).max().unwrap_or_default().max(4);
@@ -86,7 +86,7 @@ fn nodes(mesh: &Mesh, canvas: Canvas) -> Vec<Row> {
         titles.extend(mesh.nodes.iter().map(name));
         titles.push(Cell::text("ms"));
     } else {
-        titles.extend(heading(["hears", "within"]));
+        titles.extend(heading(["peers", "max rtt"]));
     }
     let mut grid = Grid::new(titles);
     for node in &mesh.nodes {
@@ -110,12 +110,12 @@ fn nodes(mesh: &Mesh, canvas: Canvas) -> Vec<Row> {
     grid.rows(canvas.paint)
 }
 
-/// What most call it; or that it says something else than most.
+/// The node's state according to the majority, unless its own answer differs or is missing.
 pub(super) fn state(node: &Node) -> String {
     match (node.opinion, node.liveness) {
         ("differs" | "behind", _) if node.cut_off.is_none() => node.opinion.into(),
         ("silent", Some("up") | None) => "silent".into(),
-        // Nobody else answers who could say so, but it does.
+        // No peer can confirm it, but the node itself answered.
         (_, None) if node.cut_off.is_none() && !node.drained => "up".into(),
         _ => node_state(node),
     }
@@ -125,7 +125,7 @@ fn is_heard(reach: &Reach) -> bool {
     u64::from(reach.heard_ms_ago) <= PATIENCE.as_ms()
 }
 
-/// How one node hears another one: in milliseconds; `lost` if it does not.
+/// The round-trip time from `node` to `other` in milliseconds, or `lost`.
 fn hears(node: &Node, other: &str) -> Cell {
     let reach = node.reach.iter().find(|reach| reach.node == other);
     match reach {
@@ -140,7 +140,7 @@ fn ms(us: u32) -> String {
     if us < 100_000 { format!("{}.{}", us / 1_000, us % 1_000 / 100) } else { (us / 1_000).to_string() }
 }
 
-/// SYNs, which open connections, out of each node and into it.
+/// Each node's outbound and inbound SYN rates.
 fn traffic(scene: &Scene, canvas: Canvas) -> Vec<Row> {
     let names = scene.syn.nodes.iter().map(|node| width(&node.node)).max().unwrap_or_default().max(5);
     let room = usize::from(canvas.columns).saturating_sub(2 + names + 2 * RATE_COLUMNS + 2) / 2;
@@ -164,7 +164,7 @@ fn traffic(scene: &Scene, canvas: Canvas) -> Vec<Row> {
     grid.rows(canvas.paint)
 }
 
-/// The last rates; with a mark where there is a flood, for terminals without colours.
+/// The latest rates. A flood is marked with `!`, for terminals without colour.
 fn rates(node: &Traffic, trace: &Trace) -> (Cell, Cell) {
     let rate = |samples: &[Option<u32>], alarm: bool, tone: Tone| {
         let rate = samples.last().copied().flatten().map_or_else(|| "?".into(), short);
@@ -194,19 +194,19 @@ fn to_do(advice: &[String]) -> Vec<Row> {
     std::iter::once(title).chain(advice.iter().map(row)).collect()
 }
 
-/// There is nothing else to show.
+/// The full advice, for when there is no state to show.
 fn in_full(advice: &[String], canvas: Canvas) -> Vec<Row> {
     let columns = usize::from(canvas.columns).saturating_sub(2);
     let lines = advice.iter().flat_map(|what| wrapped(what, columns));
     lines.map(|line| Row { item: None, line: Line::from(format!(" {line}")) }).collect()
 }
 
-/// The open ones first.
+/// Open incidents come first.
 fn incidents(incidents: &[Incident], canvas: Canvas, now_unix_ms: u64) -> Vec<Row> {
     if incidents.is_empty() {
         return Vec::new();
     }
-    let mut grid = Grid::new(heading(["incident", "when", "state", "matter"]));
+    let mut grid = Grid::new(heading(["incident", "when", "state", "title"]));
     let (open, over): (Vec<_>, Vec<_>) = incidents.iter().partition(|incident| incident.open);
     for incident in open.into_iter().chain(over) {
         let when = match now_unix_ms.saturating_sub(incident.opened_unix_ms) {

@@ -1,17 +1,16 @@
-//! How long the next answers may take. Over a bad line a short wait is over before anything can come; over a good one a
-//! long wait for a dead server would keep the picture old.
+//! The adaptive query timeout. A short one never succeeds on a slow connection; a long one delays every
+//! update when a server is dead.
 
 use super::scene::{Asked, Hearing};
 
-/// Enough over a usual line, and over the worst.
+/// The bounds suit a normal and a very slow connection.
 const LEAST_MS: u64 = 1_500;
 const MOST_MS: u64 = 24_000;
 
-/// What was learnt of the line.
 #[derive(Debug)]
 pub(super) struct Patience {
     pub(super) ms: u64,
-    /// What has to be waited for at least, as the last answers from everybody had it.
+    /// The lower bound, derived from the last round in which all nodes answered.
     least_ms: u64,
 }
 
@@ -22,7 +21,7 @@ impl Default for Patience {
 }
 
 impl Patience {
-    /// Learns from answers; `None` if nobody gave one.
+    /// Adapts to a round of answers; `None` if no node answered.
     pub(super) fn learn(&mut self, hearing: Option<&Hearing>, asked: Asked) {
         self.ms = match hearing {
             None => self.ms * 2,
@@ -30,9 +29,9 @@ impl Patience {
                 self.least_ms = (asked.took_ms * 4).clamp(LEAST_MS, MOST_MS);
                 self.least_ms
             }
-            // They are well, and this line does not reach them.
+            // The missing nodes are up, but unreachable from here.
             Some(some) if !some.told.is_empty() => self.ms,
-            // Nobody hears them.
+            // The missing nodes are unreachable for their peers too.
             Some(_) => (self.ms / 2).max(self.least_ms),
         };
         self.ms = self.ms.min(MOST_MS);

@@ -1,18 +1,18 @@
-//! How it was when somebody last answered, and how well that was heard.
+//! The last known state of the mesh, and which nodes it came from.
 
 use super::afar;
 use crate::agreement::{Agreement, Answers, Heard};
 use crate::json::{Incident, Mesh, Syn, Why};
 use crate::view::{self, Trace, Traces};
 
-/// When everybody was asked, and how long it took until all had answered or time was up.
+/// The start and duration of a round of queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub(crate) unix_ms: u64,
     pub(crate) took_ms: u64,
 }
 
-/// All that can be shown, as values of `json`.
+/// All displayable data, as `json` types.
 #[derive(Debug)]
 pub(super) struct Scene {
     pub(super) asked: Asked,
@@ -20,19 +20,19 @@ pub(super) struct Scene {
     pub(super) mesh: Mesh,
     pub(super) syn: Syn,
     pub(super) traces: Vec<Trace>,
-    /// All that are remembered, the newest first.
+    /// All stored incidents, newest first.
     pub(super) incidents: Vec<Incident>,
     pub(super) whys: Vec<Why>,
 }
 
-/// Who answered.
+/// Which nodes answered.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Hearing {
-    /// How many were asked.
+    /// The number of nodes queried.
     pub(super) nodes: usize,
-    /// How many answered here themselves.
+    /// The number of direct answers.
     pub(super) here: usize,
-    /// Of whom only others told, and who.
+    /// Nodes known only through a peer: (node, peer).
     pub(super) told: Vec<(String, String)>,
 }
 
@@ -56,7 +56,7 @@ impl Scene {
     }
 }
 
-/// What to do when nobody answers.
+/// The advice to show when no node answers.
 pub(super) fn advice(answers: &Answers) -> Vec<String> {
     view::mesh(&Agreement::of(answers)).advice
 }

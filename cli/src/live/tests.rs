@@ -1,4 +1,4 @@
-//! What people see at the widths of a phone, an old terminal and a large one; and where keys lead.
+//! Rendering at 40, 80 and 120 columns, and key navigation.
 
 use super::keys::Step;
 use super::*;
@@ -28,7 +28,7 @@ fn shown_at(live: &Live, columns: u16, lines: u16) -> String {
     let drawn = terminal.draw(|frame| draw(live, canvas(columns, lines), NOW_UNIX_MS, frame.buffer_mut()));
     drawn.unwrap();
     let lines = terminal.backend().to_string();
-    // Without the quotes in which the backend puts each line.
+    // Strip the quotes that the test backend adds.
     lines.lines().map(|line| format!("{}\n", line.trim_matches('"').trim_end())).collect()
 }
 
@@ -38,7 +38,7 @@ fn shown(live: &Live) -> String {
 
 fn pressed(live: &mut Live, keys: &[Key]) {
     for key in keys {
-        assert!(!live.press(*key, canvas(80, 24), NOW_UNIX_MS), "{key:?} leaves");
+        assert!(!live.press(*key, canvas(80, 24), NOW_UNIX_MS), "{key:?} must not quit");
     }
 }
 
@@ -60,7 +60,7 @@ fn a_node_that_is_lost() {
     insta::assert_snapshot!(shown(&watching(&sample::silent(&[2]))));
 }
 
-/// The line keeps b and w from answering; a has just heard them.
+/// b and w are unreachable from here, but a has recent reports from both.
 fn over_a_bad_line() -> Answers {
     let mut answers = sample::healthy();
     for id in [2, 3] {

@@ -1,4 +1,4 @@
-//! What a report tells, from what the mesh agrees on and what its nodes saw. Pure.
+//! Builds a report from the agreed state and the nodes' histories. No I/O.
 
 use super::Period;
 use crate::agreement::Agreement;
@@ -9,10 +9,10 @@ use crate::view;
 use crate::words::{date, list, span};
 use stead_proto::state::State;
 
-/// Incidents that only say what somebody ordered, or that all is as it should be.
+/// Incident kinds that record operator commands or routine changes.
 const UNALARMING: [&str; 3] = ["move", "voters", "roster"];
 
-/// The report of a period, or of as much of it as anything is known about.
+/// Builds the report, shortening `period` to the part for which there is data.
 pub(crate) fn account(
     agreement: &Agreement<'_>,
     state: &State,
@@ -72,7 +72,7 @@ fn unserved(course: &Course, endpoint: &str) -> u64 {
     course.stretches.iter().map(|stretch| unserved_in(stretch, endpoint)).sum()
 }
 
-/// Stretches that follow one another are one outage.
+/// Merges consecutive intervals into one outage.
 fn outages(course: &Course, endpoint: &str) -> Vec<Outage> {
     let mut outages: Vec<Outage> = Vec::new();
     for stretch in &course.stretches {
@@ -131,46 +131,45 @@ fn state_of(node: &Node) -> String {
     word.into()
 }
 
-/// What matters, as one would say it on the telephone.
+/// The key facts in a few sentences. The first is the headline.
 fn summary(report: &Report, mesh: &Mesh, period: Period) -> Vec<String> {
     let mut told = vec![now(report, mesh)];
     told.extend(report.endpoints.iter().filter_map(|endpoint| served(endpoint, report, period)));
-    told.extend(
-        report
-            .cut_off
-            .iter()
-            .map(|one| format!("{} was cut off by {} on {}.", one.node, list(&one.by), date(one.unix_ms))),
-    );
+    told.extend(report.cut_off.iter().map(|one| {
+        format!("Server {} was isolated by {} on {}.", one.node, list(&one.by), date(one.unix_ms))
+    }));
     let events = report.incidents.iter().filter(|one| !UNALARMING.contains(&one.matter)).count();
     let open = report.incidents.iter().filter(|one| one.open && !UNALARMING.contains(&one.matter)).count();
     told.push(match (events, open) {
-        (0, _) => "Nothing out of the ordinary happened.".into(),
-        (1, 0) => "One thing happened that is worth reading; it is over.".into(),
-        (1, _) => "One thing happened that is worth reading, and it goes on.".into(),
-        (all, 1) => format!("{all} things happened that are worth reading; one of them goes on."),
-        (all, 0) => format!("{all} things happened that are worth reading; all are over."),
-        (all, open) => format!("{all} things happened that are worth reading; {open} of them go on."),
+        (0, _) => "There were no notable incidents.".into(),
+        (1, 0) => "There was 1 notable incident; it is closed.".into(),
+        (1, _) => "There was 1 notable incident; it is still open.".into(),
+        (all, 1) => format!("There were {all} notable incidents; 1 is still open."),
+        (all, 0) => format!("There were {all} notable incidents; all are closed."),
+        (all, open) => format!("There were {all} notable incidents; {open} are still open."),
     });
     told.push(match report.to_do.len() {
-        0 => "Nothing is left for you to do.".into(),
-        1 => "One thing is left for you to do.".into(),
-        n => format!("{n} things are left for you to do."),
+        0 => "No action is needed.".into(),
+        1 => "1 item needs your attention.".into(),
+        n => format!("{n} items need your attention."),
     });
     told
 }
 
 fn now(report: &Report, mesh: &Mesh) -> String {
     if mesh.health == Health::NoQuorum {
-        return "The servers that answer are no majority: the site may be served, but nothing can be changed.".into();
+        return "The mesh has no quorum: the site may still be served, but nothing can be changed.".into();
     }
     let bad: Vec<&ReportedEndpoint> = report.endpoints.iter().filter(|one| one.state != "served").collect();
     match bad.as_slice() {
-        [] if report.endpoints.is_empty() => "The mesh stands; no endpoint is described yet.".into(),
+        [] if report.endpoints.is_empty() => "The mesh is running, but no endpoint is configured yet.".into(),
         [] => {
             let told: Vec<String> = report
                 .endpoints
                 .iter()
-                .map(|one| format!("{} is served by {}", one.name, one.holder.as_deref().unwrap_or("nobody")))
+                .map(|one| {
+                    format!("{} is served by {}", one.name, one.holder.as_deref().unwrap_or("no server"))
+                })
                 .collect();
             format!("The site is up: {}.", told.join(", "))
         }
@@ -179,46 +178,46 @@ fn now(report: &Report, mesh: &Mesh) -> String {
                 .iter()
                 .map(|one| match one.state {
                     "holding-page" => format!("visitors of {} see the holding page", one.name),
-                    "contested" => format!("several servers say that they serve {}", one.name),
-                    "unsure" => format!("it is not sure who serves {}", one.name),
-                    _ => format!("nobody serves {}", one.name),
+                    "contested" => format!("several servers claim to serve {}", one.name),
+                    "unsure" => format!("it is unclear which server serves {}", one.name),
+                    _ => format!("{} is not served", one.name),
                 })
                 .collect();
-            format!("The site is not as it should be: {}.", told.join(", "))
+            format!("The site has a problem: {}.", told.join(", "))
         }
     }
 }
 
-/// "In these 21 days nobody served www for 380 ms in all."
+/// One sentence on an endpoint's availability; `None` without history.
 fn served(endpoint: &ReportedEndpoint, report: &Report, period: Period) -> Option<String> {
     let unserved_ms = endpoint.unserved_ms?;
     let seen_ms: u64 = report.course.stretches.iter().map(|stretch| stretch.seen_ms).sum();
     let name = &endpoint.name;
     let told = match (unserved_ms, endpoint.outages.len()) {
-        (0, _) => format!("{name} was served all of the {} that were watched", span(seen_ms)),
+        (0, _) => format!("{name} had no outage in {} of monitoring", span(seen_ms)),
         (ms, n) => {
-            let times = if n == 1 { String::new() } else { format!(", at {n} times") };
+            let times = if n == 1 { String::new() } else { format!(" in {n} outages") };
             let (share, seen) = (percent(ms, seen_ms), span(seen_ms));
-            format!("{name} was not served for {} in all{times}: {share} of {seen}", span(ms))
+            format!("{name} was down for {}{times} ({share} of {seen})", span(ms))
         }
     };
     let unseen_ms = period.ms().saturating_sub(seen_ms);
     let unseen = unseen_ms > (period.ms() / 50).max(2 * report.course.span_ms);
     let unseen =
-        if unseen { format!("; nobody watched for the other {}", span(unseen_ms)) } else { String::new() };
+        if unseen { format!("; there is no data for the other {}", span(unseen_ms)) } else { String::new() };
     Some(format!("{told}{unseen}."))
 }
 
-/// Parts of a hundred, with as many digits as it takes to see the difference from nothing.
+/// Formats a percentage with enough digits to distinguish it from zero.
 fn percent(part: u64, whole: u64) -> String {
-    // Of a hundred million.
+    // In millionths of a percent.
     let parts = part.saturating_mul(100_000_000) / whole.max(1);
     match parts {
         0 => "less than 0.000001 %".into(),
         parts => {
             let text = format!("{}.{:06}", parts / 1_000_000, parts % 1_000_000);
             let digits = text.find(|c: char| c.is_ascii_digit() && c != '0').unwrap_or(0);
-            // Two digits that say something, whole percents in full.
+            // Two significant digits, and at least one decimal.
             let end = (digits + 2).max(text.find('.').unwrap_or(0) + 2).min(text.len());
             format!("{} %", &text[..end])
         }

@@ -1,19 +1,18 @@
-//! The histories of several observers, laid together.
+//! Merges the histories of several observers.
 //!
-//! **Invariant.** Whoever saw something served, or heard somebody, is believed: an observer that was cut off from the rest
-//! sees everybody silent and nothing served. What a node says of its own silence does not count.
+//! **Invariant.** If any observer saw an endpoint served or a node alive, that counts, because a partitioned
+//! observer sees everything as down. A node's record of its own reachability is ignored.
 
 use crate::json::{Course, CourseStretch, SeenNode, Unserved};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::history::{NodeSeen, Series, Stretch};
 use stead_proto::id::{Name, NodeId};
 
-/// An observer that was there for less of a stretch than this part of the one who was there longest is not asked of it.
+/// An observer counts for an interval only if it covered at least this share of the longest coverage.
 const THERE_PERCENT: u64 = 90;
 
-/// One course of what all observers saw; `name_of` says what people call a node.
 pub(crate) fn course(seen: &BTreeMap<NodeId, Series>, name_of: impl Fn(NodeId) -> String) -> Course {
-    // All choose the scale by the same rule; one of another version that chose otherwise is left out.
+    // All nodes choose the resolution by the same rule. Skip one whose release chose differently.
     let Some(span_ms) = seen.values().map(|series| series.span_ms).max() else { return Course::default() };
     let mut by_time: BTreeMap<u64, Vec<(NodeId, &Stretch)>> = BTreeMap::new();
     for (observer, series) in seen.iter().filter(|(_, series)| series.span_ms == span_ms) {
@@ -100,7 +99,7 @@ mod tests {
         let laid = laid(&[(1, first), (2, second), (3, alone)]);
         assert_eq!(laid.unserved, [Unserved { endpoint: "www".into(), ms: 380 }]);
         let silent: Vec<u64> = laid.nodes.iter().map(|node| node.silent_ms).collect();
-        assert_eq!(silent, [0, 0, 9_000], "and its own word on its own silence does not count");
+        assert_eq!(silent, [0, 0, 9_000], "a node's record of itself is ignored");
     }
 
     #[test]

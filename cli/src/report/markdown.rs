@@ -1,14 +1,13 @@
-//! A report as Markdown, which reads well as plain text, too.
+//! Renders a report as Markdown that is also readable as plain text.
 
 use crate::json::{Course, CutOff, Incident, Report, SeenNode};
 use crate::words::{date, harmless, list, span};
 use std::fmt::Write as _;
 
-/// Columns of a line of blocks.
+/// The width of a sparkline.
 const COLUMNS: usize = 48;
 const BLOCKS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// The report as Markdown.
 pub(crate) fn markdown(report: &Report) -> String {
     let mut text = format!(
         "# stead: {} to {}\n\n{}\n",
@@ -17,14 +16,14 @@ pub(crate) fn markdown(report: &Report) -> String {
         report.summary.join("\n")
     );
     if !report.to_do.is_empty() {
-        text.push_str("\n## Left to do\n\n");
+        text.push_str("\n## To do\n\n");
         for what in &report.to_do {
             let _ = writeln!(text, "- {}", line(what));
         }
     }
-    text.push_str("\n## What happened\n");
+    text.push_str("\n## Incidents\n");
     if report.incidents.is_empty() {
-        text.push_str("\nNothing.\n");
+        text.push_str("\nNone.\n");
     }
     report.incidents.iter().for_each(|one| text.push_str(&incident(one)));
     report.cut_off.iter().for_each(|one| text.push_str(&evidence(one)));
@@ -43,50 +42,60 @@ fn incident(incident: &Incident) -> String {
         let _ = writeln!(text, "- {} {}", date(told.unix_ms).get(11..).unwrap_or_default(), line(&told.text));
     }
     if incident.lines_dropped > 0 {
-        let _ = writeln!(text, "- … and {} more lines that were not kept", incident.lines_dropped);
+        let _ = writeln!(text, "- … and {} more lines that were not stored", incident.lines_dropped);
     }
     text
 }
 
-/// "over after 12 s", or that it goes on.
+/// An incident's duration, such as "closed after 12 s", or that it is open.
 pub(super) fn ending(incident: &Incident) -> String {
     match incident.closed_unix_ms {
-        None => "goes on".into(),
-        Some(closed) if closed <= incident.opened_unix_ms => "at once".into(),
-        Some(closed) => format!("over after {}", span(closed - incident.opened_unix_ms)),
+        None => "still open".into(),
+        Some(closed) if closed <= incident.opened_unix_ms => "closed immediately".into(),
+        Some(closed) => format!("closed after {}", span(closed - incident.opened_unix_ms)),
+    }
+}
+
+/// The display form of a node's `state`, whose JSON values are fixed.
+pub(super) fn state_label(state: &str) -> String {
+    match state {
+        "cut off" => "isolated".into(),
+        "silent" => "unreachable".into(),
+        "unwell" => "unhealthy".into(),
+        other => other.strip_prefix("well").map_or_else(|| other.into(), |rest| format!("healthy{rest}")),
     }
 }
 
 fn evidence(one: &CutOff) -> String {
-    let mut text = format!("\n### Why {} was cut off\n\n", one.node);
+    let mut text = format!("\n### Why {} was isolated\n\n", one.node);
     if let Some(reason) = &one.reason {
-        let _ = writeln!(text, "{} ordered it: {}", list(&one.by), line(reason));
+        let _ = writeln!(text, "Isolated manually by {}: {}", list(&one.by), line(reason));
     }
     for testimony in &one.testimonies {
         for ground in &testimony.grounds {
-            let _ = writeln!(text, "- {} found: {}", testimony.by, line(ground));
+            let _ = writeln!(text, "- Evidence from {}: {}", testimony.by, line(ground));
         }
     }
     let _ = writeln!(
         text,
-        "\n`stead incidents {0} --export evidence-{0}.json` writes the signed evidence into a file, and\n\
-         `stead incidents --verify evidence-{0}.json` checks it anywhere.",
+        "\nExport the signed evidence with `stead incidents {0} --export evidence-{0}.json`.\nVerify it \
+         on any machine with `stead incidents --verify evidence-{0}.json`.",
         one.incident
     );
     text
 }
 
 fn figures(report: &Report) -> String {
-    let mut text = String::from("\n## Figures\n\n");
+    let mut text = String::from("\n## Statistics\n\n");
     if report.course.stretches.is_empty() {
-        text.push_str("No node kept a history of this time.\n");
+        text.push_str("No server has data for this period.\n");
         return text;
     }
     for endpoint in &report.endpoints {
         let told = endpoint.unserved_ms.map_or_else(|| "unknown".into(), span);
         let _ = writeln!(
             text,
-            "- {} ({}): not served for {told}, {} moves",
+            "- {} ({}): downtime {told}, moves: {}",
             endpoint.name, endpoint.address, endpoint.moves
         );
         for outage in &endpoint.outages {
@@ -94,7 +103,8 @@ fn figures(report: &Report) -> String {
         }
     }
     text.push_str(
-        "\n| node | now | silent | SYNs/s out, at most | SYNs/s in, at most |\n|---|---|---|---|---|\n",
+        "\n| server | state | unreachable | peak SYNs/s sent | peak SYNs/s received \
+         |\n|---|---|---|---|---|\n",
     );
     for node in &report.nodes {
         let silent = node.silent_ms.map_or_else(|| "?".into(), span);
@@ -104,7 +114,7 @@ fn figures(report: &Report) -> String {
             text,
             "| {} | {} | {silent} | {} | {} |",
             node.name,
-            node.state,
+            state_label(&node.state),
             peak(node.out_peak, node.out_peak_unix_ms),
             peak(node.inbound_peak, node.inbound_peak_unix_ms)
         );
@@ -113,7 +123,7 @@ fn figures(report: &Report) -> String {
     text.push_str(&rates(report, "received", |seen| seen.inbound));
     let _ = writeln!(
         text,
-        "\nSeen by {}, in steps of {}.",
+        "\nRecorded by {}, at a resolution of {}.",
         report.observers.join(", "),
         span(report.course.span_ms)
     );
@@ -121,14 +131,15 @@ fn figures(report: &Report) -> String {
 }
 
 fn rates(report: &Report, what: &str, rate: fn(&SeenNode) -> u32) -> String {
-    let mut text = format!("\nSYNs that each {what} (each block ten times the one two below it):\n\n```\n");
+    let mut text =
+        format!("\nPeak SYNs/s {what} (logarithmic: two steps higher is ten times as many):\n\n```\n");
     for node in &report.nodes {
         let _ = writeln!(text, "{:<12} {}", node.name, blocks(&report.course, &node.name, rate));
     }
     text + "```\n"
 }
 
-/// The highest of each column, on a logarithmic scale; a point is nothing, a space is unknown.
+/// A logarithmic sparkline of each column's peak. A dot is zero, a space is no data.
 fn blocks(course: &Course, node: &str, rate: fn(&SeenNode) -> u32) -> String {
     let (Some(first), Some(last)) = (course.stretches.first(), course.stretches.last()) else {
         return String::new();
@@ -154,7 +165,7 @@ fn block(value: u32) -> char {
     BLOCKS.get(steps).or(BLOCKS.last()).copied().unwrap_or(' ')
 }
 
-/// One line that says what it says, whoever wrote it.
+/// Escapes untrusted text for one line of Markdown.
 fn line(text: &str) -> String {
     harmless(text).replace('<', "&lt;").replace('|', "\\|")
 }

@@ -1,8 +1,8 @@
-//! The page for who comes back: what happened, how it went, what is left to do.
+//! `stead report`: the incidents, availability and open tasks of a period.
 //!
 //! ```text
-//! incidents, cases ──┐
-//! histories ─ course ┴─▶ account (json::Report) ─▶ page (HTML) with plots, or markdown
+//! incidents, cases ─┐
+//! merged histories ─┴─▶ json::Report ─▶ HTML page with plots, or Markdown
 //! ```
 
 mod account;
@@ -16,17 +16,15 @@ pub(crate) use course::course;
 pub(crate) use markdown::markdown;
 pub(crate) use page::page;
 
-/// What a report covers, in milliseconds since 1970.
+/// The time range of a report, in Unix milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Period {
-    /// Its beginning.
     pub(crate) since: u64,
-    /// Its end.
     pub(crate) until: u64,
 }
 
 impl Period {
-    /// How long it is, in milliseconds; never 0.
+    /// The length in milliseconds; never 0.
     pub(crate) const fn ms(self) -> u64 {
         let ms = self.until.saturating_sub(self.since);
         if ms == 0 { 1 } else { ms }

@@ -1,19 +1,18 @@
-//! A report as one page of HTML: nothing is loaded from anywhere, nothing runs in it, and it prints.
+//! Renders a report as one printable HTML page, without scripts or external resources.
 
 use super::Period;
-use super::markdown::ending;
+use super::markdown::{ending, state_label};
 use super::plot::{self, COLOURS};
 use crate::json::{CourseStretch, CutOff, Health, Incident, Report, SeenNode};
 use crate::words::{date, harmless, list, span};
 use std::fmt::Write as _;
 
 const STYLE: &str = include_str!("page.css");
-/// Lines of an incident that are shown before one asks for the rest.
+/// Further lines of an incident are collapsed.
 const LINES_SHOWN: usize = 4;
-/// What happens all the time, and is no trouble.
+/// Routine incident kinds.
 const QUIET: [&str; 3] = ["move", "voters", "roster"];
 
-/// The report as a page.
 pub(crate) fn page(report: &Report) -> String {
     let period = Period { since: report.since_unix_ms, until: report.until_unix_ms };
     let title = format!("stead: {} to {}", day(period.since), day(period.until));
@@ -58,24 +57,24 @@ fn to_do(report: &Report) -> String {
         return String::new();
     }
     let items: String = report.to_do.iter().map(|what| format!("<li>{}</li>\n", marked(what))).collect();
-    format!("<section>\n<h2>Left to do</h2>\n<ol class=\"todo\">\n{items}</ol>\n</section>\n")
+    format!("<section>\n<h2>To do</h2>\n<ol class=\"todo\">\n{items}</ol>\n</section>\n")
 }
 
 fn course(report: &Report, period: Period) -> String {
     if report.course.stretches.is_empty() {
-        return "<section>\n<h2>How it went</h2>\n<p>No node kept a history of this time.</p>\n</section>\n"
+        return "<section>\n<h2>History</h2>\n<p>No server has data for this period.</p>\n</section>\n"
             .into();
     }
     let mut text =
-        String::from("<section>\n<h2>How it went</h2>\n<h3>Served, and heard</h3>\n<div class=\"bands\">\n");
+        String::from("<section>\n<h2>History</h2>\n<h3>Availability</h3>\n<div class=\"bands\">\n");
     for endpoint in &report.endpoints {
         let bad = |stretch: &CourseStretch| {
             stretch.unserved.iter().filter(|one| one.endpoint == endpoint.name).map(|one| one.ms).sum()
         };
         let told = match endpoint.unserved_ms {
-            None => "not known".into(),
-            Some(0) => "always served".into(),
-            Some(ms) => format!("not served for {}", span(ms)),
+            None => "no data".into(),
+            Some(0) => "no outage".into(),
+            Some(ms) => format!("down for {}", span(ms)),
         };
         let _ = write!(text, "{}", row(&endpoint.name, &plot::band(&report.course, period, bad), &told));
     }
@@ -85,10 +84,10 @@ fn course(report: &Report, period: Period) -> String {
         };
         let cut_off = report.cut_off.iter().find(|one| one.node == node.name);
         let told = match (cut_off, node.silent_ms) {
-            (Some(one), _) => format!("cut off at {}", time(one.unix_ms)),
-            (None, None) => "not known".into(),
-            (None, Some(0)) => "always heard".into(),
-            (None, Some(ms)) => format!("silent for {}", span(ms)),
+            (Some(one), _) => format!("isolated at {}", time(one.unix_ms)),
+            (None, None) => "no data".into(),
+            (None, Some(0)) => "always reachable".into(),
+            (None, Some(ms)) => format!("unreachable for {}", span(ms)),
         };
         let _ = write!(text, "{}", row(&node.name, &plot::band(&report.course, period, bad), &told));
     }
@@ -114,16 +113,16 @@ fn rates(report: &Report, period: Period, what: &str, rate: fn(&SeenNode) -> u32
         .enumerate()
         .map(|(i, name)| format!("<span><i class=\"n{}\"></i>{}</span> ", i % COLOURS.len(), safe(name)))
         .collect();
-    let cut = if marks.is_empty() { "" } else { "<span><i class=\"cut\"></i>a server is cut off</span>" };
+    let cut = if marks.is_empty() { "" } else { "<span><i class=\"cut\"></i>server isolated</span>" };
     format!(
-        "<h3>SYNs in a second that each server {what}, at most</h3>\n<p class=\"legend\">{legend}{cut}</p>\n\
-         <div class=\"plot\"><div class=\"scale\">{labels}</div>{}</div>\n<div class=\"under\">{}</div>\n",
+        "<h3>Peak SYNs {what} per second</h3>\n<p class=\"legend\">{legend}{cut}</p>\n<div \
+         class=\"plot\"><div class=\"scale\">{labels}</div>{}</div>\n<div class=\"under\">{}</div>\n",
         plot::rates(&report.course, period, &names, &marks, rate),
         axis(period)
     )
 }
 
-/// Five times below a plot; a narrow page shows three of them.
+/// A time axis with five labels; a narrow page shows three.
 fn axis(period: Period) -> String {
     let short = |part: u64| {
         let text = date(period.since + period.ms() * part / 4);
@@ -139,9 +138,9 @@ fn axis(period: Period) -> String {
 }
 
 fn timeline(report: &Report) -> String {
-    let mut text = String::from("<section>\n<h2>What happened</h2>\n");
+    let mut text = String::from("<section>\n<h2>Incidents</h2>\n");
     if report.incidents.is_empty() {
-        text.push_str("<p>Nothing.</p>\n");
+        text.push_str("<p>None.</p>\n");
     }
     let mut today = String::new();
     for one in &report.incidents {
@@ -173,7 +172,7 @@ fn incident(one: &Incident) -> String {
     if !rest.is_empty() || one.lines_dropped > 0 {
         let dropped = match one.lines_dropped {
             0 => String::new(),
-            n => format!("<li>… and {n} more lines that were not kept</li>\n"),
+            n => format!("<li>… and {n} more lines that were not stored</li>\n"),
         };
         let rest_told: String = rest.iter().map(line).collect();
         let _ = write!(
@@ -194,14 +193,14 @@ fn incident(one: &Incident) -> String {
 fn evidence(one: &CutOff) -> String {
     let mut found = String::new();
     if let Some(reason) = &one.reason {
-        let _ = writeln!(found, "<p>{} ordered it: {}</p>", safe(&list(&one.by)), safe(reason));
+        let _ = writeln!(found, "<p>Isolated manually by {}: {}</p>", safe(&list(&one.by)), safe(reason));
     }
     for testimony in &one.testimonies {
         let grounds: String =
             testimony.grounds.iter().map(|ground| format!("<li>{}</li>\n", safe(ground))).collect();
         let _ = writeln!(
             found,
-            "<p><b>{}</b> found, at {}:</p>\n<ul>\n{grounds}</ul>",
+            "<p>Evidence from <b>{}</b> at {}:</p>\n<ul>\n{grounds}</ul>",
             safe(&testimony.by),
             time(testimony.unix_ms)
         );
@@ -219,9 +218,10 @@ fn evidence(one: &CutOff) -> String {
     }
     let id = one.incident;
     format!(
-        "<section>\n<h2>Why {} was cut off</h2>\n{found}<p>The reports behind this are signed by {} itself. Write them into a \
-         file with <code>stead incidents {id} --export evidence-{id}.json</code>, and check them anywhere, without a mesh, \
-         with <code>stead incidents --verify evidence-{id}.json</code>.</p>\n</section>\n",
+        "<section>\n<h2>Why {} was isolated</h2>\n{found}<p>The underlying reports are signed by {} \
+         itself. Export them with <code>stead incidents {id} --export evidence-{id}.json</code>. Verify \
+         them on any machine, without a mesh, with <code>stead incidents --verify \
+         evidence-{id}.json</code>.</p>\n</section>\n",
         safe(&one.node),
         safe(&one.node)
     )
@@ -239,29 +239,31 @@ fn nodes(report: &Report) -> String {
             format!(
                 "<tr><th>{}</th><td>{}</td><td>{}</td><td>{}</td><td>{}</td></tr>\n",
                 safe(&node.name),
-                safe(&node.state),
-                node.silent_ms.map_or_else(|| "not known".into(), span),
+                safe(&state_label(&node.state)),
+                node.silent_ms.map_or_else(|| "no data".into(), span),
                 peak(node.out_peak, node.out_peak_unix_ms),
                 peak(node.inbound_peak, node.inbound_peak_unix_ms)
             )
         })
         .collect();
     format!(
-        "<section>\n<h2>Servers</h2>\n<div class=\"wide\"><table>\n<tr><th></th><th>now</th><th>silent</th><th>SYNs/s sent, at \
-         most</th><th>SYNs/s received, at most</th></tr>\n{rows}</table></div>\n</section>\n"
+        "<section>\n<h2>Servers</h2>\n<div \
+         class=\"wide\"><table>\n<tr><th></th><th>state</th><th>unreachable</th><th>peak SYNs/s \
+         sent</th><th>peak SYNs/s received</th></tr>\n{rows}</table></div>\n</section>\n"
     )
 }
 
 fn foot(report: &Report) -> String {
     let observers = match report.observers.as_slice() {
-        [] => "no node".into(),
+        [] => "no server".into(),
         names => safe(&names.join(", ")),
     };
     format!(
-        "<footer>\n<p>Mesh {}. Told by stead {} from the record of the mesh and the histories of {observers}, in steps of {}. \
-         All times are UTC. An endpoint counts as not served from the moment when its holder was last heard until another \
-         one says that it serves; the least that any observer saw is told. SYN rates are what each server says of \
-         itself.</p>\n</footer>\n",
+        "<footer>\n<p>Mesh {}. Generated by stead {} from the incident log and the history recorded by \
+         {observers}, at a resolution of {}. All times are UTC. An endpoint counts as down from the last \
+         contact with its holder until another server reports serving it. If the servers measured \
+         different downtimes, the shortest is shown. Each server reports its own SYN \
+         rates.</p>\n</footer>\n",
         safe(report.cluster.get(..12).unwrap_or_default()),
         env!("CARGO_PKG_VERSION"),
         span(report.course.span_ms)
@@ -276,7 +278,7 @@ fn time(unix_ms: u64) -> String {
     date(unix_ms).get(11..19).unwrap_or_default().into()
 }
 
-/// A text that another machine chose, fit for a page.
+/// Escapes untrusted text for HTML.
 fn safe(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in harmless(text).chars() {
@@ -292,7 +294,7 @@ fn safe(text: &str) -> String {
     safe
 }
 
-/// The same, with what stands between backticks as code.
+/// Like [`safe`], and renders text between backticks as code.
 fn marked(text: &str) -> String {
     let mut parts = text.split('`');
     let mut marked = parts.next().map(safe).unwrap_or_default();

@@ -1,6 +1,7 @@
-//! Plots as SVG: bands of time, and rates on a logarithmic scale. They stretch to any width; all words are outside of them.
+//! SVG plots: availability bands, and rates on a logarithmic scale.
 //!
-//! Shapes are drawn in a grid of [`WIDE`] by [`HIGH`] units and stretched; lines keep their width.
+//! Shapes are drawn on a grid of [`WIDE`] by [`HIGH`] units and stretched to any width, so labels are outside
+//! the SVG. Lines keep their stroke width.
 
 use super::Period;
 use crate::json::{Course, CourseStretch, SeenNode};
@@ -8,10 +9,10 @@ use std::fmt::Write as _;
 
 const WIDE: u64 = 10_000;
 const HIGH: f64 = 1_000.0;
-/// The least that the scale of a plot reaches to.
+/// The minimum upper end of a rate scale.
 const TOP_MIN: u32 = 100;
 
-/// A band: where it was good, where it was not, and where nobody was there to see.
+/// An availability band: up, down, or blank where there is no data.
 pub(super) fn band(course: &Course, period: Period, bad_ms: impl Fn(&CourseStretch) -> u64) -> String {
     let mut svg = opened("band");
     for (from, to) in runs(course) {
@@ -24,14 +25,14 @@ pub(super) fn band(course: &Course, period: Period, bad_ms: impl Fn(&CourseStret
             let _ = write!(svg, "{}", rectangle("bad", from, to));
         }
         if bad > 0 {
-            // However short: a line keeps its width.
+            // A line keeps its width, so even the shortest outage is visible.
             let _ = write!(svg, "<path class=\"bad\" d=\"M{from} 0V{HIGH}\"/>");
         }
     }
     svg + "</svg>"
 }
 
-/// The rates of all nodes, one line each, with the nodes that draw none left out.
+/// One line per node, with gaps where there is no data.
 pub(super) fn rates(
     course: &Course,
     period: Period,
@@ -63,13 +64,13 @@ pub(super) fn rates(
     svg + "</svg>"
 }
 
-/// What stands beside the lines of [`rates`]: how far from the top, in percent, and what.
+/// The axis labels of [`rates`]: (percent from the top, value).
 pub(super) fn scale(course: &Course, rate: fn(&SeenNode) -> u32) -> Vec<(String, u32)> {
     let top = top(course, rate);
     decades(top).map(|decade| (format!("{:.1}", y(decade, top) * 100.0 / HIGH), decade)).collect()
 }
 
-/// One colour per node, told apart by people who see colours otherwise (Okabe and Ito, "Color Universal Design", 2008).
+/// One colour per node, safe for colour-blind readers (Okabe and Ito, "Color Universal Design", 2008).
 pub(super) const COLOURS: [&str; 7] =
     ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8a8a8a"];
 
@@ -91,7 +92,7 @@ fn x(period: Period, unix_ms: u64) -> u64 {
     since.saturating_mul(WIDE) / period.ms()
 }
 
-/// Nothing is at the bottom, `top` at the top, and ten times as much always as much higher.
+/// Maps 0 to the bottom and `top` to the top, logarithmically.
 fn y(value: u32, top: u32) -> f64 {
     HIGH * (1.0 - f64::from(value).ln_1p() / f64::from(top).ln_1p())
 }
@@ -110,7 +111,7 @@ fn decades(top: u32) -> impl Iterator<Item = u32> {
         .take_while(move |decade| *decade <= top)
 }
 
-/// Stretches that follow one another: from, to.
+/// Merges consecutive intervals into (from, to) ranges.
 fn runs(course: &Course) -> Vec<(u64, u64)> {
     let mut runs: Vec<(u64, u64)> = Vec::new();
     for from in course.stretches.iter().map(|stretch| stretch.from_unix_ms) {

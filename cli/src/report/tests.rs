@@ -1,4 +1,4 @@
-//! A report of a mesh of three, of which one was cut off.
+//! Renders the report of a three-node mesh with one short outage.
 
 use super::*;
 use crate::agreement::Agreement;
