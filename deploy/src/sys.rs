@@ -1,7 +1,7 @@
-//! The system calls that neither std, rustix nor socket2 offer safely.
+//! The system calls that std, rustix and socket2 do not wrap safely.
 //!
-//! **Invariant.** All unsafe code of this crate is here, each use with its argument. What runs between
-//! `fork` and `exec` makes system calls only: no allocation, no lock, no panic.
+//! **Invariant.** All unsafe code of this crate is here, each use with a SAFETY comment. Code between `fork`
+//! and `exec` only makes system calls: no allocation, locking or panic.
 #![allow(unsafe_code)]
 
 use rustix::fs::{Mode, OFlags};
@@ -23,8 +23,8 @@ pub(crate) fn unshare_network() -> io::Result<()> {
     Ok(unsafe { rustix::thread::unshare_unsafe(UnshareFlags::NEWNET) }?)
 }
 
-/// Makes `command` start inside the network namespace `network`, die with the thread that starts it,
-/// and see an empty `/run` of its own where the kernel permits that.
+/// Makes `command` start in the namespace `network`, die with the spawning thread, and get a private, empty
+/// `/run` if the kernel permits.
 pub(crate) fn start_inside(command: &mut Command, network: OwnedFd) {
     let parent = rustix::process::getpid();
     let hook = move || {
@@ -46,8 +46,8 @@ fn die_with(parent: Pid) -> io::Result<()> {
     if rustix::process::getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
 }
 
-/// Gives this thread mounts of its own, with a BPF file system that lasts as long as the thread. What nodes pin
-/// there outlives them, as it does on a server, where systemd has mounted it.
+/// Gives this thread a mount namespace with a BPF file system that lasts as long as the thread. Pinned
+/// objects then outlive the nodes, as on a real server.
 pub(crate) fn mount_bpffs_of_this_thread() -> rustix::io::Result<()> {
     // SAFETY: only CLONE_NEWNS is passed; file descriptors stay shared.
     unsafe { rustix::thread::unshare_unsafe(UnshareFlags::NEWNS) }?;
@@ -69,8 +69,8 @@ fn private_run() -> rustix::io::Result<()> {
     )
 }
 
-/// Makes `command` start as root of a new user namespace, with a network and a mount namespace of its
-/// own. The identity outside stays what it is.
+/// Makes `command` start as root in new user, network and mount namespaces. Its identity outside is
+/// unchanged.
 pub(crate) fn start_enclosed(command: &mut Command) {
     let uid_map = format!("0 {} 1\n", rustix::process::geteuid().as_raw());
     let gid_map = format!("0 {} 1\n", rustix::process::getegid().as_raw());
@@ -97,7 +97,7 @@ fn write_whole(path: &CStr, text: &[u8]) -> rustix::io::Result<()> {
 /// Binds a packet socket to one interface, for all protocols (packet(7)).
 pub(crate) fn bind_packet(socket: BorrowedFd<'_>, interface: u32) -> io::Result<()> {
     let too_large = |_| io::Error::from(io::ErrorKind::InvalidInput);
-    // SAFETY: sockaddr_ll is plain integers, for which all-zero is a value.
+    // SAFETY: sockaddr_ll contains only integers, so all-zero is valid.
     let mut address: libc::sockaddr_ll = unsafe { MaybeUninit::zeroed().assume_init() };
     address.sll_family = u16::try_from(libc::AF_PACKET).map_err(too_large)?;
     address.sll_protocol = u16::try_from(libc::ETH_P_ALL).map_err(too_large)?.to_be();
@@ -108,13 +108,13 @@ pub(crate) fn bind_packet(socket: BorrowedFd<'_>, interface: u32) -> io::Result<
     })
 }
 
-/// Asks the kernel to stamp each received frame (SO_TIMESTAMPNS, socket(7)).
+/// Enables receive timestamps (SO_TIMESTAMPNS, socket(7)).
 pub(crate) fn stamp_frames(socket: BorrowedFd<'_>) -> io::Result<()> {
     switch_on(socket, libc::SOL_SOCKET, libc::SO_TIMESTAMPNS)
 }
 
-/// Makes a packet socket fit for passing frames on: each comes and goes with a `virtio_net_hdr` that says which
-/// checksum and which segments are still to be made, and those that this machine sends are not received (packet(7)).
+/// Prepares a packet socket for relaying: frames carry a `virtio_net_hdr` with their checksum and
+/// segmentation offload state, and outgoing frames are not received (packet(7)).
 pub(crate) fn relay_frames(socket: BorrowedFd<'_>) -> io::Result<()> {
     switch_on(socket, libc::SOL_PACKET, libc::PACKET_VNET_HDR)?;
     switch_on(socket, libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING)
@@ -136,7 +136,7 @@ fn switch_on(socket: BorrowedFd<'_>, level: libc::c_int, option: libc::c_int) ->
 
 /// How many frames the kernel dropped on a packet socket since the last call (PACKET_STATISTICS).
 pub(crate) fn frames_dropped(socket: BorrowedFd<'_>) -> io::Result<u32> {
-    // SAFETY: tpacket_stats is two integers, for which all-zero is a value.
+    // SAFETY: tpacket_stats contains only integers, so all-zero is valid.
     let mut stats: libc::tpacket_stats = unsafe { MaybeUninit::zeroed().assume_init() };
     let mut length = length_of::<libc::tpacket_stats>();
     // SAFETY: the pointers describe `stats` and `length`, which outlive the call.
@@ -152,14 +152,14 @@ pub(crate) fn frames_dropped(socket: BorrowedFd<'_>) -> io::Result<u32> {
     Ok(stats.tp_drops)
 }
 
-/// One frame into `frame`; its length, and its kernel stamp in nanoseconds of `CLOCK_REALTIME`.
+/// Receives one frame. Returns its length and its timestamp in nanoseconds of `CLOCK_REALTIME`.
 pub(crate) fn receive(socket: BorrowedFd<'_>, frame: &mut [u8]) -> io::Result<(usize, Option<u64>)> {
     /// Room for a few control messages, aligned as their headers must be.
     #[repr(C, align(8))]
     struct Control([u8; 128]);
     let mut control = Control([0; 128]);
     let mut part = libc::iovec { iov_base: frame.as_mut_ptr().cast(), iov_len: frame.len() };
-    // SAFETY: msghdr is integers and pointers, for which all-zero is a value.
+    // SAFETY: msghdr contains only integers and raw pointers, so all-zero is valid.
     let mut header: libc::msghdr = unsafe { MaybeUninit::zeroed().assume_init() };
     header.msg_iov = &raw mut part;
     header.msg_iovlen = 1;

@@ -1,4 +1,4 @@
-//! The lab's instruments against the kernel: the tap names the right sender, the visitor the right outage.
+//! Tests on a real kernel that the tap identifies senders and the visitor measures outages correctly.
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 mod common;
 
@@ -15,7 +15,7 @@ use stead_proto::time::Span;
 
 const TOLERANCE_MS: u64 = 20;
 
-/// Node 1 answers the visitor under the address, then node 0 does, then node 1 again.
+/// Sends from the shared address on node 1, then node 0, then node 1 again.
 fn take_turns(lab: &Lab, vip: IpAddr, visitor: IpAddr) -> Capture {
     let tap = Tap::start(lab, &[vip], RECORDS_MAX).unwrap();
     let began = now();
@@ -28,7 +28,10 @@ fn take_turns(lab: &Lab, vip: IpAddr, visitor: IpAddr) -> Capture {
     assert!(passes(&intruder, &asking) && passes(&holder, &asking));
     let capture = tap.stop().unwrap();
     let ended = now();
-    assert!(capture.records.iter().all(|record| began < record.at && record.at < ended), "one clock");
+    assert!(
+        capture.records.iter().all(|record| began < record.at && record.at < ended),
+        "timestamps use the lab's clock"
+    );
     capture
 }
 
@@ -44,7 +47,7 @@ fn the_tap_proves_who_answered_over_ip4_and_the_oracle_names_the_late_frame() {
         let arp_reply = |answer| matches!(answer, Answer::Arp { reply: true, .. });
         let udp = |answer| matches!(answer, Answer::Ip { protocol: 17, ports: Some((7_000, 7_000)), .. });
         assert!(of(1).any(arp_reply) && of(1).any(udp) && of(0).any(udp), "{capture:?}");
-        assert!(!of(0).any(arp_reply), "nobody asked node 0");
+        assert!(!of(0).any(arp_reply), "node 0 received no ARP request");
         let report = overlap(&capture, Entitled::ByAnnouncement);
         println!("{report}");
         let history = &report.addresses[&vip];
@@ -94,7 +97,7 @@ fn visiting(lab: &Lab) -> Visitor {
     visitor
 }
 
-/// Waits until a visit that was due after now went well.
+/// Waits until a new request succeeds.
 fn served_again(visitor: &Visitor) {
     let since = now();
     eventually("served again", 5, || {
@@ -102,7 +105,7 @@ fn served_again(visitor: &Visitor) {
     });
 }
 
-/// The visitor says how late he was himself, on a busy machine: so much he may be wrong beyond the tolerance.
+/// The tolerance grows by the visitor's own scheduling delay on a busy machine.
 fn assert_alike(what: &str, measured: Span, fault: Span, visits: &[Visit]) {
     let late = visits.iter().map(|visit| visit.late).max().unwrap();
     println!("{what}: measured {measured}, fault {fault}, {} visits, at most {late} late", visits.len());

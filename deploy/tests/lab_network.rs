@@ -1,4 +1,4 @@
-//! The lab's network: everybody reaches everybody, cuts are directed, links and addresses change.
+//! Tests the lab's network: connectivity, directed cuts, and changes of links and addresses.
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 mod common;
 
@@ -59,7 +59,7 @@ fn in_a_routed_lab_everybody_reaches_everybody_by_a_router_alone() {
         lab.link_up(Place::Node(1)).unwrap();
         let sockets: Vec<_> =
             lab.places().map(|place| (place, udp(&lab, place, lab.ip4(place).into()))).collect();
-        assert_eq!(open_pairs(&sockets).len(), 4 * 3, "after a cable was pulled");
+        assert_eq!(open_pairs(&sockets).len(), 4 * 3, "after a link went down and up");
     });
 }
 
@@ -113,7 +113,7 @@ fn a_pulled_cable_comes_back_with_the_addresses_it_had() {
         lab.link_down(A).unwrap();
         assert!(!passes(&a, &b) && !passes(&b, &a));
         lab.link_up(A).unwrap();
-        common::eventually("the link carries again", 3, || passes(&a, &b) && passes(&b, &a));
+        common::eventually("the link is up again", 3, || passes(&a, &b) && passes(&b, &a));
         assert_eq!(lab.addresses(A).unwrap(), [IpAddr::V4(lab.ip4(A)), IpAddr::V6(lab.ip6(A))]);
     });
 }

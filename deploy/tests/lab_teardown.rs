@@ -1,4 +1,4 @@
-//! Nothing outlives a lab, however it ends; and it needs no root.
+//! Tests that a lab always cleans up, and that it works without root.
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 mod common;
 
@@ -89,14 +89,14 @@ fn a_process_takes_its_group_with_it_and_keeps_its_log() {
         let log = directory.path().join("log");
         let argv = ["sh", "-c", "sleep 1000 & echo $! $GREETING >&2; wait"];
         let mut parent = Process::start(namespace, &argv, &[("GREETING", "hello")], &log).unwrap();
-        eventually("the shell has spoken", 5, || parent.log_tail().contains("hello"));
+        eventually("the shell prints its greeting", 5, || parent.log_tail().contains("hello"));
         let orphan: u32 = parent.log_tail().split_whitespace().next().unwrap().parse().unwrap();
         assert!(lives(orphan) && parent.is_running().unwrap());
         assert!(matches!(parent.wait(Duration::from_millis(1)), Err(LabError::StillRuns { .. })));
         parent.stop().unwrap();
         assert!(parent.is_running().unwrap());
         assert!(!parent.kill_9().unwrap().success());
-        eventually("the child of the child has ended", 5, || !lives(orphan));
+        eventually("the grandchild has exited", 5, || !lives(orphan));
         let missing = Process::start(namespace, &["/nonexistent"], &[], &log).unwrap_err();
         assert!(missing.to_string().contains("/nonexistent"), "{missing}");
     });

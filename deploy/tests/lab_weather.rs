@@ -1,4 +1,4 @@
-//! Weather in the lab: what is asked for is what two places feel, and it goes without a trace.
+//! Tests that link impairment matches its settings and can be removed completely.
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 mod common;
 
@@ -23,11 +23,11 @@ fn chance() -> impl FnMut() -> u64 + Send + 'static {
     }
 }
 
-/// What arrives of `count` numbered datagrams, in its order; as many as fit into a receiver's buffer.
+/// Sends `count` numbered datagrams, which must fit the receive buffer, and returns them in arrival order.
 fn arrivals(from: &UdpSocket, to: &UdpSocket, count: u32) -> Vec<u32> {
     for number in 0..count {
         from.send_to(&number.to_ne_bytes(), to.local_addr().unwrap()).unwrap();
-        thread::sleep(Duration::from_micros(100)); // so that jitter has an order to upset
+        thread::sleep(Duration::from_micros(100)); // space the datagrams out for jitter to reorder
     }
     let mut buffer = [0; 4];
     std::iter::from_fn(|| to.recv(&mut buffer).is_ok().then(|| u32::from_ne_bytes(buffer))).collect()
@@ -44,11 +44,11 @@ fn datagrams_are_late_lost_doubled_and_overtake_one_another_only_while_there_is_
 
         let delay = Duration::from_millis(30);
         lab.set_weather(A, Weather { delay, ..Weather::default() }, chance()).unwrap();
-        assert!(passes(&a, &b), "neighbours are found through it");
+        assert!(passes(&a, &b), "neighbour discovery works through the relay");
         let sent = Instant::now();
         assert!(passes(&a, &b) && passes(&b, &a));
         let took = sent.elapsed();
-        println!("there and back with 30 ms each way: {took:?}");
+        println!("round trip with 30 ms each way: {took:?}");
         assert!((delay * 2..delay * 3).contains(&took), "{took:?}");
 
         let jitter = Duration::from_millis(5);
@@ -59,7 +59,7 @@ fn datagrams_are_late_lost_doubled_and_overtake_one_another_only_while_there_is_
         let all = came.len();
         came.sort_unstable();
         came.dedup();
-        println!("{} of 200 lost, {} doubled, {overtaken} overtaken", 200 - came.len(), all - came.len());
+        println!("{} of 200 lost, {} duplicated, {overtaken} reordered", 200 - came.len(), all - came.len());
         assert!((130..190).contains(&came.len()) && all > came.len() + 3 && overtaken > 20);
 
         lab.clear_weather(A).unwrap();
@@ -77,15 +77,15 @@ fn a_site_behind_weather_answers_whole_pages_and_a_cut_still_cuts() {
         let delay = Duration::from_millis(5);
         lab.set_weather(A, Weather { delay, ..Weather::default() }, chance()).unwrap();
         let visitor = Visitor::start(&lab, Route::to(SocketAddr::new(lab.ip4(A).into(), 80))).unwrap();
-        common::eventually("pages come", 5, || {
+        common::eventually("requests succeed", 5, || {
             visitor.so_far().visits.iter().filter(|v| is_good(v)).count() > 50
         });
         let visits = visitor.so_far().visits;
-        // SYN there and back, request and answer there and back.
+        // Two round trips: the handshake and the request.
         let quickest = visits.iter().filter(|v| is_good(v)).map(|v| v.latency).min().unwrap();
         assert!(quickest.as_ms() >= 20, "{quickest}");
         lab.isolate(A).unwrap();
-        common::eventually("nobody is served behind a cut", 5, || {
+        common::eventually("requests fail after the cut", 5, || {
             visitor.so_far().visits.iter().rev().take(10).all(|visit| !is_good(visit))
         });
     });

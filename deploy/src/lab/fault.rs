@@ -1,13 +1,13 @@
-//! Faults of the network, made by the kernel at the switch.
+//! Network faults, injected in the kernel at the switch.
 //!
-//! A *cut* is directed: while it stands, no frame of one place reaches the other. It is a filter on the
-//! egress of the receiver's port (clsact with classic BPF and direct action) that drops frames by source MAC,
-//! so any set of pairs can be cut, and it works without eBPF, nft, or being root of the machine.
+//! A *cut* is directed: it blocks all frames from one host to another. It is an egress filter on the
+//! receiver's port (clsact, classic BPF, direct action) that drops by source MAC. So any set of pairs can be
+//! cut, without eBPF, nft or real root.
 //!
-//! **Invariant.** The filter of a port is replaced as a whole in one step; a frame is judged by the old or
-//! the new set of cuts, never by a mixture.
+//! **Invariant.** A port's filter is replaced atomically: a frame sees the old or the new set of cuts, never
+//! a mix.
 //!
-//! Absent on purpose: a cut does not stop a node that forges its source MAC; [`Lab::link_down`] does.
+//! Deliberately absent: a cut does not stop a node that forges its source MAC; [`Lab::link_down`] does.
 
 use super::error::LabError;
 use super::filter::{self, Instruction};
@@ -19,38 +19,26 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 impl Lab {
-    /// Stops frames from `from` to `to`; the other direction goes on.
-    ///
-    /// # Errors
-    /// [`LabError`] if a place is unknown or the kernel refuses.
+    /// Blocks frames from `from` to `to`, in that direction only.
     pub fn cut(&mut self, from: Place, to: Place) -> Result<(), LabError> {
         let mut cuts = self.cuts.clone();
         cuts.insert((from, to));
         self.set_cuts(cuts)
     }
 
-    /// Lets frames from `from` to `to` pass again.
-    ///
-    /// # Errors
-    /// [`LabError`] if the kernel refuses.
+    /// Removes the cut from `from` to `to`.
     pub fn heal(&mut self, from: Place, to: Place) -> Result<(), LabError> {
         let mut cuts = self.cuts.clone();
         cuts.remove(&(from, to));
         self.set_cuts(cuts)
     }
 
-    /// Takes all cuts away.
-    ///
-    /// # Errors
-    /// [`LabError`] if the kernel refuses.
+    /// Removes all cuts.
     pub fn heal_all(&mut self) -> Result<(), LabError> {
         self.set_cuts(BTreeSet::new())
     }
 
-    /// Cuts both ways between every two places of different groups; whoever is in no group keeps its links.
-    ///
-    /// # Errors
-    /// [`LabError`] if a place is unknown or the kernel refuses.
+    /// Cuts both directions between hosts of different groups. Hosts in no group are unaffected.
     pub fn partition(&mut self, groups: &[&[Place]]) -> Result<(), LabError> {
         let mut cuts = self.cuts.clone();
         for (at, group) in groups.iter().enumerate() {
@@ -63,19 +51,17 @@ impl Lab {
         self.set_cuts(cuts)
     }
 
-    /// Cuts a place off from all others, both ways; its interface stays up, unlike after [`Lab::link_down`].
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown or the kernel refuses.
+    /// Cuts both directions between a host and all others. Unlike with [`Lab::link_down`], its interface
+    /// stays up.
     pub fn isolate(&mut self, place: Place) -> Result<(), LabError> {
         let others: Vec<Place> = self.places().filter(|other| *other != place).collect();
         self.partition(&[&[place], &others])
     }
 
-    /// Makes exactly these cuts stand.
+    /// Replaces the set of cuts.
     ///
     /// # Errors
-    /// [`LabError`] if a place is unknown or the kernel refuses; after a refusal the next call sets all anew.
+    /// A host is unknown, or the kernel rejects a filter. In that case the next call rewrites all filters.
     pub fn set_cuts(&mut self, cuts: BTreeSet<(Place, Place)>) -> Result<(), LabError> {
         for (from, to) in &cuts {
             self.namespace(*from).and(self.namespace(*to))?;
@@ -99,24 +85,18 @@ impl Lab {
         Ok(())
     }
 
-    /// The cuts that stand: frames of the first do not reach the second.
+    /// The active cuts, as (sender, receiver).
     #[must_use]
     pub const fn cuts(&self) -> &BTreeSet<(Place, Place)> {
         &self.cuts
     }
 
-    /// Pulls the cable at the switch: the node loses its carrier and keeps its addresses.
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown or the kernel refuses.
+    /// Takes the switch port down: the host loses its carrier but keeps its addresses.
     pub fn link_down(&self, place: Place) -> Result<(), LabError> {
         self.set_link(place, State::Down)
     }
 
-    /// Plugs the cable in again.
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown or the kernel refuses.
+    /// Reverses [`Lab::link_down`].
     pub fn link_up(&self, place: Place) -> Result<(), LabError> {
         self.set_link(place, State::Up)
     }
@@ -126,10 +106,7 @@ impl Lab {
         route::apply(self.switch(), vec![route::set_state(place.port(), state)])
     }
 
-    /// Replaces all addresses that a place has in the family of `new` by `new`; link-local ones stay.
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown or the kernel refuses.
+    /// Replaces a host's addresses in the family of `new`, except link-local ones.
     pub fn set_address(&self, place: Place, new: IpAddr) -> Result<(), LabError> {
         let namespace = self.namespace(place)?;
         let held = route::addresses(namespace, UPLINK)?;
@@ -147,10 +124,8 @@ impl Lab {
         ready::until_solicitable(namespace, &[new])
     }
 
-    /// Gives a place one more address, /32 or /128, as a driver or an operator's mistake would.
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown, has the address already, or the kernel refuses.
+    /// Adds a /32 or /128 address, as a driver or a mistaken operator would. Fails if the host already has
+    /// it.
     pub fn add_address(&self, place: Place, ip: IpAddr) -> Result<(), LabError> {
         let prefix = if ip.is_ipv4() { 32 } else { 128 };
         let namespace = self.namespace(place)?;
@@ -158,10 +133,7 @@ impl Lab {
         ready::until_solicitable(namespace, &[ip])
     }
 
-    /// Deletes one address of a place, as a DHCP client or a network manager would; `true` if it was there.
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown or the kernel refuses.
+    /// Deletes an address, as a DHCP client or network manager would. Returns whether it existed.
     pub fn delete_address(&self, place: Place, ip: IpAddr) -> Result<bool, LabError> {
         let namespace = self.namespace(place)?;
         let held = route::addresses(namespace, UPLINK)?.into_iter().filter(|(held, _)| *held == ip);
@@ -170,10 +142,7 @@ impl Lab {
         route::apply(namespace, changes).map(|()| found)
     }
 
-    /// The addresses of a place now, without link-local ones.
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown or the kernel refuses.
+    /// A host's current addresses, except link-local ones.
     pub fn addresses(&self, place: Place) -> Result<Vec<IpAddr>, LabError> {
         let held = route::addresses(self.namespace(place)?, UPLINK)?;
         Ok(held.into_iter().map(|(ip, _)| ip).filter(|ip| !link_local(*ip)).collect())

@@ -1,6 +1,6 @@
-//! Classic BPF programs (Documentation/networking/filter.rst): what a port lets out, what the tap takes in.
+//! Classic BPF programs (Documentation/networking/filter.rst) for port egress and for the tap.
 //!
-//! **Invariant.** Programs are short and loop-free by construction; a jump that would not fit is a bug here.
+//! **Invariant.** Programs are short and loop-free by construction; an out-of-range jump is a bug.
 
 use socket2::SockFilter;
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use std::net::IpAddr;
 /// `TC_ACT_OK` and `TC_ACT_SHOT` (linux/pkt_cls.h).
 const PASS: u32 = 0;
 const DROP: u32 = 2;
-/// How much of a frame the tap takes: whole headers, no matter which.
+/// The capture length: enough for all headers.
 pub(crate) const SNAPSHOT_BYTES: u32 = 256;
 /// `SKF_AD_OFF + SKF_AD_PKTTYPE`, and the type of frames that this machine sends (linux/filter.h,
 /// linux/if_packet.h).
@@ -29,12 +29,11 @@ impl Instruction {
         Self { code, when_true, when_false, operand }
     }
 
-    /// As a socket option wants it.
     pub(crate) const fn for_socket(self) -> SockFilter {
         SockFilter::new(self.code, self.when_true, self.when_false, self.operand)
     }
 
-    /// As a netlink attribute wants it: the structure's bytes.
+    /// The raw struct bytes, for a netlink attribute.
     pub(crate) fn bytes(self) -> [u8; 8] {
         let [c0, c1] = self.code.to_ne_bytes();
         let [k0, k1, k2, k3] = self.operand.to_ne_bytes();
@@ -74,8 +73,8 @@ pub(crate) fn drop_from(senders: &[[u8; 6]]) -> Vec<Instruction> {
     program.assemble()
 }
 
-/// Takes the received frames that answer for one of `addresses`: ARP with it as the sender, IP with it as
-/// the source, neighbour advertisements with it as the target. Frames that leave by the port are not taken.
+/// Accepts received frames that answer for one of `addresses`: as ARP sender, IP source, or target of a
+/// neighbour advertisement. Rejects outgoing frames.
 pub(crate) fn answers_for(addresses: &[IpAddr]) -> Vec<Instruction> {
     let mut program = Program::default();
     let [taken, refused, arp, ip4, ip6] = std::array::from_fn(|_| program.label());
@@ -128,7 +127,7 @@ enum Step {
     Place(Label),
 }
 
-/// A program whose jumps go to labels placed further down.
+/// An assembler with forward-only labels.
 #[derive(Default)]
 struct Program {
     steps: Vec<Step>,
@@ -222,7 +221,7 @@ mod tests {
     use crate::lab::place::Place;
     use crate::lab::topology::NODES_MAX;
 
-    /// What the kernel would do: load, compare, return; a load beyond the frame returns 0.
+    /// Interprets a program like the kernel. A load beyond the frame returns 0.
     fn run(program: &[Instruction], frame: &[u8], packet_type: u32) -> u32 {
         let (mut at, mut accumulator) = (0, 0);
         loop {
@@ -287,11 +286,7 @@ mod tests {
             for frame in &frames {
                 let taken = run(&program, frame, 0) > 0;
                 assert_eq!(taken, crate::lab::frame::answer(frame, addresses).is_some(), "{frame:?}");
-                assert_eq!(
-                    run(&program, frame, PACKET_OUTGOING),
-                    0,
-                    "what leaves by the port is not an answer"
-                );
+                assert_eq!(run(&program, frame, PACKET_OUTGOING), 0, "outgoing frames are not captured");
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Reading a frame: does it answer for a watched address, and how?
+//! Parses a frame to determine whether, and how, it answers for a watched address.
 //!
-//! Pure: bytes in, [`Answer`] out. Frames too short for what they claim to be answer for nothing.
+//! No I/O. A frame that is too short for its type yields no [`Answer`].
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -8,27 +8,24 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// How a frame answers for an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// ARP with the address as the sender's (RFC 826).
+    /// ARP with the address as sender (RFC 826).
     Arp {
-        /// Whom it asks for or answers to.
         target_ip: Ipv4Addr,
-        /// A reply, not a request.
         reply: bool,
         /// Sender and target address are the same: an announcement (RFC 5227).
         gratuitous: bool,
     },
     /// A neighbour advertisement for the address (RFC 4861 §4.4).
     NeighbourAdvert {
-        /// Nobody asked: an announcement.
+        /// An announcement rather than a reply.
         unsolicited: bool,
     },
     /// An IP packet with the address as its source.
     Ip {
-        /// Where to.
         destination: IpAddr,
         /// The IANA protocol number.
         protocol: u8,
-        /// Source and destination port, of TCP and UDP.
+        /// Source and destination port, for TCP and UDP.
         ports: Option<(u16, u16)>,
         /// The flags byte of a TCP header: FIN 1, SYN 2, RST 4, PSH 8, ACK 16.
         tcp_flags: Option<u8>,
@@ -36,7 +33,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// Whether this frame tells everybody that its sender has the address now.
+    /// Whether the frame announces that its sender now has the address.
     #[must_use]
     pub const fn announces(self) -> bool {
         match self {
@@ -171,7 +168,11 @@ pub(crate) mod tests {
         let expected = Answer::Arp { target_ip: OTHER4, reply: true, gratuitous: false };
         assert_eq!(reply, (IpAddr::V4(VIP4), expected));
         assert!(answer(&arp_frame(1, VIP4, VIP4), &watched).unwrap().1.announces());
-        assert_eq!(answer(&arp_frame(1, OTHER4, VIP4), &watched), None, "asking is not answering");
+        assert_eq!(
+            answer(&arp_frame(1, OTHER4, VIP4), &watched),
+            None,
+            "a request for the address is not an answer"
+        );
     }
 
     #[test]

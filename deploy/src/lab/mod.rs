@@ -1,15 +1,15 @@
-//! The lab: a mesh's servers as network namespaces of this machine.
+//! The lab: simulates a mesh's servers as network namespaces on this machine.
 //!
-//! A switch (a bridge), one namespace per node and one for a visitor, all anonymous: they exist as long as
-//! this process holds them open and processes run in them. On top of it: directed cuts in the kernel, weather on
-//! the cables where it is asked for, a tap that proves which node answered for an address, a visitor that measures
-//! outages, node processes.
-//! `stead demo` and the chaos tests use it. It needs root, or [`user_namespace::enter_if_needed`].
+//! A switch (a bridge) connects one namespace per node and one for a visitor. All are anonymous: they exist
+//! only while a process holds them open or runs in them. The lab provides directed cuts, link impairment,
+//! node processes, a tap that records which node answered for an address, and a visitor that measures
+//! outages. `stead demo` and the chaos tests use it. It needs root, or [`user_namespace::enter_if_needed`].
 //!
 //! **Invariant.** Nothing outlives the lab's process, however it ends: no interface, namespace, mount or
 //! node. Nothing is pinned to a file, and every node dies with its parent.
 //!
-//! Absent on purpose: external programs (`ip`, `tc`, `nft`), and any traffic with the machine's own network.
+//! Deliberately absent: external programs (`ip`, `tc`, `nft`), and any traffic with the machine's own
+//! network.
 
 pub mod error;
 pub mod fault;
@@ -39,14 +39,14 @@ pub use topology::{Family, Lab, Shape};
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use stead_proto::time::Instant;
 
-/// The clock of all measurements here: `CLOCK_BOOTTIME`, the clock of the agents and of the lease gate,
-/// so that a tap's records, a visitor's and an agent's journal can be laid side by side.
+/// The clock for all measurements: `CLOCK_BOOTTIME`. The agents and the lease gate use it too, so tap
+/// records, visits and agent logs are comparable.
 #[must_use]
 pub fn now() -> Instant {
     Instant::from_ns(nanoseconds(clock_gettime(ClockId::Boottime)))
 }
 
-/// The clock of the kernel's stamps.
+/// The clock of the kernel's packet timestamps.
 fn now_real_ns() -> u64 {
     nanoseconds(clock_gettime(ClockId::Realtime))
 }

@@ -13,18 +13,15 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Once, OnceLock};
 use std::{io, panic, thread};
 
-/// Starts that may wait for the spawner at once.
+/// The capacity of the spawner's queue.
 const STARTS_WAITING_MAX: usize = 16;
 
-/// A network namespace without a name.
 #[derive(Debug)]
 pub struct Namespace(OwnedFd);
 
 impl Namespace {
-    /// A new namespace with nothing but a loopback interface that is down.
-    ///
-    /// # Errors
-    /// [`LabError::System`]; without privilege the kernel answers EPERM.
+    /// Creates a namespace with only a loopback interface, which is down. Fails with EPERM without
+    /// privileges.
     pub fn create() -> Result<Self, LabError> {
         keep_event_loops_outside();
         let made = thread::spawn(|| {
@@ -32,40 +29,28 @@ impl Namespace {
             File::open("/proc/thread-self/ns/net")
         });
         let file = made.join().map_err(|_| LabError::Panicked("namespace"))?;
-        Ok(Self(file.map_err(LabError::system("make a network namespace"))?.into()))
+        Ok(Self(file.map_err(LabError::system("create a network namespace"))?.into()))
     }
 
-    /// The namespace that a process lives in.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the process is gone or not ours to look at.
+    /// Opens the network namespace of a process.
     pub fn of_process(pid: u32) -> Result<Self, LabError> {
         let file = File::open(format!("/proc/{pid}/ns/net"));
         Ok(Self(file.map_err(LabError::system("open the network namespace of a process"))?.into()))
     }
 
-    /// A second handle to the same namespace.
-    ///
-    /// # Errors
-    /// [`LabError::System`] when out of descriptors.
+    /// Duplicates the descriptor.
     pub fn try_clone(&self) -> Result<Self, LabError> {
         self.0.try_clone().map(Self).map_err(LabError::system("duplicate a namespace descriptor"))
     }
 
-    /// Runs `work` on a thread inside and waits for it. A panic in `work` goes on in the caller.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the namespace cannot be entered.
+    /// Runs `work` on a thread in the namespace and waits for it. A panic propagates to the caller.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, LabError> {
         let inside = || self.enter().map(|()| work());
         let result = thread::scope(|scope| scope.spawn(inside).join());
         result.unwrap_or_else(|payload| panic::resume_unwind(payload))
     }
 
-    /// Starts a thread inside that goes on by itself.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if no thread can be started.
+    /// Starts a background thread in the namespace.
     pub(crate) fn start_thread<T: Send + 'static>(
         &self,
         name: &str,
@@ -76,15 +61,12 @@ impl Namespace {
         thread::Builder::new().name(name.into()).spawn(body).map_err(LabError::system("start a thread"))
     }
 
-    /// Starts `command` inside. It dies when this process dies, whichever way, leads a process group of its
-    /// own, and sees an empty `/run` where the kernel permits that.
-    ///
-    /// # Errors
-    /// The error of [`Command::spawn`].
+    /// Starts `command` in the namespace, in its own process group and, if the kernel permits, with an empty
+    /// `/run`. It is killed whenever this process ends.
     pub fn spawn(&self, mut command: Command) -> io::Result<Child> {
         sys::start_inside(&mut command, self.0.try_clone()?);
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
-        let gone = || io::Error::other("the thread that starts processes is gone");
+        let gone = || io::Error::other("the spawner thread has exited");
         let (answer, answered) = sync_channel(1);
         spawner().send(Start { command, answer }).map_err(|_| gone())?;
         answered.recv().map_err(|_| gone())?
@@ -108,8 +90,8 @@ impl AsRawFd for Namespace {
     }
 }
 
-/// tokio keeps one socket pair for signals for the life of the process, made with its first event loop. Made
-/// on a thread inside a namespace, it would keep that namespace alive as long.
+/// tokio creates a process-wide socket pair for signals with its first runtime. Created inside a namespace,
+/// the pair would keep that namespace alive until the process ends.
 fn keep_event_loops_outside() {
     static MADE: Once = Once::new();
     MADE.call_once(|| drop(tokio::runtime::Builder::new_current_thread().enable_all().build()));
@@ -120,17 +102,17 @@ struct Start {
     answer: SyncSender<io::Result<Child>>,
 }
 
-/// One thread for the life of this process starts all others: the kernel sends the parent-death signal when
-/// the *thread* that forked ends (prctl(2), PR_SET_PDEATHSIG), which must not be a test's or a task's.
+/// One permanent thread spawns all children, because the kernel sends the parent-death signal when the
+/// forking *thread* ends (prctl(2), PR_SET_PDEATHSIG).
 fn spawner() -> &'static SyncSender<Start> {
     static SPAWNER: OnceLock<SyncSender<Start>> = OnceLock::new();
     SPAWNER.get_or_init(|| {
         let (starts, queue): (_, Receiver<Start>) = sync_channel(STARTS_WAITING_MAX);
         thread::spawn(move || {
-            // Where the kernel forbids it (a user namespace), nodes find a coarser gate by themselves.
+            // Fails in a user namespace; nodes then fall back to a less precise gate.
             let _forbidden = sys::mount_bpffs_of_this_thread();
             for Start { mut command, answer } in queue {
-                // The asker may have given up; then the child must not be left to itself.
+                // If the caller is gone, do not leak the child.
                 if let Err(lost) = answer.send(command.spawn())
                     && let Ok(mut child) = lost.0
                 {

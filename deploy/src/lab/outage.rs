@@ -1,30 +1,29 @@
-//! What a visitor's requests say about outages. Pure.
+//! Computes outages from a visitor's requests. No I/O.
 //!
-//! A request is *good* if it was answered in time with a status of 200 to 299. Two definitions, both in use
-//! elsewhere:
+//! A request is *good* if it got a 2xx response in time. Two measures are in use:
 //!
-//! - **Outage** ([`outages`]): from the due time of the last good request before a failure to the due time of
-//!   the first good one after it. What a visitor sees who comes anew; at most two intervals too long, and
-//!   shorter than the fault by the visitor's timeout if the server only answered late.
-//! - **Silence** ([`silences`]): the time between two good answers that follow one another. Also sees a pause
-//!   that every visitor sat out.
+//! - **Outage** ([`outages`]): from the due time of the last good request before a failure to that of the
+//!   first good one after it. This is what a new visitor sees. It is at most two intervals too long, and
+//!   shorter than the fault by the visitor's timeout if the server merely answered late.
+//! - **Silence** ([`silences`]): the time between two consecutive good responses. This also detects pauses
+//!   shorter than the timeout.
 
 use super::visitor::{Outcome, Visit};
 use stead_proto::time::{Instant, Span};
 
-/// A time in which visitors were not served.
+/// A period in which visitors were not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The last good sign before it; `None` if there was none.
+    /// The last success before the gap, if any.
     pub from: Option<Instant>,
-    /// The first good sign after it; `None` if it did not end.
+    /// The first success after the gap, if any.
     pub until: Option<Instant>,
-    /// How many requests failed in it.
+    /// The number of failed requests.
     pub failures: u64,
 }
 
 impl Gap {
-    /// How long it lasted; `None` if its beginning or end was not seen.
+    /// `None` if the start or end was not observed.
     #[must_use]
     pub fn length(&self) -> Option<Span> {
         self.from.zip(self.until).map(|(from, until)| until.since(from))
@@ -37,7 +36,7 @@ pub fn is_good(visit: &Visit) -> bool {
     matches!(visit.outcome, Outcome::Ok { status: 200..=299, .. })
 }
 
-/// The outages, in order; see the module for the definition. Requests that were never sent count neither way.
+/// The outages, in order. Requests that were never sent are ignored.
 #[must_use]
 pub fn outages(visits: &[Visit]) -> Vec<Gap> {
     let mut asked: Vec<&Visit> = visits.iter().filter(|visit| visit.outcome != Outcome::NotSent).collect();

@@ -1,13 +1,13 @@
-//! The oracle for "one holder": who answered for an address, in order, and did anybody else in between?
+//! The test oracle for the single-holder property: checks that no two nodes answered for an address at once.
 //!
-//! Works on the frames that a [tap](super::tap) saw, every one of them, stamped by one kernel clock, before
-//! the switch forwarded them. Two ways to know who was entitled:
+//! The input is every frame that a [tap](super::tap) captured before the switch forwarded it, timestamped by
+//! one kernel clock. The rightful holder is determined in one of two ways:
 //!
-//! - [`Entitled::ByClaims`]: the agents' own claims with their epochs. A violation is a frame of a node whose
-//!   latest claim has a lower epoch than one that was already seen on the wire, or that never claimed. Exact.
-//! - [`Entitled::ByAnnouncement`]: the wire alone. A node takes over when it answers for the first time, or
-//!   again when it announces (gratuitous ARP, unsolicited advertisement). Anything else from a node that is
-//!   not the holder is a violation. Blind to two nodes that only ever announce in turn.
+//! - [`Entitled::ByClaims`]: from the agents' claims and epochs. A frame is a violation if its node never
+//!   claimed, or its latest epoch is lower than one already seen on the wire. This is exact.
+//! - [`Entitled::ByAnnouncement`]: from the wire alone. A node takes over with its first frame or with an
+//!   announcement (gratuitous ARP, unsolicited advertisement). Any other frame from a non-holder is a
+//!   violation. This misses two nodes that only send alternating announcements.
 //!
 //! **Invariant.** Lost records never turn into a pass: a [`Report`] over an incomplete capture is not clean.
 
@@ -17,41 +17,36 @@ use std::fmt;
 use std::net::IpAddr;
 use stead_proto::time::{Instant, Span};
 
-/// The most violations kept per address; all are counted.
+/// The limit on stored violations per address. All are counted.
 pub const VIOLATIONS_KEPT_MAX: usize = 100;
 
-/// A node's word that it holds an address from a moment on.
+/// A node's statement that it holds an address from a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// When it began, on the clock of [`super::now`]; not after its first frame.
+    /// On the clock of [`super::now`]; no later than the node's first frame.
     pub at: Instant,
-    /// What is claimed.
     pub address: IpAddr,
-    /// Who claims.
     pub node: u8,
     /// The fencing token: a later claim has a higher one.
     pub epoch: u128,
 }
 
-/// How the oracle knows who was entitled to answer.
+/// How the oracle determines the rightful holder.
 #[derive(Clone, Copy, Debug)]
 pub enum Entitled<'a> {
-    /// By these claims.
     ByClaims(&'a [Claim]),
     /// By the order of frames and announcements alone.
     ByAnnouncement,
 }
 
-/// A time in which one node answered for an address and was entitled to.
+/// A period in which one node rightfully answered for an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hold {
-    /// Who.
     pub node: u8,
-    /// Its first frame.
+    /// The time of the first frame.
     pub first: Instant,
-    /// Its last frame.
+    /// The time of the last frame.
     pub last: Instant,
-    /// How many frames.
     pub frames: u64,
 }
 
@@ -60,41 +55,40 @@ pub struct Hold {
 pub struct Violation {
     /// The offending frame.
     pub frame: Record,
-    /// The hold it fell into or after: its first frame is the proof that somebody else had taken over.
+    /// The latest hold at that time. Its first frame proves that another node had taken over.
     pub during: Option<Hold>,
 }
 
-/// What happened to one address.
+/// The holds and violations of one address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The holds in order; no two overlap.
     pub holds: Vec<Hold>,
     /// The first violations, at most [`VIOLATIONS_KEPT_MAX`].
     pub violations: Vec<Violation>,
-    /// How many there were.
+    /// The total, including violations that were not stored.
     pub violations_count: u64,
     /// The smallest time between the last frame of a hold and the first of the next.
     pub smallest_gap: Option<Span>,
 }
 
-/// The verdict over a capture.
+/// The result for a whole capture.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// By address.
     pub addresses: BTreeMap<IpAddr, History>,
-    /// Frames that the capture lost: above zero the evidence is incomplete.
+    /// The number of frames missing from the capture.
     pub lost: u64,
 }
 
 impl Report {
-    /// Whether at every instant at most one node answered, on complete evidence.
+    /// Whether the capture is complete and at most one node answered at any time.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.lost == 0 && self.addresses.values().all(|history| history.violations_count == 0)
     }
 }
 
-/// Judges a capture.
+/// Checks a capture for overlapping holders.
 #[must_use]
 pub fn overlap(capture: &Capture, entitled: Entitled<'_>) -> Report {
     let mut by_address: BTreeMap<IpAddr, Vec<Record>> = BTreeMap::new();
@@ -154,7 +148,7 @@ impl History {
                 hold.last = record.at;
                 hold.frames += 1;
             }
-            // Two nodes under one epoch: neither is entitled against the other.
+            // Two nodes must not share an epoch.
             Some(_) | None => self.violated(record),
         }
     }
@@ -178,7 +172,7 @@ impl History {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.lost > 0 {
-            writeln!(f, "{} frames were lost by the tap: nothing is proven", self.lost)?;
+            writeln!(f, "the tap lost {} frames: the result is inconclusive", self.lost)?;
         }
         for (address, history) in &self.addresses {
             let gap = history.smallest_gap.map_or_else(|| "none".into(), |gap| gap.to_string());
@@ -191,7 +185,7 @@ impl fmt::Display for Report {
                         let late = frame.at.since(hold.first);
                         writeln!(f, ", {late} after node {} had taken over", hold.node)?;
                     }
-                    None => writeln!(f, " and held nothing")?,
+                    None => writeln!(f, " without holding the address")?,
                 }
             }
         }
@@ -263,7 +257,7 @@ mod tests {
     #[test]
     fn two_nodes_that_only_announce_in_turn_are_caught_by_their_epochs() {
         let records = vec![announce(0, 0), announce(10, 1), announce(20, 0), announce(30, 1)];
-        assert!(judged(records.clone(), Entitled::ByAnnouncement).0.is_clean(), "known to be blind here");
+        assert!(judged(records.clone(), Entitled::ByAnnouncement).0.is_clean(), "a known limitation");
         let (_, history) = judged(records, Entitled::ByClaims(&[claim(0, 0, 1), claim(5, 1, 2)]));
         assert_eq!(history.violations_count, 1);
         assert_eq!(history.violations[0].frame, announce(20, 0));

@@ -3,7 +3,7 @@
 use std::fmt;
 
 const VISITOR_HOST: u8 = 200;
-/// Somebody at the switch.
+/// A host connected to the switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
     /// A node, counted from 0.
@@ -22,7 +22,7 @@ impl fmt::Display for Place {
 }
 
 impl Place {
-    /// The last number of its first addresses.
+    /// The host part of its initial addresses.
     pub(super) const fn host(self) -> u8 {
         match self {
             Self::Node(node) => 10_u8.saturating_add(node),
@@ -30,7 +30,7 @@ impl Place {
         }
     }
 
-    /// The MAC address of its `eth0`: locally administered, the last byte is the place.
+    /// The MAC address of its `eth0`: locally administered, ending in the host number.
     #[must_use]
     pub const fn mac(self) -> [u8; 6] {
         [0x02, b's', b't', b'e', 0, self.host()]

@@ -1,8 +1,8 @@
-//! A process of a node in the lab: start, pause, kill, read its log.
+//! A process on a lab node: start, pause, kill, read its log.
 //!
-//! **Invariant.** A process that we started ends with its [`Process`], and with the lab's own process however
-//! that ends. Signals go to its whole process group, as a failing host takes all of its processes with it.
-//! What leaves that group by itself and is then orphaned is out of reach here.
+//! **Invariant.** A child ends when its [`Process`] is dropped or the lab's process ends in any way. Signals
+//! go to the whole process group, as a host failure affects all processes. Orphans that left the group are
+//! not covered.
 
 use super::error::LabError;
 use super::namespace::Namespace;
@@ -19,7 +19,7 @@ use std::{fmt, io};
 
 /// How much of a log's end [`Process::log_tail`] reads.
 const LOG_TAIL_BYTES: u64 = 16 << 10;
-/// How long a killed process may take to be gone.
+/// How long a killed process may take to exit.
 const KILLED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A process inside a namespace of the lab.
@@ -33,11 +33,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `argv` inside `namespace` with `env` added to this process's environment; what it prints is
-    /// appended to `log`.
-    ///
-    /// # Errors
-    /// [`LabError::Start`] if the log cannot be opened or the program cannot be started.
+    /// Starts `argv` in `namespace`, with `env` added to the environment and its output appended to `log`.
     pub fn start<A: AsRef<OsStr>>(
         namespace: &Namespace,
         argv: &[A],
@@ -68,68 +64,48 @@ impl Process {
         }
     }
 
-    /// Its process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Where its output goes.
     #[must_use]
     pub fn log(&self) -> &Path {
         &self.log
     }
 
-    /// SIGKILL, and waits until it is gone.
-    ///
-    /// # Errors
-    /// [`LabError`] if the kernel refuses, or it is not gone after seconds.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill_9(&mut self) -> Result<ExitStatus, LabError> {
         self.signal(Signal::KILL)?;
         self.wait(KILLED_WITHIN)
     }
 
-    /// SIGSTOP: it keeps its addresses and connections and does nothing.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the kernel refuses.
+    /// Sends SIGSTOP. The process keeps its addresses and connections.
     pub fn stop(&mut self) -> Result<(), LabError> {
         self.signal(Signal::STOP)
     }
 
-    /// SIGCONT: it goes on as if nothing had happened.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the kernel refuses.
+    /// Sends SIGCONT.
     pub fn cont(&mut self) -> Result<(), LabError> {
         self.signal(Signal::CONT)
     }
 
-    /// SIGTERM: asks it to end; follow with [`Process::wait`].
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the kernel refuses.
+    /// Sends SIGTERM. Follow with [`Process::wait`].
     pub fn terminate(&mut self) -> Result<(), LabError> {
         self.signal(Signal::TERM)
     }
 
-    /// SIGINT: what Ctrl-C sends.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the kernel refuses.
+    /// Sends SIGINT, like Ctrl-C.
     pub fn interrupt(&mut self) -> Result<(), LabError> {
         self.signal(Signal::INT)
     }
 
-    /// SIGHUP: asks an agent to read its configuration again, and tells a command that its terminal is closed.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the kernel refuses.
+    /// Sends SIGHUP: an agent reloads its configuration, and a command sees its terminal closed.
     pub fn hang_up(&mut self) -> Result<(), LabError> {
         self.signal(Signal::HUP)
     }
 
-    /// Waits for its end, at most for `patience`. What is left of its process group is killed then.
+    /// Waits up to `patience` for the exit, then kills the rest of the process group.
     ///
     /// # Errors
     /// [`LabError::StillRuns`].
@@ -141,17 +117,14 @@ impl Process {
             let (program, waited_ms) = (self.program.clone(), patience.as_millis());
             return Err(LabError::StillRuns { program, waited_ms });
         }
-        // The group's number stays taken until its leader is reaped below, so this hits nobody else.
+        // The group id cannot be reused until its leader is reaped below.
         let _nobody_left = kill_process_group(self.group, Signal::KILL);
         let status = self.child.wait().map_err(LabError::system("reap a process"))?;
         self.ended = Some(status);
         Ok(status)
     }
 
-    /// Whether it has not ended yet; a stopped one runs.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the kernel does not tell.
+    /// A stopped process counts as running.
     pub fn is_running(&mut self) -> Result<bool, LabError> {
         match self.wait(Duration::ZERO) {
             Ok(_) => Ok(false),
@@ -160,7 +133,7 @@ impl Process {
         }
     }
 
-    /// The end of its log, for the report of a failure.
+    /// The end of the log, for failure reports.
     #[must_use]
     pub fn log_tail(&self) -> String {
         tail(&self.log).unwrap_or_else(|error| format!("({} is unreadable: {error})", self.log.display()))
@@ -170,7 +143,7 @@ impl Process {
         if self.ended.is_some() {
             return Ok(());
         }
-        // Not reaped yet, so the number cannot have passed to another process.
+        // Not reaped yet, so the id cannot have been reused.
         kill_process_group(self.group, signal).map_err(LabError::system("send a signal to a process"))
     }
 }
@@ -178,7 +151,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if let Err(error) = self.kill_9() {
-            tracing::warn!(program = %self.program, %error, "a process of the lab did not end");
+            tracing::warn!(program = %self.program, %error, "a lab process did not exit");
         }
     }
 }
@@ -199,8 +172,9 @@ fn ended_within(pidfd: &OwnedFd, patience: Duration) -> Result<bool, LabError> {
     let began = Instant::now();
     loop {
         let left = patience.saturating_sub(began.elapsed());
-        let left = Timespec::try_from(left)
-            .map_err(|_| LabError::system("wait that long")(io::Error::from(io::ErrorKind::InvalidInput)))?;
+        let left = Timespec::try_from(left).map_err(|_| {
+            LabError::system("convert the timeout")(io::Error::from(io::ErrorKind::InvalidInput))
+        })?;
         match poll(&mut [PollFd::new(pidfd, PollFlags::IN)], Some(&left)) {
             Ok(ready) => return Ok(ready > 0),
             Err(rustix::io::Errno::INTR) => {}

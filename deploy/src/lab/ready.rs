@@ -1,11 +1,11 @@
-//! What the kernel does later than it says so, waited for.
+//! Waits for changes that the kernel acknowledges before they take effect.
 //!
-//! It acknowledges a new IPv6 address before it listens to the address's solicited-node group (a work item of
-//! addrconf joins it), so the first neighbour solicitation would be lost and a second be cost. It acknowledges
-//! SO_TIMESTAMPNS before it stamps frames on arrival (net_enable_timestamp, a work item too) and stamps them
-//! when they are read until then, so the first frames would seem later than they were.
+//! - A new IPv6 address joins its solicited-node group in an addrconf work item. A neighbour solicitation
+//!   before that is lost, which costs a second.
+//! - SO_TIMESTAMPNS is enabled in a work item too (net_enable_timestamp). Until then, frames are timestamped
+//!   when read, so they appear late.
 //!
-//! **Invariant.** Each wait is on the state itself, with a deadline.
+//! **Invariant.** Each wait polls the actual state and has a deadline.
 
 use super::error::LabError;
 use super::namespace::Namespace;
@@ -20,7 +20,7 @@ use std::{fs, thread};
 const READY_WITHIN: Duration = Duration::from_secs(5);
 const READY_POLL: Duration = Duration::from_micros(500);
 
-/// Waits until a place listens to neighbour solicitations for these of its addresses.
+/// Waits until a host receives neighbour solicitations for `addresses`.
 pub(crate) fn until_solicitable(namespace: &Namespace, addresses: &[IpAddr]) -> Result<(), LabError> {
     let groups: Vec<String> = addresses.iter().filter_map(solicited_group).collect();
     namespace.run(|| {
@@ -37,8 +37,8 @@ fn solicited_group(address: &IpAddr) -> Option<String> {
     Some(format!("ff0200000000000000000001ff{:06x}", address.to_bits() & 0xff_ffff))
 }
 
-/// Waits until the kernel stamps frames on arrival, given that some socket has asked for stamps; the
-/// namespace's loopback interface must be up.
+/// Waits until the kernel timestamps frames on arrival. Another socket must have requested timestamps, and
+/// the namespace's loopback interface must be up.
 pub(crate) fn until_stamping(namespace: &Namespace) -> Result<(), LabError> {
     namespace.run(|| {
         let probe = || -> io::Result<UdpSocket> {
@@ -51,7 +51,7 @@ pub(crate) fn until_stamping(namespace: &Namespace) -> Result<(), LabError> {
         until(|| {
             probe.send(&[0])?;
             let sent_ns = now_real_ns();
-            // Loopback delivers within the send; a frame stamped on reading is stamped after `sent_ns`.
+            // Loopback delivers during the send, so only a timestamp taken on read is after `sent_ns`.
             let (_, stamp) = sys::receive(probe.as_fd(), &mut [0; 1])?;
             Ok(stamp.is_some_and(|stamp| stamp <= sent_ns))
         })
@@ -64,7 +64,7 @@ fn until(mut done: impl FnMut() -> io::Result<bool>) -> Result<(), LabError> {
         match done() {
             Ok(true) => return Ok(()),
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
-                return Err(LabError::system("look whether the kernel is ready")(error));
+                return Err(LabError::system("check whether the kernel is ready")(error));
             }
             Ok(false) | Err(_) if began.elapsed() > READY_WITHIN => {
                 return Err(LabError::NotReady { waited_ms: READY_WITHIN.as_millis() });

@@ -11,27 +11,27 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
-/// The most frames that are under way through one relay: a second of a busy mesh.
+/// The limit on frames in flight per relay: one second of a busy mesh.
 pub const FRAMES_MAX: usize = 8_192;
-/// The longest frame: 64 KiB of segments that are still to be cut, and the headers before them.
+/// 64 KiB before segmentation offload, plus headers.
 const FRAME_BYTES_MAX: usize = (64 << 10) + 64;
 const MILLION: u64 = 1_000_000;
 
-/// What befalls each frame, in either direction.
+/// The impairment of a link, in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weather {
-    /// How late it is at least.
+    /// The minimum delay.
     pub delay: Duration,
-    /// How much later it may be; frames that are sent closer together than that overtake one another.
+    /// The maximum extra delay. Frames sent closer together than this may be reordered.
     pub jitter: Duration,
-    /// How many of a million are lost.
+    /// Loss rate, in parts per million.
     pub lost_ppm: u32,
-    /// How many of a million arrive twice.
+    /// Duplication rate, in parts per million.
     pub doubled_ppm: u32,
 }
 
 impl Weather {
-    /// How late each copy of a frame arrives that is sent now; none if it is lost.
+    /// Draws the delay of each copy of a frame; empty if the frame is lost.
     fn fate(&self, random: &mut dyn FnMut() -> u64) -> impl Iterator<Item = Duration> + use<> {
         let lost = random() % MILLION < self.lost_ppm.into();
         let doubled = random() % MILLION < self.doubled_ppm.into();
@@ -42,7 +42,7 @@ impl Weather {
     }
 }
 
-/// The weather of one place. It ends when dropped.
+/// The relay of one host. Stops on drop.
 pub(crate) struct Relay {
     stop: OwnedFd,
     thread: Option<thread::JoinHandle<Result<(), LabError>>>,
@@ -59,8 +59,8 @@ impl Relay {
         let sockets = switch.run(|| -> io::Result<_> { Ok([open(port)?, open(air)?]) })?;
         let sockets = sockets.map_err(LabError::system("open the sockets of a relay"))?;
         let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK);
-        let stop = stop.map_err(LabError::system("make an event descriptor"))?;
-        let stopped = stop.try_clone().map_err(LabError::system("duplicate an event descriptor"))?;
+        let stop = stop.map_err(LabError::system("create an eventfd"))?;
+        let stopped = stop.try_clone().map_err(LabError::system("duplicate an eventfd"))?;
         let air = Air { sockets, weather, random, under_way: BinaryHeap::new(), count: 0 };
         let thread = thread::Builder::new().name("lab-weather".into()).spawn(move || air.until(&stopped));
         Ok(Self { stop, thread: Some(thread.map_err(LabError::system("start a thread"))?) })
@@ -79,8 +79,8 @@ impl Drop for Relay {
         let ended = self.thread.take().filter(|_| told).map(thread::JoinHandle::join);
         match ended {
             Some(Ok(Ok(()))) => {}
-            Some(Ok(Err(error))) => tracing::warn!(%error, "the weather ended badly"),
-            Some(Err(_)) | None => tracing::warn!("the weather did not end in order"),
+            Some(Ok(Err(error))) => tracing::warn!(%error, "the relay failed"),
+            Some(Err(_)) | None => tracing::warn!("the relay did not stop cleanly"),
         }
     }
 }
@@ -94,8 +94,8 @@ fn open(interface: u32) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// A frame under way: when it is due, its number, the side that it goes to, its bytes. The number keeps the order of
-/// those that are due at once.
+/// (due time, sequence number, destination side, bytes). The sequence number orders frames with equal due
+/// times.
 type Parcel = (Instant, u64, usize, Box<[u8]>);
 
 struct Air {
@@ -134,14 +134,14 @@ impl Air {
         }
     }
 
-    /// Reads what has come, at most as much as may be under way: a flood on one side must not keep the other waiting.
+    /// Reads a bounded batch, so that a flood on one side cannot starve the other.
     fn take_in(&mut self, side: usize, buffer: &mut [u8]) -> io::Result<()> {
         for _ in 0..FRAMES_MAX {
             let Some(mut socket) = self.sockets.get(side) else { return Ok(()) };
             let length = match io::Read::read(&mut socket, buffer) {
                 Ok(length) => length,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                // A pulled cable is told once on each packet socket.
+                // Each packet socket reports a link going down once.
                 Err(error) if error.raw_os_error() == Some(libc::ENETDOWN) => continue,
                 Err(error) => return Err(error),
             };
@@ -162,7 +162,7 @@ impl Air {
             && *due <= now
         {
             let Some(Reverse((_, _, side, frame))) = self.under_way.pop() else { return };
-            // No room in the other side's queue, or its cable is out: the frame is lost, as anywhere.
+            // If the queue is full or the link is down, the frame is lost, as on a real network.
             let _lost = self.sockets.get(side).map(|socket| socket.send(&frame));
         }
     }
@@ -174,7 +174,7 @@ mod tests {
 
     fn fates(weather: Weather) -> Vec<Vec<Duration>> {
         let mut state = 1_u64;
-        // Knuth's MMIX generator; its upper bits are good enough for a share.
+        // Knuth's MMIX generator; its upper bits are random enough here.
         let mut random = move || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             state >> 20
@@ -193,7 +193,7 @@ mod tests {
         let fates = fates(Weather { delay, jitter, lost_ppm: 200_000, doubled_ppm: 500_000 });
         let share = |copies: usize| fates.iter().filter(|fate| fate.len() == copies).count();
         assert!((1_800..2_200).contains(&share(0)), "{} of 10000 lost", share(0));
-        assert!((3_700..4_300).contains(&share(2)), "{} of 10000 doubled", share(2));
+        assert!((3_700..4_300).contains(&share(2)), "{} of 10000 duplicated", share(2));
         let late: Vec<Duration> = fates.into_iter().flatten().collect();
         assert!(late.iter().all(|late| (delay..=delay + jitter).contains(late)));
         assert!(late.iter().any(|late| *late < delay + jitter / 10));

@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 pub(crate) const LOOPBACK: u32 = 1;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// The kernel brings links up in a work queue of its own, later than it acknowledges the change.
+/// The kernel brings links up asynchronously, after it acknowledges the change.
 const READY_WITHIN: Duration = Duration::from_secs(5);
 const READY_POLL: Duration = Duration::from_micros(500);
 /// `htons(ETH_P_ALL)` in the lower half, priority 1 in the upper (net/sched/cls_api.c, tcm_info).
@@ -41,14 +41,14 @@ const PRIORITY_1_ALL_PROTOCOLS: TcHandle = TcHandle { major: 1, minor: 0x0003_u1
 const TCA_BPF_OPS_LEN: u16 = 4;
 const TCA_BPF_OPS: u16 = 5;
 
-/// One change, and the words for it in an error.
+/// A netlink request and its description for errors.
 pub(crate) struct Change {
     step: &'static str,
     message: RouteNetlinkMessage,
     flags: u16,
 }
 
-/// Makes the changes in order, inside `namespace`.
+/// Applies the changes in order, inside `namespace`.
 pub(crate) fn apply(namespace: &Namespace, changes: Vec<Change>) -> Result<(), LabError> {
     namespace.run(|| {
         connected(async |handle| {
@@ -68,7 +68,7 @@ pub(crate) fn addresses(namespace: &Namespace, interface: u32) -> Result<Vec<(Ip
     Ok(listed.iter().filter_map(|message| address_in(message, interface)).collect())
 }
 
-/// Waits until these interfaces inside `namespace` carry traffic; those of a bridge until they forward.
+/// Waits until the interfaces are up and, for bridge ports, forwarding.
 pub(crate) fn wait_until_ready(namespace: &Namespace, interfaces: &[u32]) -> Result<(), LabError> {
     let began = Instant::now();
     namespace.run(|| {
@@ -146,7 +146,7 @@ async fn ask(handle: &rtnetlink::Handle, change: Change) -> Result<Vec<RouteNetl
     }
 }
 
-/// A bridge that forwards at once and keeps to itself: no STP, no forward delay, no multicast snooping.
+/// A bridge that forwards immediately and sends nothing itself: no STP, forward delay or multicast snooping.
 pub(crate) fn add_bridge(index: u32, name: &str) -> Change {
     let data = InfoData::Bridge(vec![
         InfoBridge::ForwardDelay(0),
@@ -156,16 +156,15 @@ pub(crate) fn add_bridge(index: u32, name: &str) -> Change {
     let mut link = named(index, name);
     link.attributes
         .push(LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Bridge), LinkInfo::Data(data)]));
-    new_link("make a bridge", link)
+    new_link("create a bridge", link)
 }
 
-/// One end of a cable.
 pub(crate) struct CableEnd<'a> {
     pub(crate) index: u32,
     pub(crate) name: &'a str,
 }
 
-/// A cable from a port of the bridge to an interface inside `peer_namespace`.
+/// A veth pair from a bridge port to an interface in `peer_namespace`.
 pub(crate) fn add_cable(
     port: CableEnd<'_>,
     bridge: u32,
@@ -180,7 +179,7 @@ pub(crate) fn add_cable(
     let mut near = named(port.index, port.name);
     near.attributes.push(LinkAttribute::Controller(bridge));
     near.attributes.push(LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Veth), LinkInfo::Data(data)]));
-    new_link("make a cable between namespaces", near)
+    new_link("create a veth pair", near)
 }
 
 fn named(index: u32, name: &str) -> LinkMessage {
@@ -194,7 +193,7 @@ fn new_link(step: &'static str, link: LinkMessage) -> Change {
     Change { step, message: RouteNetlinkMessage::NewLink(link), flags: NLM_F_CREATE | NLM_F_EXCL }
 }
 
-/// No address that the kernel makes up: what an interface says is then known beforehand.
+/// Disables automatic IPv6 addresses, so that the interface's traffic is predictable.
 pub(crate) fn no_automatic_addresses(index: u32) -> Change {
     let none = AfSpecInet6::AddrGenMode(In6AddrGenMode::None);
     let mut link = LinkMessage::default();
@@ -203,7 +202,7 @@ pub(crate) fn no_automatic_addresses(index: u32) -> Change {
     Change { step: "turn off automatic addresses", message: RouteNetlinkMessage::SetLink(link), flags: 0 }
 }
 
-/// Puts an interface into a bridge, or takes it out of the one that it is in.
+/// Attaches an interface to a bridge, or detaches it.
 pub(crate) fn set_bridge(index: u32, bridge: Option<u32>) -> Change {
     let mut link = LinkMessage::default();
     link.header.index = index;
@@ -215,7 +214,7 @@ pub(crate) fn set_bridge(index: u32, bridge: Option<u32>) -> Change {
     }
 }
 
-/// Keeps frames of a port from all other ports that are so isolated: only the bridge itself is left.
+/// Blocks traffic between this port and other isolated ports, leaving only the bridge itself.
 pub(crate) fn isolate_port(index: u32) -> Change {
     let isolated = InfoPortData::BridgePort(vec![InfoBridgePort::Isolated(true)]);
     let mut link = LinkMessage::default();
@@ -227,7 +226,6 @@ pub(crate) fn isolate_port(index: u32) -> Change {
     Change { step: "isolate a port of the switch", message: RouteNetlinkMessage::SetLink(link), flags: 0 }
 }
 
-/// Sends everything by this router that is for no network of the interface.
 pub(crate) fn add_default_route(index: u32, router: IpAddr) -> Change {
     let mut message = RouteMessage::default();
     message.header.address_family = if router.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
@@ -240,7 +238,7 @@ pub(crate) fn add_default_route(index: u32, router: IpAddr) -> Change {
     Change { step: "add a default route", message, flags: NLM_F_CREATE | NLM_F_EXCL }
 }
 
-/// Deletes an interface, and the other end of its cable with it.
+/// Deletes an interface and its veth peer.
 pub(crate) fn delete_link(index: u32) -> Change {
     let mut link = LinkMessage::default();
     link.header.index = index;
@@ -265,7 +263,7 @@ pub(crate) fn set_state(index: u32, state: State) -> Change {
     Change { step: "set an interface up or down", message: RouteNetlinkMessage::SetLink(link), flags: 0 }
 }
 
-/// An address, usable at once (no duplicate address detection).
+/// Adds an address that is usable immediately (no duplicate address detection).
 pub(crate) fn add_address(index: u32, ip: IpAddr, prefix: u8) -> Change {
     let mut message = address_message(index, ip, prefix);
     message.header.flags = AddressHeaderFlags::Nodad;
@@ -289,7 +287,7 @@ fn address_message(index: u32, ip: IpAddr, prefix: u8) -> AddressMessage {
     message
 }
 
-/// The hooks for filters on an interface.
+/// Adds the clsact qdisc, to which filters attach.
 pub(crate) fn add_filter_hooks(index: u32) -> Change {
     let mut message = tc_message(index, TcHandle::CLSACT);
     message.header.handle = TcHandle { major: u16::MAX, minor: 0 };
@@ -298,8 +296,8 @@ pub(crate) fn add_filter_hooks(index: u32) -> Change {
     Change { step: "add filter hooks to a port", message, flags: NLM_F_CREATE | NLM_F_EXCL }
 }
 
-/// Sets, or replaces in one step, the classic BPF program (encoded `sock_filter`s) that judges each frame
-/// leaving by an interface. What it returns is the verdict (`TC_ACT_*`).
+/// Sets or atomically replaces an interface's egress filter: a classic BPF program (encoded `sock_filter`s)
+/// that returns a `TC_ACT_*` verdict.
 pub(crate) fn set_egress_filter(index: u32, program: &[u8]) -> Change {
     let length = u16::try_from(program.len() / 8).expect("programs are far shorter than BPF_MAXINSNS");
     let bpf = |option| TcOption::Bpf(option);

@@ -1,9 +1,9 @@
-//! A tiny web site for the lab: one page that says who served it.
+//! A minimal web site for the lab: one page that names its server.
 //!
-//! Started by `stead` as a subcommand of its own, so that the demo needs no other program. HTTP/1.1, one
-//! request a connection, every path answers.
+//! It runs as a subcommand of `stead`, so that the demo needs no other program. It speaks HTTP/1.1 with one
+//! request per connection, and answers every path.
 //!
-//! **Invariant.** Threads and connections held are bounded, whatever the visitors do.
+//! **Invariant.** The number of threads and open connections is bounded.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -19,21 +19,17 @@ const HUNG_MAX: usize = 256;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 const VISITOR_PATIENCE: Duration = Duration::from_secs(2);
 
-/// What is served where.
 #[derive(Clone, Debug)]
 pub struct SampleSite {
     /// The TCP port, on all addresses of both families.
     pub port: u16,
-    /// Who serves: told in the header `X-Served-By` and in the page.
+    /// Sent in the `X-Served-By` header and in the page.
     pub name: Name,
     /// While this file exists the site hangs: it accepts connections and never answers.
     pub hang_while: Option<PathBuf>,
 }
 
-/// Serves until the process ends.
-///
-/// # Errors
-/// The port cannot be had.
+/// Serves until the process ends. Fails if the port cannot be bound.
 pub fn serve(site: &SampleSite) -> io::Result<Infallible> {
     let listener = listen(site.port)?;
     let page = page(&site.name);
@@ -45,7 +41,7 @@ pub fn serve(site: &SampleSite) -> io::Result<Infallible> {
     })
 }
 
-/// One socket for both families; IPv4 alone where the kernel has no IPv6.
+/// Binds a dual-stack socket, or IPv4 only if the kernel lacks IPv6.
 fn listen(port: u16) -> io::Result<TcpListener> {
     let both = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), port);
     match TcpListener::bind(both) {
@@ -68,7 +64,7 @@ fn page(name: &Name) -> String {
 fn answer_all(listener: &TcpListener, site: &SampleSite, page: &str) -> ! {
     let mut hung = VecDeque::new();
     loop {
-        // A visitor that gave up before we looked, or no descriptors left: the next one may do better.
+        // An aborted connection or a lack of descriptors is temporary.
         let Ok((stream, _)) = listener.accept() else {
             thread::sleep(Duration::from_millis(1));
             continue;
@@ -80,7 +76,7 @@ fn answer_all(listener: &TcpListener, site: &SampleSite, page: &str) -> ! {
             }
         } else {
             hung.clear();
-            // A visitor that breaks off is no failure of the site.
+            // Ignore clients that disconnect early.
             let _broken_off = answer(&stream, page);
         }
     }

@@ -1,8 +1,7 @@
-//! A packet socket at one place whose frames carry the kernel's stamp of their arrival: for records of what
-//! arrives there, made by whoever measures.
+//! A packet socket on a lab host that returns frames with the kernel's arrival timestamp.
 //!
-//! **Invariant.** Frames that the kernel could not keep are counted in [`StampedSocket::lost`], and stamps are on
-//! the clock of [`super::now`]. Absent on purpose: reading what is in a frame.
+//! **Invariant.** Frames that the kernel dropped are counted in [`StampedSocket::lost`], and timestamps use
+//! the clock of [`super::now`]. Deliberately absent: parsing of frames.
 
 use super::error::LabError;
 use super::namespace::Namespace;
@@ -19,7 +18,7 @@ use stead_proto::time::Instant;
 /// The kernel caps it silently at `net.core.rmem_max`.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
-/// The frames that pass `eth0` of a place and a filter.
+/// A filtered capture on a host's `eth0`.
 pub struct StampedSocket {
     socket: Socket,
     clock: Clock,
@@ -27,10 +26,7 @@ pub struct StampedSocket {
 }
 
 impl StampedSocket {
-    /// Listens at a place; `filter` is a classic BPF program over whole frames.
-    ///
-    /// # Errors
-    /// [`LabError`] if there is no such place, or the kernel refuses the socket or the filter.
+    /// `filter` is a classic BPF program over whole frames.
     pub fn open(lab: &Lab, place: Place, filter: &[SockFilter]) -> Result<Self, LabError> {
         let namespace: &Namespace = lab.namespace(place)?;
         let open = || -> io::Result<Socket> {
@@ -43,32 +39,27 @@ impl StampedSocket {
             sys::bind_packet(socket.as_fd(), UPLINK)?;
             Ok(socket)
         };
-        let socket = namespace.run(open)?.map_err(LabError::system("listen at a place"))?;
+        let socket = namespace.run(open)?.map_err(LabError::system("open a packet socket on a host"))?;
         ready::until_stamping(namespace)?;
         Ok(Self { socket, clock: Clock::read(), lost: 0 })
     }
 
-    /// The next frame that waits: how many of its bytes are in `frame`, and when it arrived; `None` if none waits.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the socket cannot be read any more.
+    /// Reads the next queued frame into `frame`. Returns its length and arrival time, or `None` if the queue
+    /// is empty.
     pub fn next(&mut self, frame: &mut [u8]) -> Result<Option<(usize, Instant)>, LabError> {
         loop {
             match sys::receive(self.socket.as_fd(), frame) {
                 Ok((length, Some(stamp))) => return Ok(Some((length, self.clock.convert(stamp)))),
                 Ok((_, None)) => self.lost += 1,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
-                // A pulled cable is told once on each packet socket.
+                // Each packet socket reports a link going down once.
                 Err(error) if error.raw_os_error() == Some(libc::ENETDOWN) => {}
                 Err(source) => return Err(LabError::system("read frames")(source)),
             }
         }
     }
 
-    /// How many frames are missing since the socket was opened.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if the kernel does not tell.
+    /// The number of frames lost since the socket was opened.
     pub fn lost(&mut self) -> Result<u64, LabError> {
         let dropped = sys::frames_dropped(self.socket.as_fd()).map_err(LabError::system("count frames"))?;
         self.lost += u64::from(dropped);

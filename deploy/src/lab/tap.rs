@@ -1,11 +1,11 @@
-//! The wire tap: every frame with which a node answers for a watched address, as it comes out of that
-//! node's cable, before the switch forwards it.
+//! The tap: captures every frame with which a node answers for a watched address, before the switch forwards
+//! it.
 //!
-//! One packet socket per port, so the port proves the sender whatever the frame says. The kernel stamps a
-//! frame when the node's side hands it over; the stamps of all ports come from one clock.
+//! Each port has its own packet socket, so the port identifies the sender regardless of the frame's content.
+//! The kernel timestamps a frame when the node sends it, with one clock for all ports.
 //!
-//! **Invariant.** A frame that was lost, by the kernel or because the record is full, is counted in
-//! [`Capture::lost`]. Absent on purpose: payloads.
+//! **Invariant.** Frames dropped by the kernel or because the capture is full are counted in
+//! [`Capture::lost`]. Deliberately absent: payloads.
 
 use super::error::LabError;
 use super::filter::{self, Instruction};
@@ -25,38 +25,34 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{io, thread};
 use stead_proto::time::Instant;
 
-/// The most addresses one tap watches.
 pub const ADDRESSES_MAX: usize = 8;
-/// The most records one tap keeps unless told otherwise: an hour of a busy site.
+/// The default limit on records: one hour of a busy site.
 pub const RECORDS_MAX: usize = 1 << 20;
 
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
-/// A change of the distance of two clocks below this is the noise of reading them one after the other.
+/// A smaller change in the offset between two clocks is measurement noise.
 const CLOCK_STEP_NS: i128 = 200_000;
 
 /// One frame that answered for a watched address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// When the node's side handed it over, on the clock of [`super::now`].
+    /// The send time, on the clock of [`super::now`].
     pub at: Instant,
-    /// Whose cable it came out of.
+    /// The sender, identified by its port.
     pub node: u8,
-    /// Which address it answered for.
     pub address: IpAddr,
-    /// How.
     pub answer: Answer,
 }
 
-/// What a tap saw.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capture {
     /// The frames, in order per node; not in order across nodes.
     pub records: Vec<Record>,
-    /// How many frames are missing.
+    /// The number of missing frames.
     pub lost: u64,
 }
 
-/// A running tap. It ends when dropped.
+/// A running tap. Stops on drop.
 #[derive(Debug)]
 pub struct Tap {
     seen: Arc<Mutex<Capture>>,
@@ -65,8 +61,7 @@ pub struct Tap {
 }
 
 impl Tap {
-    /// Starts watching these addresses at the ports of all nodes; at return every port is watched and every
-    /// frame is stamped when it is sent.
+    /// Starts watching `addresses` on all node ports. Capturing and timestamping are active on return.
     ///
     /// # Errors
     /// [`LabError`] if there are too many addresses or the kernel refuses a packet socket.
@@ -76,27 +71,27 @@ impl Tap {
         }
         let ports = listen(lab.switch(), lab.shape().nodes, addresses)?;
         ready::until_stamping(lab.switch())?;
-        // What came before that may carry the time of its reading.
+        // Earlier frames may be timestamped with their read time.
         ports.iter().try_for_each(|(_, socket)| forget(socket)).map_err(LabError::system("read frames"))?;
         let seen = Arc::new(Mutex::new(Capture::default()));
         let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK);
-        let stop = stop.map_err(LabError::system("make an event descriptor"))?;
-        let stopped = stop.try_clone().map_err(LabError::system("duplicate an event descriptor"))?;
+        let stop = stop.map_err(LabError::system("create an eventfd"))?;
+        let stopped = stop.try_clone().map_err(LabError::system("duplicate an eventfd"))?;
         let watch = Watch { ports, addresses: addresses.into(), records_max, seen: Arc::clone(&seen) };
         let thread = lab.switch().start_thread("lab-tap", move || watch.until(&stopped))?;
         Ok(Self { seen, stop, thread: Some(thread) })
     }
 
-    /// What was seen so far.
+    /// A copy of the capture so far.
     #[must_use]
     pub fn so_far(&self) -> Capture {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Reads what is still queued, ends, and gives out everything.
+    /// Drains the queues, stops and returns the capture.
     ///
     /// # Errors
-    /// [`LabError`] if watching failed at some moment: the capture would prove nothing.
+    /// Capturing failed at some point, so the capture is incomplete.
     pub fn stop(mut self) -> Result<Capture, LabError> {
         self.end()?;
         Ok(std::mem::take(&mut *self.seen.lock().unwrap_or_else(PoisonError::into_inner)))
@@ -112,7 +107,7 @@ impl Tap {
 impl Drop for Tap {
     fn drop(&mut self) {
         if let Err(error) = self.end() {
-            tracing::warn!(%error, "the tap ended badly");
+            tracing::warn!(%error, "the tap failed");
         }
     }
 }
@@ -124,7 +119,7 @@ fn listen(switch: &Namespace, nodes: u8, addresses: &[IpAddr]) -> Result<Vec<(u8
         // Protocol 0 receives nothing before the bind, which comes after the filter.
         let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
         socket.set_nonblocking(true)?;
-        // The kernel caps it silently; what is lost in spite of it is counted.
+        // The kernel silently caps the size. Any resulting loss is counted.
         socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
         socket.attach_filter(&program)?;
         sys::stamp_frames(socket.as_fd())?;
@@ -182,7 +177,7 @@ impl Watch {
             let (length, stamp) = match sys::receive(socket.as_fd(), &mut buffer) {
                 Ok(received) => received,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                // A pulled cable is told once on each packet socket.
+                // Each packet socket reports a link going down once.
                 Err(error) if error.raw_os_error() == Some(libc::ENETDOWN) => continue,
                 Err(error) => return Err(error),
             };
@@ -197,15 +192,15 @@ impl Watch {
     }
 }
 
-/// Carries the kernel's stamps (`CLOCK_REALTIME`) over to `CLOCK_BOOTTIME`. Both run at the same rate, also
-/// under adjustment (adjtimex(2)); only a step changes their distance.
+/// Converts kernel timestamps (`CLOCK_REALTIME`) to `CLOCK_BOOTTIME`. Both run at the same rate, even when
+/// slewed (adjtimex(2)); only a step changes their offset.
 pub(super) struct Clock {
     boot_minus_real_ns: i128,
 }
 
 impl Clock {
     pub(super) fn read() -> Self {
-        // The reading that took the shortest is the one that was not interrupted.
+        // The fastest reading was not interrupted.
         let readings = (0..16).map(|_| Self::read_once());
         let best = readings.min_by_key(|(took, _)| *took).map_or(0, |(_, distance)| distance);
         Self { boot_minus_real_ns: best }
@@ -218,7 +213,7 @@ impl Clock {
         (after.saturating_sub(before), i128::from(boot) - i128::from(before))
     }
 
-    /// Takes over a step of the wall clock; what is below a step is the noise of reading.
+    /// Updates the offset after a step of the wall clock.
     fn follow(&mut self) {
         let (took, distance) = Self::read_once();
         let stepped = (distance - self.boot_minus_real_ns).abs() > CLOCK_STEP_NS;

@@ -1,10 +1,10 @@
 //! A lab: one switch, some nodes and a visitor, each in its own namespace.
 //!
-//! Node `i` has `<subnet>.(10+i)`, the visitor `<subnet>.200`, in IPv4 and IPv6, each on `eth0`. The machine's
-//! own network is not reachable from any of them. If the lab is *routed*, everybody has a subnet of his own, with a router, and no frame
-//! of one place reaches another.
+//! Node `i` has `<subnet>.(10+i)` and the visitor `<subnet>.200`, in IPv4 and IPv6, on `eth0`. The machine's
+//! own network is unreachable. In a *routed* lab, each host has its own subnet behind a router, with no layer
+//! 2 connectivity between hosts.
 //!
-//! **Invariant.** Interface indices and MAC addresses follow from the place alone, so nothing is looked up.
+//! **Invariant.** Interface indices and MAC addresses are derived from the host, never looked up.
 
 use super::error::LabError;
 use super::namespace::Namespace;
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::thread;
 
-/// The most nodes a lab holds: every pair of them can be cut, and set-up stays below a second.
+/// Small enough that every pair can be cut and setup takes less than a second.
 pub const NODES_MAX: u8 = 32;
 /// The prefix length of the lab's IPv4 subnet.
 pub const PREFIX_IP4: u8 = 24;
@@ -26,30 +26,28 @@ pub const PREFIX_IP6: u8 = 64;
 pub(crate) const BRIDGE: u32 = 2;
 /// The index of `eth0` in the namespaces of nodes and visitor.
 pub(crate) const UPLINK: u32 = 2;
-/// The last numbers of the two addresses in a subnet between a place and the router.
+/// The host parts of the two addresses in a routed subnet.
 const ROUTER: u8 = 1;
 const BEHIND_ROUTER: u8 = 2;
 
-/// One of the two kinds of addresses; every place has one of each.
+/// An address family. Every host has one address of each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Family {
-    /// IPv4.
     #[default]
     Ip4,
-    /// IPv6.
     Ip6,
 }
 
-/// How large a lab is and which addresses it has.
+/// A lab's size and addressing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
-    /// How many nodes, 1 to [`NODES_MAX`].
+    /// 1 to [`NODES_MAX`].
     pub nodes: u8,
     /// The IPv4 subnet, /24.
     pub subnet_ip4: Ipv4Addr,
     /// The IPv6 subnet, /64.
     pub subnet_ip6: Ipv6Addr,
-    /// Whether everybody has a subnet of his own, as rented servers do; the last number of an address is then that of its subnet.
+    /// Whether each host has its own subnet, like rented servers. The host number then selects the subnet.
     pub routed: bool,
 }
 
@@ -65,13 +63,13 @@ impl Shape {
         }
     }
 
-    /// The same, with a router between all of them.
+    /// Puts a router between all hosts.
     #[must_use]
     pub const fn routed(self) -> Self {
         Self { routed: true, ..self }
     }
 
-    /// The IPv4 address with this last number.
+    /// The IPv4 address for a host number.
     #[must_use]
     pub const fn ip4(&self, host: u8) -> Ipv4Addr {
         let [a, b, c, _] = self.subnet_ip4.octets();
@@ -88,14 +86,14 @@ impl Shape {
         Ipv6Addr::from_bits(prefix | rest)
     }
 
-    /// The router's addresses in the subnet of a place.
+    /// The router's addresses in a host's subnet.
     fn routers(&self, place: Place) -> [(IpAddr, u8); 2] {
         let [a, b, c, _] = self.ip4(place.host()).octets();
         let ip6 = Ipv6Addr::from_bits(self.ip6(place.host()).to_bits() >> 64 << 64 | u128::from(ROUTER));
         [(Ipv4Addr::new(a, b, c, ROUTER).into(), PREFIX_IP4), (ip6.into(), PREFIX_IP6)]
     }
 
-    /// The address with this last number.
+    /// The address for a host number.
     #[must_use]
     pub fn address(&self, family: Family, host: u8) -> IpAddr {
         match family {
@@ -109,27 +107,25 @@ impl Shape {
     }
 }
 
-/// A running lab. Dropping it lets go of its namespaces; the kernel removes them once the processes in them
-/// have ended.
+/// A running lab. Dropping it releases its namespaces; the kernel removes them once their processes have
+/// exited.
 #[derive(Debug)]
 pub struct Lab {
     shape: Shape,
     switch: Namespace,
     nodes: Vec<Namespace>,
     visitor: Namespace,
-    /// Directed: frames of the first do not reach the second.
+    /// (sender, receiver).
     pub(crate) cuts: BTreeSet<(Place, Place)>,
-    /// Whether the kernel has confirmed them.
+    /// Whether the kernel has confirmed `cuts`.
     pub(crate) cuts_known: bool,
-    /// Who has weather.
+    /// The relays of hosts with an impaired link.
     pub(crate) weather: BTreeMap<Place, Relay>,
 }
 
 impl Lab {
-    /// Makes the namespaces, the switch and the cables. At return every link carries traffic.
-    ///
-    /// # Errors
-    /// [`LabError`]; what was made until then is gone when this returns.
+    /// Creates the namespaces, the switch and the links. All links are up on return; an error leaves nothing
+    /// behind.
     pub fn start(shape: Shape) -> Result<Self, LabError> {
         if shape.nodes == 0 || shape.nodes > NODES_MAX {
             return Err(LabError::TooManyNodes { asked: shape.nodes, max: NODES_MAX });
@@ -155,7 +151,6 @@ impl Lab {
         Ok(lab)
     }
 
-    /// Size and addresses.
     #[must_use]
     pub const fn shape(&self) -> Shape {
         self.shape
@@ -166,10 +161,6 @@ impl Lab {
         self.shape.places()
     }
 
-    /// The namespace of a node or of the visitor.
-    ///
-    /// # Errors
-    /// [`LabError::NoSuchPlace`].
     pub fn namespace(&self, place: Place) -> Result<&Namespace, LabError> {
         match place {
             Place::Node(node) => self.nodes.get(usize::from(node)).ok_or(LabError::NoSuchPlace(place)),
@@ -177,25 +168,25 @@ impl Lab {
         }
     }
 
-    /// The namespace of the switch, for a capture of one's own.
+    /// The switch's namespace, for custom captures.
     #[must_use]
     pub const fn switch(&self) -> &Namespace {
         &self.switch
     }
 
-    /// The IPv4 address that a place has at the start.
+    /// A host's initial IPv4 address.
     #[must_use]
     pub const fn ip4(&self, place: Place) -> Ipv4Addr {
         self.shape.ip4(place.host())
     }
 
-    /// The IPv6 address that a place has at the start.
+    /// A host's initial IPv6 address.
     #[must_use]
     pub fn ip6(&self, place: Place) -> Ipv6Addr {
         self.shape.ip6(place.host())
     }
 
-    /// The address that a place has at the start.
+    /// A host's initial address.
     #[must_use]
     pub fn address(&self, family: Family, place: Place) -> IpAddr {
         self.shape.address(family, place.host())
@@ -217,9 +208,9 @@ impl Lab {
         route::apply(&self.switch, changes)
     }
 
-    /// The switch itself forwards, and no port reaches another.
+    /// Turns the switch into a router and isolates its ports from each other.
     fn make_router(&self) -> Result<(), LabError> {
-        // Without a link-local address it asks for nobody's MAC address in IPv6.
+        // IPv6 neighbour discovery needs a link-local address.
         let link_local = (Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, ROUTER.into()).into(), PREFIX_IP6);
         let routers = self.shape.places().flat_map(|place| self.shape.routers(place));
         let routers: Vec<(IpAddr, u8)> = routers.chain([link_local]).collect();
@@ -237,7 +228,7 @@ impl Lab {
                 .iter()
                 .try_for_each(|(name, value)| std::fs::write(format!("/proc/sys/net/{name}"), value))
         };
-        self.switch.run(set)?.map_err(LabError::system("let the switch forward packets"))?;
+        self.switch.run(set)?.map_err(LabError::system("enable forwarding on the switch"))?;
         ready::until_solicitable(
             &self.switch,
             &routers.into_iter().map(|(router, _)| router).collect::<Vec<_>>(),
@@ -248,7 +239,8 @@ impl Lab {
         places.iter().try_for_each(|place| self.configure(*place))
     }
 
-    /// Addresses are there at once: none is checked for duplicates, the link-local one is set by hand.
+    /// Addresses are usable immediately: there is no duplicate detection, and the link-local address is
+    /// static.
     fn configure(&self, place: Place) -> Result<(), LabError> {
         let link_local = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, u16::from(place.host()));
         let mut changes = vec![

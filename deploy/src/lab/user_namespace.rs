@@ -1,7 +1,6 @@
-//! Being root enough: as root, or as root of a user namespace of one's own.
+//! Obtains the privileges that the lab needs: real root, or root in a new user namespace.
 //!
-//! **Invariant.** Outside its namespaces an enclosed process has exactly the rights of the user who
-//! started it.
+//! **Invariant.** Outside its namespaces, such a process has only the rights of the user who started it.
 
 use super::error::LabError;
 use crate::sys;
@@ -20,13 +19,11 @@ pub enum Privilege {
     UserNamespace,
 }
 
-/// Whether this process may already build a lab, and as what.
-///
-/// # Errors
-/// [`LabError::System`] if the capabilities cannot be read.
+/// The current privilege; `None` if it is insufficient for a lab.
 pub fn privilege() -> Result<Option<Privilege>, LabError> {
     let needed = CapabilitySet::SYS_ADMIN | CapabilitySet::NET_ADMIN | CapabilitySet::NET_RAW;
-    let sets = rustix::thread::capabilities(None).map_err(LabError::system("read own capabilities"))?;
+    let sets =
+        rustix::thread::capabilities(None).map_err(LabError::system("read the process capabilities"))?;
     if !sets.effective.contains(needed) {
         return Ok(None);
     }
@@ -36,13 +33,13 @@ pub fn privilege() -> Result<Option<Privilege>, LabError> {
     Ok(Some(if whole { Privilege::Root } else { Privilege::UserNamespace }))
 }
 
-/// Returns at once where the privilege is there; otherwise starts this program anew, same arguments, same
-/// process id, as root of a user namespace with a network and a mount namespace of its own.
+/// Returns if the process is privileged. Otherwise re-executes it, with the same arguments and process id, as
+/// root in new user, network and mount namespaces.
 ///
 /// Call it first in `main`: a process with a second thread cannot enter a user namespace.
 ///
 /// # Errors
-/// [`LabError::UserNamespaceForbidden`] says what to change; [`LabError::ThreadsRunning`] if called late.
+/// [`LabError::UserNamespaceForbidden`], or [`LabError::ThreadsRunning`] if called too late.
 pub fn enter_if_needed() -> Result<Privilege, LabError> {
     if let Some(privilege) = privilege()? {
         return Ok(privilege);
@@ -54,12 +51,12 @@ pub fn enter_if_needed() -> Result<Privilege, LabError> {
     Err(refusal(command.exec()))
 }
 
-/// Makes `command` start as root of a user namespace of its own; for callers that already have threads.
+/// Makes `command` start as root in a new user namespace. For callers that already have threads.
 pub fn enclose(command: &mut Command) {
     sys::start_enclosed(command);
 }
 
-/// What a failed start of an enclosed command means.
+/// Classifies a failure to start a command in a user namespace.
 #[must_use]
 pub fn refusal(source: io::Error) -> LabError {
     match Errno::from_io_error(&source) {
@@ -67,7 +64,7 @@ pub fn refusal(source: io::Error) -> LabError {
         Some(Errno::PERM | Errno::ACCESS | Errno::NOSPC | Errno::USERS | Errno::NOSYS) => {
             LabError::UserNamespaceForbidden { source }
         }
-        _ => LabError::System { step: "start this program anew in a user namespace", source },
+        _ => LabError::System { step: "restart this program in a user namespace", source },
     }
 }
 

@@ -1,10 +1,10 @@
-//! The visitor: asks the site for a page at fixed times and notes what came back.
+//! The visitor: requests a page at a fixed rate and records the results.
 //!
-//! Open loop: a new TCP connection every interval, due when it is due, whatever became of the ones before.
-//! A closed loop would ask less often exactly when the site is slow, and so hide outages.
+//! The load is open-loop: a new TCP connection starts every interval, regardless of earlier ones. A closed
+//! loop would send fewer requests when the site is slow, and so hide outages.
 //!
-//! **Invariant.** Requests under way, records and response bytes are bounded; what did not fit is counted or
-//! recorded as [`Outcome::NotSent`]. One thread, inside the visitor's namespace.
+//! **Invariant.** Requests in flight, records and response sizes are bounded; any excess is counted or
+//! recorded as [`Outcome::NotSent`]. It runs on one thread in the visitor's namespace.
 
 use super::error::LabError;
 use super::now;
@@ -23,21 +23,20 @@ use tokio::time::{Instant as Deadline, MissedTickBehavior, timeout_at};
 
 const RESPONSE_BYTES_MAX: usize = 16 << 10;
 const SERVED_BY_BYTES_MAX: usize = 100;
-/// Requests under way beyond those that the timeout allows for, for a visitor that was itself held up.
+/// Extra requests in flight, so that a delayed visitor can catch up.
 const SPARE_REQUESTS: u32 = 64;
 
-/// What to ask for, and how often.
+/// The target and rate of the requests.
 #[derive(Clone, Debug)]
 pub struct Route {
     /// The site's public address and port.
     pub to: SocketAddr,
-    /// The path.
     pub path: String,
     /// The time between two requests, at least a millisecond.
     pub interval: Duration,
-    /// From the first SYN to the end of the answer.
+    /// From the first SYN to the end of the response.
     pub timeout: Duration,
-    /// The most records kept.
+    /// The limit on stored records.
     pub visits_max: usize,
 }
 
@@ -50,57 +49,51 @@ impl Route {
     }
 }
 
-/// What became of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// A whole answer.
+    /// A complete response.
     Ok {
         /// The HTTP status.
         status: u16,
         /// The header `X-Served-By`.
         served_by: Option<Arc<str>>,
     },
-    /// The connection was refused.
     Refused,
-    /// No whole answer in time.
+    /// No complete response in time.
     Timeout,
-    /// The connection broke before the answer was whole.
+    /// The connection broke before the response was complete.
     Reset,
-    /// The kernel knows no way there.
+    /// No route to the host or network.
     Unreachable,
-    /// The answer was not HTTP.
+    /// The response was not HTTP.
     Garbled,
-    /// Too many were under way, or the visitor could not open a socket: says nothing about the site.
+    /// Too many requests in flight, or no socket available. Not a failure of the site.
     NotSent,
 }
 
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Visit {
-    /// When it was due, on the clock of [`super::now`].
+    /// The scheduled start, on the clock of [`super::now`].
     pub due: Instant,
-    /// How much later it began: the visitor's own delay, on a busy machine.
+    /// The delay of the actual start, on a busy machine.
     pub late: Span,
-    /// From its beginning to its end.
     pub latency: Span,
-    /// How it ended.
     pub outcome: Outcome,
 }
 
 impl Visit {
-    /// When it ended.
     #[must_use]
     pub const fn ended(&self) -> Instant {
         self.due.after(self.late).after(self.latency)
     }
 }
 
-/// What a visitor noted.
 #[derive(Clone, Debug, Default)]
 pub struct Diary {
-    /// The requests, in the order in which they ended.
+    /// In order of completion.
     pub visits: Vec<Visit>,
-    /// How many more there were.
+    /// The number of requests that were not stored.
     pub lost: u64,
 }
 
@@ -114,7 +107,7 @@ impl Diary {
     }
 }
 
-/// A visitor on his way. He goes home when dropped.
+/// A running visitor. Stops on drop.
 #[derive(Debug)]
 pub struct Visitor {
     diary: Arc<Mutex<Diary>>,
@@ -123,10 +116,7 @@ pub struct Visitor {
 }
 
 impl Visitor {
-    /// Starts visiting from the lab's visitor namespace.
-    ///
-    /// # Errors
-    /// [`LabError::System`] if no thread can be started there.
+    /// Starts sending requests from the visitor's namespace.
     pub fn start(lab: &Lab, route: Route) -> Result<Self, LabError> {
         let diary = Arc::new(Mutex::new(Diary::default()));
         let (home, go_home) = watch::channel(false);
@@ -136,16 +126,13 @@ impl Visitor {
         Ok(Self { diary, home, thread: Some(thread) })
     }
 
-    /// What he noted so far. Requests under way are not in it.
+    /// The requests completed so far.
     #[must_use]
     pub fn so_far(&self) -> Diary {
         self.diary.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Sends no more requests, waits for those under way, and gives out everything.
-    ///
-    /// # Errors
-    /// [`LabError`] if visiting failed at some moment.
+    /// Stops sending, waits for requests in flight and returns all records.
     pub fn stop(mut self) -> Result<Diary, LabError> {
         self.end()?;
         Ok(std::mem::take(&mut *self.diary.lock().unwrap_or_else(PoisonError::into_inner)))
@@ -161,7 +148,7 @@ impl Visitor {
 impl Drop for Visitor {
     fn drop(&mut self) {
         if let Err(error) = self.end() {
-            tracing::warn!(%error, "the visitor ended badly");
+            tracing::warn!(%error, "the visitor failed");
         }
     }
 }
@@ -227,13 +214,13 @@ async fn ask(route: &Route, request: &str) -> (Outcome, Option<TcpStream>) {
         Err(_) => Outcome::Timeout,
     };
     if !matches!(outcome, Outcome::Ok { .. }) {
-        // A connection that failed must not linger and retransmit to whoever has the address next.
+        // A failed connection must not linger and retransmit to the next holder.
         let _already_gone = stream.set_zero_linger();
     }
     (outcome, Some(stream))
 }
 
-/// The whole response: everything until the server closes, as it was asked to.
+/// Reads the response until the server closes the connection, as requested.
 async fn exchange(stream: &mut TcpStream, request: &str) -> io::Result<Vec<u8>> {
     stream.set_nodelay(true)?;
     stream.write_all(request.as_bytes()).await?;

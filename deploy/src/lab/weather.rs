@@ -1,12 +1,11 @@
-//! Weather: frames to and from a place are late, lost, doubled, or overtake one another.
+//! Link impairment: delays, drops, duplicates and reorders the frames to and from a host.
 //!
-//! The port of the place leaves the switch, and a relay stands between the two: it reads each frame on one side, rolls
-//! its fate, and sends it on the other side when its time has come. It takes the place of the kernel's netem, which
-//! many kernels lack, and needs no more rights than the rest of the lab. Frames keep the notes of the kernel about
-//! checksums and segments that are still to be made (`virtio_net_hdr`), so nothing of it shows to either side.
+//! The host's port is detached from the switch, and a relay forwards frames between the two. This replaces
+//! netem, which many kernels lack, and needs no extra privileges. Frames keep their checksum and segmentation
+//! offload state (`virtio_net_hdr`), so the relay is transparent.
 //!
-//! **Invariant.** Chance is an argument. What is under way is bounded; what does not fit is lost, as in a router. A
-//! [tap](super::tap) sees the frames of a place as they were sent, before the weather. Without weather there is no relay.
+//! **Invariant.** Randomness is an argument. The queue is bounded and drops the excess, like a router. A
+//! [tap](super::tap) sees frames before the impairment. An unimpaired link has no relay.
 
 use super::error::LabError;
 use super::place::Place;
@@ -16,11 +15,8 @@ use super::route::{self, CableEnd, State};
 use super::topology::{BRIDGE, Lab};
 
 impl Lab {
-    /// Puts weather between a place and the switch; what was there before ends. `random` gives the chances, so a seeded
-    /// one deals them alike to the same frames. For an instant the place is cut off, as by a cable that is changed.
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown or the kernel refuses.
+    /// Sets or replaces the impairment of a host's link, which disconnects the host briefly. A seeded
+    /// `random` gives the same result for the same frames.
     pub fn set_weather(
         &mut self,
         place: Place,
@@ -48,10 +44,7 @@ impl Lab {
         Ok(())
     }
 
-    /// Ends the weather of a place, if there is any: what is under way is lost.
-    ///
-    /// # Errors
-    /// [`LabError`] if the place is unknown or the kernel refuses.
+    /// Removes the impairment of a host's link, if any. Frames in flight are lost.
     pub fn clear_weather(&mut self, place: Place) -> Result<(), LabError> {
         self.namespace(place)?;
         let Some(relay) = self.weather.remove(&place) else { return Ok(()) };
@@ -61,17 +54,17 @@ impl Lab {
     }
 }
 
-/// The end of the relay's cable at the switch.
+/// The switch's end of the relay's veth pair.
 fn inner(place: Place) -> u32 {
     place.port().saturating_add(1_000)
 }
 
-/// The end at the relay.
+/// The relay's end.
 fn outer(place: Place) -> u32 {
     place.port().saturating_add(2_000)
 }
 
-/// Nobody ever sends from it.
+/// Never used as a source address.
 const fn outer_mac(place: Place) -> [u8; 6] {
     let [a, b, c, d, _, host] = place.mac();
     [a, b, c, d, 1, host]

@@ -1,13 +1,13 @@
-//! A mesh on real servers, over the system's own ssh.
+//! Deploys a mesh to real servers over the system's ssh.
 //!
-//! What is done on a server is a small POSIX shell script each, sent as one command, so that the operator's agent, config, jump
-//! hosts and sudo work as he is used to, and nothing has to be there but a shell.
+//! Each step is a small POSIX shell script sent as one command. The operator's SSH agent, configuration, jump
+//! hosts and sudo therefore work as usual, and the server needs only a shell.
 //!
-//! **Invariant.** Each step looks first what is there and changes only what is missing, so that a deployment can be interrupted
-//! anywhere and run again. A file is never seen half-written. Nothing secret leaves a server: its key is made there and only
-//! the public half is read.
+//! **Invariant.** Every step is idempotent, so a deployment can be interrupted at any point and run again.
+//! Files are written atomically. No secret leaves a server: its key is generated there, and only the public
+//! key is read.
 //!
-//! Deliberately absent: what a mesh needs (its genesis, its site, who may order). The command line decides that.
+//! Deliberately absent: the mesh's genesis, site and operators. The CLI decides those.
 
 pub mod program;
 pub mod ssh;
@@ -18,23 +18,21 @@ pub use program::Glibc;
 pub use ssh::{Host, RemoteError, Ssh};
 pub use survey::{Finding, Survey, Wanted};
 
-/// Where the program goes.
+/// The installed binary.
 pub const PROGRAM: &str = "/usr/local/bin/stead";
-/// Where another program waits for its turn.
+/// The binary staged for an upgrade.
 pub const PROGRAM_NEW: &str = "/usr/local/bin/stead.next";
-/// The program before the last upgrade.
+/// The previous binary, kept for rollback.
 pub const PROGRAM_BEFORE: &str = "/usr/local/bin/stead.before";
-/// Where keys and configuration of the agent go.
+/// The agent's key and configuration.
 pub const CONFIG_DIR: &str = "/etc/stead";
-/// Where the agent keeps its store.
+/// The agent's store.
 pub const DATA_DIR: &str = "/var/lib/stead";
-/// Says that the next start of the agent is its very first.
+/// A marker file: the agent's next start is its first.
 pub const FIRST_START: &str = "/etc/stead/first-start";
-/// Its unit.
 pub const UNIT: &str = "/etc/systemd/system/stead.service";
-/// Where another unit waits for its turn.
+/// The unit staged for an upgrade.
 pub const UNIT_NEW: &str = "/etc/systemd/system/stead.service.next";
-/// The unit before the last upgrade.
+/// The previous unit, kept for rollback.
 pub const UNIT_BEFORE: &str = "/etc/systemd/system/stead.service.before";
-/// What the unit says.
 pub const UNIT_TEXT: &str = include_str!("stead.service");

@@ -1,4 +1,4 @@
-//! What a program asks of the system that it runs on, as its ELF file says it.
+//! Reads the required glibc version from an ELF binary.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,11 +15,11 @@ pub struct Glibc {
 }
 
 impl Glibc {
-    /// That of August 2018: every distribution that is still looked after has it, or a newer one. What is released asks for
-    /// no more; `deploy/package/build` sees to it.
+    /// The version that `deploy/package/build` targets. It dates from August 2018, and no maintained
+    /// distribution has an older one.
     pub const RELEASED_FOR: Self = Self { major: 2, minor: 28 };
 
-    /// The oldest with which the program starts; none if it brings its own, or is no program for 64 bits.
+    /// The minimum version for `program`; `None` if it is static or not a 64-bit ELF file.
     #[must_use]
     pub fn needed_by(program: &[u8]) -> Option<Self> {
         let header = FileHeader64::<Endianness>::parse(program).ok()?;
@@ -42,7 +42,7 @@ impl Glibc {
 impl FromStr for Glibc {
     type Err = ();
 
-    /// Reads `2.28`, and `2.2.5`, which counts as `2.2`.
+    /// Parses `2.28`. A third component is ignored.
     fn from_str(text: &str) -> Result<Self, ()> {
         let mut numbers = text.split('.').map(|number| number.parse().map_err(|_| ()));
         let (Some(major), Some(minor)) = (numbers.next(), numbers.next()) else { return Err(()) };
@@ -70,7 +70,7 @@ mod tests {
         let needed = Glibc::needed_by(&own).unwrap();
         let here = std::process::Command::new("getconf").arg("GNU_LIBC_VERSION").output().unwrap();
         let here = String::from_utf8(here.stdout).unwrap();
-        println!("needs {needed}, here is {here}");
+        println!("needs {needed}, installed is {here}");
         assert!(needed >= version("2.14") && needed <= version(here.trim().rsplit(' ').next().unwrap()));
     }
 

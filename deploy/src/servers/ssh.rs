@@ -1,7 +1,7 @@
-//! The system's ssh: one connection to each server, and commands over it.
+//! Runs commands through the system's ssh, over one shared connection per server.
 //!
-//! **Invariant.** Every command has a deadline, and ends with the value that it belongs to: nothing of ours runs on when a
-//! deployment is interrupted.
+//! **Invariant.** Every command has a deadline and is killed when its owner is dropped, so an interrupted
+//! deployment leaves nothing running.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -13,31 +13,30 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
-/// How long a server may take to answer at all.
 const CONNECT_SECONDS: u32 = 10;
-/// How long what stays on this machine may take.
+/// The timeout for local ssh calls.
 const DEADLINE: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// What ssh itself ends with when it could not connect; see ssh(1).
+/// The exit code of ssh when it cannot connect (ssh(1)).
 const NO_CONNECTION: i32 = 255;
-/// How much of what a command complained of is told.
+/// The number of stderr lines shown in an error.
 const COMPLAINT_LINES_MAX: usize = 4;
 
-/// How ssh is called.
+/// The ssh command line.
 #[derive(Debug)]
 pub struct Ssh {
     command: Vec<String>,
-    /// The sockets of the connections; short, because a path of a socket has 108 bytes at most (unix(7)).
+    /// The control sockets. The path is short because socket paths are limited to 108 bytes (unix(7)).
     sockets: tempfile::TempDir,
 }
 
-/// A server, connected.
+/// A connected server.
 #[derive(Debug)]
 pub struct Host {
     ssh: Arc<Ssh>,
-    /// As the operator calls it: what ssh is given.
+    /// The destination argument for ssh.
     destination: String,
-    /// Whether commands have to be run by sudo.
+    /// Whether commands run through sudo.
     sudo: bool,
     /// The connection that all commands share.
     connection: Child,
@@ -46,13 +45,10 @@ pub struct Host {
 /// A step that failed.
 #[derive(Debug, thiserror::Error)]
 pub struct RemoteError {
-    /// Where.
     pub destination: String,
-    /// What was tried, as in "could not …".
+    /// Completes "could not …".
     pub step: String,
-    /// What came of it.
     pub why: String,
-    /// What to do, if that is known.
     pub advice: Option<&'static str>,
 }
 
@@ -64,30 +60,27 @@ impl fmt::Display for RemoteError {
 }
 
 impl Ssh {
-    /// With this command, such as `ssh` or `ssh -F other_config`; split at spaces.
+    /// `command`, such as `ssh -F other_config`, is split at spaces.
     ///
     /// # Errors
-    /// That there is no room for the sockets of the connections.
+    /// The directory for the control sockets cannot be created.
     pub fn new(command: &str) -> std::io::Result<Arc<Self>> {
         let command = command.split_whitespace().map(String::from).collect();
         let sockets = tempfile::Builder::new().prefix("stead-").tempdir()?;
         Ok(Arc::new(Self { command, sockets }))
     }
 
-    /// Where ssh finds a server: the `HostName` of its configuration, or the host itself.
-    ///
-    /// # Errors
-    /// [`RemoteError`]: that ssh does not start, or its configuration is broken.
+    /// The `HostName` that the ssh configuration gives for `destination`, or else the host itself.
     pub async fn hostname(&self, destination: &str) -> Result<String, RemoteError> {
         let failed = |why: String| RemoteError {
             destination: destination.into(),
-            step: "read ssh's configuration".into(),
+            step: "read the ssh configuration".into(),
             why,
             advice: None,
         };
         let asked = self.call(&["-G", "--", destination]).stdin(Stdio::null()).output();
-        let asked = timeout(DEADLINE, asked).await.map_err(|_| failed("no answer".into()))?;
-        let asked = asked.map_err(|error| failed(format!("ssh does not start: {error}")))?;
+        let asked = timeout(DEADLINE, asked).await.map_err(|_| failed("timed out".into()))?;
+        let asked = asked.map_err(|error| failed(format!("cannot start ssh: {error}")))?;
         let said = String::from_utf8_lossy(&asked.stdout);
         let name = said.lines().find_map(|line| line.strip_prefix("hostname "));
         name.map(String::from).ok_or_else(|| failed(last_lines(&String::from_utf8_lossy(&asked.stderr))))
@@ -108,10 +101,7 @@ impl Ssh {
 }
 
 impl Host {
-    /// Connects. Passphrases and host keys are asked for by ssh itself, so hosts are connected one after the other.
-    ///
-    /// # Errors
-    /// [`RemoteError`], with what to do.
+    /// Connects. ssh may prompt for passphrases and host keys, so connect to one host at a time.
     pub async fn connect(ssh: Arc<Ssh>, destination: &str) -> Result<Self, RemoteError> {
         let failed = |why: String, advice| RemoteError {
             destination: destination.into(),
@@ -123,7 +113,7 @@ impl Host {
             ssh.call(&["-o", "ControlMaster=yes", "-o", "ControlPersist=no", "-N", "--", destination]);
         master.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut connection = master.spawn().map_err(|error| {
-            failed(format!("ssh does not start: {error}"), Some("install it: apt install openssh-client"))
+            failed(format!("cannot start ssh: {error}"), Some("install it: apt install openssh-client"))
         })?;
         loop {
             let mut check = ssh.call(&["-O", "check", "--", destination]);
@@ -135,7 +125,7 @@ impl Host {
             if let Ok(Some(_)) = connection.try_wait() {
                 let mut complaint = String::new();
                 if let Some(mut stderr) = connection.stderr.take() {
-                    // What cannot be read cannot be told.
+                    // Best effort: stderr only improves the message.
                     let _ = stderr.read_to_string(&mut complaint).await;
                 }
                 return Err(failed(last_lines(&complaint), advice(&complaint)));
@@ -144,28 +134,26 @@ impl Host {
         }
     }
 
-    /// What ssh is given to reach it.
     #[must_use]
     pub fn destination(&self) -> &str {
         &self.destination
     }
 
-    /// From now on commands are run by sudo.
+    /// Runs all further commands through sudo.
     pub const fn use_sudo(&mut self) {
         self.sudo = true;
     }
 
-    /// Whether the connection still stands.
     #[must_use]
     pub fn is_connected(&mut self) -> bool {
         matches!(self.connection.try_wait(), Ok(None))
     }
 
-    /// Runs a POSIX shell script with `input` as its standard input; what it prints. `step` says what it is for, as in
-    /// "could not …".
+    /// Runs a POSIX shell script with `input` on stdin and returns its stdout. `step` completes "could not
+    /// …".
     ///
     /// # Errors
-    /// [`RemoteError`] if it ends with anything but 0, or not within `deadline`.
+    /// The script exits with a non-zero status or exceeds `deadline`.
     pub async fn run(
         &self,
         step: &str,
@@ -180,13 +168,13 @@ impl Host {
             advice,
         };
         let output = timeout(deadline, self.output(script, input)).await;
-        let output = output.map_err(|_| failed(format!("no end after {} s", deadline.as_secs()), None))?;
+        let output = output.map_err(|_| failed(format!("timed out after {} s", deadline.as_secs()), None))?;
         let output = output.map_err(|error| failed(format!("ssh: {error}"), None))?;
         let complaint = String::from_utf8_lossy(&output.stderr);
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             Some(NO_CONNECTION) => Err(failed(last_lines(&complaint), advice(&complaint))),
-            Some(code) if complaint.trim().is_empty() => Err(failed(format!("status {code}"), None)),
+            Some(code) if complaint.trim().is_empty() => Err(failed(format!("exit status {code}"), None)),
             Some(_) | None => Err(failed(last_lines(&complaint), advice(&complaint))),
         }
     }
@@ -196,14 +184,14 @@ impl Host {
         call.stderr(Stdio::piped());
         let mut child = call.spawn()?;
         if let Some(mut stdin) = child.stdin.take() {
-            // A script that ends early does not read all of it; its status tells why.
+            // A script that exits early closes stdin; its exit status reports the cause.
             let _ = stdin.write_all(input).await;
             let _ = stdin.shutdown().await;
         }
         child.wait_with_output().await
     }
 
-    /// The call of a script there, by sudo where that is needed.
+    /// The ssh command that runs `script`, through sudo if needed.
     fn script(&self, script: &str) -> Command {
         let command = format!("{}sh -c {}", if self.sudo { "sudo -n " } else { "" }, quoted(script));
         let mut call = self.ssh.call(&["-T", "--", &self.destination, &command]);
@@ -231,20 +219,20 @@ impl Host {
         let stdout = child.stdout.as_mut().ok_or_else(|| failed("no output".into()))?;
         let read = timeout(deadline, stdout.read(&mut first)).await;
         let length =
-            read.map_err(|_| failed("no answer".into()))?.map_err(|error| failed(error.to_string()))?;
+            read.map_err(|_| failed("timed out".into()))?.map_err(|error| failed(error.to_string()))?;
         let said = String::from_utf8_lossy(first.get(..length).unwrap_or_default()).trim().to_string();
         Ok(Kept { said, _child: child })
     }
 }
 
-/// A script that runs as long as this value lives.
+/// A remote script that runs until this value is dropped.
 #[derive(Debug)]
 pub(super) struct Kept {
     pub(super) said: String,
     _child: Child,
 }
 
-/// A word for a POSIX shell.
+/// Quotes `text` as one POSIX shell word.
 #[must_use]
 pub fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
@@ -254,35 +242,39 @@ fn last_lines(complaint: &str) -> String {
     let lines: Vec<&str> = complaint.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let from = lines.len().saturating_sub(COMPLAINT_LINES_MAX);
     let last = lines.get(from..).unwrap_or_default().join("; ");
-    if last.is_empty() { "ssh ended without a word".into() } else { last }
+    if last.is_empty() { "ssh exited without a message".into() } else { last }
 }
 
-/// What to do about the usual complaints of ssh, sudo and systems.
+/// Suggests a fix for common errors of ssh, sudo and the system.
 fn advice(complaint: &str) -> Option<&'static str> {
     const ADVICE: [(&str, &str); 9] = [
         (
             "REMOTE HOST IDENTIFICATION HAS CHANGED",
-            "another host key than before: find out why before you go on; if it was you, `ssh-keygen -R HOST`",
+            "the host key has changed: find out why before you continue; if you changed it, run \
+             `ssh-keygen -R HOST`",
         ),
         (
             "Host key verification failed",
-            "log in once by hand (`ssh HOST`) and compare the fingerprint with the one on the server's console",
+            "log in once with `ssh HOST` and compare the fingerprint with the one on the server's console",
         ),
         (
             "Permission denied",
-            "the server does not take your key: `ssh-copy-id HOST`, or `ssh-add` if your agent has lost it",
+            "the server rejects your key: install it with `ssh-copy-id HOST`, or load it with `ssh-add`",
         ),
-        ("Could not resolve hostname", "check the name, or write the server's address"),
+        ("Could not resolve hostname", "check the name, or use the server's IP address"),
         (
             "Connection refused",
-            "no SSH server answers on that port: check it, or give its port in ~/.ssh/config",
+            "no SSH server listens on that port: check that it runs, or set the port in ~/.ssh/config",
         ),
-        ("timed out", "the server does not answer: is it up, and does a firewall let SSH in?"),
-        ("No route to host", "the server does not answer: is it up, and does a firewall let SSH in?"),
-        ("No space left on device", "make room there, and run the same command again"),
+        ("timed out", "the server does not answer: check that it is up and that the firewall allows SSH"),
+        (
+            "No route to host",
+            "the server does not answer: check that it is up and that the firewall allows SSH",
+        ),
+        ("No space left on device", "free disk space on the server, then run the same command again"),
         (
             "a password is required",
-            "sudo asks for a password there: log in as root, or allow it without one for this user",
+            "sudo requires a password: log in as root, or allow sudo without a password for this user",
         ),
     ];
     ADVICE.iter().find(|(words, _)| complaint.contains(words)).map(|(_, advice)| *advice)
@@ -306,7 +298,7 @@ mod tests {
         assert!(advice("ssh: connect to host b port 22: Connection refused").is_some());
         assert!(advice("root@b: Permission denied (publickey).").is_some());
         assert_eq!(advice("something else"), None);
-        assert_eq!(last_lines("\n\n"), "ssh ended without a word");
+        assert_eq!(last_lines("\n\n"), "ssh exited without a message");
         assert_eq!(last_lines("1\n2\n3\n4\n5\n"), "2; 3; 4; 5");
     }
 }

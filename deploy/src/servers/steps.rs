@@ -1,4 +1,4 @@
-//! The steps of a deployment on one server. Each looks first whether it is done.
+//! The idempotent steps of a deployment on one server.
 
 use std::time::Duration;
 
@@ -11,47 +11,40 @@ use super::{
 };
 
 const SHORT: Duration = Duration::from_secs(30);
-/// A program of 15 MB over a slow line.
+/// Enough for a 15 MB binary on a slow connection.
 const PUSH: Duration = Duration::from_secs(600);
 
-/// A start ends when the agent takes part, or has waited for the others; systemd itself gives up after 90 s.
+/// A start completes when the agent has joined or has stopped waiting for its peers. systemd gives up after
+/// 90 s.
 const START: Duration = Duration::from_secs(100);
-/// What the Debian package runs when it is purged.
+/// The cleanup script of the Debian package.
 const LEFTOVERS: &str = include_str!("../../package/scripts/postrm");
 
 /// Whether a step changed anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It was so before.
     None,
-    /// It is so now.
     Made,
 }
 
-/// A file to be put there.
+/// A file to upload.
 #[derive(Clone, Debug)]
 pub struct File<'a> {
-    /// Where.
     pub path: &'a str,
-    /// What it says.
     pub bytes: &'a [u8],
-    /// SHA-256 of that, as `sha256sum` writes it.
+    /// The SHA-256 of `bytes`, formatted like `sha256sum`.
     pub hash: &'a str,
-    /// Its mode, in octal.
+    /// In octal.
     pub mode: &'a str,
 }
 
-/// Nobody else deploys to this server as long as this value lives; if the operator's machine goes away, it ends with the
-/// connection.
+/// A server's exclusive deployment lock. Released on drop, or when the connection is lost.
 #[derive(Debug)]
 pub struct Lock(#[allow(dead_code, reason = "held")] Kept);
 
-/// Keeps everybody else from deploying there.
-///
-/// # Errors
-/// [`RemoteError`], also if somebody else is at it.
+/// Takes the deployment lock. Fails if another deployment holds it.
 pub async fn lock(host: &Host) -> Result<Lock, RemoteError> {
-    let step = "have the server for oneself";
+    let step = "take the deployment lock";
     let script =
         "exec 9> /run/stead-deploy.lock && if flock -w 5 9; then echo ours; exec cat; else echo taken; fi";
     let kept = host.keep(step, script, SHORT).await?;
@@ -60,22 +53,19 @@ pub async fn lock(host: &Host) -> Result<Lock, RemoteError> {
         "taken" => Err(RemoteError {
             destination: host.destination().into(),
             step: step.into(),
-            why: "another deployment is at work there".into(),
-            advice: Some("wait until it has ended, then run the same command again"),
+            why: "another deployment is running on this server".into(),
+            advice: Some("wait for it to finish, then run the same command again"),
         }),
         other => Err(RemoteError {
             destination: host.destination().into(),
             step: step.into(),
-            why: format!("it said {other:?}"),
+            why: format!("unexpected output {other:?}"),
             advice: None,
         }),
     }
 }
 
-/// Puts a file there, in one step.
-///
-/// # Errors
-/// [`RemoteError`]; the file is as it was then.
+/// Uploads a file atomically. On error, the file is unchanged.
 pub async fn place(host: &Host, file: &File<'_>) -> Result<Change, RemoteError> {
     let (path, hash, mode) = (quoted(file.path), file.hash, file.mode);
     let script = format!(
@@ -83,78 +73,58 @@ pub async fn place(host: &Host, file: &File<'_>) -> Result<Change, RemoteError> 
          sum() {{ sha256sum < \"$1\" | cut -d ' ' -f 1; }}\n\
          if [ -f \"$f\" ] && [ \"$(sum \"$f\")\" = {hash} ]; then echo same; exit 0; fi\n\
          cat > \"$new\"\n\
-         if [ \"$(sum \"$new\")\" != {hash} ]; then echo 'what arrived is not what was sent' >&2; exit 1; fi\n\
+         if [ \"$(sum \"$new\")\" != {hash} ]; then echo 'checksum mismatch after upload' >&2; exit 1; fi\n\
          chmod {mode} \"$new\"; sync \"$new\" 2>/dev/null || sync; mv -f \"$new\" \"$f\"; echo placed"
     );
     let said = host.run(&format!("write {}", file.path), &script, file.bytes, PUSH).await?;
     Ok(if said.trim() == "same" { Change::None } else { Change::Made })
 }
 
-/// Puts a file there that never changes: another one in its place is somebody else's.
-///
-/// # Errors
-/// [`RemoteError`], also if another one is there.
+/// Uploads an immutable file. Fails if a different one exists, since that belongs to another mesh.
 pub async fn place_for_good(host: &Host, file: &File<'_>) -> Result<Change, RemoteError> {
     let (path, hash) = (quoted(file.path), file.hash);
     let script = format!(
         "if [ -s {path} ] && [ \"$(sha256sum < {path} | cut -d ' ' -f 1)\" != {hash} ]; then\n\
-         echo 'another one is there: the server is in another mesh by now' >&2; exit 1; fi"
+         echo 'a different file exists: the server now belongs to another mesh' >&2; exit 1; fi"
     );
     host.run(&format!("write {}", file.path), &script, &[], SHORT).await?;
     place(host, file).await
 }
 
-/// Puts a file there unless one is there already: what an operator may have edited is his.
-///
-/// # Errors
-/// [`RemoteError`].
+/// Uploads a file unless it exists, to preserve an operator's edits.
 pub async fn place_once(host: &Host, file: &File<'_>) -> Result<Change, RemoteError> {
     let script = format!("if [ -s {} ]; then echo there; fi", quoted(file.path));
-    let said = host.run(&format!("look for {}", file.path), &script, &[], SHORT).await?;
+    let said = host.run(&format!("check for {}", file.path), &script, &[], SHORT).await?;
     if said.trim() == "there" { Ok(Change::None) } else { place(host, file).await }
 }
 
-/// Which of these files are not there, or are empty.
-///
-/// # Errors
-/// [`RemoteError`].
+/// Returns the paths that are missing or empty.
 pub async fn missing(host: &Host, paths: &[String]) -> Result<Vec<String>, RemoteError> {
     let quoted: Vec<String> = paths.iter().map(|path| quoted(path)).collect();
     let script = format!("for f in {}; do [ -s \"$f\" ] || printf '%s\\n' \"$f\"; done", quoted.join(" "));
-    let said = host.run("look for the files that the site needs", &script, &[], SHORT).await?;
+    let said = host.run("check for the files that the site needs", &script, &[], SHORT).await?;
     Ok(said.lines().map(ToOwned::to_owned).collect())
 }
 
-/// Runs the program that was put there, to see whether it runs at all; its version.
-///
-/// # Errors
-/// [`RemoteError`].
+/// Checks that the uploaded binary runs, and returns its version.
 pub async fn try_program(host: &Host, path: &str) -> Result<String, RemoteError> {
-    let said = host.run("run the program there", &format!("{} --version", quoted(path)), &[], SHORT).await;
+    let said = host.run("run the uploaded binary", &format!("{} --version", quoted(path)), &[], SHORT).await;
     let said = said.map_err(|error| RemoteError {
-        advice: Some(
-            "build one that needs no newer libc, or fits that system, and give it with --program FILE",
-        ),
+        advice: Some("build a binary for that system and its libc, and pass it with --program FILE"),
         ..error
     })?;
     Ok(said.trim().into())
 }
 
-/// Makes the node's key unless there is one; its public half, as `stead` writes it.
-///
-/// # Errors
-/// [`RemoteError`].
+/// Generates the node's key unless it exists, and returns the public key.
 pub async fn key(host: &Host) -> Result<String, RemoteError> {
     let script =
         format!("set -eu; umask 077; mkdir -p {CONFIG_DIR}; exec {PROGRAM} host-key {CONFIG_DIR}/node.key");
-    let said = host.run("make the node's key", &script, &[], SHORT).await?;
+    let said = host.run("create the node's key", &script, &[], SHORT).await?;
     Ok(said.trim().into())
 }
 
-/// The public half of the node's key, if there is one. Makes none.
-///
-/// # Errors
-/// [`RemoteError`], also if there is something that is no key.
+/// Reads the node's public key, if there is one. Fails if the key file is invalid.
 pub async fn key_there(host: &Host) -> Result<Option<PublicKey>, RemoteError> {
     let step = "read the node's key";
     let script = format!(
@@ -165,33 +135,27 @@ pub async fn key_there(host: &Host) -> Result<Option<PublicKey>, RemoteError> {
     let unreadable = |_| RemoteError {
         destination: host.destination().into(),
         step: step.into(),
-        why: format!("{:?} is none", said.trim()),
+        why: format!("{:?} is not a public key", said.trim()),
         advice: None,
     };
     if said.trim().is_empty() { Ok(None) } else { said.trim().parse().map(Some).map_err(unreadable) }
 }
 
-/// Ends the agent, and deletes all that a deployment has put there and the agent has made. The program and the key go last:
-/// they tell who the server was.
-///
-/// # Errors
-/// [`RemoteError`]; it can be run again.
+/// Stops the agent and deletes everything that the deployment and the agent created. The binary and key go
+/// last, because they identify the node on a retry.
 pub async fn wipe(host: &Host) -> Result<(), RemoteError> {
     let script = format!(
         "set -eu; if [ -e {UNIT} ]; then systemctl disable --now stead 2> /dev/null; rm -f {UNIT}; systemctl daemon-reload; fi\n\
          rm -f {PROGRAM_NEW} {PROGRAM_BEFORE} {UNIT_NEW} {UNIT_BEFORE}; set -- purge\n{LEFTOVERS}\nrm -f {PROGRAM}"
     );
-    host.run("wipe it", &script, &[], SHORT).await.map(drop)
+    host.run("remove stead from the server", &script, &[], SHORT).await.map(drop)
 }
 
-/// Installs the unit, and sees that the agent runs, now and after a reboot.
-///
-/// # Errors
-/// [`RemoteError`].
+/// Installs, enables and starts the unit.
 pub async fn start(host: &Host, unit_hash: &str) -> Result<Change, RemoteError> {
     let unit = File { path: UNIT, bytes: UNIT_TEXT.as_bytes(), hash: unit_hash, mode: "644" };
     let changed = place(host, &unit).await?;
-    // A data directory that was lost later must not be made again: `started` outlives it.
+    // The `started` marker survives a lost data directory and prevents creating a new store.
     let script = format!(
         "set -eu; umask 077; mkdir -p {DATA_DIR}\n\
          if [ ! -e {CONFIG_DIR}/started ]; then touch {FIRST_START}; sync; touch {CONFIG_DIR}/started; fi\n\
@@ -203,10 +167,10 @@ pub async fn start(host: &Host, unit_hash: &str) -> Result<Change, RemoteError> 
     Ok(if was_running && changed == Change::None { Change::None } else { Change::Made })
 }
 
-/// How often the agent was started again by itself since its unit was told to start it; 0 if nobody knows.
+/// The number of automatic restarts since the unit was started; 0 if unknown.
 pub async fn restarts(host: &Host) -> u64 {
     let script = "systemctl show stead --property NRestarts --value";
-    let said = host.run("see how often the agent was started again", script, &[], SHORT).await;
+    let said = host.run("read the agent's restart count", script, &[], SHORT).await;
     said.ok().and_then(|said| said.trim().parse().ok()).unwrap_or(0)
 }
 
@@ -216,10 +180,8 @@ pub async fn journal(host: &Host) -> String {
     host.run("read the log", script, &[], SHORT).await.unwrap_or_default()
 }
 
-/// Puts another program and its unit in the place of those there, which stay beside them, and restarts the agent.
-///
-/// # Errors
-/// [`RemoteError`]; if that was before the restart, nothing is changed.
+/// Installs a new binary and unit, keeps the old ones for rollback, and restarts the agent. An error before
+/// the restart step changes nothing.
 pub async fn upgrade(host: &Host, program: &File<'_>, unit_hash: &str) -> Result<(), RemoteError> {
     place(host, program).await?;
     try_program(host, program.path).await?;
@@ -229,22 +191,19 @@ pub async fn upgrade(host: &Host, program: &File<'_>, unit_hash: &str) -> Result
         "set -eu; ln -f {PROGRAM} {PROGRAM_BEFORE}; ln -f {UNIT} {UNIT_BEFORE}; mv -f {new} {PROGRAM}; mv -f {UNIT_NEW} {UNIT}\n\
          sync; systemctl daemon-reload; systemctl restart stead"
     );
-    host.run("restart the agent with the new program", &script, &[], START).await.map(drop)
+    host.run("restart the agent with the new binary", &script, &[], START).await.map(drop)
 }
 
-/// Goes back to the program before, and restarts the agent.
-///
-/// # Errors
-/// [`RemoteError`].
-/// `before` is its SHA-256; where it is in its place already, nothing is changed.
+/// Restores the previous binary, whose SHA-256 is `before`, and restarts the agent. Does nothing if that
+/// binary is already installed.
 pub async fn go_back(host: &Host, before: &str) -> Result<(), RemoteError> {
     let script = format!(
         "set -eu; rm -f {PROGRAM_NEW} {UNIT_NEW}\n\
          sum() {{ sha256sum < \"$1\" | cut -d ' ' -f 1; }}\n\
          if [ \"$(sum {PROGRAM})\" = {before} ]; then exit 0; fi\n\
-         if [ \"$(sum {PROGRAM_BEFORE})\" != {before} ]; then echo 'the program before is gone' >&2; exit 1; fi\n\
+         if [ \"$(sum {PROGRAM_BEFORE})\" != {before} ]; then echo 'the previous binary is missing' >&2; exit 1; fi\n\
          for f in {PROGRAM} {UNIT}; do cp -p $f.before $f.back; mv -f $f.back $f; done\n\
          sync; systemctl daemon-reload; systemctl restart stead"
     );
-    host.run("go back to the program before", &script, &[], START).await.map(drop)
+    host.run("roll back to the previous binary", &script, &[], START).await.map(drop)
 }

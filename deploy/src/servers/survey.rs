@@ -1,6 +1,6 @@
-//! What a server is like before anything is done to it, and what of that stands in the way.
+//! Collects facts about a server before deployment, and reports what prevents or limits it.
 //!
-//! Judging is pure: what was read there in, what to say out.
+//! Evaluating the facts needs no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,59 +12,55 @@ use super::ssh::{Host, RemoteError};
 
 const SCRIPT: &str = include_str!("survey.sh");
 const DEADLINE: Duration = Duration::from_secs(30);
-/// The oldest kernel with all that an agent cannot do without: nft sets with timeouts, `CLOCK_BOOTTIME` timers.
+/// The oldest kernel with all required features: nft sets with timeouts, `CLOCK_BOOTTIME` timers.
 const KERNEL_MIN: (u64, u64) = (4, 18);
-/// The oldest kernel that can end a lease by itself (`docs/how-it-works.md`).
+/// The oldest kernel that can enforce lease expiry without the agent (`docs/how-it-works.md`).
 const KERNEL_FOR_GATE: (u64, u64) = (5, 8);
-/// How far two clocks may be apart. Testimonies carry the time, and so does every incident.
+/// The maximum clock offset. Signed accusations and incidents carry timestamps.
 const CLOCK_OFF_S_MAX: u64 = 120;
 const CLOCK_OFF_S_TOLD: u64 = 5;
 const DATA_KB_MIN: u64 = 256 << 10;
 const PROGRAM_KB_MIN: u64 = 64 << 10;
 const MEMORY_KB_MIN: u64 = 96 << 10;
 
-/// What was read on a server.
+/// The facts collected from a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
     facts: BTreeMap<String, String>,
-    /// How many seconds its clock is off from the operator's.
+    /// The offset from the operator's clock.
     pub clock_off_s: u64,
 }
 
-/// What is to be put there.
+/// The requirements of the planned deployment.
 #[derive(Clone, Debug)]
 pub struct Wanted {
-    /// The processor that the program is for, as `uname -m` calls it.
+    /// The binary's architecture, as printed by `uname -m`.
     pub machine: String,
-    /// The oldest C library that it runs with, unless it brings its own.
+    /// The minimum glibc version; `None` for a static binary.
     pub glibc: Option<Glibc>,
-    /// SHA-256 of the genesis, if the mesh has begun.
+    /// The SHA-256 of the genesis, if the mesh exists.
     pub genesis: Option<String>,
-    /// Whether the operator names the uplink.
+    /// Whether `--uplink` was given.
     pub names_uplink: bool,
 }
 
-/// Something to say about a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// Nothing can be done before this is.
+    /// Prevents the deployment.
     Stop(String),
-    /// It works, and this is what it costs.
+    /// A limitation that does not prevent the deployment.
     Note(String),
 }
 
 impl Survey {
-    /// Looks.
-    ///
-    /// # Errors
-    /// [`RemoteError`]: that nothing could be run there.
+    /// Runs the survey script on the server.
     pub async fn of(host: &Host) -> Result<Self, RemoteError> {
         let before = now_s();
-        let printed = host.run("look at the server", SCRIPT, &[], DEADLINE).await?;
+        let printed = host.run("inspect the server", SCRIPT, &[], DEADLINE).await?;
         Ok(Self::parse(&printed, before, now_s()))
     }
 
-    /// Reads what the script printed; `before` and `after` are the operator's clock in seconds since 1970.
+    /// Parses the script's output. `before` and `after` are the operator's clock in Unix seconds.
     #[must_use]
     pub fn parse(printed: &str, before: u64, after: u64) -> Self {
         let pair =
@@ -75,25 +71,23 @@ impl Survey {
         Self { clock_off_s: clock.map_or(0, off), facts }
     }
 
-    /// A fact; empty if it is not known.
+    /// Empty if unknown.
     #[must_use]
     pub fn fact(&self, key: &str) -> &str {
         self.facts.get(key).map_or("", String::as_str)
     }
 
-    /// Whether commands have to be run by sudo.
     #[must_use]
     pub fn needs_sudo(&self) -> bool {
         self.fact("uid") != "0"
     }
 
-    /// Whether an agent that we installed runs there.
+    /// Whether a configured agent is running.
     #[must_use]
     pub fn runs_stead(&self) -> bool {
         self.fact("unit") == "active" && !self.fact("genesis").is_empty()
     }
 
-    /// Everything to say about it.
     #[must_use]
     pub fn findings(&self, wanted: &Wanted) -> Vec<Finding> {
         let mut stops = self.system(wanted);
@@ -109,21 +103,22 @@ impl Survey {
         let mut stops = Vec::new();
         if self.fact("end") != "yes" {
             stops.push(
-                "its shell did not say all that was asked: is /bin/sh a POSIX shell, with awk and df?".into(),
+                "the inspection script did not finish: check that /bin/sh is a POSIX shell, and that awk \
+                 and df are installed"
+                    .into(),
             );
         }
         let (system, kernel, machine) = (self.fact("system"), self.fact("kernel"), self.fact("machine"));
         if !system.is_empty() && system != "Linux" {
-            stops.push(format!("it runs {system}: an agent needs Linux"));
+            stops.push(format!("the server runs {system}, but stead needs Linux"));
         } else if kernel_version(kernel).is_some_and(|version| version < KERNEL_MIN) {
             let (major, minor) = KERNEL_MIN;
-            stops.push(format!(
-                "kernel {kernel}: an agent needs {major}.{minor} or newer; upgrade the system"
-            ));
+            stops.push(format!("kernel {kernel} is too old: upgrade to {major}.{minor} or newer"));
         }
         if !machine.is_empty() && machine != wanted.machine {
             stops.push(format!(
-                "its processor is {machine}, this program is for {}: give one for {machine} with --program FILE",
+                "the server is {machine}, but this binary is for {}: pass one for {machine} with \
+                 --program FILE",
                 wanted.machine
             ));
         }
@@ -131,17 +126,18 @@ impl Survey {
             && has < wanted
         {
             stops.push(format!(
-                "it has glibc {has}, this program needs {wanted}, for it was built on a newer system: give one with --program \
-                 FILE that was built for glibc {}, as `deploy/package/build` does it",
+                "the server has glibc {has}, but this binary needs {wanted}: build one for glibc {} with \
+                 `deploy/package/build`, and pass it with --program FILE",
                 Glibc::RELEASED_FOR
             ));
         }
         if self.fact("systemd") == "no" {
-            stops.push("no systemd runs there, which starts the agent".into());
+            stops.push("no systemd is running; stead needs it to start the agent".into());
         }
         if self.fact("uplink").is_empty() && !wanted.names_uplink {
             stops.push(
-                "it has no default route: say with --uplink which interface carries the site's address"
+                "the server has no default route: specify the interface for the site's address with \
+                 --uplink"
                     .into(),
             );
         }
@@ -150,8 +146,8 @@ impl Survey {
 
     fn rights(&self) -> Option<String> {
         (self.needs_sudo() && self.fact("sudo") != "yes").then(|| {
-            "this user is not root, and sudo does not work without a password: log in as root, or put a line \
-             `USER ALL=(root) NOPASSWD: ALL` into /etc/sudoers.d/stead there"
+            "this user is not root and cannot use sudo without a password: log in as root, or add `USER \
+             ALL=(root) NOPASSWD: ALL` to /etc/sudoers.d/stead on the server"
                 .into()
         })
     }
@@ -160,14 +156,18 @@ impl Survey {
         let short = |key: &str, least: u64| self.fact(key).parse::<u64>().is_ok_and(|kb| kb < least);
         let mut stops = Vec::new();
         if short("data_kb", DATA_KB_MIN) {
-            stops.push(format!("less than {} MB are free in /var/lib: make room", DATA_KB_MIN >> 10));
+            stops.push(format!("less than {} MB available in /var/lib: free disk space", DATA_KB_MIN >> 10));
         }
         if short("program_kb", PROGRAM_KB_MIN) {
-            stops.push(format!("less than {} MB are free in /usr/local: make room", PROGRAM_KB_MIN >> 10));
+            stops.push(format!(
+                "less than {} MB available in /usr/local: free disk space",
+                PROGRAM_KB_MIN >> 10
+            ));
         }
         if self.clock_off_s > CLOCK_OFF_S_MAX {
             stops.push(format!(
-                "its clock is {} s off from yours: set whichever is wrong (`timedatectl set-ntp true`)",
+                "the server's clock is {} s off from yours: correct the one that is wrong (`timedatectl \
+                 set-ntp true`)",
                 self.clock_off_s
             ));
         }
@@ -179,12 +179,12 @@ impl Survey {
         let mut stops = Vec::new();
         if !genesis.is_empty() && wanted != Some(genesis) {
             stops.push(
-                "it is in another mesh already: take it out there, and everything of that mesh off it: `stead remove NODE \
-                 --wipe=DESTINATION`"
+                "the server already belongs to another mesh: remove and wipe it in that mesh with `stead \
+                 remove NODE --wipe=DESTINATION`"
                     .into(),
             );
         } else if self.fact("port") == "taken" && !self.runs_stead() {
-            stops.push("something else has UDP port 7832 there: `ss -lunp sport = 7832` says what".into());
+            stops.push("another program uses UDP port 7832: find it with `ss -lunp sport = 7832`".into());
         }
         stops
     }
@@ -192,36 +192,36 @@ impl Survey {
     fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if (CLOCK_OFF_S_TOLD..=CLOCK_OFF_S_MAX).contains(&self.clock_off_s) {
-            notes.push(format!("its clock is {} s off from yours", self.clock_off_s));
+            notes.push(format!("the server's clock is {} s off from yours", self.clock_off_s));
         }
         if self.fact("nft") == "no" {
-            notes.push("no nft there: floods cannot be held in its kernel (`apt install nftables`)".into());
+            notes
+                .push("nft is missing, so the kernel cannot limit floods: run `apt install nftables`".into());
         }
         let kernel = self.fact("kernel");
         if kernel_version(kernel).is_some_and(|version| (KERNEL_MIN..KERNEL_FOR_GATE).contains(&version)) {
             let (major, minor) = KERNEL_FOR_GATE;
             notes.push(format!(
-                "kernel {kernel}: when the agent dies there, two servers may answer for a moment; with {major}.{minor} or newer they cannot"
+                "kernel {kernel}: if the agent dies, two servers may briefly answer at once; \
+                 {major}.{minor} or newer prevents this"
             ));
         }
         if self.fact("memory_kb").parse::<u64>().is_ok_and(|kb| kb < MEMORY_KB_MIN) {
-            notes.push(format!("less than {} MB of memory: an agent takes 30", MEMORY_KB_MIN >> 10));
+            notes.push(format!("less than {} MB of memory; the agent uses 30 MB", MEMORY_KB_MIN >> 10));
         }
         match self.fact("firewall") {
-            "ufw" => notes.push("ufw is on there: it has to let the others in (`ufw allow 7832/udp`)".into()),
+            "ufw" => notes.push("ufw is active: allow mesh traffic with `ufw allow 7832/udp`".into()),
             "firewalld" => notes.push(
-                "firewalld is on there: it has to let the others in (`firewall-cmd --permanent --add-port=7832/udp && \
-                 firewall-cmd --reload`)"
+                "firewalld is active: allow mesh traffic with `firewall-cmd --permanent \
+                 --add-port=7832/udp && firewall-cmd --reload`"
                     .into(),
             ),
-            "nft" => {
-                notes.push("its firewall drops what it does not know: it has to let in UDP port 7832".into())
-            }
+            "nft" => notes.push("the firewall drops inbound traffic by default: allow UDP port 7832".into()),
             _ => {}
         }
         let banners = BANNERS.iter().filter(|banner| self.fact(banner.name) == "yes");
         notes.extend(banners.map(|Banner { name, place, .. }| {
-            format!("{name} is on there, and may ban the other servers: put their addresses {place}")
+            format!("{name} is active and may ban the other servers: put their addresses {place}")
         }));
         notes
     }
@@ -266,7 +266,7 @@ mod tests {
             ("glibc=2.31", "needs 2.34"),
             ("uid=1000\nsudo=no", "NOPASSWD"),
             ("systemd=no", "no systemd"),
-            ("data_kb=1000", "make room"),
+            ("data_kb=1000", "free disk space"),
             ("clock=9000", "7999 s off"),
             ("port=taken", "7832"),
             ("genesis=ab", "another mesh"),

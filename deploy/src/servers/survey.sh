@@ -1,4 +1,4 @@
-# What a server is like, as `key=value` lines. Changes nothing.
+# Prints facts about a server as `key=value` lines. Changes nothing.
 set -u
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 say() { printf '%s=%s\n' "$1" "$2"; }
@@ -22,7 +22,7 @@ if $root sh -c 'command -v nft' >/dev/null 2>&1; then say nft yes; else say nft 
 say data_kb "$(free_kb /var/lib)"
 say program_kb "$(free_kb /usr/local)"
 say memory_kb "$(awk '$1 == "MemTotal:" { print $2 }' /proc/meminfo)"
-# UDP port 7832, in hexadecimal as /proc has it.
+# /proc lists UDP port 7832 in hexadecimal.
 if cat /proc/net/udp /proc/net/udp6 2>/dev/null | grep -qi ':1E98 '; then say port taken; else say port free; fi
 say uplink "$(awk '$2 == "00000000" && $8 == "00000000" { print $1; exit }' /proc/net/route)"
 if [ -d /sys/class/net/eth0 ]; then say eth0 yes; fi

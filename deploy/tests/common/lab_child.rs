@@ -1,5 +1,4 @@
-//! What the lab's tests start: a site inside a namespace, a process that looks at its `/run`, and whole labs
-//! in processes of their own.
+//! The child process of the lab tests: runs a sample site, inspects `/run`, or runs a whole lab.
 
 use std::error::Error;
 use std::io::Write;
@@ -24,22 +23,22 @@ fn main() -> Result<(), Box<dyn Error>> {
         ["look-at-run"] => look_at_run(),
         ["hold", directory] => hold(Path::new(directory)),
         ["stand-alone"] => stand_alone(),
-        _ => Err(format!("unknown words {words:?}").into()),
+        _ => Err(format!("unknown arguments {words:?}").into()),
     }
 }
 
-/// Tells what is in `/run`, then leaves something there.
+/// Prints the number of entries in `/run`, then creates one.
 fn look_at_run() -> Result<(), Box<dyn Error>> {
     println!("entries: {}", fs::read_dir("/run")?.count());
     fs::write("/run/left-by-lab-child", "")?;
     Ok(())
 }
 
-/// A lab with two sites that says who they are, and stays until it is killed.
+/// Starts a lab with two sites, prints their process ids, and runs until killed.
 fn hold(directory: &Path) -> Result<(), Box<dyn Error>> {
     let lab = Lab::start(Shape::of(2))?;
     let program = env::current_exe()?;
-    let program = program.to_str().ok_or("a path that is not text")?;
+    let program = program.to_str().ok_or("the path is not UTF-8")?;
     let mut sites = Vec::new();
     for node in 0..2 {
         let argv = [program, "serve", "80", "web", "/nonexistent"];
@@ -54,7 +53,7 @@ fn hold(directory: &Path) -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Everything that needs privilege, once, by whoever runs this.
+/// Exercises the privileged operations as the current user.
 fn stand_alone() -> Result<(), Box<dyn Error>> {
     let privilege = enter_if_needed()?;
     let mut lab = Lab::start(Shape::of(2))?;

@@ -1,4 +1,4 @@
-//! What the lab's tests share; each of them uses a part.
+//! Shared fixtures of the lab tests. Each test binary uses only some.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::panic)]
 
 use futures_util::TryStreamExt;
@@ -16,7 +16,7 @@ use stead_test_needs::{NAMESPACES, needs};
 /// The program that the tests start inside the lab.
 pub const CHILD: &str = env!("CARGO_BIN_EXE_lab-child");
 
-/// Labs measure time: one at a time, or they measure one another.
+/// The tests measure time, so they must not run in parallel.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// Runs a test's body, where necessary in a new process that is root of a user namespace.
@@ -30,12 +30,12 @@ pub fn in_lab(body: impl FnOnce()) {
 pub fn eventually(what: &str, seconds: u64, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(seconds);
     while !done() {
-        assert!(Instant::now() < deadline, "not within {seconds} s: {what}");
+        assert!(Instant::now() < deadline, "timed out after {seconds} s waiting for: {what}");
         thread::sleep(Duration::from_millis(2));
     }
 }
 
-/// A UDP socket of a place.
+/// Binds a UDP socket on a host.
 pub fn udp(lab: &Lab, place: Place, ip: IpAddr) -> UdpSocket {
     let socket = lab.namespace(place).unwrap().run(|| UdpSocket::bind((ip, 7_000))).unwrap().unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(150))).unwrap();
@@ -47,7 +47,7 @@ pub fn passes(from: &UdpSocket, to: &UdpSocket) -> bool {
     thread_local!(static COUNT: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
     let number = COUNT.replace(COUNT.get() + 1);
     let word = number.to_ne_bytes();
-    // A cable that is out or a neighbour that does not answer is told as an error.
+    // Sending fails if the link is down or the neighbour is unreachable.
     if from.send_to(&word, to.local_addr().unwrap()).is_err() {
         return false;
     }
@@ -60,7 +60,7 @@ pub fn passes(from: &UdpSocket, to: &UdpSocket) -> bool {
     false
 }
 
-/// A site on port 80 of a node, that hangs while the file exists; answers when this returns.
+/// Starts a site on port 80 of a node and waits until it listens. It hangs while the file `hang-NODE` exists.
 pub fn site(lab: &Lab, node: u8, directory: &tempfile::TempDir) -> Process {
     let hang = directory.path().join(format!("hang-{node}"));
     let (name, hang) = (format!("web-{node}"), hang.to_str().unwrap().to_owned());
@@ -77,8 +77,8 @@ pub fn site(lab: &Lab, node: u8, directory: &tempfile::TempDir) -> Process {
     site
 }
 
-/// One end of a cable in a namespace of our own, the other in the watched one: it vanishes when, and only
-/// when, the kernel has removed the watched namespace.
+/// A veth pair from a private namespace into the watched one. It disappears exactly when the kernel removes
+/// the watched namespace.
 pub struct Canary(Namespace);
 
 impl Canary {
@@ -98,7 +98,7 @@ impl Canary {
         })
         .unwrap();
         let canary = Self(own);
-        assert!(canary.sings(), "the cable to the watched namespace is there");
+        assert!(canary.sings(), "the veth pair to the watched namespace must exist");
         canary
     }
 
@@ -108,7 +108,7 @@ impl Canary {
     }
 }
 
-/// Whether a process with this number exists and is no zombie.
+/// Whether the process exists and is not a zombie.
 pub fn lives(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
