@@ -1,8 +1,8 @@
 #cloud-config
-# A new server that is ready to become a node: it has the package, and a key that never leaves it. There is no secret in here,
-# for whatever runs on a server can read its user data. Put your package where the server finds it, and its name below.
+# Prepares a new server to join a mesh: installs the package and generates a key that never leaves the server.
+# This file holds no secret, because any process on a server can read its user data. Set your package's URL below.
 #
-# The server's console then shows the public half of its key. Admit it with that, and bring it its files:
+# The server prints its public key on the console. Admit it with that key, then copy its files:
 #
 #   stead admit d=192.0.2.4 --key PUBLICKEY --out ./d
 #   scp -p d/* root@192.0.2.4:/etc/stead/

@@ -2,7 +2,7 @@
 rule_files: [rules.yml]
 evaluation_interval: 10s
 tests:
-  - name: a healthy mesh raises nothing, also while an endpoint moves
+  - name: a healthy mesh raises no alert, even while an endpoint moves
     interval: 10s
     input_series:
       - { series: 'stead_node_answers{node="a"}', values: "1x60" }
@@ -15,7 +15,7 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: "{}", value: 0 }] }
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: "{}", value: 0 }] }
-  - name: a node that is scraped twice, by itself and through node_exporter, is one node
+  - name: a node that is scraped twice, directly and through node_exporter, counts once
     interval: 10s
     input_series:
       - { series: 'stead_node_answers{node="a",job="stead"}', values: "1x60" }
@@ -41,7 +41,7 @@ tests:
           - { labels: '{alertname="SteadNodeUnwell"}', value: 1 }
           - { labels: '{alertname="SteadFloodOut"}', value: 1 }
           - { labels: '{alertname="SteadFloodIn"}', value: 1 }
-  - name: a textfile that nobody writes any more
+  - name: a textfile that is no longer updated
     interval: 1m
     input_series:
       - { series: 'stead_node_answers{node="a"}', values: "1x30" }
@@ -55,8 +55,8 @@ tests:
           - exp_labels: { file: /var/lib/prometheus/node-exporter/stead.prom, severity: warning }
             exp_annotations:
               summary: "/var/lib/prometheus/node-exporter/stead.prom is 12m 0s old"
-              description: "What it says of the mesh no longer holds: see why `stead metrics -o` does not run."
-  - name: an endpoint that nobody serves
+              description: "These metrics are out of date. Check why `stead metrics -o` is not running."
+  - name: an endpoint that is not served
     interval: 10s
     input_series:
       - { series: 'stead_endpoint_serving{node="a",endpoint="www"}', values: "1x3 0x20" }
@@ -67,9 +67,9 @@ tests:
         exp_alerts:
           - exp_labels: { endpoint: www, severity: critical }
             exp_annotations:
-              summary: Nobody serves www
-              description: "Ask `stead why www` what is missing."
-  - name: agents that tell nothing
+              summary: No node serves www
+              description: "Run `stead why www` to see the cause."
+  - name: no metrics from any agent
     interval: 10s
     input_series: []
     alert_rule_test:
@@ -79,9 +79,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: No agent tells anything
-              description: "Either no agent runs, or the metrics do not arrive: ask `stead status`."
-  - name: a node that no other one hears
+              summary: No agent reports metrics
+              description: "Either no agent is running, or metrics collection is broken. Run `stead status`."
+  - name: a node that no peer can reach
     interval: 10s
     input_series:
       - { series: 'stead_peer_up{node="a",peer="b"}', values: "0x20" }
@@ -93,5 +93,5 @@ tests:
         exp_alerts:
           - exp_labels: { peer: b, severity: warning }
             exp_annotations:
-              summary: No other node hears b
-              description: "Look at its machine, then at `systemctl status stead` there."
+              summary: No other node can reach b
+              description: "Check that the server is up, then run `systemctl status stead` on it."

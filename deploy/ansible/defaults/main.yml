@@ -1,5 +1,5 @@
 ---
-# The package, on the machine that runs Ansible; `deploy/package/build` makes one.
+# The path of the Debian package on the control machine. Build it with `deploy/package/build`.
 stead_package: stead_0.1.0-1_amd64.deb
-# What `stead init` or `stead admit` has written for this node, on the same machine.
+# This node's directory from `stead init` or `stead admit`, on the control machine.
 stead_files: "mesh/{{ inventory_hostname }}"

@@ -2,7 +2,7 @@
 galaxy_info:
   role_name: stead
   author: The stead contributors
-  description: An agent of stead, which keeps a site standing together with the other servers
+  description: Installs the stead agent, which provides automatic failover for a small web site
   license: Apache-2.0 OR MIT
   min_ansible_version: "2.14"
   platforms:
