@@ -27,9 +27,9 @@ pub(super) enum Act {
     PartitionEnds,
     PlannedMove,
     AgentKilled,
-    /// Runs last, because its node does not return. See [`super::night`].
+    /// Runs last, because its node does not return. See [`super::malware`].
     Malware,
-    /// Runs on a second mesh. See [`super::rented`].
+    /// Runs on a second mesh. See [`super::dns_failover`].
     RentedServerLost,
     ProviderLost,
 }

@@ -4,12 +4,12 @@
 //! printed. The demo always cleans up.
 
 mod acts;
-mod director;
+mod dns_failover;
 mod interrupt;
+mod malware;
 mod name_server;
-mod night;
+mod operator;
 mod picture;
-mod rented;
 pub mod socket;
 pub mod stage;
 mod timeline;
@@ -99,13 +99,13 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
         timeline.played(acts::play(act, &mut stage, &visitor, slack)?);
     }
     let mut arrived = Vec::new();
-    match night::prepare(&mut stage)? {
+    match malware::prepare(&mut stage)? {
         None => timeline.say("note: skipping the malware scene, because no flood sensor is available here"),
         Some(bad) => {
             timeline.curtain(Act::Malware)?;
             begun.push((now(), Act::Malware));
             let stranger = Place::Node(options.nodes);
-            let night = night::play(&mut stage, &visitor, bad, stranger, slack)?;
+            let night = malware::play(&mut stage, &visitor, bad, stranger, slack)?;
             night.told.iter().for_each(|line| timeline.say(&format!("  ├ {line}")));
             timeline.played(night.played);
             arrived = night.arrived;
@@ -132,7 +132,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     drop(stage);
     match (options.keep, status.own.gate.rung.starts_with("BPF")) {
         (true, _) => {}
-        (false, true) => rented::play(&cast, &mut timeline)?,
+        (false, true) => dns_failover::play(&cast, &mut timeline)?,
         (false, false) => {
             timeline.say("note: skipping the DNS failover scenes, which need BPF: run the demo as root")
         }

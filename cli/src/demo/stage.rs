@@ -24,7 +24,7 @@ use stead_proto::roster::{OperatorRole, Role};
 use stead_proto::service::{Check, Service};
 use stead_proto::site::{Driver, EndpointSpec, HoldingText, Site};
 
-pub use super::director::Director;
+pub use super::operator::Director;
 use crate::init::{self, NewNode};
 
 /// The host part of the endpoint's address.

@@ -1,7 +1,7 @@
 //! The scrollable detail and help pages.
 
 use super::grid::wrapped;
-use super::scene::Scene;
+use super::snapshot::Scene;
 use super::{Canvas, Item, Live, Page};
 use crate::json::{Node, Reach, Service};
 use crate::render::{self, Paint, node_role};

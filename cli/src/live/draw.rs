@@ -1,7 +1,7 @@
 //! Draws a frame: two header lines (mesh state and freshness), the page, and the key hints.
 
 use super::grid::{Row, faint, style, width};
-use super::scene::{Hearing, Scene};
+use super::snapshot::{Hearing, Scene};
 use super::{Canvas, Item, Live, Page, detail, overview};
 use crate::json::{Health, health_word};
 use crate::render::{Tone, tone};

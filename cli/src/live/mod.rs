@@ -3,29 +3,29 @@
 //! **Invariant.** No I/O. Stale data is always shown with its age, and a poor connection from here never
 //! looks like a dead mesh.
 
-mod afar;
 mod detail;
 mod draw;
 mod grid;
 mod keys;
 mod overview;
-mod patience;
-mod scene;
+mod peer_reports;
+mod snapshot;
 #[cfg(test)]
 mod tests;
+mod timeout;
 
 pub(crate) use draw::draw;
 pub(crate) use keys::Key;
-pub(crate) use scene::Asked;
+pub(crate) use snapshot::Asked;
 
 use crate::agreement::Answers;
 use crate::render::Paint;
 use crate::view::Traces;
 use keys::Step;
-use patience::Patience;
-use scene::Scene;
+use snapshot::Scene;
 use std::mem::discriminant;
 use std::time::Duration;
+use timeout::Patience;
 
 /// A selectable item. Identified by name, so that the selection survives updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Live {
         }
         self.patience.learn(None, asked);
         let since_unix_ms = self.unheard.as_ref().map_or(asked.unix_ms, |unheard| unheard.since_unix_ms);
-        self.unheard = Some(Unheard { since_unix_ms, advice: scene::advice(answers) });
+        self.unheard = Some(Unheard { since_unix_ms, advice: snapshot::advice(answers) });
     }
 
     /// The timeout for the next round.

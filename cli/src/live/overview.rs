@@ -1,7 +1,7 @@
 //! The overview page: endpoints, nodes and their links, connection rates, advice and incidents.
 
 use super::grid::{Cell, Grid, Row, faint, width, wrapped};
-use super::scene::Scene;
+use super::snapshot::Scene;
 use super::{Canvas, Item, Live};
 use crate::json::{Incident, Mesh, Node, Reach, Traffic};
 use crate::render::{Tone, bars, node_role, node_state};

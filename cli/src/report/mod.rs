@@ -5,16 +5,16 @@
 //! merged histories ─┴─▶ json::Report ─▶ HTML page with plots, or Markdown
 //! ```
 
-mod account;
-mod course;
+mod history;
 mod markdown;
 mod page;
 mod plot;
+mod summary;
 
-pub(crate) use account::account;
-pub(crate) use course::course;
+pub(crate) use history::course;
 pub(crate) use markdown::markdown;
 pub(crate) use page::page;
+pub(crate) use summary::account;
 
 /// The time range of a report, in Unix milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! The last known state of the mesh, and which nodes it came from.
 
-use super::afar;
+use super::peer_reports;
 use crate::agreement::{Agreement, Answers, Heard};
 use crate::json::{Incident, Mesh, Syn, Why};
 use crate::view::{self, Trace, Traces};
@@ -38,7 +38,7 @@ pub(super) struct Hearing {
 
 impl Scene {
     pub(super) fn of(answers: &Answers, asked: Asked, traces: &mut Traces) -> Self {
-        let filled = afar::filled(answers);
+        let filled = peer_reports::filled(answers);
         let agreement = Agreement::of(&filled);
         let state = agreement.state();
         let syn = view::syn(&agreement);

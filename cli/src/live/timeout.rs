@@ -1,7 +1,7 @@
 //! The adaptive query timeout. A short one never succeeds on a slow connection; a long one delays every
 //! update when a server is dead.
 
-use super::scene::{Asked, Hearing};
+use super::snapshot::{Asked, Hearing};
 
 /// The bounds suit a normal and a very slow connection.
 const LEAST_MS: u64 = 1_500;
