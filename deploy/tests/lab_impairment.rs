@@ -15,7 +15,7 @@ const A: Place = Place::Node(0);
 const B: Place = Place::Node(1);
 
 /// A random source that is good enough for a test (Knuth's MMIX generator, upper bits).
-fn chance() -> impl FnMut() -> u64 + Send + 'static {
+fn seeded_random() -> impl FnMut() -> u64 + Send + 'static {
     let mut state = 7_u64;
     move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -34,7 +34,7 @@ fn arrivals(from: &UdpSocket, to: &UdpSocket, count: u32) -> Vec<u32> {
 }
 
 #[test]
-fn datagrams_are_late_lost_doubled_and_overtake_one_another_only_while_there_is_weather() {
+fn datagrams_are_delayed_lost_duplicated_and_reordered_only_while_impaired() {
     in_lab(|| {
         let mut lab = Lab::start(Shape::of(2)).unwrap();
         let (a, b) = (udp(&lab, A, lab.ip4(A).into()), udp(&lab, B, lab.ip4(B).into()));
@@ -43,7 +43,7 @@ fn datagrams_are_late_lost_doubled_and_overtake_one_another_only_while_there_is_
         assert_eq!(arrivals(&a, &b, 200), in_order);
 
         let delay = Duration::from_millis(30);
-        lab.set_weather(A, Weather { delay, ..Weather::default() }, chance()).unwrap();
+        lab.set_weather(A, Weather { delay, ..Weather::default() }, seeded_random()).unwrap();
         assert!(passes(&a, &b), "neighbour discovery works through the relay");
         let sent = Instant::now();
         assert!(passes(&a, &b) && passes(&b, &a));
@@ -53,7 +53,7 @@ fn datagrams_are_late_lost_doubled_and_overtake_one_another_only_while_there_is_
 
         let jitter = Duration::from_millis(5);
         let bad = Weather { delay: Duration::ZERO, jitter, lost_ppm: 200_000, doubled_ppm: 100_000 };
-        lab.set_weather(A, bad, chance()).unwrap();
+        lab.set_weather(A, bad, seeded_random()).unwrap();
         let mut came = arrivals(&a, &b, 200);
         let overtaken = came.windows(2).filter(|pair| pair[0] > pair[1]).count();
         let all = came.len();
@@ -69,13 +69,13 @@ fn datagrams_are_late_lost_doubled_and_overtake_one_another_only_while_there_is_
 }
 
 #[test]
-fn a_site_behind_weather_answers_whole_pages_and_a_cut_still_cuts() {
+fn an_impaired_link_carries_whole_pages_and_can_still_be_cut() {
     in_lab(|| {
         let mut lab = Lab::start(Shape::of(1)).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let _site = site(&lab, 0, &directory);
         let delay = Duration::from_millis(5);
-        lab.set_weather(A, Weather { delay, ..Weather::default() }, chance()).unwrap();
+        lab.set_weather(A, Weather { delay, ..Weather::default() }, seeded_random()).unwrap();
         let visitor = Visitor::start(&lab, Route::to(SocketAddr::new(lab.ip4(A).into(), 80))).unwrap();
         common::eventually("requests succeed", 5, || {
             visitor.so_far().visits.iter().filter(|v| is_good(v)).count() > 50

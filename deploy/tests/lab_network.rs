@@ -42,7 +42,7 @@ fn all_places_reach_one_another_in_both_families_and_set_up_is_quick() {
 }
 
 #[test]
-fn in_a_routed_lab_everybody_reaches_everybody_by_a_router_alone() {
+fn hosts_of_a_routed_lab_communicate_only_through_the_router() {
     in_lab(|| {
         let lab = Lab::start(Shape::of(3).routed()).unwrap();
         assert_eq!(lab.ip4(Place::Node(1)).to_string(), "10.83.11.2");

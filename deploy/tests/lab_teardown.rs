@@ -2,7 +2,7 @@
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 mod common;
 
-use common::{CHILD, Canary, eventually, in_lab, lives, site};
+use common::{CHILD, Canary, eventually, in_lab, is_alive, site};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -25,8 +25,8 @@ fn canaries(lab: &Lab) -> Vec<Canary> {
 }
 
 fn all_gone(canaries: &[Canary], pids: &[u32]) {
-    eventually("every process has ended", 5, || !pids.iter().any(|pid| lives(*pid)));
-    eventually("every namespace is gone", 10, || !canaries.iter().any(Canary::sings));
+    eventually("every process has ended", 5, || !pids.iter().any(|pid| is_alive(*pid)));
+    eventually("every namespace is gone", 10, || !canaries.iter().any(Canary::exists));
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_dropped_lab_leaves_nothing() {
         let canaries = canaries(&lab);
         let site = site(&lab, 0, &directory);
         let pid = site.pid();
-        assert!(lives(pid));
+        assert!(is_alive(pid));
         drop((site, lab));
         all_gone(&canaries, &[pid]);
     });
@@ -73,7 +73,7 @@ fn a_killed_lab_leaves_nothing() {
         assert_eq!(pids.len(), 2, "{line:?}");
         let canaries: Vec<Canary> =
             pids.iter().map(|pid| Canary::in_namespace(&Namespace::of_process(*pid).unwrap())).collect();
-        assert!(pids.iter().all(|pid| lives(*pid)));
+        assert!(pids.iter().all(|pid| is_alive(*pid)));
         lab.kill().unwrap();
         lab.wait().unwrap();
         all_gone(&canaries, &pids);
@@ -91,12 +91,12 @@ fn a_process_takes_its_group_with_it_and_keeps_its_log() {
         let mut parent = Process::start(namespace, &argv, &[("GREETING", "hello")], &log).unwrap();
         eventually("the shell prints its greeting", 5, || parent.log_tail().contains("hello"));
         let orphan: u32 = parent.log_tail().split_whitespace().next().unwrap().parse().unwrap();
-        assert!(lives(orphan) && parent.is_running().unwrap());
+        assert!(is_alive(orphan) && parent.is_running().unwrap());
         assert!(matches!(parent.wait(Duration::from_millis(1)), Err(LabError::StillRuns { .. })));
         parent.stop().unwrap();
         assert!(parent.is_running().unwrap());
         assert!(!parent.kill_9().unwrap().success());
-        eventually("the grandchild has exited", 5, || !lives(orphan));
+        eventually("the grandchild has exited", 5, || !is_alive(orphan));
         let missing = Process::start(namespace, &["/nonexistent"], &[], &log).unwrap_err();
         assert!(missing.to_string().contains("/nonexistent"), "{missing}");
     });
@@ -128,7 +128,7 @@ fn every_node_has_a_run_directory_of_its_own() {
 }
 
 #[test]
-fn whoever_is_not_root_gets_a_lab_in_a_user_namespace() {
+fn an_unprivileged_user_gets_a_lab_in_a_user_namespace() {
     let directory = tempfile::tempdir().unwrap();
     fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let program = directory.path().join("lab-child");
@@ -144,7 +144,7 @@ fn whoever_is_not_root_gets_a_lab_in_a_user_namespace() {
 }
 
 #[test]
-fn a_signal_to_a_lab_reaches_nobody_else() {
+fn a_signal_reaches_only_its_target() {
     in_lab(|| {
         let directory = tempfile::tempdir().unwrap();
         let lab = Lab::start(Shape::of(2)).unwrap();

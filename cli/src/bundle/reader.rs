@@ -5,7 +5,7 @@
 //! little-endian bytes. Arrays are raw, lists have a length prefix, and variants are encoded by index.
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct Accusation {
     pub(super) subject: u64,
     pub(super) subject_key: [u8; 32],
     /// True for isolation, false for demotion.
@@ -33,7 +33,7 @@ pub(super) enum Ground {
 const GROUNDS_MAX: u64 = 10;
 
 /// Returns `None` for malformed input or trailing bytes.
-pub(super) fn testimony(bytes: &[u8]) -> Option<Said> {
+pub(super) fn testimony(bytes: &[u8]) -> Option<Accusation> {
     let mut reader = Reader(bytes);
     if reader.byte()? != 1 {
         return None;
@@ -53,7 +53,7 @@ pub(super) fn testimony(bytes: &[u8]) -> Option<Said> {
         1 => Some((reader.number()?, reader.number()?)),
         _ => return None,
     };
-    let said = Said { subject, subject_key, isolates, electorate, by, grounds, unix_ms, heard };
+    let said = Accusation { subject, subject_key, isolates, electorate, by, grounds, unix_ms, heard };
     reader.0.is_empty().then_some(said)
 }
 

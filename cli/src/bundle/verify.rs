@@ -13,7 +13,7 @@
 //! **Invariant.** The file is not trusted. Its roster is compared with the genesis, and whatever the genesis
 //! does not confirm is reported.
 
-use super::reader::{self, Ground, Said};
+use super::reader::{self, Accusation, Ground};
 use super::{BYTES_MAX, Bundle, Sealed, VERSION, unhex};
 use ring::digest::{Context, SHA256, digest};
 use ring::signature::{ED25519, UnparsedPublicKey};
@@ -79,10 +79,10 @@ pub fn verify(text: &[u8], own_genesis: Option<&[u8]>) -> Result<Verdict, String
     }
     let cluster = cluster(&genesis);
     let roster = roster(&bundle)?;
-    let founded = founders(&genesis)?;
+    let founded = genesis_members(&genesis)?;
     let said = testimonies(&bundle, &cluster)?;
     let (subject, subject_key) = judge(&bundle, &roster, &said)?;
-    let (reports, missing) = own_words(&bundle, &cluster, subject_key, &said)?;
+    let (reports, missing) = check_reports(&bundle, &cluster, subject_key, &said)?;
     let named = |id: &u64| roster.get(id).map_or_else(|| format!("#{id}"), |one| one.name.clone());
     let concerned = said.iter().map(|one| one.by).chain([subject]).collect::<BTreeSet<u64>>();
     let unanchored = concerned.iter().filter(|id| {
@@ -94,7 +94,10 @@ pub fn verify(text: &[u8], own_genesis: Option<&[u8]>) -> Result<Verdict, String
     Ok(Verdict {
         cluster: super::hex(&cluster),
         subject: named(&subject),
-        witnesses: said.iter().map(|one| (named(&one.by), one.grounds.iter().map(words).collect())).collect(),
+        witnesses: said
+            .iter()
+            .map(|one| (named(&one.by), one.grounds.iter().map(describe).collect()))
+            .collect(),
         reports,
         needed: needed(&roster),
         unanchored: unanchored.map(named).collect(),
@@ -115,18 +118,18 @@ fn cluster(genesis: &[u8]) -> [u8; 32] {
     cluster
 }
 
-struct Judge {
+struct RosterEntry {
     name: String,
     key: [u8; 32],
     judges: bool,
 }
 
-fn roster(bundle: &Bundle) -> Result<BTreeMap<u64, Judge>, String> {
+fn roster(bundle: &Bundle) -> Result<BTreeMap<u64, RosterEntry>, String> {
     let mut roster = BTreeMap::new();
     for member in &bundle.members {
         let key = unhex(&member.key).and_then(|key| key.try_into().ok());
         let key = key.ok_or_else(|| format!("the key of {} is invalid", member.name))?;
-        let judge = Judge { name: member.name.clone(), key, judges: member.judges };
+        let judge = RosterEntry { name: member.name.clone(), key, judges: member.judges };
         if roster.insert(member.id, judge).is_some() {
             return Err(format!("node #{} appears twice in the roster", member.id));
         }
@@ -135,9 +138,9 @@ fn roster(bundle: &Bundle) -> Result<BTreeMap<u64, Judge>, String> {
 }
 
 /// The members listed in the genesis.
-fn founders(genesis: &[u8]) -> Result<BTreeMap<u64, Judge>, String> {
+fn genesis_members(genesis: &[u8]) -> Result<BTreeMap<u64, RosterEntry>, String> {
     let genesis = Genesis::decode(genesis).map_err(|error| format!("the genesis is invalid: {error}"))?;
-    let judge = |member: &Member| Judge {
+    let judge = |member: &Member| RosterEntry {
         name: member.name.to_string(),
         key: member.key.0,
         judges: member.role.votes(),
@@ -145,14 +148,14 @@ fn founders(genesis: &[u8]) -> Result<BTreeMap<u64, Judge>, String> {
     Ok(genesis.members.iter().map(|member| (member.id.0, judge(member))).collect())
 }
 
-fn needed(roster: &BTreeMap<u64, Judge>) -> usize {
+fn needed(roster: &BTreeMap<u64, RosterEntry>) -> usize {
     roster.values().filter(|one| one.judges).count() / 2 + 1
 }
 
-fn testimonies(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Said>, String> {
+fn testimonies(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Accusation>, String> {
     let read = |(number, sealed): (usize, &Sealed)| {
         let testimony = number + 1;
-        let (key, statement) = opened(sealed, TESTIMONY, cluster).ok_or_else(|| {
+        let (key, statement) = verify_signature(sealed, TESTIMONY, cluster).ok_or_else(|| {
             format!("accusation {testimony} is forged or altered: its signature is invalid")
         })?;
         let said =
@@ -170,7 +173,7 @@ fn testimonies(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Said>, String>
 }
 
 /// Returns the key and statement if the signature is valid.
-fn opened(sealed: &Sealed, context: &str, cluster: &[u8; 32]) -> Option<([u8; 32], Vec<u8>)> {
+fn verify_signature(sealed: &Sealed, context: &str, cluster: &[u8; 32]) -> Option<([u8; 32], Vec<u8>)> {
     let (key, statement) = (unhex(&sealed.key)?, unhex(&sealed.statement)?);
     let signature = unhex(&sealed.signature)?;
     let length = u8::try_from(context.len()).ok()?;
@@ -180,9 +183,13 @@ fn opened(sealed: &Sealed, context: &str, cluster: &[u8; 32]) -> Option<([u8; 32
 }
 
 /// Checks the isolation quorum and returns the accused's id and key.
-fn judge(bundle: &Bundle, roster: &BTreeMap<u64, Judge>, said: &[Said]) -> Result<(u64, [u8; 32]), String> {
+fn judge(
+    bundle: &Bundle,
+    roster: &BTreeMap<u64, RosterEntry>,
+    said: &[Accusation],
+) -> Result<(u64, [u8; 32]), String> {
     let first = said.first().ok_or("the bundle contains no accusation")?;
-    let one = |said: &Said| (said.subject, said.subject_key, said.electorate, said.isolates);
+    let one = |said: &Accusation| (said.subject, said.subject_key, said.electorate, said.isolates);
     if said.iter().any(|other| one(other) != one(first)) {
         return Err("the accusations differ in node, key, electorate or sanction".into());
     }
@@ -201,7 +208,7 @@ fn judge(bundle: &Bundle, roster: &BTreeMap<u64, Judge>, said: &[Said]) -> Resul
     if witnesses.len() < needed {
         return Err(format!("too few accusers: {} of the required {needed}", witnesses.len()));
     }
-    if !at_one_time(said) {
+    if !are_simultaneous(said) {
         return Err("the accusations are more than a minute apart".into());
     }
     match said.iter().find(|one| !suffices(&one.grounds)) {
@@ -212,7 +219,7 @@ fn judge(bundle: &Bundle, roster: &BTreeMap<u64, Judge>, said: &[Said]) -> Resul
 
 /// True if the accusers' timestamps lie within a minute, or within a day and also within a minute's worth of
 /// the accused's reports.
-fn at_one_time(said: &[Said]) -> bool {
+fn are_simultaneous(said: &[Accusation]) -> bool {
     let apart = |numbers: &[u64]| match (numbers.iter().max(), numbers.iter().min()) {
         (Some(most), Some(least)) => most - least,
         _ => 0,
@@ -236,15 +243,15 @@ fn suffices(grounds: &[Ground]) -> bool {
 }
 
 /// Verifies and summarizes the cited reports, and counts those missing from the file.
-fn own_words(
+fn check_reports(
     bundle: &Bundle,
     cluster: &[u8; 32],
     accused: [u8; 32],
-    said: &[Said],
+    said: &[Accusation],
 ) -> Result<(Vec<String>, usize), String> {
     let mut reports = BTreeMap::new();
     for sealed in &bundle.reports {
-        let (key, statement) = opened(sealed, REPORT, cluster)
+        let (key, statement) = verify_signature(sealed, REPORT, cluster)
             .ok_or("a report is forged or altered: its signature is invalid")?;
         if key != accused {
             return Err("a report is not signed by the accused node".into());
@@ -260,12 +267,12 @@ fn own_words(
         match ground {
             Ground::Confession(hash) => {
                 named.insert(*hash);
-                told.extend(reports.get(hash).map(confession).transpose()?);
+                told.extend(reports.get(hash).map(self_report).transpose()?);
             }
             Ground::Contradiction(one, other) => {
                 named.extend([*one, *other]);
                 if let (Some(first), Some(second)) = (reports.get(one), reports.get(other)) {
-                    told.insert(contradiction((*one, first), (*other, second))?);
+                    told.insert(equivocation((*one, first), (*other, second))?);
                 }
             }
             Ground::AtHome | Ground::Probed(_) | Ground::Flooded | Ground::Silence | Ground::Withholding => {}
@@ -278,7 +285,7 @@ fn own_words(
 }
 
 /// Describes why two reports cannot both be in one honest chain.
-fn contradiction(one: ([u8; 32], &Report), other: ([u8; 32], &Report)) -> Result<String, String> {
+fn equivocation(one: ([u8; 32], &Report), other: ([u8; 32], &Report)) -> Result<String, String> {
     let ((_, first), (_, second)) = (one, other);
     let place = |report: &Report| format!("{}.{}", report.incarnation, report.sequence);
     if first.incarnation == second.incarnation && first.sequence == second.sequence && one.0 != other.0 {
@@ -299,7 +306,7 @@ fn contradiction(one: ([u8; 32], &Report), other: ([u8; 32], &Report)) -> Result
 }
 
 /// Summarizes the flood in a self-report.
-fn confession(report: &Report) -> Result<String, String> {
+fn self_report(report: &Report) -> Result<String, String> {
     let flood = report.traffic.flood.as_ref();
     let flood = flood.filter(|flood| flood.worst == Level::Convict && flood.ended_unix_ms.is_none());
     let flood = flood.ok_or("a cited report shows no flood that justifies isolation")?;
@@ -317,7 +324,7 @@ fn confession(report: &Report) -> Result<String, String> {
     ))
 }
 
-fn words(ground: &Ground) -> String {
+fn describe(ground: &Ground) -> String {
     match ground {
         Ground::Contradiction(one, other) => {
             let [one, other] = [one, other].map(|hash| super::hex(&hash[..4]));

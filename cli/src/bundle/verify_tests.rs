@@ -33,24 +33,24 @@ fn report() -> Report {
     Report { from: NodeId(BAD), traffic, ..report }
 }
 
-struct Night {
+struct Fixture {
     state: State,
     genesis: Vec<u8>,
-    confession: Signed<Report>,
+    self_report: Signed<Report>,
 }
 
-fn night(change: impl Fn(&mut Testimony)) -> Night {
+fn fixture(change: impl Fn(&mut Testimony)) -> Fixture {
     let genesis = genesis();
     let cluster = genesis.cluster().unwrap();
     let mut state = State::begin(cluster, &genesis);
-    let confession = key(BAD).sign(cluster, &report()).unwrap();
+    let self_report = key(BAD).sign(cluster, &report()).unwrap();
     let testimony = |by: u64| {
         let mut testimony = Testimony {
             subject: Subject { node: NodeId(BAD), key: key(BAD).public() },
             sanction: Sanction::Isolate,
             electorate: 0,
             by: NodeId(by),
-            grounds: vec![Found::Confession { report: link(&confession) }, Found::AtHome],
+            grounds: vec![Found::Confession { report: link(&self_report) }, Found::AtHome],
             unix_ms: 1_800_000_000_000 + by,
             heard: Some(Place { incarnation: 2, sequence: 40 + by * 1_000 }),
         };
@@ -59,12 +59,12 @@ fn night(change: impl Fn(&mut Testimony)) -> Night {
     };
     let by = Authority::Peers(Certificate::of(vec![testimony(1), testimony(3)]));
     state.isolations.insert(NodeId(BAD), Isolation { index: 9, unix_ms: 0, by });
-    Night { state, genesis: codec::encode(&genesis, 1 << 20).unwrap(), confession }
+    Fixture { state, genesis: codec::encode(&genesis, 1 << 20).unwrap(), self_report }
 }
 
 fn bundle(change: impl Fn(&mut Testimony)) -> Bundle {
-    let Night { state, genesis, confession } = night(change);
-    Bundle::of(&state, &genesis, NodeId(BAD), &[confession.clone(), confession]).unwrap()
+    let Fixture { state, genesis, self_report } = fixture(change);
+    Bundle::of(&state, &genesis, NodeId(BAD), &[self_report.clone(), self_report]).unwrap()
 }
 
 fn text(bundle: &Bundle) -> Vec<u8> {
@@ -78,18 +78,18 @@ fn refused(change: impl Fn(&mut Bundle)) -> String {
 }
 
 #[test]
-fn what_a_mesh_wrote_holds_and_both_paths_agree() {
-    let night = night(|_| ());
-    let bundle = Bundle::of(&night.state, &night.genesis, NodeId(BAD), &[night.confession]).unwrap();
-    let verdict = verify(&text(&bundle), Some(&night.genesis)).unwrap();
+fn both_verifiers_accept_an_exported_bundle() {
+    let fixture = fixture(|_| ());
+    let bundle = Bundle::of(&fixture.state, &fixture.genesis, NodeId(BAD), &[fixture.self_report]).unwrap();
+    let verdict = verify(&text(&bundle), Some(&fixture.genesis)).unwrap();
     assert_eq!((verdict.subject.as_str(), verdict.needed, verdict.missing), ("b", 2, 0));
     assert_eq!(verdict.witnesses.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["a", "w"]);
     assert!(verdict.reports[0].contains("4000 in total, 21 left the host"), "{:?}", verdict.reports);
-    assert_eq!((verdict.unanchored.len(), verdict.cluster), (0, night.state.cluster.to_string()));
-    let Authority::Peers(certificate) = &night.state.isolations[&NodeId(BAD)].by else {
+    assert_eq!((verdict.unanchored.len(), verdict.cluster), (0, fixture.state.cluster.to_string()));
+    let Authority::Peers(certificate) = &fixture.state.isolations[&NodeId(BAD)].by else {
         panic!("not isolated by peers")
     };
-    let mut before = night.state.clone();
+    let mut before = fixture.state.clone();
     before.isolations.clear();
     assert!(before.check_certificate(certificate).is_ok());
 }
@@ -103,17 +103,17 @@ fn one_flipped_bit_of_anything_signed_is_refused() {
     let mut tried = 0;
     for (field, digits) in lengths.into_iter().enumerate() {
         for bit in 0..digits * 4 {
-            let mut bent = good.clone();
-            let mut all: Vec<&mut String> = bent
+            let mut tampered = good.clone();
+            let mut all: Vec<&mut String> = tampered
                 .testimonies
                 .iter_mut()
-                .chain(&mut bent.reports)
+                .chain(&mut tampered.reports)
                 .flat_map(|one| [&mut one.key, &mut one.statement, &mut one.signature])
                 .collect();
             let mut bytes = unhex(all[field]).unwrap();
             bytes[bit / 8] ^= 1 << (bit % 8);
             *all[field] = crate::bundle::hex(&bytes);
-            assert!(verify(&text(&bent), None).is_err(), "field {field}, bit {bit}");
+            assert!(verify(&text(&tampered), None).is_err(), "field {field}, bit {bit}");
             tried += 1;
         }
     }
@@ -124,11 +124,11 @@ fn one_flipped_bit_of_anything_signed_is_refused() {
 fn one_flipped_bit_of_the_genesis_is_another_mesh() {
     let good = bundle(|_| ());
     for bit in 8..good.genesis.len() * 4 {
-        let mut bent = good.clone();
-        let mut bytes = unhex(&bent.genesis).unwrap();
+        let mut tampered = good.clone();
+        let mut bytes = unhex(&tampered.genesis).unwrap();
         bytes[bit / 8] ^= 1 << (bit % 8);
-        bent.genesis = crate::bundle::hex(&bytes);
-        assert!(verify(&text(&bent), None).is_err(), "bit {bit}");
+        tampered.genesis = crate::bundle::hex(&bytes);
+        assert!(verify(&text(&tampered), None).is_err(), "bit {bit}");
     }
 }
 
@@ -138,9 +138,9 @@ fn no_flipped_byte_anywhere_makes_another_verdict() {
     let (whole, verdict) = (text(&good), verify(&text(&good), None).unwrap());
     for place in 0..whole.len() {
         for flip in [1, 2, 16, 32] {
-            let mut bent = whole.clone();
-            bent[place] ^= flip;
-            if let Ok(other) = verify(&bent, None) {
+            let mut tampered = whole.clone();
+            tampered[place] ^= flip;
+            if let Ok(other) = verify(&tampered, None) {
                 // Names are only labels: nothing but the genesis authenticates them.
                 let same = (other.cluster, other.needed, other.reports)
                     == (verdict.cluster.clone(), verdict.needed, verdict.reports.clone());
@@ -151,7 +151,7 @@ fn no_flipped_byte_anywhere_makes_another_verdict() {
 }
 
 #[test]
-fn too_few_of_one_time_or_thing_and_the_accused_himself_do_not_convict() {
+fn too_few_mismatched_or_weak_accusations_are_rejected() {
     assert!(refused(|bundle| drop(bundle.testimonies.pop())).contains("1 of the required 2"));
     assert!(refused(|bundle| bundle.testimonies.clear()).contains("no accusation"));
     assert!(refused(|bundle| bundle.testimonies[1] = bundle.testimonies[0].clone()).contains("signed twice"));
@@ -181,7 +181,7 @@ fn too_few_of_one_time_or_thing_and_the_accused_himself_do_not_convict() {
 }
 
 #[test]
-fn both_paths_draw_the_same_line() {
+fn both_verifiers_agree_on_every_combination_of_evidence() {
     let all = [
         Found::Confession { report: [1; 32] },
         Found::AtHome,
@@ -213,7 +213,7 @@ fn both_paths_draw_the_same_line() {
 }
 
 #[test]
-fn a_padded_electorate_needs_more_witnesses_and_strangers_are_named() {
+fn added_voters_raise_the_quorum_and_omitted_voters_are_reported() {
     let extra =
         |id: u64| Named { id, name: format!("x{id}"), key: key(id).public().to_string(), judges: true };
     assert!(refused(|bundle| bundle.members.push(extra(9))).contains("2 of the required 3"));
@@ -227,16 +227,16 @@ fn a_padded_electorate_needs_more_witnesses_and_strangers_are_named() {
 }
 
 #[test]
-fn a_confession_that_is_missing_is_said_and_another_one_is_refused() {
+fn a_missing_self_report_is_counted_and_an_uncited_one_is_rejected() {
     let mut bundle = bundle(|_| ());
-    let confession = bundle.reports.pop().unwrap();
+    let self_report = bundle.reports.pop().unwrap();
     assert_eq!(verify(&text(&bundle), None).unwrap().missing, 1);
-    bundle.reports = vec![confession.clone(), confession];
+    bundle.reports = vec![self_report.clone(), self_report];
     assert!(verify(&text(&bundle), None).is_ok(), "duplicates are ignored");
-    let mut other = night(|_| ());
+    let mut other = fixture(|_| ());
     let calm = Report { traffic: TrafficSeen::default(), ..report() };
-    other.confession = key(BAD).sign(other.state.cluster, &calm).unwrap();
-    let calm = Bundle::of(&other.state, &other.genesis, NodeId(BAD), &[other.confession]).unwrap();
+    other.self_report = key(BAD).sign(other.state.cluster, &calm).unwrap();
+    let calm = Bundle::of(&other.state, &other.genesis, NodeId(BAD), &[other.self_report]).unwrap();
     assert!(verify(&text(&calm), None).unwrap_err().contains("not cited by any accusation"));
 }
 
@@ -263,13 +263,13 @@ fn contradicting(one: &Report, other: &Report) -> Result<Vec<String>, String> {
     let cluster = genesis().cluster().unwrap();
     let both = [one, other].map(|report| key(BAD).sign(cluster, report).unwrap());
     let ground = Found::Contradiction { one: link(&both[0]), other: link(&both[1]) };
-    let night = night(|testimony| testimony.grounds = vec![ground]);
-    let bundle = Bundle::of(&night.state, &night.genesis, NodeId(BAD), &both).unwrap();
-    verify(&text(&bundle), Some(&night.genesis)).map(|verdict| verdict.reports)
+    let fixture = fixture(|testimony| testimony.grounds = vec![ground]);
+    let bundle = Bundle::of(&fixture.state, &fixture.genesis, NodeId(BAD), &both).unwrap();
+    verify(&text(&bundle), Some(&fixture.genesis)).map(|verdict| verdict.reports)
 }
 
 #[test]
-fn a_contradiction_is_two_reports_that_no_honest_chain_holds() {
+fn equivocation_requires_two_reports_that_cannot_share_a_chain() {
     let one = Report { sequence: 40, ..report() };
     let twice = contradicting(&one, &Report { unix_ms: one.unix_ms + 1, ..one.clone() }).unwrap();
     assert_eq!(twice, [format!("two different versions of report {}.40", one.incarnation)]);

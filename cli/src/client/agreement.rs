@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn where_it_takes_everybody_who_answers_whoever_lags_is_asked_again() {
+    fn a_lagging_voter_that_the_quorum_needs_is_asked_again() {
         let mut answers = sample::silent(&[3]);
         assert!(!Agreement::of(&answers).trails());
         sample::status(&mut answers, 1).state.applied += 1;
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lacks_the_last_entries_is_behind_only_if_they_decided_something() {
+    fn a_node_is_behind_only_if_its_missing_entries_changed_the_state() {
         let mut answers = sample::healthy();
         sample::status(&mut answers, 3).state.applied -= 2;
         sample::status(&mut answers, 3).state.digest = [9; 32];
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_says_alone_is_not_shown_in_place_of_what_two_say() {
+    fn a_state_shared_by_two_nodes_is_preferred_to_a_newer_one() {
         let mut answers = sample::healthy();
         let ahead = sample::status(&mut answers, 3);
         (ahead.state.applied, ahead.state.digest) = (ahead.state.applied + 1, [7; 32]);
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_leader_is_nobodys_leader() {
+    fn a_stale_leader_is_not_reported() {
         let mut answers = sample::healthy();
         for node in [1, 2, 3] {
             sample::status(&mut answers, node).leader_fresh = false;
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_answered_means_nothing_is_known() {
+    fn without_answers_there_is_no_state_or_quorum() {
         let answers = sample::silent(&[1, 2, 3]);
         let agreement = Agreement::of(&answers);
         assert!(agreement.basis.is_none() && !agreement.quorum);

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use stead_node::identity::{Identity, IdentityError};
 use zeroize::Zeroizing;
 
-const BEGINS: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
+const PEM_HEADER: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
 /// Several times the size of a real key file.
 const FILE_BYTES_MAX: u64 = 4_096;
 
@@ -48,7 +48,7 @@ pub(crate) fn load(
 }
 
 pub(crate) fn is_encrypted(path: &Path) -> bool {
-    text(path).is_some_and(|text| text.starts_with(BEGINS))
+    text(path).is_some_and(|text| text.starts_with(PEM_HEADER))
 }
 
 /// Generates a key. Fails if the file exists.
@@ -115,7 +115,7 @@ mod tests {
         Zeroizing::new(text.into())
     }
 
-    fn nobody_asks(_: &Path) -> Result<Passphrase, String> {
+    fn no_terminal(_: &Path) -> Result<Passphrase, String> {
         Err("no terminal".into())
     }
 
@@ -127,7 +127,7 @@ mod tests {
         let load_with = |text: &str| load(&path, |_| Ok(word(text)));
         assert_eq!(load_with("quiet harbour").unwrap().public(), public);
         assert!(matches!(load_with("loud harbour"), Err(KeyError::Passphrase(_))));
-        assert!(matches!(load(&path, nobody_asks), Err(KeyError::Ask(_))));
+        assert!(matches!(load(&path, no_terminal), Err(KeyError::Ask(_))));
 
         let identity = load_with("quiet harbour").unwrap();
         protect(&path, &identity, Some(&word("other"))).unwrap();
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(load_with("other").unwrap().public(), public);
         protect(&path, &identity, None).unwrap();
         assert!(!is_encrypted(&path));
-        assert_eq!(load(&path, nobody_asks).unwrap().public(), public);
+        assert_eq!(load(&path, no_terminal).unwrap().public(), public);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }

@@ -11,7 +11,7 @@ pub(crate) async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
     if !io::stderr().is_terminal() {
         return work.await;
     }
-    let mut line = Shown(false);
+    let mut line = ProgressLine(false);
     let begun = Instant::now();
     let mut ticks = interval_at(begun + AFTER, AFTER);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -25,16 +25,16 @@ pub(crate) async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
 }
 
 /// Erased on drop, including after Ctrl-C.
-struct Shown(bool);
+struct ProgressLine(bool);
 
-impl Shown {
+impl ProgressLine {
     fn show(&mut self, what: &str, seconds: u64) {
         let _ = write!(io::stderr().lock(), "\r{what} … {seconds} s\x1b[K");
         self.0 = true;
     }
 }
 
-impl Drop for Shown {
+impl Drop for ProgressLine {
     fn drop(&mut self) {
         if self.0 {
             let _ = write!(io::stderr().lock(), "\r\x1b[K");

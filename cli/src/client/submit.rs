@@ -25,11 +25,11 @@ use tokio::time::{Instant, sleep};
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a node may take to commit before the command is also sent to the next node.
-const CARRY_OUT_WITHIN: Duration = Duration::from_secs(2);
+const COMMIT_WITHIN: Duration = Duration::from_secs(2);
 /// The minimum time to poll for a command whose outcome is unknown.
-const LOOK_AT_LEAST: Duration = Duration::from_secs(2);
+const POLL_AT_LEAST: Duration = Duration::from_secs(2);
 /// How long to poll before trying the next node.
-const LOOK_BETWEEN: Duration = Duration::from_millis(500);
+const POLL_BETWEEN_NODES: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Committed {
@@ -91,11 +91,11 @@ impl Orderer<'_> {
         let mut last = "no node answered".to_string();
         let mut doubtful = false;
         while Instant::now() < end {
-            for node in takers(answers) {
+            for node in nodes_to_try(answers) {
                 match self.attempt(node, &signed, answers, end).await {
                     Attempt::Done(committed) => {
                         // A later command from the same key may already have followed.
-                        if self.shows(order.serial.., Instant::now() + LOOK_AT_LEAST).await {
+                        if self.shows(order.serial.., Instant::now() + POLL_AT_LEAST).await {
                             return Ok(committed);
                         }
                         (doubtful, last) = (true, format!("only {node} confirms it"));
@@ -103,7 +103,7 @@ impl Orderer<'_> {
                     Attempt::Refused(Refusal::Replayed) => {
                         // Do not trust one node: ask a majority whether the command was applied.
                         last = Refusal::Replayed.to_string();
-                        let now = everybody(self.way, LOOK_AT_LEAST / 2).await;
+                        let now = everybody(self.way, POLL_AT_LEAST / 2).await;
                         match self.serial_seen(&now).cmp(&order.serial) {
                             Less => doubtful = true,
                             Equal => return Ok(self.found()),
@@ -120,7 +120,8 @@ impl Orderer<'_> {
                     Attempt::NotTaken(why) => last = why,
                     Attempt::MaybeTaken(why) => {
                         (doubtful, last) = (true, why);
-                        if self.shows(order.serial..=order.serial, Instant::now() + LOOK_BETWEEN).await {
+                        if self.shows(order.serial..=order.serial, Instant::now() + POLL_BETWEEN_NODES).await
+                        {
                             return Ok(self.found());
                         }
                     }
@@ -163,9 +164,9 @@ impl Orderer<'_> {
     /// used long ago, and be revoked before its server has its files. The last three digits are random, so
     /// that two commands in the same millisecond are not mistaken for each other.
     fn serial(&self, answers: &Answers, now_unix_ms: u64) -> u64 {
-        let mut chance = [0; 2];
-        let _ = rustix::rand::getrandom(&mut chance, rustix::rand::GetRandomFlags::empty());
-        let microseconds = u64::from(u16::from_le_bytes(chance)) % 1_000;
+        let mut random = [0; 2];
+        let _ = rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty());
+        let microseconds = u64::from(u16::from_le_bytes(random)) % 1_000;
         let now = now_unix_ms.max(Agreement::of(answers).unix_ms(now_unix_ms));
         let now = now.saturating_mul(1_000).saturating_add(microseconds);
         now.max(self.serial_seen(answers).saturating_add(1 + microseconds))
@@ -195,9 +196,9 @@ impl Orderer<'_> {
         };
         self.under_way.store(true, Ordering::Relaxed);
         let left = end.duration_since(Instant::now());
-        let answer = link.ask(&Request::Submit(signed.clone()), left.min(CARRY_OUT_WITHIN)).await;
+        let answer = link.ask(&Request::Submit(signed.clone()), left.min(COMMIT_WITHIN)).await;
         link.close().await;
-        let attempt = judge(answer);
+        let attempt = classify(answer);
         if !matches!(attempt, Attempt::MaybeTaken(_)) {
             self.under_way.store(false, Ordering::Relaxed);
         }
@@ -206,7 +207,7 @@ impl Orderer<'_> {
 
     /// Polls for a command that may have been accepted.
     async fn look(&self, serial: u64, why: String, end: Instant) -> Result<Committed, SubmitError> {
-        match self.shows(serial..=serial, end.max(Instant::now() + LOOK_AT_LEAST)).await {
+        match self.shows(serial..=serial, end.max(Instant::now() + POLL_AT_LEAST)).await {
             true => Ok(self.found()),
             false => Err(SubmitError::Unknown(why)),
         }
@@ -215,7 +216,7 @@ impl Orderer<'_> {
     /// Polls until `end`. True once a majority shows one of `serials` as the latest for this key.
     async fn shows(&self, serials: impl RangeBounds<u64>, end: Instant) -> bool {
         loop {
-            let answers = everybody(self.way, LOOK_AT_LEAST / 2).await;
+            let answers = everybody(self.way, POLL_AT_LEAST / 2).await;
             if Agreement::of(&answers).quorum && serials.contains(&self.serial_seen(&answers)) {
                 return true;
             }
@@ -241,7 +242,7 @@ fn check_version(signed: &Signed<Order>, answers: &Answers) -> Result<(), Submit
     Err(SubmitError::TooNew { needed, waits_for })
 }
 
-fn judge(answer: Result<Answer, ask::LinkError>) -> Attempt {
+fn classify(answer: Result<Answer, ask::LinkError>) -> Attempt {
     match answer {
         Ok(Answer::Committed { outcome: Outcome::Refused(refusal), .. } | Answer::Refused(refusal)) => {
             Attempt::Refused(refusal)
@@ -264,7 +265,7 @@ fn judge(answer: Result<Answer, ask::LinkError>) -> Attempt {
 }
 
 /// The nodes to try: the leader, then those that answered, then the rest.
-fn takers(answers: &Answers) -> Vec<NodeId> {
+fn nodes_to_try(answers: &Answers) -> Vec<NodeId> {
     let leader = Agreement::of(answers).leader;
     let mut nodes: Vec<NodeId> = answers.keys().copied().collect();
     let silent = |node: &NodeId| answers.get(node).is_none_or(|heard| heard.answer.is_err());
@@ -280,18 +281,18 @@ mod tests {
 
     #[test]
     fn the_leader_is_asked_first_and_the_silent_last() {
-        assert_eq!(takers(&sample::silent(&[2])), [1, 3, 2].map(NodeId));
+        assert_eq!(nodes_to_try(&sample::silent(&[2])), [1, 3, 2].map(NodeId));
     }
 
     #[test]
     fn only_what_was_certainly_not_taken_is_sent_again() {
-        let unavailable = |unknown| judge(Ok(Answer::Unavailable { why: String::new(), unknown }));
+        let unavailable = |unknown| classify(Ok(Answer::Unavailable { why: String::new(), unknown }));
         assert!(matches!(unavailable(false), Attempt::NotTaken(_)));
         assert!(matches!(unavailable(true), Attempt::MaybeTaken(_)));
-        assert!(matches!(judge(Err(ask::LinkError::Late(PAUSE))), Attempt::MaybeTaken(_)));
-        assert!(matches!(judge(Err(ask::LinkError::NoAddress)), Attempt::NotTaken(_)));
+        assert!(matches!(classify(Err(ask::LinkError::Late(PAUSE))), Attempt::MaybeTaken(_)));
+        assert!(matches!(classify(Err(ask::LinkError::NoAddress)), Attempt::NotTaken(_)));
         let refused = Answer::Committed { index: 5, outcome: Outcome::Refused(Refusal::Replayed) };
-        assert!(matches!(judge(Ok(refused)), Attempt::Refused(Refusal::Replayed)));
+        assert!(matches!(classify(Ok(refused)), Attempt::Refused(Refusal::Replayed)));
     }
 
     #[test]
@@ -375,7 +376,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_order_that_was_not_taken_is_tried_again() {
+    async fn a_command_that_was_not_accepted_is_retried() {
         let committed = Answer::Committed { index: 7, outcome: Outcome::Done };
         let (done, sent) = submitted(vec![unavailable(false), unavailable(false), committed], 3).await;
         assert_eq!(done.unwrap(), Committed { index: Some(7), outcome: Some(Outcome::Done) });
@@ -383,7 +384,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_order_that_another_command_overtook_is_signed_anew() {
+    async fn a_superseded_command_is_signed_again() {
         let overtaken = Answer::Refused(Refusal::Replayed);
         let committed = Answer::Committed { index: 7, outcome: Outcome::Done };
         let (done, sent) = submitted(vec![overtaken, committed], 2).await;
@@ -392,14 +393,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_order_whose_answer_got_lost_is_found_in_the_state_and_never_sent_twice() {
+    async fn a_command_with_a_lost_answer_is_found_in_the_state_and_not_resent() {
         let (done, sent) = submitted(vec![unavailable(true)], 1).await;
         assert_eq!(done.unwrap(), Committed { index: None, outcome: None });
         assert_eq!(sent, 1);
     }
 
     #[tokio::test]
-    async fn who_says_that_it_is_carried_out_is_not_believed_before_a_majority_shows_it() {
+    async fn a_commit_counts_only_once_a_majority_confirms_it() {
         let committed = Answer::Committed { index: 7, outcome: Outcome::Done };
         let (done, sent) = submitted(vec![committed.clone(), committed], usize::MAX).await;
         assert!(matches!(done, Err(SubmitError::Unknown(_))), "{done:?}");
@@ -407,7 +408,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_order_that_nobody_can_find_is_called_unknown() {
+    async fn an_unconfirmed_command_has_an_unknown_outcome() {
         let (done, _) = submitted(vec![unavailable(true)], usize::MAX).await;
         assert!(matches!(done, Err(SubmitError::Unknown(_))), "{done:?}");
     }

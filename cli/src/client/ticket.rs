@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_pasted_reaches_the_same_mesh_with_the_same_key() {
+    fn a_pasted_ticket_has_the_same_mesh_and_key() {
         let (ticket, identity) = ticket();
         let text = ticket.text().unwrap();
         assert!(text.len() < 700, "{} characters: {}", text.len(), *text);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_whole_is_refused_with_a_way_out() {
+    fn a_truncated_ticket_is_rejected_with_advice() {
         let text = ticket().0.text().unwrap();
         for cut in [text.len() - 1, text.len() / 2, 7] {
             assert!(Ticket::read(&text[..cut]).unwrap_err().contains("copy all of it"), "{cut}");

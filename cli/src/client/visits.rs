@@ -1,6 +1,6 @@
 //! Measures an outage from the operator's machine by connecting to an endpoint repeatedly.
 //!
-//! **Invariant.** The load is bounded: one attempt per [`EVERY`], each limited to [`PATIENCE`], until the
+//! **Invariant.** The load is bounded: one attempt per [`EVERY`], each limited to [`TIMEOUT`], until the
 //! value is dropped.
 
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant, interval, timeout};
 
 const EVERY: Duration = Duration::from_millis(20);
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Ten minutes of attempts.
 const ATTEMPTS_MAX: usize = 30_000;
 
@@ -54,7 +54,7 @@ impl Visits {
 
     async fn follow(address: watch::Receiver<SocketAddr>) -> Option<Self> {
         let to = *address.borrow();
-        timeout(PATIENCE, TcpStream::connect(to)).await.ok()?.ok()?;
+        timeout(TIMEOUT, TcpStream::connect(to)).await.ok()?.ok()?;
         let (stop, mut stopped) = oneshot::channel();
         let visiting = tokio::spawn(async move {
             let (first, mut turns, mut attempts) = (Instant::now(), interval(EVERY), JoinSet::new());
@@ -65,7 +65,7 @@ impl Visits {
                 }
                 let (begun, to) = (first.elapsed(), *address.borrow());
                 attempts.spawn(async move {
-                    let through = matches!(timeout(PATIENCE, TcpStream::connect(to)).await, Ok(Ok(_)));
+                    let through = matches!(timeout(TIMEOUT, TcpStream::connect(to)).await, Ok(Ok(_)));
                     (begun, through.then(|| first.elapsed()))
                 });
             }
@@ -94,7 +94,7 @@ fn longest_wait(mut attempts: Vec<Attempt>) -> Duration {
             (one, other) => one.or(other),
         };
         // Attempts with no later success count as a full timeout.
-        longest = longest.max(through.map_or(PATIENCE, |through| through.saturating_sub(begun)));
+        longest = longest.max(through.map_or(TIMEOUT, |through| through.saturating_sub(begun)));
     }
     longest
 }
@@ -108,13 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_at_the_worst_moment_waits_for_the_first_that_gets_through() {
+    fn the_longest_wait_lasts_until_the_next_successful_attempt() {
         let quick = |at| (ms(at), Some(ms(at + 1)));
         assert_eq!(longest_wait(vec![quick(0), quick(20), quick(40)]), ms(1));
         let refused = vec![quick(0), (ms(20), None), (ms(40), None), quick(60)];
         assert_eq!(longest_wait(refused), ms(41));
         let slow = vec![quick(0), (ms(20), Some(ms(900))), quick(40)];
         assert_eq!(longest_wait(slow), ms(21), "the next attempt finished first");
-        assert_eq!(longest_wait(vec![quick(0), (ms(20), None)]), PATIENCE);
+        assert_eq!(longest_wait(vec![quick(0), (ms(20), None)]), TIMEOUT);
     }
 }

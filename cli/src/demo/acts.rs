@@ -12,13 +12,13 @@ use stead_proto::time::{Instant, Span};
 use super::stage::Stage;
 
 /// The time limit for the site to be served again.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long measuring continues after recovery.
-pub(super) const AFTERMATH: Duration = Duration::from_millis(1_500);
+pub(super) const MEASURE_AFTER: Duration = Duration::from_millis(1_500);
 
 /// A fault or a repair. The variant names appear in the JSON output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Act {
+pub(super) enum Scene {
     HostLost,
     HostReturns,
     ApplicationDies,
@@ -34,7 +34,7 @@ pub(super) enum Act {
     ProviderLost,
 }
 
-impl Act {
+impl Scene {
     /// The scenes that every node can recover from, in order.
     pub(super) const ALL: [Self; 8] = [
         Self::HostLost,
@@ -84,29 +84,29 @@ impl Act {
 
 /// Runs one scene and measures the outage at the visitor.
 pub(super) fn play(
-    act: Act,
+    scene: Scene,
     stage: &mut Stage,
     visitor: &Visitor,
     slack: Duration,
-) -> anyhow::Result<Played> {
+) -> anyhow::Result<SceneResult> {
     let before = stage.until_served()?;
     let begin = now();
-    let (who, moves) = strike(act, stage, before)?;
+    let (who, moves) = inject(scene, stage, before)?;
     let after = match moves {
-        true => stage.until("another node serves", PATIENCE, |stage| {
+        true => stage.until("another node serves", TIMEOUT, |stage| {
             (0..stage.players.len()).find(|i| *i != before && serves(stage, *i))
         })?,
         false => before,
     };
-    std::thread::sleep(AFTERMATH);
-    let slack = if act.waits_for_lease() { u64::try_from(slack.as_millis())? } else { 0 };
-    Ok(Played {
-        act,
+    std::thread::sleep(MEASURE_AFTER);
+    let slack = if scene.waits_for_lease() { u64::try_from(slack.as_millis())? } else { 0 };
+    Ok(SceneResult {
+        scene,
         who: stage.player(who)?.name.to_string(),
         from: stage.player(before)?.name.to_string(),
         to: stage.player(after)?.name.to_string(),
         outage: longest_outage(visitor, begin),
-        goal: act.goal().plus(Span::from_ms(slack)),
+        goal: scene.goal().plus(Span::from_ms(slack)),
     })
 }
 
@@ -115,29 +115,29 @@ fn serves(stage: &Stage, i: usize) -> bool {
 }
 
 /// Injects the fault or repair. Returns the affected node and whether the endpoint must move.
-fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, bool)> {
+fn inject(scene: Scene, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, bool)> {
     let others = |stage: &Stage| (0..stage.players.len()).filter(|i| *i != holder).collect::<Vec<_>>();
-    match act {
-        Act::HostLost => stage.lose_host(holder).map(|()| (holder, true)),
-        Act::HostReturns => {
+    match scene {
+        Scene::HostLost => stage.lose_host(holder).map(|()| (holder, true)),
+        Scene::HostReturns => {
             let gone = find(stage, |stage, i| stage.status(i).is_err())?;
             stage.return_host(gone)?;
-            stage.until("the node has rejoined", PATIENCE, |stage| takes_part(stage, gone))?;
+            stage.until("the node has rejoined", TIMEOUT, |stage| has_joined(stage, gone))?;
             Ok((gone, false))
         }
-        Act::ApplicationDies => stage.kill_site(holder).map(|()| (holder, true)),
-        Act::ApplicationReturns => {
+        Scene::ApplicationDies => stage.kill_site(holder).map(|()| (holder, true)),
+        Scene::ApplicationReturns => {
             let dead =
                 find(stage, |stage, i| stage.status(i).is_ok_and(|s| s.endpoints.iter().any(|e| !e.ready)))?;
             stage.start_site(dead)?;
-            stage.until("the application is healthy", PATIENCE, |stage| {
+            stage.until("the application is healthy", TIMEOUT, |stage| {
                 let status = stage.status(dead).ok()?;
                 status.endpoints.iter().all(|e| e.ready).then_some(())
             })?;
             Ok((dead, false))
         }
-        Act::Partition => stage.cut_off(holder, true).map(|()| (holder, true)),
-        Act::PartitionEnds => {
+        Scene::Partition => stage.cut_off(holder, true).map(|()| (holder, true)),
+        Scene::PartitionEnds => {
             let cut = stage
                 .players
                 .iter()
@@ -148,10 +148,10 @@ fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, 
                 })
                 .ok_or_else(|| anyhow!("no node is partitioned"))?;
             stage.cut_off(cut, false)?;
-            stage.until("the node has rejoined", PATIENCE, |stage| takes_part(stage, cut))?;
+            stage.until("the node has rejoined", TIMEOUT, |stage| has_joined(stage, cut))?;
             Ok((cut, false))
         }
-        Act::PlannedMove => {
+        Scene::PlannedMove => {
             let to = *others(stage).first().ok_or_else(|| anyhow!("there is only one node"))?;
             let order = Order::Move { endpoint: "www".parse()?, to: stage.player(to)?.id };
             let answer = stage.order(to, order)?;
@@ -160,8 +160,10 @@ fn strike(act: Act, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, 
             };
             Ok((to, true))
         }
-        Act::AgentKilled => stage.kill_agent(holder).map(|()| (holder, true)),
-        Act::Malware | Act::RentedServerLost | Act::ProviderLost => bail!("this scene has its own runner"),
+        Scene::AgentKilled => stage.kill_agent(holder).map(|()| (holder, true)),
+        Scene::Malware | Scene::RentedServerLost | Scene::ProviderLost => {
+            bail!("this scene has its own runner")
+        }
     }
 }
 
@@ -170,14 +172,14 @@ fn find(stage: &Stage, wanted: impl Fn(&Stage, usize) -> bool) -> anyhow::Result
 }
 
 /// `Some` once the node follows a leader and its services are healthy.
-fn takes_part(stage: &Stage, i: usize) -> Option<()> {
+fn has_joined(stage: &Stage, i: usize) -> Option<()> {
     let status = stage.status(i).ok()?;
     let ready = status.endpoints.iter().all(|e| e.ready);
     (status.waiting.is_none() && status.leader_fresh && ready).then_some(())
 }
 
-pub(super) fn all_take_part(stage: &mut Stage) -> Option<()> {
-    (0..stage.players.len()).try_for_each(|i| takes_part(stage, i))
+pub(super) fn all_joined(stage: &mut Stage) -> Option<()> {
+    (0..stage.players.len()).try_for_each(|i| has_joined(stage, i))
 }
 
 /// `Some` once 50 requests have succeeded.
@@ -194,8 +196,8 @@ pub(super) fn longest_outage(visitor: &Visitor, begin: Instant) -> Option<Span> 
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Played {
-    pub(super) act: Act,
+pub(super) struct SceneResult {
+    pub(super) scene: Scene,
     pub(super) who: String,
     pub(super) from: String,
     pub(super) to: String,
@@ -204,7 +206,7 @@ pub(super) struct Played {
     pub(super) goal: Span,
 }
 
-impl Played {
+impl SceneResult {
     pub(super) fn passed(&self) -> bool {
         self.outage.is_none_or(|outage| outage <= self.goal)
     }

@@ -15,7 +15,7 @@ use stead_proto::dns::{self, Dns};
 use stead_proto::site::Driver;
 use stead_proto::time::{Instant, Span};
 
-use super::acts::{Act, Played, all_take_part};
+use super::acts::{Scene, SceneResult, all_joined};
 use super::name_server::{self, KEY_NAME, TTL_S};
 use super::stage::{Cast, SITE_PORT, Stage};
 use super::timeline::Timeline;
@@ -24,19 +24,20 @@ const SERVERS: u8 = 3;
 const ZONE: &str = "example.org";
 const HOST: &str = "www.example.org";
 const SECRET: &[u8] = b"only the lab of this demo uses it";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_millis(200);
 
 pub(super) fn play(cast: &Cast, timeline: &mut Timeline) -> anyhow::Result<()> {
-    timeline.say(&format!(
+    timeline.print(&format!(
         "starting {SERVERS} servers at {SERVERS} simulated providers, and a name server for {HOST} with \
          a TTL of {TTL_S} s"
     ));
     let (mut stage, authorities) = raise(cast)?;
-    let lost = fault(Act::RentedServerLost, &mut stage, &authorities, timeline, Stage::lose_host)?;
+    let lost = fault(Scene::RentedServerLost, &mut stage, &authorities, timeline, Stage::lose_host)?;
     stage.return_host(lost)?;
-    timeline.say("the failed server comes back");
-    fault(Act::ProviderLost, &mut stage, &authorities, timeline, |stage, i| stage.cut_off(i, true)).map(drop)
+    timeline.print("the failed server comes back");
+    fault(Scene::ProviderLost, &mut stage, &authorities, timeline, |stage, i| stage.cut_off(i, true))
+        .map(drop)
 }
 
 fn raise(cast: &Cast) -> anyhow::Result<(Stage, Authorities)> {
@@ -61,36 +62,36 @@ fn raise(cast: &Cast) -> anyhow::Result<(Stage, Authorities)> {
 
 /// Injects a fault into the server that the name points to. Returns that server once the site responds again.
 fn fault(
-    act: Act,
+    scene: Scene,
     stage: &mut Stage,
     authorities: &Authorities,
     timeline: &mut Timeline,
-    strike: fn(&mut Stage, usize) -> anyhow::Result<()>,
+    inject: fn(&mut Stage, usize) -> anyhow::Result<()>,
 ) -> anyhow::Result<usize> {
-    stage.until("every server has joined", PATIENCE, all_take_part)?;
-    timeline.curtain(act)?;
+    stage.until("every server has joined", TIMEOUT, all_joined)?;
+    timeline.announce(scene)?;
     let mut cache = None;
     let from =
-        stage.until("the visitor gets responses", PATIENCE, |stage| visit(stage, authorities, &mut cache))?;
+        stage.until("the visitor gets responses", TIMEOUT, |stage| visit(stage, authorities, &mut cache))?;
     let (begin, old) = (now(), cache.map(|(address, _)| address));
-    strike(stage, from)?;
-    let (new, _) = stage.until("the DNS record is updated", PATIENCE, |stage| {
+    inject(stage, from)?;
+    let (new, _) = stage.until("the DNS record is updated", TIMEOUT, |stage| {
         resolve(stage, authorities).filter(|(address, _)| Some(*address) != old)
     })?;
-    timeline.say(&format!(
+    timeline.print(&format!(
         "  ├ after {} ms the name points to {new}; the visitor's resolver still has the old address",
         now().since(begin).as_ms()
     ));
     let to = stage
-        .until("the visitor gets responses again", PATIENCE, |stage| visit(stage, authorities, &mut cache))?;
+        .until("the visitor gets responses again", TIMEOUT, |stage| visit(stage, authorities, &mut cache))?;
     let (who, to) = (stage.player(from)?.name.to_string(), stage.player(to)?.name.to_string());
-    timeline.played(Played {
-        act,
+    timeline.played(SceneResult {
+        scene,
         from: who.clone(),
         who,
         to,
         outage: Some(now().since(begin)),
-        goal: act.goal(),
+        goal: scene.goal(),
     });
     Ok(from)
 }

@@ -27,7 +27,7 @@ use stead_deploy::lab::user_namespace::{self, Privilege};
 use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{Family, Place};
 
-use acts::Act;
+use acts::Scene;
 use interrupt::Interrupt;
 use stage::{Cast, SITE_PORT, Stage};
 use timeline::Timeline;
@@ -67,7 +67,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
         judges: true,
     };
     let mut timeline = Timeline::begin(options.json, options.auto);
-    timeline.say(&format!(
+    timeline.print(&format!(
         "starting {} servers and a visitor in network namespaces on this machine{}",
         options.nodes,
         match privilege {
@@ -78,7 +78,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     let mut stage = Stage::raise_with_room(&cast, 1)?;
     let holder = stage.until_served()?;
     let status = stage.status(holder)?;
-    timeline.say(&format!(
+    timeline.print(&format!(
         "server {} is active: it serves http://{}/ with a {} ms lease, enforced by {}",
         stage.player(holder)?.name,
         stage.address,
@@ -86,29 +86,29 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
         status.own.gate.rung
     ));
     for shortfall in &status.own.gate.shortfalls {
-        timeline.say(&format!("note: {shortfall}"));
+        timeline.print(&format!("note: {shortfall}"));
     }
-    stage.until("every node has joined", Duration::from_secs(10), acts::all_take_part)?;
+    stage.until("every node has joined", Duration::from_secs(10), acts::all_joined)?;
     let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
     stage.until("the visitor gets responses", Duration::from_secs(5), |_| acts::is_answered(&visitor))?;
     let slack = Duration::from_millis(u64::from(status.own.gate.slack_ms));
     let mut begun = Vec::new();
-    for act in Act::ALL {
-        timeline.curtain(act)?;
-        begun.push((now(), act));
-        timeline.played(acts::play(act, &mut stage, &visitor, slack)?);
+    for scene in Scene::ALL {
+        timeline.announce(scene)?;
+        begun.push((now(), scene));
+        timeline.played(acts::play(scene, &mut stage, &visitor, slack)?);
     }
     let mut arrived = Vec::new();
     match malware::prepare(&mut stage)? {
-        None => timeline.say("note: skipping the malware scene, because no flood sensor is available here"),
+        None => timeline.print("note: skipping the malware scene, because no flood sensor is available here"),
         Some(bad) => {
-            timeline.curtain(Act::Malware)?;
-            begun.push((now(), Act::Malware));
-            let stranger = Place::Node(options.nodes);
-            let night = malware::play(&mut stage, &visitor, bad, stranger, slack)?;
-            night.told.iter().for_each(|line| timeline.say(&format!("  ├ {line}")));
-            timeline.played(night.played);
-            arrived = night.arrived;
+            timeline.announce(Scene::Malware)?;
+            begun.push((now(), Scene::Malware));
+            let victim = Place::Node(options.nodes);
+            let result = malware::play(&mut stage, &visitor, bad, victim, slack)?;
+            result.told.iter().for_each(|line| timeline.print(&format!("  ├ {line}")));
+            timeline.played(result.played);
+            arrived = result.arrived;
         }
     }
     if options.keep {
@@ -117,11 +117,11 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
                 stage.start_agent(i)?;
             }
         }
-        timeline.say(&format!(
+        timeline.print(&format!(
             "the mesh keeps running in {} until Ctrl-C; query it from another terminal:",
             directory.0.display()
         ));
-        timeline.say(&how_to_ask(&stage, privilege)?);
+        timeline.print(&status_command(&stage, privilege)?);
         interrupt.wait();
     }
     let diary = visitor.stop()?;
@@ -134,14 +134,14 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
         (true, _) => {}
         (false, true) => dns_failover::play(&cast, &mut timeline)?,
         (false, false) => {
-            timeline.say("note: skipping the DNS failover scenes, which need BPF: run the demo as root")
+            timeline.print("note: skipping the DNS failover scenes, which need BPF: run the demo as root")
         }
     }
     Ok(timeline.end(&diary))
 }
 
 /// A command line that queries the mesh from the visitor's namespace, which only this process holds open.
-fn how_to_ask(stage: &Stage, privilege: Privilege) -> anyhow::Result<String> {
+fn status_command(stage: &Stage, privilege: Privilege) -> anyhow::Result<String> {
     let (pid, network) = (std::process::id(), stage.lab.namespace(Place::Visitor)?.as_raw_fd());
     let user = match privilege {
         Privilege::Root => "",

@@ -10,7 +10,7 @@ use stead_deploy::lab::outage;
 use stead_deploy::lab::visitor::{Diary, Outcome, Visit};
 use stead_proto::time::Instant;
 
-use super::acts::Act;
+use super::acts::Scene;
 
 const WIDTH: u64 = 1_100;
 const LEFT: u64 = 70;
@@ -20,7 +20,7 @@ const BAR: u64 = 20;
 const COLOURS: [&str; 7] = ["#2f6f9f", "#3f8f5f", "#a06f2f", "#6f5fa0", "#4f8f8f", "#8f5f6f", "#5f6f5f"];
 
 /// Draws the requests, the start of each scene, and the SYNs that reached the victim.
-pub(super) fn draw(diary: &Diary, acts: &[(Instant, Act)], arrived: &[(Instant, u64)]) -> String {
+pub(super) fn draw(diary: &Diary, acts: &[(Instant, Scene)], arrived: &[(Instant, u64)]) -> String {
     let mut visits: Vec<&Visit> = diary.visits.iter().collect();
     visits.sort_by_key(|visit| visit.due);
     let (Some(first), Some(last)) = (visits.first(), visits.last()) else { return String::new() };
@@ -46,7 +46,7 @@ pub(super) fn draw(diary: &Diary, acts: &[(Instant, Act)], arrived: &[(Instant, 
             writeln!(svg, "<rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{BAR}\" fill=\"{colour}\"/>");
     }
     let bottom = TOP + (unserved + 1) * ROW;
-    for ((at, act), number) in acts.iter().zip(1_u64..) {
+    for ((at, scene), number) in acts.iter().zip(1_u64..) {
         let x = scale.x(*at);
         let _ = writeln!(
             svg,
@@ -54,7 +54,7 @@ pub(super) fn draw(diary: &Diary, acts: &[(Instant, Act)], arrived: &[(Instant, 
             TOP - 10
         );
         label(&mut svg, x.saturating_sub(3), TOP - 14, &number.to_string(), "#222");
-        label(&mut svg, LEFT, bottom + 20 + number * 16, &format!("{number}  {}", act.title()), "#222");
+        label(&mut svg, LEFT, bottom + 20 + number * 16, &format!("{number}  {}", scene.title()), "#222");
     }
     if let (Some((first, _)), Some((_, all))) = (arrived.first(), arrived.last()) {
         plot(&mut svg, &scale, bottom, arrived);

@@ -11,13 +11,13 @@ use stead_proto::codec;
 use stead_proto::limits::ADMIN_FRAME_BYTES_MAX;
 
 /// Longer than an operator command may take.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Sends one request and waits for the answer.
 pub fn ask(socket: &Path, request: &Request) -> anyhow::Result<Answer> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let mut answer = None;
     for frame in request.frames()? {
         let last = answer.insert(exchange(&mut stream, &frame)?);

@@ -31,8 +31,8 @@ use crate::init::{self, NewNode};
 const ENDPOINT_HOST: u8 = 100;
 pub const SITE_PORT: u16 = 80;
 /// The time limit for a new mesh to start serving.
-const RAISED_WITHIN: Duration = Duration::from_secs(20);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug)]
 pub struct Cast {
@@ -189,7 +189,7 @@ impl Stage {
 
     /// Waits until a node serves, and returns its index.
     pub fn until_served(&mut self) -> anyhow::Result<usize> {
-        self.until("a node serves", RAISED_WITHIN, |stage| stage.holder())
+        self.until("a node serves", STARTUP_TIMEOUT, |stage| stage.holder())
     }
 
     /// Polls until `look` returns a value.
@@ -199,18 +199,18 @@ impl Stage {
     pub fn until<T>(
         &mut self,
         what: &str,
-        patience: Duration,
+        timeout: Duration,
         mut look: impl FnMut(&mut Self) -> Option<T>,
     ) -> anyhow::Result<T> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(found) = look(self) {
                 return Ok(found);
             }
             if Instant::now() >= deadline {
-                bail!("timed out after {patience:?} waiting for: {what}\n{}", self.logs());
+                bail!("timed out after {timeout:?} waiting for: {what}\n{}", self.logs());
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -247,7 +247,7 @@ impl Stage {
     /// No leader was found in time, or the change was refused.
     pub fn change_site(&mut self, change: impl FnOnce(&mut Site)) -> anyhow::Result<()> {
         let (leader, mut state) =
-            self.until("a leader has the newest mesh version", RAISED_WITHIN, |stage| {
+            self.until("a leader has the newest mesh version", STARTUP_TIMEOUT, |stage| {
                 let leader = stage.leader()?;
                 Some((leader, stage.status(leader).ok()?.state))
                     .filter(|(_, state)| state.version == MeshVersion::NEWEST)

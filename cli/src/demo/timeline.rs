@@ -7,14 +7,14 @@ use stead_deploy::lab::outage;
 use stead_deploy::lab::visitor::Diary;
 use stead_proto::time::Span;
 
-use super::acts::{Act, Played};
+use super::acts::{Scene, SceneResult};
 
 #[derive(Debug)]
 pub(super) struct Timeline {
     begin: Instant,
     json: bool,
     auto: bool,
-    acts: Vec<Played>,
+    acts: Vec<SceneResult>,
 }
 
 impl Timeline {
@@ -23,7 +23,7 @@ impl Timeline {
     }
 
     /// Prints a line with the seconds since the start.
-    pub(super) fn say(&self, text: &str) {
+    pub(super) fn print(&self, text: &str) {
         if !self.json {
             println!("{:6.1} s  {text}", self.begin.elapsed().as_secs_f64());
             let _ = std::io::stdout().flush();
@@ -31,17 +31,17 @@ impl Timeline {
     }
 
     /// Announces a scene and, in interactive mode, waits for Enter.
-    pub(super) fn curtain(&self, act: Act) -> std::io::Result<()> {
+    pub(super) fn announce(&self, scene: Scene) -> std::io::Result<()> {
         if !self.auto && !self.json {
-            print!("\n          next: {} [Enter] ", act.title());
+            print!("\n          next: {} [Enter] ", scene.title());
             std::io::stdout().flush()?;
             std::io::stdin().lock().read_line(&mut String::new())?;
         }
-        self.say(act.title());
+        self.print(scene.title());
         Ok(())
     }
 
-    pub(super) fn played(&mut self, played: Played) {
+    pub(super) fn played(&mut self, played: SceneResult) {
         let moved = match played.from == played.to {
             true => format!("{} keeps serving", played.to),
             false => format!("{} took over from {}", played.to, played.from),
@@ -50,28 +50,28 @@ impl Timeline {
             None => "no outage".into(),
             Some(outage) => format!("visitors waited {}", milliseconds(outage)),
         };
-        self.say(&format!("  └ {moved}; {noticed}"));
+        self.print(&format!("  └ {moved}; {noticed}"));
         self.acts.push(played);
     }
 
     /// Prints the summary. Returns whether all scenes passed.
     pub(super) fn end(self, diary: &Diary) -> bool {
-        let passed = self.acts.iter().all(Played::passed);
+        let passed = self.acts.iter().all(SceneResult::passed);
         let (asked, good) = (diary.visits.len(), diary.visits.iter().filter(|v| outage::is_good(v)).count());
         if self.json {
             println!("{}", self.to_json(asked, good, passed));
             return passed;
         }
         println!("\n{:<66} {:>8} {:>9} {:>8}  ", "event", "server", "outage", "limit");
-        for act in &self.acts {
-            let outage = act.outage.map_or("none".into(), milliseconds);
-            let verdict = if act.passed() { "ok" } else { "TOO LONG" };
+        for scene in &self.acts {
+            let outage = scene.outage.map_or("none".into(), milliseconds);
+            let verdict = if scene.passed() { "ok" } else { "TOO LONG" };
             println!(
                 "{:<66} {:>8} {:>9} {:>8}  {verdict}",
-                act.act.title(),
-                act.who,
+                scene.scene.title(),
+                scene.who,
                 outage,
-                milliseconds(act.goal)
+                milliseconds(scene.goal)
             );
         }
         println!(
@@ -86,15 +86,15 @@ impl Timeline {
         let acts: Vec<_> = self
             .acts
             .iter()
-            .map(|act| {
+            .map(|scene| {
                 serde_json::json!({
-                    "act": format!("{:?}", act.act),
-                    "who": act.who,
-                    "from": act.from,
-                    "to": act.to,
-                    "outage_ms": act.outage.map_or(0, Span::as_ms),
-                    "goal_ms": act.goal.as_ms(),
-                    "passed": act.passed(),
+                    "act": format!("{:?}", scene.scene),
+                    "who": scene.who,
+                    "from": scene.from,
+                    "to": scene.to,
+                    "outage_ms": scene.outage.map_or(0, Span::as_ms),
+                    "goal_ms": scene.goal.as_ms(),
+                    "passed": scene.passed(),
                 })
             })
             .collect();

@@ -1,7 +1,7 @@
 //! The scrollable detail and help pages.
 
 use super::grid::wrapped;
-use super::snapshot::Scene;
+use super::snapshot::Snapshot;
 use super::{Canvas, Item, Live, Page};
 use crate::json::{Node, Reach, Service};
 use crate::render::{self, Paint, node_role};
@@ -34,35 +34,35 @@ A ! marks a flood.";
 
 /// The page's text, wrapped to the terminal width.
 pub(super) fn text(live: &Live, canvas: Canvas, now_unix_ms: u64) -> Vec<String> {
-    let text = match (live.page, &live.scene, &live.chosen) {
+    let text = match (live.page, &live.snapshot, &live.selected) {
         (Page::Help(_), _, _) => HELP.into(),
-        (Page::Detail(_), Some(scene), Some(chosen)) => of(chosen, scene, now_unix_ms),
+        (Page::Detail(_), Some(snapshot), Some(selected)) => of(selected, snapshot, now_unix_ms),
         (Page::Detail(_), _, Some(Item::Advice(what))) => what.clone(),
         (Page::Detail(_) | Page::Overview, _, _) => String::new(),
     };
     wrapped(&text, canvas.columns.into())
 }
 
-fn of(item: &Item, scene: &Scene, now_unix_ms: u64) -> String {
+fn of(item: &Item, snapshot: &Snapshot, now_unix_ms: u64) -> String {
     let found = match item {
         Item::Advice(what) => Some(what.clone()),
         Item::Endpoint(name) => {
-            let why = scene.whys.iter().find(|why| why.endpoint.name == *name);
+            let why = snapshot.whys.iter().find(|why| why.endpoint.name == *name);
             why.map(|why| render::why(why, Paint::Plain, now_unix_ms))
         }
         Item::Incident(id) => {
-            let incident = scene.incidents.iter().find(|incident| incident.id == *id);
+            let incident = snapshot.incidents.iter().find(|incident| incident.id == *id);
             incident.map(|incident| render::incident(incident, Paint::Plain, now_unix_ms))
         }
         Item::Node(name) => {
-            let node = scene.mesh.nodes.iter().find(|node| node.name == *name);
-            node.map(|node| about(node, scene, now_unix_ms))
+            let node = snapshot.mesh.nodes.iter().find(|node| node.name == *name);
+            node.map(|node| about(node, snapshot, now_unix_ms))
         }
     };
     found.unwrap_or_else(|| "This item no longer exists. Press Esc.".into())
 }
 
-fn about(node: &Node, scene: &Scene, now_unix_ms: u64) -> String {
+fn about(node: &Node, snapshot: &Snapshot, now_unix_ms: u64) -> String {
     let mut text = format!("node {}: {}", node.name, super::overview::state(node));
     let mut say = |what: &str, words: String| {
         if !words.is_empty() {
@@ -76,10 +76,10 @@ fn about(node: &Node, scene: &Scene, now_unix_ms: u64) -> String {
     say("up for ", node.uptime_ms.filter(|ms| *ms > 0).map(span).unwrap_or_default());
     say("lease enforced by ", node.gate.clone().unwrap_or_default());
     say("peers: ", node.reach.iter().map(hearing).collect::<Vec<_>>().join(", "));
-    for service in &scene.mesh.services {
+    for service in &snapshot.mesh.services {
         say("", at(service, &node.name));
     }
-    let traffic = scene.syn.nodes.iter().find(|traffic| traffic.node == node.name);
+    let traffic = snapshot.syn.nodes.iter().find(|traffic| traffic.node == node.name);
     let troubles = node.details.iter().chain(&node.waiting).chain(&node.unwell).chain(&node.refused);
     let mut notes: Vec<String> = troubles.chain(&node.shortfalls).cloned().collect();
     notes

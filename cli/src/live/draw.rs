@@ -1,7 +1,7 @@
 //! Draws a frame: two header lines (mesh state and freshness), the page, and the key hints.
 
 use super::grid::{Row, faint, style, width};
-use super::snapshot::{Hearing, Scene};
+use super::snapshot::{Coverage, Snapshot};
 use super::{Canvas, Item, Live, Page, detail, overview};
 use crate::json::{Health, health_word};
 use crate::render::{Tone, tone};
@@ -11,13 +11,13 @@ use ratatui_core::style::{Modifier, Style};
 use ratatui_core::text::{Line, Span};
 
 /// Header and footer lines.
-const AROUND: u16 = 3;
+const FRAME_LINES: u16 = 3;
 /// Older answers are shown with their age.
 const FRESH_MS: u64 = 3_000;
 
 /// The number of visible page lines.
 pub(super) fn body_lines(canvas: Canvas) -> usize {
-    canvas.lines.saturating_sub(AROUND).max(1).into()
+    canvas.lines.saturating_sub(FRAME_LINES).max(1).into()
 }
 
 pub(crate) fn draw(live: &Live, canvas: Canvas, now_unix_ms: u64, buffer: &mut Buffer) {
@@ -50,24 +50,25 @@ fn put(line: &Line<'_>, y: u16, canvas: Canvas, buffer: &mut Buffer) {
 fn page(live: &Live, canvas: Canvas, now_unix_ms: u64) -> Vec<Line<'static>> {
     let sections = overview::sections(live, canvas, now_unix_ms);
     let room = body_lines(canvas);
-    let is_airy = sections.iter().map(|rows| rows.len() + 1).sum::<usize>() <= room + 1;
+    let has_spacing = sections.iter().map(|rows| rows.len() + 1).sum::<usize>() <= room + 1;
     let mut rows: Vec<Row> = Vec::new();
     for section in sections {
-        if is_airy && !rows.is_empty() {
+        if has_spacing && !rows.is_empty() {
             rows.push(Row { item: None, line: Line::default() });
         }
         rows.extend(section);
     }
-    let chosen = rows.iter().position(|row| row.item.is_some() && row.item == live.chosen);
+    let selected = rows.iter().position(|row| row.item.is_some() && row.item == live.selected);
     // Keep one line below the selection visible, to show that more follows.
-    let from =
-        chosen.map_or(0, |chosen| (chosen + 2).saturating_sub(room)).min(rows.len().saturating_sub(room));
-    let is_old = live.unheard.is_some();
+    let from = selected
+        .map_or(0, |selected| (selected + 2).saturating_sub(room))
+        .min(rows.len().saturating_sub(room));
+    let is_old = live.no_answer.is_some();
     let lines = rows.into_iter().enumerate().skip(from).map(|(place, row)| {
         // Advice is always current.
         let is_old = is_old && !matches!(row.item, Some(Item::Advice(_)));
         let line = if is_old { row.line.patch_style(faint()) } else { row.line };
-        if Some(place) == chosen { marked(line, canvas) } else { line }
+        if Some(place) == selected { marked(line, canvas) } else { line }
     });
     lines.collect()
 }
@@ -82,13 +83,13 @@ fn marked(mut line: Line<'static>, canvas: Canvas) -> Line<'static> {
 /// The two header lines.
 fn head(live: &Live, canvas: Canvas, now_unix_ms: u64) -> (Line<'static>, Line<'static>) {
     let clock = date(now_unix_ms).get(11..).unwrap_or_default().to_string();
-    let (word, told) = match (&live.scene, &live.unheard) {
+    let (word, told) = match (&live.snapshot, &live.no_answer) {
         (None, None) => ("asking", Vec::new()),
         (None, Some(_)) => ("unknown", Vec::new()),
-        (Some(scene), Some(_)) => {
-            ("unknown", vec![format!("last known: {}", health_word(scene.mesh.health))])
+        (Some(snapshot), Some(_)) => {
+            ("unknown", vec![format!("last known: {}", health_word(snapshot.mesh.health))])
         }
-        (Some(scene), None) => (health_word(scene.mesh.health), facts(scene)),
+        (Some(snapshot), None) => (health_word(snapshot.mesh.health), facts(snapshot)),
     };
     let how = Span::styled(word, style(canvas.paint, tone(word)).add_modifier(Modifier::BOLD));
     let mut spans = vec![Span::raw("mesh "), how];
@@ -108,8 +109,8 @@ fn head(live: &Live, canvas: Canvas, now_unix_ms: u64) -> (Line<'static>, Line<'
 }
 
 /// Further header facts, most important first.
-fn facts(scene: &Scene) -> Vec<String> {
-    let mesh = &scene.mesh;
+fn facts(snapshot: &Snapshot) -> Vec<String> {
+    let mesh = &snapshot.mesh;
     let leader = mesh.leader.as_ref().map_or_else(|| "no leader".into(), |leader| format!("{leader} leads"));
     let agreeing = format!("{} of {} voters agree", mesh.agreeing, mesh.voters);
     let version = mesh.site_version.map(|version| format!("site version {version}"));
@@ -122,18 +123,18 @@ fn facts(scene: &Scene) -> Vec<String> {
 /// Whether all nodes answered recently, and the text of the second header line.
 fn hearing(live: &Live, now_unix_ms: u64) -> (bool, String) {
     let age = |unix_ms: u64| now_unix_ms.saturating_sub(unix_ms);
-    match (&live.scene, &live.unheard) {
+    match (&live.snapshot, &live.no_answer) {
         (None, None) => (true, "asking all nodes …".into()),
-        (None, Some(unheard)) => (false, format!("no answer for {}", span(age(unheard.since_unix_ms)))),
-        (Some(scene), Some(unheard)) => {
-            let (silent, old) = (span(age(unheard.since_unix_ms)), span(age(scene.asked.unix_ms)));
+        (None, Some(no_answer)) => (false, format!("no answer for {}", span(age(no_answer.since_unix_ms)))),
+        (Some(snapshot), Some(no_answer)) => {
+            let (silent, old) = (span(age(no_answer.since_unix_ms)), span(age(snapshot.asked.unix_ms)));
             (false, format!("no answer for {silent}; data is {old} old"))
         }
-        (Some(scene), None) => {
-            let old = age(scene.asked.unix_ms + scene.asked.took_ms);
+        (Some(snapshot), None) => {
+            let old = age(snapshot.asked.unix_ms + snapshot.asked.took_ms);
             let when = if old > FRESH_MS { format!(" {} ago", span(old)) } else { String::new() };
-            let Hearing { nodes, here, told } = &scene.hearing;
-            let took = span(scene.asked.took_ms);
+            let Coverage { nodes, here, told } = &snapshot.hearing;
+            let took = span(snapshot.asked.took_ms);
             let through: Vec<String> = told.iter().map(|(node, by)| format!("{node} through {by}")).collect();
             let through = if told.is_empty() { String::new() } else { format!("; {}", through.join(", ")) };
             (

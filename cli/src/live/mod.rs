@@ -22,10 +22,10 @@ use crate::agreement::Answers;
 use crate::render::Paint;
 use crate::view::Traces;
 use keys::Step;
-use snapshot::Scene;
+use snapshot::Snapshot;
 use std::mem::discriminant;
 use std::time::Duration;
-use timeout::Patience;
+use timeout::AdaptiveTimeout;
 
 /// A selectable item. Identified by name, so that the selection survives updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,17 +57,17 @@ pub(crate) struct Canvas {
 #[derive(Debug, Default)]
 pub(crate) struct Live {
     /// The last state that any node answered with.
-    scene: Option<Scene>,
+    snapshot: Option<Snapshot>,
     traces: Traces,
-    unheard: Option<Unheard>,
-    patience: Patience,
-    chosen: Option<Item>,
+    no_answer: Option<NoAnswer>,
+    patience: AdaptiveTimeout,
+    selected: Option<Item>,
     page: Page,
 }
 
 /// A period in which no node answers.
 #[derive(Debug)]
-struct Unheard {
+struct NoAnswer {
     since_unix_ms: u64,
     advice: Vec<String>,
 }
@@ -76,14 +76,15 @@ impl Live {
     /// Updates the state with a round of answers.
     pub(crate) fn take(&mut self, answers: &Answers, asked: Asked) {
         if answers.values().any(|heard| heard.answer.is_ok()) {
-            let scene = Scene::of(answers, asked, &mut self.traces);
-            self.patience.learn(Some(&scene.hearing), asked);
-            (self.scene, self.unheard) = (Some(scene), None);
+            let snapshot = Snapshot::of(answers, asked, &mut self.traces);
+            self.patience.learn(Some(&snapshot.hearing), asked);
+            (self.snapshot, self.no_answer) = (Some(snapshot), None);
             return;
         }
         self.patience.learn(None, asked);
-        let since_unix_ms = self.unheard.as_ref().map_or(asked.unix_ms, |unheard| unheard.since_unix_ms);
-        self.unheard = Some(Unheard { since_unix_ms, advice: snapshot::advice(answers) });
+        let since_unix_ms =
+            self.no_answer.as_ref().map_or(asked.unix_ms, |no_answer| no_answer.since_unix_ms);
+        self.no_answer = Some(NoAnswer { since_unix_ms, advice: snapshot::advice(answers) });
     }
 
     /// The timeout for the next round.
@@ -97,12 +98,12 @@ impl Live {
             (Key::Quit, _) | (Key::Escape, Page::Overview) => return true,
             (Key::Escape | Key::Back, _) | (Key::Help, Page::Help(_)) => self.page = Page::Overview,
             (Key::Help, Page::Overview | Page::Detail(_)) => self.page = Page::Help(0),
-            (Key::Open, Page::Overview) if self.chosen.is_some() => self.page = Page::Detail(0),
+            (Key::Open, Page::Overview) if self.selected.is_some() => self.page = Page::Detail(0),
             (Key::Open, _) => {}
             (Key::Node(place), _) => {
-                let node = self.scene.as_ref().and_then(|scene| scene.mesh.nodes.get(place));
+                let node = self.snapshot.as_ref().and_then(|snapshot| snapshot.mesh.nodes.get(place));
                 if let Some(node) = node {
-                    (self.chosen, self.page) = (Some(Item::Node(node.name.clone())), Page::Detail(0));
+                    (self.selected, self.page) = (Some(Item::Node(node.name.clone())), Page::Detail(0));
                 }
             }
             (Key::Section, _) => self.next_section(canvas, now_unix_ms),
@@ -122,19 +123,19 @@ impl Live {
     /// Moves the selection down by `places`.
     fn choose(&mut self, places: isize, canvas: Canvas, now_unix_ms: u64) {
         let items = overview::items(self, canvas, now_unix_ms);
-        let at = self.chosen.as_ref().and_then(|chosen| items.iter().position(|item| item == chosen));
+        let at = self.selected.as_ref().and_then(|selected| items.iter().position(|item| item == selected));
         let next = at.map_or(0, |at| at.saturating_add_signed(places).min(items.len().saturating_sub(1)));
-        self.chosen = items.into_iter().nth(next);
+        self.selected = items.into_iter().nth(next);
     }
 
     /// Selects the first item of the next section.
     fn next_section(&mut self, canvas: Canvas, now_unix_ms: u64) {
         self.page = Page::Overview;
         let items = overview::items(self, canvas, now_unix_ms);
-        let kind = self.chosen.as_ref().map(discriminant);
+        let kind = self.selected.as_ref().map(discriminant);
         let others = |item: &&Item| Some(discriminant(*item)) != kind;
         let from = items.iter().position(|item| !others(&item)).unwrap_or_default();
-        self.chosen = items.iter().skip(from).find(others).or(items.first()).cloned();
+        self.selected = items.iter().skip(from).find(others).or(items.first()).cloned();
     }
 
     /// The scroll offset after a step, clamped to the end of the text.

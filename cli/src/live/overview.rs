@@ -1,7 +1,7 @@
 //! The overview page: endpoints, nodes and their links, connection rates, advice and incidents.
 
 use super::grid::{Cell, Grid, Row, faint, width, wrapped};
-use super::snapshot::Scene;
+use super::snapshot::Snapshot;
 use super::{Canvas, Item, Live};
 use crate::json::{Incident, Mesh, Node, Reach, Traffic};
 use crate::render::{Tone, bars, node_role, node_state};
@@ -19,18 +19,18 @@ const RATE_COLUMNS: usize = 7;
 
 /// The sections, from top to bottom.
 pub(super) fn sections(live: &Live, canvas: Canvas, now_unix_ms: u64) -> Vec<Vec<Row>> {
-    let advice = match (&live.unheard, &live.scene) {
-        (Some(unheard), _) => &unheard.advice,
-        (None, Some(scene)) => &scene.mesh.advice,
+    let advice = match (&live.no_answer, &live.snapshot) {
+        (Some(no_answer), _) => &no_answer.advice,
+        (None, Some(snapshot)) => &snapshot.mesh.advice,
         (None, None) => return Vec::new(),
     };
-    let Some(scene) = &live.scene else { return vec![in_full(advice, canvas)] };
+    let Some(snapshot) = &live.snapshot else { return vec![in_full(advice, canvas)] };
     let sections = [
-        endpoints(&scene.mesh, canvas),
-        nodes(&scene.mesh, canvas),
-        traffic(scene, canvas),
+        endpoints(&snapshot.mesh, canvas),
+        nodes(&snapshot.mesh, canvas),
+        traffic(snapshot, canvas),
         to_do(advice),
-        incidents(&scene.incidents, canvas, now_unix_ms),
+        incidents(&snapshot.incidents, canvas, now_unix_ms),
     ];
     sections.into_iter().filter(|section| !section.is_empty()).collect()
 }
@@ -141,8 +141,8 @@ fn ms(us: u32) -> String {
 }
 
 /// Each node's outbound and inbound SYN rates.
-fn traffic(scene: &Scene, canvas: Canvas) -> Vec<Row> {
-    let names = scene.syn.nodes.iter().map(|node| width(&node.node)).max().unwrap_or_default().max(5);
+fn traffic(snapshot: &Snapshot, canvas: Canvas) -> Vec<Row> {
+    let names = snapshot.syn.nodes.iter().map(|node| width(&node.node)).max().unwrap_or_default().max(5);
     let room = usize::from(canvas.columns).saturating_sub(2 + names + 2 * RATE_COLUMNS + 2) / 2;
     let room = room.min(SAMPLES_MAX);
     let titles =
@@ -152,9 +152,9 @@ fn traffic(scene: &Scene, canvas: Canvas) -> Vec<Row> {
         let last = samples.get(samples.len().saturating_sub(room)..).unwrap_or_default();
         Cell::text(format!("{}{}", " ".repeat(room - last.len()), bars(last))).toned(Tone::Plain)
     };
-    for node in &scene.syn.nodes {
+    for node in &snapshot.syn.nodes {
         let none = Trace::default();
-        let trace = scene.traces.iter().find(|trace| trace.node == node.node).unwrap_or(&none);
+        let trace = snapshot.traces.iter().find(|trace| trace.node == node.node).unwrap_or(&none);
         let (out, inbound) = rates(node, trace);
         grid.row(
             None,

@@ -19,14 +19,15 @@ pub(super) fn filled(answers: &Answers) -> Answers {
         if let Some(((age_ms, report), by, status)) = reports.min_by_key(|((age_ms, _), _, _)| *age_ms)
             && *age_ms <= PATIENCE.as_ms()
         {
-            (missing.answer, missing.via) = (Ok(Box::new(told_by(status, report))), Some((*by).clone()));
+            (missing.answer, missing.via) =
+                (Ok(Box::new(status_from_report(status, report))), Some((*by).clone()));
         }
     }
     filled
 }
 
 /// Approximates a node's status from its report.
-fn told_by(status: &Status, report: &Report) -> Status {
+fn status_from_report(status: &Status, report: &Report) -> Status {
     let mut state = status.state.clone();
     if report.log.applied == state.applied {
         state.digest = report.log.digest;

@@ -14,9 +14,9 @@ pub(crate) struct Asked {
 
 /// All displayable data, as `json` types.
 #[derive(Debug)]
-pub(super) struct Scene {
+pub(super) struct Snapshot {
     pub(super) asked: Asked,
-    pub(super) hearing: Hearing,
+    pub(super) hearing: Coverage,
     pub(super) mesh: Mesh,
     pub(super) syn: Syn,
     pub(super) traces: Vec<Trace>,
@@ -27,7 +27,7 @@ pub(super) struct Scene {
 
 /// Which nodes answered.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Hearing {
+pub(super) struct Coverage {
     /// The number of nodes queried.
     pub(super) nodes: usize,
     /// The number of direct answers.
@@ -36,7 +36,7 @@ pub(super) struct Hearing {
     pub(super) told: Vec<(String, String)>,
 }
 
-impl Scene {
+impl Snapshot {
     pub(super) fn of(answers: &Answers, asked: Asked, traces: &mut Traces) -> Self {
         let filled = peer_reports::filled(answers);
         let agreement = Agreement::of(&filled);
@@ -61,9 +61,9 @@ pub(super) fn advice(answers: &Answers) -> Vec<String> {
     view::mesh(&Agreement::of(answers)).advice
 }
 
-fn hearing(answers: &Answers) -> Hearing {
+fn hearing(answers: &Answers) -> Coverage {
     let told = |heard: &Heard| Some((heard.name.to_string(), heard.via.as_ref()?.to_string()));
-    Hearing {
+    Coverage {
         nodes: answers.len(),
         here: answers.values().filter(|heard| heard.answer.is_ok() && heard.via.is_none()).count(),
         told: answers.values().filter_map(told).collect(),

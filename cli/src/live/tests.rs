@@ -74,8 +74,8 @@ fn over_a_bad_line() -> Answers {
 fn a_bad_line_does_not_look_like_a_dead_mesh() {
     let live = watching(&over_a_bad_line());
     assert_eq!(
-        live.scene.as_ref().unwrap().mesh.advice,
-        watching(&sample::healthy()).scene.unwrap().mesh.advice
+        live.snapshot.as_ref().unwrap().mesh.advice,
+        watching(&sample::healthy()).snapshot.unwrap().mesh.advice
     );
     insta::assert_snapshot!(shown_at(&live, 80, 24));
 }
@@ -99,7 +99,7 @@ fn a_mesh_that_never_answered() {
 fn keys_choose_and_open_and_lead_back() {
     let mut live = watching(&sample::flooded());
     pressed(&mut live, &[Key::Move(Step::Down), Key::Section, Key::Move(Step::Down)]);
-    assert_eq!(live.chosen, Some(Item::Node("b".into())));
+    assert_eq!(live.selected, Some(Item::Node("b".into())));
     assert!(shown_at(&live, 80, 24).contains("\n>b "));
     pressed(&mut live, &[Key::Open]);
     insta::assert_snapshot!(shown_at(&live, 40, 40));

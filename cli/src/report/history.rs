@@ -9,7 +9,7 @@ use stead_proto::history::{NodeSeen, Series, Stretch};
 use stead_proto::id::{Name, NodeId};
 
 /// An observer counts for an interval only if it covered at least this share of the longest coverage.
-const THERE_PERCENT: u64 = 90;
+const COVERAGE_PERCENT_MIN: u64 = 90;
 
 pub(crate) fn course(seen: &BTreeMap<NodeId, Series>, name_of: impl Fn(NodeId) -> String) -> Course {
     // All nodes choose the resolution by the same rule. Skip one whose release chose differently.
@@ -32,8 +32,9 @@ fn together(
     name_of: impl Fn(NodeId) -> String,
 ) -> CourseStretch {
     let longest = all.iter().map(|(_, stretch)| u64::from(stretch.seen_ms)).max().unwrap_or_default();
-    let there =
-        |(_, stretch): &&(NodeId, &Stretch)| u64::from(stretch.seen_ms) * 100 >= longest * THERE_PERCENT;
+    let there = |(_, stretch): &&(NodeId, &Stretch)| {
+        u64::from(stretch.seen_ms) * 100 >= longest * COVERAGE_PERCENT_MIN
+    };
     let witnesses: Vec<_> = all.iter().filter(there).collect();
     let endpoints: BTreeSet<&Name> = all.iter().flat_map(|(_, stretch)| stretch.unserved_ms.keys()).collect();
     let least = |endpoint: &Name| {
@@ -80,7 +81,7 @@ mod tests {
         }
     }
 
-    fn laid(seen: &[(u64, Stretch)]) -> CourseStretch {
+    fn merged(seen: &[(u64, Stretch)]) -> CourseStretch {
         let series = |(id, stretch): &(u64, Stretch)| {
             (NodeId(*id), Series { span_ms: 10_000, stretches: vec![stretch.clone()] })
         };
@@ -89,23 +90,23 @@ mod tests {
     }
 
     #[test]
-    fn who_was_cut_off_from_the_rest_and_saw_nothing_served_is_not_asked() {
+    fn a_partitioned_observer_does_not_add_downtime() {
         let alone = stretch(10_000, &[(1, 10_000), (2, 10_000), (3, 0)], 10_000);
         let together = [
             stretch(10_000, &[(1, 0), (2, 0), (3, 9_000)], 380),
             stretch(9_990, &[(1, 0), (2, 0), (3, 9_500)], 450),
         ];
         let [first, second] = together;
-        let laid = laid(&[(1, first), (2, second), (3, alone)]);
-        assert_eq!(laid.unserved, [Unserved { endpoint: "www".into(), ms: 380 }]);
-        let silent: Vec<u64> = laid.nodes.iter().map(|node| node.silent_ms).collect();
+        let merged = merged(&[(1, first), (2, second), (3, alone)]);
+        assert_eq!(merged.unserved, [Unserved { endpoint: "www".into(), ms: 380 }]);
+        let silent: Vec<u64> = merged.nodes.iter().map(|node| node.silent_ms).collect();
         assert_eq!(silent, [0, 0, 9_000], "a node's record of itself is ignored");
     }
 
     #[test]
-    fn who_was_hardly_there_saw_no_outage_and_proves_nothing() {
-        let laid = laid(&[(1, stretch(10_000, &[], 4_000)), (2, stretch(500, &[], 0))]);
-        assert_eq!(laid.unserved[0].ms, 4_000);
-        assert_eq!(laid.seen_ms, 10_000);
+    fn an_observer_with_little_coverage_does_not_hide_an_outage() {
+        let merged = merged(&[(1, stretch(10_000, &[], 4_000)), (2, stretch(500, &[], 0))]);
+        assert_eq!(merged.unserved[0].ms, 4_000);
+        assert_eq!(merged.seen_ms, 10_000);
     }
 }

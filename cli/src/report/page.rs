@@ -11,7 +11,7 @@ const STYLE: &str = include_str!("page.css");
 /// Further lines of an incident are collapsed.
 const LINES_SHOWN: usize = 4;
 /// Routine incident kinds.
-const QUIET: [&str; 3] = ["move", "voters", "roster"];
+const ROUTINE_KINDS: [&str; 3] = ["move", "voters", "roster"];
 
 pub(crate) fn page(report: &Report) -> String {
     let period = Period { since: report.since_unix_ms, until: report.until_unix_ms };
@@ -43,8 +43,8 @@ pub(crate) fn page(report: &Report) -> String {
 
 fn head(report: &Report, mood: &str) -> String {
     let mut told = report.summary.iter();
-    let first = told.next().map(|first| safe(first)).unwrap_or_default();
-    let rest: String = told.map(|sentence| format!("{} ", safe(sentence))).collect();
+    let first = told.next().map(|first| escape(first)).unwrap_or_default();
+    let rest: String = told.map(|sentence| format!("{} ", escape(sentence))).collect();
     let (since, until) = (date(report.since_unix_ms), date(report.until_unix_ms));
     format!(
         "<header class=\"{mood}\">\n<p class=\"when\">{since} – {until}</p>\n<h1>{first}</h1>\n<p>{}</p>\n</header>\n",
@@ -98,7 +98,11 @@ fn course(report: &Report, period: Period) -> String {
 }
 
 fn row(name: &str, band: &str, told: &str) -> String {
-    format!("<span class=\"name\">{}</span>{band}<span class=\"told\">{}</span>\n", safe(name), safe(told))
+    format!(
+        "<span class=\"name\">{}</span>{band}<span class=\"told\">{}</span>\n",
+        escape(name),
+        escape(told)
+    )
 }
 
 fn rates(report: &Report, period: Period, what: &str, rate: fn(&SeenNode) -> u32) -> String {
@@ -111,7 +115,7 @@ fn rates(report: &Report, period: Period, what: &str, rate: fn(&SeenNode) -> u32
     let legend: String = names
         .iter()
         .enumerate()
-        .map(|(i, name)| format!("<span><i class=\"n{}\"></i>{}</span> ", i % COLOURS.len(), safe(name)))
+        .map(|(i, name)| format!("<span><i class=\"n{}\"></i>{}</span> ", i % COLOURS.len(), escape(name)))
         .collect();
     let cut = if marks.is_empty() { "" } else { "<span><i class=\"cut\"></i>server isolated</span>" };
     format!(
@@ -159,13 +163,13 @@ fn timeline(report: &Report) -> String {
 }
 
 fn incident(one: &Incident) -> String {
-    let class = match (one.open, QUIET.contains(&one.matter)) {
+    let class = match (one.open, ROUTINE_KINDS.contains(&one.matter)) {
         (true, _) => "open",
         (false, true) => "quiet",
         (false, false) => "over",
     };
     let line = |told: &crate::json::Line| {
-        format!("<li><time>{}</time> {}</li>\n", time(told.unix_ms), safe(&told.text))
+        format!("<li><time>{}</time> {}</li>\n", time(told.unix_ms), escape(&told.text))
     };
     let (shown, rest) = one.lines.split_at(one.lines.len().min(LINES_SHOWN));
     let mut lines = format!("<ul>\n{}</ul>\n", shown.iter().map(line).collect::<String>());
@@ -184,7 +188,7 @@ fn incident(one: &Incident) -> String {
     format!(
         "<li class=\"{class}\"><time>{}</time> <b>{}</b> <span class=\"ending\">{} · incident {}</span>\n{lines}</li>\n",
         time(one.opened_unix_ms),
-        safe(&one.title),
+        escape(&one.title),
         ending(one),
         one.id
     )
@@ -193,15 +197,15 @@ fn incident(one: &Incident) -> String {
 fn evidence(one: &CutOff) -> String {
     let mut found = String::new();
     if let Some(reason) = &one.reason {
-        let _ = writeln!(found, "<p>Isolated manually by {}: {}</p>", safe(&list(&one.by)), safe(reason));
+        let _ = writeln!(found, "<p>Isolated manually by {}: {}</p>", escape(&list(&one.by)), escape(reason));
     }
     for testimony in &one.testimonies {
         let grounds: String =
-            testimony.grounds.iter().map(|ground| format!("<li>{}</li>\n", safe(ground))).collect();
+            testimony.grounds.iter().map(|ground| format!("<li>{}</li>\n", escape(ground))).collect();
         let _ = writeln!(
             found,
             "<p>Evidence from <b>{}</b> at {}:</p>\n<ul>\n{grounds}</ul>",
-            safe(&testimony.by),
+            escape(&testimony.by),
             time(testimony.unix_ms)
         );
     }
@@ -210,10 +214,10 @@ fn evidence(one: &CutOff) -> String {
         let _ = writeln!(
             found,
             "<p>{} ran the fence command, attempt {}: {}{}</p>",
-            safe(&fence.by),
+            escape(&fence.by),
             fence.attempt,
             fence.state,
-            safe(&why)
+            escape(&why)
         );
     }
     let id = one.incident;
@@ -222,8 +226,8 @@ fn evidence(one: &CutOff) -> String {
          itself. Export them with <code>stead incidents {id} --export evidence-{id}.json</code>. Verify \
          them on any machine, without a mesh, with <code>stead incidents --verify \
          evidence-{id}.json</code>.</p>\n</section>\n",
-        safe(&one.node),
-        safe(&one.node)
+        escape(&one.node),
+        escape(&one.node)
     )
 }
 
@@ -238,8 +242,8 @@ fn nodes(report: &Report) -> String {
         .map(|node| {
             format!(
                 "<tr><th>{}</th><td>{}</td><td>{}</td><td>{}</td><td>{}</td></tr>\n",
-                safe(&node.name),
-                safe(&state_label(&node.state)),
+                escape(&node.name),
+                escape(&state_label(&node.state)),
                 node.silent_ms.map_or_else(|| "no data".into(), span),
                 peak(node.out_peak, node.out_peak_unix_ms),
                 peak(node.inbound_peak, node.inbound_peak_unix_ms)
@@ -256,7 +260,7 @@ fn nodes(report: &Report) -> String {
 fn foot(report: &Report) -> String {
     let observers = match report.observers.as_slice() {
         [] => "no server".into(),
-        names => safe(&names.join(", ")),
+        names => escape(&names.join(", ")),
     };
     format!(
         "<footer>\n<p>Mesh {}. Generated by stead {} from the incident log and the history recorded by \
@@ -264,7 +268,7 @@ fn foot(report: &Report) -> String {
          contact with its holder until another server reports serving it. If the servers measured \
          different downtimes, the shortest is shown. Each server reports its own SYN \
          rates.</p>\n</footer>\n",
-        safe(report.cluster.get(..12).unwrap_or_default()),
+        escape(report.cluster.get(..12).unwrap_or_default()),
         env!("CARGO_PKG_VERSION"),
         span(report.course.span_ms)
     )
@@ -279,30 +283,30 @@ fn time(unix_ms: u64) -> String {
 }
 
 /// Escapes untrusted text for HTML.
-fn safe(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
+fn escape(text: &str) -> String {
+    let mut escape = String::with_capacity(text.len());
     for c in harmless(text).chars() {
         match c {
-            '&' => safe.push_str("&amp;"),
-            '<' => safe.push_str("&lt;"),
-            '>' => safe.push_str("&gt;"),
-            '"' => safe.push_str("&quot;"),
-            '\'' => safe.push_str("&#39;"),
-            c => safe.push(c),
+            '&' => escape.push_str("&amp;"),
+            '<' => escape.push_str("&lt;"),
+            '>' => escape.push_str("&gt;"),
+            '"' => escape.push_str("&quot;"),
+            '\'' => escape.push_str("&#39;"),
+            c => escape.push(c),
         }
     }
-    safe
+    escape
 }
 
-/// Like [`safe`], and renders text between backticks as code.
+/// Like [`escape`], and renders text between backticks as code.
 fn marked(text: &str) -> String {
     let mut parts = text.split('`');
-    let mut marked = parts.next().map(safe).unwrap_or_default();
+    let mut marked = parts.next().map(escape).unwrap_or_default();
     let rest: Vec<&str> = parts.collect();
     for pair in rest.chunks(2) {
         match pair {
-            [code, after] => drop(write!(marked, "<code>{}</code>{}", safe(code), safe(after))),
-            [alone] => drop(write!(marked, "`{}", safe(alone))),
+            [code, after] => drop(write!(marked, "<code>{}</code>{}", escape(code), escape(after))),
+            [alone] => drop(write!(marked, "`{}", escape(alone))),
             _ => {}
         }
     }
@@ -314,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_a_server_calls_itself_is_text_and_nothing_else() {
+    fn untrusted_text_is_escaped() {
         let bad = "<script>alert('x')</script> \"&amp;\" `stead <b>`\u{202e}";
         let told = marked(bad);
         assert!(!told.contains("<script") && !told.contains("<b>") && !told.contains('\u{202e}'), "{told}");

@@ -1,14 +1,14 @@
 //! SVG plots: availability bands, and rates on a logarithmic scale.
 //!
-//! Shapes are drawn on a grid of [`WIDE`] by [`HIGH`] units and stretched to any width, so labels are outside
+//! Shapes are drawn on a grid of [`WIDTH`] by [`HEIGHT`] units and stretched to any width, so labels are outside
 //! the SVG. Lines keep their stroke width.
 
 use super::Period;
 use crate::json::{Course, CourseStretch, SeenNode};
 use std::fmt::Write as _;
 
-const WIDE: u64 = 10_000;
-const HIGH: f64 = 1_000.0;
+const WIDTH: u64 = 10_000;
+const HEIGHT: f64 = 1_000.0;
 /// The minimum upper end of a rate scale.
 const TOP_MIN: u32 = 100;
 
@@ -26,7 +26,7 @@ pub(super) fn band(course: &Course, period: Period, bad_ms: impl Fn(&CourseStret
         }
         if bad > 0 {
             // A line keeps its width, so even the shortest outage is visible.
-            let _ = write!(svg, "<path class=\"bad\" d=\"M{from} 0V{HIGH}\"/>");
+            let _ = write!(svg, "<path class=\"bad\" d=\"M{from} 0V{HEIGHT}\"/>");
         }
     }
     svg + "</svg>"
@@ -43,10 +43,10 @@ pub(super) fn rates(
     let top = top(course, rate);
     let mut svg = opened("rates");
     for decade in decades(top) {
-        let _ = write!(svg, "<path class=\"grid\" d=\"M0 {0:.0}H{WIDE}\"/>", y(decade, top));
+        let _ = write!(svg, "<path class=\"grid\" d=\"M0 {0:.0}H{WIDTH}\"/>", y(decade, top));
     }
     for mark in marks {
-        let _ = write!(svg, "<path class=\"mark\" d=\"M{} 0V{HIGH}\"/>", x(period, *mark));
+        let _ = write!(svg, "<path class=\"mark\" d=\"M{} 0V{HEIGHT}\"/>", x(period, *mark));
     }
     for (place, name) in names.iter().enumerate() {
         let mut path = String::new();
@@ -67,7 +67,7 @@ pub(super) fn rates(
 /// The axis labels of [`rates`]: (percent from the top, value).
 pub(super) fn scale(course: &Course, rate: fn(&SeenNode) -> u32) -> Vec<(String, u32)> {
     let top = top(course, rate);
-    decades(top).map(|decade| (format!("{:.1}", y(decade, top) * 100.0 / HIGH), decade)).collect()
+    decades(top).map(|decade| (format!("{:.1}", y(decade, top) * 100.0 / HEIGHT), decade)).collect()
 }
 
 /// One colour per node, safe for colour-blind readers (Okabe and Ito, "Color Universal Design", 2008).
@@ -76,25 +76,25 @@ pub(super) const COLOURS: [&str; 7] =
 
 fn opened(class: &str) -> String {
     format!(
-        "<svg class=\"{class}\" viewBox=\"0 0 {WIDE} {HIGH}\" preserveAspectRatio=\"none\" aria-hidden=\"true\">"
+        "<svg class=\"{class}\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" preserveAspectRatio=\"none\" aria-hidden=\"true\">"
     )
 }
 
 fn rectangle(class: &str, from: u64, to: u64) -> String {
     format!(
-        "<rect class=\"{class}\" x=\"{from}\" y=\"0\" width=\"{}\" height=\"{HIGH}\"/>",
+        "<rect class=\"{class}\" x=\"{from}\" y=\"0\" width=\"{}\" height=\"{HEIGHT}\"/>",
         to.saturating_sub(from)
     )
 }
 
 fn x(period: Period, unix_ms: u64) -> u64 {
     let since = unix_ms.clamp(period.since, period.until) - period.since;
-    since.saturating_mul(WIDE) / period.ms()
+    since.saturating_mul(WIDTH) / period.ms()
 }
 
 /// Maps 0 to the bottom and `top` to the top, logarithmically.
 fn y(value: u32, top: u32) -> f64 {
-    HIGH * (1.0 - f64::from(value).ln_1p() / f64::from(top).ln_1p())
+    HEIGHT * (1.0 - f64::from(value).ln_1p() / f64::from(top).ln_1p())
 }
 
 fn top(course: &Course, rate: fn(&SeenNode) -> u32) -> u32 {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_without_a_gap_is_one_run() {
+    fn consecutive_intervals_form_one_run() {
         let stretch =
             |from_unix_ms| CourseStretch { from_unix_ms, seen_ms: 1, nodes: vec![], unserved: vec![] };
         let course = Course { span_ms: 10, stretches: [0, 10, 20, 50].map(stretch).into() };

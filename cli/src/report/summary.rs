@@ -10,7 +10,7 @@ use crate::words::{date, list, span};
 use stead_proto::state::State;
 
 /// Incident kinds that record operator commands or routine changes.
-const UNALARMING: [&str; 3] = ["move", "voters", "roster"];
+const ROUTINE_KINDS: [&str; 3] = ["move", "voters", "roster"];
 
 /// Builds the report, shortening `period` to the part for which there is data.
 pub(crate) fn account(
@@ -138,8 +138,8 @@ fn summary(report: &Report, mesh: &Mesh, period: Period) -> Vec<String> {
     told.extend(report.cut_off.iter().map(|one| {
         format!("Server {} was isolated by {} on {}.", one.node, list(&one.by), date(one.unix_ms))
     }));
-    let events = report.incidents.iter().filter(|one| !UNALARMING.contains(&one.matter)).count();
-    let open = report.incidents.iter().filter(|one| one.open && !UNALARMING.contains(&one.matter)).count();
+    let events = report.incidents.iter().filter(|one| !ROUTINE_KINDS.contains(&one.matter)).count();
+    let open = report.incidents.iter().filter(|one| one.open && !ROUTINE_KINDS.contains(&one.matter)).count();
     told.push(match (events, open) {
         (0, _) => "There were no notable incidents.".into(),
         (1, 0) => "There was 1 notable incident; it is closed.".into(),
@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_of_a_hundred_are_told_to_two_digits() {
+    fn percentages_have_two_significant_digits() {
         let told = [(1, 2), (1, 1_000), (380, 1_814_400_000), (1, u64::MAX), (0, 0)];
         let told: Vec<String> = told.into_iter().map(|(part, whole)| percent(part, whole)).collect();
         assert_eq!(told, ["50.0 %", "0.10 %", "0.000020 %", "less than 0.000001 %", "less than 0.000001 %"]);

@@ -67,9 +67,9 @@ pub(crate) fn drop_from(senders: &[[u8; 6]]) -> Vec<Instruction> {
         program.when(u32::from_be_bytes([0, 0, *e, *f]), dropped);
         program.place(next);
     }
-    program.give_back(PASS);
+    program.ret(PASS);
     program.place(dropped);
-    program.give_back(DROP);
+    program.ret(DROP);
     program.assemble()
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn answers_for(addresses: &[IpAddr]) -> Vec<Instruction> {
     program.when(ETHERTYPE_ARP, arp);
     program.when(ETHERTYPE_IP4, ip4);
     program.when(ETHERTYPE_IP6, ip6);
-    program.give_back(0);
+    program.ret(0);
     for (start, offset) in [(arp, ARP_SENDER), (ip4, IP4_SOURCE)] {
         program.place(start);
         program.load32(offset);
@@ -93,7 +93,7 @@ pub(crate) fn answers_for(addresses: &[IpAddr]) -> Vec<Instruction> {
                 program.when(u32::from(*address), taken);
             }
         }
-        program.give_back(0);
+        program.ret(0);
     }
     program.place(ip6);
     program.when_any_ip6(IP6_SOURCE, addresses, taken);
@@ -103,9 +103,9 @@ pub(crate) fn answers_for(addresses: &[IpAddr]) -> Vec<Instruction> {
     program.unless(NEIGHBOUR_ADVERT, refused);
     program.when_any_ip6(NEIGHBOUR_ADVERT_TARGET, addresses, taken);
     program.place(refused);
-    program.give_back(0);
+    program.ret(0);
     program.place(taken);
-    program.give_back(SNAPSHOT_BYTES);
+    program.ret(SNAPSHOT_BYTES);
     program.assemble()
 }
 
@@ -168,7 +168,7 @@ impl Program {
         self.steps.push(Step::Place(label));
     }
 
-    fn give_back(&mut self, value: u32) {
+    fn ret(&mut self, value: u32) {
         self.steps.push(Step::Return(value));
     }
 
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_takes_what_the_parser_reads_and_nothing_else() {
+    fn the_filter_accepts_exactly_the_frames_that_the_parser_matches() {
         let watched = [IpAddr::V4(OTHER4), IpAddr::V6("fd83::1".parse().unwrap())];
         let both: Vec<IpAddr> = watched.into_iter().chain([IpAddr::V4(VIP4), IpAddr::V6(vip6())]).collect();
         let far = "fd84::9".parse().unwrap();

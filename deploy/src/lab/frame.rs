@@ -176,7 +176,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_tcp_segment_tells_its_ports_and_flags() {
+    fn tcp_ports_and_flags_are_parsed() {
         let (address, answer) = answer(&tcp4_frame(VIP4, OTHER4), &[IpAddr::V4(VIP4)]).unwrap();
         assert_eq!(address, IpAddr::V4(VIP4));
         let Answer::Ip { ports, tcp_flags, .. } = answer else { panic!("{answer:?}") };
@@ -184,7 +184,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_advertisement_counts_for_its_target_whoever_sends_it() {
+    fn an_advertisement_counts_for_its_target_regardless_of_sender() {
         let watched = [IpAddr::V6(vip6())];
         let from = "fe80::1".parse().unwrap();
         let unsolicited = answer(&advert_frame(from, vip6(), 0x20), &watched).unwrap();
@@ -194,7 +194,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_cut_off_frame_answers_for_nothing_or_for_the_same_and_never_panics() {
+    fn a_truncated_frame_never_panics_or_matches_another_address() {
         let watched = [IpAddr::V4(VIP4), IpAddr::V6(vip6())];
         for frame in [arp_frame(2, VIP4, OTHER4), tcp4_frame(VIP4, OTHER4), advert_frame(vip6(), vip6(), 0)] {
             let whole = answer(&frame, &watched).unwrap().0;

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_that_every_visitor_sat_out_is_a_silence_but_no_outage() {
+    fn a_pause_below_the_timeout_is_a_silence_but_no_outage() {
         let late = visit(10, 200, Outcome::Ok { status: 200, served_by: None });
         let visits = [ok(0), ok(5), late, ok(215)];
         assert_eq!(outages(&visits), []);

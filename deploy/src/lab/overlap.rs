@@ -114,7 +114,7 @@ fn by_claims(records: &[Record], address: IpAddr, claims: &[Claim]) -> History {
             .iter()
             .filter(|claim| claim.address == address && claim.node == record.node && claim.at <= record.at);
         match own.map(|claim| claim.epoch).max() {
-            Some(epoch) if Some(epoch) == highest => history.goes_on(record),
+            Some(epoch) if Some(epoch) == highest => history.extend_hold(record),
             Some(epoch) if Some(epoch) > highest => {
                 highest = Some(epoch);
                 history.begins(record);
@@ -131,7 +131,7 @@ fn by_announcement(records: &[Record]) -> History {
     for record in records {
         let first_time = seen.insert(record.node);
         if history.holds.last().is_some_and(|hold| hold.node == record.node) {
-            history.goes_on(record);
+            history.extend_hold(record);
         } else if first_time || record.answer.announces() {
             history.begins(record);
         } else {
@@ -142,7 +142,7 @@ fn by_announcement(records: &[Record]) -> History {
 }
 
 impl History {
-    fn goes_on(&mut self, record: &Record) {
+    fn extend_hold(&mut self, record: &Record) {
         match self.holds.last_mut() {
             Some(hold) if hold.node == record.node => {
                 hold.last = record.at;

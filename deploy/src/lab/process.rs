@@ -105,16 +105,16 @@ impl Process {
         self.signal(Signal::HUP)
     }
 
-    /// Waits up to `patience` for the exit, then kills the rest of the process group.
+    /// Waits up to `timeout` for the exit, then kills the rest of the process group.
     ///
     /// # Errors
     /// [`LabError::StillRuns`].
-    pub fn wait(&mut self, patience: Duration) -> Result<ExitStatus, LabError> {
+    pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus, LabError> {
         if let Some(status) = self.ended {
             return Ok(status);
         }
-        if !ended_within(&self.pidfd, patience)? {
-            let (program, waited_ms) = (self.program.clone(), patience.as_millis());
+        if !ended_within(&self.pidfd, timeout)? {
+            let (program, waited_ms) = (self.program.clone(), timeout.as_millis());
             return Err(LabError::StillRuns { program, waited_ms });
         }
         // The group id cannot be reused until its leader is reaped below.
@@ -168,10 +168,10 @@ fn handles(child: &Child) -> io::Result<(Pid, OwnedFd)> {
     Ok((pid, pidfd_open(pid, PidfdFlags::empty())?))
 }
 
-fn ended_within(pidfd: &OwnedFd, patience: Duration) -> Result<bool, LabError> {
+fn ended_within(pidfd: &OwnedFd, timeout: Duration) -> Result<bool, LabError> {
     let began = Instant::now();
     loop {
-        let left = patience.saturating_sub(began.elapsed());
+        let left = timeout.saturating_sub(began.elapsed());
         let left = Timespec::try_from(left).map_err(|_| {
             LabError::system("convert the timeout")(io::Error::from(io::ErrorKind::InvalidInput))
         })?;

@@ -32,7 +32,7 @@ pub struct Weather {
 
 impl Weather {
     /// Draws the delay of each copy of a frame; empty if the frame is lost.
-    fn fate(&self, random: &mut dyn FnMut() -> u64) -> impl Iterator<Item = Duration> + use<> {
+    fn draw_delays(&self, random: &mut dyn FnMut() -> u64) -> impl Iterator<Item = Duration> + use<> {
         let lost = random() % MILLION < self.lost_ppm.into();
         let doubled = random() % MILLION < self.doubled_ppm.into();
         let jitter_ns = u64::try_from(self.jitter.as_nanos()).unwrap_or(u64::MAX).saturating_add(1);
@@ -61,7 +61,7 @@ impl Relay {
         let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK);
         let stop = stop.map_err(LabError::system("create an eventfd"))?;
         let stopped = stop.try_clone().map_err(LabError::system("duplicate an eventfd"))?;
-        let air = Air { sockets, weather, random, under_way: BinaryHeap::new(), count: 0 };
+        let air = Forwarder { sockets, weather, random, in_flight: BinaryHeap::new(), count: 0 };
         let thread = thread::Builder::new().name("lab-weather".into()).spawn(move || air.until(&stopped));
         Ok(Self { stop, thread: Some(thread.map_err(LabError::system("start a thread"))?) })
     }
@@ -96,21 +96,21 @@ fn open(interface: u32) -> io::Result<Socket> {
 
 /// (due time, sequence number, destination side, bytes). The sequence number orders frames with equal due
 /// times.
-type Parcel = (Instant, u64, usize, Box<[u8]>);
+type QueuedFrame = (Instant, u64, usize, Box<[u8]>);
 
-struct Air {
+struct Forwarder {
     sockets: [Socket; 2],
     weather: Weather,
     random: Box<dyn FnMut() -> u64 + Send>,
-    under_way: BinaryHeap<Reverse<Parcel>>,
+    in_flight: BinaryHeap<Reverse<QueuedFrame>>,
     count: u64,
 }
 
-impl Air {
+impl Forwarder {
     fn until(mut self, stopped: &OwnedFd) -> Result<(), LabError> {
         let mut buffer = vec![0; FRAME_BYTES_MAX];
         loop {
-            let next = self.under_way.peek().map(|Reverse((due, ..))| *due);
+            let next = self.in_flight.peek().map(|Reverse((due, ..))| *due);
             let wait = next.map(|due| due.saturating_duration_since(Instant::now()));
             let wait = wait.and_then(|wait| Timespec::try_from(wait).ok());
             let [port, air] = &self.sockets;
@@ -128,14 +128,14 @@ impl Air {
                 return Ok(());
             }
             for (side, _) in [from_port, from_air].into_iter().enumerate().filter(|(_, ready)| *ready) {
-                self.take_in(side, &mut buffer).map_err(LabError::system("read frames"))?;
+                self.receive_batch(side, &mut buffer).map_err(LabError::system("read frames"))?;
             }
             self.send_due();
         }
     }
 
     /// Reads a bounded batch, so that a flood on one side cannot starve the other.
-    fn take_in(&mut self, side: usize, buffer: &mut [u8]) -> io::Result<()> {
+    fn receive_batch(&mut self, side: usize, buffer: &mut [u8]) -> io::Result<()> {
         for _ in 0..FRAMES_MAX {
             let Some(mut socket) = self.sockets.get(side) else { return Ok(()) };
             let length = match io::Read::read(&mut socket, buffer) {
@@ -146,10 +146,10 @@ impl Air {
                 Err(error) => return Err(error),
             };
             let (frame, sent) = (buffer.get(..length).unwrap_or_default(), Instant::now());
-            for late in self.weather.fate(&mut self.random) {
-                if self.under_way.len() < FRAMES_MAX {
+            for late in self.weather.draw_delays(&mut self.random) {
+                if self.in_flight.len() < FRAMES_MAX {
                     self.count += 1;
-                    self.under_way.push(Reverse((sent + late, self.count, 1 - side, frame.into())));
+                    self.in_flight.push(Reverse((sent + late, self.count, 1 - side, frame.into())));
                 }
             }
         }
@@ -158,10 +158,10 @@ impl Air {
 
     fn send_due(&mut self) {
         let now = Instant::now();
-        while let Some(Reverse((due, ..))) = self.under_way.peek()
+        while let Some(Reverse((due, ..))) = self.in_flight.peek()
             && *due <= now
         {
-            let Some(Reverse((_, _, side, frame))) = self.under_way.pop() else { return };
+            let Some(Reverse((_, _, side, frame))) = self.in_flight.pop() else { return };
             // If the queue is full or the link is down, the frame is lost, as on a real network.
             let _lost = self.sockets.get(side).map(|socket| socket.send(&frame));
         }
@@ -172,29 +172,30 @@ impl Air {
 mod tests {
     use super::*;
 
-    fn fates(weather: Weather) -> Vec<Vec<Duration>> {
+    fn sample_delays(weather: Weather) -> Vec<Vec<Duration>> {
         let mut state = 1_u64;
         // Knuth's MMIX generator; its upper bits are random enough here.
         let mut random = move || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             state >> 20
         };
-        (0..10_000).map(|_| weather.fate(&mut random).collect()).collect()
+        (0..10_000).map(|_| weather.draw_delays(&mut random).collect()).collect()
     }
 
     #[test]
-    fn fine_weather_lets_each_frame_pass_once_and_at_once() {
-        assert!(fates(Weather::default()).iter().all(|copies| copies == &[Duration::ZERO]));
+    fn an_unimpaired_link_passes_each_frame_once_without_delay() {
+        assert!(sample_delays(Weather::default()).iter().all(|copies| copies == &[Duration::ZERO]));
     }
 
     #[test]
-    fn frames_are_lost_doubled_and_late_as_often_and_as_much_as_asked() {
+    fn loss_duplication_and_delay_match_the_settings() {
         let (delay, jitter) = (Duration::from_millis(20), Duration::from_millis(10));
-        let fates = fates(Weather { delay, jitter, lost_ppm: 200_000, doubled_ppm: 500_000 });
-        let share = |copies: usize| fates.iter().filter(|fate| fate.len() == copies).count();
+        let sample_delays = sample_delays(Weather { delay, jitter, lost_ppm: 200_000, doubled_ppm: 500_000 });
+        let share =
+            |copies: usize| sample_delays.iter().filter(|draw_delays| draw_delays.len() == copies).count();
         assert!((1_800..2_200).contains(&share(0)), "{} of 10000 lost", share(0));
         assert!((3_700..4_300).contains(&share(2)), "{} of 10000 duplicated", share(2));
-        let late: Vec<Duration> = fates.into_iter().flatten().collect();
+        let late: Vec<Duration> = sample_delays.into_iter().flatten().collect();
         assert!(late.iter().all(|late| (delay..=delay + jitter).contains(late)));
         assert!(late.iter().any(|late| *late < delay + jitter / 10));
         assert!(late.iter().any(|late| *late > delay + jitter * 9 / 10));

@@ -159,16 +159,16 @@ pub(crate) fn add_bridge(index: u32, name: &str) -> Change {
     new_link("create a bridge", link)
 }
 
-pub(crate) struct CableEnd<'a> {
+pub(crate) struct VethEnd<'a> {
     pub(crate) index: u32,
     pub(crate) name: &'a str,
 }
 
 /// A veth pair from a bridge port to an interface in `peer_namespace`.
-pub(crate) fn add_cable(
-    port: CableEnd<'_>,
+pub(crate) fn add_veth(
+    port: VethEnd<'_>,
     bridge: u32,
-    peer: CableEnd<'_>,
+    peer: VethEnd<'_>,
     peer_mac: [u8; 6],
     peer_namespace: &Namespace,
 ) -> Change {

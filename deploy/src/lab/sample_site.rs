@@ -17,7 +17,7 @@ use stead_proto::id::Name;
 const THREADS: usize = 4;
 const HUNG_MAX: usize = 256;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
-const VISITOR_PATIENCE: Duration = Duration::from_secs(2);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
 pub struct SampleSite {
@@ -83,8 +83,8 @@ fn answer_all(listener: &TcpListener, site: &SampleSite, page: &str) -> ! {
 }
 
 fn answer(mut stream: &TcpStream, page: &str) -> io::Result<()> {
-    stream.set_read_timeout(Some(VISITOR_PATIENCE))?;
-    stream.set_write_timeout(Some(VISITOR_PATIENCE))?;
+    stream.set_read_timeout(Some(CLIENT_TIMEOUT))?;
+    stream.set_write_timeout(Some(CLIENT_TIMEOUT))?;
     stream.set_nodelay(true)?;
     let mut request: Vec<u8> = Vec::new();
     let mut part = [0; 1024];

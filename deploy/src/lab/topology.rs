@@ -11,7 +11,7 @@ use super::namespace::Namespace;
 pub use super::place::Place;
 use super::ready;
 use super::relay::Relay;
-use super::route::{self, CableEnd, State};
+use super::route::{self, State, VethEnd};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::thread;
@@ -196,9 +196,9 @@ impl Lab {
         let mut changes = vec![route::add_bridge(BRIDGE, "switch"), route::no_automatic_addresses(BRIDGE)];
         for place in self.shape.places() {
             let (index, name) = (place.port(), format!("port{}", place.host()));
-            let port = CableEnd { index, name: &name };
-            let uplink = CableEnd { index: UPLINK, name: "eth0" };
-            changes.push(route::add_cable(port, BRIDGE, uplink, place.mac(), self.namespace(place)?));
+            let port = VethEnd { index, name: &name };
+            let uplink = VethEnd { index: UPLINK, name: "eth0" };
+            changes.push(route::add_veth(port, BRIDGE, uplink, place.mac(), self.namespace(place)?));
             changes.push(route::no_automatic_addresses(index));
             changes.push(route::add_filter_hooks(index));
             changes.push(route::set_state(index, State::Up));

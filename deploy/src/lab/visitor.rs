@@ -111,7 +111,7 @@ impl Diary {
 #[derive(Debug)]
 pub struct Visitor {
     diary: Arc<Mutex<Diary>>,
-    home: watch::Sender<bool>,
+    stop: watch::Sender<bool>,
     thread: Option<thread::JoinHandle<Result<Result<(), LabError>, LabError>>>,
 }
 
@@ -119,11 +119,11 @@ impl Visitor {
     /// Starts sending requests from the visitor's namespace.
     pub fn start(lab: &Lab, route: Route) -> Result<Self, LabError> {
         let diary = Arc::new(Mutex::new(Diary::default()));
-        let (home, go_home) = watch::channel(false);
+        let (stop, stopped) = watch::channel(false);
         let noted = Arc::clone(&diary);
         let visitor = lab.namespace(Place::Visitor)?;
-        let thread = visitor.start_thread("lab-visitor", move || visit_until(route, &noted, go_home))?;
-        Ok(Self { diary, home, thread: Some(thread) })
+        let thread = visitor.start_thread("lab-visitor", move || visit_until(route, &noted, stopped))?;
+        Ok(Self { diary, stop, thread: Some(thread) })
     }
 
     /// The requests completed so far.
@@ -140,7 +140,7 @@ impl Visitor {
 
     fn end(&mut self) -> Result<(), LabError> {
         let Some(thread) = self.thread.take() else { return Ok(()) };
-        self.home.send_replace(true);
+        self.stop.send_replace(true);
         thread.join().map_err(|_| LabError::Panicked("visitor"))??
     }
 }
@@ -156,19 +156,19 @@ impl Drop for Visitor {
 fn visit_until(
     route: Route,
     diary: &Arc<Mutex<Diary>>,
-    go_home: watch::Receiver<bool>,
+    stopped: watch::Receiver<bool>,
 ) -> Result<(), LabError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(LabError::system("start an event loop"))?;
-    runtime.block_on(visit(Arc::new(route), diary, go_home));
+    runtime.block_on(visit(Arc::new(route), diary, stopped));
     Ok(())
 }
 
-async fn visit(route: Arc<Route>, diary: &Arc<Mutex<Diary>>, mut go_home: watch::Receiver<bool>) {
+async fn visit(route: Arc<Route>, diary: &Arc<Mutex<Diary>>, mut stopped: watch::Receiver<bool>) {
     let interval = route.interval.max(Duration::from_millis(1));
     let in_time = u32::try_from(route.timeout.as_nanos() / interval.as_nanos()).unwrap_or(u32::MAX);
     let room = in_time.saturating_add(SPARE_REQUESTS).min(4_096);
-    let under_way = Arc::new(Semaphore::new(usize::try_from(room).unwrap_or(1)));
+    let in_flight = Arc::new(Semaphore::new(usize::try_from(room).unwrap_or(1)));
     let request: Arc<str> = format!(
         "GET {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: stead-lab\r\nConnection: close\r\n\r\n",
         route.path, route.to
@@ -180,11 +180,11 @@ async fn visit(route: Arc<Route>, diary: &Arc<Mutex<Diary>>, mut go_home: watch:
     loop {
         let due = tokio::select! {
             biased;
-            _ = go_home.wait_for(|home| *home) => break,
+            _ = stopped.wait_for(|stop| *stop) => break,
             due = due_times.tick() => began_at.after(span(due.saturating_duration_since(began))),
         };
         let (route, request, diary) = (Arc::clone(&route), Arc::clone(&request), Arc::clone(diary));
-        let Ok(place) = Arc::clone(&under_way).try_acquire_owned() else {
+        let Ok(place) = Arc::clone(&in_flight).try_acquire_owned() else {
             let visit = Visit { due, late: now().since(due), latency: Span::ZERO, outcome: Outcome::NotSent };
             diary.lock().unwrap_or_else(PoisonError::into_inner).note(visit, route.visits_max);
             continue;
@@ -198,7 +198,7 @@ async fn visit(route: Arc<Route>, diary: &Arc<Mutex<Diary>>, mut go_home: watch:
         });
     }
     // Each request has a deadline, so this ends.
-    let _all_home = under_way.acquire_many(room).await;
+    let _all_done = in_flight.acquire_many(room).await;
 }
 
 async fn ask(route: &Route, request: &str) -> (Outcome, Option<TcpStream>) {
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_breaks_off_is_not_an_answer() {
+    fn a_truncated_response_is_a_failure() {
         assert_eq!(read_response(b""), Outcome::Reset);
         assert_eq!(read_response(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nno"), Outcome::Reset);
         assert_eq!(read_response(b"HTTP/1.1 200 OK\r\ncont"), Outcome::Garbled);

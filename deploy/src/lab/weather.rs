@@ -11,7 +11,7 @@ use super::error::LabError;
 use super::place::Place;
 use super::relay::Relay;
 pub use super::relay::{FRAMES_MAX, Weather};
-use super::route::{self, CableEnd, State};
+use super::route::{self, State, VethEnd};
 use super::topology::{BRIDGE, Lab};
 
 impl Lab {
@@ -26,11 +26,10 @@ impl Lab {
         self.clear_weather(place)?;
         let (inner, outer) = (inner(place), outer(place));
         let (inner_name, outer_name) = (format!("air{inner}"), format!("air{outer}"));
-        let ends =
-            [CableEnd { index: inner, name: &inner_name }, CableEnd { index: outer, name: &outer_name }];
+        let ends = [VethEnd { index: inner, name: &inner_name }, VethEnd { index: outer, name: &outer_name }];
         let [near, far] = ends;
         let changes = vec![
-            route::add_cable(near, BRIDGE, far, outer_mac(place), self.switch()),
+            route::add_veth(near, BRIDGE, far, outer_mac(place), self.switch()),
             route::no_automatic_addresses(inner),
             route::no_automatic_addresses(outer),
             route::set_state(inner, State::Up),

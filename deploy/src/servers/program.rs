@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn this_program_runs_with_the_library_that_it_runs_with() {
+    fn this_binary_needs_at_most_the_installed_glibc() {
         let own = std::fs::read(std::env::current_exe().unwrap()).unwrap();
         let needed = Glibc::needed_by(&own).unwrap();
         let here = std::process::Command::new("getconf").arg("GNU_LIBC_VERSION").output().unwrap();

@@ -16,11 +16,11 @@ use tokio::time::{sleep, timeout};
 const CONNECT_SECONDS: u32 = 10;
 /// The timeout for local ssh calls.
 const DEADLINE: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The exit code of ssh when it cannot connect (ssh(1)).
 const NO_CONNECTION: i32 = 255;
 /// The number of stderr lines shown in an error.
-const COMPLAINT_LINES_MAX: usize = 4;
+const STDERR_LINES_MAX: usize = 4;
 
 /// The ssh command line.
 #[derive(Debug)]
@@ -130,7 +130,7 @@ impl Host {
                 }
                 return Err(failed(last_lines(&complaint), advice(&complaint)));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -205,7 +205,7 @@ impl Host {
         step: &str,
         script: &str,
         deadline: Duration,
-    ) -> Result<Kept, RemoteError> {
+    ) -> Result<RunningScript, RemoteError> {
         let failed = |why: String| RemoteError {
             destination: self.destination.clone(),
             step: step.into(),
@@ -221,13 +221,13 @@ impl Host {
         let length =
             read.map_err(|_| failed("timed out".into()))?.map_err(|error| failed(error.to_string()))?;
         let said = String::from_utf8_lossy(first.get(..length).unwrap_or_default()).trim().to_string();
-        Ok(Kept { said, _child: child })
+        Ok(RunningScript { said, _child: child })
     }
 }
 
 /// A remote script that runs until this value is dropped.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct RunningScript {
     pub(super) said: String,
     _child: Child,
 }
@@ -240,7 +240,7 @@ pub fn quoted(text: &str) -> String {
 
 fn last_lines(complaint: &str) -> String {
     let lines: Vec<&str> = complaint.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    let from = lines.len().saturating_sub(COMPLAINT_LINES_MAX);
+    let from = lines.len().saturating_sub(STDERR_LINES_MAX);
     let last = lines.get(from..).unwrap_or_default().join("; ");
     if last.is_empty() { "ssh exited without a message".into() } else { last }
 }
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_complaints_come_with_what_to_do() {
+    fn common_errors_come_with_advice() {
         assert!(advice("ssh: connect to host b port 22: Connection refused").is_some());
         assert!(advice("root@b: Permission denied (publickey).").is_some());
         assert_eq!(advice("something else"), None);

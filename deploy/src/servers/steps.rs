@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use stead_proto::id::PublicKey;
 
-use super::ssh::{Host, Kept, RemoteError, quoted};
+use super::ssh::{Host, RemoteError, RunningScript, quoted};
 use super::{
     CONFIG_DIR, DATA_DIR, FIRST_START, PROGRAM, PROGRAM_BEFORE, PROGRAM_NEW, UNIT, UNIT_BEFORE, UNIT_NEW,
     UNIT_TEXT,
@@ -12,13 +12,13 @@ use super::{
 
 const SHORT: Duration = Duration::from_secs(30);
 /// Enough for a 15 MB binary on a slow connection.
-const PUSH: Duration = Duration::from_secs(600);
+const UPLOAD: Duration = Duration::from_secs(600);
 
 /// A start completes when the agent has joined or has stopped waiting for its peers. systemd gives up after
 /// 90 s.
 const START: Duration = Duration::from_secs(100);
 /// The cleanup script of the Debian package.
-const LEFTOVERS: &str = include_str!("../../package/scripts/postrm");
+const CLEANUP_SCRIPT: &str = include_str!("../../package/scripts/postrm");
 
 /// Whether a step changed anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct File<'a> {
 
 /// A server's exclusive deployment lock. Released on drop, or when the connection is lost.
 #[derive(Debug)]
-pub struct Lock(#[allow(dead_code, reason = "held")] Kept);
+pub struct Lock(#[allow(dead_code, reason = "held")] RunningScript);
 
 /// Takes the deployment lock. Fails if another deployment holds it.
 pub async fn lock(host: &Host) -> Result<Lock, RemoteError> {
@@ -76,7 +76,7 @@ pub async fn place(host: &Host, file: &File<'_>) -> Result<Change, RemoteError> 
          if [ \"$(sum \"$new\")\" != {hash} ]; then echo 'checksum mismatch after upload' >&2; exit 1; fi\n\
          chmod {mode} \"$new\"; sync \"$new\" 2>/dev/null || sync; mv -f \"$new\" \"$f\"; echo placed"
     );
-    let said = host.run(&format!("write {}", file.path), &script, file.bytes, PUSH).await?;
+    let said = host.run(&format!("write {}", file.path), &script, file.bytes, UPLOAD).await?;
     Ok(if said.trim() == "same" { Change::None } else { Change::Made })
 }
 
@@ -146,7 +146,7 @@ pub async fn key_there(host: &Host) -> Result<Option<PublicKey>, RemoteError> {
 pub async fn wipe(host: &Host) -> Result<(), RemoteError> {
     let script = format!(
         "set -eu; if [ -e {UNIT} ]; then systemctl disable --now stead 2> /dev/null; rm -f {UNIT}; systemctl daemon-reload; fi\n\
-         rm -f {PROGRAM_NEW} {PROGRAM_BEFORE} {UNIT_NEW} {UNIT_BEFORE}; set -- purge\n{LEFTOVERS}\nrm -f {PROGRAM}"
+         rm -f {PROGRAM_NEW} {PROGRAM_BEFORE} {UNIT_NEW} {UNIT_BEFORE}; set -- purge\n{CLEANUP_SCRIPT}\nrm -f {PROGRAM}"
     );
     host.run("remove stead from the server", &script, &[], SHORT).await.map(drop)
 }

@@ -18,7 +18,7 @@ const KERNEL_MIN: (u64, u64) = (4, 18);
 const KERNEL_FOR_GATE: (u64, u64) = (5, 8);
 /// The maximum clock offset. Signed accusations and incidents carry timestamps.
 const CLOCK_OFF_S_MAX: u64 = 120;
-const CLOCK_OFF_S_TOLD: u64 = 5;
+const CLOCK_OFF_S_WARN: u64 = 5;
 const DATA_KB_MIN: u64 = 256 << 10;
 const PROGRAM_KB_MIN: u64 = 64 << 10;
 const MEMORY_KB_MIN: u64 = 96 << 10;
@@ -191,7 +191,7 @@ impl Survey {
 
     fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        if (CLOCK_OFF_S_TOLD..=CLOCK_OFF_S_MAX).contains(&self.clock_off_s) {
+        if (CLOCK_OFF_S_WARN..=CLOCK_OFF_S_MAX).contains(&self.clock_off_s) {
             notes.push(format!("the server's clock is {} s off from yours", self.clock_off_s));
         }
         if self.fact("nft") == "no" {
@@ -252,13 +252,13 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_server_has_nothing_to_be_said_about() {
+    fn a_suitable_server_has_no_findings() {
         assert_eq!(said(""), []);
         assert_eq!(said("uid=1000\nsudo=yes"), []);
     }
 
     #[test]
-    fn what_stands_in_the_way_is_told_with_what_to_do() {
+    fn each_problem_is_reported_with_a_fix() {
         for (line, words) in [
             ("system=FreeBSD", "needs Linux"),
             ("kernel=3.10.0-1160.el7", "4.18 or newer"),

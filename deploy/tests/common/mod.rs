@@ -98,17 +98,17 @@ impl Canary {
         })
         .unwrap();
         let canary = Self(own);
-        assert!(canary.sings(), "the veth pair to the watched namespace must exist");
+        assert!(canary.exists(), "the veth pair to the watched namespace must exist");
         canary
     }
 
-    pub fn sings(&self) -> bool {
+    pub fn exists(&self) -> bool {
         let devices = self.0.run(|| fs::read_to_string("/proc/thread-self/net/dev").unwrap()).unwrap();
         devices.contains("canary:")
     }
 }
 
 /// Whether the process exists and is not a zombie.
-pub fn lives(pid: u32) -> bool {
+pub fn is_alive(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
