@@ -100,7 +100,13 @@ fn fencing(policy: &FencePolicy, file: &Path, servers: &[Server]) -> Findings {
     );
     let mut steps = policy.steps.clone();
     steps.retain_mut(|step| locate(&mut step.token_file, file, &mut found));
-    if !steps.is_empty() && steps.len() == policy.steps.len() {
+    if steps.len() < policy.steps.len() {
+        // Surveying only some accounts would wrongly report the servers of the others as unknown.
+        let untested: BTreeSet<&str> = steps.iter().map(|step| step.token_file.as_str()).collect();
+        found.notes.extend(untested.iter().map(|token| {
+            format!("the token {token} was not tested, because another fence token is missing")
+        }));
+    } else if !steps.is_empty() {
         found.warnings.extend(fence::survey(&steps, &policy.by, &resolve(servers.iter())));
     }
     found
@@ -132,6 +138,7 @@ fn resolve<'a>(servers: impl Iterator<Item = &'a Server>) -> BTreeMap<Name, BTre
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::site_file::SiteFile;
 
     #[test]
     fn a_token_is_found_beside_the_site_file_or_named_as_untested() {
@@ -143,5 +150,23 @@ mod tests {
         std::fs::write(&copy, "secret").unwrap();
         assert!(locate(&mut token_file, &site, &mut found));
         assert_eq!((Path::new(&token_file), found.notes.len()), (copy.as_path(), 1));
+    }
+
+    #[test]
+    fn every_fence_token_is_named_as_untested_if_one_is_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("present.token"), "secret").unwrap();
+        let text = "[fence]\nby = ['a']\nuntil = '2999-01-01'\n\
+                    power_off = { service = 'hetzner', token_file = '/nowhere/present.token' }\n\
+                    revoke = { service = 'cloudflare', token_file = '/nowhere/missing.token' }\n";
+        let policy = SiteFile::parse("site.toml", text).unwrap().site.fence.unwrap();
+
+        let found = fencing(&policy, &directory.path().join("site.toml"), &[]);
+
+        for token in ["present.token", "missing.token"] {
+            let names_it = |note: &String| note.contains(token) && note.contains("was not tested");
+            assert!(found.notes.iter().any(names_it), "{token}: {found:?}");
+        }
+        assert!(found.warnings.is_empty(), "{found:?}");
     }
 }
