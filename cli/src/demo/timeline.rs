@@ -63,15 +63,15 @@ impl Timeline {
             return passed;
         }
         println!("\n{:<66} {:>8} {:>9} {:>8}  ", "event", "server", "outage", "limit");
-        for scene in &self.acts {
-            let outage = scene.outage.map_or("none".into(), milliseconds);
-            let verdict = if scene.passed() { "ok" } else { "TOO LONG" };
+        for result in &self.acts {
+            let outage = result.outage.map_or("none".into(), milliseconds);
+            let verdict = if result.passed() { "ok" } else { "TOO LONG" };
             println!(
                 "{:<66} {:>8} {:>9} {:>8}  {verdict}",
-                scene.scene.title(),
-                scene.who,
+                result.scene.title(),
+                result.who,
                 outage,
-                milliseconds(scene.goal)
+                milliseconds(result.goal)
             );
         }
         println!(
@@ -86,15 +86,15 @@ impl Timeline {
         let acts: Vec<_> = self
             .acts
             .iter()
-            .map(|scene| {
+            .map(|result| {
                 serde_json::json!({
-                    "act": format!("{:?}", scene.scene),
-                    "who": scene.who,
-                    "from": scene.from,
-                    "to": scene.to,
-                    "outage_ms": scene.outage.map_or(0, Span::as_ms),
-                    "goal_ms": scene.goal.as_ms(),
-                    "passed": scene.passed(),
+                    "act": format!("{:?}", result.scene),
+                    "who": result.who,
+                    "from": result.from,
+                    "to": result.to,
+                    "outage_ms": result.outage.map_or(0, Span::as_ms),
+                    "goal_ms": result.goal.as_ms(),
+                    "passed": result.passed(),
                 })
             })
             .collect();
