@@ -1,7 +1,7 @@
-//! The one clock that deadlines of leases are read from, and the one that people read.
+//! The monotonic clock for lease deadlines, and the wall clock for display.
 //!
-//! **Invariant.** It never steps back and goes on counting while the machine is suspended
-//! (`CLOCK_BOOTTIME`): the lease gate in the kernel compares with the same clock.
+//! **Invariant.** The monotonic clock keeps counting during suspend (`CLOCK_BOOTTIME`). The kernel's lease
+//! gate uses the same clock.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -9,15 +9,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustix::time::{ClockId, clock_gettime};
 use stead_proto::time::Instant;
 
-/// The clocks that a node goes by: those of its machine, or of a simulated one.
+/// A node's clocks, real or simulated.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
-    /// Nanoseconds since boot: what decides.
+    /// Nanoseconds since boot. All decisions use this time.
     fn now(&self) -> Instant;
-    /// The wall clock, in milliseconds since 1970: for people.
+    /// Wall-clock time, for display only.
     fn unix_ms(&self) -> u64;
 }
 
-/// The clocks of this machine.
 #[derive(Clone, Copy, Debug)]
 pub struct MachineClock;
 
@@ -46,7 +45,7 @@ pub fn us_since(earlier: Instant) -> u64 {
     now().since(earlier).as_ns() / 1_000
 }
 
-/// The wall clock, in milliseconds since 1970: for people, never for a decision.
+/// Wall-clock time, for display only.
 #[must_use]
 pub fn unix_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

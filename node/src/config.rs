@@ -1,4 +1,4 @@
-//! The agent's checked configuration. Files, lines and units are the command line's work.
+//! The agent's validated configuration. The CLI parses the files.
 
 use std::{
     collections::BTreeMap,
@@ -10,46 +10,42 @@ use std::{
 use stead_proto::id::Name;
 use stead_proto::readiness::ReadyWhen;
 
-/// Everything that one agent is told from outside the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Which member of the genesis this node is, or the name under which it was admitted.
+    /// This node's name in the genesis, or the name under which it was admitted.
     pub name: Name,
-    /// Where the log, the snapshots and what was seen of others lie.
+    /// Holds the log, the snapshots and what this node has recorded about its peers.
     pub data_dir: PathBuf,
-    /// Where the socket and the lease records of this boot lie; has to be a tmpfs.
+    /// Holds the admin socket and this boot's lease records. Must be a tmpfs.
     pub run_dir: PathBuf,
-    /// The node's secret key.
     pub key_file: PathBuf,
-    /// How the mesh began.
     pub genesis_file: PathBuf,
-    /// Who belonged to the mesh when this node was admitted; nothing for those of the genesis.
+    /// The roster at the time this node was admitted; `None` for genesis members.
     pub roster_file: Option<PathBuf>,
-    /// The one UDP port.
+    /// The UDP address for all mesh traffic.
     pub listen: SocketAddr,
     /// The interface that carries the endpoints of the `vip` driver.
     pub uplink: String,
-    /// Where peers may be found, besides the addresses in the roster: `host:port`, names are looked up
-    /// again and again.
+    /// Peer addresses (`host:port`) in addition to those in the roster. Names are resolved periodically.
     pub peers: BTreeMap<Name, Vec<String>>,
-    /// Where visitors reach this server, for endpoints that are found by name; nothing if that is where the roster has it.
+    /// This server's public addresses, for DNS endpoints. If empty, its roster addresses are used.
     pub public: Vec<IpAddr>,
-    /// The rung of the lease gate to use; nothing means the best that works here.
+    /// The fallback level of the lease gate; `None` selects the best one that works.
     pub gate: Option<String>,
-    /// How often a leader shows itself.
+    /// The leader's heartbeat interval.
     pub heartbeat: Duration,
-    /// How long followers wait for it.
+    /// How long followers wait for a heartbeat.
     pub election_timeout: Duration,
     /// Whether to ask for real-time priority on the lease path.
     pub realtime: bool,
-    /// Where this machine's collectors may read the metrics, if anywhere: a loopback address.
+    /// The loopback address on which metrics are served.
     pub metrics: Option<SocketAddr>,
-    /// The collector that is sent traces, if any: the URL that `/v1/traces` is below.
+    /// The trace collector's base URL, without `/v1/traces`.
     pub traces: Option<String>,
     /// When this node agrees to a higher mesh version.
     pub ready_when: ReadyWhen,
     /// Whether this is the node's first start; otherwise an empty data directory is refused.
     pub create: bool,
-    /// A file that says so, and goes once the store is made.
+    /// A marker file with the same meaning as `create`. It is deleted once the store exists.
     pub first_start: Option<PathBuf>,
 }

@@ -1,9 +1,9 @@
-//! A node's or operator's secret key: where it lives and what grows from it.
+//! The secret key of a node or operator: its file, and the keys derived from it.
 //!
 //! The file holds one line, `stead-secret-key-v1:` and the 32-byte Ed25519 seed in hexadecimal digits.
 //!
-//! **Invariant.** A seed is on disk only in a file that nobody else may read, in memory only in buffers
-//! that are erased when dropped, and nowhere in a log.
+//! **Invariant.** A seed is stored only in a file that only its owner can read, is held only in buffers that
+//! are erased on drop, and is never logged.
 //!
 //! Deliberately absent: pass phrases. A server has to start while its operator is away.
 
@@ -23,54 +23,42 @@ const HEX_DIGITS: usize = 64;
 /// A line end is allowed; anything longer is not a key file.
 const FILE_BYTES_MAX: usize = PREFIX.len() + HEX_DIGITS + 2;
 
-/// Why a key could not be made, written or read.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The kernel gave no random bytes.
-    #[error("no random bytes from the kernel: {0}")]
+    #[error("cannot get random bytes from the kernel: {0}")]
     Random(#[source] io::Error),
     /// The file could not be created; an existing one is never overwritten.
     #[error("cannot create the key file {path}: {source}; to make a new key, move the old file away first")]
     Create {
-        /// The file.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// The file could not be read.
     #[error("cannot read the key file {path}: {source}")]
     Read {
-        /// The file.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// Others may read the file.
     #[error(
-        "others may read the key file {path} (mode {mode:03o}): run `chmod 600 {path}`, and replace the key if anybody else had access"
+        "other users can access the key file {path} (mode {mode:03o}): run `chmod 600 {path}`, and \
+         replace the key if it may have been read"
     )]
     Exposed {
-        /// The file.
         path: PathBuf,
-        /// Its permission bits.
         mode: u32,
     },
-    /// Not a key file.
-    #[error("{path} is not a key file: one line `{PREFIX}` and {HEX_DIGITS} hexadecimal digits is expected")]
+    #[error("{path} is not a key file: expected one line with `{PREFIX}` and {HEX_DIGITS} hexadecimal digits")]
     Format {
-        /// The file.
         path: PathBuf,
     },
 }
 
-/// A private key together with the seed that it and its sub-keys grow from.
+/// A private key, and the seed from which it and its sub-keys are derived.
 pub struct Identity {
     seed: Zeroizing<[u8; 32]>,
     key: SecretKey,
 }
 
 impl Identity {
-    /// The identity that grows from `seed`.
     #[must_use]
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Self {
         let key = SecretKey::from_seed(&seed);
@@ -118,13 +106,12 @@ impl Identity {
         Ok(Self::from_seed(seed))
     }
 
-    /// What others know this identity by.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         self.key.public()
     }
 
-    /// The key that signs statements, for whoever signs from now on; the seed is erased.
+    /// Returns the signing key and erases the seed.
     #[must_use]
     pub fn into_key(self) -> SecretKey {
         SecretKey::from_seed(&self.seed)
@@ -136,7 +123,7 @@ impl Identity {
         &self.key
     }
 
-    /// A secret for one `purpose`, the same at each start; says nothing about the seed or other purposes.
+    /// Derives a stable secret for `purpose`. It reveals nothing about the seed or other derived secrets.
     #[must_use]
     pub fn derive(&self, purpose: &str) -> Zeroizing<[u8; 32]> {
         let mut hash = Sha256::new();
@@ -152,10 +139,10 @@ impl Identity {
         &self.seed
     }
 
-    /// Writes it to a new file that only its owner may read. Durable on return.
+    /// Writes the key to a new file that only its owner can read. Durable on return.
     ///
     /// # Errors
-    /// What the system says, that the file exists among it.
+    /// If the file exists or cannot be written.
     pub fn write_new(&self, path: &Path) -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all(&render(&self.seed))?;
@@ -184,7 +171,7 @@ fn render(seed: &[u8; 32]) -> Zeroizing<Vec<u8>> {
     line
 }
 
-/// `id::parse_hex` would do, but it collects the digits into vectors that nobody erases.
+/// Avoids `id::parse_hex`, which copies the digits into vectors that are not erased.
 fn parse(text: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
     let digits = text.strip_prefix(PREFIX.as_bytes())?.trim_ascii_end();
     if digits.len() != HEX_DIGITS || text.len() > FILE_BYTES_MAX {

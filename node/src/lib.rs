@@ -1,7 +1,7 @@
 //! The stead agent: the I/O around stead-proto.
 //!
-//! Tasks here only translate: what comes in becomes an event of [`stead_proto::mesh::Mesh`], what it wants
-//! done becomes a system call, a datagram or a proposal. See [`agent`] for the way through.
+//! Tasks here make no decisions. They turn input into events for [`stead_proto::mesh::Mesh`], and its effects
+//! into system calls, datagrams and proposals. Start reading at [`agent`].
 
 pub mod agent;
 pub mod ciphers;

@@ -1,6 +1,6 @@
-//! System calls and kernel structures that no library of the tree offers safely.
+//! System calls and kernel structures for which no dependency has a safe wrapper.
 //!
-//! **Invariant.** The crate's only unsafe code is here, each block with the argument why it is sound.
+//! **Invariant.** All of the crate's unsafe code is here, and each block has a safety argument.
 #![allow(unsafe_code)]
 
 use rustix::time::{ClockId, clock_gettime};
@@ -47,24 +47,24 @@ pub fn packet_address(ifindex: u32, ethertype: u16) -> SockAddr {
     address
 }
 
-/// From here on, glibc maps a block of memory by itself, and gives it back whole when it is freed (mallopt(3)).
+/// From this size, glibc maps each allocation separately and unmaps it when it is freed (mallopt(3)).
 #[cfg(target_env = "gnu")]
 const MAPPED_FROM_BYTES: libc::c_int = 128 * 1024;
 
-/// Has the threads share free memory, where the C library would keep a heap for each of them (glibc: eight for each core), and none
-/// gives back what its thread needed once. To be called before there is a second thread.
+/// Makes all threads share one heap. By default glibc keeps up to eight per core, and none of them shrinks.
+/// Call this before a second thread starts.
 pub fn share_free_memory() {
     // SAFETY: it takes no pointer, and no other thread allocates yet.
     #[cfg(target_env = "gnu")]
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
-        // glibc raises this limit by itself, unless somebody sets it.
+        // glibc raises this threshold dynamically unless it is set.
         libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_FROM_BYTES);
     }
 }
 
-/// Gives memory that was used and is free again back to the system, where the C library keeps it (glibc:
-/// malloc_trim(3)): loading a kernel program takes ten times what it leaves.
+/// Returns freed memory to the system (glibc: malloc_trim(3)). Loading a BPF program temporarily needs ten
+/// times the memory that it keeps.
 pub fn give_back_memory() {
     // SAFETY: it takes no pointer, and locks the allocator's arenas by itself.
     #[cfg(target_env = "gnu")]
@@ -73,7 +73,7 @@ pub fn give_back_memory() {
     }
 }
 
-/// Puts the calling thread before every ordinary one (`SCHED_FIFO`, sched(7)); threads it starts are ordinary.
+/// Gives the calling thread real-time priority (`SCHED_FIFO`, sched(7)). New threads do not inherit it.
 ///
 /// # Errors
 /// `EPERM` without `CAP_SYS_NICE`, `EINVAL` outside of 1 to 99.
@@ -81,15 +81,15 @@ pub fn become_realtime(priority: u8) -> io::Result<()> {
     // The kernel's `struct sched_param` is this one field.
     let parameters = libc::c_int::from(priority);
     let policy = libc::SCHED_FIFO | libc::SCHED_RESET_ON_FORK;
-    // The system call itself: musl's function of this name refuses everything, and glibc's does no more.
+    // A raw system call: musl's wrapper always fails, and glibc's adds nothing.
     // SAFETY: thread 0 is the caller. The kernel reads one `int` through the pointer, which is valid until
-    // the call returns, and writes no memory of ours.
+    // the call returns, and writes no memory of this process.
     let result = unsafe { libc::syscall(libc::SYS_sched_setscheduler, 0, policy, &raw const parameters) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Starts a program with what the system gives its services, in place of what this agent has for itself: readable files, no
-/// signal blocked, and no protection from a lack of memory.
+/// Makes `command` start with a system service's defaults instead of the agent's settings: umask 022, no
+/// blocked signals, and no protection from the OOM killer.
 pub fn start_as_the_system_does(command: &mut tokio::process::Command) {
     const PROTECTION: &std::ffi::CStr = c"/proc/self/oom_score_adj";
     let settle = || {
@@ -114,20 +114,20 @@ pub fn start_as_the_system_does(command: &mut tokio::process::Command) {
     }
 }
 
-/// A descriptor whose readability tokio can wait for. It has to be non-blocking; needs a tokio runtime.
+/// Registers a non-blocking descriptor for read readiness. Needs a tokio runtime.
 ///
 /// # Errors
-/// What the reactor said.
+/// If the registration fails.
 pub fn await_reads(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: an `OwnedFd` is open and keeps its number until it is dropped, and `AsyncFd` owns it.
     let registered = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) };
     registered.map_err(|error| error.into_parts().1)
 }
 
-/// Who began to listen at the other end of a Unix socket: the process as this one can see it, and the user.
+/// The process ID, if visible, and the user ID of the listener at the other end of a Unix socket.
 ///
 /// # Errors
-/// What getsockopt(2) said.
+/// Those of getsockopt(2).
 pub fn listener_of(socket: &impl AsFd) -> io::Result<(Option<u32>, u32)> {
     let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
     let mut size: libc::socklen_t = size_of::<libc::ucred>().try_into().map_err(io::Error::other)?;
@@ -142,14 +142,13 @@ pub fn listener_of(socket: &impl AsFd) -> io::Result<(Option<u32>, u32)> {
     Ok((u32::try_from(peer.pid).ok().filter(|pid| *pid != 0), peer.uid))
 }
 
-/// Where programs are attached as tcx links, for what comes in: `enum bpf_attach_type` of `linux/bpf.h`.
+/// The tcx attach points, from `enum bpf_attach_type` in `linux/bpf.h`.
 pub const TCX_INGRESS: u32 = 46;
-/// The same for what goes out.
 pub const TCX_EGRESS: u32 = 47;
 
 /// `BPF_PROG_QUERY` of `linux/bpf.h`.
 const BPF_PROG_QUERY: libc::c_int = 16;
-/// `BPF_MPROG_MAX`, as many as there can be.
+/// The kernel's `BPF_MPROG_MAX`.
 const PROGRAMS_MAX: usize = 64;
 
 /// The `query` of `union bpf_attr` (`linux/bpf.h`), as far as tcx needs it; the rest is zero.
@@ -169,18 +168,18 @@ struct ProgramQuery {
     revision: u64,
 }
 
-/// The ids of the programs that are attached there, by whomever. It takes `CAP_NET_ADMIN`; aya's `query_tcx` also opens each
-/// program, which takes `CAP_SYS_ADMIN`.
+/// The IDs of all programs at this attach point. Needs only `CAP_NET_ADMIN`; aya's `query_tcx` also opens
+/// each program, which needs `CAP_SYS_ADMIN`.
 ///
 /// # Errors
-/// What bpf(2) said.
+/// Those of bpf(2).
 pub fn attached_programs(ifindex: u32, attach_type: u32) -> io::Result<Vec<u32>> {
     let mut ids = vec![0_u32; PROGRAMS_MAX];
     let mut query = ProgramQuery { ifindex, attach_type, ..ProgramQuery::default() };
     query.program_ids = u64::try_from(ids.as_mut_ptr().expose_provenance()).map_err(io::Error::other)?;
     query.count = u32::try_from(ids.len()).map_err(io::Error::other)?;
-    // SAFETY: `query` is laid out as the kernel has it, and its size is told. The kernel writes into it, and at most `count` ids
-    // to `program_ids`, which is the memory of `ids`; both outlive the call.
+    // SAFETY: `query` has the kernel's layout, and its size is passed. The kernel writes to it, and at most
+    // `count` IDs to `program_ids`, which points into `ids`. Both outlive the call.
     let result =
         unsafe { libc::syscall(libc::SYS_bpf, BPF_PROG_QUERY, &raw mut query, size_of::<ProgramQuery>()) };
     if result != 0 {

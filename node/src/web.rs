@@ -1,7 +1,7 @@
-//! How this program tells something to a server on the web.
+//! The shared HTTP client.
 //!
-//! **Invariant.** One way for all: rustls with ring and the roots that browsers have, no proxy, and no redirect, which would carry
-//! what is told to whoever the first server names.
+//! **Invariant.** All requests use rustls with ring and the WebPKI roots, and no proxy. Redirects are not
+//! followed, because they would send the request to any host that the server names.
 
 use std::io::{self, Read as _};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use ureq::tls::{RootCerts, TlsConfig};
 
 use crate::ciphers;
 
-/// A client that blocks, for at most `within` each time, and leaves it to the caller what an answer means.
+/// A blocking client with a timeout of `within` per request. No HTTP status is treated as an error.
 #[must_use]
 pub fn client(within: Duration) -> ureq::Agent {
     let tls = TlsConfig::builder()
@@ -27,10 +27,11 @@ pub fn client(within: Duration) -> ureq::Agent {
     ureq::Agent::new_with_config(config.build())
 }
 
-/// Sends a request, with a body and its type if there is one; the status and the text of the answer, up to `bytes_max` of it.
+/// Sends a request with an optional (content type, body). Returns the status and up to `bytes_max` of the
+/// response text.
 ///
 /// # Errors
-/// A sentence without the address.
+/// A message that omits the URL.
 pub(crate) fn exchange(
     agent: &ureq::Agent,
     request: Builder,
@@ -50,31 +51,31 @@ pub(crate) fn exchange(
     Ok((answer.status(), text))
 }
 
-/// What went wrong, as a sentence without the address.
+/// Describes the error without the URL.
 #[must_use]
 #[allow(
     clippy::wildcard_enum_match_arm,
-    reason = "the library adds causes, and all others have one sentence"
+    reason = "the library adds variants, and all the rest share one message"
 )]
 pub fn reason(error: &ureq::Error) -> String {
     match error {
         ureq::Error::Io(error) => broken(error),
         ureq::Error::Timeout(what) => format!("no answer in time ({what})"),
-        ureq::Error::HostNotFound => "the name of the server is not known".into(),
+        ureq::Error::HostNotFound => "cannot resolve the server's name".into(),
         ureq::Error::ConnectionFailed => "no connection".into(),
         ureq::Error::Rustls(error) => format!("TLS: {error}"),
-        ureq::Error::BadUri(_) => "the address is none".into(),
+        ureq::Error::BadUri(_) => "invalid URL".into(),
         ureq::Error::Protocol(_) | ureq::Error::Http(_) => "the server does not speak HTTP".into(),
-        _ => "it could not be sent".into(),
+        _ => "the request could not be sent".into(),
     }
 }
 
-/// What a connection ended with; rustls speaks through the connection.
+/// Describes a connection error. rustls errors arrive wrapped in I/O errors.
 fn broken(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidMessage(_)) => "the server does not speak TLS there".into(),
         Some(error) => format!("TLS: {error}"),
-        // Its words come without the number that the system has for it.
+        // Omits the OS error number.
         None if error.get_ref().is_none() => error.kind().to_string(),
         None => error.to_string(),
     }

@@ -1,11 +1,13 @@
-//! Images of the state that all nodes make at the same entries, so that one can swear to what another one sends.
+//! Checkpoints: state images that all nodes take at the same log entries, so that they can confirm each
+//! other's snapshots.
 //!
-//! A snapshot replaces all that a node knows, trust included, and nothing in it shows that it is true. But equal logs
-//! make equal states: at each checkpoint every node makes the same image, byte for byte, and remembers its SHA-256. A
-//! leader sends only such images, and a receiver asks the others before it believes one (`inbound`).
+//! A snapshot replaces a node's whole state, trusted keys included, and carries no proof of its own. But
+//! equal logs give equal states: at each checkpoint every node builds the same bytes and remembers their
+//! SHA-256. A leader sends only such images, and the receiver asks other nodes for the digest before it
+//! accepts one (`snapshot_check`).
 //!
-//! **Invariant.** The place of the next checkpoint follows from the entries since the last one alone. What was taken
-//! over from a peer is a checkpoint, too.
+//! **Invariant.** The position of the next checkpoint depends only on the entries since the last one. An
+//! image installed from a peer also counts as a checkpoint.
 
 use super::Compaction;
 use super::flusher::Flusher;
@@ -21,15 +23,14 @@ use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 
 /// Checkpoints between two snapshots of a node, so that a snapshot is never much older than the log.
 const BETWEEN_SNAPSHOTS: u64 = 4;
-/// Checkpoints that a node can swear to: those of the last four snapshots.
+/// The number of digests kept: enough for the last four snapshots.
 const REMEMBERED: usize = 16;
-/// Where they are on the disk.
 const KEY: &[u8] = b"consensus/checkpoints";
 
 /// The index of a checkpoint, and the SHA-256 of its image.
 type Sworn = (u64, [u8; 32]);
 
-/// What this node knows of checkpoints; all clones are one.
+/// Clones share their data.
 #[derive(Clone)]
 pub(super) struct Checkpoints {
     entries: u64,
@@ -48,7 +49,7 @@ struct Known {
 }
 
 impl Checkpoints {
-    /// Those that this node swore to before this start.
+    /// Loads the stored digests.
     pub(super) fn open(
         store: &dyn Store,
         flusher: Flusher,
@@ -56,7 +57,7 @@ impl Checkpoints {
     ) -> Result<Self, StoreError> {
         let sworn = match store.get(Tree::Meta, KEY)? {
             None => VecDeque::new(),
-            // Their loss costs the others a later snapshot.
+            // If they are lost, peers only have to wait for a later snapshot.
             Some(bytes) => codec::decode(&bytes, super::META_BYTES_MAX).unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot read the list of snapshots");
                 VecDeque::new()
@@ -67,7 +68,7 @@ impl Checkpoints {
         Ok(Self { entries: entries.max(1), bytes: bytes.max(1), flusher, known })
     }
 
-    /// Counts an entry that was applied, and makes an image of the state if one is due here: at the latest after `usize::MAX` bytes.
+    /// Counts an applied entry and takes a checkpoint if one is due. `usize::MAX` bytes force one.
     pub(super) fn applied(
         &self,
         last: LogId<u64>,
@@ -90,14 +91,14 @@ impl Checkpoints {
         }
     }
 
-    /// Takes over the image of a checkpoint, with which the state begins.
+    /// Adopts the checkpoint from which the state was restored.
     pub(super) fn adopt(&self, last: EntryId, image: Image) {
         let mut known = self.lock();
         known.applied = last.index;
         self.take(&mut known, last, image);
     }
 
-    /// Puts the image that the others have in the place of this node's latest one.
+    /// Replaces this node's latest image with the peers' image.
     pub(super) fn correct(&self, last: EntryId, image: Image) {
         let mut known = self.lock();
         let bytes_since = known.bytes_since;
@@ -105,7 +106,7 @@ impl Checkpoints {
         known.bytes_since = bytes_since;
     }
 
-    /// The entries of the latest checkpoint, if there was one, and of the state.
+    /// The indexes of the latest checkpoint and of the last applied entry.
     pub(super) fn reach(&self) -> (Option<u64>, u64) {
         let known = self.lock();
         (known.latest.as_ref().map(|(id, _)| id.index), known.applied)
@@ -114,7 +115,7 @@ impl Checkpoints {
     fn take(&self, known: &mut Known, last: EntryId, image: Image) {
         let sworn = (last.index, digest(&image));
         (known.latest, known.bytes_since) = (Some((last, image)), 0);
-        // At a start it is the one of before.
+        // After a restart the digest is already stored.
         if known.sworn.contains(&sworn) {
             return;
         }
@@ -124,11 +125,10 @@ impl Checkpoints {
             known.sworn.pop_front();
         }
         let Ok(bytes) = codec::encode(&known.sworn, super::META_BYTES_MAX) else { return };
-        // What a crash takes is computed again from the log.
+        // Digests lost in a crash are recomputed from the log.
         self.flusher.keep(Op::Put(Tree::Meta, KEY.to_vec(), bytes), "the list of checkpoints");
     }
 
-    /// The image of the last checkpoint.
     pub(super) fn latest(&self) -> Option<Image> {
         self.lock().latest.as_ref().map(|(_, image)| image.clone())
     }
@@ -143,12 +143,11 @@ impl Checkpoints {
     }
 }
 
-/// What is sworn of an image.
 pub(super) fn digest(image: &[u8]) -> [u8; 32] {
     Sha256::digest(image).into()
 }
 
-/// The image of a state between checkpoints: for a mesh so young that it had none.
+/// The image of the current state, for a new mesh that has no checkpoint yet.
 pub(super) fn between(
     last: Option<LogId<u64>>,
     membership: &StoredMembership<u64, EmptyNode>,

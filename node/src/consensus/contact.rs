@@ -1,10 +1,10 @@
-//! When a majority last accepted this node as its leader.
+//! Tracks when a majority last acknowledged this node as leader.
 //!
-//! openraft goes on calling a cut-off leader a leader. What counts is when the messages were *sent* that a
-//! majority has answered since: at that instant, nobody else can have been in office.
+//! openraft still reports a partitioned leader as leader. What counts is the *send* time of the messages that
+//! a majority has acknowledged: no other leader can have existed at that time.
 //!
-//! **Invariant.** Send times are taken before sending, on a clock that also counts while the machine is
-//! suspended; answers under an older vote count for nothing.
+//! **Invariant.** Send times are read before sending, from a clock that keeps counting during suspend.
+//! Answers under an older vote are ignored.
 
 use super::wire::Ballot;
 use crate::clock::Clock;
@@ -26,12 +26,10 @@ struct Answers {
 }
 
 impl Contact {
-    /// Nobody has answered yet.
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, answers: Mutex::default() }
     }
 
-    /// The time that messages are sent at.
     pub(super) fn now(&self) -> Instant {
         self.clock.now()
     }
@@ -63,7 +61,7 @@ impl Contact {
     }
 }
 
-/// The earliest, over all sets, of the majority-th latest contact.
+/// The time since which a majority of every set has been in contact.
 fn majority(
     me: u64,
     voters: &[BTreeSet<u64>],

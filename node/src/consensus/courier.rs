@@ -1,10 +1,10 @@
-//! From openraft to the peers: one frame, one answer, one deadline.
+//! The Raft RPC client: sends openraft's requests to peers, each with a deadline.
 //!
-//! **Invariant.** openraft sees no answer that did not pass [`gate::answer`], and no vote without a
-//! grant that its voter signed. A peer is shown the certificate of an election before the first message of
-//! its leader, and again after each failure. Once it follows, it is asked for its own word: who joins later knows
-//! nobody else's. What fails for want of a
-//! connection is `Unreachable` and is retried after a pause; a late answer is `Timeout`.
+//! **Invariant.** openraft sees only answers that passed [`gate::answer`], and only votes with a grant signed
+//! by the voter. A leader sends its election certificate before its first message to a peer, and again after
+//! each failure. It also asks each follower for a grant, because nodes that join later may not know the
+//! original voters. A failed connection is `Unreachable` and is retried after a pause; a late answer is
+//! `Timeout`.
 
 use super::contact::Contact;
 use super::elections::Elections;
@@ -29,10 +29,10 @@ use stead_proto::limits::{RAFT_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 /// Pauses after an unreachable peer.
 const PAUSES_MS: [u64; 5] = [20, 40, 80, 160, 200];
 
-/// Carries frames to other nodes.
+/// Sends Raft frames to other nodes.
 pub trait Courier: Send + Sync + 'static {
-    /// Brings `frame` to node `to` and returns its answer, within `deadline`. The frame has at most
-    /// [`SNAPSHOT_BYTES_MAX`] bytes, and all but snapshots at most [`RAFT_FRAME_BYTES_MAX`].
+    /// Sends `frame` to node `to` and returns its answer within `deadline`. Snapshots have at most
+    /// [`SNAPSHOT_BYTES_MAX`] bytes, other frames at most [`RAFT_FRAME_BYTES_MAX`].
     fn call(
         &self,
         to: u64,
@@ -41,18 +41,15 @@ pub trait Courier: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Vec<u8>, CourierError>>;
 }
 
-/// Why there is no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CourierError {
     /// No connection, or the peer refused.
     #[error("unreachable: {0}")]
     Unreachable(String),
-    /// No answer in time.
     #[error("no answer in time")]
     Timeout,
 }
 
-/// Why an answer could not be used.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]
@@ -63,7 +60,7 @@ enum Failure {
     Gate(#[from] GateError),
 }
 
-/// The highest vote that the agent admitted, without proof: a stranded voter's.
+/// The highest vote that the agent accepted without a certificate. It belongs to a voter at a higher term.
 #[derive(Debug, Default)]
 pub(super) struct Admitted(Mutex<Option<Ballot>>);
 
@@ -79,7 +76,6 @@ impl Admitted {
     }
 }
 
-/// All peers.
 pub(super) struct Peers {
     pub(super) me: u64,
     pub(super) courier: Arc<dyn Courier>,
@@ -88,7 +84,6 @@ pub(super) struct Peers {
     pub(super) elections: Arc<Elections>,
 }
 
-/// One peer.
 pub(super) struct Peer {
     me: u64,
     to: u64,
@@ -96,9 +91,9 @@ pub(super) struct Peer {
     contact: Arc<Contact>,
     admitted: Arc<Admitted>,
     elections: Arc<Elections>,
-    /// Whose election this peer was shown, and has believed.
+    /// The ballot whose certificate this peer has accepted.
     shown: Option<Ballot>,
-    /// Whose leadership it was asked to confirm.
+    /// The ballot for which this peer was asked for a grant.
     asked: Option<Ballot>,
 }
 
@@ -130,7 +125,7 @@ impl Peer {
         Ok(answer)
     }
 
-    /// Sends a leader's message, after the proof that it leads if the peer may not have it.
+    /// Sends a leader's message, preceded by the election certificate if the peer may lack it.
     async fn lead(
         &mut self,
         ballot: Ballot,

@@ -1,12 +1,12 @@
-//! Election certificates on this node: the grants it signs, those it collects, and what it believes.
+//! Election certificates: signs grants, collects them, and verifies other leaders' certificates.
 //!
 //! A candidate's own grant is signed when openraft sends its first request for a vote, or first leads: in
 //! openraft 0.9, both come after `save_vote` returned, which is when the vote is on the disk.
 //!
-//! **Invariant.** A grant is signed only for a vote that is durable. Nobody is in the table but with a
-//! certificate that was verified, here or before this start.
+//! **Invariant.** A grant is signed only for a durable vote. The table holds only certificates that were
+//! verified, in this run or an earlier one.
 //!
-//! Deliberately absent: asking for certificates. A leader shows its own, and again after each failure.
+//! Deliberately absent: requests for certificates. A leader sends its own, and resends it after each failure.
 
 use super::flusher::Flusher;
 use super::gate::GateError;
@@ -22,31 +22,30 @@ use stead_proto::id::{ClusterId, NodeId, PublicKey};
 use stead_proto::sign::{SecretKey, Signed};
 use tokio::sync::watch;
 
-/// Elections that a node remembers; the oldest goes first.
+/// The number of certificates kept; the oldest is dropped first.
 const ELECTIONS_MAX: usize = 4;
-/// Where the last certificate is.
 const CERTIFICATE_KEY: &[u8] = b"consensus/election";
 
-/// Who may vote, by the roster of this node.
+/// The voters according to this node's roster.
 pub trait Electors: fmt::Debug + Send + Sync + 'static {
     /// The keys of all members.
     fn keys(&self) -> BTreeMap<NodeId, PublicKey>;
-    /// The voters, for as long as the log does not say.
+    /// The voters to assume until the log contains a membership.
     fn voters(&self) -> BTreeSet<NodeId>;
-    /// Whether the operators gave this node a vote.
+    /// Whether the operators made this node a voter.
     fn is_to_vote(&self, _node: NodeId) -> bool {
         false
     }
-    /// The voters by an operator's word, whatever the log says, for as long as it has not come to that word itself.
+    /// Voters set by an operator's override. They take precedence over the log until the log contains the
+    /// override.
     fn decreed(&self) -> Option<BTreeSet<NodeId>> {
         None
     }
 }
 
-/// What is on the disk.
+/// The stored form: term, leader and certificate.
 type Kept = (u64, u64, ElectionCertificate);
 
-/// All that this node knows of elections.
 pub(super) struct Elections {
     me: u64,
     cluster: ClusterId,
@@ -66,7 +65,7 @@ struct Table {
 }
 
 impl Elections {
-    /// With the certificate that was kept before this start.
+    /// Loads the stored certificate.
     pub(super) fn open(
         me: u64,
         cluster: ClusterId,
@@ -77,7 +76,7 @@ impl Elections {
     ) -> Result<Self, StoreError> {
         let mut table = Table::default();
         if let Some(bytes) = store.get(Tree::Meta, CERTIFICATE_KEY)? {
-            // Its loss costs one more showing.
+            // If it is lost, the leader sends it again.
             match codec::decode::<Kept>(&bytes, super::META_BYTES_MAX) {
                 Ok((term, node, certificate)) => drop(table.certificates.insert((term, node), certificate)),
                 Err(error) => tracing::warn!(%error, "the last election certificate is unreadable"),
@@ -87,17 +86,17 @@ impl Elections {
         Ok(Self { me, cluster, key, electors, flusher, metrics, table })
     }
 
-    /// Where this node's membership is read from, once openraft runs.
+    /// Sets the source of the current membership, once openraft runs.
     pub(super) fn watch(&self, metrics: watch::Receiver<Metrics>) {
         drop(self.metrics.set(metrics));
     }
 
-    /// Whether the election of that very vote is proven: a look into a table.
+    /// Whether a certificate for exactly this ballot was verified. Only a table lookup.
     pub(super) fn is_elected(&self, ballot: Ballot) -> bool {
         self.lock().certificates.contains_key(&(ballot.term, ballot.node))
     }
 
-    /// This node's grant of a vote that is on its disk.
+    /// Signs a grant. The vote must already be durable.
     pub(super) fn grant(&self, ballot: Ballot, last: Option<EntryId>) -> Option<Signed<Grant>> {
         let membership = self
             .metrics
@@ -114,7 +113,7 @@ impl Elections {
         signed.inspect_err(|error| tracing::error!(%error, "a grant is too long")).ok()
     }
 
-    /// Starts to collect grants for this node's own candidacy, with its own.
+    /// Starts collecting grants for this node's candidacy, beginning with its own.
     pub(super) fn stand(&self, ballot: Ballot, last: Option<EntryId>) {
         if self.lock().term >= ballot.term {
             return;
@@ -126,7 +125,7 @@ impl Elections {
         }
     }
 
-    /// A voter's grant for this node's own candidacy: no vote counts without it.
+    /// Records a voter's grant for this node's candidacy. A vote without a grant does not count.
     pub(super) fn collect(
         &self,
         from: u64,
@@ -146,7 +145,7 @@ impl Elections {
         Ok(())
     }
 
-    /// What `from` granted to this node's candidacy.
+    /// Verifies that `from` signed this grant for this node's candidacy.
     fn check(&self, from: u64, ballot: Ballot, signed: &Signed<Grant>) -> Result<Grant, GateError> {
         let refused = GateError::Grant { from };
         let grant = signed.verify(self.cluster).map_err(|_| refused)?;
@@ -155,8 +154,8 @@ impl Elections {
         if fits && key == Some(signed.claimed_signer()) { Ok(grant) } else { Err(refused) }
     }
 
-    /// The word of `from`, which follows this node as the leader of `ballot`: whoever joins once the others are gone
-    /// goes by it.
+    /// Adds the grant of follower `from` to the certificate, for nodes that join after the original voters
+    /// have left.
     pub(super) fn confirm(&self, from: u64, ballot: Ballot, signed: Signed<Grant>) -> Result<(), GateError> {
         self.check(from, ballot, &signed)?;
         let Some(certificate) = self.certificate(ballot) else { return Ok(()) };
@@ -164,13 +163,13 @@ impl Elections {
         Ok(())
     }
 
-    /// The certificate to show as the leader of `ballot`.
+    /// The certificate that the leader of `ballot` presents.
     pub(super) fn certificate(&self, ballot: Ballot) -> Option<ElectionCertificate> {
         let known = self.lock().certificates.get(&(ballot.term, ballot.node)).cloned();
         if known.is_some() || ballot.node != self.me {
             return known;
         }
-        // A single voter asks nobody.
+        // A sole voter sends no vote requests.
         self.stand(ballot, None);
         let grants: Vec<_> = {
             let table = self.lock();
@@ -184,7 +183,7 @@ impl Elections {
         Some(certificate)
     }
 
-    /// What this node knows of voters beyond its log.
+    /// Combines the log's memberships with the roster and any operator override.
     pub(super) fn electorate(
         &self,
         mut memberships: Vec<Vec<BTreeSet<NodeId>>>,
@@ -201,7 +200,7 @@ impl Elections {
         Electorate { keys: self.electors.keys(), memberships, membership }.looking_ahead(joining)
     }
 
-    /// Verifies the proof of `ballot`, and remembers it.
+    /// Verifies and stores the certificate for `ballot`.
     pub(super) fn believe(
         &self,
         ballot: Ballot,
@@ -230,7 +229,7 @@ impl Elections {
         }
         let kept: Kept = (ballot.term, ballot.node, certificate);
         let Ok(bytes) = codec::encode(&kept, super::META_BYTES_MAX) else { return };
-        // Without it, a restarted node is shown the certificate once more.
+        // If this write is lost, the leader resends the certificate after a restart.
         self.flusher.keep(Op::Put(Tree::Meta, CERTIFICATE_KEY.to_vec(), bytes), "the election certificate");
     }
 

@@ -1,11 +1,11 @@
-//! The one writer of the store: a thread of its own, or a task where the disk is in virtual time.
+//! The store's only writer: a thread, or a task if the disk is simulated.
 //!
-//! Vote, log and local facts go through one bounded queue in one order. The writer takes what has queued
-//! up, writes all of it, syncs once, and then answers everybody.
+//! Votes, log entries and local metadata share one bounded, ordered queue. The writer takes the queued jobs,
+//! writes them, syncs once, and then answers them all.
 //!
-//! **Invariant.** A [`Durability::Now`] job is answered with `Ok` only after a sync that covers it. A full
-//! disk is no error here: the writer waits for room and goes on, for openraft never recovers from a failed
-//! write. Only a disk that is broken is reported, and then for ever.
+//! **Invariant.** A [`Durability::Now`] job returns `Ok` only after a sync that covers it. On a full disk the
+//! writer waits for space, because openraft never recovers from a failed write. Only a broken disk is an
+//! error, and that error is permanent.
 
 use crate::log_events;
 use crate::storage::{Op, Space, Store, StoreError};
@@ -16,23 +16,21 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 
-/// Jobs that may wait.
 const QUEUE_MAX: usize = 256;
 /// Jobs that one sync may cover.
 const BATCH_MAX: usize = 64;
-/// How often a full disk is looked at again.
+/// The retry interval on a full disk.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
-/// How long the disk may take for what nothing waits for.
+/// The timeout for background writes.
 const KEEP_DEADLINE: Duration = Duration::from_secs(5);
 
-/// The state of the disk, as the operator wants to know it.
+/// The disk's state as shown to the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disk {
-    /// Writes are taken.
     Ok,
-    /// New writes are refused until somebody makes room; nothing that was acknowledged is in danger.
+    /// New writes are refused until space is freed. Acknowledged writes are safe.
     Full,
-    /// The disk or the store is broken: this process cannot go on.
+    /// The disk or the store is broken, and the process must exit.
     Failed,
 }
 
@@ -51,7 +49,7 @@ enum Job {
     Stop,
 }
 
-/// The way to the writer. It ends when the last of these is gone.
+/// A handle to the writer, which stops when the last handle is dropped.
 #[derive(Clone)]
 pub(super) struct Flusher {
     jobs: mpsc::Sender<Job>,
@@ -59,7 +57,7 @@ pub(super) struct Flusher {
 }
 
 impl Flusher {
-    /// Starts the writer; its thread, if it has one.
+    /// Starts the writer and returns its thread, if it has one.
     pub(super) fn start(store: Arc<dyn Store>) -> io::Result<(Self, Option<JoinHandle<()>>)> {
         let (jobs, queue) = mpsc::channel(QUEUE_MAX);
         let (report, disk) = watch::channel(Disk::Ok);
@@ -84,7 +82,7 @@ impl Flusher {
         answer.await.map_err(|_| stopped())?
     }
 
-    /// Writes a fact that nothing waits for, and whose loss costs little; `what` it is, for the log.
+    /// Writes non-essential data in the background. `what` names the data in the log.
     pub(super) fn keep(&self, op: Op, what: &'static str) {
         let flusher = self.clone();
         tokio::spawn(async move {
@@ -95,17 +93,16 @@ impl Flusher {
         });
     }
 
-    /// Looks after the reserve and the state of the disk; does nothing if the writer is busy.
+    /// Restores the reserve file and updates the disk's state. Does nothing if the queue is full.
     pub(super) fn tend(&self) {
         let _ = self.jobs.try_send(Job::Tend);
     }
 
-    /// Ends the writer after what is queued; later writes fail.
+    /// Stops the writer after the queued jobs; later writes fail.
     pub(super) async fn stop(&self) {
         let _ = self.jobs.send(Job::Stop).await;
     }
 
-    /// The state of the disk, and its changes.
     pub(super) fn disk(&self) -> watch::Receiver<Disk> {
         self.disk.clone()
     }
@@ -185,7 +182,7 @@ impl Worker {
         result
     }
 
-    /// Repeats `work` while the disk is full, unless nobody waits for it any more.
+    /// Retries `work` while the disk is full, until the queue is closed.
     async fn until_there_is_room(
         &self,
         queue: &mpsc::Receiver<Job>,
@@ -218,7 +215,7 @@ impl Worker {
                     Disk::Full => {
                         tracing::warn!(
                             event = %log_events::DISK_FULL,
-                            "the disk is full: new writes are refused until there is room"
+                            "the disk is full: new writes are refused until you free some space"
                         )
                     }
                     Disk::Ok | Disk::Failed => tracing::info!(
@@ -235,7 +232,7 @@ impl Worker {
 
 fn failed_before() -> StoreError {
     StoreError::Io {
-        what: "go on after a failure",
+        what: "write after an earlier failure",
         path: "store".into(),
         source: io::Error::other("see the log"),
     }

@@ -7,18 +7,19 @@ use openraft::Entry;
 use stead_proto::codec::{decode, encode};
 use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 
-/// Whether these bytes of a peer, a request or an answer, can be read; for searches after some that are too much for it.
+/// Decodes `frame` as an answer and as a request. Returns whether it is a request.
 ///
 /// # Panics
-/// If what can be read has no written form of its own, or a request that the gate lets through is too much for openraft.
+/// If a decoded value does not survive a round trip, or a request passes the gate but cannot be converted for
+/// openraft.
 #[must_use]
 pub fn reads(frame: &[u8]) -> bool {
     if let Ok(answer) = decode::<Answer>(frame, SNAPSHOT_BYTES_MAX) {
-        let written = encode(&answer, 2 * SNAPSHOT_BYTES_MAX).expect("what can be read can be written");
+        let written = encode(&answer, 2 * SNAPSHOT_BYTES_MAX).expect("a decoded answer can be encoded");
         assert_eq!(decode(&written, 2 * SNAPSHOT_BYTES_MAX), Ok(answer));
     }
     let Ok(request) = decode::<Frame>(frame, SNAPSHOT_BYTES_MAX) else { return false };
-    let written = encode(&request, 2 * SNAPSHOT_BYTES_MAX).expect("what can be read can be written");
+    let written = encode(&request, 2 * SNAPSHOT_BYTES_MAX).expect("a decoded request can be encoded");
     assert_eq!(decode(&written, 2 * SNAPSHOT_BYTES_MAX).as_ref(), Ok(&request));
     let ballot = match &request {
         Frame::Append { ballot, .. } | Frame::Vote { ballot, .. } | Frame::Snapshot { ballot, .. } => *ballot,

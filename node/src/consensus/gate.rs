@@ -1,102 +1,81 @@
-//! What may reach openraft, and what may not.
+//! Validates Raft requests and answers before they reach openraft. All functions are pure.
 //!
-//! openraft believes whatever a member sends: one forged message with a higher term takes over, a term of
-//! `u64::MAX` ends the cluster, and an entry out of order makes it panic. These are pure functions that
-//! stand in between, for requests as well as for answers.
+//! openraft trusts every member: one forged message with a higher term takes over the cluster, a term of
+//! `u64::MAX` halts it, and an out-of-order entry causes a panic.
 //!
-//! **Invariant.** A message speaks for the peer that it came from and for nobody else. Terms never jump
-//! by more than [`TERM_JUMP_MAX`], and nobody leads without a verified election certificate of that very
-//! vote. An answer deposes nobody without one, unless the agent admitted a stranded voter's vote.
+//! **Invariant.** A message names only its authenticated sender as leader or candidate. Terms never jump by
+//! more than [`TERM_JUMP_MAX`]. A leader needs a verified election certificate for its exact vote. So does an
+//! answer that deposes a leader, unless the agent has accepted the vote of a voter at a higher term.
 //!
-//! Deliberately absent: verifying certificates (`elections` does), judging whether a list of members follows from the
-//! state (`members`), and whether the content of a snapshot is true (`vouching`).
+//! Deliberately absent: checks of certificates (`elections`), membership changes (`membership_rules`) and
+//! snapshot contents (`snapshot_check`).
 
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, Members, Payload};
 use std::collections::BTreeSet;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, NODES_MAX, TERM_JUMP_MAX, TERM_MAX, VOTERS_MAX};
 use stead_proto::rules::Rule;
 
-/// No log ever gets this long; it keeps arithmetic on indexes far from its end.
+/// Unreachable in practice; prevents overflow in index arithmetic.
 const INDEX_MAX: u64 = u64::MAX / 4;
 
-/// Why a message was not let through.
+/// Why a message was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum GateError {
     /// The message names a leader or candidate that did not send it.
-    #[error("speaks for node #{claimed}, but came from #{from}")]
+    #[error("the message names node #{claimed} as sender, but came from #{from}")]
     Impostor {
-        /// Whom it names.
         claimed: u64,
-        /// Who sent it.
         from: u64,
     },
-    /// It is demoted, or left things undone.
-    #[error("node #{leader} may not lead for now")]
+    /// The sender is demoted, or stalled as leader.
+    #[error("node #{leader} is currently rejected as leader")]
     Forsaken {
-        /// Who leads all the same.
         leader: u64,
     },
-    /// The term is too far ahead.
-    #[error("term {term} is more than {TERM_JUMP_MAX} ahead of what elections may have come to ({believed})")]
+    #[error("term {term} is more than {TERM_JUMP_MAX} above the highest plausible term ({believed})")]
     TermJump {
-        /// The term.
         term: u64,
-        /// What honest elections may have come to.
+        /// The highest term that honest elections can have reached.
         believed: u64,
     },
     /// A candidate that claims to be elected, or a leader that does not.
-    #[error("a {kind} with a vote that only a {other} may carry")]
+    #[error("a {kind} sent a vote that only a {other} may send")]
     WrongVote {
-        /// What the message is.
         kind: &'static str,
-        /// Who carries such a vote.
         other: &'static str,
     },
-    /// Entries that no correct leader sends.
-    #[error("entries that do not follow each other, or are newer than their leader")]
+    #[error("the entries are not consecutive, or are newer than their leader")]
     Disorder,
-    /// A member list that no correct leader sends.
-    #[error("a member list with too many or too few nodes")]
+    #[error("the membership has too many or too few nodes")]
     Members,
-    /// A list of members that the state does not ask for.
-    #[error("a list of members, entry {index}, that does not follow from the one before and the state")]
+    #[error("the membership in entry {index} does not follow from the previous one and the replicated state")]
     Unlawful {
-        /// Where it would stand in the log.
         index: u64,
     },
-    /// A command over its limit.
-    #[error("a command of more than {COMMAND_FRAME_BYTES_MAX} bytes")]
+    #[error("a command exceeds {COMMAND_FRAME_BYTES_MAX} bytes")]
     Command,
-    /// An answer with a higher vote and nothing to prove it.
-    #[error("an answer with the higher term {term} and no election certificate for it")]
+    #[error("the answer has the higher term {term}, but no election certificate for it is known")]
     Unproven {
-        /// The term.
         term: u64,
     },
-    /// A leader whose election nobody has proven here.
-    #[error("node #{leader} leads term {term} without an election certificate that this node knows")]
+    #[error("node #{leader} claims to lead term {term} without a known election certificate")]
     Unelected {
-        /// Its term.
         term: u64,
-        /// Who says that it leads.
         leader: u64,
     },
-    /// A vote without the voter's signature.
-    #[error("a vote of node #{from} without a grant that it signed")]
+    #[error("the vote of node #{from} has no valid signed grant")]
     Grant {
-        /// The voter.
         from: u64,
     },
-    /// An answer to something else.
-    #[error("not an answer to what was asked")]
+    #[error("the answer does not match the request")]
     Mismatch,
 }
 
-/// Whether a request from `from` may reach openraft; `believed` is the term to which honest elections may have come, and `elected`
-/// says whether a vote's election certificate was verified.
+/// Validates a request from `from`. `believed` is the highest term that honest elections can have reached;
+/// `elected` returns whether a ballot's certificate was verified.
 ///
 /// # Errors
-/// [`GateError`] says what is wrong; the sender is broken or hostile.
+/// [`GateError`] if the sender is broken or hostile.
 pub(crate) fn request(
     from: u64,
     believed: u64,
@@ -132,37 +111,32 @@ pub(crate) fn request(
     }
 }
 
-/// What an answer has to fit.
+/// The request that an answer must match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sent {
     /// Entries after `prev` up to `last` (equal for a heartbeat).
     Append {
-        /// The leader's vote.
         ballot: Ballot,
-        /// The entry before.
         prev: Option<EntryId>,
-        /// The last entry.
         last: Option<EntryId>,
     },
-    /// A request for a vote.
     Vote(Ballot),
-    /// A snapshot.
     Snapshot(Ballot),
     /// An election certificate.
     Elected,
 }
 
 impl Sent {
-    /// Whether nothing waits for the answer.
+    /// Whether this is a heartbeat.
     pub(crate) fn is_idle(self) -> bool {
         matches!(self, Self::Append { prev, last, .. } if prev == last)
     }
 }
 
-/// Whether an answer to what was sent may reach openraft; `proven` says which higher votes are believed.
+/// Validates an answer to `sent`. `proven` returns whether a higher vote is trusted.
 ///
 /// # Errors
-/// [`GateError`] for an answer that counts as no answer.
+/// [`GateError`] if the answer must be ignored.
 pub(crate) fn answer(sent: Sent, proven: impl Fn(Ballot) -> bool, answer: &Answer) -> Result<(), GateError> {
     let claimed = match (sent, answer) {
         (Sent::Append { .. }, Answer::Append(AppendAnswer::Success)) => return Ok(()),
@@ -194,8 +168,9 @@ pub(crate) fn answer(sent: Sent, proven: impl Fn(Ballot) -> bool, answer: &Answe
     if proven(*claimed) { Ok(()) } else { Err(GateError::Unproven { term: claimed.term }) }
 }
 
-/// A higher vote for this node itself is one that somebody else asked for in its name, with its key. openraft would take that for its
-/// own candidacy, and then neither lead nor campaign any more; so it hears of a vote for nobody, above that one.
+/// Replaces a higher vote for this node with an even higher vote for no node. Another machine with this
+/// node's key requested that vote. openraft would mistake it for its own candidacy, and never lead or
+/// campaign again.
 pub(crate) fn disown(me: u64, sent: Sent, answer: &mut Answer) {
     let ours = match sent {
         Sent::Append { ballot, .. } | Sent::Vote(ballot) | Sent::Snapshot(ballot) => ballot,
@@ -236,7 +211,7 @@ fn leader(from: u64, elected: &impl Fn(Ballot) -> bool, ballot: Ballot) -> Resul
     if elected(ballot) { Ok(()) } else { Err(unelected) }
 }
 
-/// The term to count from is never the one of our own vote: whoever asks again and again would move that on and on.
+/// The limit is not relative to this node's own vote: repeated requests could then raise it without bound.
 fn term(believed: u64, term: u64) -> Result<(), GateError> {
     let leaps = term > believed.saturating_add(TERM_JUMP_MAX) || term > TERM_MAX;
     if !leaps || !Rule::TermJump.holds() { Ok(()) } else { Err(GateError::TermJump { term, believed }) }

@@ -1,7 +1,7 @@
-//! Frames from peers into openraft.
+//! Passes peers' frames to openraft.
 //!
-//! **Invariant.** Every frame passes the gate first; entries and snapshots are taken only if there is room
-//! for them; and a leader in fresh contact with a majority is not deposed by a candidate.
+//! **Invariant.** Every frame passes the gate first. Entries and snapshots are accepted only if the disk has
+//! space. A candidate cannot depose a leader that is in recent contact with a majority.
 
 use super::Consensus;
 use super::error::HandleError;
@@ -20,7 +20,7 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::{RAFT_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 use stead_proto::time::Span;
 
-/// Requests under way at once: each peer has one or two.
+/// Concurrent requests; each peer has one or two.
 pub(super) const REQUESTS_MAX: usize = 64;
 
 impl Consensus {
@@ -46,7 +46,7 @@ impl Consensus {
             |ballot| self.elections.is_elected(ballot),
             &frame_decoded,
         )
-        .inspect_err(|error| tracing::warn!(peer = from, %error, "refused a message of another server"))?;
+        .inspect_err(|error| tracing::warn!(peer = from, %error, "refused a Raft message from another server"))?;
         let deadline = if is_snapshot { super::SNAPSHOT_DEADLINE } else { self.timing.election_timeout };
         let answer = tokio::time::timeout(deadline, self.pass(frame_decoded, frame.len()));
         let answer = answer.await.map_err(|_| HandleError::Timeout)??;
@@ -76,12 +76,12 @@ impl Consensus {
         commit: Option<EntryId>,
         bytes: usize,
     ) -> Result<Answer, HandleError> {
-        // What was judged has to be what openraft appends next.
+        // No other append may come between the validation and this append.
         let _turn = self.appending.lock().await;
         let lists = self.check_members(prev, &entries).await?;
         let full = !entries.is_empty() && self.is_full(bytes);
         let refuse = full || lists == Lists::Unknown;
-        // A follower without room still follows: it takes the message for a heartbeat.
+        // A follower that cannot accept the entries treats the message as a heartbeat.
         let (entries, commit) = if refuse { (Vec::new(), None) } else { (entries, commit) };
         let request = AppendEntriesRequest::<TypeConfig> {
             vote: Vote::from(ballot),
@@ -94,7 +94,7 @@ impl Consensus {
         if !matches!(answer, AppendAnswer::Higher(_)) {
             self.terms.led(ballot.term);
         }
-        // What a leader has to know to send what is missing before.
+        // The leader needs these answers to send the missing earlier entries.
         let is_told = matches!(answer, AppendAnswer::Conflict | AppendAnswer::Higher(_));
         match (full, refuse) {
             (true, _) => Err(HandleError::DiskFull),
@@ -132,7 +132,7 @@ impl Consensus {
         Ok(Answer::Elected { grant: follows.then(|| self.elections.grant(ballot, None)).flatten() })
     }
 
-    /// The voters that the log knows of, and where the newest of them stand in it.
+    /// The committed and the effective voter sets, and the log index of the latter.
     pub(super) async fn memberships(&self) -> Result<(Vec<Vec<BTreeSet<NodeId>>>, Option<u64>), HandleError> {
         let memberships = self.raft.with_raft_state(|state| {
             let known = &state.membership_state;
@@ -161,7 +161,7 @@ impl Consensus {
         self.replica.lock().check(index, &image.state.0).map_err(HandleError::Snapshot)?;
         let bytes = codec::encode(&image, SNAPSHOT_BYTES_MAX)?;
         self.check_vouchers(ballot.node, index, &bytes).await.inspect_err(
-            |error| tracing::warn!(leader = ballot.node, %error, "refused a snapshot of the leader"),
+            |error| tracing::warn!(leader = ballot.node, %error, "refused a snapshot from the leader"),
         )?;
         let snapshot = Snapshot { meta: image.meta(name), snapshot: Box::new(bytes) };
         let response = self.raft.install_full_snapshot(ballot.into(), snapshot).await;

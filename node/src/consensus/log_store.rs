@@ -1,9 +1,8 @@
 //! openraft's log and vote in a [`Store`].
 //!
-//! **Invariant.** All writes go through the one [`Flusher`], in the order in which openraft made them. The
-//! log has no holes at any instant: entries are removed from the end backwards, and what is purged is
-//! recorded before it goes. A restarted leader reads its vote back as a mere candidate's, so that it never
-//! resumes its term.
+//! **Invariant.** All writes go through one [`Flusher`], in openraft's order. The log never has holes:
+//! truncation works backwards from the end, and a purge is recorded before entries are removed. A restarted
+//! leader reads its vote back as uncommitted, so it never resumes its term.
 
 use super::flusher::{Durability, Flusher};
 use super::types::TypeConfig;
@@ -34,7 +33,6 @@ pub(super) const VOTE: &[u8] = b"vote";
 const PURGED: &[u8] = b"purged";
 pub(super) const COMMITTED: &[u8] = b"committed";
 
-/// How far the log reaches.
 #[derive(Debug, Clone, Copy, Default)]
 struct Extent {
     purged: Option<EntryId>,
@@ -48,12 +46,11 @@ pub(super) struct LogStore {
     flusher: Flusher,
     extent: Arc<Mutex<Extent>>,
     appended_bytes: Arc<AtomicU64>,
-    /// The durable vote: its term, and for whom.
+    /// The durable vote: (term, node).
     vote: Arc<Mutex<(u64, u64)>>,
 }
 
 impl LogStore {
-    /// Opens the log that is in `store`.
     pub(super) fn open(store: Arc<dyn Store>, flusher: Flusher) -> Result<Self, StoreError> {
         let mut log = Self {
             store,
@@ -100,12 +97,11 @@ impl LogStore {
         change(&mut self.extent.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// The last entry that is on the disk.
     pub(super) fn last_durable(&self) -> Option<EntryId> {
         self.extent().last
     }
 
-    /// The vote that is on the disk: its term, and for whom.
+    /// (term, node).
     pub(super) fn durable_vote(&self) -> (u64, u64) {
         *self.vote.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -119,7 +115,7 @@ impl LogStore {
         self.extent().purged
     }
 
-    /// Bytes appended since this was asked before.
+    /// Bytes appended since the last call.
     pub(super) fn take_appended_bytes(&self) -> u64 {
         self.appended_bytes.swap(0, Ordering::Relaxed)
     }
@@ -134,7 +130,7 @@ impl LogStore {
         if key == index_key(entry.id.index) {
             Ok(entry)
         } else {
-            let why = format!("entry {} lies in the place of another", entry.id.index);
+            let why = format!("entry {} is stored under the wrong index", entry.id.index);
             Err(StoreError::Lost { file: "log".into(), why })
         }
     }
@@ -144,7 +140,7 @@ impl LogStore {
         Ok(entries.into_iter().map(Entry::from).collect())
     }
 
-    /// The entries from `from` up to before `to`, as far as they are here and fit.
+    /// The stored entries in `from..to`, limited by `bytes_max`.
     pub(super) fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<LogEntry>, StoreError> {
         let from = from.max(self.extent().purged.map_or(0, |id| id.index.saturating_add(1)));
         if from >= to {
@@ -304,7 +300,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// What the store says of the vote, of what is purged or of what is known as committed.
+/// Reads the vote, the purged position or the committed position.
 pub(super) fn fact<T: DeserializeOwned>(store: &dyn Store, key: &[u8]) -> Result<Option<T>, StoreError> {
     let Some(value) = store.get(Tree::Raft, key)? else { return Ok(None) };
     codec::decode(&value, FACT_BYTES_MAX).map(Some).map_err(|error| unreadable(key, error))
@@ -325,7 +321,7 @@ pub(super) fn put<T: Serialize>(
 
 pub(super) fn unreadable(key: &[u8], error: CodecError) -> StoreError {
     let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-    StoreError::Lost { file: "log".into(), why: format!("the record {key} is {error}") }
+    StoreError::Lost { file: "log".into(), why: format!("cannot decode record {key}: {error}") }
 }
 
 #[cfg(test)]
@@ -411,7 +407,7 @@ mod tests {
         log.blocking_append(indexes.map(entry)).await.unwrap();
     }
 
-    /// Cuts the power after every single write of `work` and looks at what is left.
+    /// Cuts the power after each write of `work` and checks the remaining log.
     async fn at_every_cut(
         work: impl AsyncFn(&mut LogStore),
         check: impl Fn(&mut LogStore, LogState<TypeConfig>),

@@ -1,9 +1,9 @@
 //! openraft's state machine: a [`Replica`] and its snapshots.
 //!
-//! The state lives in memory; what is on the disk is the latest snapshot, and the log after it.
+//! The state is in memory. The disk holds the latest snapshot and the log after it.
 //!
-//! **Invariant.** A snapshot is the image of a [checkpoint](Checkpoints). One that openraft was told about is on the disk. A full disk delays a snapshot
-//! and fails none.
+//! **Invariant.** A snapshot is the image of a [checkpoint](Checkpoints), and is durable before openraft
+//! learns of it. A full disk delays a snapshot but never fails it.
 
 use super::checkpoints::{self, Checkpoints};
 use super::gate::snapshot_name;
@@ -22,7 +22,6 @@ use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 
 const RETRY_EVERY: Duration = Duration::from_millis(200);
 
-/// The state machine.
 pub(super) struct Machine {
     replica: SharedReplica,
     store: Arc<dyn Store>,
@@ -31,14 +30,14 @@ pub(super) struct Machine {
     membership: StoredMembership<u64, EmptyNode>,
 }
 
-/// One snapshot on its way to the disk.
+/// Writes one snapshot.
 pub(super) struct Builder {
     image: Result<Image, codec::CodecError>,
     store: Arc<dyn Store>,
 }
 
 impl Machine {
-    /// The state of the latest snapshot.
+    /// Restores the state from the latest snapshot.
     pub(super) fn open(
         store: Arc<dyn Store>,
         replica: SharedReplica,
@@ -80,7 +79,7 @@ fn decode(bytes: &[u8]) -> Result<SnapshotImage, codec::CodecError> {
     codec::decode(bytes, SNAPSHOT_BYTES_MAX)
 }
 
-/// Stores a snapshot, waiting for room if there is none.
+/// Stores a snapshot, waiting for disk space if necessary.
 async fn store_snapshot(store: &Arc<dyn Store>, name: &str, image: Image) -> Result<(), StorageError<u64>> {
     let image = Arc::new(image);
     loop {
@@ -95,7 +94,7 @@ async fn store_snapshot(store: &Arc<dyn Store>, name: &str, image: Image) -> Res
         match put {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) if error.is_full() => {
-                tracing::warn!(%error, "a snapshot waits for disk space");
+                tracing::warn!(%error, "cannot write a snapshot until disk space is freed");
                 tokio::time::sleep(RETRY_EVERY).await;
             }
             Ok(Err(error)) => return Err(StorageIOError::write_snapshot(None, &error).into()),
@@ -146,7 +145,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        // openraft asks for one also where there was no checkpoint yet.
+        // openraft may ask for a snapshot before the first checkpoint.
         let between = || checkpoints::between(self.last, &self.membership, &self.replica);
         let image = self.checkpoints.latest().map_or_else(between, Ok);
         Builder { image, store: self.store.clone() }

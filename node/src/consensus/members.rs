@@ -1,16 +1,16 @@
-//! Which list of members may follow which.
+//! Rules for valid membership changes.
 //!
-//! A leader writes the lists, and each node acts on a list as soon as it is in its log: a hostile leader that names
-//! itself as the only voter has the mesh for itself. So a list has to be one step of the way to what the replicated
-//! state asks for after the entry before it, which everybody can compute alike:
+//! The leader writes memberships, and each node uses one as soon as it is in its log. A hostile leader could
+//! take over the mesh by naming itself the only voter. So each membership must be one step towards the one
+//! that the replicated state wants after the preceding entry, which all nodes compute identically:
 //!
 //! | from | to | allowed if |
 //! |---|---|---|
 //! | none | V | the state wants V |
-//! | V | V, V ∪ W together | the state wants W |
-//! | V, W together | W | always: it was allowed before |
-//! | | V, or one of both and X together | the state wants V, X |
-//! | any | the same voters, with nodes more or fewer | the state wants these there, or not there |
+//! | V | joint (V, W) | the state wants W |
+//! | joint (V, W) | W | always: the change was already allowed |
+//! | | V, or joint (V or W, X) | the state wants V, or X |
+//! | any | the same voters, nodes added or removed | the state wants them added or removed |
 //!
 //! **Invariant.** Total and pure; the same for leader and follower.
 
@@ -39,24 +39,24 @@ pub(super) fn follows(old: &Members, new: &Members, wanted: &Wanted) -> bool {
         && old.nodes.difference(&new.nodes).all(|node| !is_wanted(node) || was_replaced(node))
 }
 
-/// What this node can say of the lists of members among a leader's entries.
+/// The result of checking the memberships in a leader's entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lists {
-    /// There is none, or each may follow the one before.
+    /// All are valid, or there are none.
     Fine,
-    /// The entries before are not all here: none of these may be taken yet.
+    /// Earlier entries are missing, so these entries cannot be accepted yet.
     Unknown,
 }
 
 impl Consensus {
-    /// Judges the lists of members among a leader's entries that come after `prev`.
+    /// Validates the memberships in a leader's entries after `prev`.
     pub(super) async fn check_members(
         &self,
         prev: Option<EntryId>,
         entries: &[LogEntry],
     ) -> Result<Lists, HandleError> {
         let from = self.source.metrics.borrow().last_applied.map_or(0, |id| id.index.saturating_add(1));
-        // A new leader begins further back than it has to. What was applied is not taken again, and may be purged by now.
+        // A new leader resends old entries. Skip the applied ones, which may already be purged.
         let entries = entries.iter().skip_while(|entry| entry.id.index < from);
         if !entries.clone().any(|entry| matches!(entry.payload, Payload::Members(_))) {
             return Ok(Lists::Fine);
@@ -74,7 +74,7 @@ impl Consensus {
             let Payload::Members(list) = &entry.payload else { continue };
             let is_here = log.entries(entry.id.index, entry.id.index + 1, RAFT_FRAME_BYTES_MAX);
             let is_here = is_here.is_ok_and(|here| here.iter().any(|here| here == entry));
-            // What is here was judged when it came.
+            // Stored entries were validated on arrival.
             if !is_here {
                 let wanted = self.replica.lock().wanted(&commands);
                 if wanted.is_some_and(|wanted| !follows(&members, list, &wanted)) {
@@ -86,7 +86,7 @@ impl Consensus {
         Ok(Lists::Fine)
     }
 
-    /// The list that holds where the next entry has this index.
+    /// The membership in effect just before entry `index`.
     async fn members_before(&self, index: u64) -> Result<Members, HandleError> {
         let known = self.raft.with_raft_state(move |state| {
             let (committed, newest) =
@@ -94,7 +94,7 @@ impl Consensus {
             let is_before = |of: &EffectiveMembership<u64, EmptyNode>| {
                 of.log_id().as_ref().is_some_and(|id| id.index < index)
             };
-            // One that a later leader did not have goes, and the committed one comes back.
+            // A membership that a later leader lacks is truncated, and the committed one applies again.
             let holds = if is_before(newest) { newest } else { committed };
             Members::from(holds.membership())
         });
@@ -143,8 +143,8 @@ mod tests {
         ] {
             assert!(!follows(&three, &forged, &calm), "{forged:?}");
         }
-        assert!(!follows(&three, &list(&[&[1, 2]], &[1, 2, 3]), &wanted(&[1, 2], &[3])), "not at once");
-        assert!(!follows(&list(&[], &[]), &list(&[&[1]], &[1]), &calm), "not the first one either");
+        assert!(!follows(&three, &list(&[&[1, 2]], &[1, 2, 3]), &wanted(&[1, 2], &[3])), "the joint step is required");
+        assert!(!follows(&list(&[], &[]), &list(&[&[1]], &[1]), &calm), "the first membership is checked too");
         assert!(follows(&list(&[], &[]), &three, &calm));
     }
 
@@ -154,7 +154,7 @@ mod tests {
         let (two, three) = (list(&[&[2, 3]], &[2, 3]), list(&[&[1, 2, 3]], &[1, 2, 3]));
         let (less, same) = (wanted(&[2, 3], &[1]), wanted(&[1, 2, 3], &[]));
         assert!(follows(&three, &between, &less));
-        assert!(follows(&between, &two, &same), "what was begun may end, whatever is wanted since");
+        assert!(follows(&between, &two, &same), "a started change may always complete");
         assert!(follows(&between, &three, &same) && !follows(&between, &three, &less));
     }
 }

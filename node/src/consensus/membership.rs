@@ -1,9 +1,10 @@
-//! From the members that there are to the members that there shall be, one step per call.
+//! Moves the Raft membership towards the wanted one, one step per call.
 //!
-//! **Invariant.** Only a leader changes members, one change at a time; nobody gets a vote who has not
-//! caught up; nobody is dropped who still votes. A leader that loses its vote steps down.
+//! **Invariant.** Only the leader changes the membership, one change at a time. A node becomes a voter only
+//! once it has caught up, and is removed only once it no longer votes. A leader that loses its vote steps
+//! down.
 //!
-//! Deliberately absent: whether a change is allowed. The agent knows the charter.
+//! Deliberately absent: whether the policy allows a change. The agent checks that.
 
 use super::Consensus;
 use super::status::{Metrics, Role};
@@ -15,37 +16,33 @@ use std::sync::Arc;
 use stead_proto::limits::{NODES_MAX, VOTERS_MAX};
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, watch};
 
-/// How many entries behind counts as caught up.
+/// A node at most this many entries behind has caught up.
 const LAG_MAX: u64 = 32;
 
-/// How far a change of members has come. Call again after the next change of status until it is done.
+/// The progress of a membership change. Until it is done, call again after each status change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Progress {
-    /// Members are as wanted, and that is committed.
+    /// The wanted membership is committed.
     Done,
     /// A step is under way.
     Changing,
     /// Future voters still have to catch up.
     CatchingUp {
-        /// Those.
         behind: BTreeSet<u64>,
     },
 }
 
-/// Why members cannot be changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// Another node leads, or nobody does.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
-    /// A set that no mesh can have.
     #[error(
-        "wanted: 1 to {VOTERS_MAX} voters, at most {NODES_MAX} nodes, and no learner that is also a voter"
+        "invalid membership: expected 1 to {VOTERS_MAX} voters, at most {NODES_MAX} nodes, and no \
+         learner that is also a voter"
     )]
     Senseless,
 }
 
-/// The next thing to do.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Nothing,
@@ -83,8 +80,8 @@ impl Consensus {
             Step::Propose(change) => {
                 let (raft, order, replica) = (self.raft.clone(), self.order.clone(), self.replica.clone());
                 let wanted = Wanted { voters: voters.clone(), learners: learners.clone() };
-                // openraft lets a leader without a vote lead on for as long as it is a learner. One that drops
-                // itself steps down once that is committed, and its successor takes it in again.
+                // openraft lets a leader continue as a learner. A leader that removes itself steps down once
+                // that is committed, and the next leader adds it back.
                 let retain = voters.contains(&self.me);
                 let mut metrics = self.source.metrics.clone();
                 tokio::spawn(async move {
@@ -108,8 +105,8 @@ impl Consensus {
                             let follows = metrics.wait_for(|now| now.state != ServerState::Leader);
                             let _ = tokio::time::timeout(CHANGE_DEADLINE, follows).await;
                         }
-                        Ok(Err(error)) => tracing::info!(%error, "a change of members did not happen"),
-                        Err(_) => tracing::warn!("a change of members is not committed yet"),
+                        Ok(Err(error)) => tracing::info!(%error, "a membership change failed"),
+                        Err(_) => tracing::warn!("a membership change is not committed yet"),
                     }
                 });
                 Ok(Progress::Changing)
@@ -118,8 +115,8 @@ impl Consensus {
     }
 }
 
-/// Waits until every entry is applied and none can be added, so that the change follows from the very state that all
-/// others judge it by. `None` if that state wants something else by now.
+/// Blocks new proposals and waits until all entries are applied, so that the change is based on the state
+/// against which followers validate it. Returns `None` if that state now wants another membership.
 async fn settle(
     order: Arc<RwLock<()>>,
     metrics: &mut watch::Receiver<Metrics>,
@@ -137,7 +134,7 @@ async fn has_its_place(metrics: &mut watch::Receiver<Metrics>, before: Option<Lo
     drop(changed.await);
 }
 
-/// How long one change may be awaited before the next attempt.
+/// How long to wait for a change before retrying.
 const CHANGE_DEADLINE: std::time::Duration = std::time::Duration::from_secs(5);
 
 fn step(me: u64, metrics: &Metrics, voters: &BTreeSet<u64>, learners: &BTreeSet<u64>) -> Step {

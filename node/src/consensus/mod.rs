@@ -1,15 +1,15 @@
-//! One order of commands for the whole mesh: openraft 0.9.25 on the [`crate::storage`], carrying bytes.
+//! The replicated log: openraft 0.9.25 on top of [`crate::storage`]. Commands are opaque bytes.
 //!
 //! ```text
 //! propose ─▶ openraft ─▶ log_store ─▶ flusher ─▶ Store        handle ─▶ gate ─▶ openraft
-//!               │  └──▶ machine ─▶ Replica                    openraft ─▶ courier ─▶ gate ─▶ openraft
+//!               │  └──▶ machine ─▶ Replica                    openraft ─▶ client ─▶ gate ─▶ openraft
 //! ```
 //!
-//! **Invariant.** What [`Consensus::propose`] returned with `Ok` is on the disks of a majority. Nothing
-//! reaches openraft that did not pass the gate. A full disk stops new writes and nothing else.
+//! **Invariant.** When [`Consensus::propose`] returns `Ok`, the command is durable on a majority. Only
+//! messages that passed the gate reach openraft. A full disk stops only new writes.
 //!
-//! Deliberately absent: deciding *when* to campaign (openraft's own timer is off: the agent calls
-//! [`Consensus::campaign`] after its pre-vote), who may be a member, and what a command means.
+//! Deliberately absent: deciding *when* to campaign (openraft's timer is off; the agent calls
+//! [`Consensus::campaign`] after its pre-vote), which nodes may be members, and what a command means.
 
 mod checkpoints;
 mod contact;
@@ -79,19 +79,18 @@ use stead_proto::sign::SecretKey;
 use stead_proto::time::Span;
 use tokio::sync::{RwLock, Semaphore, watch};
 
-/// Bytes of one local fact.
+/// The size limit of one local metadata value.
 pub const META_BYTES_MAX: usize = 4_000;
-/// How long a snapshot may be on its way.
+/// The timeout for a snapshot transfer.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(30);
 /// Entries in one message (their bytes are limited, too).
 const BATCH_ENTRIES_MAX: u64 = 256;
 /// How long a shutdown waits for the disk.
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(5);
 
-/// No node has this number.
+/// An ID that no node has.
 const NOBODY: u64 = 0;
 
-/// The clockwork.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// A leader's heartbeat, and the time that one append may take.
@@ -100,7 +99,7 @@ pub struct Timing {
     pub election_timeout: Duration,
 }
 
-/// When the log is folded into a snapshot, and what is kept of it.
+/// When the log is compacted into a snapshot, and how much is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Compaction {
     /// Entries since the last snapshot.
@@ -109,7 +108,7 @@ pub struct Compaction {
     pub bytes: u64,
     /// Entries before the snapshot that stay in the log, for followers that lag a little.
     pub keep: u64,
-    /// Bytes of log beyond which even these go.
+    /// Above this log size, the kept entries are purged too.
     pub log_bytes_max: u64,
 }
 
@@ -119,49 +118,37 @@ impl Default for Compaction {
     }
 }
 
-/// Who this node is, and how it runs.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// The directory of the store.
     pub dir: PathBuf,
-    /// The mesh.
     pub cluster: ClusterId,
     /// This node; never 0.
     pub me: u64,
     /// Whether this is the node's first start.
     pub create: Create,
-    /// The clockwork.
     pub timing: Timing,
-    /// The size of the log.
     pub compaction: Compaction,
-    /// This node's key, as its peers have it in their rosters: it signs the votes.
+    /// The node's roster key, which signs its votes.
     pub key: Arc<SecretKey>,
-    /// Who else may vote.
     pub electors: Arc<dyn Electors>,
-    /// By which the age of a contact is told.
     pub clock: Arc<dyn Clock>,
 }
 
-/// Why consensus did not start or could not do it.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusError {
-    /// The store.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Times that cannot work together.
     #[error("timing: {0}. Make the election timeout at least three heartbeats")]
     Timing(String),
     /// openraft ended, or never started.
-    #[error("consensus has ended on this node: {0}. Restart the agent; the log says why it ended")]
+    #[error("consensus has stopped on this node: {0}. See the log for the cause, then restart the agent")]
     Stopped(String),
-    /// The first voters do not include this node.
-    #[error("this node is not among the first voters: it joins by being added to the members")]
+    #[error("this node is not an initial voter: it must be added as a member")]
     NotAVoter,
-    /// A local fact is too long.
-    #[error("{0} bytes are too long for a local fact: at most {META_BYTES_MAX}")]
+    #[error("local metadata has {0} bytes, but the limit is {META_BYTES_MAX}")]
     TooLong(usize),
-    /// It did not happen in time.
-    #[error("not within the deadline")]
+    #[error("timed out")]
     Timeout,
 }
 
@@ -185,12 +172,12 @@ pub struct Consensus {
     changes: watch::Receiver<Status>,
     watchman: tokio::task::JoinHandle<()>,
     changing_members: Arc<Semaphore>,
-    /// Held by proposals together, and alone by a change of members until it has its place in the log.
+    /// Proposals share this lock. A membership change holds it exclusively until it is appended.
     order: Arc<RwLock<()>>,
     appending: tokio::sync::Mutex<()>,
-    /// From whom nothing is taken as a leader.
+    /// Nodes that are rejected as leader.
     forsaken: std::sync::RwLock<BTreeSet<u64>>,
-    /// Who was cut off.
+    /// Isolated nodes.
     outcasts: std::sync::RwLock<BTreeSet<NodeId>>,
     proposals: Semaphore,
     requests: Semaphore,
@@ -202,7 +189,7 @@ impl Consensus {
     /// Opens the store on the disk and starts.
     ///
     /// # Errors
-    /// [`ConsensusError`]; the store's say what the operator has to do.
+    /// [`ConsensusError`]. Store errors include the remedy.
     pub async fn open(
         settings: Settings,
         replica: impl Replica,
@@ -214,7 +201,7 @@ impl Consensus {
         Self::open_on(Arc::new(store), settings, replica, courier).await
     }
 
-    /// Starts on any store; directory, mesh and permission to create in `settings` are not looked at.
+    /// Starts on an open store. `dir` and `create` in `settings` are ignored.
     ///
     /// # Errors
     /// [`ConsensusError`], as [`Consensus::open`].
@@ -227,7 +214,7 @@ impl Consensus {
         Self::start(store, settings, SharedReplica::new(replica), Arc::new(courier)).await
     }
 
-    /// Boxed, and the same for all replicas and couriers: openraft is compiled here, once, and not by everybody who calls it.
+    /// Boxed and not generic, so that openraft is compiled once here instead of in every caller.
     fn start(
         store: Arc<dyn Store>,
         settings: Settings,
@@ -307,14 +294,14 @@ impl Consensus {
         })
     }
 
-    /// Forms the mesh: every first voter calls this with the same set, and then one of them campaigns. Does
-    /// nothing if that happened before.
+    /// Forms the mesh. Every initial voter calls this with the same set, then one of them campaigns.
+    /// Idempotent.
     ///
-    /// The first entry is appended as a leader of term 0 would; openraft's own `initialize` starts an
-    /// election on every node at once, and a loser with a higher vote would be stranded behind the gate.
+    /// The first entry is appended as if by a leader of term 0. openraft's `initialize` would start an
+    /// election on all nodes at once, and the gate would lock out a loser with a higher vote.
     ///
     /// # Errors
-    /// [`ConsensusError::NotAVoter`], or that consensus has ended.
+    /// [`ConsensusError::NotAVoter`] or [`ConsensusError::Stopped`].
     pub async fn initialize(&self, voters: BTreeSet<u64>) -> Result<(), ConsensusError> {
         if !voters.contains(&self.me) {
             return Err(ConsensusError::NotAVoter);
@@ -334,11 +321,12 @@ impl Consensus {
         self.raft.append_entries(founding).await.map(|_| ()).map_err(|error| ended(error.to_string()))
     }
 
-    /// Starts one election with this node as the candidate; each raises the term, if possible above `told`, the highest that a
-    /// voter says it has come to. A leader, a learner, and a restored node that still lacks entries do nothing.
+    /// Starts an election with this node as candidate. Raises the term, if possible above `told`, the highest
+    /// term that a voter reports. Does nothing on a leader, a learner, or a restored node that still lacks
+    /// entries.
     ///
     /// # Errors
-    /// That consensus has ended.
+    /// [`ConsensusError::Stopped`].
     pub async fn campaign(&self, told: u64) -> Result<(), ConsensusError> {
         if !self.may_vote_for(self.source.log.last_durable().as_ref()) {
             return Ok(());
@@ -347,64 +335,62 @@ impl Consensus {
         let above = self.terms.above(told);
         if above > self.source.ballot().term && self.status().role != Role::Leader {
             let last = self.source.data.borrow().last_log;
-            // Its own vote in that term: openraft campaigns in the next one.
+            // Vote for this node in that term, so that openraft campaigns in the next.
             let vote = VoteRequest::new(Vote::new(above, self.me), last);
             self.raft.vote(vote).await.map_err(|error| ended(error.to_string()))?;
         }
         self.raft.trigger().elect().await.map_err(|fatal| ended(fatal.to_string()))
     }
 
-    /// The agent's word that `leader` may have a vote in `term`: from now on answers that name it are
-    /// believed, without a certificate.
+    /// Accepts answers that carry a vote for `leader` in `term`, without a certificate.
     ///
-    /// A node that campaigned in vain holds a vote above the leader's and refuses its entries, while the
-    /// leader disbelieves those refusals. To take it back, the leader's agent admits that node's vote; the
-    /// leader then steps down at the next refusal, and an election above both terms follows.
+    /// After a failed campaign, a node's vote is above the leader's. It refuses the leader's entries, and the
+    /// leader ignores these unproven refusals. Once the leader's agent admits that vote, the leader steps
+    /// down at the next refusal, and an election above both terms follows.
     pub fn admit(&self, term: u64, leader: u64) {
         if term <= TERM_MAX {
             self.admitted.raise(Ballot { term, node: leader, committed: true });
         }
     }
 
-    /// The operator's word that the mesh had come to this `term` when this node was admitted: the gate counts
-    /// jumps from there, for a node that never voted knows no term.
+    /// Sets the mesh's `term` at this node's admission, as stated by the operator. A node that has never
+    /// voted knows no term, so the gate measures jumps from this one.
     pub fn believe_terms_after(&self, term: u64) {
         self.terms.led(term);
     }
 
-    /// Takes nothing from these nodes as leaders until told otherwise, so that others are elected. If this node is among
-    /// them and leads, it falls silent; entries that are proposed here would go out all the same.
+    /// Rejects these nodes as leaders until the next call, so that another node is elected. If this node is
+    /// one of them, it stops its heartbeats, but would still replicate proposed entries.
     pub fn forsake(&self, nodes: BTreeSet<u64>) {
         self.raft.runtime_config().heartbeat(!nodes.contains(&self.me));
         *self.forsaken.write().unwrap_or_else(PoisonError::into_inner) = nodes;
     }
 
-    /// This node was cut off: of as many liars as there may be it was one.
+    /// Records that `node` is isolated. It counts as one of the tolerated faulty nodes.
     pub fn distrust(&self, node: u64) {
         self.outcasts.write().unwrap_or_else(PoisonError::into_inner).insert(NodeId(node));
     }
 
-    /// Everything at a glance; cheap.
+    /// Cheap to call.
     #[must_use]
     pub fn status(&self) -> Status {
         self.source.status()
     }
 
-    /// Is woken when the status changes in anything but [`Status::quorum_acked_ms_ago`], which is `None`
-    /// here.
+    /// Watches the status, except for [`Status::quorum_acked_ms_ago`], which is always `None` here.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<Status> {
         self.changes.clone()
     }
 
-    /// Whether this node leads, proven by messages that were sent no longer than `age_max` ago and that a
-    /// majority has accepted since. Nobody else can have been elected before those were sent.
+    /// Whether a majority has acknowledged leader messages that this node sent within `age_max`. No other
+    /// leader can have been elected before they were sent.
     #[must_use]
     pub fn is_fresh_leader(&self, age_max: Span) -> bool {
         self.source.contact_age().is_some_and(|age| age <= age_max)
     }
 
-    /// On a fresh leader: whether `node` has (almost) all that is committed.
+    /// On a fresh leader: whether `node` has almost all committed entries.
     #[must_use]
     pub fn caught_up(&self, node: u64) -> bool {
         membership::caught_up(&self.source.metrics.borrow(), node)
@@ -413,7 +399,7 @@ impl Consensus {
     /// Waits until entry `index` is applied on this node.
     ///
     /// # Errors
-    /// [`ConsensusError::Timeout`], or that consensus has ended.
+    /// [`ConsensusError::Timeout`] or [`ConsensusError::Stopped`].
     pub async fn await_applied(&self, index: u64, deadline: Duration) -> Result<(), ConsensusError> {
         let mut metrics = self.source.metrics.clone();
         let applied = metrics.wait_for(|now| {
@@ -424,19 +410,18 @@ impl Consensus {
         now.running_state.clone().map_err(|fatal| ConsensusError::Stopped(fatal.to_string()))
     }
 
-    /// A local fact of the agent. It is not replicated.
+    /// Reads the agent's local metadata, which is not replicated.
     ///
     /// # Errors
-    /// That it is damaged.
+    /// If the value is damaged.
     pub fn meta_get(&self, key: &str) -> Result<Option<Vec<u8>>, ConsensusError> {
         Ok(self.store.get(Tree::Meta, key.as_bytes())?)
     }
 
-    /// Remembers a local fact: durable once this returns. On a full disk it waits for room, so give it a
-    /// deadline.
+    /// Writes local metadata durably. Waits while the disk is full, so call it with a deadline.
     ///
     /// # Errors
-    /// That it is too long, or that the disk failed.
+    /// If the value is too long or the disk failed.
     pub async fn meta_put(&self, key: &str, bytes: &[u8]) -> Result<(), ConsensusError> {
         if bytes.len() > META_BYTES_MAX || key.len() > crate::storage::KEY_BYTES_MAX {
             return Err(ConsensusError::TooLong(bytes.len().max(key.len())));
@@ -446,11 +431,10 @@ impl Consensus {
         written.map_err(|source| StoreError::io("write to", "store".as_ref(), source).into())
     }
 
-    /// Ends consensus on this node and closes the store. The store may be opened again once this value is
-    /// dropped.
+    /// Stops consensus and closes the store, which can be reopened once `self` is dropped.
     ///
     /// # Errors
-    /// [`ConsensusError::Timeout`] if the disk did not answer; then only the end of the process helps.
+    /// [`ConsensusError::Timeout`] if the disk hangs; the process must then exit.
     pub async fn shutdown(&self) -> Result<(), ConsensusError> {
         let end = async {
             let _ = self.raft.shutdown().await;
@@ -487,7 +471,7 @@ fn config(cluster: ClusterId, timing: Timing, compaction: Compaction) -> Result<
         heartbeat_interval: heartbeat,
         // The time for one round of votes; openraft's election timer itself is off.
         election_timeout_min: election - 1,
-        // How long followers stand by a leader.
+        // How long followers refuse other candidates.
         election_timeout_max: election,
         install_snapshot_timeout: ms(SNAPSHOT_DEADLINE),
         max_payload_entries: BATCH_ENTRIES_MAX,
@@ -501,7 +485,7 @@ fn config(cluster: ClusterId, timing: Timing, compaction: Compaction) -> Result<
     config.validate().map_err(|error| ConsensusError::Timing(error.to_string()))
 }
 
-/// What was purged must be part of the snapshot, or some of the state is gone.
+/// The snapshot must cover all purged entries, or part of the state is lost.
 fn check_no_gap(log: &LogStore, machine: &Machine) -> Result<(), StoreError> {
     let purged = log.purged().map(|id| id.index);
     if purged <= machine.last_index() {

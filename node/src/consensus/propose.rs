@@ -1,4 +1,4 @@
-//! Commands from this node into the log.
+//! Proposes commands to the log.
 //!
 //! **Invariant.** An error other than [`ProposeError::Timeout`] and [`ProposeError::Stopped`] means that
 //! the command is not, and will never be, in the log.
@@ -11,42 +11,35 @@ use openraft::error::{ClientWriteError, RaftError};
 use std::time::Duration;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 
-/// Proposals under way at once.
+/// Concurrent proposals.
 pub(super) const PROPOSALS_MAX: usize = 64;
-/// Entries that may wait for a majority; a leader that was cut off must not collect more.
+/// Limits the entries that a partitioned leader can accumulate.
 const UNCOMMITTED_MAX: u64 = 1_024;
 
-/// Why a command was not (known to be) committed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another node leads, or nobody does.
-    #[error("this node does not lead; {}", leader.map_or("nobody is known to".into(), |it| format!("#{it} does")))]
+    #[error("this node is not the leader; {}", leader.map_or("no leader is known".into(), |it| format!("the leader is #{it}")))]
     NotLeader {
-        /// Who does, as far as known.
         leader: Option<u64>,
     },
-    /// **Unknown**: it may be committed later, or never. Look at the state before trying again.
-    #[error("no majority within the deadline: whether it is committed is unknown")]
+    /// **Outcome unknown**: the command may still be committed. Check the state before retrying.
+    #[error("no majority answered in time: the change may or may not be committed")]
     Timeout,
-    /// Too many proposals wait already.
-    #[error("too many proposals wait for a majority: try again later")]
+    #[error("too many changes are waiting for a majority: try again later")]
     Busy,
-    /// There is no room for it.
     #[error("the disk is full: free some space and try again")]
     DiskFull,
-    /// Over the limit of one command.
-    #[error("{bytes} bytes, where a command has at most {COMMAND_FRAME_BYTES_MAX}")]
+    #[error("the command has {bytes} bytes, but the limit is {COMMAND_FRAME_BYTES_MAX}")]
     TooLong {
-        /// Its length.
         bytes: usize,
     },
-    /// **Unknown**, as with a timeout: consensus has ended on this node.
-    #[error("consensus has ended on this node: restart the agent")]
+    /// **Outcome unknown**, as after a timeout.
+    #[error("consensus has stopped on this node: restart the agent")]
     Stopped,
 }
 
 impl Consensus {
-    /// Proposes a command and waits until it is committed and applied here: its index and its outcome.
+    /// Proposes a command and waits until it is committed and applied locally. Returns its index and outcome.
     ///
     /// # Errors
     /// [`ProposeError`]; after a timeout the outcome is unknown.
@@ -61,7 +54,7 @@ impl Consensus {
         self.check_disk(command.len())?;
         self.check_backlog()?;
         let _permit = self.proposals.try_acquire().map_err(|_| ProposeError::Busy)?;
-        // While a change of members finds its place, nothing else gets one.
+        // Wait while a membership change is being appended.
         let begun = tokio::time::Instant::now();
         let order = tokio::time::timeout(deadline, self.order.read()).await;
         let _order = order.map_err(|_| ProposeError::Busy)?;

@@ -1,11 +1,11 @@
-//! Taking the others' state where this node came to another one.
+//! Replaces this node's state with its peers' state after the two have diverged.
 //!
-//! It begins with the image of the last checkpoint that enough others have, and applies the log after it again. Where the log itself
-//! is another one than theirs, the entry that records the difference makes a new checkpoint ([`Replica::marks`]), behind which it is
-//! the same again; what lies before goes.
+//! It restores the latest checkpoint image, as confirmed by enough peers, and replays the log after it. If
+//! the log itself differs, the entry that records the divergence forces a new checkpoint
+//! ([`Replica::marks`]). The logs are equal after that entry, and earlier entries are purged.
 //!
-//! **Invariant.** The state that is replaced and the one that takes its place have applied the same last entry, and nobody sees one
-//! in between. What this node voted and promised stays.
+//! **Invariant.** The old and the new state have the same last applied entry, and no intermediate state is
+//! visible. Votes and promises are kept.
 //!
 //! [`Replica::marks`]: super::Replica::marks
 
@@ -18,34 +18,31 @@ use stead_proto::codec;
 use stead_proto::id::NodeId;
 use stead_proto::limits::{RAFT_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 
-/// Why the state is as it was. It may be tried again.
+/// The state is unchanged, and the rebuild can be retried.
 #[derive(Debug, thiserror::Error)]
 pub enum RebuildError {
-    /// Nobody can say which state is right, or nobody sends it.
+    /// Too few peers agree on an image.
     #[error(transparent)]
     Unvouched(#[from] HandleError),
-    /// Nobody who has it sent it.
-    #[error("nobody sent the image of entry {0}")]
+    #[error("no peer sent the snapshot at entry {0}")]
     Unsent(u64),
-    /// The log on this node does not reach back so far, or the mesh went on meanwhile.
-    #[error("the log does not join the image of entry {0}")]
+    /// The local log does not reach back that far, or there is a newer checkpoint.
+    #[error("the log does not continue from the snapshot at entry {0}")]
     Gap(u64),
-    /// What was sent is no state.
-    #[error("not a state: {0}")]
+    #[error("invalid state: {0}")]
     Unusable(String),
-    /// The store.
     #[error(transparent)]
     Store(#[from] ConsensusError),
 }
 
 impl Consensus {
-    /// Replaces the state; the entry from which on the log was applied again.
+    /// Replaces the state and returns the index from which the log was replayed.
     ///
     /// # Errors
     /// [`RebuildError`]; then nothing has changed.
     pub async fn rebuild(&self) -> Result<u64, RebuildError> {
         let Some(at) = self.checkpoints.reach().0 else {
-            // So young a mesh has its whole log.
+            // Before the first checkpoint the log is still complete.
             self.replay(None, &self.founding)?;
             return Ok(0);
         };
@@ -61,7 +58,7 @@ impl Consensus {
         Ok(at)
     }
 
-    /// From whoever has it.
+    /// Fetches the image from any of `owners`.
     async fn fetch(&self, index: u64, wanted: [u8; 32], owners: Vec<NodeId>) -> Result<Image, RebuildError> {
         let frame =
             codec::encode(&Frame::Image { index }, RAFT_FRAME_BYTES_MAX).map_err(HandleError::from)?;
@@ -80,7 +77,7 @@ impl Consensus {
 
     /// Applies the log after a checkpoint to its state; without one, the whole log to the first state.
     fn replay(&self, checkpoint: Option<(EntryId, Image)>, state: &[u8]) -> Result<(), RebuildError> {
-        // Held until it is done: nothing is applied meanwhile.
+        // The lock prevents entries from being applied meanwhile.
         let mut replica = self.replica.lock();
         let (latest, applied) = self.checkpoints.reach();
         let at = checkpoint.as_ref().map(|(last, _)| last.index);
@@ -97,7 +94,7 @@ impl Consensus {
         Ok(())
     }
 
-    /// The log before a checkpoint may be another one than the others', and must not come to a node that lags.
+    /// The log before the checkpoint may differ from the peers' logs, so it must never reach a lagging node.
     async fn forget_before(&self, index: u64) {
         let mut metrics = self.source.metrics.clone();
         let _ = self.raft.trigger().snapshot().await;
@@ -108,7 +105,7 @@ impl Consensus {
         }
     }
 
-    /// The image of the latest checkpoint, for whoever needs it.
+    /// Answers a request for the latest checkpoint's image.
     pub(super) fn show_image(&self, index: u64) -> Answer {
         let is_latest = self.checkpoints.reach().0 == Some(index);
         Answer::Image { image: self.checkpoints.latest().filter(|_| is_latest).map(Bytes) }

@@ -1,11 +1,11 @@
-//! The log behind a recovery (`stead_proto::recovery`), written while consensus is stopped.
+//! Writes a recovery (`stead_proto::recovery`) to the log while consensus is stopped.
 //!
-//! openraft has no change of members without a majority. So the heir's log gets what a leader would have written: the
-//! order, and the two lists of members that lead from the old voters to the one that is left. Each of them is lawful after
-//! the one before, as every follower judges it (`members`), so that whoever reads this log later needs no exception.
+//! openraft cannot change the membership without a majority. So the recovery node appends what a leader would
+//! have written: the operator command, and two memberships that lead from the old voters to itself. Both
+//! satisfy `membership_rules`, so later followers need no special case.
 //!
-//! **Invariant.** Nothing that is in the log changes, and all of it counts as committed afterwards. What counts as committed
-//! is written last, so that a crash leaves either the old state or entries that the next start writes once more.
+//! **Invariant.** Existing entries are unchanged, and all count as committed afterwards. The commit position
+//! is written last, so a crash leaves either the old state or entries that the next start rewrites.
 
 use super::log_store::{COMMITTED, ENTRY_BYTES_MAX, FACT_BYTES_MAX, VOTE, fact, index_key, put, unreadable};
 use super::wire::{Ballot, Bytes, EntryId, LogEntry, Members, Payload, SnapshotImage};
@@ -15,33 +15,32 @@ use std::collections::BTreeSet;
 use stead_proto::codec::{self, CodecError};
 use stead_proto::limits::{RAFT_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 
-/// What goes behind which entry.
+/// The recovery to append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Regrouping {
     /// This node, which is the only voter afterwards.
     pub me: u64,
     /// The last entry of its log, (term, index).
     pub last: (u64, u64),
-    /// The term of what is added.
+    /// The term of the new entries.
     pub term: u64,
-    /// Who is no member any more.
+    /// The nodes to remove.
     pub lost: BTreeSet<u64>,
-    /// The command that says so.
+    /// The encoded recovery command.
     pub command: Vec<u8>,
 }
 
-/// What became of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Regrouped {
-    /// It is done now.
+    /// Written by this call.
     Now,
-    /// It was done at an earlier start.
+    /// Written at an earlier start.
     Before,
-    /// The log has gone on in another way since: nothing was written.
+    /// The log has continued differently, so nothing was written.
     Overtaken,
 }
 
-/// Whether a log has come beyond the entry that a recovery stands behind; it is not asked how.
+/// Whether any entry after `last` is committed, by a recovery or otherwise.
 ///
 /// # Errors
 /// [`StoreError`].
@@ -50,7 +49,7 @@ pub fn has_regrouped(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreE
     Ok(committed.is_some_and(|id| id.index > last.1))
 }
 
-/// Whether anything stands behind the entry that a recovery stands behind: an interrupted attempt of it, too.
+/// Whether any entry follows `last`, including one from an interrupted recovery.
 ///
 /// # Errors
 /// [`StoreError`].
@@ -60,10 +59,10 @@ pub fn has_begun(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreError
     Ok(!behind.is_empty() || has_regrouped(store, last)?)
 }
 
-/// Brings the log to where this node goes on alone. Run again, it does what is missing.
+/// Appends the entries that make this node the only voter. Idempotent.
 ///
 /// # Errors
-/// [`StoreError`]; then nothing counts as committed that did not before.
+/// [`StoreError`]; the commit position is then unchanged.
 pub fn regroup(store: &dyn Store, how: &Regrouping) -> Result<Regrouped, StoreError> {
     if has_regrouped(store, how.last)? {
         return Ok(Regrouped::Before);
@@ -99,7 +98,7 @@ pub fn regroup(store: &dyn Store, how: &Regrouping) -> Result<Regrouped, StoreEr
     Ok(Regrouped::Now)
 }
 
-/// What a log holds, without what an interrupted attempt of the same recovery left in it.
+/// A summary of the log, ignoring entries from an interrupted attempt at the same recovery.
 struct Survey {
     last: Option<(u64, u64)>,
     members: Members,
@@ -140,14 +139,14 @@ fn survey(store: &dyn Store, how: &Regrouping) -> Result<Survey, StoreError> {
 }
 
 fn too_long(error: CodecError) -> StoreError {
-    StoreError::Lost { file: "log".into(), why: format!("a recovery cannot be written: {error}") }
+    StoreError::Lost { file: "log".into(), why: format!("cannot write the recovery: {error}") }
 }
 
 impl Consensus {
-    /// The commands behind entry `index`, whether they are committed or not.
+    /// The commands after entry `index`, committed or not.
     ///
     /// # Errors
-    /// That the store failed.
+    /// If the store failed.
     pub fn commands_after(&self, index: u64) -> Result<Vec<(u64, Vec<u8>)>, ConsensusError> {
         let (mut from, mut commands) = (index.saturating_add(1), Vec::new());
         loop {

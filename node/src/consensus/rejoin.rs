@@ -20,7 +20,7 @@ pub(super) fn read(store: &dyn Store, vote_term: u64) -> Result<(u64, u64), Stor
     let Some(bytes) = store.get(Tree::Meta, FORGOTTEN_KEY.as_bytes())? else { return Ok((0, 0)) };
     let (since, end): Forgotten = codec::decode(&bytes, super::META_BYTES_MAX)
         .map_err(|error| StoreError::Lost { file: FORGOTTEN_KEY.into(), why: error.to_string() })?;
-    // It is written before the vote, and counts only with it.
+    // The record is written before the vote, and is valid only once the vote is stored too.
     Ok(if vote_term >= since { end } else { (0, 0) })
 }
 
@@ -35,7 +35,7 @@ impl Consensus {
     /// with a deadline.
     ///
     /// # Errors
-    /// That the disk failed, or consensus has ended.
+    /// If the disk failed or consensus has stopped.
     pub async fn forget_up_to(&self, term: u64, end: (u64, u64)) -> Result<(), ConsensusError> {
         let forgotten: Forgotten = (term, end);
         let bytes = codec::encode(&forgotten, super::META_BYTES_MAX)

@@ -1,4 +1,4 @@
-//! What consensus can say about itself at once, without asking anybody.
+//! The local status of consensus, available without network calls.
 
 use super::contact::Contact;
 use super::flusher::Disk;
@@ -11,37 +11,31 @@ use std::sync::Arc;
 use stead_proto::time::Span;
 use tokio::sync::watch;
 
-/// What a node is in consensus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Follows without a vote.
     Learner,
-    /// Follows, and votes.
     Follower,
-    /// Asks for votes.
     Candidate,
-    /// Was elected; whether it still leads is another question: see [`super::Consensus::is_fresh_leader`].
+    /// Was elected. [`super::Consensus::is_fresh_leader`] checks whether it still leads.
     Leader,
-    /// Consensus has ended on this node; only a restart of the process brings it back.
+    /// Only a process restart resumes consensus.
     Stopped,
 }
 
-/// Everything at a glance. Log positions are (term, index).
+/// Log positions are (term, index).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// The current term.
     pub term: u64,
-    /// What this node is.
     pub role: Role,
     /// The elected leader of the current term, as far as known.
     pub leader: Option<u64>,
-    /// The last entry of the log.
     pub last_log: Option<(u64, u64)>,
     /// The last entry that is on the disk.
     pub durable_log: Option<(u64, u64)>,
     /// The term of the vote that is on the disk.
     pub vote_term: u64,
-    /// For whom it is.
+    /// The node that the durable vote is for.
     pub vote_for: u64,
     /// The index of the last applied entry.
     pub applied: Option<u64>,
@@ -49,11 +43,9 @@ pub struct Status {
     pub quorum_acked_ms_ago: Option<u64>,
     /// The nodes that vote; during a change, those of both sets.
     pub voters: BTreeSet<u64>,
-    /// The nodes that only follow.
     pub learners: BTreeSet<u64>,
-    /// Whether a change of voters is half done, and takes a majority of both sets.
+    /// Whether a joint membership is in effect, which needs a majority of both voter sets.
     pub joint: bool,
-    /// The disk.
     pub disk: Disk,
 }
 
@@ -72,14 +64,13 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// The status now.
     pub(super) fn status(&self) -> Status {
         let mut status = self.lasting();
         status.quorum_acked_ms_ago = self.contact_age().map(Span::as_ms);
         status
     }
 
-    /// The status without what changes by the mere passing of time.
+    /// The status without its time-dependent field.
     pub(super) fn lasting(&self) -> Status {
         let last_log = self.data.borrow().last_log.as_ref().map(EntryId::from).map(EntryId::position);
         let (vote_term, vote_for) = self.log.durable_vote();

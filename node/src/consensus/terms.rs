@@ -1,25 +1,26 @@
-//! How far terms may have come without this node.
+//! Bounds the term that the mesh can plausibly have reached.
 //!
-//! The highest term of all would end the mesh, so nobody believes one that is far above its own. But for as long as nobody leads,
-//! honest candidates raise theirs with each campaign, and leave behind who hears nothing of it: the further, the longer it lasts.
-//! If nobody but that one could be elected, say because its log is the longest, there would never be a leader again.
+//! The maximum term would halt the mesh, so nodes reject terms far above their own. But while there is no
+//! leader, honest candidates raise their terms with each campaign, and a partitioned node falls further and
+//! further behind. If only that node can win, for example because its log is the longest, a fixed bound would
+//! prevent all future elections.
 //!
-//! **Invariant.** However often and far a hostile node jumps, it moves the terms of the others by [`TERM_JUMP_MAX`], and by as much
-//! again in each second in which nobody leads; honest candidates stay within half of that, so that every voter believes them.
+//! **Invariant.** A hostile node can raise other nodes' terms by at most [`TERM_JUMP_MAX`], plus the same
+//! amount per second without a leader. Honest candidates stay within half of that, so every voter accepts
+//! their terms.
 
 use crate::clock::Clock;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_proto::limits::TERM_JUMP_MAX;
 use stead_proto::time::Instant;
 
-/// What this node knows of terms beyond its own vote.
 #[derive(Debug)]
 pub(super) struct Terms {
     clock: Arc<dyn Clock>,
     last: Mutex<Led>,
 }
 
-/// The last term in which somebody led, as far as this node knows, and when that was.
+/// The last term known to have had a leader, and when.
 #[derive(Clone, Copy, Debug)]
 struct Led {
     term: u64,
@@ -27,25 +28,24 @@ struct Led {
 }
 
 impl Terms {
-    /// Nobody has led since this start.
     pub(super) fn new(clock: Arc<dyn Clock>, term: u64) -> Self {
         let last = Mutex::new(Led { term, at: clock.now() });
         Self { clock, last }
     }
 
-    /// Somebody leads in this term and was just heard, or an operator says that somebody did. A leader that is gone must not be told
-    /// of: a node names its last one for as long as it votes for nobody else.
+    /// Records that a leader of `term` was just heard, or was stated by an operator. Call it only for a live
+    /// leader: a node keeps naming its last leader until it votes for another.
     pub(super) fn led(&self, term: u64) {
         let mut last = self.lock();
         *last = Led { term: term.max(last.term), at: self.clock.now() };
     }
 
-    /// The term to count a jump from: honest elections may have come to it since.
+    /// The highest term that honest elections can have reached. Jumps are measured from it.
     pub(super) fn believed(&self) -> u64 {
         self.lock().after(self.clock.now(), TERM_JUMP_MAX)
     }
 
-    /// The term above which to campaign, if a voter says that it has come to `told`.
+    /// The term above which to campaign if a voter reports the term `told`.
     pub(super) fn above(&self, told: u64) -> u64 {
         told.min(self.lock().after(self.clock.now(), TERM_JUMP_MAX / 2))
     }

@@ -1,6 +1,6 @@
-//! The types that openraft works with, and the state machine as the rest of the agent sees it.
+//! openraft's type configuration, and the state machine interface.
 //!
-//! **Invariant.** Commands and outcomes are opaque here: consensus orders bytes and knows no meaning.
+//! **Invariant.** Commands and outcomes are opaque bytes here.
 
 use openraft::EmptyNode;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Command(pub(crate) Vec<u8>);
 
-/// What became of a command, encoded; empty for entries that carry none.
+/// A command's encoded result; empty for other entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Outcome(pub(crate) Vec<u8>);
 
@@ -19,7 +19,6 @@ pub(crate) struct Outcome(pub(crate) Vec<u8>);
 pub(crate) type Image = Vec<u8>;
 
 openraft::declare_raft_types!(
-    /// openraft's types in this agent.
     pub(crate) TypeConfig:
         D = Command,
         R = Outcome,
@@ -28,34 +27,31 @@ openraft::declare_raft_types!(
         SnapshotData = Image,
 );
 
-/// Bytes of the whole state: what fits a snapshot together with its members and its frame.
+/// The state's size limit, which leaves space in a snapshot for the membership and framing.
 pub const STATE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX - 64 * 1024;
 
-/// Who shall be a member.
+/// The target membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
-    /// Who shall vote.
     pub voters: BTreeSet<u64>,
-    /// Who shall only follow.
     pub learners: BTreeSet<u64>,
 }
 
-/// The replicated state: what committed commands are applied to.
+/// The replicated state machine.
 ///
-/// Equal commands in equal order lead to equal states on all nodes. None of the calls may block on
-/// anything but the processor.
+/// The same commands in the same order must give the same state on all nodes. No method may block.
 pub trait Replica: Send + 'static {
-    /// Applies one committed command and says what became of it.
+    /// Applies one committed command and returns its outcome.
     fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8>;
 
-    /// Whether every node makes an image of the state right after this command, so that one that differs can take it. Asked before
-    /// it is applied; all nodes have to say the same.
+    /// Whether this command forces a checkpoint, from which a diverged node can rebuild. Called before the
+    /// command is applied; all nodes must return the same value.
     fn marks(&self, _command: &[u8]) -> bool {
         false
     }
 
-    /// Who shall be a member once also these commands, with their indexes, are applied; those that are already are to be
-    /// left out. `None` from a state that leaves it to the leader. The state must not change.
+    /// The target membership after these (index, command) pairs, skipping those already applied. `None`
+    /// leaves the choice to the leader. Must not change the state.
     fn wanted(&self, _commands: &[(u64, &[u8])]) -> Option<Wanted> {
         None
     }
@@ -63,11 +59,11 @@ pub trait Replica: Send + 'static {
     /// The whole state, at most [`STATE_BYTES_MAX`] long.
     fn snapshot(&self) -> Vec<u8>;
 
-    /// Whether [`Replica::restore`] would take these bytes. Asked before consensus commits itself to a
-    /// snapshot that a peer sent, since it cannot go on after one that turns out to be none.
+    /// Checks that [`Replica::restore`] would accept these bytes. Called before a peer's snapshot is
+    /// installed, because openraft cannot continue after an invalid one.
     ///
     /// # Errors
-    /// A sentence that says why not.
+    /// Why the bytes are invalid.
     fn check(&self, _index: u64, _bytes: &[u8]) -> Result<(), String> {
         Ok(())
     }
@@ -75,10 +71,10 @@ pub trait Replica: Send + 'static {
     /// Replaces the whole state by one that [`Replica::snapshot`] wrote after applying entry `index`.
     ///
     /// # Errors
-    /// A sentence that says why these bytes are no state; the state must not have changed.
+    /// Why the bytes are invalid. The state must then be unchanged.
     fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), String>;
 
-    /// Replaces the whole state by an earlier one and what these commands, with their indexes, make of it.
+    /// Restores an earlier state and applies these (index, command) pairs to it.
     ///
     /// # Errors
     /// As [`Replica::restore`].
@@ -91,7 +87,7 @@ pub trait Replica: Send + 'static {
     }
 }
 
-/// The replicated state, shared with whoever checks a snapshot before it is installed.
+/// The replicated state, shared with the code that checks snapshots before installation.
 #[derive(Clone)]
 pub(super) struct SharedReplica(Arc<Mutex<Box<dyn Replica>>>);
 

@@ -1,8 +1,8 @@
-//! Whether a snapshot is believed: so many others have the same image of that checkpoint that one of them is honest.
+//! Accepts a snapshot only if so many nodes confirm its digest that at least one of them is honest.
 //!
-//! **Invariant.** With at most ⌊(n−1)/2⌋ liars among n voters, no snapshot that an honest node did not make comes to
-//! openraft; whoever was cut off was one of them. Where too few can be asked, the node goes on lagging: it votes, and agrees to
-//! leases, as before.
+//! **Invariant.** With at most ⌊(n−1)/2⌋ faulty nodes among n voters, openraft receives only snapshots that
+//! an honest node also built. Isolated nodes count as faulty. If too few nodes are reachable, this node keeps
+//! lagging, but still votes and grants leases.
 
 use super::Consensus;
 use super::checkpoints::digest;
@@ -19,7 +19,7 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::RAFT_FRAME_BYTES_MAX;
 use tokio::time::timeout;
 
-/// How long one peer may take to say what it has.
+/// How long a peer may take to return its digest.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 impl Consensus {
@@ -37,7 +37,7 @@ impl Consensus {
         let mut others = electorate.keys;
         others.remove(&NodeId(leader));
         let mut sworn = self.ask_for_digests(index, others.into_keys())?;
-        // The leader has said so by sending it.
+        // The leader confirms the image by sending it.
         let mut given = 1;
         while given < needed {
             let Some((_, sworn)) = sworn.next().await else {
@@ -48,7 +48,7 @@ impl Consensus {
         Ok(())
     }
 
-    /// The image of the checkpoint at `index` that enough others have: its digest, and who has it.
+    /// The digest at checkpoint `index` that enough peers confirm, and those peers.
     pub(super) async fn common_image(&self, index: u64) -> Result<([u8; 32], Vec<NodeId>), HandleError> {
         let (memberships, newest) = self.memberships().await?;
         let electorate = self.elections.electorate(memberships, newest);
@@ -67,7 +67,7 @@ impl Consensus {
         Err(HandleError::Unvouched { index, given, needed })
     }
 
-    /// Asks these nodes, but not this one, which image they have; each answer as it comes.
+    /// Asks `nodes`, except this one, for their digests. Yields the answers as they arrive.
     fn ask_for_digests(
         &self,
         index: u64,
@@ -81,7 +81,7 @@ impl Consensus {
         Ok(nodes.filter(|node| node.0 != self.me).map(ask).collect::<FuturesUnordered<_>>())
     }
 
-    /// How many more liars there may be among the voters than were cut off.
+    /// How many voters may be faulty besides those already isolated.
     fn unknown_liars(&self, electorate: &Electorate) -> usize {
         let outcasts = self.outcasts.read().unwrap_or_else(PoisonError::into_inner);
         let sets = electorate.memberships.iter().flatten();
@@ -91,7 +91,7 @@ impl Consensus {
         sets.map(liars).max().unwrap_or_default()
     }
 
-    /// What this node can swear to of the checkpoint at `index`.
+    /// Answers with this node's digest of the checkpoint at `index`.
     pub(super) fn vouch(&self, index: u64) -> Answer {
         Answer::Vouch { digest: self.checkpoints.sworn(index) }
     }

@@ -1,4 +1,4 @@
-//! The task that watches: it announces changes of status, keeps the log small, and looks after the disk.
+//! A background task that publishes status changes, compacts the log and checks disk space.
 
 use super::Compaction;
 use super::flusher::{Disk, Flusher};
@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
-/// How often the disk is looked at.
+/// The interval between disk checks.
 const TEND_EVERY: Duration = Duration::from_millis(500);
-/// How lately a majority must have answered this node for it to lead.
+/// This node counts as leader if a majority answered within this time.
 const LEADS: Span = Span::from_ms(1_000);
 
-/// Bytes appended since something.
+/// Bytes appended to the log.
 #[derive(Debug, Default)]
 struct Growth {
     since_snapshot: u64,
@@ -73,7 +73,7 @@ async fn watch_over(
     }
 }
 
-/// Snapshots and purges by bytes; by entries, openraft does it itself.
+/// Compacts by size. openraft itself compacts by entry count.
 async fn compact(raft: &Raft<TypeConfig>, source: &Source, growth: &mut Growth, compaction: Compaction) {
     let appended = source.log.take_appended_bytes();
     growth.since_snapshot = growth.since_snapshot.saturating_add(appended);

@@ -1,7 +1,7 @@
-//! What consensus writes to the disk and to its peers: own types, so that openraft may change its own.
+//! The disk and wire formats of consensus, independent of openraft's types.
 //!
-//! **Invariant.** Nothing of openraft is ever serialised. Each type here goes through the versioned codec
-//! with the limit of its kind, and is turned into openraft's type after it was read, never before.
+//! **Invariant.** No openraft type is serialised. Each type here passes through the versioned codec with a
+//! size limit, and is converted to openraft's type only after decoding.
 
 use super::types::{Command, TypeConfig};
 use openraft::{CommittedLeaderId, EmptyNode, Entry, EntryPayload, LeaderId, LogId, Membership};
@@ -16,7 +16,7 @@ use stead_proto::sign::Signed;
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bytes(#[serde(with = "serde_bytes")] pub(crate) Vec<u8>);
 
-/// A vote: who leads, or wants to lead, which term. `committed` once a majority granted it.
+/// A vote for `node` in `term`; `committed` once a majority has granted it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Ballot {
     pub(crate) term: u64,
@@ -24,7 +24,6 @@ pub(crate) struct Ballot {
     pub(crate) committed: bool,
 }
 
-/// The identity of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct EntryId {
     pub(crate) term: u64,
@@ -32,32 +31,28 @@ pub(crate) struct EntryId {
     pub(crate) index: u64,
 }
 
-/// Who votes (two sets while one replaces the other) and who is there at all.
+/// The voters (two sets during a joint membership), and all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Members {
     pub(crate) voters: Vec<BTreeSet<u64>>,
     pub(crate) nodes: BTreeSet<u64>,
 }
 
-/// What a log entry carries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Payload {
     /// Nothing: a new leader's first entry.
     Blank,
-    /// A command of the mesh.
     Command(Bytes),
-    /// A change of membership.
     Members(Members),
 }
 
-/// A log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogEntry {
     pub(crate) id: EntryId,
     pub(crate) payload: Payload,
 }
 
-/// A snapshot with all that openraft wants to know about it.
+/// A snapshot with openraft's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotImage {
     pub(crate) last: Option<EntryId>,
@@ -66,12 +61,11 @@ pub(crate) struct SnapshotImage {
     pub(crate) state: Bytes,
 }
 
-/// A request of one node to another.
+/// A request from one node to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Frame {
     /// A leader's entries, or its heartbeat.
     Append {
-        /// The leader's vote.
         ballot: Ballot,
         /// The entry before these.
         prev: Option<EntryId>,
@@ -82,35 +76,27 @@ pub(crate) enum Frame {
     },
     /// A candidate's request.
     Vote {
-        /// The candidate's vote.
         ballot: Ballot,
         /// The candidate's last entry.
         last: Option<EntryId>,
     },
     /// A leader's snapshot.
     Snapshot {
-        /// The leader's vote.
         ballot: Ballot,
-        /// Its name.
         name: String,
-        /// Its content.
         image: SnapshotImage,
     },
-    /// The proof of an election; anybody may show it.
+    /// An election certificate. Any node may send it.
     Elected {
-        /// Whose.
         ballot: Ballot,
-        /// The proof.
         certificate: ElectionCertificate,
     },
-    /// Which image the receiver has of a checkpoint.
+    /// Requests the digest of the checkpoint at `index`.
     Vouch {
-        /// The index of its last entry.
         index: u64,
     },
-    /// That image itself.
+    /// Requests the image of the checkpoint at `index`.
     Image {
-        /// The index of its last entry.
         index: u64,
     },
 }
@@ -118,51 +104,44 @@ pub(crate) enum Frame {
 /// The answer to a [`Frame`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// To [`Frame::Append`].
     Append(AppendAnswer),
-    /// To [`Frame::Vote`].
     Vote {
         /// The voter's vote now.
         ballot: Ballot,
-        /// Whether it went to the candidate.
         granted: bool,
         /// The voter's last entry.
         last: Option<EntryId>,
-        /// With a vote that was granted: the voter's word for it.
+        /// The voter's signed grant, if the vote was granted.
         grant: Option<Signed<Grant>>,
     },
-    /// To [`Frame::Snapshot`].
     Snapshot {
         /// The receiver's vote.
         ballot: Ballot,
     },
-    /// To [`Frame::Elected`]: it is believed.
+    /// The certificate was accepted.
     Elected {
-        /// The word of who follows that leader: by then some of those who elected it may be gone.
+        /// The receiver's grant, if it follows that leader. Some of the original voters may have left.
         grant: Option<Signed<Grant>>,
     },
-    /// To [`Frame::Vouch`].
     Vouch {
         /// The SHA-256 of the image, if it has one.
         digest: Option<[u8; 32]>,
     },
-    /// To [`Frame::Image`].
     Image {
-        /// Its bytes, if it is the latest one.
+        /// `None` unless the latest checkpoint was requested.
         image: Option<Bytes>,
     },
 }
 
-/// What became of a leader's entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AppendAnswer {
-    /// All are durable here.
+    /// All entries are durable.
     Success,
-    /// Those up to here are.
+    /// The entries up to this one are durable.
     UpTo(Option<EntryId>),
-    /// The entry before them is not here.
+    /// The preceding entry is missing.
     Conflict,
-    /// Another leader is, or may be, in office.
+    /// The receiver has a higher vote.
     Higher(Ballot),
 }
 
@@ -254,7 +233,6 @@ impl SnapshotImage {
         }
     }
 
-    /// What openraft knows of it.
     pub(crate) fn meta(&self, name: String) -> SnapshotMeta<u64, EmptyNode> {
         let membership = self.members.clone().into();
         SnapshotMeta {

@@ -6,7 +6,7 @@
 macro_rules! happenings {
     ($($constant:ident = $name:literal: $meaning:literal,)*) => {
         $(#[doc = $meaning] pub(crate) const $constant: &str = $name;)*
-        /// All names, and what they mean.
+        /// All event names with their descriptions.
         pub const ALL: &[(&str, &str)] = &[$(($name, $meaning)),*];
     };
 }
@@ -26,7 +26,7 @@ happenings! {
     ROUTING_ACTIVE = "routing-active": "new visitors reach this server: all name servers return it, or the provider routes the floating IP to it",
     ROUTING_FAILED = "routing-failed": "a DNS service or a provider does not route visitors to this server, or would not",
     TIEBREAKER_WON = "tiebreaker-won": "this server has the tiebreaker's vote, and may serve without the other voter",
-    TIEBREAKER_FAILED = "tiebreaker-failed": "the DNS service that is the tiebreaker cannot be asked",
+    TIEBREAKER_FAILED = "tiebreaker-failed": "the tiebreaker's DNS service cannot be queried",
     PAGE_UP = "holding-page-up": "visitors get the error page, because no server can serve the site",
     PAGE_DOWN = "holding-page-down": "visitors no longer get the error page",
     PAGE_MISSING = "holding-page-missing": "the error page cannot be shown",
@@ -37,7 +37,7 @@ happenings! {
     PEER_LOST = "peer-lost": "another server is no longer connected",
     COPY_SEEN = "copy-seen": "a second machine with the key of a connected server was refused",
     COPY_REFUSED = "copy-refused": "this machine was refused, because another one with its key is connected",
-    ELECTION = "election": "a majority does not hear the leader: this server asks for votes",
+    ELECTION = "election": "a majority has lost contact with the leader: this server starts an election",
     LEADER_FOUND = "leader-found": "this server follows a new leader, or leads",
     STATE_REBUILT = "state-rebuilt": "this server's data differed from that of the others, and was replaced by theirs",
     ORDER_COMMITTED = "order-committed": "an operator's change that this server received is stored",
@@ -61,8 +61,8 @@ happenings! {
     CONFIG_REFUSED = "config-refused": "agent.toml has errors and was not loaded",
 }
 
-/// The fields of a line that say what it belongs to: they have the same values on every node that has a part in the same
-/// takeover, order or isolation, so that all come to one trace without a word between them. None for what happens to one node.
+/// The fields whose values are equal on all nodes involved in one takeover, operator command or isolation.
+/// Nodes derive a common trace from them without communicating. Empty for local events.
 #[must_use]
 pub fn shared_fields(name: &str) -> &'static [&'static str] {
     match name {

@@ -1,4 +1,4 @@
-//! What operators see of an agent: metrics, and the names of log events.
+//! Observability: metrics and the names of log events.
 
 pub mod log_events;
 pub mod metrics;

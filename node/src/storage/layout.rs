@@ -1,20 +1,19 @@
-//! The directory of a store: whose it is, and in which format.
+//! The store's directory layout, owner and format version.
 //!
 //! ```text
-//! <dir>/LAYOUT       whose store this is, in words
-//! <dir>/sled/        log, vote and local facts
+//! <dir>/LAYOUT       format, mesh and node, as text
+//! <dir>/sled/        log, vote and local metadata
 //! <dir>/snapshots/   the latest snapshot
-//! <dir>/reserve      8 MB to give up when the disk is full
-//! <dir>/unfinished/  only while the store is created
+//! <dir>/reserve      8 MB to release when the disk is full
+//! <dir>/unfinished/  only while the store is being created
 //! ```
 //!
-//! Everything happens inside of the directory, which may be the root of a volume of its own: nothing is
-//! written beside it, and a `lost+found` in it is nobody's content.
+//! The directory may be the root of its own volume: nothing is written outside it, and `lost+found` is
+//! ignored.
 //!
-//! **Invariant.** A store with a `LAYOUT` in its place is complete: all parts were built in `unfinished/`,
-//! synced and moved to their places, `LAYOUT` as the last one. A store without it is begun again only while
-//! `unfinished/` stands, and nothing lies beside it that a creation does not make; in all other cases
-//! a missing file is damage, or the content is not ours.
+//! **Invariant.** A store with a `LAYOUT` file is complete: all parts were built in `unfinished/`, synced and
+//! moved into place, `LAYOUT` last. Without that file, creation restarts only if `unfinished/` exists and the
+//! directory has no foreign files. Otherwise the store is damaged or the directory is not a store.
 
 use super::{StoreError, lock};
 use std::collections::BTreeSet;
@@ -33,21 +32,20 @@ const ENGINE: &str = "sled";
 const SNAPSHOTS: &str = "snapshots";
 const RESERVE: &str = "reserve";
 const UNFINISHED: &str = "unfinished";
-/// The parts of a store that are in place before it is one.
+/// The parts that are moved into place before `LAYOUT`.
 const MOVED_FIRST: [&str; 3] = [ENGINE, SNAPSHOTS, RESERVE];
-/// What file systems of the ext family keep at their root.
+/// Exists at the root of ext file systems.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Whether a store may be created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Create {
-    /// This node starts for the first time: create its store, unless the first start got that far already.
+    /// The node's first start: create the store unless an earlier attempt already did.
     IfAbsent,
     /// This node ran before: a missing store is an error.
     Never,
 }
 
-/// The owner of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Owner {
     pub(super) cluster: ClusterId,
@@ -80,9 +78,9 @@ pub(super) fn reserve_file(dir: &Path) -> PathBuf {
     dir.join(RESERVE)
 }
 
-/// Whether there is a store (or anything else that is not an empty directory, nor an unfinished creation).
+/// Whether `dir` contains anything other than an unfinished store.
 pub(super) fn is_present(dir: &Path) -> Result<bool, StoreError> {
-    let io = |source| StoreError::io("look into the directory", dir, source);
+    let io = |source| StoreError::io("list the directory", dir, source);
     let mut names = BTreeSet::new();
     match fs::read_dir(dir) {
         Ok(entries) => {
@@ -101,7 +99,7 @@ pub(super) fn is_present(dir: &Path) -> Result<bool, StoreError> {
     Ok(!names.is_empty())
 }
 
-/// Builds a store with `fill` inside of its directory, and makes it one by moving [`LAYOUT`] to its place.
+/// Builds a store with `fill`, and commits it by moving [`LAYOUT`] into place.
 pub(super) fn create(
     dir: &Path,
     owner: Owner,
@@ -110,17 +108,17 @@ pub(super) fn create(
     let unfinished = dir.join(UNFINISHED);
     let io = |what, source| StoreError::io(what, &unfinished, source);
     make_dir(dir)?;
-    // A second agent must not take this one's unfinished store for an abandoned one.
+    // Otherwise a second agent could delete this unfinished store as abandoned.
     let _one_at_a_time = lock::take(dir)?;
     if is_present(dir)? {
         return Ok(());
     }
-    // The mark that allows all this goes last.
+    // Remove the marker last: it is what permits this cleanup.
     for part in MOVED_FIRST.into_iter().chain([UNFINISHED]) {
         remove_all(&dir.join(part))?;
     }
     fs::create_dir(&unfinished).map_err(|e| io("create the directory", e))?;
-    fs::create_dir(snapshot_dir(&unfinished)).map_err(|e| io("create the directory of snapshots", e))?;
+    fs::create_dir(snapshot_dir(&unfinished)).map_err(|e| io("create the snapshot directory", e))?;
     write_durably(&layout_file(&unfinished), owner.file().as_bytes())?;
     fill(&unfinished)?;
     sync_dir(&snapshot_dir(&unfinished))?;
@@ -135,18 +133,18 @@ pub(super) fn create(
     tidy(dir)
 }
 
-/// Removes what a creation that was interrupted at its very end left behind.
+/// Cleans up after a creation that was interrupted in its last step.
 pub(super) fn tidy(dir: &Path) -> Result<(), StoreError> {
     let unfinished = dir.join(UNFINISHED);
     match fs::remove_dir(&unfinished) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(StoreError::io("remove what the creation of the store left", &unfinished, error))
+            Err(StoreError::io("remove the temporary directory", &unfinished, error))
         }
         Ok(()) | Err(_) => Ok(()),
     }
 }
 
-/// Makes the directory and its name durable, if it is not there.
+/// Creates the directory durably if it is missing.
 fn make_dir(dir: &Path) -> Result<(), StoreError> {
     if dir.is_dir() {
         return Ok(());
@@ -175,7 +173,7 @@ fn move_out(from: &Path, to: &Path, part: &str) -> Result<(), StoreError> {
         Ok(_) => Err(std::io::ErrorKind::AlreadyExists.into()),
         Err(_) => fs::rename(from.join(part), &place),
     };
-    moved.map_err(|source| StoreError::io("move a part of the new store to its place", &place, source))
+    moved.map_err(|source| StoreError::io("move the new store into place", &place, source))
 }
 
 /// Refuses a store that is damaged, of another node or mesh, or of a newer format.
@@ -185,12 +183,12 @@ pub(super) fn verify(dir: &Path, owner: Owner) -> Result<(), StoreError> {
     let size = match fs::metadata(&file) {
         Ok(metadata) => metadata.len(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return Err(lost("the file is missing, so nothing says whose directory this is"));
+            return Err(lost("the file is missing, so the directory's owner is unknown"));
         }
-        Err(source) => return Err(StoreError::io("look at", &file, source)),
+        Err(source) => return Err(StoreError::io("access the file", &file, source)),
     };
     if size > LAYOUT_BYTES_MAX {
-        return Err(lost("it is too long to be what the agent wrote"));
+        return Err(lost("the file is too long"));
     }
     let text = fs::read(&file).map_err(|source| StoreError::io("read", &file, source))?;
     let text = String::from_utf8(text).map_err(|_| lost("it is not text"))?;
@@ -199,14 +197,14 @@ pub(super) fn verify(dir: &Path, owner: Owner) -> Result<(), StoreError> {
         return Err(lost("it does not begin with \"stead store\""));
     }
     let format = lines.next().and_then(|line| line.strip_prefix("format ")).and_then(|n| n.parse().ok());
-    let format: u32 = format.ok_or_else(|| lost("it names no format"))?;
+    let format: u32 = format.ok_or_else(|| lost("the format version is missing"))?;
     if format > FORMAT {
         return Err(StoreError::Newer { file, format, known: FORMAT });
     }
     let cluster = lines.next().and_then(|line| line.strip_prefix("cluster ")).and_then(|n| n.parse().ok());
     let node = lines.next().and_then(|line| line.strip_prefix("node ")).and_then(|n| n.parse().ok());
     let (Some(cluster), Some(node), None) = (cluster, node, lines.next()) else {
-        return Err(lost("it does not name the mesh and the node"));
+        return Err(lost("the mesh or node ID is missing or invalid"));
     };
     let found = Owner { cluster, node };
     if found == owner {

@@ -1,15 +1,15 @@
-//! One process at a time: the locks of a store.
+//! File locks that limit a store to one process.
 //!
-//! A lock is held by its open file. A command that this process starts has all its open files between fork
-//! and exec, and an engine is closed in the background, so a lock that was given back may be found taken
-//! for some milliseconds: whoever wants it waits for that long, and only then says that it is in use.
+//! A lock belongs to its open file. Child processes share all open files between fork and exec, and sled
+//! closes in the background, so a released lock can stay held for some milliseconds. Locking therefore
+//! retries before it reports the store as in use.
 
 use super::StoreError;
 use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long a lock that was given back may be found taken.
+/// How long a released lock may still appear held.
 pub(super) const WAIT: Duration = Duration::from_secs(3);
 /// How long to wait between two tries.
 pub(super) const STEP: Duration = Duration::from_millis(10);

@@ -1,21 +1,20 @@
-//! How a value lies in the engine: in parts, each sealed with a checksum over its place and its bytes.
+//! The record format in sled: a value is split into parts, each with a checksum over its key and bytes.
 //!
 //! sled puts a page that outgrows a quarter of a segment into a file of its own and never syncs that file
 //! (`pagecache/blob_io.rs` of 0.34.7, `write_blob`). A page holds about twenty items, so no item may be
 //! long: values are cut into parts of [`PART_BYTES_MAX`].
 //!
-//! **Invariant.** Part 0, the head, carries the length of the whole. It is written last and removed first,
-//! so that a head whose parts are missing is damage, while parts without a head are only litter.
+//! **Invariant.** Part 0, the head, holds the total length. It is written last and removed first, so a head
+//! with missing parts means corruption, while parts without a head are harmless leftovers.
 
 use super::{KEY_BYTES_MAX, StoreError, Tree};
 use sha2::{Digest, Sha256};
 
-/// Bytes of one part.
 pub(super) const PART_BYTES_MAX: usize = 2_000;
 const CHECKSUM_BYTES: usize = 8;
 const LENGTH_BYTES: usize = 4;
 
-/// A sealed part: the engine's key and value.
+/// A part with its checksum, as sled key and value.
 pub(super) type Sealed = (Vec<u8>, Vec<u8>);
 
 const fn tag(tree: Tree) -> u8 {
@@ -39,12 +38,12 @@ pub(super) fn place(tree: Tree, key: &[u8], part: u16) -> Result<Vec<u8>, StoreE
     Ok(place)
 }
 
-/// The first and the one-past-last place that a tree may use.
+/// The half-open range of sled keys that a tree uses.
 pub(super) fn bounds(tree: Tree) -> (Vec<u8>, Vec<u8>) {
     (vec![tag(tree)], vec![tag(tree) + 1])
 }
 
-/// Takes a place apart again: key and number of the part.
+/// Splits a sled key into key and part number.
 pub(super) fn parse_place(place: &[u8]) -> Option<(&[u8], u16)> {
     let (rest, part) = place.split_last_chunk::<2>()?;
     let key = rest.get(2..)?;
@@ -80,7 +79,7 @@ fn with_checksum(place: &[u8], bytes: &[u8]) -> Vec<u8> {
 
 fn checksum(place: &[u8], bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let digest = Sha256::new().chain_update(place).chain_update(bytes).finalize();
-    *digest.first_chunk().expect("SHA-256 is longer than that")
+    *digest.first_chunk().expect("a SHA-256 digest is longer than the checksum")
 }
 
 /// A value that is being put together from its parts.
@@ -118,12 +117,10 @@ impl Assembly {
         Ok(Self { key: key.to_vec(), length, value: first.to_vec(), next_part: 1 })
     }
 
-    /// Whether more parts belong to it.
     pub(super) fn wants_more(&self) -> bool {
         self.value.len() < self.length
     }
 
-    /// The number of the part that comes next.
     pub(super) const fn next_part(&self) -> u16 {
         self.next_part
     }
@@ -133,7 +130,6 @@ impl Assembly {
         self.key == key && self.next_part == part && self.wants_more()
     }
 
-    /// Adds the next part.
     pub(super) fn add(&mut self, place: &[u8], sealed: &[u8]) -> Result<(), Damage> {
         self.value.extend_from_slice(verified(place, sealed)?);
         self.next_part = self.next_part.wrapping_add(1);
@@ -145,7 +141,7 @@ impl Assembly {
         if self.value.len() == self.length {
             Ok((self.key, self.value))
         } else {
-            Err(Damage::at(&self.key, "misses a part"))
+            Err(Damage::at(&self.key, "is incomplete"))
         }
     }
 }

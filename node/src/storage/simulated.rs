@@ -1,7 +1,7 @@
 //! A disk in memory that can lose power: for simulations and tests.
 //!
-//! **Invariant.** After [`SimDisk::crash`] exactly the synced writes and a prefix of the others are left,
-//! and handles from before the crash can do nothing any more.
+//! **Invariant.** [`SimDisk::crash`] keeps exactly the synced writes and a prefix of the others, and
+//! invalidates all open handles.
 
 use super::{Key, Op, Space, Store, StoreError, Tree};
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 type Content = BTreeMap<(Tree, Key), Vec<u8>>;
 
-/// What was on a disk at some time, as a provider keeps it for a customer.
+/// A disk image, like a provider's backup.
 #[derive(Debug, Clone)]
 pub struct Image(Content, Option<(String, Vec<u8>)>);
 
@@ -31,9 +31,9 @@ struct Platter {
     life: u64,
     syncs: u64,
     delay: Option<Duration>,
-    /// A record that reads as damaged until it is written anew.
+    /// A record that reads as corrupted until it is overwritten.
     rotten: Option<(Tree, Key)>,
-    /// Whether it was set back to an image.
+    /// Whether the disk was rolled back to an image.
     is_old: bool,
     is_rejoining: bool,
     /// Whether there is, or was, another disk with the same node.
@@ -82,7 +82,7 @@ impl SimDisk {
         platter.withheld = false;
     }
 
-    /// From now on the disk is in virtual time, and a sync takes this long: [`Store::virtual_delay`].
+    /// Switches to virtual time, where a sync takes `delay`: see [`Store::virtual_delay`].
     pub fn set_delay(&self, delay: Duration) {
         self.platter().delay = Some(delay);
     }
@@ -92,52 +92,51 @@ impl SimDisk {
         self.platter().withheld = true;
     }
 
-    /// One of its records changes behind everybody's back, if there is any: which one follows from `number`.
+    /// Silently corrupts the record selected by `number`, if there is any.
     pub fn rot(&self, number: usize) {
         let mut platter = self.platter();
         let records = platter.durable.len().max(1);
         platter.rotten = platter.durable.keys().nth(number % records).cloned();
     }
 
-    /// The node on it passes over what it has forgotten, from its next start on.
+    /// Marks the node as rejoining: from its next start it skips what it has forgotten.
     pub fn rejoin(&self) {
         self.platter().is_rejoining = true;
     }
 
-    /// Whether the node on it came back by itself, and may still lack something.
+    /// Whether the node rejoined automatically and may still lack data.
     #[must_use]
     pub fn is_rejoining(&self) -> bool {
         let platter = self.platter();
         platter.is_old && platter.is_rejoining
     }
 
-    /// The node on it has copied whatever it lacked.
+    /// Marks the node as caught up.
     pub fn complete(&self) {
         let mut platter = self.platter();
         (platter.is_old, platter.is_rejoining) = (false, false);
     }
 
-    /// Whether a record is damaged, or all of it older than what the node knew.
+    /// Whether a record is corrupted or the disk is outdated.
     #[must_use]
     pub fn is_untrue(&self) -> bool {
         let platter = self.platter();
         platter.rotten.is_some() || platter.is_old
     }
 
-    /// A copy of what is on it.
     #[must_use]
     pub fn image(&self) -> Image {
         let platter = self.platter();
         Image(platter.durable.clone(), platter.snapshot.clone())
     }
 
-    /// Whether there is, or was, another disk with the same node, which may have made this one old.
+    /// Whether the disk was ever cloned. The clone may have made it outdated.
     #[must_use]
     pub fn is_copied(&self) -> bool {
         self.platter().is_copied
     }
 
-    /// Another disk, with what is on this one.
+    /// An independent disk with the same content.
     #[must_use]
     pub fn copy(&self) -> Self {
         let copy = Self::default();
@@ -148,13 +147,13 @@ impl SimDisk {
         copy
     }
 
-    /// The node has gone on elsewhere, with another disk.
+    /// Marks the disk as outdated because the node continued on another one.
     pub fn outdate(&self) {
         let mut platter = self.platter();
         (platter.is_old, platter.is_rejoining) = (true, false);
     }
 
-    /// Sets it back to an image, while nobody uses it.
+    /// Rolls the disk back to `image`. The disk must not be in use.
     pub fn restore(&self, image: Image) {
         let mut platter = self.platter();
         (platter.durable, platter.snapshot) = (image.0, image.1);
@@ -163,14 +162,13 @@ impl SimDisk {
         (platter.is_old, platter.is_rejoining) = (true, false);
     }
 
-    /// Fills the disk, or makes room on it.
     pub fn set_full(&self, space: Space) {
         self.platter().full = space == Space::Full;
     }
 }
 
 impl Platter {
-    /// The same answer as from a checksum that does not match.
+    /// Fails like a checksum mismatch if the record is corrupted.
     fn look_at(&self, tree: Tree, key: &[u8]) -> Result<(), StoreError> {
         if self.rotten.as_ref().is_some_and(|(of, rotten)| (*of, rotten.as_slice()) == (tree, key)) {
             return Err(StoreError::Lost { file: PathBuf::from("simulated"), why: "a bit flipped".into() });

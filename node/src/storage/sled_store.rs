@@ -1,12 +1,12 @@
-//! The store on a disk: sled 0.34.7 and what it takes to trust it.
+//! The on-disk store: sled 0.34.7, with workarounds for durability.
 //!
-//! sled's `flush()` is not durable (it calls `sync_file_range`, which flushes neither the disk's cache nor
-//! the size of a grown file), so every durability point is `flush()` and then `sync_data()` on our own
-//! handle of its file. sled remembers its first I/O error for ever, so writes since the last sync are kept
-//! here, and a store that hit a full disk is opened again and gets them again.
+//! sled's `flush()` is not durable: it calls `sync_file_range`, which flushes neither the disk cache nor a
+//! grown file's size. So each sync is `flush()` followed by `sync_data()` on a separate handle to its file.
+//! sled never recovers from an I/O error, so unsynced writes are buffered here and replayed after sled is
+//! reopened following a full disk.
 //!
-//! **Invariant.** [`Store::sync`] returns `Ok` only if every earlier write is in the file and the file is
-//! on the disk. An engine that opens without the identity that was stored in it at creation is lost.
+//! **Invariant.** [`Store::sync`] returns `Ok` only if all earlier writes are durable. A database that lacks
+//! the identity stored at its creation counts as lost.
 
 use super::layout::{self, Create, Owner};
 use super::record::{self, Assembly, Damage};
@@ -52,7 +52,6 @@ enum Engine {
     Closed,
 }
 
-/// What went wrong inside sled.
 enum Trouble {
     Full,
     Broken(String),
@@ -63,7 +62,7 @@ impl SledStore {
     /// Opens the store of `node`, creating it only if `create` allows.
     ///
     /// # Errors
-    /// [`StoreError`] says whether to start it otherwise, to wait for room, or that the store is lost.
+    /// [`StoreError`] if the store is absent, foreign, in use or damaged, or the disk is full.
     pub fn open(dir: &Path, cluster: ClusterId, node: u64, create: Create) -> Result<Self, StoreError> {
         let owner = Owner { cluster, node };
         if !layout::is_present(dir)? {
@@ -113,7 +112,7 @@ impl SledStore {
         StoreError::Lost { file: layout::engine_dir(&self.dir).join("db"), why }
     }
 
-    /// Runs `work` on the open engine; a panic inside sled is damage.
+    /// Runs `work` on the open engine. A panic inside sled counts as corruption.
     fn with_engine<T>(&self, work: impl FnOnce(&sled::Db) -> Result<T, Trouble>) -> Result<T, StoreError> {
         let engine = self.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Engine::Open { db, .. } = &*engine else {
@@ -129,7 +128,7 @@ impl SledStore {
             Ok(Err(Trouble::Full)) => Err(StoreError::Full { dir: self.dir.clone() }),
             Ok(Err(Trouble::Broken(why))) => Err(self.lost(why)),
             Ok(Err(Trouble::Io(source))) => Err(StoreError::io("use", &file, source)),
-            Err(_) => Err(self.lost("the engine panicked on its content".into())),
+            Err(_) => Err(self.lost("the database panicked on its content".into())),
         }
     }
 
@@ -150,7 +149,7 @@ impl SledStore {
         }
         *engine = opened;
         pending.engine_failed = false;
-        tracing::info!(dir = %self.dir.display(), "opened the store again after the disk was full");
+        tracing::info!(dir = %self.dir.display(), "reopened the store after the disk was full");
         Ok(())
     }
 
@@ -291,7 +290,7 @@ impl From<Damage> for Trouble {
 }
 
 fn unreadable_place() -> Trouble {
-    Trouble::Broken("a key is not one of ours".into())
+    Trouble::Broken("a key has an invalid format".into())
 }
 
 fn identity(owner: Owner) -> Vec<u8> {
@@ -337,11 +336,11 @@ fn require(path: &Path) -> Result<(), StoreError> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             Err(StoreError::Lost { file: path.to_path_buf(), why: "it is missing".into() })
         }
-        Err(source) => Err(StoreError::io("look at", path, source)),
+        Err(source) => Err(StoreError::io("access the file", path, source)),
     }
 }
 
-/// Opens an engine that exists: sled itself would create a missing one and call that a success.
+/// Opens an existing database. sled itself would silently create a missing one.
 fn open_engine(dir: &Path) -> Result<Engine, StoreError> {
     let engine = layout::engine_dir(dir);
     let file_path = engine.join("db");
@@ -385,7 +384,7 @@ fn start(engine: &Path) -> Result<sled::Db, StoreError> {
             }
             Ok(Err(error)) => return Err(Trouble::from(error).into_error(engine)),
             Err(_) => {
-                let why = "the engine panicked while opening it".into();
+                let why = "the database panicked while opening".into();
                 return Err(StoreError::Lost { file: engine.join("db"), why });
             }
         }

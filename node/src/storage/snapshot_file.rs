@@ -27,7 +27,7 @@ pub(super) fn put(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StoreError
     write_durably(&unfinished, &content).inspect_err(|_| {
         let _ = fs::remove_file(&unfinished);
     })?;
-    fs::rename(&unfinished, &path).map_err(|source| StoreError::io("name the snapshot", &path, source))?;
+    fs::rename(&unfinished, &path).map_err(|source| StoreError::io("rename the snapshot", &path, source))?;
     sync_dir(dir)?;
     remove_all_but(dir, &path)
 }

@@ -1,24 +1,23 @@
-//! Room on the disk, watched before it runs out.
+//! Monitors free disk space, so that a full disk does not stop the agent.
 //!
-//! A full disk must not end the agent. New work is refused while there is still room for the work under
-//! way ([`HEADROOM_BYTES`]); when even that is gone, the reserve file is given up, since sled cannot open,
-//! vote or compact without room; when room returns, the reserve is built again first.
+//! New work is refused while work in progress still fits ([`HEADROOM_BYTES`]). When that space is gone too,
+//! the reserve file is deleted, because opening sled, voting and compacting all need space. When space
+//! returns, the reserve is restored first.
 //!
-//! **Invariant.** Nobody writes to the engine with less than [`FLOOR_BYTES`] free, so that it meets
-//! "no space left" only when another process races us.
+//! **Invariant.** Nothing is written to sled with less than [`FLOOR_BYTES`] free, so it sees `ENOSPC` only in
+//! a race with another process.
 
 use super::{Space, StoreError};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-/// What the reserve file holds back.
 pub(super) const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
-/// Below this no new work is taken on.
+/// With less free space, new work is refused.
 pub(super) const HEADROOM_BYTES: u64 = 4 * 1024 * 1024;
-/// Below this the reserve is given up, and without a reserve nothing is written.
+/// With less free space, the reserve is released. If that is not enough, nothing is written.
 pub(super) const FLOOR_BYTES: u64 = 1024 * 1024;
 
-/// The room in the file system of one directory.
+/// The free space in one directory's file system.
 #[derive(Debug)]
 pub(super) struct Room {
     dir: PathBuf,
@@ -31,7 +30,7 @@ impl Room {
         Self { dir: dir.to_path_buf(), reserve, privileged: rustix::process::geteuid().is_root() }
     }
 
-    /// Bytes that this process may still write. If nobody can say, there is room: the engine will tell.
+    /// Bytes that this process may still write. Unlimited if unknown: sled then reports a full disk itself.
     fn free(&self) -> u64 {
         rustix::fs::statvfs(&self.dir).map_or(u64::MAX, |fs| {
             let blocks = if self.privileged { fs.f_bfree } else { fs.f_bavail };
@@ -39,13 +38,13 @@ impl Room {
         })
     }
 
-    /// Whether `bytes` of new work may be taken on.
+    /// Whether `bytes` of new work fit.
     pub(super) fn space(&self, bytes: u64) -> Space {
         let enough = self.free() >= HEADROOM_BYTES.saturating_add(bytes) && self.reserve.exists();
         if enough { Space::Ok } else { Space::Full }
     }
 
-    /// Makes sure that the engine finds room, at the reserve's expense if need be.
+    /// Ensures that sled has space, releasing the reserve if necessary.
     pub(super) fn make(&self) -> Result<(), StoreError> {
         if self.free() < FLOOR_BYTES {
             self.give_up_reserve();
@@ -53,14 +52,13 @@ impl Room {
         if self.free() < FLOOR_BYTES { Err(StoreError::Full { dir: self.dir.clone() }) } else { Ok(()) }
     }
 
-    /// Frees the reserve.
     pub(super) fn give_up_reserve(&self) {
         if fs::remove_file(&self.reserve).is_ok() {
             tracing::warn!(file = %self.reserve.display(), "the disk is full: using the reserved space");
         }
     }
 
-    /// Builds the reserve again if that leaves enough room for everything else.
+    /// Recreates the reserve if that leaves enough free space.
     pub(super) fn restore_reserve(&self) {
         let complete = fs::metadata(&self.reserve).is_ok_and(|file| file.len() == RESERVE_BYTES);
         if complete || self.free() < RESERVE_BYTES + HEADROOM_BYTES + FLOOR_BYTES {
@@ -71,9 +69,8 @@ impl Room {
         }
     }
 
-    /// Builds the reserve.
     pub(super) fn build_reserve(&self) -> Result<(), StoreError> {
-        let io = |source| StoreError::io("set space aside", &self.reserve, source);
+        let io = |source| StoreError::io("reserve disk space", &self.reserve, source);
         let file = File::create(&self.reserve).map_err(io)?;
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, RESERVE_BYTES)
             .map_err(|errno| io(errno.into()))?;

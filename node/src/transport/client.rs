@@ -1,4 +1,4 @@
-//! The operator's side of the admin plane. Portable: nothing here is Linux.
+//! The operator's client for the admin plane. Not specific to Linux.
 
 use super::error::{CallError, Close, Refused, refusal};
 use super::mesh_name::mesh_name;
@@ -18,30 +18,23 @@ use stead_proto::id::{ClusterId, PublicKey};
 use stead_proto::limits::ADMIN_FRAME_BYTES_MAX;
 use tokio::time::timeout;
 
-/// Why a node could not be asked.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// This machine has no socket to offer.
     #[error("cannot open a UDP socket: {0}")]
     Socket(#[source] io::Error),
-    /// A bug, or a key that is none.
+    /// A bug or an invalid key.
     #[error(transparent)]
     Setup(#[from] TransportError),
-    /// Not an address to connect to.
     #[error("{0} is not an address that this machine can connect to")]
     Address(SocketAddr),
-    /// Nobody answered.
-    #[error("no answer from {0} in time: is the agent running, and UDP to it allowed?")]
+    #[error("no answer from {0} in time: check that the agent is running and that its UDP port is open")]
     Unreachable(SocketAddr),
-    /// Somebody else answered, or the node does not want us.
+    /// The wrong host answered, or the node rejected this client.
     #[error("{address}: {}", advice(.why))]
     Refused {
-        /// The node's address.
         address: SocketAddr,
-        /// Why.
         why: Refusal,
     },
-    /// The request got no answer.
     #[error("request failed: {0}")]
     Request(#[from] CallError),
 }
@@ -49,13 +42,13 @@ pub enum ClientError {
 const fn advice(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::UnknownKey => "the node does not know your key: ask an admin to add you as an operator",
-        Refusal::EvictedKey => "the node knew your key once and refuses it now: ask an admin",
+        Refusal::EvictedKey => "the node no longer accepts your key: ask an admin",
         Refusal::WrongNode => "another node answers at this address: check the address and the node's key",
         Refusal::WrongMesh => {
-            "the node belongs to another mesh: check the address, or take that mesh's context"
+            "the node belongs to another mesh: check the address, or use that mesh's context"
         }
-        Refusal::WrongPlane => "the node speaks another protocol version: use the `stead` that it runs",
-        Refusal::Malformed => "what answers there is not a stead agent",
+        Refusal::WrongPlane => "the node uses another protocol version: use the same `stead` version as the node",
+        Refusal::Malformed => "the program at this address is not a stead agent",
         Refusal::Crowded => "too many connections: try again in a moment",
     }
 }
@@ -68,10 +61,10 @@ pub struct AdminClient {
 }
 
 impl AdminClient {
-    /// Connects to the node of the mesh that holds `node_key`, at `address`, within `deadline`.
+    /// Connects to the node with `node_key` at `address`, within `deadline`.
     ///
     /// # Errors
-    /// [`ClientError`], which says what to do.
+    /// [`ClientError`], which includes the remedy.
     pub async fn connect(
         identity: &Identity,
         cluster: ClusterId,
@@ -115,10 +108,10 @@ impl AdminClient {
         Ok(answer.unwrap_or(Err(CallError::TimedOut))?)
     }
 
-    /// Says good-bye, so that the node frees the place at once.
+    /// Closes the connection, so that the node frees its slot at once.
     pub async fn close(self, deadline: Duration) {
         self.endpoint.close(Close::Shutdown.code(), &[]);
-        // The node finds out by itself otherwise.
+        // Otherwise the node's idle timeout closes it.
         let _ = timeout(deadline, self.endpoint.wait_idle()).await;
     }
 }

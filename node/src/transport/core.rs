@@ -1,4 +1,4 @@
-//! What all tasks of one transport share.
+//! The state shared by a transport's tasks.
 
 use super::inbound::Inboxes;
 use super::links::Links;

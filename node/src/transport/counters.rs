@@ -1,6 +1,7 @@
-//! What was refused, dropped and given up, as numbers.
+//! Counters of refused handshakes, dropped messages and closed connections.
 //!
-//! **Invariant.** A flood of refused strangers costs a bounded map and at most one log line a minute.
+//! **Invariant.** A flood of handshakes from unknown hosts costs a bounded map and at most one log line per
+//! minute.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,14 +16,14 @@ use tracing::{debug, warn};
 const SOURCES_MAX: usize = 64;
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// One reading of the counters, since the transport was started.
+/// Totals since the transport started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Handshakes that this side refused, per cause.
     pub refused: BTreeMap<Refusal, u64>,
     /// Handshakes that the other side refused, per cause.
     pub refused_by_peer: BTreeMap<Refusal, u64>,
-    /// The last of those that does not pass by itself: by whom, if that is known, why, and when.
+    /// The last such refusal that is not transient: the peer if known, the cause and the time.
     pub last_refused_by_peer: Option<(Option<NodeId>, Refusal, Instant)>,
     /// Connections that were closed because their key left the directory.
     pub evicted: u64,
@@ -32,13 +33,12 @@ pub struct Counters {
     pub stale: u64,
     /// Datagrams that found the inbox full.
     pub datagrams_dropped: u64,
-    /// Datagrams, frames and streams that broke a limit.
+    /// Datagrams, frames and streams that exceeded a limit.
     pub oversize: u64,
     /// Reports that were replaced by a newer one, or never found a connection.
     pub reports_dropped: u64,
-    /// Frames that waited in vain for room in the inbox.
+    /// Frames that timed out waiting for space in the inbox.
     pub busy: u64,
-    /// Own calls that timed out.
     pub calls_timed_out: u64,
 }
 
@@ -82,7 +82,7 @@ struct Refusals {
 }
 
 impl Tally {
-    /// Counts a handshake that this side refused, and says so at most once a minute.
+    /// Counts a handshake that this side refused. Logs at most once per minute.
     pub(super) fn refuse(&self, why: Refusal, source: IpAddr) {
         debug!(?why, %source, "handshake refused");
         let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
@@ -96,7 +96,7 @@ impl Tally {
         );
     }
 
-    /// Counts a handshake that the other side refused, and says at most once a minute what to do about it.
+    /// Counts a handshake that the peer refused. Logs the remedy at most once per minute.
     pub(super) fn refused_by_peer(&self, why: Refusal, peer: Option<NodeId>) {
         let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
         *refusals.theirs.entry(why).or_default() += 1;
@@ -160,7 +160,7 @@ struct Report {
 }
 
 impl Refusals {
-    /// Counts one; returns what to log if it is time to.
+    /// Counts a refusal and returns a summary if a log line is due.
     fn add(&mut self, why: Refusal, source: IpAddr, now: Instant) -> Option<Report> {
         *self.ours.entry(why).or_default() += 1;
         if self.sources.len() < SOURCES_MAX || self.sources.contains_key(&source) {

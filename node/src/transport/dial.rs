@@ -1,8 +1,8 @@
-//! Keeping one connection per peer and plane, for ever.
+//! Maintains one connection per peer and plane.
 //!
-//! **Invariant.** While a plane has no connection, an attempt is under way or a pause of at most
-//! `backoff_max` is; while it has one, nothing is sent for its sake. Both sides do this, so that it takes
-//! one working address on either of them.
+//! **Invariant.** While a plane has no connection, dialling continues with pauses of at most `backoff_max`.
+//! While it has one, this module sends nothing. Both sides dial, so one working address on either side is
+//! enough.
 
 use super::core::Core;
 use super::directory::Who;
@@ -25,11 +25,12 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-/// A connection that ended sooner than this does not count as a success: its peer may refuse us.
+/// A connection that ends sooner counts as a failure: the peer may be refusing this node.
 const PROVEN_AFTER: Duration = Duration::from_secs(1);
-/// An only connection that the peer closes because it has another one: once that may have ended at the same moment, not so often.
+/// If the peer closes the only connection as a duplicate this often in a row, it is connected to a copy of
+/// this node. Once may be a race.
 const SPARES_MAX: u32 = 2;
-/// From this many addresses on, new ones wait for the next attempt.
+/// Addresses tried per attempt; further ones wait for the next attempt.
 const TRIED_MAX: usize = 2 * ADDRESSES_MAX;
 
 /// Dials `peer` whenever there is no connection, until aborted.
@@ -50,7 +51,7 @@ pub(super) async fn keep(core: Arc<Core>, peer: NodeId, plane: Plane, config: Cl
             tokio::select! {
                 () = sleep(core.profile.backoff(failures, peer.0)) => {}
                 () = bells.poke.notified() => {}
-                // Whoever came may be gone again, so this pause is over but not forgotten.
+                // The new connection may already be gone, so end the pause but keep the failure count.
                 () = bells.changed.notified() => if core.links.best(peer, plane).is_some() { continue },
             }
         }
@@ -70,8 +71,8 @@ pub(super) async fn keep(core: Arc<Core>, peer: NodeId, plane: Plane, config: Cl
     }
 }
 
-/// Tries all addresses, each a little after the one before, until one of them leads to the peer. A poke
-/// brings in addresses that became known meanwhile, and stops nothing.
+/// Tries all addresses with staggered starts until one reaches the peer. `poke` adds newly learned addresses
+/// without cancelling running attempts.
 async fn dial(
     core: &Core,
     peer: NodeId,
@@ -102,13 +103,13 @@ async fn dial(
     timeout(core.profile.dial_max, first_to_succeed).await.ok().flatten()
 }
 
-/// A connection to whoever is expected, at this address, if he lets us in.
+/// Returns a connection if `peer` is at `address` and accepts this node.
 async fn reach(core: &Core, peer: NodeId, address: SocketAddr, config: ClientConfig) -> Option<Connection> {
     let connecting = core.endpoint.connect_with(config, address, &core.name).ok()?;
     match shake_hands(connecting).await {
         Ok(connection) => Some(connection),
         Err(error) => {
-            debug!(%address, %error, "not reached");
+            debug!(%address, %error, "cannot connect");
             match refusal(&error, Side::Client) {
                 Some(Refused::ByUs(why)) => core.links.tally.refuse(why, address.ip()),
                 Some(Refused::ByPeer(why)) => core.links.tally.refused_by_peer(why, Some(peer)),
@@ -119,7 +120,7 @@ async fn reach(core: &Core, peer: NodeId, address: SocketAddr, config: ClientCon
     }
 }
 
-/// In TLS 1.3 a client is done before the server has judged it, hence the word of welcome.
+/// A TLS 1.3 client finishes before the server has verified it, so wait for the welcome frame.
 async fn shake_hands(connecting: quinn::Connecting) -> Result<Connection, ConnectionError> {
     let connection = connecting.await?;
     wire::welcomed(&connection).await?;

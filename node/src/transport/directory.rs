@@ -1,7 +1,8 @@
-//! The accepted keys: who may talk to this node at all.
+//! The keys that may connect to this node.
 //!
-//! **Invariant.** A key is accepted if and only if it is in the table that was last put in place and was never
-//! banned: a ban is for as long as this process lives, whatever tables follow. Readers never wait for a writer's computation: the lock is held while one pointer-sized table is exchanged.
+//! **Invariant.** A key is accepted exactly if it is in the latest table and was never banned. A ban lasts
+//! until the process exits. Readers never wait for a writer's computation: the lock is held only to swap the
+//! table.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -9,26 +10,22 @@ use stead_proto::id::{NodeId, PublicKey};
 use stead_proto::limits::{NODES_MAX, OPERATORS_MAX};
 use tokio::sync::watch;
 
-/// Former keys that are remembered, to tell an evicted peer from a stranger.
+/// Former keys are kept to distinguish an evicted peer from an unknown host.
 const FORMER_MAX: usize = 2 * (NODES_MAX + OPERATORS_MAX);
 
-/// Whom an accepted key belongs to.
+/// The owner of an accepted key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
-    /// A node of the roster.
     Node(NodeId),
-    /// An operator.
     Operator,
 }
 
-/// What the table says about a key.
+/// A key's status in the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// May talk to us.
     Accepted(Who),
-    /// Was accepted once and is not any more.
+    /// No longer accepted.
     Evicted,
-    /// Never heard of.
     Unknown,
 }
 
@@ -46,14 +43,13 @@ pub(super) struct Table {
 }
 
 impl Directory {
-    /// A directory that accepts exactly `accepted`.
     #[must_use]
     pub fn new(accepted: BTreeMap<PublicKey, Who>) -> Self {
         Self(Arc::new(watch::Sender::new(Arc::new(Table { accepted, ..Table::default() }))))
     }
 
-    /// Accepts exactly `accepted` from now on. Live connections of keys that are gone, or that belong to
-    /// somebody else now, are closed by every transport that uses this directory.
+    /// Accepts exactly `accepted` from now on. All transports that use this directory close the connections
+    /// of keys that were removed or changed owner.
     pub fn replace(&self, accepted: BTreeMap<PublicKey, Who>) {
         self.0.send_modify(|table| *table = Arc::new(table.successor(accepted)));
     }
@@ -67,7 +63,6 @@ impl Directory {
         });
     }
 
-    /// What is known about `key`.
     #[must_use]
     pub fn standing(&self, key: &PublicKey) -> Standing {
         self.0.borrow().standing(key)

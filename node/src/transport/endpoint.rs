@@ -1,8 +1,8 @@
-//! The one UDP socket, and who gets in through it.
+//! The UDP socket, and admission of incoming connections.
 //!
-//! **Invariant.** Reset key and connection-id key grow from the node's secret and so outlive a restart: a
-//! restarted node can tell its peers at once that their old connections are gone. With random keys they
-//! would wait for the idle timeout (measured: 2 s against 0.2 s).
+//! **Invariant.** The reset key and the connection ID key are derived from the node's secret, so a restarted
+//! node can reset its peers' old connections at once. With random keys, peers would wait for the idle timeout
+//! (measured: 2 s instead of 0.2 s).
 
 use super::TransportError;
 use super::core::Core;
@@ -26,13 +26,13 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Unfinished handshakes from which on a stranger has to prove his address first.
+/// With this many pending handshakes, clients must first validate their address.
 const HANDSHAKES_UNPROVEN_MAX: usize = 16;
-/// Unfinished handshakes from which on only the addresses of peers are listened to.
+/// With this many pending handshakes, only peers' addresses are accepted.
 const HANDSHAKES_STRANGERS_MAX: usize = 64;
-/// Unfinished handshakes at all.
+/// The overall limit of pending handshakes.
 const HANDSHAKES_MAX: usize = 128;
-/// Among equal packets in the queues of this host, ours go first (`TC_PRIO_INTERACTIVE`).
+/// Prioritises mesh packets in this host's queues (`TC_PRIO_INTERACTIVE`).
 const SOCKET_PRIORITY: u32 = 6;
 
 /// Opens the endpoint on the runtime of the caller.
@@ -58,7 +58,7 @@ pub(super) fn open(
         .map_err(|source| TransportError::Bind { address: bind, source })
 }
 
-/// A socket for IPv6 and IPv4 alike, where the address allows and the kernel knows IPv6.
+/// A dual-stack socket, if the address and the kernel allow it.
 fn udp_socket(bind: SocketAddr) -> io::Result<UdpSocket> {
     let open = |bind: SocketAddr| {
         let socket = Socket::new(Domain::for_address(bind), Type::DGRAM, Some(Protocol::UDP))?;
@@ -99,7 +99,7 @@ pub(super) async fn accept(core: Arc<Core>) {
                     receive(&core, connection, source).await;
                 });
             }
-            // Fails only if the address is proven already, and then the door was not this one.
+            // Fails only for a validated address, which never reaches this branch.
             Door::ProveAddress => drop(incoming.retry()),
             Door::Shut => {
                 core.links.tally.refuse(Refusal::Crowded, source);
@@ -128,7 +128,7 @@ const fn door(under_way: usize, may_be_a_peer: bool, proven: bool) -> Door {
 
 async fn shake_hands(core: &Core, incoming: Incoming, source: IpAddr) -> Option<Connection> {
     let at = canonical(incoming.remote_address());
-    // What is wrong with the very first packet, a foreign ALPN name for one, shows in `accept` already.
+    // `accept` already reports errors in the first packet, such as an unknown ALPN name.
     let shaken = async { incoming.accept()?.await };
     let error = match timeout(core.profile.dial_max, shaken).await.ok()? {
         Ok(connection) => return Some(connection),
@@ -147,7 +147,7 @@ async fn shake_hands(core: &Core, incoming: Incoming, source: IpAddr) -> Option<
     None
 }
 
-/// Lists an accepted connection and reads from it until it ends.
+/// Registers an accepted connection and reads from it until it ends.
 async fn receive(core: &Arc<Core>, connection: Connection, source: IpAddr) {
     let live = accepted(core, &connection).ok_or(Close::Evicted);
     let admitted = live.and_then(|live| core.links.admit(&live).map(|admitted| (live, admitted)));

@@ -1,4 +1,4 @@
-//! What can go wrong between nodes, and the codes that tell the other side.
+//! Transport errors, and the QUIC codes that report them to the peer.
 
 use super::counters::Refusal;
 use quinn::{ConnectionError, Side, VarInt};
@@ -8,18 +8,15 @@ use std::net::SocketAddr;
 /// Why the transport could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
-    /// The UDP socket.
-    #[error("cannot listen on UDP {address}: {source}; is another agent running, or the port taken?")]
+    #[error("cannot listen on UDP {address}: {source}. Check whether another agent or program uses the port")]
     Bind {
-        /// The address.
         address: SocketAddr,
-        /// Why.
         source: io::Error,
     },
-    /// The TLS configuration; a bug, or a key that is none.
+    /// A bug or an invalid key.
     #[error("cannot set up TLS: {0}")]
     Tls(#[from] rustls::Error),
-    /// Times that do not fit together.
+    /// Inconsistent timeouts.
     #[error("transport profile: {0}")]
     Profile(&'static str),
 }
@@ -30,17 +27,14 @@ pub enum SendError {
     /// No live connection to that node; one is being dialled.
     #[error("not connected")]
     NotConnected,
-    /// Longer than its kind of frame may be, or than the path carries.
-    #[error("{bytes} bytes, where at most {bytes_max} are allowed")]
+    /// Exceeds the limit of the frame type or of the network path.
+    #[error("the message has {bytes} bytes, but the limit is {bytes_max}")]
     TooLong {
-        /// The size.
         bytes: usize,
-        /// The limit.
         bytes_max: usize,
     },
 }
 
-/// Why a call has no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// Nothing was sent: no connection, or too long.
@@ -52,15 +46,14 @@ pub enum CallError {
     /// The connection ended. The other side may have acted.
     #[error("the connection was lost")]
     Lost,
-    /// The other side would not answer: busy, or the frame broke a rule.
+    /// The peer is busy, or the frame was invalid.
     #[error("the peer refused to answer")]
     Refused,
-    /// The answer was longer than the caller allows.
     #[error("the answer is longer than {0} bytes")]
     AnswerTooLong(usize),
 }
 
-/// Says why a connection is closed (application error codes, RFC 9000 §20.2).
+/// The reason for closing a connection (application error codes, RFC 9000 §20.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Close {
     Shutdown,
@@ -86,7 +79,7 @@ impl Close {
         }
     }
 
-    /// What it means for a connection that has only begun.
+    /// The refusal that this code means on a new connection.
     pub(super) const fn refusal(self) -> Option<Refusal> {
         match self {
             Self::Evicted => Some(Refusal::EvictedKey),
@@ -96,7 +89,7 @@ impl Close {
         }
     }
 
-    /// Whether the peer ended a connection with this.
+    /// Whether the peer closed `connection` with this code.
     pub(super) fn ended(self, connection: &quinn::Connection) -> bool {
         let reason = connection.close_reason();
         matches!(reason, Some(ConnectionError::ApplicationClosed(close)) if close.error_code == self.code())
@@ -107,7 +100,7 @@ impl Close {
     }
 }
 
-/// Says why a stream is cut off.
+/// The reason for resetting a stream.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cut {
     TooLong,
@@ -134,7 +127,7 @@ pub(super) enum Refused {
     ByPeer(Refusal),
 }
 
-/// Whether `error`, on our `side`, is a refused handshake. A timeout or a lost peer is none.
+/// Classifies `error` on the local `side` as a refused handshake. `None` for a timeout or a lost peer.
 pub(super) fn refusal(error: &ConnectionError, side: Side) -> Option<Refused> {
     if let ConnectionError::TransportError(error) = error {
         return Some(Refused::ByUs(of_alert(u64::from(error.code), side)));
@@ -151,7 +144,7 @@ fn of_alert(code: u64, by: Side) -> Refusal {
     match code {
         0x12c => Refusal::EvictedKey, // 44 certificate_revoked
         0x130 => Refusal::UnknownKey, // 48 unknown_ca
-        // 49 access_denied: a client did not find whom it dialled, a server is of another mesh.
+        // 49 access_denied: from a client it means the wrong node, from a server the wrong mesh.
         0x131 if by == Side::Client => Refusal::WrongNode,
         0x131 => Refusal::WrongMesh,
         0x178 => Refusal::WrongPlane, // 120 no_application_protocol

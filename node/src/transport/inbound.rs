@@ -1,4 +1,4 @@
-//! What the transport hands to the agent.
+//! The messages that the transport delivers to the agent.
 
 use super::directory::Who;
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use stead_proto::id::{NodeId, PublicKey};
 use stead_proto::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 
-/// Where received messages go. Both channels are bounded by whoever makes them.
+/// Queues for received messages. The caller chooses their capacity.
 #[derive(Clone, Debug)]
 pub struct Inboxes {
     /// Lease messages. When this is full they are dropped and counted, so that none is ever late.
@@ -27,65 +27,55 @@ pub struct Datagram {
     pub at: Instant,
 }
 
-/// A message, or news about a peer.
+/// A message or a connection event.
 #[derive(Debug)]
 pub enum Inbound {
     /// A report, at most [`stead_proto::limits::REPORT_FRAME_BYTES_MAX`]. May overtake an older one.
     Report {
         /// The authenticated sender.
         from: NodeId,
-        /// Where its connection was opened from, if it is still there.
+        /// The source address of the handshake, unless the connection has migrated.
         at: Option<IpAddr>,
-        /// The frame.
         bytes: Vec<u8>,
     },
-    /// A call of consensus, at most [`stead_proto::limits::RAFT_FRAME_BYTES_MAX`].
+    /// A Raft call, at most [`stead_proto::limits::RAFT_FRAME_BYTES_MAX`].
     Raft {
         /// The authenticated sender.
         from: NodeId,
-        /// The frame.
         bytes: Vec<u8>,
-        /// Where the answer goes.
         reply: Reply,
     },
     /// An admin request, at most [`stead_proto::limits::ADMIN_FRAME_BYTES_MAX`].
     Admin {
-        /// What the directory said about the sender when he connected.
+        /// The key's owner when the connection was opened.
         from: Who,
-        /// His authenticated key.
+        /// The authenticated key.
         key: PublicKey,
-        /// Where he is.
         remote: SocketAddr,
-        /// The frame.
         bytes: Vec<u8>,
-        /// Where the answer goes.
         reply: Reply,
     },
-    /// A peer can be reached (its report plane stands). Messages of it may have come before this.
+    /// The peer's report plane is connected. Its first messages may arrive before this event.
     Connected {
-        /// The peer.
         peer: NodeId,
     },
-    /// Somebody was refused because his key is not accepted, or not any more. Not told when this inbox is full.
+    /// A connection was rejected because its key is unknown or evicted. Dropped if the inbox is full.
     Knocked {
-        /// Where he is; he has proven that he is there.
+        /// A validated source address.
         at: SocketAddr,
     },
-    /// Another machine with the key of a connected peer came, and was turned away.
+    /// Another machine with a connected peer's key was rejected.
     Copied {
-        /// The peer.
         peer: NodeId,
-        /// Where the other machine is.
+        /// The other machine's address.
         at: IpAddr,
     },
-    /// A peer turned this node away, again: it is connected with another machine that has the same key.
+    /// A peer repeatedly rejected this node because it is connected to another machine with the same key.
     Refused {
-        /// The peer.
         peer: NodeId,
     },
-    /// A peer cannot be reached any more. Comes before the next [`Inbound::Connected`], always.
+    /// The peer is disconnected. Always precedes the next [`Inbound::Connected`].
     Lost {
-        /// The peer.
         peer: NodeId,
     },
 }
@@ -95,7 +85,6 @@ pub enum Inbound {
 pub struct Reply(oneshot::Sender<Vec<u8>>);
 
 impl Reply {
-    /// One, and where its answer comes out; nothing comes if it is dropped.
     #[must_use]
     pub fn channel() -> (Self, oneshot::Receiver<Vec<u8>>) {
         let (sender, answer) = oneshot::channel();

@@ -1,11 +1,11 @@
-//! Who is connected: every live connection, the addresses to try, and which of two connections to keep.
+//! The connection table: live connections, addresses to dial, and the choice between duplicates.
 //!
-//! **Invariant.** At most [`LIVE_MAX`] connections per peer and plane; the first of them is the one that is
-//! sent on, all are read from. A connection is listed only if its key is in the directory; both are
-//! compared under one lock, so that an eviction can never slip between.
+//! **Invariant.** At most [`LIVE_MAX`] connections per peer and plane. The first is used for sending; all are
+//! read. A connection is listed only if its key is in the directory. Check and insertion share one lock, so
+//! they cannot race with an eviction.
 //!
-//! A peer's connections belong to the machine that was there first: another one with its key, a copy of its disk, is turned away
-//! again and again, for as long as the first one lives.
+//! The first machine to connect with a peer's key keeps its place. A second one, such as a cloned disk, is
+//! rejected while the first is alive.
 //!
 //! Deliberately absent: tasks and waiting. Every function here returns at once.
 
@@ -26,16 +26,16 @@ use stead_proto::id::{NodeId, PublicKey};
 use stead_proto::limits::NODES_MAX;
 use tokio::sync::{Notify, Semaphore};
 
-/// Two of a simultaneous dial, and one that is being replaced.
+/// Two from a simultaneous dial, and one that is being replaced.
 const LIVE_MAX: usize = 3;
-/// Exhibits that wait for one peer.
+/// Forwarded reports queued per peer.
 const EXHIBITS_MAX: usize = 4;
 
-/// So often within so long, no pair of connections that were dialled at once explains it.
+/// Simultaneous dials cannot explain this many duplicates in so short a time.
 const STRANGER_TIMES: u32 = 3;
 const STRANGER_FOR: Duration = Duration::from_secs(60);
 
-/// Peers with known addresses from which on those that are not in the directory are forgotten.
+/// With addresses for this many peers, those of peers outside the directory are dropped.
 const HINTS_MAX: usize = 2 * NODES_MAX;
 
 /// One authenticated connection.
@@ -46,13 +46,13 @@ pub(super) struct Live {
     pub(super) who: Who,
     pub(super) plane: Plane,
     pub(super) dialled_by: NodeId,
-    /// Where the peer was when the handshake was done, which takes its answer: nobody gets that far from an address
-    /// that is not his.
+    /// The peer's address at the end of the handshake. A handshake needs a round trip, so this cannot be
+    /// spoofed.
     opened_from: SocketAddr,
     pub(super) since: Instant,
     /// Calls in a row that timed out.
     pub(super) timeouts: AtomicU32,
-    /// The room for datagrams while none waits.
+    /// The free space of the empty datagram send buffer.
     room_bytes: usize,
 }
 
@@ -70,8 +70,8 @@ impl Live {
         Self { connection, key, who, plane, dialled_by, opened_from, since, timeouts, room_bytes }
     }
 
-    /// Where the peer has been from the handshake on; nothing if it has moved: where it moved to may be made up for
-    /// as long as the new path is not validated (RFC 9000, section 9.3).
+    /// The peer's address, or `None` if it has migrated: a new address may be spoofed until its path is
+    /// validated (RFC 9000, section 9.3).
     pub(super) fn at(&self) -> Option<IpAddr> {
         let here = canonical(self.connection.remote_address()).ip();
         (here == self.opened_from.ip()).then_some(here)
@@ -83,35 +83,34 @@ impl Live {
     }
 }
 
-/// What became of a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admitted {
     /// It is the only one of its peer and plane.
     Alone,
-    /// There is another one; after a while this side has to close the worse.
+    /// Another connection exists. The worse one must be closed after a delay.
     Contested,
 }
 
-/// The wake-up calls of one peer's tasks.
+/// Wakes one peer's tasks.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bells {
-    /// Connections came or went.
+    /// A connection was added or removed.
     pub(super) changed: Arc<Notify>,
     /// Dial now.
     pub(super) poke: Arc<Notify>,
-    /// A report waits.
+    /// A report is queued.
     pub(super) report: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
 struct Slot {
     live: Vec<Arc<Live>>,
-    /// How many times it went from none to some.
+    /// How often the slot went from empty to connected.
     generation: u64,
     bells: Bells,
     /// The newest report that was not sent yet.
     report: Option<Bytes>,
-    /// Reports of others that shall be shown beside it.
+    /// Other nodes' reports to forward.
     exhibits: VecDeque<Bytes>,
 }
 
@@ -122,7 +121,7 @@ pub(super) struct Copy {
     pub(super) at: IpAddr,
 }
 
-/// How often somebody came with a peer's key from elsewhere, while that peer was there.
+/// Counts connections that use a connected peer's key from another address.
 #[derive(Debug, Default)]
 struct Strangers {
     times: u32,
@@ -130,7 +129,7 @@ struct Strangers {
 }
 
 impl Strangers {
-    /// Counts one; says whether it is another machine.
+    /// Counts one, and returns whether a second machine must exist.
     fn add(&mut self, is_sure: bool) -> bool {
         let now = Instant::now();
         let is_new = self.last.replace(now).is_none_or(|last| now - last > STRANGER_FOR);
@@ -145,7 +144,7 @@ struct State {
     strangers: BTreeMap<NodeId, Strangers>,
     /// Connections on the admin plane.
     guests: Vec<Arc<Live>>,
-    /// Where operators came from lately.
+    /// Operators' recent addresses.
     operators: Whereabouts,
     hints: BTreeMap<NodeId, Whereabouts>,
     permits: BTreeMap<PublicKey, Arc<Semaphore>>,
@@ -156,10 +155,10 @@ struct State {
 pub(super) struct Links {
     me: NodeId,
     pub(super) directory: Directory,
-    /// Older connections than this cannot be twins of a new one.
+    /// An older connection cannot stem from the same simultaneous dial as a new one.
     twin_age_max: Duration,
     pub(super) tally: Tally,
-    /// Someone came or went.
+    /// A connection was added or removed.
     pub(super) changed: Notify,
     state: Mutex<State>,
 }
@@ -176,7 +175,7 @@ impl Links {
         }
     }
 
-    /// Lists a new connection, or says with which code to close it.
+    /// Registers a new connection, or returns the code with which to close it.
     pub(super) fn admit(&self, live: &Arc<Live>) -> Result<Admitted, Close> {
         let mut state = self.lock();
         if self.directory.standing(&live.key) != Standing::Accepted(live.who) {
@@ -212,10 +211,10 @@ impl Links {
         if slot.live.len() > 1 { Admitted::Contested } else { Admitted::Alone }
     }
 
-    /// Whether `new` takes over from `old`. A peer dials only while it has no connection. So a second one
-    /// by the same peer, or one that comes long after the first, means that the first is dead over there;
-    /// else both dialled at once, and both sides keep the one that the lower id dialled. From elsewhere it may be another
-    /// machine with the same key: then the first one stays, until it has ended.
+    /// Whether `new` replaces `old`. A peer dials only while it has no connection, so a second dial by the
+    /// same side, or a much later one, means that `old` is dead at the peer. Otherwise both sides dialled at
+    /// once, and both keep the connection that the lower ID dialled. A connection from another address may be
+    /// a second machine with the same key, so `old` then stays until it ends.
     fn better(&self, old: &Live, new: &Live) -> bool {
         old.opened_from == new.opened_from
             && (old.dialled_by == new.dialled_by
@@ -232,13 +231,14 @@ impl Links {
         let Some(slot) = slots.get_mut(&(id, live.plane)) else { return };
         slot.live.retain(|other| !Arc::ptr_eq(other, live));
         slot.bells.changed.notify_one();
-        // Not where it was admitted: a connection follows its client to another address.
+        // Record the current address: the connection may have migrated.
         hints.entry(id).or_default().see(live.connection.remote_address());
         self.changed.notify_one();
     }
 
-    /// Closes what lost against a twin. The lower id of the two does, or each might close another one; but one that is still
-    /// there after `again` comes from a process that knows of no other.
+    /// Closes duplicate connections. Only the lower ID does so at first, or each side might close a different
+    /// one. A duplicate that remains at the second call (`again`) comes from a process that knows no other
+    /// connection.
     pub(super) fn settle(&self, live: &Arc<Live>, again: bool) -> Option<Copy> {
         let Who::Node(id) = live.who else { return None };
         if id < self.me && !again {
@@ -253,17 +253,17 @@ impl Links {
             Close::Duplicate.close(&worse.connection);
         }
         let is_from_elsewhere = first.opened_from != live.opened_from && live.plane == Plane::Report;
-        // Nobody dials a second time while he has a connection. Else both may have dialled at once, over different ways.
+        // A connected peer never dials again. Otherwise both sides may have dialled at once over different
+        // paths.
         let is_sure = again || (first.dialled_by == live.dialled_by && live.dialled_by == id);
         let is_copy = is_from_elsewhere && strangers.entry(id).or_default().add(is_sure);
         is_copy.then(|| Copy { of: id, at: live.opened_from.ip() })
     }
 
-    /// Closes and forgets everything that the directory does not accept any more. Returns the table that
-    /// this was judged by.
+    /// Closes and removes everything that the directory no longer accepts. Returns the table that was used.
     pub(super) fn enforce(&self) -> Arc<Table> {
         let mut state = self.lock();
-        // Under the lock, or a connection that a newer table admits would be judged by an older one.
+        // Read under the lock, or an old table could evict a connection that a newer one admitted.
         let table = self.directory.table();
         let stays = |live: &Arc<Live>| {
             let stays = table.standing(&live.key) == Standing::Accepted(live.who);
@@ -306,7 +306,7 @@ impl Links {
         state.slots.values().flat_map(|slot| &slot.live).any(|live| live.has_unsent())
     }
 
-    /// The peers with a live report plane, and how many times each came back.
+    /// The peers with a live report plane, and their connection generations.
     pub(super) fn connected(&self) -> BTreeMap<NodeId, u64> {
         let up = |((id, plane), slot): (&(NodeId, Plane), &Slot)| {
             (*plane == Plane::Report && !slot.live.is_empty()).then_some((*id, slot.generation))
@@ -314,7 +314,6 @@ impl Links {
         self.lock().slots.iter().filter_map(up).collect()
     }
 
-    /// The bells of a peer's plane.
     pub(super) fn bells(&self, peer: NodeId, plane: Plane) -> Bells {
         self.lock().slots.entry((peer, plane)).or_default().bells.clone()
     }
@@ -327,7 +326,7 @@ impl Links {
         }
     }
 
-    /// Puts `report` in the place of the one that was not sent yet. False if there is no connection.
+    /// Queues `report`, replacing an unsent one. Returns false if there is no connection.
     pub(super) fn queue_report(&self, peer: NodeId, report: Bytes) -> bool {
         let mut state = self.lock();
         let slot = state.slots.get_mut(&(peer, Plane::Report)).filter(|slot| !slot.live.is_empty());
@@ -339,7 +338,7 @@ impl Links {
         true
     }
 
-    /// Puts somebody else's report beside it; the oldest one makes room.
+    /// Queues another node's report, dropping the oldest if the queue is full.
     pub(super) fn queue_exhibit(&self, peer: NodeId, exhibit: Bytes) -> bool {
         let mut state = self.lock();
         let slot = state.slots.get_mut(&(peer, Plane::Report)).filter(|slot| !slot.live.is_empty());
@@ -351,14 +350,14 @@ impl Links {
         true
     }
 
-    /// Takes the report that waits, or the next exhibit.
+    /// Takes this node's queued report, or else the next forwarded one.
     pub(super) fn take_report(&self, peer: NodeId) -> Option<Bytes> {
         let mut state = self.lock();
         let slot = state.slots.get_mut(&(peer, Plane::Report))?;
         slot.report.take().or_else(|| slot.exhibits.pop_front())
     }
 
-    /// Whether anything waits that [`take_report`](Self::take_report) would take.
+    /// Whether [`take_report`](Self::take_report) would return a report.
     pub(super) fn report_waits(&self, peer: NodeId) -> bool {
         let state = self.lock();
         let slot = state.slots.get(&(peer, Plane::Report));
@@ -379,12 +378,12 @@ impl Links {
         self.lock().hints.get(&peer).map(|hints| hints.in_order(turn)).unwrap_or_default()
     }
 
-    /// Where a peer was seen lately.
+    /// A peer's recent addresses.
     pub(super) fn seen_at(&self, peer: NodeId) -> BTreeSet<IpAddr> {
         self.lock().hints.get(&peer).into_iter().flat_map(Whereabouts::seen).collect()
     }
 
-    /// Where all peers but these were lately, connected at present or not, and operators.
+    /// The recent addresses of operators and of all peers except `but`, connected or not.
     pub(super) fn others_at(&self, but: &BTreeSet<NodeId>) -> BTreeSet<IpAddr> {
         let state = self.lock();
         let others = state.hints.iter().filter(|(id, _)| !but.contains(id));
@@ -396,7 +395,7 @@ impl Links {
         self.lock().hints.values().any(|hints| hints.contains(ip))
     }
 
-    /// The places for calls of this key, over all of its connections.
+    /// Limits this key's concurrent calls across all its connections.
     pub(super) fn permits(&self, live: &Live) -> Arc<Semaphore> {
         let at_once = match live.who {
             Who::Node(_) => CALLS_AT_ONCE_MAX,

@@ -1,8 +1,7 @@
-//! The mesh's name in the handshake, so that a node of another mesh is turned away before it says anything, even
-//! if it shows a key that is known here: a server that was given another genesis, or a cloned one.
+//! The mesh's name in the handshake. It rejects nodes of another mesh even if their key is known here, such
+//! as a clone or a server with another genesis.
 //!
-//! It travels as the server name of TLS (RFC 6066), which everybody on the way can read; it is a part of a hash and
-//! tells nothing.
+//! The name is sent unencrypted as the TLS server name (RFC 6066). It is part of a hash and reveals nothing.
 
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -10,20 +9,19 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use stead_proto::id::ClusterId;
 
-/// How much of the mesh's identity is in its name.
+/// Bytes of the cluster ID used in the name.
 const BYTES: usize = 16;
 
-/// The name under which a mesh answers.
 pub(super) fn mesh_name(cluster: ClusterId) -> String {
     let mut name = String::with_capacity(2 * BYTES + ".stead".len());
     for byte in cluster.0.iter().take(BYTES) {
-        // Into a string, which takes everything.
+        // Writing to a string cannot fail.
         let _ = write!(name, "{byte:02x}");
     }
     name + ".stead"
 }
 
-/// Shows this node's key to whoever asks for its mesh, and nothing to others.
+/// Presents this node's key only to clients that name its mesh.
 #[derive(Debug)]
 pub(super) struct OnlyForMesh {
     key: Arc<CertifiedKey>,

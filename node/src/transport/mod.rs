@@ -1,12 +1,11 @@
-//! The mesh on the wire: QUIC with mutual TLS over raw public keys, one UDP port for everything.
+//! The mesh transport: QUIC with mutual TLS over raw public keys, on one UDP port.
 //!
-//! [`Transport`] keeps one connection per peer and plane, dialled by whoever gets through first and used
-//! in both directions. Keys are identity; addresses are hints that may all change at once. What arrives
-//! comes out of [`Inboxes`], with the name of the peer that TLS proved.
+//! [`Transport`] keeps one connection per peer and plane. Either side may dial it, and both use it. Keys
+//! identify peers; addresses are hints and may all change at once. Received messages go to [`Inboxes`] with
+//! the authenticated sender.
 //!
-//! **Invariant.** Who is not in the [`Directory`] has no connection: not a new one, and within a moment of
-//! [`Directory::replace`] no old one either. Everything here is bounded: connections, streams, frames,
-//! queues, and every wait on the network.
+//! **Invariant.** A key outside the [`Directory`] cannot connect, and its connections close right after
+//! [`Directory::replace`]. Connections, streams, frames, queues and network waits are all bounded.
 //!
 //! Deliberately absent: what the frames mean, and any decision about peers. See `stead_proto`.
 
@@ -50,7 +49,7 @@ use stead_proto::id::{ClusterId, NodeId};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// How often it is looked whether everything has left before the end.
+/// How often shutdown checks for unsent datagrams.
 const UNSENT_POLL: Duration = Duration::from_millis(1);
 
 /// A node's connections to its mesh. Clones share them; when the last clone is gone they are closed.
@@ -66,13 +65,9 @@ pub struct Transport {
 /// Bytes on the wire with one peer, over its live connections, without IP and UDP headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// Bytes sent.
     pub sent_bytes: u64,
-    /// Packets sent.
     pub sent_packets: u64,
-    /// Bytes received.
     pub received_bytes: u64,
-    /// Packets received.
     pub received_packets: u64,
 }
 
@@ -93,7 +88,7 @@ impl Transport {
     /// Listens on `bind` and starts dialling the nodes in `directory`, on the current Tokio runtime.
     ///
     /// # Errors
-    /// [`TransportError`] if the port is taken or the profile does not fit together.
+    /// [`TransportError`] if the port is in use or the profile is invalid.
     ///
     /// # Panics
     /// Outside of a Tokio runtime.
@@ -147,7 +142,7 @@ impl Transport {
         send::datagram(&self.core, to, bytes)
     }
 
-    /// Sends a report as soon as there is a stream for it; takes the place of one that still waits. Never waits.
+    /// Queues a report until a stream is free, replacing an unsent one. Never waits.
     ///
     /// # Errors
     /// [`SendError`]; nothing was queued.
@@ -155,7 +150,7 @@ impl Transport {
         send::report(&self.core, to, bytes)
     }
 
-    /// Sends somebody else's report, beside this node's own; the oldest that wait make room. Never waits.
+    /// Forwards another node's report. Drops the oldest if the queue is full. Never waits.
     ///
     /// # Errors
     /// [`SendError`]; nothing was queued.
@@ -184,7 +179,7 @@ impl Transport {
         self.core.links.best(peer, Plane::Report).map(|live| live.connection.rtt())
     }
 
-    /// The peers whose report plane stands.
+    /// The peers whose report plane is connected.
     #[must_use]
     pub fn connected(&self) -> Vec<NodeId> {
         self.core.links.connected().into_keys().collect()
@@ -196,19 +191,19 @@ impl Transport {
         self.core.links.all(peer).iter().filter(|live| live.plane == plane).count()
     }
 
-    /// Where `peer` was connected from lately.
+    /// The recent addresses of `peer`.
     #[must_use]
     pub fn seen_at(&self, peer: NodeId) -> BTreeSet<IpAddr> {
         self.core.links.seen_at(peer)
     }
 
-    /// Where all peers but these were lately, connected at present or not, and operators.
+    /// The recent addresses of operators and of all peers except `but`, connected or not.
     #[must_use]
     pub fn others_at(&self, but: &BTreeSet<NodeId>) -> BTreeSet<IpAddr> {
         self.core.links.others_at(but)
     }
 
-    /// What the live connections with `peer` have cost so far.
+    /// The total traffic on the live connections with `peer`.
     #[must_use]
     pub fn traffic(&self, peer: NodeId) -> Traffic {
         self.core.links.all(peer).iter().fold(Traffic::default(), |sum, live| {
@@ -222,17 +217,16 @@ impl Transport {
         })
     }
 
-    /// What was refused, dropped and given up since the start.
     #[must_use]
     pub fn counters(&self) -> Counters {
         self.core.links.tally.read()
     }
 
-    /// Lets what was said last leave, tells all peers that this node goes, and waits until they know: each at
-    /// most half of `deadline`.
+    /// Flushes queued datagrams, then closes all connections and waits for them to drain. Each step gets half
+    /// of `deadline`.
     pub async fn close(self, deadline: Duration) {
         let core = &self.core;
-        // A closed connection sends nothing more, and a lease that is given back must not be lost with it.
+        // Closing discards unsent datagrams, which may include a lease release.
         let _ = timeout(deadline / 2, async {
             while core.links.has_unsent() {
                 sleep(UNSENT_POLL).await;
@@ -240,7 +234,7 @@ impl Transport {
         })
         .await;
         core.endpoint.close(error::Close::Shutdown.code(), &[]);
-        // A peer that does not answer any more finds out by itself.
+        // A peer that misses the close notices it by its idle timeout.
         let _ = timeout(deadline / 2, core.endpoint.wait_idle()).await;
         drop(self.tasks);
     }

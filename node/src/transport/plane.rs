@@ -1,16 +1,15 @@
-//! Planes: what a connection is for. One ALPN name each, which carries the protocol version, so that
-//! two versions that cannot talk to each other find out before the first frame.
+//! Planes: the purposes of connections. Each has an ALPN name that includes the protocol version, so that
+//! incompatible versions fail before the first frame.
 
 use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, RAFT_PLANE_BYTES_MAX, REPORT_FRAME_BYTES_MAX};
 
-/// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Plane {
     /// Consensus: calls between nodes.
     Raft,
     /// Telemetry as one-way streams, lease messages as datagrams, between nodes.
     Report,
-    /// Requests of operators, and of nodes that pass one on.
+    /// Operator requests, direct or forwarded by a node.
     Admin,
 }
 
@@ -34,7 +33,6 @@ impl Plane {
         Self::ALL.map(|plane| plane.alpn().to_vec()).to_vec()
     }
 
-    /// The plane of this name.
     pub(super) fn from_alpn(name: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|plane| plane.alpn() == name)
     }

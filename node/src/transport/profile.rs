@@ -1,26 +1,26 @@
-//! How fast connections notice, retry and give up, and how much they may hold.
+//! Connection timeouts, backoff and resource limits.
 
 use super::TransportError;
 use quinn::{IdleTimeout, Side, TransportConfig, VarInt};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Streams that a peer may have open at once, of each direction. More than are worked on at once, because new
-/// credit is announced (in a packet that wants an acknowledgement) only when an eighth of it is used up.
+/// Open streams per peer and direction. This exceeds the concurrency limits because new credit, which costs
+/// an acknowledged packet, is announced only once an eighth is used.
 const STREAMS_OPEN_MAX: u8 = 32;
-/// Calls of one peer that are worked on at once, on any plane.
+/// Concurrent calls per peer, across all planes.
 pub(super) const CALLS_AT_ONCE_MAX: u8 = 8;
-/// Reports of one peer that are worked on at once: the newest is worth more than all before it.
+/// Concurrent reports per peer. Only the newest matters.
 pub(super) const REPORTS_AT_ONCE_MAX: u8 = 2;
-/// Requests of one operator that are worked on at once, over all of his connections.
+/// Concurrent requests per operator, across all connections.
 pub(super) const OPERATOR_CALLS_AT_ONCE_MAX: u8 = 2;
 /// Connections that one operator may hold.
 pub(super) const OPERATOR_CONNECTIONS_MAX: usize = 4;
 /// How long a peer may take to finish sending a frame that it began.
 pub(super) const READ_MAX: Duration = Duration::from_secs(10);
-/// How long a frame may wait for room in the inbox before its sender is told that we are busy.
+/// How long a frame may wait for space in the inbox before it is refused as busy.
 pub(super) const INBOX_WAIT_MAX: Duration = Duration::from_secs(2);
-/// How long the agent may think about an answer.
+/// How long the agent may take to answer.
 pub(super) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
 
 const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
@@ -28,20 +28,20 @@ const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
 const SEND_WINDOW_BYTES: u64 = 1024 * 1024;
 /// A few lease messages. When more wait than this, the oldest are stale.
 const DATAGRAM_BUFFER_BYTES: usize = 16 * 1024;
-/// Before a first measurement. RFC 9002 says 333 ms: then one lost first packet costs a second.
+/// The initial RTT estimate. With the 333 ms of RFC 9002, a lost first packet would cost a second.
 const FIRST_RTT: Duration = Duration::from_millis(30);
 
-/// The times that decide how soon a dead peer is noticed and a living one is reached.
+/// The timeouts for detecting a dead peer and reconnecting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// A connection that heard nothing for this long is dead.
+    /// A connection that receives nothing for this long is dead.
     pub idle_timeout: Duration,
-    /// After this long without a word, something is sent. At most half of `idle_timeout`; longer than a Raft
-    /// heartbeat takes to come again, or each heartbeat costs a keep-alive besides.
+    /// At most half of `idle_timeout`. Should exceed the Raft heartbeat interval, or each heartbeat costs an
+    /// extra keep-alive.
     pub keep_alive: Duration,
     /// How long an attempt to connect may take, over all addresses of the peer.
     pub dial_max: Duration,
-    /// The head start that each address gets before the next one is tried beside it.
+    /// The delay before the next address is tried in parallel.
     pub dial_stagger: Duration,
     /// The first pause between attempts; it doubles from one to the next.
     pub backoff_min: Duration,
@@ -66,8 +66,8 @@ impl Default for Profile {
 }
 
 impl Profile {
-    /// How long a connection that lost against a twin is still read from: calls on it may finish, and by
-    /// then its twin has either been heard of or idled out, so that the wrong one is never closed.
+    /// How long a losing duplicate connection is still read. Its calls can finish, and by then the winner has
+    /// either received data or timed out, so the wrong one is never closed.
     pub(super) fn linger(&self) -> Duration {
         self.idle_timeout.saturating_mul(3) / 2
     }
@@ -81,8 +81,8 @@ impl Profile {
         nominal.saturating_mul(per_mille) / 1_000
     }
 
-    /// The accepting side waits a little longer before it breaks the silence: with equal times both would
-    /// speak at the same moment, for ever, at twice the cost (measured: 2.0 kB/s against 1.0 kB/s).
+    /// The server's keep-alive interval is slightly longer. With equal intervals both sides would always
+    /// send, at twice the cost (measured: 2.0 kB/s instead of 1.0 kB/s).
     pub(super) fn quinn(&self, side: Side) -> Result<Arc<TransportConfig>, TransportError> {
         if self.keep_alive.is_zero() || self.keep_alive > self.idle_timeout / 2 {
             return Err(TransportError::Profile(
@@ -107,7 +107,7 @@ impl Profile {
             .send_window(SEND_WINDOW_BYTES)
             .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_BYTES))
             .datagram_send_buffer_size(DATAGRAM_BUFFER_BYTES)
-            // Nothing here is bulk, and drivers that only pretend to segment lose the first packets.
+            // There is no bulk traffic, and drivers with broken segmentation offload lose the first packets.
             .enable_segmentation_offload(false)
             .allow_spin(false);
         Ok(Arc::new(config))

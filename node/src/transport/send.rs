@@ -1,4 +1,4 @@
-//! Sending to peers: calls with an answer, reports of which only the newest matters, and exhibits beside them.
+//! Sends calls, this node's latest report, and forwarded reports (exhibits) to peers.
 
 use super::core::Core;
 use super::error::{CallError, Close, Cut, SendError};
@@ -13,7 +13,7 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::{LEASE_FRAME_BYTES_MAX, REPORT_FRAME_BYTES_MAX};
 use tokio::time::timeout;
 
-/// Calls in a row that may time out before their connection is given up.
+/// This many consecutive timeouts close the connection.
 const TIMEOUTS_MAX: u32 = 2;
 /// After this long an unsent report is stale.
 const REPORT_MAX: Duration = Duration::from_millis(500);
@@ -38,7 +38,7 @@ pub(super) fn exhibit(core: &Core, to: NodeId, bytes: Bytes) -> Result<(), SendE
     if core.links.queue_exhibit(to, bytes) { Ok(()) } else { Err(SendError::NotConnected) }
 }
 
-/// Sends what [`report`] and [`exhibit`] leave, until aborted.
+/// Sends what [`report`] and [`exhibit`] queue, until aborted.
 pub(super) async fn reports(core: Arc<Core>, to: NodeId) {
     let bell = core.links.bells(to, Plane::Report).report;
     loop {

@@ -1,8 +1,8 @@
-//! Reading from one connection: frames become messages in the agent's inbox, answers go back.
+//! Serves one connection: delivers frames to the agent's inbox and sends the answers.
 //!
-//! **Invariant.** Nothing a peer sends is allocated beyond the limit of its kind. Datagrams never wait:
-//! they find room in their inbox or are dropped and counted. Everything else waits, for a bounded time,
-//! in a bounded number of tasks.
+//! **Invariant.** Allocations for a peer's data never exceed the frame limit. Datagrams never wait: if their
+//! inbox is full they are dropped and counted. Everything else waits for a bounded time, in a bounded number
+//! of tasks.
 
 use super::core::Core;
 use super::directory::Who;
@@ -68,7 +68,7 @@ async fn take_datagrams(core: &Core, live: &Live, from: NodeId) {
         }
         taken += 1;
         if taken.is_multiple_of(DATAGRAMS_IN_A_ROW_MAX) {
-            // The other peers, and whoever empties the inbox, have their turn, so that a flood drowns only itself.
+            // Yield to other peers and to the inbox's consumer, so that a flood harms only its sender.
             tokio::task::yield_now().await;
         }
     }
@@ -97,7 +97,7 @@ async fn take_calls(core: &Arc<Core>, live: &Arc<Live>) {
     let places = core.links.permits(live);
     let mut tasks = JoinSet::new();
     while let Ok((send, receive)) = live.connection.accept_bi().await {
-        // Only now: a connection without a call must not keep a place from those that have one.
+        // Acquire only now: an idle connection must not hold a permit.
         let Ok(place) = places.clone().acquire_owned().await else { return };
         while tasks.try_join_next().is_some() {}
         let (core, live) = (core.clone(), live.clone());
@@ -141,7 +141,7 @@ async fn take_call(
     }
 }
 
-/// One frame, or why it was not taken: too long, too slow or cut off.
+/// Reads one frame. Fails if it is too long, too slow or reset.
 async fn read(core: &Core, stream: &mut RecvStream, plane: Plane) -> Result<Vec<u8>, Cut> {
     match timeout(READ_MAX, read_frame(stream, plane.frame_bytes_max())).await {
         Ok(Ok(frame)) => Ok(frame),

@@ -1,4 +1,4 @@
-//! The tasks that follow the directory: evict, dial, and tell the agent who came and went.
+//! Tasks that follow the directory: they evict keys, dial peers and report connection changes.
 
 use super::core::Core;
 use super::directory::Directory;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use stead_proto::id::NodeId;
 use tokio::task::{AbortHandle, JoinSet};
 
-/// What is needed to dial anybody: our key for TLS, without the identity itself.
+/// The data needed for dialling: the TLS key, but not the identity itself.
 pub(super) struct Dialling {
     shown: tls::Shown,
     directory: Directory,
@@ -74,7 +74,7 @@ fn start(core: &Arc<Core>, tasks: &mut JoinSet<()>, dialling: &Dialling, peer: N
     handles
 }
 
-/// Tells the agent who came and went, in order, even if the inbox is full for a while.
+/// Reports connects and disconnects to the agent in order, even if the inbox is temporarily full.
 pub(super) async fn announce(core: Arc<Core>) {
     let mut told = BTreeMap::new();
     loop {

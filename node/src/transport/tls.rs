@@ -1,8 +1,8 @@
-//! TLS 1.3 with raw Ed25519 public keys (RFC 7250, RFC 8410): both sides show a key, no certificate.
+//! TLS 1.3 with raw Ed25519 public keys (RFC 7250, RFC 8410): both sides present a key instead of a
+//! certificate.
 //!
-//! **Invariant.** A handshake succeeds only with a key that [`Accept`] names, and only if the peer proved
-//! that it holds the private half. Nothing is resumed and nothing is sent early (no tickets, no 0-RTT), so
-//! every connection is judged anew.
+//! **Invariant.** A handshake succeeds only if [`Accept`] allows the key and the peer proves that it holds
+//! the private key. There are no tickets and no 0-RTT, so every connection is fully verified.
 //!
 //! Deliberately absent: X.509, authorities, names of nodes, expiry, TLS 1.2.
 
@@ -33,18 +33,17 @@ const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0
 /// A PKCS#8 Ed25519 private key up to its 32 seed bytes (RFC 8410 §7).
 const PKCS8_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
-/// Whose key is good enough.
+/// The keys to accept.
 #[derive(Clone, Debug)]
 pub(super) enum Accept {
-    /// Anybody in the directory.
+    /// Any key in the directory.
     Listed(Directory),
-    /// This node as the directory knows it.
+    /// The given node's key in the directory.
     Node(Directory, NodeId),
-    /// The holder of this key.
     Key(PublicKey),
 }
 
-/// The key that this side shows, ready for signing handshakes.
+/// The local key, ready to sign handshakes.
 #[derive(Clone, Debug)]
 pub(super) struct Shown(Arc<CertifiedKey>);
 
@@ -59,14 +58,13 @@ impl Shown {
     }
 }
 
-/// Judges the key of the other side, in both directions.
+/// Verifies the remote key, as client or server.
 #[derive(Debug)]
 struct Pinned {
     accept: Accept,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// What the dialling side presents and expects.
 pub(super) fn client_config(shown: &Shown, accept: Accept, plane: Plane) -> Result<QuicClientConfig, Error> {
     let provider = ciphers::provider();
     let shown = shown.0.clone();
@@ -81,7 +79,6 @@ pub(super) fn client_config(shown: &Shown, accept: Accept, plane: Plane) -> Resu
     QuicClientConfig::try_from(config).map_err(|e| Error::General(e.to_string()))
 }
 
-/// What the accepting side presents and expects, on all planes.
 pub(super) fn server_config(
     identity: &Identity,
     mesh_name: String,
@@ -121,7 +118,7 @@ impl Pinned {
         Self { accept, algorithms: provider.signature_verification_algorithms }
     }
 
-    /// The errors are chosen for the TLS alerts that they become: the other side is told why.
+    /// Each error maps to a distinct TLS alert, which tells the peer the reason.
     fn judge(&self, spki: &CertificateDer<'_>, more: &[CertificateDer<'_>]) -> Result<(), CertificateError> {
         if !more.is_empty() {
             return Err(CertificateError::BadEncoding);

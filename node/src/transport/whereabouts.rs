@@ -1,29 +1,28 @@
-//! Where a peer may be found: what its operator or the roster says, and where it was seen.
+//! A peer's addresses: those configured or in the roster, and those observed.
 //!
-//! **Invariant.** Bounded, and nothing but a hint: a peer is known by its key, wherever it is found.
+//! **Invariant.** The lists are bounded and are only hints: a peer is identified by its key.
 
 use std::net::{IpAddr, SocketAddr};
 use stead_proto::limits::ADDRESSES_MAX;
 
-/// Places where a peer was seen that are kept.
 const SEEN_MAX: usize = 4;
 
 /// The addresses of one peer.
 #[derive(Debug, Default)]
 pub(super) struct Whereabouts {
     candidates: Vec<SocketAddr>,
-    /// Where its connections began and ended, the latest first. More than one, for they do not all follow it when
-    /// it moves: the last to end may be the one that was left behind.
+    /// The addresses at which connections began and ended, latest first. Several are kept because not all
+    /// connections migrate with the peer, and the last to end may have the old address.
     seen: Vec<SocketAddr>,
 }
 
 impl Whereabouts {
-    /// Replaces what is said; what exceeds [`ADDRESSES_MAX`] is left out.
+    /// Replaces the configured addresses, keeping at most [`ADDRESSES_MAX`].
     pub(super) fn set_candidates(&mut self, addresses: &[SocketAddr]) {
         self.candidates = addresses.iter().copied().map(canonical).take(ADDRESSES_MAX).collect();
     }
 
-    /// A connection with the peer began or ended there.
+    /// Records an address at which a connection began or ended.
     pub(super) fn see(&mut self, address: SocketAddr) {
         let address = canonical(address);
         self.seen.retain(|other| *other != address);
@@ -31,7 +30,7 @@ impl Whereabouts {
         self.seen.truncate(SEEN_MAX);
     }
 
-    /// The addresses to try: where it was seen, then what is said, another one of these first each turn.
+    /// The addresses to try: the observed ones, then the configured ones rotated by `turn`.
     pub(super) fn in_order(&self, turn: usize) -> Vec<SocketAddr> {
         let mut rotated = self.candidates.clone();
         let places = turn.checked_rem(rotated.len()).unwrap_or(0);
@@ -40,18 +39,16 @@ impl Whereabouts {
         self.seen.iter().copied().chain(rotated).collect()
     }
 
-    /// Where it was seen lately.
     pub(super) fn seen(&self) -> impl Iterator<Item = IpAddr> {
         self.seen.iter().map(SocketAddr::ip)
     }
 
-    /// Whether it might be there.
     pub(super) fn contains(&self, ip: IpAddr) -> bool {
         self.candidates.iter().chain(&self.seen).any(|address| address.ip() == ip)
     }
 }
 
-/// IPv4 addresses as such, not as IPv6 writes them on a dual-stack socket.
+/// Converts the IPv4-mapped addresses of a dual-stack socket to IPv4.
 pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

@@ -1,13 +1,13 @@
 //! One frame per stream: the end of the stream is the end of the frame. Portable.
 //!
-//! **Invariant.** A frame that was not sent whole never looks whole: quinn finishes a stream that is
-//! dropped, so an unfinished one is reset first.
+//! **Invariant.** A partly sent frame never looks complete. quinn finishes a stream on drop, so an unfinished
+//! stream is reset first.
 
 use super::error::Cut;
 use bytes::Bytes;
 use quinn::{ReadToEndError, RecvStream, SendStream, WriteError};
 
-/// Says that the accepting side lists the connection: a TLS client cannot know otherwise.
+/// Confirms that the server accepted the connection, which a TLS client cannot otherwise know.
 const WELCOME: &[u8] = b"w";
 
 /// Sends `frame` and ends the stream. If this fails or is cancelled, the stream is reset.
@@ -26,13 +26,12 @@ pub(super) async fn read_frame(stream: &mut RecvStream, bytes_max: usize) -> Res
     stream.read_to_end(bytes_max).await
 }
 
-/// Tells the dialling side that it is welcome.
 pub(super) async fn welcome(connection: &quinn::Connection) -> bool {
     let Ok(mut stream) = connection.open_uni().await else { return false };
     send_frame(&mut stream, Bytes::from_static(WELCOME)).await.is_ok()
 }
 
-/// Waits until the accepting side says that we are welcome.
+/// Waits for the server's welcome frame.
 pub(super) async fn welcomed(connection: &quinn::Connection) -> Result<(), quinn::ConnectionError> {
     let mut stream = connection.accept_uni().await?;
     match read_frame(&mut stream, WELCOME.len()).await {

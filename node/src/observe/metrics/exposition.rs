@@ -2,23 +2,20 @@
 
 use std::fmt::{self, Write};
 
-/// How a metric behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Goes up and down.
     Gauge,
-    /// Goes up, and begins anew with its agent.
+    /// Only increases, and resets when the agent restarts.
     Counter,
 }
 
-/// A figure in base units, without floats.
+/// An integer value that is printed in base units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Value {
-    /// As it is.
     Whole(u64),
-    /// Milliseconds, told in seconds.
+    /// Milliseconds, printed as seconds.
     Ms(u64),
-    /// Microseconds, told in seconds.
+    /// Microseconds, printed as seconds.
     Us(u64),
 }
 
@@ -68,7 +65,6 @@ impl Family {
         Self { name, head, samples: String::new() }
     }
 
-    /// Adds what a node says, under these labels.
     pub(super) fn sample(&mut self, node: &str, labels: &[(&str, &str)], value: Value) {
         let _ = write!(self.samples, "{}{{node=\"{}\"", self.name, escaped(node));
         for (label, text) in labels {
@@ -77,7 +73,7 @@ impl Family {
         let _ = writeln!(self.samples, "}} {value}");
     }
 
-    /// Writes it, unless there is nothing to say.
+    /// Appends the metric to `text` if it has samples.
     pub(super) fn write(self, text: &mut String) {
         if !self.samples.is_empty() {
             text.push_str(&self.head);

@@ -1,8 +1,8 @@
-//! What agents know, as metrics: the text format that Prometheus and its like read (version 0.0.4).
+//! Metrics in the Prometheus text format (version 0.0.4).
 //!
-//! **Invariant.** One table, `table::METRICS`, says all there is: name, kind, words and where the figures come from. Pure but
-//! for [`serve`]. A library would bring a registry of counters that somebody has to keep; here every answer is made from one
-//! [`Status`], and the format is four lines.
+//! **Invariant.** `table::METRICS` defines each metric's name, kind, help text and source. Everything except
+//! [`serve`] is pure. A metrics library would add a registry to keep up to date; here each response is
+//! computed from one [`Status`], and the format is trivial.
 
 mod exposition;
 mod server;
@@ -13,13 +13,12 @@ pub use server::serve;
 use exposition::{Family, Kind};
 use stead_proto::admin::Status;
 
-/// The metrics of one node, by what it answers itself.
 #[must_use]
 pub fn of_node(status: &Status) -> String {
     of_mesh(&[(status.state.name_of(status.node), Some(status))])
 }
 
-/// The metrics of several nodes, by name; of one that does not answer there is that alone.
+/// The metrics of several named nodes. A node that did not answer has only `stead_node_answers`.
 #[must_use]
 pub fn of_mesh(nodes: &[(String, Option<&Status>)]) -> String {
     let mut text = String::new();
@@ -38,7 +37,6 @@ pub fn of_mesh(nodes: &[(String, Option<&Status>)]) -> String {
     text
 }
 
-/// What they are called.
 pub fn names() -> impl Iterator<Item = &'static str> {
     std::iter::once(table::ANSWERS).chain(table::METRICS.iter().map(|metric| metric.name))
 }

@@ -1,9 +1,10 @@
-//! `/metrics` by HTTP, for a collector on the same machine.
+//! Serves `/metrics` over HTTP to a collector on the same machine.
 //!
-//! **Invariant.** At most [`CLIENTS_MAX`] at once, each for at most [`CLIENT_TIME_MAX`] and [`HEAD_BYTES_MAX`]. It never ends,
-//! and nothing else waits for it: a port that is taken costs the metrics alone.
+//! **Invariant.** At most [`CLIENTS_MAX`] clients at once, each limited to [`CLIENT_TIME_MAX`] and
+//! [`HEAD_BYTES_MAX`]. The server never exits and nothing waits for it, so a port conflict affects only
+//! metrics.
 //!
-//! Deliberately absent: TLS, passwords, and therefore any address but the loopback ones, which the configuration sees to.
+//! Deliberately absent: TLS and passwords. The configuration therefore allows only loopback addresses.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,10 +19,10 @@ use tokio::time::{sleep, timeout};
 const CLIENTS_MAX: usize = 8;
 const CLIENT_TIME_MAX: Duration = Duration::from_secs(5);
 const HEAD_BYTES_MAX: usize = 4 * 1_024;
-/// How often a port that is taken is tried again.
+/// The retry interval after a failed bind or accept.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Answers each request with what `metrics` says then; nothing if it cannot tell.
+/// Answers each request with the result of `metrics`, or with status 503 if that is `None`.
 pub async fn serve<F: Future<Output = Option<String>> + Send + 'static>(
     listen: SocketAddr,
     metrics: impl Fn() -> F + Clone + Send + 'static,
@@ -42,13 +43,13 @@ async fn serve_on<F: Future<Output = Option<String>> + Send + 'static>(
                 tokio::spawn(async move {
                     let answered = timeout(CLIENT_TIME_MAX, converse(stream, metrics)).await;
                     if let Ok(Err(error)) = answered {
-                        tracing::debug!(%error, "a reader of the metrics");
+                        tracing::debug!(%error, "a metrics request failed");
                     }
                     drop(permit);
                 });
             }
             Err(error) => {
-                tracing::debug!(%error, "cannot accept a reader of the metrics");
+                tracing::debug!(%error, "cannot accept a metrics connection");
                 sleep(AGAIN).await;
             }
         }
