@@ -1,4 +1,4 @@
-//! Whole clusters in one process, over a network that can be cut.
+//! Whole clusters in one process, over a network that can be partitioned.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
 
 #[path = "consensus/elections.rs"]
@@ -38,16 +38,16 @@ const CLUSTER: ClusterId = ClusterId([7; 32]);
 const PATIENCE: Duration = Duration::from_secs(20);
 const TIMING: Timing =
     Timing { heartbeat: Duration::from_millis(50), election_timeout: Duration::from_millis(300) };
-/// The number of a leader's entries, or of its heartbeat, among frames.
+/// The variant index of `Frame::Append`.
 const APPEND: u8 = 0;
-/// The number of a request for an image's digest among frames.
+/// The variant index of `Frame::Vouch`.
 const VOUCH: u8 = 4;
-/// After so long a silent connection is dead: a snapshot's deadline is longer than any test.
+/// The idle timeout of a link. A snapshot's own deadline is longer than any test.
 const IDLE: Duration = Duration::from_secs(2);
 const FRESH: Span = Span::from_ms(300);
 
-/// A state machine that remembers all commands; its outcome is how many it has seen. It wants the members that the
-/// last [`members::want`] names.
+/// A state machine that records all commands and returns their count. Its target membership comes from the
+/// last [`members::want`].
 #[derive(Clone, Default)]
 struct Ledger {
     commands: Arc<Mutex<Vec<Vec<u8>>>>,
@@ -92,7 +92,7 @@ impl Replica for Ledger {
     }
 }
 
-/// The network: who runs, which links are cut, and the last frame on each link.
+/// The network: running nodes, cut links, and the last frame on each link.
 #[derive(Clone, Default)]
 struct Net(Arc<Mutex<Wires>>);
 
@@ -103,7 +103,7 @@ struct Wires {
     frames: BTreeMap<(u64, u64), Vec<u8>>,
     refused: Vec<GateError>,
     unvouched: u64,
-    /// Who swears to what.
+    /// The false digest that each lying node returns.
     perjury: BTreeMap<u64, [u8; 32]>,
 }
 
@@ -124,7 +124,7 @@ impl Courier for Wire {
                 let mut wires = self.net.0.lock().unwrap();
                 wires.frames.insert((self.from, to), frame.clone());
                 let silent = wires.cut.contains(&(self.from, to)) || wires.cut.contains(&(to, self.from));
-                // After the version of the frame comes its number.
+                // The variant index follows the version byte.
                 if let Some(digest) = wires.perjury.get(&to).filter(|_| frame.get(1) == Some(&VOUCH)) {
                     let answer = forged::Answered::Vouch { digest: Some(*digest) };
                     return Ok(codec::encode(&answer, 100).unwrap());
@@ -183,7 +183,7 @@ impl Cluster {
         self.start_as(node, Arc::new(Everybody)).await;
     }
 
-    /// With its own idea of who votes.
+    /// Starts a node with its own set of voters.
     async fn start_as(&mut self, node: u64, electors: Arc<dyn Electors>) {
         let disk = self.disks.entry(node).or_default();
         let ledger = Ledger::default();
@@ -222,10 +222,10 @@ impl Cluster {
         self.net.0.lock().unwrap().cut.retain(|(from, _)| *from != node);
     }
 
-    /// Lets `next` take over from a leader that is cut off meanwhile: who hears from a leader elects nobody.
+    /// Partitions `leader` and elects `next`. Nodes in contact with a leader refuse to vote.
     async fn succeed(&self, leader: u64, next: u64) {
-        // Also what no ledger shows, such as the first entry of a term: or who has that elects nobody without it.
-        until("the next one has all that counts", || {
+        // Compare logs too: entries such as a term's first are not in the ledger, but voters require them.
+        until("the next leader has caught up", || {
             self.ledgers[&next].commands() == self.ledgers[&leader].commands()
                 && self.node(next).status().last_log == self.node(leader).status().last_log
         })
@@ -235,7 +235,7 @@ impl Cluster {
         self.unite(leader);
     }
 
-    /// What nodes tell each other of their terms.
+    /// The highest term that the nodes would report to each other.
     fn highest_term(&self) -> u64 {
         self.running().into_iter().map(|node| self.node(node).status().vote_term).max().unwrap_or_default()
     }
@@ -341,14 +341,14 @@ async fn a_leader_that_was_cut_off_knows_that_it_knows_nothing() {
     let cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
     cluster.write(1, "before").await;
-    // Or only #3 could be elected.
+    // Otherwise #3 might be the only electable node.
     cluster.agree().await;
     cluster.cut_off(1);
     let old = cluster.node(1);
     let lost = old.propose(b"lost".to_vec(), Duration::from_millis(500)).await;
     assert_eq!(lost, Err(ProposeError::Timeout));
     until("the contact is stale", || !old.is_fresh_leader(FRESH)).await;
-    assert_eq!(old.status().role, Role::Leader, "openraft alone would still believe it");
+    assert_eq!(old.status().role, Role::Leader, "openraft still reports the node as leader");
     assert!(old.status().quorum_acked_ms_ago.unwrap() > 300);
     cluster.elect(2).await;
     cluster.write(2, "after").await;
@@ -374,7 +374,7 @@ async fn a_follower_that_lags_far_behind_catches_up_by_snapshot() {
     cluster.heal();
     cluster.agree().await;
     assert_eq!(cluster.ledgers[&3].commands().len(), 401);
-    assert!(cluster.ledgers[&3].restored.load(Ordering::Relaxed) > 0, "it came by entries");
+    assert!(cluster.ledgers[&3].restored.load(Ordering::Relaxed) > 0, "#3 caught up without a snapshot");
     until("it counts as caught up", || cluster.node(1).caught_up(3)).await;
 }
 
@@ -409,7 +409,7 @@ async fn members_come_and_go_one_step_at_a_time() {
     assert!(leader.set_membership(&BTreeSet::new(), &BTreeSet::new()).is_err());
 }
 
-/// openraft by itself lets it lead on for as long as it is a learner.
+/// openraft alone would let it continue to lead as a learner.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_loses_its_vote_steps_down_and_its_successor_takes_it_in_again() {
     let cluster = Cluster::of(3, SMALL).await;
@@ -417,10 +417,10 @@ async fn a_leader_that_loses_its_vote_steps_down_and_its_successor_takes_it_in_a
     cluster.write(1, "with its vote").await;
     let (voters, learners) = (BTreeSet::from([2, 3]), BTreeSet::from([1]));
     let leader = cluster.node(1);
-    until("it leads no more", || leader.set_membership(&voters, &learners).is_err()).await;
+    until("the leader steps down", || leader.set_membership(&voters, &learners).is_err()).await;
     cluster.elect(2).await;
     let next = cluster.node(2);
-    until("it follows", || next.set_membership(&voters, &learners) == Ok(Progress::Done)).await;
+    until("the old leader is a learner", || next.set_membership(&voters, &learners) == Ok(Progress::Done)).await;
     assert_eq!((next.status().voters, next.status().learners), (voters, learners));
     cluster.write(2, "without its vote").await;
     cluster.agree().await;
@@ -487,9 +487,9 @@ async fn a_full_disk_refuses_writes_and_heals() {
     cluster.disks[&1].set_full(Space::Full);
     let refused = leader.propose(b"no room".to_vec(), Duration::from_secs(1)).await;
     assert_eq!(refused, Err(ProposeError::DiskFull));
-    until("the status says so", || leader.status().disk == Disk::Full).await;
+    until("the leader reports a full disk", || leader.status().disk == Disk::Full).await;
     cluster.disks[&1].set_full(Space::Ok);
-    until("there is room", || leader.status().disk == Disk::Ok).await;
+    until("the disk has space", || leader.status().disk == Disk::Ok).await;
     cluster.elect(1).await;
     cluster.write(1, "after").await;
     cluster.agree().await;
@@ -498,7 +498,7 @@ async fn a_full_disk_refuses_writes_and_heals() {
     for i in 0..20 {
         cluster.write(1, &format!("with two disks, {i}")).await;
     }
-    until("the follower says so", || cluster.node(3).status().disk == Disk::Full).await;
+    until("the follower reports a full disk", || cluster.node(3).status().disk == Disk::Full).await;
     assert_eq!(cluster.ledgers[&3].commands().len(), 2);
     cluster.disks[&3].set_full(Space::Ok);
     cluster.agree().await;
@@ -510,7 +510,7 @@ async fn a_message_counts_only_from_the_one_that_it_names() {
     let cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
     let sent = || cluster.net.0.lock().unwrap().frames[&(1, 2)].clone();
-    // Proofs of an election may come from anybody.
+    // Any node may send an election certificate, so wait for an append.
     until("the last frame names its leader", || sent()[1] == APPEND).await;
     let frame = sent();
     let victim = cluster.node(2);
@@ -541,7 +541,7 @@ async fn a_candidate_deposes_no_fresh_leader_and_comes_back_once_it_is_admitted(
     cluster.agree().await;
 }
 
-/// Two candidates of one term: the loser with the higher number has the higher vote, and follows nobody.
+/// Of two candidates in one term, a loser with the higher ID has the higher vote, and refuses to follow.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loser_of_the_leaders_own_term_comes_back_once_it_is_admitted() {
     let cluster = Cluster::of(3, Compaction::default()).await;
@@ -559,7 +559,7 @@ async fn a_loser_of_the_leaders_own_term_comes_back_once_it_is_admitted() {
     cluster.heal();
     cluster.write(1, "meanwhile").await;
     until("the loser was asked", || loser.status().leader.is_none() && leader.is_fresh_leader(FRESH)).await;
-    assert!(!cluster.ledgers[&3].commands().contains(&b"meanwhile".to_vec()), "a loser follows nobody");
+    assert!(!cluster.ledgers[&3].commands().contains(&b"meanwhile".to_vec()), "the loser must not follow yet");
 
     leader.admit(loser.status().vote_term, loser.status().vote_for);
     until("the leader steps down", || leader.status().role != Role::Leader).await;

@@ -1,4 +1,4 @@
-//! `kill -9` at random instants: what was acknowledged is there afterwards, in order, without holes.
+//! `kill -9` at random times: all acknowledged writes survive, in order and without gaps.
 //!
 //! `STEAD_KILLS` (default 100) and `STEAD_SEED` (default: the time) change the run.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
@@ -63,5 +63,5 @@ async fn a_first_start_that_is_killed_can_be_made_again() {
         write(&at, 1, |line| acknowledged.note(&line)).await;
         acknowledged.verify(&at).await;
     }
-    println!("{} first starts killed, {created} of them after the store was in its place", kills());
+    println!("{} first starts killed, {created} of them after the store was created", kills());
 }

@@ -1,11 +1,11 @@
-//! The power goes at random instants: what was acknowledged is on the disk, in order, without holes.
+//! Power cuts at random times: all acknowledged writes survive, in order and without gaps.
 //!
-//! The writer's disk is a file on btrfs, and a cut is a copy of its extents: all that reached the device, and nothing that
-//! was only in the page cache. Such a copy is mounted and read like a server's disk after the power came back, and every
-//! few cuts the writer goes on from one.
+//! The writer's disk is a file on btrfs. A cut is a reflink copy of it, which has everything that reached the
+//! device and nothing from the page cache. The copy is mounted and checked, and every few cuts the writer
+//! continues from one.
 //!
-//! A control whose `fdatasync` does nothing has to lose what it acknowledged, or this would prove nothing. What is not
-//! tried: a device that reorders its own cache, or lies about having flushed it (`storage/simulated.rs` does).
+//! As a control, a writer whose `fdatasync` does nothing must lose acknowledged writes. Not tested: a device
+//! that reorders its cache or falsely reports a flush (see `storage/simulated.rs`).
 //!
 //! Needs root, `mkfs.btrfs` and `mkfs.ext4`. `STEAD_CUTS` (default 100) and `STEAD_SEED` (default: the time) change the run.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
@@ -25,11 +25,11 @@ use std::time::{Duration, Instant};
 use stead_test_needs::{ROOT, needs};
 use writer::{Acknowledged, Dice, Writer, rounds, write};
 
-/// Cuts of one writer's life.
+/// Cuts per run of the writer.
 const CUTS_PER_LIFE: u64 = 10;
 /// The writer's disk: room for its store, and for the journal of ext4.
 const DISK_BYTES: u64 = 128 << 20;
-/// What the copies share their extents on; sparse.
+/// The size of the sparse btrfs volume.
 const PLATTER_BYTES: u64 = 4 << 30;
 
 fn run(program: &str, arguments: &[&str], path: &Path) {
@@ -60,7 +60,7 @@ impl Drop for Mounted {
     }
 }
 
-/// Where the copies share their extents.
+/// The btrfs volume that holds the disk and its copies.
 struct Platter {
     mounted: Mounted,
     _directory: tempfile::TempDir,
@@ -69,7 +69,7 @@ struct Platter {
 impl Platter {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        // In memory: what lies under the platter has no part in this, and would cost a real flush each time.
+        // On tmpfs, because the underlying device is irrelevant and real flushes are slow.
         run("mount", &["-t", "tmpfs", "tmpfs"], directory.path());
         let image = directory.path().join("platter");
         sparse(&image, PLATTER_BYTES);
@@ -84,7 +84,7 @@ impl Platter {
         self.mounted.0.join("disk")
     }
 
-    /// What would be left of the disk if the power went now.
+    /// A copy of the disk as a power cut would leave it now.
     fn cut(&self, name: &str) -> PathBuf {
         let cut = self.mounted.0.join(name);
         let copy = File::create(&cut).unwrap();
@@ -93,7 +93,7 @@ impl Platter {
     }
 }
 
-/// One life of a writer: cuts at random instants, and what was acknowledged before each.
+/// Runs the writer once. Returns cuts at random times, each with the writes acknowledged before it.
 fn cuts(
     platter: &Platter,
     dice: &mut Dice,
@@ -117,21 +117,21 @@ fn cuts(
     cuts
 }
 
-/// What is not there of what was acknowledged, once the power is back.
+/// Mounts a cut and reports any lost acknowledged write.
 async fn lost(image: &Path, acknowledged: &Acknowledged) -> Result<(), String> {
     let disk = Mounted::of(image);
     let (at, mut acknowledged) = (disk.0.join("store"), acknowledged.clone());
     if acknowledged.numbers.is_empty() {
-        // A first start may be made again.
+        // An interrupted first start can be repeated.
         write(&at, 1, |line| acknowledged.note(&line)).await;
     }
-    // A task of its own: what is damaged enough may end in a panic.
+    // In a separate task, because a badly damaged store may panic.
     tokio::spawn(async move { acknowledged.lost(&at).await })
         .await
         .unwrap_or_else(|panic| Err(panic.to_string()))
 }
 
-/// Runs `test` where its mounts are nobody else's, and end with it, also after a panic.
+/// Runs `test` in a private mount namespace, so that its mounts disappear even after a panic.
 fn in_a_namespace<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'static) {
     needs!(ROOT, "mkfs.btrfs", "mkfs.ext4");
     let test = move || {
@@ -156,7 +156,7 @@ fn a_power_cut_loses_nothing_that_was_acknowledged() {
         while tried < rounds("STEAD_CUTS", 100) {
             let cuts = cuts(&platter, &mut dice, known, None);
             let last = usize::try_from(dice.below(CUTS_PER_LIFE)).unwrap();
-            // The power came back after this one.
+            // The writer continues from this cut.
             std::fs::rename(&cuts[last].0, platter.disk()).unwrap();
             rustix::fs::ioctl_ficlone(
                 File::create(&cuts[last].0).unwrap(),

@@ -1,4 +1,4 @@
-//! The store on a real disk: damage is noticed, nothing starts empty, a full disk is survived.
+//! The store on a real disk: it detects corruption, never silently starts empty, and survives a full disk.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
 
 #[path = "common/alone.rs"]
@@ -130,7 +130,7 @@ fn two_agents_do_not_share_a_store() {
     drop(open(&at, Create::Never).unwrap());
 }
 
-/// A command that is being started has the locks of its parent until it becomes its program.
+/// A child process holds its parent's locks between fork and exec.
 #[test]
 fn a_lock_that_is_given_back_a_moment_later_is_waited_for() {
     let dir = tempfile::tempdir().unwrap();
@@ -144,11 +144,11 @@ fn a_lock_that_is_given_back_a_moment_later_is_waited_for() {
         drop(held);
     });
     drop(open(dir.path(), Create::IfAbsent).unwrap());
-    assert!(given_back.load(Ordering::SeqCst), "the store was made while another held its directory");
+    assert!(given_back.load(Ordering::SeqCst), "the store was created while its directory was locked");
     child.join().unwrap();
 }
 
-/// What a creation is made of, in the order in which it moves its parts to their places.
+/// The parts of a new store, in the order in which they are moved into place.
 const PARTS: [&str; 4] = ["sled", "snapshots", "reserve", "LAYOUT"];
 
 /// A directory in which the creation of a store ended after `moved` parts had been moved.
@@ -226,7 +226,7 @@ fn a_store_begins_on_a_volume_of_its_own() {
         assert!(at.join("lost+found").exists());
     });
     on_a_volume.join().unwrap();
-    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "it was written beside the volume");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "files were written outside the volume");
 }
 
 #[expect(unsafe_code, reason = "unshare is unsafe in rustix because of the file table")]
@@ -238,7 +238,7 @@ fn mount_tmpfs_of_this_thread(at: &Path) {
     mount("tmpfs", at, "tmpfs", MountFlags::empty(), Some(c"size=64m")).unwrap();
 }
 
-/// A byte that changed under a value is an error, or makes the store lost; it is never another answer.
+/// A corrupted byte causes an error or a missing value, never a different value.
 #[test]
 fn a_changed_byte_anywhere_in_a_stored_value_is_noticed() {
     let dir = tempfile::tempdir().unwrap();
@@ -352,7 +352,7 @@ impl SmallDisk {
         self.at.join("filler")
     }
 
-    /// Somebody else writes until nothing fits any more.
+    /// Fills the file system, as another process might.
     fn fill(&self) {
         use std::io::Write;
         let mut file = fs::OpenOptions::new().create(true).append(true).open(self.filler()).unwrap();
@@ -417,7 +417,7 @@ fn an_engine_that_met_a_full_disk_is_opened_again_with_all_that_it_missed() {
         store.write(&[put(next, b"acknowledged")]).unwrap();
         store.sync().unwrap();
         next += 1;
-        // Just above the floor, and no reserve: the engine itself runs into the wall.
+        // Just above the floor and without a reserve, so that sled itself gets `ENOSPC`.
         let _ = fs::remove_file(disk.store().join("reserve"));
         disk.fill();
         disk.shrink_filler(1_200 * 1024);
@@ -446,7 +446,7 @@ fn an_engine_that_met_a_full_disk_is_opened_again_with_all_that_it_missed() {
 struct Nobody;
 impl Courier for Nobody {
     fn call(&self, _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
-        ready(Err(CourierError::Unreachable("nobody is there".into()))).boxed()
+        ready(Err(CourierError::Unreachable("no peers".into()))).boxed()
     }
 }
 
@@ -469,7 +469,7 @@ impl Replica for Counter {
 async fn until(what: &str, mut predicate: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !predicate() {
-        assert!(Instant::now() < deadline, "never: {what}");
+        assert!(Instant::now() < deadline, "timed out: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -503,8 +503,8 @@ async fn an_agent_on_a_full_disk_refuses_writes_and_heals_without_a_restart() {
         }
         disk.fill();
         assert_eq!(propose().await, Err(ProposeError::DiskFull));
-        until("the status says so", || consensus.status().disk == Disk::Full).await;
-        // What openraft writes by itself finds the reserve, or waits; it never ends consensus.
+        until("the status reports a full disk", || consensus.status().disk == Disk::Full).await;
+        // Internal writes use the reserve or wait; they never stop consensus.
         let greedy = tokio::time::timeout(Duration::from_secs(2), async {
             loop {
                 disk.fill();
@@ -513,7 +513,7 @@ async fn an_agent_on_a_full_disk_refuses_writes_and_heals_without_a_restart() {
         });
         let _: Result<(), _> = greedy.await;
         disk.make_room();
-        until("there is room", || consensus.status().disk == Disk::Ok).await;
+        until("the disk has space", || consensus.status().disk == Disk::Ok).await;
         assert_eq!(consensus.status().role, Role::Leader);
     }
     let last = u64::from_le_bytes(propose().await.unwrap().1.try_into().unwrap());

@@ -71,8 +71,7 @@ fn node_at(
     Ok(Node { transport, directory, datagrams, messages })
 }
 
-/// Two nodes that know each other's keys, connected on both planes. Only the first knew an address, so that
-/// there are no twins.
+/// Two nodes connected on both planes. Only the first dials, so there are no duplicate connections.
 async fn pair() -> (Node, Node) {
     let (a, b) = (node(1, node_keys(&[1, 2])), node(2, node_keys(&[1, 2])));
     introduce(&a, 2, &b);
@@ -97,7 +96,7 @@ async fn until(what: &str, mut done: impl FnMut() -> bool) {
     }
 }
 
-/// Answers calls with their own bytes, until aborted; other messages are passed over.
+/// Echoes calls and ignores other messages, until aborted.
 fn echo(mut messages: mpsc::Receiver<Inbound>) -> tokio::task::JoinHandle<()> {
     tokio::spawn(async move {
         while let Some(message) = messages.recv().await {
@@ -259,7 +258,7 @@ async fn an_operator_is_known_by_key_and_bounded_in_number() {
     assert!(matches!(crowded, ClientError::Refused { why: Refusal::Crowded, .. }), "{crowded}");
     drop(more);
 
-    // Four requests at once: two are worked on, the others wait on the wire.
+    // Of four concurrent requests, two are processed and two wait.
     let request = || client.request(Bytes::from_static(b"slow"), SOON);
     let asked = async {
         let next = |message| match message {
@@ -293,7 +292,7 @@ async fn wrong_keys_and_silent_addresses_tell_the_operator_what_to_do() {
     let silent = nobody.local_addr().unwrap();
     let error =
         AdminClient::connect(&operator, MESH, identity(1).public(), silent, deadline).await.unwrap_err();
-    assert!(error.to_string().contains("is the agent running"), "{error}");
+    assert!(error.to_string().contains("check that the agent is running"), "{error}");
 }
 
 #[tokio::test]
@@ -346,7 +345,7 @@ async fn frames_beyond_their_limit_are_cut_off_and_others_go_on() {
     report.send_datagram(vec![0; LEASE_FRAME_BYTES_MAX + 1].into()).unwrap();
     until("all three counted", || a.transport.counters().oversize == 3).await;
 
-    // A frame that is cut off never arrives; one of full length does.
+    // A reset frame never arrives; one of maximum length does.
     let mut send = report.open_uni().await.unwrap();
     send.write_all(b"half").await.unwrap();
     send.reset(9_u8.into()).unwrap();
@@ -418,7 +417,7 @@ async fn a_full_inbox_drops_datagrams_and_holds_streams_back() {
     }
     until("the newest replaced others", || a.transport.counters().reports_dropped > 50).await;
     assert!(b.messages.len() <= 4 && b.datagrams.len() <= 4, "nothing grows");
-    // The newest one is what comes last, once there is room again.
+    // The newest report arrives once the inbox has space.
     let mut last = 0;
     while last < 99 {
         last = last.max(next_report(&mut b.messages).await.1[0]);
@@ -446,7 +445,7 @@ async fn a_peer_that_floods_with_datagrams_leaves_room_for_the_others() {
             flood.transport.send_datagram(id(2), Bytes::from_static(b"!")).unwrap();
         }
         honest.transport.send_datagram(id(2), Bytes::from(vec![n])).unwrap();
-        let arrived = tokio::time::timeout(SOON, heard.recv()).await.expect("room for an honest word");
+        let arrived = tokio::time::timeout(SOON, heard.recv()).await.expect("the honest datagram arrives");
         assert_eq!(arrived.unwrap(), vec![n]);
     }
 }
@@ -455,9 +454,9 @@ async fn a_peer_that_floods_with_datagrams_leaves_room_for_the_others() {
 async fn a_frame_that_was_given_up_half_way_never_arrives() {
     let (a, mut b) = pair().await;
     let frame = Bytes::from(vec![1; RAFT_PLANE_BYTES_MAX]);
-    // Longer than the windows, so that the first attempt to write leaves a rest.
+    // The frame exceeds the flow control windows, so the first write is partial.
     assert_eq!(a.transport.call(id(2), frame, Duration::ZERO, 10).await, Err(CallError::TimedOut));
-    // What had been written would arrive beside the calls of this time, if anything of it did.
+    // If the partial frame were delivered, it would arrive among these calls.
     let start = Instant::now();
     while start.elapsed() < Duration::from_millis(300) {
         let (answer, got) = tokio::join!(call(&a.transport, 2, "whole"), async {
@@ -543,7 +542,7 @@ async fn two_calls_in_a_row_without_an_answer_renew_the_connection() {
         assert!(a.transport.traffic(id(2)).sent_bytes > 1_000_000, "still the old one");
     }
     assert_eq!(a.transport.counters().stale, 1);
-    // The unanswered calls are dropped, and with them all that is in the way of new ones.
+    // Drop the unanswered calls, so that they do not block new ones.
     while b.messages.try_recv().is_ok() {}
     let _echo = echo(b.messages);
     let start = Instant::now();
@@ -568,13 +567,13 @@ async fn dropping_the_last_handle_tells_the_peers_and_frees_the_port() {
 #[tokio::test]
 async fn what_was_said_last_arrives_before_the_end() {
     let (a, mut b) = pair().await;
-    // As an agent that stops: nothing else runs on this thread between the last words and the end.
+    // As in an agent's shutdown, nothing else runs on this thread between the last send and the close.
     for n in 0..8_u8 {
         a.transport.send_datagram(id(2), Bytes::from(vec![n; 200])).unwrap();
     }
     a.transport.close(SOON).await;
     for n in 0..8_u8 {
-        let last = tokio::time::timeout(SOON, b.datagrams.recv()).await.expect("every last word").unwrap();
+        let last = tokio::time::timeout(SOON, b.datagrams.recv()).await.expect("all datagrams arrive").unwrap();
         assert_eq!(last.bytes, vec![n; 200]);
     }
 }
@@ -599,7 +598,7 @@ async fn one_socket_serves_both_address_families() {
     introduce(&b, 1, &a);
     introduce(&b, 3, &c);
     until("connected", || b.transport.connected() == [id(1), id(3)]).await;
-    // Where the others saw node 2 is where they can dial it.
+    // The peers can dial node 2 at the address where they saw it.
     b.transport.close(SOON).await;
     until("gone", || a.transport.connected().is_empty() && c.transport.connected().is_empty()).await;
 }
@@ -625,7 +624,7 @@ async fn a_silent_mesh_costs_less_than_three_kilobytes_a_second_per_peer() {
 
 #[test]
 fn lease_messages_take_well_under_a_millisecond() {
-    // Two threads, as the two ends of a wire are never the same one.
+    // Separate runtimes, as on separate machines.
     let (here, there) = (Runtime::new().unwrap(), Runtime::new().unwrap());
     let mut a = here.block_on(async { node(1, node_keys(&[1, 2])) });
     let mut b = there.block_on(async { node(2, node_keys(&[1, 2])) });
@@ -655,7 +654,7 @@ fn lease_messages_take_well_under_a_millisecond() {
     assert!(times[500] < Duration::from_millis(1), "{:?}", times[500]);
 }
 
-/// Kills a node without a word and starts it again on the same port.
+/// Kills a node without closing its connections, and restarts it on the same port.
 fn restart(killed: u8, keeps_hints: bool, age: Duration) -> Duration {
     let survivor = if killed == 1 { 2 } else { 1 };
     let (here, there) = (Runtime::new().unwrap(), Runtime::new().unwrap());
@@ -666,12 +665,12 @@ fn restart(killed: u8, keeps_hints: bool, age: Duration) -> Duration {
     introduce(&b, survivor, &a);
     let transport = a.transport.clone();
     here.block_on(until("connected", || ready(&a, killed) && ready(&b, survivor)));
-    here.block_on(async { tokio::time::sleep(age).await }); // how long it has stood is what the caller varies
+    here.block_on(async { tokio::time::sleep(age).await }); // the connection's age
 
-    // The tasks die with their runtime, so that whatever is dropped afterwards cannot say good-bye.
+    // Stop the runtime first, so that dropping the node cannot send a close frame.
     there.shutdown_timeout(SOON);
     drop(b);
-    std::thread::sleep(Duration::from_millis(50)); // long enough for a good-bye to arrive
+    std::thread::sleep(Duration::from_millis(50)); // long enough for a close frame to arrive
     assert!(ready(&a, killed), "the survivor must not have been told");
 
     let there = Runtime::new().unwrap();
@@ -697,8 +696,8 @@ async fn call_quickly(from: &Transport, to: u8) -> Result<Vec<u8>, CallError> {
 
 #[test]
 fn a_restarted_node_is_reached_again_at_once() {
-    // Who knows no address waits until the other one says something on the dead connection and learns that it is dead:
-    // here, where nothing else is said, that is the keep-alive of the side that waits longer.
+    // A node without addresses must wait until the peer sends on the dead connection and gets a reset.
+    // Without other traffic, that takes the longer of the two keep-alive intervals.
     let keep_alive = Profile::default().keep_alive * 11 / 10;
     for killed in [1, 2] {
         for keeps_hints in [true, false] {

@@ -1,4 +1,4 @@
-//! A mesh of one, as far as elections go.
+//! The electorate of a single-node mesh.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,6 @@ use stead_node::consensus::Electors;
 use stead_proto::id::{NodeId, PublicKey};
 use stead_proto::sign::SecretKey;
 
-/// The only one that votes.
 #[derive(Debug)]
 pub(crate) struct Alone;
 
@@ -20,7 +19,6 @@ impl Electors for Alone {
     }
 }
 
-/// Its key.
 pub(crate) fn secret() -> SecretKey {
     SecretKey::from_seed(&[1; 32].into())
 }

@@ -1,8 +1,8 @@
-//! Two network namespaces with a cable between them, for tests against the real kernel.
+//! Two network namespaces joined by a veth pair, for tests against the real kernel.
 //!
-//! "Here" is the thread that runs the test, "the peer" is a neighbour on the same wire. Both namespaces, and
-//! the mount namespace with its own BPF file system, vanish with the threads and descriptors that use them:
-//! nothing outside is touched, and nothing stays behind, not even after a panic.
+//! "Here" is the test's thread; "the peer" is the other end of the link. Both namespaces, and a mount
+//! namespace with its own BPF file system, disappear with their threads and descriptors. The host is never
+//! changed, even after a panic.
 #![allow(unsafe_code, dead_code, unreachable_pub, clippy::as_conversions)]
 
 use rustix::{
@@ -38,13 +38,13 @@ pub const HERE_MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 pub const PEER_MAC: [u8; 6] = [2, 0, 0, 0, 0, 2];
 pub const UDP_PORT: u16 = 7000;
 const MARK_PORT: u16 = 7001;
-/// How long a frame may take longer through the kernel than one that was sent after it.
+/// The longest delay of a frame that the kernel reorders.
 const STRAY: Duration = Duration::from_millis(50);
 const MARK_WAIT: Duration = Duration::from_secs(10);
 
-/// The wire and the two hosts on it.
+/// The link and its two hosts.
 pub struct Bench {
-    /// This host's end of the cable.
+    /// This host's end of the link.
     pub uplink: Link,
     peer: File,
 }
@@ -54,7 +54,7 @@ pub fn bench(test: impl FnOnce(&Bench) + Send + 'static) {
     bench_with(&[], test);
 }
 
-/// The same for a test that needs these programs, too.
+/// Like [`bench`], for a test that also needs `programs`.
 pub fn bench_with(programs: &[&str], test: impl FnOnce(&Bench) + Send + 'static) {
     if !go_on(&[&[ROOT, "ip"], programs].concat()) {
         return;
@@ -105,7 +105,7 @@ impl Bench {
         for address in [IpAddr::V4(PEER4), IpAddr::V6(PEER6)] {
             ip(&format!("neigh replace {address} lladdr {} dev uplink nud permanent", mac(PEER_MAC)));
         }
-        wait_for("the cable", || Rtnl::open().unwrap().link(bench.uplink.ifindex).unwrap().running);
+        wait_for("the link", || Rtnl::open().unwrap().link(bench.uplink.ifindex).unwrap().running);
         bench
     }
 
@@ -120,19 +120,19 @@ impl Bench {
         })
     }
 
-    /// A socket at the peer that hears every frame.
+    /// A socket at the peer that captures every frame.
     pub fn tap(&self) -> Tap {
         Tap(self.at_peer(|| packet_socket(&link_named("wire"), 3)))
     }
 
-    /// Puts both addresses of the endpoint here, for a minute.
+    /// Assigns both endpoint addresses to this host for a minute.
     pub fn hold_addresses(&self) {
         ip("addr add 10.77.0.100/32 dev uplink valid_lft 60 preferred_lft 0");
         ip("addr add fd77::100/128 dev uplink nodad valid_lft 60 preferred_lft 0");
     }
 }
 
-/// A packet socket; `ethertype` 3 hears everything.
+/// A packet socket; `ethertype` 3 captures everything.
 pub fn packet_socket(link: &Link, ethertype: u16) -> Socket {
     let socket = Socket::new(Domain::PACKET, Type::RAW, None::<Protocol>).unwrap();
     rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, 256 << 20).unwrap();
@@ -140,7 +140,7 @@ pub fn packet_socket(link: &Link, ethertype: u16) -> Socket {
     socket
 }
 
-/// Hears every frame on the wire.
+/// Captures every frame on the link.
 pub struct Tap(pub Socket);
 
 impl Tap {
@@ -164,14 +164,14 @@ impl Tap {
         }
     }
 
-    /// Throws away what was heard so far.
+    /// Discards the frames captured so far.
     pub fn drain(&self) {
         while self.next(Duration::from_micros(1)).is_some() {}
     }
 }
 
-/// An application that sends datagrams from an address to the peer as fast as it can. Each one carries its
-/// number and the time just before it was sent, so that what arrives tells exactly what was let out.
+/// Sends datagrams to the peer as fast as possible. Each carries its number and send time, so a capture shows
+/// exactly what the gate let out.
 pub struct Sender {
     stop: Arc<AtomicBool>,
     thread: Option<thread::JoinHandle<u64>>,
@@ -189,7 +189,7 @@ impl Sender {
             while !stopped.load(Ordering::Relaxed) {
                 let mut datagram = number.to_be_bytes().to_vec();
                 datagram.extend(now().as_ns().to_be_bytes());
-                // A closed gate may or may not show as an error; the tap is the judge.
+                // A closed gate does not always cause an error; only the capture counts.
                 let _ = socket.send_to(&datagram, (to, UDP_PORT));
                 number += 1;
                 let next = std::time::Instant::now() + pause;
@@ -202,7 +202,7 @@ impl Sender {
         Self { stop, thread: Some(thread) }
     }
 
-    /// Stops it; says how many datagrams it tried to send.
+    /// Stops sending and returns the number of attempts.
     pub fn stop(mut self) -> u64 {
         self.halt()
     }
@@ -227,8 +227,8 @@ pub struct Datagram {
 }
 
 impl Tap {
-    /// All datagrams of a [`Sender`] until [`Bench::mark_end`], and what strayed in shortly after it. That the
-    /// mark is heard proves that the tap had room for everything before it.
+    /// All datagrams of a [`Sender`] up to [`Bench::mark_end`], including reordered ones just after it.
+    /// Receiving the mark proves that the capture buffer did not overflow.
     pub fn datagrams(&self) -> Vec<Datagram> {
         let mut all = Vec::new();
         let mut marked = false;
@@ -237,13 +237,13 @@ impl Tap {
             marked |= is_mark(&frame);
             all.extend(datagram(&frame).map(|(number, sent)| Datagram { number, sent, read }));
         }
-        assert!(marked, "the tap overflowed, so nothing it heard proves anything");
+        assert!(marked, "the capture buffer overflowed, so the capture is incomplete");
         all
     }
 }
 
 impl Bench {
-    /// Ends what [`Tap::datagrams`] listens to: a datagram from an address that nobody gates.
+    /// Sends the end mark for [`Tap::datagrams`], from an address that is not gated.
     pub fn mark_end(&self) {
         let socket = std::net::UdpSocket::bind((HERE4, 0)).unwrap();
         socket.send_to(b"end", (PEER4, MARK_PORT)).unwrap();
@@ -278,7 +278,7 @@ pub fn in_ms(ms: u64) -> Instant {
 pub fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = std::time::Instant::now() + Duration::from_secs(5);
     while !done() {
-        assert!(std::time::Instant::now() < deadline, "waited in vain for {what}");
+        assert!(std::time::Instant::now() < deadline, "timed out waiting for {what}");
         thread::sleep(Duration::from_millis(1));
     }
 }
@@ -305,7 +305,7 @@ pub fn link_named(name: &str) -> Link {
 pub fn enter_fresh(flags: UnshareFlags) {
     // SAFETY: namespaces only; the descriptor table stays shared, as the function's contract asks.
     unsafe { unshare_unsafe(flags) }
-        .expect("unshare needs CAP_SYS_ADMIN: run as root, in a container privileged");
+        .expect("unshare needs CAP_SYS_ADMIN: run as root, or in a privileged container");
 }
 
 /// A namespace that lives as long as the returned descriptor.

@@ -1,4 +1,4 @@
-//! A writer that says what is acknowledged, and the judge of what is there afterwards.
+//! A writer process that prints each acknowledged write, and a check that the store contains them all.
 //!
 //! The writer is the test program itself, started again with a directory in its environment.
 
@@ -24,11 +24,11 @@ const PATIENCE: Duration = Duration::from_secs(20);
 struct Nobody;
 impl Courier for Nobody {
     fn call(&self, _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
-        ready(Err(CourierError::Unreachable("nobody is there".into()))).boxed()
+        ready(Err(CourierError::Unreachable("no peers".into()))).boxed()
     }
 }
 
-/// Remembers the numbers of all commands, and checks their filling.
+/// Records the number of each command, and checks its padding.
 #[derive(Clone, Default)]
 struct Numbers(Arc<Mutex<Vec<u64>>>);
 
@@ -38,7 +38,7 @@ impl Numbers {
     }
 }
 
-/// A number and a filling that depends on it: some fit one part of a stored value, some need several.
+/// A number with padding derived from it. Some commands fit in one record part; others need several.
 fn command(number: u64) -> Vec<u8> {
     let mut bytes = number.to_le_bytes().to_vec();
     let filling = usize::try_from(number * 37 % 5_000).unwrap();
@@ -103,7 +103,8 @@ pub(crate) async fn write(dir: &Path, count: u64, mut report: impl FnMut(String)
     consensus.shutdown().await.unwrap();
 }
 
-/// The writer's side when the environment names a directory; else the same code, run to its end.
+/// Acts as the writer process if the environment names a directory. Otherwise tests the same code without a
+/// kill.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_reports_only_what_is_there_afterwards() {
     if let Some(dir) = std::env::var_os(DIR) {
@@ -122,7 +123,7 @@ async fn a_writer_reports_only_what_is_there_afterwards() {
     assert_eq!(acknowledged.numbers.len(), 12);
 }
 
-/// What a writer was told to be durable.
+/// The writes that were acknowledged as durable.
 #[derive(Clone, Default)]
 pub(crate) struct Acknowledged {
     pub(crate) numbers: BTreeSet<u64>,
@@ -139,14 +140,14 @@ impl Acknowledged {
         }
     }
 
-    /// All of it is in the store at `dir`.
+    /// Panics unless the store at `dir` contains them all.
     pub(crate) async fn verify(&self, dir: &Path) {
         if let Err(lost) = self.lost(dir).await {
             panic!("{lost}");
         }
     }
 
-    /// What of it is not in the store at `dir`, if anything.
+    /// Returns an error that describes what the store at `dir` has lost.
     pub(crate) async fn lost(&self, dir: &Path) -> Result<(), String> {
         let (consensus, numbers) = lead(dir, Create::Never).await.map_err(|error| error.to_string())?;
         let there = numbers.all();
@@ -155,20 +156,20 @@ impl Acknowledged {
         consensus.shutdown().await.unwrap();
 
         if !there.iter().copied().eq((1..).take(there.len())) {
-            return Err(format!("a hole, a repetition or a disorder: {there:?}"));
+            return Err(format!("entries are missing, repeated or out of order: {there:?}"));
         }
         let (last, found) = (self.numbers.last().copied().unwrap_or(0), there.last().copied().unwrap_or(0));
         if found < last {
-            return Err(format!("{last} was acknowledged, and {found} is the last one there"));
+            return Err(format!("{last} was acknowledged, but the last stored entry is {found}"));
         }
         if meta < self.meta {
-            return Err(format!("the local fact went back from {} to {meta}", self.meta));
+            return Err(format!("the local metadata went back from {} to {meta}", self.meta));
         }
         Ok(())
     }
 }
 
-/// A writer at work in a process of its own.
+/// A running writer process.
 pub(crate) struct Writer {
     process: Child,
     acknowledged: Arc<Mutex<Acknowledged>>,
@@ -176,7 +177,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Goes on in the store at `dir`. `preload` is a library that comes before all others.
+    /// Continues writing to the store at `dir`. `preload` is a library for `LD_PRELOAD`.
     pub(crate) fn start(dir: &Path, acknowledged: Acknowledged, preload: Option<&Path>) -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", "writer::a_writer_reports_only_what_is_there_afterwards", "--nocapture"]);
@@ -201,18 +202,17 @@ impl Writer {
         Self { process, acknowledged, reader }
     }
 
-    /// What it was told so far.
-    #[allow(dead_code, reason = "who kills it needs no more than what it was told in the end")]
+    #[allow(dead_code, reason = "the kill tests need only the final value")]
     pub(crate) fn acknowledged(&self) -> Acknowledged {
         self.acknowledged.lock().unwrap().clone()
     }
 
-    /// Kills it, and returns all that it was told.
+    /// Kills the writer and returns all acknowledged writes.
     pub(crate) fn kill(mut self) -> Acknowledged {
         let ended = self.process.try_wait().unwrap();
         self.process.kill().unwrap();
         let output = self.process.wait_with_output().unwrap();
-        assert!(ended.is_none(), "the writer failed by itself: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(ended.is_none(), "the writer exited before the kill: {}", String::from_utf8_lossy(&output.stderr));
         self.reader.join().unwrap();
         self.acknowledged.lock().unwrap().clone()
     }
@@ -240,7 +240,7 @@ impl Dice {
     }
 }
 
-/// How many rounds a test plays: what the variable says, or `otherwise`.
+/// The number of rounds from the environment `variable`, or `otherwise`.
 pub(crate) fn rounds(variable: &str, otherwise: u64) -> u64 {
     std::env::var(variable).ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(otherwise)
 }

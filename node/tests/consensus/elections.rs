@@ -1,4 +1,4 @@
-//! One member that wants to lead without having been elected, and elections among honest ones.
+//! Honest elections, and a member that claims leadership without one.
 
 use super::forged::{Forged, Payload, bytes, only};
 use super::*;
@@ -6,7 +6,7 @@ use stead_proto::election::{ElectionCertificate, Electorate, Grant};
 use stead_proto::limits::TERM_JUMP_MAX;
 use stead_proto::sign::Signed;
 
-/// Appends and a snapshot of a leader that says it has `term`.
+/// Appends and a snapshot from a node that claims to lead `term`.
 fn takeovers(term: u64, by: u64, next: u64) -> Vec<Vec<u8>> {
     let ballot = (term, by, true);
     let append =
@@ -93,7 +93,7 @@ async fn a_certificate_that_no_majority_signed_proves_nothing() {
     }
 }
 
-/// An old proof stays true, and deposes nobody.
+/// An old certificate stays valid, but cannot depose the leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_of_before_shows_its_old_certificate_in_vain() {
     let cluster = Cluster::of(3, Compaction::default()).await;
@@ -144,7 +144,7 @@ async fn who_was_away_over_several_elections_and_who_was_restarted_follow_again(
     assert_eq!(cluster.ledgers[&5].commands().len(), 7);
 }
 
-/// Has a node that nobody can elect campaign until it has come to `term`.
+/// Makes a node that cannot win campaign until it reaches `term`.
 async fn campaign_in_vain(cluster: &Cluster, node: u64, term: u64) {
     let candidate = cluster.node(node);
     while candidate.status().vote_term < term {
@@ -154,7 +154,7 @@ async fn campaign_in_vain(cluster: &Cluster, node: u64, term: u64) {
     }
 }
 
-/// Candidates that nobody could elect have raised their terms where one could not hear it whose log is the longest.
+/// An unelectable candidate raised its term while partitioned from the node with the longest log.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_is_far_behind_in_terms_is_elected_all_the_same_if_nobody_else_can_be() {
     let cluster = Cluster::of(3, SMALL).await;
@@ -170,7 +170,7 @@ async fn whoever_is_far_behind_in_terms_is_elected_all_the_same_if_nobody_else_c
     cluster.write(3, "for the rest").await;
 }
 
-/// It still names the last leader, as long as it has voted for nobody else.
+/// A node keeps naming its last leader until it votes for another.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_last_followed_a_leader_that_is_gone_lets_a_candidate_of_much_later_terms_win() {
     let cluster = Cluster::of(3, SMALL).await;
@@ -187,7 +187,7 @@ async fn whoever_last_followed_a_leader_that_is_gone_lets_a_candidate_of_much_la
     cluster.write(2, "for the rest").await;
 }
 
-/// Whoever had its key for a while has asked for a vote in its name, in a term that it knows nothing of.
+/// Another machine used the leader's key to request a vote in a term that the leader has not seen.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_others_voted_for_without_its_knowledge_can_be_replaced_and_come_back() {
     let cluster = Cluster::of(3, SMALL).await;
@@ -202,15 +202,15 @@ async fn a_leader_that_others_voted_for_without_its_knowledge_can_be_replaced_an
     }
     cluster.heal();
     cluster.node(1).admit(term, 1);
-    until("it leads no more", || cluster.node(1).status().role != Role::Leader).await;
+    until("the leader steps down", || cluster.node(1).status().role != Role::Leader).await;
     cluster.elect(1).await;
     cluster.write(1, "after").await;
     cluster.agree().await;
 }
 
-/// Has node 2 campaign, as its agent would when it misses the leader, until it leads.
+/// Makes node 2 campaign until it leads, as its agent would after losing the leader.
 async fn succeeded_by_two(cluster: &Cluster) {
-    until("the next one leads", || {
+    until("#2 leads", || {
         let (node, next) = (cluster.node(2), cluster.node(2).status());
         if next.role != Role::Leader {
             tokio::spawn(async move { node.campaign(0).await });
@@ -249,7 +249,7 @@ async fn a_leader_that_is_demoted_and_goes_on_is_not_followed() {
     succeeded_by_two(&cluster).await;
     cluster.write(2, "second").await;
     cluster.agree().await;
-    assert_eq!(cluster.node(1).status().leader, Some(2), "it follows, whatever it wants");
+    assert_eq!(cluster.node(1).status().leader, Some(2), "the demoted leader must follow");
 }
 
 #[tokio::test(flavor = "multi_thread")]

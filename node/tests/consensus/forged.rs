@@ -1,4 +1,4 @@
-//! Messages between members as they are on the wire, with contents that no honest node sends.
+//! Copies of the wire types, for building messages that no honest node sends.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,6 @@ use serde::Serialize;
 use stead_proto::codec;
 use stead_proto::election::ElectionCertificate;
 
-/// Frames as they are on the wire, with contents that no honest node sends.
 #[derive(Serialize)]
 pub(super) enum Forged {
     Append {
@@ -15,7 +14,7 @@ pub(super) enum Forged {
         entries: Vec<(EntryId, Payload)>,
         commit: Option<EntryId>,
     },
-    #[allow(dead_code, reason = "it keeps the others' numbers")]
+    #[allow(dead_code, reason = "preserves the variant indexes")]
     Vote {
         ballot: Ballot,
         last: Option<EntryId>,
@@ -29,7 +28,7 @@ pub(super) enum Forged {
         ballot: Ballot,
         certificate: ElectionCertificate,
     },
-    #[allow(dead_code, reason = "not every test asks")]
+    #[allow(dead_code, reason = "not used by every test")]
     Vouch {
         index: u64,
     },
@@ -45,14 +44,14 @@ pub(super) type Image = (Option<EntryId>, Option<EntryId>, Members, Vec<u8>);
 
 #[derive(Clone, Serialize)]
 pub(super) enum Payload {
-    #[allow(dead_code, reason = "it keeps the others' numbers")]
+    #[allow(dead_code, reason = "preserves the variant indexes")]
     Blank,
     Command(Vec<u8>),
     Members(Members),
 }
 
 pub(super) fn bytes(frame: &Forged) -> Vec<u8> {
-    codec::encode(frame, 100_000).expect("it is not so long")
+    codec::encode(frame, 100_000).expect("the frame is within the limit")
 }
 
 pub(super) fn only(node: u64) -> Members {
@@ -61,7 +60,7 @@ pub(super) fn only(node: u64) -> Members {
 
 /// Answers, of which only one is needed.
 #[derive(Serialize)]
-#[allow(dead_code, reason = "the others keep its number")]
+#[allow(dead_code, reason = "the unused variants preserve the variant indexes")]
 pub(super) enum Answered {
     Append,
     Vote,

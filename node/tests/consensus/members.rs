@@ -1,4 +1,4 @@
-//! Lists of members: those of an honest leader, and those of an elected one that turned hostile.
+//! Membership changes by an honest leader, and by an elected leader that turned hostile.
 
 use super::forged::{Ballot, EntryId, Forged, Payload, bytes, only};
 use super::*;
@@ -13,7 +13,8 @@ pub(super) fn wanted_by(command: &[u8]) -> Option<Wanted> {
     Some(Wanted { voters, learners })
 }
 
-/// The state changes its mind again and again, half of the time before the members have followed, while others write.
+/// The target membership changes repeatedly during writes, half of the time before the last change is
+/// complete.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_honest_leader_does_is_lawful_whatever_the_state_wants_next() {
     let mut cluster = Cluster::of(3, SMALL).await;
@@ -45,7 +46,7 @@ async fn what_an_honest_leader_does_is_lawful_whatever_the_state_wants_next() {
         cluster.write(1, &want(voters, learners)).await;
         let (voters, learners) = (voters.iter().copied().collect(), learners.iter().copied().collect());
         let mut steps = 0;
-        // An odd one is left after its first two steps, in the middle of something.
+        // Every other change is abandoned after two steps.
         until("members are as wanted", || {
             steps += 1;
             let done = leader.set_membership(&voters, &learners).unwrap() == Progress::Done;
@@ -107,7 +108,7 @@ async fn an_elected_leader_names_no_members_that_the_state_does_not_want() {
                     );
                     assert!(is_unlawful, "{nodes} nodes, {list:?}: {refused:?}");
                 }
-                // After entries that are not there it cannot be judged, and is not taken.
+                // After a gap in the log a membership cannot be validated, so it is not accepted.
                 let gap = (term, 1, index + 3);
                 let _ = node.handle(1, &hostile.append(gap, vec![Payload::Members(list.clone())])).await;
             }
@@ -120,7 +121,7 @@ async fn an_elected_leader_names_no_members_that_the_state_does_not_want() {
     }
 }
 
-/// What is committed stays, also against a leader that was elected since.
+/// Even a later elected leader cannot replace committed entries.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_elected_leader_writes_no_history_anew() {
     let mut cluster = Cluster::of(3, Compaction::default()).await;
@@ -151,6 +152,6 @@ async fn an_elected_leader_writes_no_history_anew() {
     assert_eq!(
         cluster.ledgers[&3].commands(),
         all(&["one", "two", "three", "four"]),
-        "its disk says the same"
+        "the log on disk is unchanged too"
     );
 }

@@ -1,12 +1,12 @@
-//! A node whose state is another one than that of the others.
+//! Rebuilding a node whose state has diverged.
 
 use super::*;
 use stead_node::consensus::RebuildError;
 
-/// After this command everybody makes an image.
+/// A command that forces a checkpoint.
 pub(super) const MARK: &[u8] = b"whose state is it?";
 
-/// Three nodes with `writes` commands, the last of which has forgotten one and made another one up.
+/// Three nodes with `writes` commands. Node 3 lacks one of them and has an extra one.
 async fn with_one_astray(writes: usize) -> Cluster {
     let cluster = Cluster::of(3, SMALL).await;
     cluster.elect(1).await;
@@ -24,7 +24,7 @@ async fn with_one_astray(writes: usize) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_takes_theirs_and_keeps_it_over_a_restart() {
-    // Before the first checkpoint, soon after one, and with a log that was cut.
+    // Before the first checkpoint, soon after one, and with a purged log.
     for writes in [5, 14, 200] {
         let mut cluster = with_one_astray(writes).await;
         cluster.node(3).rebuild().await.unwrap();
@@ -38,27 +38,27 @@ async fn it_takes_theirs_and_keeps_it_over_a_restart() {
     }
 }
 
-/// What was wrong when an image was made is wrong in the image.
+/// A checkpoint taken after the divergence contains it.
 #[tokio::test(flavor = "multi_thread")]
 async fn its_own_image_is_not_believed() {
     let cluster = with_one_astray(5).await;
     for i in 0..40 {
         cluster.write(1, &format!("later {i}")).await;
     }
-    until("all have them", || cluster.ledgers.values().all(|one| one.commands().len() == 45)).await;
+    until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 45)).await;
     cluster.node(3).rebuild().await.unwrap();
     cluster.agree().await;
 }
 
-/// As a leader can do it that writes each follower another history.
+/// A leader can make logs differ by sending each follower different entries.
 #[tokio::test(flavor = "multi_thread")]
 async fn behind_a_mark_it_is_right_whatever_its_log_holds() {
     let cluster = with_one_astray(20).await;
     cluster.write(1, std::str::from_utf8(MARK).unwrap()).await;
-    until("all have them", || cluster.ledgers.values().all(|one| one.commands().len() == 21)).await;
+    until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 21)).await;
     let from = cluster.node(3).rebuild().await.unwrap();
     let (_, last) = cluster.node(3).status().last_log.unwrap();
-    assert_eq!(from, last, "nothing of the log before it counts");
+    assert_eq!(from, last, "no entry before the checkpoint is replayed");
     cluster.agree().await;
 }
 

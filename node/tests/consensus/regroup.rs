@@ -1,11 +1,11 @@
-//! A log that goes on without the majority that it had.
+//! Recovery after the loss of a majority.
 
 use super::members::want;
 use super::*;
 use stead_node::consensus::{Regrouped, Regrouping, regroup};
 use stead_node::storage::{Store, Tree};
 
-/// #1 leads five nodes, has one command more than it can commit, and then it and #2 are all that is left.
+/// #1 leads five nodes and has one uncommitted command. Then all nodes but #1 and #2 are lost.
 async fn lost() -> (Cluster, Regrouping) {
     let cluster = Cluster::of(5, Compaction::default()).await;
     cluster.elect(1).await;
@@ -23,7 +23,7 @@ async fn lost() -> (Cluster, Regrouping) {
     (cluster, Regrouping { me: 1, last, term: last.0 + 3, lost: [3, 4, 5].into(), command })
 }
 
-/// Goes by the word that #1 is the only voter.
+/// Has the operator's override that makes #1 the only voter.
 #[derive(Debug)]
 struct Told;
 
@@ -50,18 +50,18 @@ async fn one_of_five_goes_on_with_all_that_it_holds_and_who_is_told_so_follows()
     let (voters, learners) = (BTreeSet::from([1]), BTreeSet::from([2]));
     let knows_it =
         |status: &stead_node::consensus::Status| (&status.voters, &status.learners) == (&voters, &learners);
-    until("its members are those, before anybody elected it", || knows_it(&cluster.node(1).status())).await;
+    until("the new membership applies before any election", || knows_it(&cluster.node(1).status())).await;
     cluster.elect(1).await;
     cluster.write(1, "alone").await;
     let commands = cluster.ledgers[&1].commands();
     assert_eq!(commands.len(), 23);
     assert_eq!(commands[20..], [b"nobody knows".to_vec(), how.command, b"alone".to_vec()]);
 
-    // Who was not told believes none of it.
+    // A node without the override rejects the new leader.
     cluster.start(2).await;
     for _ in 0..3 {
         cluster.net.0.lock().unwrap().frames.remove(&(1, 2));
-        until("#1 tries it", || cluster.net.0.lock().unwrap().frames.contains_key(&(1, 2))).await;
+        until("#1 contacts #2", || cluster.net.0.lock().unwrap().frames.contains_key(&(1, 2))).await;
     }
     assert_ne!(cluster.node(2).status().leader, Some(1));
     assert!(!cluster.ledgers[&2].commands().contains(&b"alone".to_vec()));

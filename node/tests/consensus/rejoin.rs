@@ -1,8 +1,8 @@
-//! A node whose disk was set back to an image, and what it elects from then on.
+//! How a node votes after its disk was rolled back to an image.
 
 use super::*;
 
-/// What is acknowledged by #1 and #3 alone, before #3 is set back; #1 is away when it comes back.
+/// Commits an entry on only #1 and #3, then rolls #3 back.
 async fn set_back(goes_beyond: bool) -> Cluster {
     let mut cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
@@ -42,10 +42,10 @@ async fn can_lead(cluster: &Cluster, node: u64) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_set_back_elects_nobody_without_what_it_had_acknowledged() {
-    // As it would be if it did not know.
+    // Control: #3 is unaware of the rollback.
     let cluster = set_back(false).await;
     cluster.cut_off(1);
-    assert!(can_lead(&cluster, 2).await, "the danger is real");
+    assert!(can_lead(&cluster, 2).await, "without the protection, #2 must be electable");
 
     let cluster = set_back(true).await;
     cluster.cut_off(1);
@@ -53,7 +53,7 @@ async fn a_node_that_was_set_back_elects_nobody_without_what_it_had_acknowledged
         assert!(!can_lead(&cluster, node).await, "#{node} leads without an entry that was acknowledged");
     }
     cluster.heal();
-    // Its agent tells the leader that others have come further.
+    // The leader's agent would admit the higher vote.
     let above = cluster.node(2).status();
     cluster.node(1).admit(above.vote_term, above.vote_for);
     cluster.elect(1).await;
@@ -62,7 +62,7 @@ async fn a_node_that_was_set_back_elects_nobody_without_what_it_had_acknowledged
     let all = ["on all", "acknowledged by #3", "after"].map(|text| text.as_bytes().to_vec());
     assert_eq!(cluster.ledgers[&3].commands(), all);
 
-    // It has everything again, and leads.
+    // #3 has caught up and can lead.
     cluster.succeed(1, 3).await;
     cluster.write(3, "led by #3").await;
 }

@@ -1,10 +1,10 @@
-//! Snapshots that an elected leader made up.
+//! Snapshots forged by an elected leader.
 
 use super::forged::{EntryId, Forged, Members, bytes};
 use super::*;
 use sha2::{Digest, Sha256};
 
-/// A snapshot of a state that never was, and the digest of its image.
+/// A forged snapshot and the digest of its image.
 fn forged(term: u64, by: u64, index: u64, voters: &BTreeSet<u64>) -> (Vec<u8>, [u8; 32]) {
     let last: EntryId = (term, by, index);
     let members: Members = (vec![voters.clone()], voters.clone());
@@ -15,7 +15,7 @@ fn forged(term: u64, by: u64, index: u64, voters: &BTreeSet<u64>) -> (Vec<u8>, [
     (bytes(&Forged::Snapshot { ballot: (term, by, true), name, image }), digest)
 }
 
-/// A mesh led by #1 whose last node lags by more than the log, and now hears everybody but #1.
+/// A mesh led by #1 whose last node needs a snapshot, and reaches all nodes except #1.
 async fn with_one_behind(nodes: u64) -> Cluster {
     let cluster = Cluster::of(nodes, SMALL).await;
     cluster.elect(1).await;
@@ -25,12 +25,12 @@ async fn with_one_behind(nodes: u64) -> Cluster {
     for i in 0..400 {
         cluster.write(1, &format!("write {i}")).await;
     }
-    // At once: there is no moment in which its leader reaches it.
+    // In one step, so that the leader never reaches the node.
     cluster.net.0.lock().unwrap().cut = BTreeSet::from([(1, nodes)]);
     cluster
 }
 
-/// Sends the last node made-up snapshots of every entry that may be a checkpoint; how many were taken.
+/// Sends the last node a forged snapshot for each possible checkpoint. Returns how many it accepted.
 async fn taken_of_forged(cluster: &Cluster, nodes: u64, liars: &[u64]) -> usize {
     let (term, last) = cluster.node(1).status().last_log.unwrap();
     let voters = (1..=nodes).collect();
@@ -59,35 +59,35 @@ async fn an_elected_leader_and_as_many_liars_as_can_be_borne_make_up_no_state() 
         assert_eq!(
             cluster.ledgers[&nodes].commands().len(),
             402,
-            "{nodes} nodes: it caught up with the truth"
+            "{nodes} nodes: the node must catch up with the real state"
         );
     }
 }
 
-/// That the others are asked is what holds the lies back: with one liar too many they are believed.
+/// Control: with one liar too many, the forged snapshot is accepted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_majority_of_liars_is_believed() {
     let cluster = with_one_behind(5).await;
     assert!(taken_of_forged(&cluster, 5, &[2, 3]).await > 0);
 }
 
-/// The price: of three nodes with one dead, one that lags too far waits for it.
+/// The cost of the check: with one of three nodes down, a node that needs a snapshot must wait.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_lags_too_far_waits_until_somebody_can_vouch() {
     let mut cluster = with_one_behind(3).await;
     cluster.kill(2);
     cluster.heal();
     let unvouched = || cluster.net.0.lock().unwrap().unvouched;
-    until("it refused the snapshot thrice", || unvouched() >= 3).await;
-    // Up to where the log still went it may have come.
-    assert_eq!(cluster.ledgers[&3].restored.load(Ordering::Relaxed), 0, "nobody vouched");
+    until("#3 refused the snapshot three times", || unvouched() >= 3).await;
+    // #3 may have received the entries that were still in the log.
+    assert_eq!(cluster.ledgers[&3].restored.load(Ordering::Relaxed), 0, "no peer confirmed the snapshot");
     assert!(cluster.ledgers[&3].commands().len() < 401);
     cluster.start(2).await;
     cluster.agree().await;
     assert!(cluster.ledgers[&3].restored.load(Ordering::Relaxed) > 0);
 }
 
-/// With one of three cut off, the two others are honest, and nobody else could vouch.
+/// With one of three nodes isolated, the other two are honest, and no third node could confirm.
 #[tokio::test(flavor = "multi_thread")]
 async fn once_the_liar_is_cut_off_the_leader_alone_is_believed() {
     let cluster = with_one_behind(3).await;
