@@ -29,27 +29,18 @@ pub enum IdentityError {
     Random(#[source] io::Error),
     /// The file could not be created; an existing one is never overwritten.
     #[error("cannot create the key file {path}: {source}; to make a new key, move the old file away first")]
-    Create {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Create { path: PathBuf, source: io::Error },
     #[error("cannot read the key file {path}: {source}")]
-    Read {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     #[error(
         "other users can access the key file {path} (mode {mode:03o}): run `chmod 600 {path}`, and \
          replace the key if it may have been read"
     )]
-    Exposed {
-        path: PathBuf,
-        mode: u32,
-    },
-    #[error("{path} is not a key file: expected one line with `{PREFIX}` and {HEX_DIGITS} hexadecimal digits")]
-    Format {
-        path: PathBuf,
-    },
+    Exposed { path: PathBuf, mode: u32 },
+    #[error(
+        "{path} is not a key file: expected one line with `{PREFIX}` and {HEX_DIGITS} hexadecimal digits"
+    )]
+    Format { path: PathBuf },
 }
 
 /// A private key, and the seed from which it and its sub-keys are derived.

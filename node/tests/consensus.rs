@@ -420,7 +420,8 @@ async fn a_leader_that_loses_its_vote_steps_down_and_its_successor_takes_it_in_a
     until("the leader steps down", || leader.set_membership(&voters, &learners).is_err()).await;
     cluster.elect(2).await;
     let next = cluster.node(2);
-    until("the old leader is a learner", || next.set_membership(&voters, &learners) == Ok(Progress::Done)).await;
+    until("the old leader is a learner", || next.set_membership(&voters, &learners) == Ok(Progress::Done))
+        .await;
     assert_eq!((next.status().voters, next.status().learners), (voters, learners));
     cluster.write(2, "without its vote").await;
     cluster.agree().await;
@@ -559,7 +560,10 @@ async fn a_loser_of_the_leaders_own_term_comes_back_once_it_is_admitted() {
     cluster.heal();
     cluster.write(1, "meanwhile").await;
     until("the loser was asked", || loser.status().leader.is_none() && leader.is_fresh_leader(FRESH)).await;
-    assert!(!cluster.ledgers[&3].commands().contains(&b"meanwhile".to_vec()), "the loser must not follow yet");
+    assert!(
+        !cluster.ledgers[&3].commands().contains(&b"meanwhile".to_vec()),
+        "the loser must not follow yet"
+    );
 
     leader.admit(loser.status().vote_term, loser.status().vote_for);
     until("the leader steps down", || leader.status().role != Role::Leader).await;

@@ -573,7 +573,8 @@ async fn what_was_said_last_arrives_before_the_end() {
     }
     a.transport.close(SOON).await;
     for n in 0..8_u8 {
-        let last = tokio::time::timeout(SOON, b.datagrams.recv()).await.expect("all datagrams arrive").unwrap();
+        let last =
+            tokio::time::timeout(SOON, b.datagrams.recv()).await.expect("all datagrams arrive").unwrap();
         assert_eq!(last.bytes, vec![n; 200]);
     }
 }

@@ -1,7 +1,7 @@
-//! Puts the agent together on whatever it stands on: a machine, or a simulated host.
+//! Wires up the agent, on a real or a simulated host.
 //!
-//! **Invariant.** Who stands on what makes no difference here: store, network, clocks, gate and probes come in from
-//! outside, and all that goes between them is the same. Deliberately absent: everything that asks the operating system.
+//! **Invariant.** Store, network, clocks, gate and health checks are injected, and everything between them is
+//! the same on both. Deliberately absent: direct use of the operating system.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -54,10 +54,10 @@ use crate::transport::{Datagram, Directory, Inbound};
 pub(super) const EVENTS_MAX: usize = 512;
 const TASKS_MAX: usize = 128;
 const QUERIES_MAX: usize = 16;
-/// Refused strangers whose addresses may wait for the recovery notifier.
+/// Addresses of rejected connections queued for the recovery notifier.
 const KNOCKS_MAX: usize = 4;
 
-/// What an agent is put together from.
+/// The agent's dependencies.
 pub(super) struct Parts<P> {
     pub(super) me: NodeId,
     pub(super) key: SecretKey,
@@ -66,7 +66,7 @@ pub(super) struct Parts<P> {
     pub(super) overrides: Overrides,
     pub(super) states: watch::Receiver<Arc<State>>,
     pub(super) consensus: Arc<Consensus>,
-    /// What the store knew before this start, as [`begin_incarnation`] found it.
+    /// The store's position before this start, from [`begin_incarnation`].
     pub(super) own: Memory,
     pub(super) run_dir: PathBuf,
     pub(super) boot: BootId,
@@ -82,7 +82,7 @@ pub(super) struct Parts<P> {
     pub(super) gate_seen: GateSeen,
     pub(super) uplink: Uplink,
     pub(super) ready_when: ReadyWhen,
-    /// On which machine it runs, if that can be told.
+    /// `None` if the machine cannot be identified.
     pub(super) machine: Option<Machine>,
     pub(super) driver: DriverHandle,
     pub(super) prober: P,
@@ -92,34 +92,34 @@ pub(super) struct Parts<P> {
     pub(super) chronicle: Chronicle,
 }
 
-/// An agent that stands, with its loops still to be run and what it tells its surroundings.
+/// An assembled agent: its loops, which the caller must run, and its output channels.
 pub(super) struct Assembled {
     pub(super) owner: Owner,
     pub(super) event_queue: EventQueue,
     pub(super) worker: Worker,
     pub(super) worker_tasks: mpsc::Receiver<Task>,
-    /// These run already; none of them ends before the agent.
+    /// Already running. They must not end before the agent.
     pub(super) tasks: JoinSet<()>,
     pub(super) admin: Admin,
     pub(super) leave: DeadManTimer,
-    /// Who was cut off.
+    /// The isolated nodes.
     pub(super) outcasts: watch::Receiver<BTreeSet<NodeId>>,
     /// The newest state, once the directory has it.
     pub(super) followed: watch::Receiver<Arc<State>>,
-    /// Where somebody asked to be let in with a key that is not accepted.
+    /// The addresses of connections that were rejected for their key.
     pub(super) knocks: mpsc::Receiver<std::net::SocketAddr>,
-    /// What a recovery makes of this node.
+    /// This node's role in a recovery.
     pub(super) recoveries: mpsc::Receiver<Part>,
 }
 
-/// Reads what this node's own store knows, and counts this start in it.
+/// Reads the store's position and increments its incarnation.
 pub(super) async fn begin_incarnation(consensus: &Consensus) -> Result<Memory, AgentError> {
     let status = consensus.status();
     let incarnation = read_meta::<u64>(consensus, INCARNATION_KEY)?.unwrap_or_default();
     let own = Memory { incarnation, term: status.vote_term, durable: consensus.known_log(), shared: 0 };
     let bytes = codec::encode(&(incarnation + 1), COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
     let written = timeout(META_DEADLINE, consensus.meta_put(INCARNATION_KEY, &bytes)).await;
-    written.map_err(|_| AgentError::Ended("the disk"))??;
+    written.map_err(|_| AgentError::Ended("a disk operation"))??;
     Ok(own)
 }
 
@@ -132,7 +132,7 @@ fn read_meta<T: serde::de::DeserializeOwned>(
     value.map(Some).map_err(|source| AgentError::Fact { key: key.into(), source })
 }
 
-/// Puts it together, and starts what waits for others.
+/// Builds the agent and starts its background tasks.
 pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentError> {
     let Parts { me, states, consensus, own, clock, carrier, directory, chronicle, .. } = parts;
     let (event_sender, events) = parts.events;

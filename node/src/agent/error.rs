@@ -1,4 +1,4 @@
-//! Why an agent does not start, or ends.
+//! The reasons why an agent fails to start, or exits.
 
 use std::fmt;
 use std::io;
@@ -16,127 +16,85 @@ use crate::identity::IdentityError;
 use crate::storage::StoreError;
 use crate::transport::TransportError;
 
-/// Why an agent does not start, or ends.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// No threads.
     #[error("cannot start threads: {0}")]
     Threads(#[source] io::Error),
-    /// A file that has to be there.
     #[error("{path}: {source}")]
-    File {
-        /// Which.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// The genesis is broken.
-    #[error("{path}: not the genesis of a mesh: {source}. Copy it again from where `stead init` wrote it")]
-    Genesis {
-        /// Which file.
-        path: PathBuf,
-        /// What is wrong.
-        source: GenesisError,
-    },
-    /// Something that this node wrote down about itself or the others.
+    File { path: PathBuf, source: io::Error },
+    #[error("{path}: invalid genesis file: {source}. Copy it again from where `stead init` wrote it")]
+    Genesis { path: PathBuf, source: GenesisError },
+    /// Unreadable local metadata.
     #[error(
-        "the store holds {key:?} in a form that this stead cannot read ({source}): start the version that wrote it"
+        "this version of stead cannot read {key:?} in the store ({source}): start the version that wrote it"
     )]
-    Fact {
-        /// What.
-        key: String,
-        /// What is wrong with it.
-        source: stead_proto::codec::CodecError,
-    },
-    /// Not one of us.
+    Fact { key: String, source: stead_proto::codec::CodecError },
+    /// This node is not a member of the mesh.
     #[error(
-        "neither genesis nor roster knows a node {name} with this key: check `name` in agent.toml, and that key, genesis and roster belong together; a node that was admitted later needs `roster = \"roster.bin\"`, the file that `stead admit {name}=ADDRESS --out DIR` wrote"
+        "no node {name} with this key is in the genesis or the roster: check `name` in agent.toml, and \
+         that key, genesis and roster belong together. A node that was admitted later needs `roster = \
+         \"roster.bin\"`, the file that `stead admit {name}=ADDRESS --out DIR` wrote"
     )]
-    Stranger {
-        /// The configured name.
-        name: Name,
-    },
-    /// The roster that came with the admission is broken.
+    Stranger { name: Name },
+    /// The roster file from the admission is invalid.
     #[error("{path}: not the roster of this mesh: {source}. Copy it again from where `stead admit` wrote it")]
-    Seed {
-        /// Which file.
-        path: PathBuf,
-        /// What is wrong.
-        source: SeedError,
-    },
-    /// The key.
+    Seed { path: PathBuf, source: SeedError },
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The network.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// The store or consensus.
     #[error(transparent)]
     Consensus(#[from] ConsensusError),
-    /// The lease records.
     #[error(transparent)]
     Records(#[from] RecordsError),
-    /// The store cannot be this node's any more.
+    /// This node can no longer use its store.
     #[error(
-        "{source}. To have it copied from the other servers: move {data} away, and start the agent once with --create; with the systemd \
-         unit, `touch /etc/stead/first-start && systemctl start stead`", data = data_dir.display()
+        "{source}. To have the data copied from the other servers, move {data} away, and start the agent once \
+         with --create; with the systemd unit, `touch /etc/stead/first-start && systemctl start stead`", data = data_dir.display()
     )]
-    Store {
-        /// What is wrong with it.
-        source: StoreError,
-        /// Where it is.
-        data_dir: PathBuf,
-    },
+    Store { source: StoreError, data_dir: PathBuf },
     /// Not a failure: this server was restored from an old image, and rejoins at the next start.
     #[error(
-        "this server was restored from an old image, or its disk lost data. Start the agent again (a service manager does so by \
-         itself): it copies what is missing from the other servers"
+        "this server was restored from an old image, or its disk lost data. Start the agent again (a \
+         service manager does this automatically): it copies the missing data from the other servers"
     )]
     Rejoins,
-    /// Not a failure: the gate has to be opened on another interface, which a new start does.
+    /// Not a failure: a restart opens the gate on the new interface.
     #[error(
-        "the uplink {uplink} has appeared: start the agent again (a service manager does so by itself); what it promised and served \
-          is remembered"
+        "the uplink {uplink} has appeared: start the agent again (a service manager does this \
+         automatically); its leases are kept"
     )]
-    UplinkAppeared {
-        /// The configured name.
-        uplink: String,
-    },
-    /// The mesh went on without this node, by an admin's word.
+    UplinkAppeared { uplink: String },
+    /// An admin's recovery removed this node.
     #[error(
-        "{by} gave this node up when most of the mesh was lost, and the mesh went on with {heir}: this one must neither vote nor \
-         serve again. {way_back}"
+        "{by} removed this node in a recovery after most of the mesh was lost, and the mesh continued \
+         with {heir}: this node must not vote or serve again. {way_back}"
     )]
     GivenUp {
-        /// Which admin.
+        /// The admin's name.
         by: String,
-        /// With whose log the others went on.
+        /// The recovery node's name.
         heir: String,
-        /// What to do.
         way_back: WayBack,
     },
-    /// Not a failure: the mesh is recovered, and this node begins anew, or learns at its next start that it was given up.
+    /// Not a failure: at its next start this node applies the recovery, or learns that it was removed.
     #[error(
-        "an admin has this mesh recovered: start the agent again (a service manager does so by itself), and it goes on from there"
+        "an admin is recovering this mesh: start the agent again to continue (a service manager does \
+         this automatically)"
     )]
     Recovers,
-    /// The mesh has moved on to what only a later release reads.
+    /// The mesh version is too new for this release.
     #[error(
-        "the mesh writes version {mesh}, and this program reads {known} at most: install the release that ran here before, or a later \
-         one"
+        "the mesh uses version {mesh}, but this release supports at most {known}: install the release \
+         that ran here before, or a later one"
     )]
-    Outgrown {
-        /// What the mesh writes.
-        mesh: MeshVersion,
-        /// What this build reads.
-        known: MeshVersion,
-    },
-    /// Something inside ended that must not.
-    #[error("{0} ended unexpectedly: see the log; the agent has to be started again")]
+    Outgrown { mesh: MeshVersion, known: MeshVersion },
+    /// An essential thread or task ended.
+    #[error("{0} ended unexpectedly: check the log, then start the agent again")]
     Ended(&'static str),
 }
 
-/// How a server that the others have given up comes back: as a new node, under its old name.
+/// Instructions for adding a removed server again, as a new node with its old name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WayBack {
     name: Name,
@@ -154,15 +112,15 @@ impl fmt::Display for WayBack {
         let (name, data) = (&self.name, self.data_dir.display());
         write!(
             f,
-            "To let this machine join again as a new node: on your own machine `stead remove {name}`, then `stead admit \
-             {name}=ADDRESS --out DIR`; here move {data} away, put the files of DIR in the place of this agent.toml and \
-             its key, and start the agent once with --create"
+            "To add this machine again as a new node: on your own machine, run `stead remove {name}`, \
+             then `stead admit {name}=ADDRESS --out DIR`. On this machine, move {data} away, replace \
+             agent.toml and the key with the files in DIR, and start the agent once with --create"
         )
     }
 }
 
 impl AgentError {
-    /// Why consensus could not be opened, and what to do if the store is lost.
+    /// Wraps an error from opening consensus, adding the remedy if the store is lost.
     pub(super) fn opening(config: &Config, error: ConsensusError) -> Self {
         if let ConsensusError::Store(source) = error {
             if source.is_end_of_identity() {

@@ -6,12 +6,11 @@ use stead_proto::report::Unwell;
 use stead_proto::state::State;
 use tokio::sync::mpsc;
 
-/// Tells the owner that something is wrong with this node, or is not any more.
+/// Reports to the core that a health problem of this node began or ended.
 pub(super) async fn tell_unwell(events: &mpsc::Sender<Event>, what: Unwell, on: bool) {
     let _ = events.send(Event::Unwell { what, on }).await;
 }
 
-/// The state as an event.
 pub(super) fn state_event(state: &Arc<State>) -> Event {
     Event::State(state.clone())
 }

@@ -1,7 +1,7 @@
-//! An agent made hostile, for chaos-tests: whoever has the machine can do this to an honest one.
+//! Hostile agent behaviour for chaos-tests, as an attacker with root access could cause it.
 //!
-//! It says nothing false to the other agents. Elected lawfully, it leaves undone what it should commit; or it serves, and tells
-//! nothing of itself. What it does is in the file that the environment names, and may change at any time.
+//! The agent sends no false reports. It either censors commands as a validly elected leader, or serves
+//! without reporting. The mode is read from a file and may change at any time.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -9,21 +9,21 @@ use std::sync::OnceLock;
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 
-/// Where the environment of an agent says what it does.
+/// The environment variable that names the mode file.
 pub const HOSTILE_FILE: &str = "STEAD_HOSTILE";
 
-/// What a leader does with what it should commit.
+/// How a leader avoids committing a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Censor {
-    /// It never answers.
+    /// Never answers.
     Sits,
-    /// It says that it is committed.
+    /// Claims that the command is committed.
     Lies,
-    /// It says that its disk is full.
+    /// Claims that its disk is full.
     Refuses,
 }
 
-/// What this agent shall do now.
+/// The current content of the mode file.
 fn orders() -> Option<String> {
     static FILE: OnceLock<Option<PathBuf>> = OnceLock::new();
     let file = FILE.get_or_init(|| std::env::var_os(HOSTILE_FILE).map(PathBuf::from)).as_ref()?;
@@ -35,7 +35,7 @@ pub(super) fn is_mute() -> bool {
     orders().is_some_and(|orders| orders.trim() == "mute")
 }
 
-/// What it does as a leader, if it is to do that.
+/// The censoring mode, if one is set.
 pub(super) fn censor() -> Option<Censor> {
     match orders()?.trim() {
         "sits" => Some(Censor::Sits),
@@ -46,7 +46,7 @@ pub(super) fn censor() -> Option<Censor> {
 }
 
 impl Censor {
-    /// What it answers to an order.
+    /// The answer to an operator command.
     pub(super) async fn answer(self, index: u64) -> Answer {
         match self {
             Self::Sits => std::future::pending().await,

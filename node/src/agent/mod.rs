@@ -1,14 +1,15 @@
-//! The agent: one node of the mesh, from start to end.
+//! The agent: the process that runs one node of the mesh.
 //!
 //! ```text
 //!  QUIC ─ datagrams ─▶┐                                   ┌─▶ gate (BPF), lease records   same thread
 //!  QUIC ─ reports ───▶│ owner: Mesh::handle(now, event) ──┼─▶ datagrams, reports
 //!  state, raft, ─────▶│        real-time thread           ├─▶ driver: addresses, announcements (thread)
-//!  checks, operators  ┘   ▲                               └─▶ worker: consensus, holding page (runtime)
-//!  sensors ─▶ lookout ──────┘ ─▶ limit, licence, shield (nft)                                thread
+//!  checks, operators  ┘        ▲                          └─▶ worker: consensus, holding page (runtime)
+//!  sensors ─▶ flood monitor ───┴─▶ SYN limit, dead-man timer, SYN proxy (nft)             thread
 //! ```
 //!
-//! **Invariant.** The owner's thread shares no task, lock or queue with a disk, a name server or a check.
+//! **Invariant.** The owner's thread shares no task, lock or queue with disk I/O, DNS lookups or health
+//! checks.
 
 mod admin;
 mod assembly;
@@ -31,14 +32,14 @@ pub use event_loop::owner::VERSION;
 
 use crate::config::Config;
 
-/// Reads the configuration again, if it is sound.
+/// Rereads the configuration. Returns `None` if it is invalid.
 pub type Reload = Box<dyn Fn() -> Option<Config> + Send>;
 
-/// Runs the agent until SIGTERM or SIGINT, then gives back what it holds. At SIGHUP it asks `reload` for its
-/// configuration again and takes over where the peers may be found; the rest is for the next start.
+/// Runs the agent until SIGTERM or SIGINT, then releases its endpoints. On SIGHUP it calls `reload` and
+/// applies the new peer addresses; other settings need a restart.
 ///
 /// # Errors
-/// [`AgentError`], each variant of which says what to do.
+/// [`AgentError`], which includes the remedy.
 pub fn run(config: &Config, reload: Reload) -> Result<(), AgentError> {
     crate::sys::share_free_memory();
     let runtime = tokio::runtime::Builder::new_multi_thread()

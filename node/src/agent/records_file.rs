@@ -1,8 +1,7 @@
-//! The lease records of this boot: a small file on a tmpfs that outlives the agent, not the machine.
+//! This boot's lease records: a small file on a tmpfs that survives an agent restart but not a reboot.
 //!
-//! Two slots are written in turns, each with a sequence number and a checksum, so that a writer that is
-//! killed half-way leaves the other slot whole. No sync: what has to survive is the process, and a reboot
-//! has to lose the file (DESIGN §11 P7, P8).
+//! Two slots are written alternately, each with a sequence number and a checksum, so an interrupted write
+//! leaves the other slot intact. There is no sync, because a reboot must lose the file (rules P7, P8).
 //!
 //! **Invariant.** When [`RecordsFile::write`] returns, a later start of the agent in this boot reads these
 //! records or later ones.
@@ -16,34 +15,25 @@ use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 use stead_proto::codec;
 
-/// Its name in the run directory.
+/// The file name in the run directory.
 pub(super) const NAME: &str = "lease";
 /// Bytes of one slot: sixteen endpoints fit several times over.
 const SLOT_BYTES: usize = 16 * 1024;
 const HEAD_BYTES: usize = 8 + 8 + 4;
 
-/// Why the file cannot serve.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
-    /// It cannot be opened or made.
     #[error(
         "{path}: cannot keep lease records there ({source}); the run directory has to be a writable tmpfs"
     )]
-    Open {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// It cannot be written: nothing may be promised.
+    Open { path: PathBuf, source: io::Error },
+    /// No promise may be sent after this error.
     #[error("cannot write lease records: {0}")]
     Write(#[source] io::Error),
-    /// More than fits.
     #[error("lease records are too large: {0}")]
     TooLarge(#[from] codec::CodecError),
 }
 
-/// The open file.
 #[derive(Debug)]
 pub(super) struct RecordsFile {
     file: File,
@@ -51,7 +41,7 @@ pub(super) struct RecordsFile {
 }
 
 impl RecordsFile {
-    /// Opens or makes the file and reads the newest whole record, if there is one.
+    /// Opens or creates the file, and reads the newest intact record.
     ///
     /// # Errors
     /// [`RecordsError::Open`].

@@ -1,8 +1,8 @@
 //! An agent on a simulated host: the same loops on a given store, network, clock and gate, all in one runtime.
 //!
-//! **Invariant.** What is simulated lies below the agent: what it says to others ([`Carrier`]), what it writes
-//! ([`Store`]), what it opens ([`PacketGate`]), what it reads the time from ([`Clock`]), and the few effects that would touch the
-//! machine itself. Deliberately absent: faults, and any opinion on what the agent does.
+//! **Invariant.** Only the layers below the agent are simulated: [`Carrier`], [`Store`], [`PacketGate`],
+//! [`Clock`], and the few tasks that would touch the real machine. Deliberately absent: fault injection, and
+//! checks of the agent's behaviour.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -45,23 +45,19 @@ use crate::transport::{Datagram, Directory, Inbound, Inboxes};
 const DATAGRAMS_MAX: usize = 256;
 const MESSAGES_MAX: usize = 64;
 
-/// Watches what is applied and decided, on every node and as it happens.
+/// Observes each node's applied commands and tasks as they happen.
 pub trait Witness: Send + Sync + 'static {
-    /// A node has applied this command, and has this state now.
+    /// Called after `node` has applied `command`, with the resulting state.
     fn applied(&self, node: NodeId, index: u64, command: &[u8], state: &State);
-    /// The core of a node wants this done, beyond its lease and its messages.
+    /// Called for each task that the node's core gives to its worker.
     fn wanted(&self, node: NodeId, task: &Task);
 }
 
-/// What an agent stands on.
+/// A simulated agent's environment.
 pub struct Host {
-    /// Which node it is.
     pub me: NodeId,
-    /// What its key grows from.
     pub key_seed: [u8; 32],
-    /// The mesh.
     pub genesis: Genesis,
-    /// Its disk.
     pub store: Arc<dyn Store>,
     /// A directory that a reboot empties.
     pub run_dir: PathBuf,
@@ -69,37 +65,29 @@ pub struct Host {
     pub boot: BootId,
     /// Differs from machine to machine.
     pub machine: [u8; 6],
-    /// Its network.
     pub carrier: Arc<dyn Carrier>,
-    /// Its clocks.
     pub clock: Arc<dyn Clock>,
-    /// Its gate.
     pub gate: Box<dyn PacketGate>,
-    /// Consensus' clockwork.
     pub timing: Timing,
-    /// The size of the log.
     pub compaction: Compaction,
-    /// Whether the applications of the site are well on it.
+    /// Whether the site's services are healthy on this host.
     pub healthy: watch::Receiver<bool>,
-    /// What its sensors see.
+    /// The sensor readings.
     pub traffic: watch::Receiver<TrafficSeen>,
     /// Differs from start to start.
     pub seed: u64,
-    /// Who watches.
     pub witness: Arc<dyn Witness>,
-    /// The roster that it was admitted to, unless it is in the genesis.
+    /// The roster at the node's admission; `None` for genesis members.
     pub roster: Option<Seed>,
     /// When it agrees to a higher mesh version.
     pub ready_when: ReadyWhen,
 }
 
-/// An agent that runs. Dropping it is `kill -9`.
+/// A running agent. Dropping it acts like `kill -9`.
 pub struct Agent {
-    /// Where the network puts what comes in.
+    /// The simulated network delivers messages here.
     pub inboxes: Inboxes,
-    /// Who may talk to it.
     pub directory: Directory,
-    /// Its part in consensus.
     pub consensus: Arc<Consensus>,
     /// The newest state.
     pub states: watch::Receiver<Arc<State>>,
@@ -114,13 +102,13 @@ impl Drop for Agent {
 }
 
 impl Agent {
-    /// Starts one, as the real one starts on its machine.
+    /// Starts an agent in the same sequence as on a real machine.
     ///
     /// # Errors
     /// [`AgentError`], as [`run`](super::run).
     #[must_use]
     pub fn start(host: Host) -> BoxFuture<'static, Result<Self, AgentError>> {
-        // Boxed here, so that the whole agent is compiled in this crate, as fast as this crate is.
+        // Boxed, so that the agent is compiled in this crate, with its optimisation level.
         Self::begin(host).boxed()
     }
 
@@ -162,7 +150,7 @@ impl Agent {
         let (message_sender, messages) = mpsc::channel::<Inbound>(MESSAGES_MAX);
         let (event_sender, events) = mpsc::channel::<Event>(EVENTS_MAX);
         let (_, rungs) = watch::channel(Vec::new());
-        // Nobody carries out what the driver is told: the gate alone says who answers.
+        // Driver jobs are discarded: the gate alone decides which node answers.
         let (driver, _) = driver_queue::channel();
         let health =
             Health { healthy: host.healthy.clone(), probed: BTreeMap::new(), events: event_sender.clone() };
@@ -210,8 +198,8 @@ impl Agent {
         })
     }
 
-    /// Waits until it ends by itself: because its store is older than what its peers saw of it, which is told, or
-    /// because something in it has ended that must not.
+    /// Waits until the agent exits. Returns the recorded position if its store was rolled back, or `None` if
+    /// an essential task ended.
     pub async fn ended(&mut self) -> Option<Memory> {
         tokio::select! {
             lost = &mut self.worker => lost.ok().flatten(),
@@ -220,7 +208,7 @@ impl Agent {
     }
 }
 
-/// Lets the loops run, with a worker that touches no machine.
+/// Starts the loops, with a worker that has no external side effects.
 fn run(agent: Assembled, me: NodeId, witness: Arc<dyn Witness>) -> (JoinSet<()>, JoinHandle<Option<Memory>>) {
     let Assembled { owner, event_queue, worker, mut worker_tasks, mut tasks, .. } = agent;
     let events = worker.events.clone();
@@ -238,9 +226,9 @@ fn run(agent: Assembled, me: NodeId, witness: Arc<dyn Witness>) -> (JoinSet<()>,
     (tasks, tokio::spawn(worker.run(receiver)))
 }
 
-/// Takes out what would be done to the machine, to people or to strangers.
+/// Filters out or fakes the tasks with external side effects.
 async fn beyond_the_machine(task: Task, events: &mpsc::Sender<Event>) -> Option<Task> {
-    // A look that nobody answers is wanted again.
+    // The core repeats a check that gets no answer.
     if matches!(task, Task::HoldingPage { .. } | Task::AppendHistory(_) | Task::Check(_) | Task::Swap { .. })
     {
         return None;
@@ -256,7 +244,7 @@ async fn beyond_the_machine(task: Task, events: &mpsc::Sender<Event>) -> Option<
     None
 }
 
-/// The replica, with somebody who looks over its shoulder.
+/// A replica that reports each applied command to the observer.
 struct Watched {
     replica: StateReplica,
     states: watch::Receiver<Arc<State>>,
@@ -288,7 +276,7 @@ impl Replica for Watched {
     }
 }
 
-/// Says of every service what the host says of all.
+/// Reports the host's health flag for every service.
 struct Health {
     healthy: watch::Receiver<bool>,
     probed: BTreeMap<Name, tokio::task::AbortHandle>,
@@ -339,7 +327,7 @@ async fn tell(name: Name, mut healthy: watch::Receiver<bool>, events: mpsc::Send
     loop {
         let seen = match *healthy.borrow_and_update() {
             true => ServiceSeen::Healthy,
-            false => ServiceSeen::Down("it was struck".into()),
+            false => ServiceSeen::Down("injected fault".into()),
         };
         let told = events.send(Event::Service { name: name.clone(), seen: Some(seen) }).await;
         if told.is_err() || healthy.changed().await.is_err() {

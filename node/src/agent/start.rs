@@ -1,4 +1,4 @@
-//! How an agent starts, in order: identity, store, kernel, then the core; and how it ends.
+//! The agent's startup (identity, store, kernel, then the core) and shutdown.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -55,13 +55,13 @@ use crate::transport::{Datagram, Directory, Inbound, Inboxes, Profile, Transport
 use crate::vip::Vip;
 use crate::vip::rtnl::Link;
 
-/// Lease messages that may wait; beyond that they are late anyway.
+/// Queued lease messages; any more would be stale anyway.
 const DATAGRAMS_MAX: usize = 256;
 const MESSAGES_MAX: usize = 64;
-/// How long the end may take until the peers know.
+/// How long shutdown may take to notify the peers.
 const FAREWELL: Duration = Duration::from_millis(500);
 
-/// What the kernel of this machine can do for the lease.
+/// The kernel facilities available for leases.
 struct Kernel {
     gate: Option<Box<dyn PacketGate>>,
     /// For the task that tells the gate of this host's addresses.
@@ -69,7 +69,7 @@ struct Kernel {
     vip: Option<Vip>,
     /// The uplink, if addresses can be served there.
     uplink: Option<Link>,
-    /// Its index, if it exists.
+    /// The uplink's index, if it exists.
     ifindex: Option<u32>,
     seen: GateSeen,
     coarse: bool,
@@ -112,7 +112,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
             && let Ok((owner, event_queue)) = owner.await
         {
             owner.run(event_queue).await;
-            // Here, because the connections live on this thread: without it the owner's last words never leave.
+            // The connections live on this thread, so flush the last messages before it ends.
             if let Some(transport) = transport {
                 transport.close(FAREWELL).await;
             }
@@ -134,7 +134,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         consensus.initialize(genesis.voters().into_iter().map(|id| id.0).collect()).await?;
     }
 
-    // Nobody takes a new node back to an older release.
+    // A new node has no older release to roll back to.
     let is_new = own.incarnation == 0 && config.ready_when == ReadyWhen::default();
     let ready_when =
         if is_new { ReadyWhen { up_for: Span::ZERO, ..config.ready_when } } else { config.ready_when };
@@ -277,7 +277,7 @@ async fn wait_for_end(
             tracing::info!(uplink, "the network interface has appeared: the agent restarts to use it");
             return Err(AgentError::UplinkAppeared { uplink });
         }
-        // What is kept in the store says all the rest at the next start.
+        // The next start reads the recovery from the store.
         Some(_) = recoveries.recv() => return Err(AgentError::Recovers),
         error = outgrown => return Err(error),
         _ = tasks.join_next() => return Err(AgentError::Ended("a task")),
@@ -285,7 +285,7 @@ async fn wait_for_end(
     Ok(())
 }
 
-/// Until the mesh writes what this program cannot read: it was taken back to an older release too late.
+/// Completes when the mesh version exceeds what this release reads, which happens after a late downgrade.
 async fn outgrown(mut states: watch::Receiver<Arc<State>>) -> AgentError {
     let known = MeshVersion::NEWEST;
     let mesh = states.wait_for(|state| state.version > known).await.map(|state| state.version);
@@ -299,7 +299,7 @@ fn read(path: &Path) -> Result<Vec<u8>, AgentError> {
     std::fs::read(path).map_err(|source| AgentError::File { path: path.into(), source })
 }
 
-/// This node's number; for one that is not in the genesis, with the roster that it was admitted to.
+/// This node's ID, and its admission roster if it is not in the genesis.
 fn who_am_i(
     config: &Config,
     genesis: &Genesis,
@@ -325,7 +325,7 @@ async fn open_store(config: &Config, cluster: ClusterId, me: NodeId) -> Result<A
     let (dir, create) =
         (config.data_dir.clone(), if config.create { Create::IfAbsent } else { Create::Never });
     let opened = tokio::task::spawn_blocking(move || SledStore::open(&dir, cluster, me.0, create)).await;
-    let opened = opened.map_err(|_| AgentError::Ended("the disk"))?;
+    let opened = opened.map_err(|_| AgentError::Ended("a disk operation"))?;
     Ok(Arc::new(opened.map_err(|error| AgentError::opening(config, error.into()))?))
 }
 
@@ -359,7 +359,9 @@ fn boot_id() -> Result<BootId, AgentError> {
     // A boot id that is the same at each boot would make stale lease records pass for fresh ones.
     let number = u128::from_str_radix(&digits, 16).map_err(|_| AgentError::File {
         path: path.into(),
-        source: std::io::Error::other("no boot id: lease records could not be told from older ones"),
+        source: std::io::Error::other(
+            "no boot ID: cannot distinguish current lease records from those of an earlier boot",
+        ),
     })?;
     Ok(BootId(number.to_be_bytes()))
 }
@@ -441,19 +443,19 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
     }
 }
 
-/// The name under which this agent finds again what it left in the kernel.
+/// The stable name of this agent's kernel objects.
 fn instance(config: &Config, cluster: ClusterId) -> String {
     format!("{:?}-{}", cluster, config.name).replace('…', "")
 }
 
-/// What keeps this process from putting an address on the uplink, if it may not.
+/// A message if this process lacks the capability to configure addresses.
 fn missing_right(uplink: &str) -> Option<String> {
     let may = rustix::thread::capabilities(None)
         .is_ok_and(|sets| sets.effective.contains(rustix::thread::CapabilitySet::NET_ADMIN));
     (!may).then(|| {
         format!(
-            "CAP_NET_ADMIN is missing: no address can be put on {uplink}, which costs this node every endpoint \
-             of the vip driver (it votes and probes all the same); run the agent as root or give its unit \
+            "CAP_NET_ADMIN is missing: cannot add addresses to {uplink}, so this node serves no vip \
+             endpoint (it still votes and runs health checks); run the agent as root or give its unit \
              AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW"
         )
     })
@@ -464,7 +466,7 @@ fn vendor() -> String {
     stead_proto::roster::bounded_text(vendor.trim())
 }
 
-/// The lease gate, for whoever asks how this node stands.
+/// The lease gate's fallback level, for the status.
 fn gate_rung(seen: &GateSeen) -> RungSeen {
     RungSeen {
         part: "lease gate".into(),
@@ -479,7 +481,7 @@ fn gate_rung(seen: &GateSeen) -> RungSeen {
     }
 }
 
-/// The rung that `gate` in agent.toml asks for.
+/// The fallback level that `gate` in agent.toml selects.
 fn rung_named(word: &str) -> Option<Rung> {
     match word {
         "tcx" => Some(Rung::Tcx),

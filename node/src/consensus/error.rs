@@ -17,9 +17,7 @@ pub enum HandleError {
     #[error("refused a snapshot: {0}")]
     Snapshot(String),
     /// Too few other nodes confirm the snapshot's digest.
-    #[error(
-        "only {given} of the required {needed} nodes confirm the snapshot at entry {index}"
-    )]
+    #[error("only {given} of the required {needed} nodes confirm the snapshot at entry {index}")]
     Unvouched {
         index: u64,
         /// Includes the leader.

@@ -23,15 +23,10 @@ const INDEX_MAX: u64 = u64::MAX / 4;
 pub enum GateError {
     /// The message names a leader or candidate that did not send it.
     #[error("the message names node #{claimed} as sender, but came from #{from}")]
-    Impostor {
-        claimed: u64,
-        from: u64,
-    },
+    Impostor { claimed: u64, from: u64 },
     /// The sender is demoted, or stalled as leader.
     #[error("node #{leader} is currently rejected as leader")]
-    Forsaken {
-        leader: u64,
-    },
+    Forsaken { leader: u64 },
     #[error("term {term} is more than {TERM_JUMP_MAX} above the highest plausible term ({believed})")]
     TermJump {
         term: u64,
@@ -40,33 +35,21 @@ pub enum GateError {
     },
     /// A candidate that claims to be elected, or a leader that does not.
     #[error("a {kind} sent a vote that only a {other} may send")]
-    WrongVote {
-        kind: &'static str,
-        other: &'static str,
-    },
+    WrongVote { kind: &'static str, other: &'static str },
     #[error("the entries are not consecutive, or are newer than their leader")]
     Disorder,
     #[error("the membership has too many or too few nodes")]
     Members,
     #[error("the membership in entry {index} does not follow from the previous one and the replicated state")]
-    Unlawful {
-        index: u64,
-    },
+    Unlawful { index: u64 },
     #[error("a command exceeds {COMMAND_FRAME_BYTES_MAX} bytes")]
     Command,
     #[error("the answer has the higher term {term}, but no election certificate for it is known")]
-    Unproven {
-        term: u64,
-    },
+    Unproven { term: u64 },
     #[error("node #{leader} claims to lead term {term} without a known election certificate")]
-    Unelected {
-        term: u64,
-        leader: u64,
-    },
+    Unelected { term: u64, leader: u64 },
     #[error("the vote of node #{from} has no valid signed grant")]
-    Grant {
-        from: u64,
-    },
+    Grant { from: u64 },
     #[error("the answer does not match the request")]
     Mismatch,
 }

@@ -46,7 +46,9 @@ impl Consensus {
             |ballot| self.elections.is_elected(ballot),
             &frame_decoded,
         )
-        .inspect_err(|error| tracing::warn!(peer = from, %error, "refused a Raft message from another server"))?;
+        .inspect_err(
+            |error| tracing::warn!(peer = from, %error, "refused a Raft message from another server"),
+        )?;
         let deadline = if is_snapshot { super::SNAPSHOT_DEADLINE } else { self.timing.election_timeout };
         let answer = tokio::time::timeout(deadline, self.pass(frame_decoded, frame.len()));
         let answer = answer.await.map_err(|_| HandleError::Timeout)??;

@@ -143,8 +143,14 @@ mod tests {
         ] {
             assert!(!follows(&three, &forged, &calm), "{forged:?}");
         }
-        assert!(!follows(&three, &list(&[&[1, 2]], &[1, 2, 3]), &wanted(&[1, 2], &[3])), "the joint step is required");
-        assert!(!follows(&list(&[], &[]), &list(&[&[1]], &[1]), &calm), "the first membership is checked too");
+        assert!(
+            !follows(&three, &list(&[&[1, 2]], &[1, 2, 3]), &wanted(&[1, 2], &[3])),
+            "the joint step is required"
+        );
+        assert!(
+            !follows(&list(&[], &[]), &list(&[&[1]], &[1]), &calm),
+            "the first membership is checked too"
+        );
         assert!(follows(&list(&[], &[]), &three, &calm));
     }
 

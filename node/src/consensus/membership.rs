@@ -27,9 +27,7 @@ pub enum Progress {
     /// A step is under way.
     Changing,
     /// Future voters still have to catch up.
-    CatchingUp {
-        behind: BTreeSet<u64>,
-    },
+    CatchingUp { behind: BTreeSet<u64> },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

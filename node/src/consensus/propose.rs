@@ -19,9 +19,7 @@ const UNCOMMITTED_MAX: u64 = 1_024;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error("this node is not the leader; {}", leader.map_or("no leader is known".into(), |it| format!("the leader is #{it}")))]
-    NotLeader {
-        leader: Option<u64>,
-    },
+    NotLeader { leader: Option<u64> },
     /// **Outcome unknown**: the command may still be committed. Check the state before retrying.
     #[error("no majority answered in time: the change may or may not be committed")]
     Timeout,
@@ -30,9 +28,7 @@ pub enum ProposeError {
     #[error("the disk is full: free some space and try again")]
     DiskFull,
     #[error("the command has {bytes} bytes, but the limit is {COMMAND_FRAME_BYTES_MAX}")]
-    TooLong {
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
     /// **Outcome unknown**, as after a timeout.
     #[error("consensus has stopped on this node: restart the agent")]
     Stopped,

@@ -81,24 +81,13 @@ pub(crate) enum Frame {
         last: Option<EntryId>,
     },
     /// A leader's snapshot.
-    Snapshot {
-        ballot: Ballot,
-        name: String,
-        image: SnapshotImage,
-    },
+    Snapshot { ballot: Ballot, name: String, image: SnapshotImage },
     /// An election certificate. Any node may send it.
-    Elected {
-        ballot: Ballot,
-        certificate: ElectionCertificate,
-    },
+    Elected { ballot: Ballot, certificate: ElectionCertificate },
     /// Requests the digest of the checkpoint at `index`.
-    Vouch {
-        index: u64,
-    },
+    Vouch { index: u64 },
     /// Requests the image of the checkpoint at `index`.
-    Image {
-        index: u64,
-    },
+    Image { index: u64 },
 }
 
 /// The answer to a [`Frame`].

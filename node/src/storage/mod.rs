@@ -64,19 +64,13 @@ pub enum StoreError {
         "{dir}: no store found. If this node has never run, start it once with --create. Otherwise its \
          data is lost, and it must not vote under its old ID again"
     )]
-    Absent {
-        dir: PathBuf,
-    },
+    Absent { dir: PathBuf },
     /// The store of another node or another mesh.
     #[error(
         "{file}: this store belongs to {found}, not to {expected}. If this node has its own directory, \
          set `data` in agent.toml to it"
     )]
-    Foreign {
-        file: PathBuf,
-        found: String,
-        expected: String,
-    },
+    Foreign { file: PathBuf, found: String, expected: String },
     #[error(
         "{file}: written by a newer version (format {format}, this build supports {known}). Upgrade \
          stead on this machine, unless you want to downgrade permanently"
@@ -89,33 +83,18 @@ pub enum StoreError {
     },
     /// The store is damaged, so the node must not continue under its identity.
     #[error("{file}: the store is lost: {why}")]
-    Lost {
-        file: PathBuf,
-        why: String,
-    },
+    Lost { file: PathBuf, why: String },
     #[error("{file}: in use by another process. Stop the other agent first")]
-    InUse {
-        file: PathBuf,
-    },
+    InUse { file: PathBuf },
     /// Nothing was written, and the call can be retried.
     #[error("{dir}: the disk is full. Free some space; the agent then continues automatically")]
-    Full {
-        dir: PathBuf,
-    },
+    Full { dir: PathBuf },
     #[error("{what} has {bytes} bytes, but the limit is {bytes_max}")]
-    TooLong {
-        what: &'static str,
-        bytes: usize,
-        bytes_max: usize,
-    },
+    TooLong { what: &'static str, bytes: usize, bytes_max: usize },
     #[error(
         "{path}: cannot {what}: {source}. Check the disk and the permissions, then start the agent again"
     )]
-    Io {
-        what: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { what: &'static str, path: PathBuf, source: io::Error },
 }
 
 impl StoreError {

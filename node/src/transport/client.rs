@@ -31,10 +31,7 @@ pub enum ClientError {
     Unreachable(SocketAddr),
     /// The wrong host answered, or the node rejected this client.
     #[error("{address}: {}", advice(.why))]
-    Refused {
-        address: SocketAddr,
-        why: Refusal,
-    },
+    Refused { address: SocketAddr, why: Refusal },
     #[error("request failed: {0}")]
     Request(#[from] CallError),
 }
@@ -47,7 +44,9 @@ const fn advice(refusal: &Refusal) -> &'static str {
         Refusal::WrongMesh => {
             "the node belongs to another mesh: check the address, or use that mesh's context"
         }
-        Refusal::WrongPlane => "the node uses another protocol version: use the same `stead` version as the node",
+        Refusal::WrongPlane => {
+            "the node uses another protocol version: use the same `stead` version as the node"
+        }
         Refusal::Malformed => "the program at this address is not a stead agent",
         Refusal::Crowded => "too many connections: try again in a moment",
     }

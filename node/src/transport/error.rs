@@ -9,10 +9,7 @@ use std::net::SocketAddr;
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
     #[error("cannot listen on UDP {address}: {source}. Check whether another agent or program uses the port")]
-    Bind {
-        address: SocketAddr,
-        source: io::Error,
-    },
+    Bind { address: SocketAddr, source: io::Error },
     /// A bug or an invalid key.
     #[error("cannot set up TLS: {0}")]
     Tls(#[from] rustls::Error),
@@ -29,10 +26,7 @@ pub enum SendError {
     NotConnected,
     /// Exceeds the limit of the frame type or of the network path.
     #[error("the message has {bytes} bytes, but the limit is {bytes_max}")]
-    TooLong {
-        bytes: usize,
-        bytes_max: usize,
-    },
+    TooLong { bytes: usize, bytes_max: usize },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

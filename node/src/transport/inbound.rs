@@ -56,9 +56,7 @@ pub enum Inbound {
         reply: Reply,
     },
     /// The peer's report plane is connected. Its first messages may arrive before this event.
-    Connected {
-        peer: NodeId,
-    },
+    Connected { peer: NodeId },
     /// A connection was rejected because its key is unknown or evicted. Dropped if the inbox is full.
     Knocked {
         /// A validated source address.
@@ -71,13 +69,9 @@ pub enum Inbound {
         at: IpAddr,
     },
     /// A peer repeatedly rejected this node because it is connected to another machine with the same key.
-    Refused {
-        peer: NodeId,
-    },
+    Refused { peer: NodeId },
     /// The peer is disconnected. Always precedes the next [`Inbound::Connected`].
-    Lost {
-        peer: NodeId,
-    },
+    Lost { peer: NodeId },
 }
 
 /// Answers one call. Dropping it refuses the call.

@@ -212,7 +212,11 @@ impl Writer {
         let ended = self.process.try_wait().unwrap();
         self.process.kill().unwrap();
         let output = self.process.wait_with_output().unwrap();
-        assert!(ended.is_none(), "the writer exited before the kill: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            ended.is_none(),
+            "the writer exited before the kill: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         self.reader.join().unwrap();
         self.acknowledged.lock().unwrap().clone()
     }

@@ -45,7 +45,8 @@ async fn its_own_image_is_not_believed() {
     for i in 0..40 {
         cluster.write(1, &format!("later {i}")).await;
     }
-    until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 45)).await;
+    until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 45))
+        .await;
     cluster.node(3).rebuild().await.unwrap();
     cluster.agree().await;
 }
@@ -55,7 +56,8 @@ async fn its_own_image_is_not_believed() {
 async fn behind_a_mark_it_is_right_whatever_its_log_holds() {
     let cluster = with_one_astray(20).await;
     cluster.write(1, std::str::from_utf8(MARK).unwrap()).await;
-    until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 21)).await;
+    until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 21))
+        .await;
     let from = cluster.node(3).rebuild().await.unwrap();
     let (_, last) = cluster.node(3).status().last_log.unwrap();
     assert_eq!(from, last, "no entry before the checkpoint is replayed");

@@ -1,4 +1,4 @@
-//! What comes in from peers and operators, other than lease datagrams.
+//! Dispatches all messages from peers and operators except lease datagrams.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,18 +19,17 @@ use crate::consensus::Consensus;
 use crate::log_events;
 use crate::transport::{Inbound, Reply, Who};
 
-/// A copy comes again and again, for as long as it runs. After a pause of this length it is told anew.
+/// A cloned machine keeps reconnecting. It is logged again only after a pause of this length.
 const COPIES_TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// Turns what comes in into events and answers.
 #[derive(Clone)]
 pub(crate) struct Inbox {
     pub(crate) consensus: Arc<Consensus>,
     pub(crate) admin: Admin,
     pub(crate) events: mpsc::Sender<Event>,
-    /// Whether the recall is complete; before that this node answers nothing of consensus.
+    /// Whether the rollback check has passed. Until then this node ignores Raft requests.
     pub(crate) joined: Arc<AtomicBool>,
-    /// For the recovery notifier.
+    /// The addresses of rejected connections, for the recovery notifier.
     pub(crate) knocks: mpsc::Sender<SocketAddr>,
 }
 
@@ -56,10 +55,12 @@ impl Inbox {
                     tokio::spawn(async move { inbox.operator(from, &bytes, reply).await });
                 }
                 Inbound::Connected { peer } => {
-                    tracing::info!(event = %log_events::PEER_REACHED, %peer, "connected");
+                    tracing::info!(event = %log_events::PEER_REACHED, %peer, "connected to another server");
                     let _ = self.events.send(Event::Reached).await;
                 }
-                Inbound::Lost { peer } => tracing::info!(event = %log_events::PEER_LOST, %peer, "lost"),
+                Inbound::Lost { peer } => {
+                    tracing::info!(event = %log_events::PEER_LOST, %peer, "lost the connection to another server")
+                }
                 Inbound::Copied { peer, at } => {
                     if is_news(peer) {
                         tracing::warn!(
@@ -79,7 +80,7 @@ impl Inbox {
                     }
                     let _ = self.events.send(Event::Refused).await;
                 }
-                // One that is not heard for a full queue knocks again.
+                // Safe to drop if the queue is full: the host will connect again.
                 Inbound::Knocked { at } => drop(self.knocks.try_send(at)),
             }
         }
@@ -93,7 +94,7 @@ impl Inbox {
                 }
                 match self.consensus.handle(from.0, frame).await {
                     Ok(answer) => reply.send(answer),
-                    Err(error) => return tracing::debug!(%from, %error, "refused a frame of consensus"),
+                    Err(error) => return tracing::debug!(%from, %error, "refused a Raft frame"),
                 }
                 if self.consensus.status().leader == Some(from.0) {
                     let _ = self.events.try_send(Event::LeaderHeard);

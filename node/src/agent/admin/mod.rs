@@ -1,9 +1,8 @@
-//! Answers operators: over QUIC by their key, over the local socket as root, or passed on by a peer.
+//! Answers operator requests: over QUIC, over the local socket (root), or forwarded by a peer.
 //!
-//! **Invariant.** Nothing is changed for who asks, only for what is signed: an order goes into the log with
-//! its operator's signature and is judged by `apply` on every node. What cannot be somebody's order at all
-//! (unknown key, broken signature, carried out already) never reaches the log, so that it cannot be filled
-//! from outside.
+//! **Invariant.** Only a signature authorises a change, never the connection. An operator command enters the
+//! log with its signature, and `apply` validates it on every node. Commands with an unknown key, a bad
+//! signature or a used serial number never reach the log, so outsiders cannot fill it.
 
 pub(super) mod inbox;
 pub(super) mod recovery;
@@ -30,16 +29,16 @@ use crate::metrics;
 
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Who asks decides whether a request may be passed on once more.
+/// A request's origin, which decides whether it may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asker {
     /// An operator, or root on this machine.
     Operator,
-    /// A peer that passes on; it is not passed on again.
+    /// A peer forwarded the request, so it is not forwarded again.
     Peer,
 }
 
-/// What answering takes.
+/// The handler for admin requests.
 #[derive(Clone)]
 pub(super) struct Admin {
     pub(super) me: NodeId,
@@ -50,16 +49,15 @@ pub(super) struct Admin {
     pub(super) events: mpsc::Sender<Event>,
     /// The encoded genesis.
     pub(super) genesis: Arc<[u8]>,
-    /// What the kernel of this machine lets the agent do, as the lookout tells it.
+    /// Each component's fallback level, published by the flood monitor.
     pub(super) rungs: watch::Receiver<Vec<RungSeen>>,
     pub(super) vendor: String,
     pub(super) chronicle: Chronicle,
-    /// What a recovery makes of this node: it ends, to begin anew.
+    /// Receives this node's role in a recovery, which makes the agent restart.
     pub(super) recoveries: mpsc::Sender<Part>,
 }
 
 impl Admin {
-    /// Answers one request.
     pub(super) async fn answer(&self, asker: Asker, request: Request) -> Answer {
         match request {
             Request::Status => self.status().await,
@@ -69,23 +67,23 @@ impl Admin {
                 let passed = rpc::pass_on(&*self.carrier, node, request, STATUS_DEADLINE);
                 passed.await.unwrap_or_else(|error| unavailable(format!("{node} does not answer: {error}")))
             }
-            Request::StatusOf(node) => unavailable(format!("{node} is another node")),
+            Request::StatusOf(node) => unavailable(format!("this node is not {node}")),
             Request::Genesis => Answer::Genesis(self.genesis.to_vec()),
             Request::History(since_unix_ms) => Answer::History(self.chronicle.since(since_unix_ms)),
             Request::Submit(signed) => self.submit(asker, signed).await,
             Request::Witness(signed) if asker == Asker::Peer => self.witness(signed).await,
-            Request::Witness(_) => unavailable("only nodes ask one another for that".into()),
+            Request::Witness(_) => unavailable("only nodes may send this request".into()),
             Request::Remains => self.remains(),
             Request::Recover(signed) => self.recover(signed).await,
         }
     }
 
-    /// What all members read.
+    /// The version that all members can read.
     pub(super) fn version(&self) -> MeshVersion {
         self.state.borrow().version
     }
 
-    /// What collectors on this machine are told; nothing while the agent is busy.
+    /// This node's metrics, or `None` while the agent is busy.
     pub(super) async fn metrics(&self) -> Option<String> {
         match self.status().await {
             Answer::Status(status) => Some(metrics::of_node(&status)),

@@ -1,8 +1,8 @@
-//! What a recovery makes of this node (`stead_proto::recovery`): kept in the store when it is told, done before the next
-//! start.
+//! This node's part in a recovery (`stead_proto::recovery`): the command is stored on receipt and executed at
+//! the next start.
 //!
-//! **Invariant.** Nothing is done for who tells it: the order is an admin's, and it is on the disk before the agent ends
-//! because of it. A node that was given up never takes part again, whoever starts it.
+//! **Invariant.** Only an admin's signature authorises a recovery, whichever host delivers it. The command is
+//! durable before the agent exits. A node that the recovery removed never joins again.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,25 +27,24 @@ use crate::config::Config;
 use crate::consensus::{ConsensusError, Regrouped, Regrouping, has_begun, has_regrouped, regroup};
 use crate::storage::{Op, Store, StoreError, Tree};
 
-/// The local fact that holds the order.
+/// The metadata key of the recovery command.
 const RECOVERY_KEY: &str = "recovery";
 const KEEP_DEADLINE: Duration = Duration::from_secs(5);
 
-/// What is kept of it.
 #[derive(Serialize, Deserialize)]
 struct Kept {
     order: Signed<Order>,
-    /// Whether this node was the only one that could hold an endpoint when it was told.
+    /// Whether only this node could hold an endpoint when the command arrived.
     alone: bool,
-    /// The names of the admin and of the heir, for whoever asks why.
+    /// The names of the admin and the recovery node, for error messages.
     by: String,
     heir: String,
-    /// When it was told, by this node's clock.
+    /// When the command arrived, by this node's clock.
     told_unix_ms: u64,
 }
 
 impl Admin {
-    /// What is left of the log here.
+    /// Summarises this node's log for `stead recover`.
     pub(crate) fn remains(&self) -> Answer {
         match self.look_through() {
             Ok((remains, _)) => Answer::Remains(remains),
@@ -53,7 +52,7 @@ impl Admin {
         }
     }
 
-    /// With the state as it is once everything counts that the log holds.
+    /// The log's summary, and the state after applying all entries, committed or not.
     fn look_through(&self) -> Result<(Remains, State), ConsensusError> {
         let status = self.consensus.status();
         let mut state = State::clone(&self.state.borrow());
@@ -66,7 +65,7 @@ impl Admin {
         Ok((Remains { node: self.me, term: status.vote_term, last, digests }, state))
     }
 
-    /// An admin's word that this mesh goes on without most of its voters.
+    /// Handles an admin's command to continue without a majority of the voters.
     pub(crate) async fn recover(&self, signed: Signed<Order>) -> Answer {
         let state = self.state.borrow().clone();
         let recovery = match state.recovery_in(&signed) {
@@ -90,32 +89,37 @@ impl Admin {
             told_unix_ms: clock::unix_ms(),
         };
         let Ok(bytes) = codec::encode(&kept, COMMAND_FRAME_BYTES_MAX) else {
-            return unavailable("the order is too long".into());
+            return unavailable("the recovery command is too long".into());
         };
         match tokio::time::timeout(KEEP_DEADLINE, self.consensus.meta_put(RECOVERY_KEY, &bytes)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return unavailable(error.to_string()),
-            Err(_) => return unavailable("the disk does not take the order: is it full?".into()),
+            Err(_) => {
+                return unavailable(
+                    "timed out storing the recovery command: check whether the disk is full".into(),
+                );
+            }
         }
-        tracing::warn!(?part, heir = %recovery.heir, lost = ?recovery.lost, "an admin recovers this mesh");
-        // Told twice, it ends all the same.
+        tracing::warn!(?part, heir = %recovery.heir, lost = ?recovery.lost, "an admin started a recovery of this mesh");
+        // If the queue is full, the agent is already exiting.
         let _ = self.recoveries.try_send(part);
         Answer::Recovers(part)
     }
 
-    /// Somebody may have kept an order that came to nothing.
+    /// Rejects the replay of a recovery command that was never executed.
     async fn check_was_done(&self, recovery: &Recovery) -> Result<(), Answer> {
         let kept = self.consensus.meta_get(MEMORIES_KEY).map_err(|error| unavailable(error.to_string()))?;
         let kept = kept.map(|bytes| codec::decode::<Memories>(&bytes, COMMAND_FRAME_BYTES_MAX));
         let kept = kept.and_then(Result::ok).and_then(|memories| memories.of(recovery.heir));
-        // What it showed a moment ago may not be on the disk yet.
+        // The recovery node's latest report may not be stored yet.
         let shown = if let Answer::Status(status) = self.status().await {
             shown_by(recovery.heir, &status)
         } else {
             None
         };
         if kept.into_iter().chain(shown).any(|heir| recovery.is_void(&heir)) {
-            let why = "this recovery was never carried out: the mesh has gone on since, and its heir with it";
+            let why = "this recovery was never carried out: the mesh, including the recovery node, has \
+                 continued without it";
             return Err(Answer::Refused(Refusal::Forbidden(why.into())));
         }
         Ok(())
@@ -124,12 +128,14 @@ impl Admin {
     async fn check_inheritance(&self, recovery: &Recovery, signed: &Signed<Order>) -> Result<(), Answer> {
         if matches!(self.status().await, Answer::Status(status) if status.leader_fresh) {
             return Err(unavailable(
-                "most voters answer: they can decide everything by themselves, also whom to remove".into(),
+                "most voters answer, so no recovery is needed: the mesh can still accept changes and \
+                 remove nodes"
+                    .into(),
             ));
         }
         let (remains, state) = self.look_through().map_err(|error| unavailable(error.to_string()))?;
         if remains.last != recovery.last {
-            let why = "the log has gone on since this was signed: run `stead recover` again";
+            let why = "the log has changed since this command was signed: run `stead recover` again";
             return Err(Answer::Refused(Refusal::Forbidden(why.into())));
         }
         state.check_order_at(recovery.index(), signed).map_err(Answer::Refused)
@@ -142,7 +148,8 @@ fn shown_by(node: NodeId, status: &Status) -> Option<Memory> {
     Some(Memory::of(report, &Trail::from(&status.state)))
 }
 
-/// What was told before this start, done if it is not yet. The recovery to go by until the log has come so far.
+/// Executes a stored recovery command if necessary. On a follower, returns the recovery, which overrides the
+/// state until the log contains it.
 pub(crate) fn resume(
     store: &dyn Store,
     config: &Config,
@@ -153,7 +160,7 @@ pub(crate) fn resume(
     };
     let Kept { order, alone, by, heir, told_unix_ms } = codec::decode(&bytes, COMMAND_FRAME_BYTES_MAX)
         .map_err(|source| AgentError::Fact { key: RECOVERY_KEY.into(), source })?;
-    // It was verified before it was kept.
+    // The command was verified before it was stored.
     let Ok(Order { act: Act::Recover(recovery), .. }) = order.verify(cluster) else { return Ok(None) };
     match recovery.part_of(me) {
         Part::Follower => Ok(Some(*recovery)),
@@ -182,7 +189,10 @@ pub(crate) fn resume(
                 command,
             };
             match regroup(store, &how).map_err(failed)? {
-                Regrouped::Now => tracing::warn!(index = recovery.index(), "this node goes on alone"),
+                Regrouped::Now => tracing::warn!(
+                    index = recovery.index(),
+                    "recovery: this node continues as the only voter"
+                ),
                 Regrouped::Before => {}
                 Regrouped::Overtaken => {
                     tracing::warn!("the mesh worked again before the recovery, so the recovery is ignored");
@@ -194,13 +204,14 @@ pub(crate) fn resume(
     }
 }
 
-/// An order that is void is of use to nobody but a thief.
+/// Deletes an obsolete command, which only an attacker could still use.
 fn forget(store: &dyn Store) -> Result<(), StoreError> {
     store.write(&[Op::Remove(Tree::Meta, RECOVERY_KEY.into())])?;
     store.sync()
 }
 
-/// As after a reboot, this node agrees to nothing until every lease of the old voters has run out.
+/// Deletes the lease records. As after a reboot, this node then grants no lease until all old leases have
+/// expired.
 fn forget_promises(config: &Config) -> Result<(), AgentError> {
     let path: PathBuf = config.run_dir.join(crate::agent::records_file::NAME);
     match std::fs::remove_file(&path) {

@@ -1,7 +1,7 @@
-//! The local socket: the admin plane for root on this machine, who needs no key to look.
+//! The local admin socket, on which root can read the status without a key.
 //!
-//! A frame is a little-endian `u32` length and that many bytes of codec; one answer for one request. The
-//! file is made for its owner alone, and orders need their operator's signature here as everywhere.
+//! A frame is a little-endian `u32` length followed by the encoded message. Each request gets one answer.
+//! Only the file's owner can connect, and operator commands still need a signature.
 
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -17,22 +17,22 @@ use tokio::sync::Semaphore;
 
 use super::{Admin, Asker};
 
-/// Its name in the run directory.
+/// The socket's file name in the run directory.
 pub const SOCKET_NAME: &str = "agent.sock";
-/// Requests under way at once.
 const CLIENTS_MAX: usize = 16;
-/// How long a client may take to say what it wants, and to take the answer.
+/// The timeout for reading a request or writing an answer.
 const CLIENT_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Makes the socket; one that an earlier agent left behind is replaced, one that is answered is not.
+/// Creates the socket, replacing a stale one.
 ///
 /// # Errors
-/// What the system says, with the path; `AddrInUse` if another agent answers there.
+/// The path and the I/O error; `AddrInUse` if another agent is listening.
 pub(crate) fn bind(run_dir: &Path) -> Result<UnixListener, (PathBuf, io::Error)> {
     let path = run_dir.join(SOCKET_NAME);
     let make = || {
         if std::os::unix::net::UnixStream::connect(&path).is_ok() {
-            let why = "another agent answers there: stop it first, or give this one its own `run` directory";
+            let why = "another agent is using this socket: stop it first, or give this one its own `run` \
+                 directory";
             return Err(io::Error::new(io::ErrorKind::AddrInUse, why));
         }
         match std::fs::remove_file(&path) {
@@ -56,7 +56,7 @@ pub(crate) async fn serve(listener: UnixListener, admin: Admin) {
                 let admin = admin.clone();
                 tokio::spawn(async move {
                     if let Err(error) = converse(stream, &admin).await {
-                        tracing::debug!(%error, "local client");
+                        tracing::debug!(%error, "a request on the local socket failed");
                     }
                     drop(permit);
                 });
@@ -95,7 +95,7 @@ async fn read_frame(stream: &mut UnixStream) -> io::Result<Option<Vec<u8>>> {
     }
     let length = usize::try_from(u32::from_le_bytes(length)).map_err(io::Error::other)?;
     if length > COMMAND_FRAME_BYTES_MAX {
-        return Err(io::Error::other("a request is never that long"));
+        return Err(io::Error::other("the request is too long"));
     }
     let mut frame = vec![0; length];
     stream.read_exact(&mut frame).await?;

@@ -1,13 +1,13 @@
-//! The way of an order into the log, also past a leader that does not want it (DESIGN §11 P12).
+//! Gets an operator command into the log, even if the leader censors it (rule P12).
 //!
 //! ```text
-//! leads itself ─▶ propose
-//! follows ─▶ to the leader ─▶ committed, and applied here as well: done
-//!                         └─▶ anything else: told to the core; the other voters look for themselves; once more
+//! leader   ─▶ propose
+//! follower ─▶ forward to the leader ─▶ committed and applied locally: done
+//!                                   └─▶ otherwise: notify the core, ask the other voters to submit it, retry
 //! ```
 //!
-//! **Invariant.** No leader is believed: what it says became of an order has to show in the state of this node. The same
-//! signed order may be proposed any number of times, since its serial number counts once.
+//! **Invariant.** The leader's answer counts only if this node's state confirms it. A signed command may be
+//! proposed repeatedly, because its serial number is accepted only once.
 
 use std::time::Duration;
 
@@ -27,28 +27,26 @@ use crate::consensus::ProposeError;
 use crate::log_events;
 use crate::transport::CallError;
 
-/// How long an order may take until it is committed.
 const COMMIT_DEADLINE: Duration = Duration::from_secs(5);
-/// How long a peer may take to answer in somebody's place.
+/// The timeout for a forwarded request.
 const PASS_ON_DEADLINE: Duration = Duration::from_secs(6);
-/// How long a leader has before the others are asked to look.
+/// How long the leader may take before the other voters are asked to submit the command too.
 const WITNESS_AFTER: Duration = Duration::from_secs(1);
-/// How long it takes at most until what a leader committed is applied here.
+/// How long a committed entry may take to be applied locally.
 const APPLY_DEADLINE: Duration = Duration::from_secs(2);
-/// How long an order is tried, a change of leaders included; whoever ordered has given up by then.
+/// The total time for retries, including a leader change. The client has given up by then.
 const SUBMIT_DEADLINE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// What one try came to.
 enum Tried {
-    /// There is nothing more to try.
+    /// A final answer.
     Ended(Answer),
-    /// It may be carried out or not: worth another try, with another leader perhaps.
+    /// The outcome is unknown: retry, perhaps with another leader.
     Doubtful(Answer),
 }
 
 impl Admin {
-    /// An operator's order, or one that a peer passes on to its leader.
+    /// Submits a command from an operator, or one forwarded by a peer.
     pub(crate) async fn submit(&self, asker: Asker, signed: Signed<Order>) -> Answer {
         let begun = Instant::now();
         let order = signed.verify(self.state.borrow().cluster);
@@ -58,7 +56,7 @@ impl Admin {
                 event = %log_events::ORDER_COMMITTED,
                 order = order.serial, act = order.act.as_str(), index,
                 refused = matches!(outcome, Outcome::Refused(_)), took_us = begun.elapsed().as_micros(),
-                "an operator's order"
+                "committed an operator command"
             );
         }
         answer
@@ -77,7 +75,7 @@ impl Admin {
         loop {
             doubtful = match (self.attempt(asker, &signed).await, doubtful) {
                 (Tried::Doubtful(answer), _) => Some(answer),
-                // Once it may have been taken, "no" for now is no answer.
+                // An earlier attempt may have succeeded, so the outcome stays unknown.
                 (Tried::Ended(Answer::Unavailable { unknown: false, .. }), Some(answer)) => Some(answer),
                 (Tried::Ended(answer), _) => return answer,
             };
@@ -88,7 +86,7 @@ impl Admin {
         }
     }
 
-    /// A peer says that the leader does not commit this order: this node waits with it, and tries by itself.
+    /// Handles a peer's claim that the leader does not commit this command: tracks it, and submits it too.
     pub(crate) async fn witness(&self, signed: Signed<Order>) -> Answer {
         let refusal = self.state.borrow().check_order(&signed).err();
         if let Some(refusal) = refusal {
@@ -116,7 +114,8 @@ impl Admin {
         let checked = self.state.borrow().check_order(signed);
         match checked {
             Err(Refusal::Replayed) if self.is_carried_out(signed) => {
-                let why = "it is carried out; what it came to got lost with the leader".into();
+                let why =
+                    "the command was carried out, but its result was lost when the leader failed".into();
                 return Tried::Ended(Answer::Unavailable { why, unknown: true });
             }
             Err(refusal @ (Refusal::UnknownOperator | Refusal::Signature | Refusal::Replayed)) => {
@@ -125,7 +124,7 @@ impl Admin {
             Ok(()) | Err(_) => {}
         }
         let Ok(command) = codec::encode(&Command::Order(signed.clone()), COMMAND_FRAME_BYTES_MAX) else {
-            return Tried::Ended(unavailable("the order is too long for one log entry".into()));
+            return Tried::Ended(unavailable("the command is too long for one log entry".into()));
         };
         match self.consensus.propose(command, COMMIT_DEADLINE).await {
             Ok((index, outcome)) => Tried::Ended(match codec::decode(&outcome, COMMAND_FRAME_BYTES_MAX) {
@@ -144,7 +143,7 @@ impl Admin {
         }
     }
 
-    /// Gives it to the leader, and sees what comes of it.
+    /// Forwards the command to the leader and verifies the answer.
     async fn through(&self, leader: NodeId, signed: &Signed<Order>) -> Tried {
         let request = Request::Submit(signed.clone());
         let request = (&request, self.version());
@@ -158,7 +157,7 @@ impl Admin {
         };
         let answer = match answer {
             Ok(answer) => answer,
-            // It never left this node: that there is no way to the leader is for the election to notice.
+            // Nothing was sent. An unreachable leader is handled by elections.
             Err(error @ CallError::Send(_)) => {
                 return Tried::Ended(unavailable(format!("the leader does not answer: {error}")));
             }
@@ -172,7 +171,7 @@ impl Admin {
         }
         self.call_witnesses(leader, signed);
         match answer {
-            // The others try, too: it may be carried out whatever the leader says.
+            // Other voters submit it too, so it may succeed despite this answer.
             Answer::Unavailable { why, .. } => Tried::Doubtful(Answer::Unavailable { why, unknown: true }),
             Answer::Committed { .. }
             | Answer::Refused(_)
@@ -181,13 +180,13 @@ impl Admin {
             | Answer::Remains(_)
             | Answer::Recovers(_)
             | Answer::History(_) => {
-                let why = format!("what the leader {leader} says of it does not show in the state");
+                let why = format!("this node's state does not confirm the answer of leader {leader}");
                 Tried::Doubtful(Answer::Unavailable { why, unknown: true })
             }
         }
     }
 
-    /// Whether this node's own state agrees with what the leader says became of an order.
+    /// Whether this node's state confirms the leader's answer.
     async fn bears_out(&self, answer: &Answer, signed: &Signed<Order>) -> bool {
         let (index, refused) = match answer {
             Answer::Committed { index, outcome } => (*index, matches!(outcome, Outcome::Refused(_))),
@@ -214,7 +213,7 @@ impl Admin {
         order.is_ok_and(|order| known.is_some_and(|known| known.serial == order.serial))
     }
 
-    /// This node waits for it from now on, and the other voters are asked to try for themselves.
+    /// Tracks the command as pending, and asks the other voters to submit it too.
     fn call_witnesses(&self, leader: NodeId, signed: &Signed<Order>) {
         if self.state.borrow().check_order(signed).is_err() {
             return;
@@ -226,7 +225,7 @@ impl Admin {
             let version = self.version();
             tokio::spawn(async move {
                 let seen = rpc::pass_on(&*carrier, voter, (&request, version), PASS_ON_DEADLINE).await;
-                tracing::debug!(%voter, ?seen, "was asked to see whether the leader commits an order");
+                tracing::debug!(%voter, ?seen, "asked a voter to submit a pending command");
             });
         }
     }

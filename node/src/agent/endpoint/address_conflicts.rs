@@ -1,7 +1,7 @@
-//! Asks, before an address is served for the first time, whether another host has it already.
+//! Checks whether another host already uses an address before it is first served.
 //!
-//! A takeover does not wait for this: it is asked once when the address becomes known, and again while
-//! somebody answers. Which answers are those of the mesh's own holder is judged by the core.
+//! Takeovers do not wait for this. An address is probed when it is configured, and again as long as a host
+//! answers. The core decides whether an answer comes from the mesh's own holder.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -50,7 +50,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Who has the address, if another host has.
+/// The MAC address of another host that uses `address`.
 async fn ask(uplink: &Link, address: IpAddr) -> Option<String> {
     match probe(uplink, address, ANSWER_WAIT).await {
         Ok(Probe::Free) => None,

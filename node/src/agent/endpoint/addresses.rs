@@ -17,16 +17,16 @@ pub(crate) fn vips(state: &State) -> BTreeMap<Name, IpAddr> {
         .collect()
 }
 
-/// What the kernel's gate guards: addresses, or in place of one that no machine has, ports.
+/// The addresses that the lease gate guards, with ports for endpoints that use the servers' own addresses.
 pub(crate) fn gated(state: &State, me: NodeId) -> BTreeMap<IpAddr, Vec<u16>> {
-    // A witness may well have a site of its own.
+    // A witness may host an unrelated site on the same ports.
     let serves = state.members.get(&me).is_none_or(|member| member.role.serves());
     let endpoints = state.site.endpoints.values().filter(|spec| is_gated(spec));
     let ports = |spec: &EndpointSpec| if serves { gated_ports(spec).to_vec() } else { Vec::new() };
     endpoints.map(|spec| (spec.address, ports(spec))).collect()
 }
 
-/// Whether the kernel's gate is what ends it.
+/// Whether the lease gate enforces the endpoint's lease.
 pub(crate) const fn is_gated(spec: &EndpointSpec) -> bool {
     match spec.driver {
         Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) => true,

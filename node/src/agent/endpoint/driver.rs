@@ -1,12 +1,12 @@
-//! Moves endpoints: addresses and announcements on the uplink, or the operator's own command. Routing by a DNS service or a
-//! provider has threads of its own ([`super::routing`]).
+//! Moves endpoints: configures and announces addresses on the uplink, or runs the operator's command. Routing
+//! by a DNS service or a provider has its own threads ([`super::routing`]).
 //!
-//! A thread of its own, because netlink calls wait for the kernel's lock, and commands for whatever they
-//! do (within a deadline). The lease does not wait for any of it: its gate is closed before a [`Drive::Cease`] comes here.
-//! An `exec` endpoint has no gate: its command is fenced by the epoch, see [`command`].
+//! The driver has its own thread, because netlink calls and commands block. Leases never wait for it: the
+//! gate is already closed when a [`Drive::Cease`] arrives. An `exec` endpoint has no gate and is fenced by
+//! its epoch; see [`exec`].
 //!
-//! **Invariant.** Orders for one endpoint are carried out in the order in which they came. An address is
-//! claimed only while its lease runs, and what was claimed comes back when somebody deletes it.
+//! **Invariant.** Jobs for one endpoint run in order. An address is claimed only during its lease, and is
+//! restored if another program deletes it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -30,28 +30,27 @@ use crate::vip::Vip;
 use crate::vip::announce::Announcer;
 use crate::vip::rtnl::Link;
 
-/// How often claimed addresses are looked after.
+/// The interval for maintaining claimed addresses.
 const ROUND: Duration = Duration::from_millis(200);
-/// The address outlives its lease by this much; the gate is what ends it in time.
+/// The address outlives its lease by this much. The gate enforces the exact end.
 const ADDRESS_MARGIN: Span = Span::from_ms(2_000);
-/// When after a claim it is announced again. Switches forget, and first frames get lost.
-/// A coarse gate opens a few milliseconds late and swallows the first ones.
+/// Announcement times after a claim. They are repeated because switches forget, frames get lost, and a coarse
+/// gate opens a few milliseconds late.
 const ANNOUNCE_AT_MS: [u64; 10] = [0, 5, 20, 50, 100, 500, 1_000, 2_000, 5_000, 10_000];
 /// After this long an endpoint that could not be served is tried again, here or elsewhere.
 const TROUBLE_FORGOTTEN_AFTER: Span = Span::from_ms(10_000);
-/// After the last of these, once in this long.
+/// The announcement interval after [`ANNOUNCE_AT_MS`].
 const ANNOUNCE_EVERY: Span = Span::from_ms(30_000);
 
-/// The driver itself.
 struct Drivers {
     uplink: Option<u32>,
     announcer: Option<Announcer>,
     vip: Option<Vip>,
     margin: Span,
     served: BTreeMap<Name, Served>,
-    /// Somebody may have taken an address away.
+    /// Whether an address may have been deleted.
     looks: bool,
-    /// What could not be served, and since when.
+    /// The endpoints that could not be served, and since when.
     troubles: BTreeMap<Name, Instant>,
     routing: Routing,
     orders: Orders,
@@ -65,8 +64,8 @@ struct Served {
     announced_at: Instant,
 }
 
-/// Starts the thread. Without an uplink, only endpoints of the `exec` driver can be moved. The last part of what
-/// it gives back ends with the thread: an agent without its driver would hold endpoints that nobody serves.
+/// Starts the thread. Without an uplink, only `exec` endpoints can be moved. The returned future completes
+/// when the thread ends; the agent must then exit, or it would hold endpoints without serving them.
 pub(crate) fn start(
     uplink: Option<&Link>,
     vip: Option<Vip>,
@@ -74,7 +73,7 @@ pub(crate) fn start(
     context: Context,
 ) -> std::io::Result<(DriverHandle, JoinHandle<()>, impl Future<Output = ()> + use<>)> {
     let ((handle, orders), events) = (driver_queue::channel(), context.events.clone());
-    // Where the address' own lifetime is the gate, it must not outlive the lease.
+    // If the address lifetime serves as the gate, it must not exceed the lease.
     let margin = if coarse_gate { Span::ZERO } else { ADDRESS_MARGIN };
     let announcer = uplink.and_then(|link| {
         Announcer::open(link)
@@ -170,7 +169,7 @@ impl Drivers {
         if let Err(error) = done {
             tracing::error!(%endpoint, %error, "cannot release the endpoint. The kernel answers no visitors in the meantime");
         }
-        tracing::info!(event = %log_events::ENDPOINT_RELEASED, %endpoint, epoch = %serving.epoch, "ceased");
+        tracing::info!(event = %log_events::ENDPOINT_RELEASED, %endpoint, epoch = %serving.epoch, "stopped serving the endpoint");
     }
 
     fn claim(&mut self, endpoint: &Name, address: IpAddr, now: Instant) -> Result<(), String> {
@@ -186,7 +185,7 @@ impl Drivers {
         Ok(())
     }
 
-    /// One of many: that it is swallowed (by a gate that is not open yet, by a full queue) is no fault.
+    /// Announcements are repeated, so losing one to a closed gate or a full queue is harmless.
     fn announce(&self, address: IpAddr) {
         let Some(announcer) = &self.announcer else { return };
         if let Err(error) = announcer.announce(address) {
@@ -194,7 +193,7 @@ impl Drivers {
         }
     }
 
-    /// Lifetimes, announcements, and addresses that somebody took away.
+    /// Extends lifetimes, repeats announcements and restores deleted addresses.
     fn look_after(&mut self) {
         self.forget_troubles(clock::now());
         self.routing.follow(|name| self.orders.lease(name));
@@ -231,7 +230,7 @@ impl Drivers {
         Ok(false)
     }
 
-    /// Puts the address back if it is gone; says whether it was.
+    /// Restores the address if it was deleted, and returns whether it was.
     fn repair(&mut self, address: IpAddr, now: Instant, until: Instant) -> Result<bool, String> {
         let (Some(vip), Some(uplink)) = (&mut self.vip, self.uplink) else { return Ok(false) };
         let until = until.after(self.margin);
@@ -252,7 +251,7 @@ impl Drivers {
         }
     }
 
-    /// What went wrong once need not be so for ever.
+    /// Expires old failures, so that the endpoint is tried again.
     fn forget_troubles(&mut self, now: Instant) {
         let old =
             |(name, at): (&Name, &Instant)| (now.since(*at) >= TROUBLE_FORGOTTEN_AFTER).then(|| name.clone());
@@ -280,7 +279,7 @@ impl Drivers {
             );
         }
         let event = Event::Trouble { endpoint: endpoint.clone(), text: trouble };
-        // Nobody waits for this thread, so it may wait; once the core has ended, nobody wants to know.
+        // No other thread waits for this one, so it may block. An error means that the core has ended.
         let _ = self.events.blocking_send(event);
     }
 }
@@ -325,9 +324,12 @@ mod tests {
         let context = Context { me: NodeId(1), public: Vec::new(), states, events };
         let (handle, thread, ended) = start(None, None, false, context).unwrap();
         let mut ended = tokio::spawn(ended);
-        assert!(tokio::time::timeout(Duration::from_millis(20), &mut ended).await.is_err(), "it runs");
+        assert!(
+            tokio::time::timeout(Duration::from_millis(20), &mut ended).await.is_err(),
+            "the driver must still run"
+        );
         drop(handle);
-        tokio::time::timeout(Duration::from_secs(10), ended).await.expect("it ends").unwrap();
+        tokio::time::timeout(Duration::from_secs(10), ended).await.expect("the driver ends").unwrap();
         thread.join().unwrap();
     }
 }

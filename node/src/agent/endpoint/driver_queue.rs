@@ -1,7 +1,7 @@
-//! Orders to the endpoint driver, which may be slow: nothing waits for it, and no endpoint's last order gets lost.
+//! The job queue of the endpoint driver. Senders never block, however slow the driver is.
 //!
-//! **Invariant.** Orders for one endpoint arrive in the order in which they were given; where there is no room for
-//! all of them, the last one does.
+//! **Invariant.** Jobs for one endpoint arrive in order. If the queue overflows, at least the last one
+//! arrives.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,33 +13,25 @@ use stead_proto::id::Name;
 use stead_proto::mesh::Serving;
 use stead_proto::time::Instant;
 
-/// Orders that may wait: a few for each endpoint.
+/// A few for each endpoint.
 const ORDERS_MAX: usize = 64;
-/// Addresses that one endpoint can have had while the driver was busy; each change is an operator's order.
+/// Overflow jobs per endpoint: one for each address that an operator gave it while the driver was busy.
 const ENDPOINT_ORDERS_MAX: usize = 64;
 
-/// An order to the driver.
 #[derive(Debug)]
 pub(crate) enum Drive {
     /// Claim and announce.
     Serve {
-        /// Which endpoint.
         endpoint: Name,
-        /// How.
         serving: Box<Serving>,
-        /// When its former holder was heard last, if there was one.
+        /// When the previous holder was last heard, if there was one.
         silent_since: Option<Instant>,
     },
-    /// Give up what was claimed.
-    Cease {
-        /// Which endpoint.
-        endpoint: Name,
-        /// What was served.
-        serving: Box<Serving>,
-    },
-    /// Connectivity came back, so the neighbours may have forgotten: announce everything.
+    /// Release the address.
+    Cease { endpoint: Name, serving: Box<Serving> },
+    /// Announce all addresses, because neighbours may have forgotten them during an outage.
     Announce,
-    /// Somebody changed addresses: look whether ours are still there.
+    /// Check that the claimed addresses still exist.
     Look,
 }
 
@@ -51,8 +43,8 @@ impl Drive {
         }
     }
 
-    /// Whether an older order for the same endpoint need not be carried out any more: all but giving up another
-    /// address, or the same one moved in another way.
+    /// Whether this job makes an older one for the same endpoint unnecessary. Only a release of another
+    /// address, or with another driver, must still run.
     fn makes_void(&self, older: &Self) -> bool {
         let (Self::Serve { serving, .. } | Self::Cease { serving, .. }) = self else { return false };
         match older {
@@ -64,11 +56,11 @@ impl Drive {
     }
 }
 
-/// What found the queue full, by endpoint: the last order, and before it only what it does not make void.
+/// Jobs that did not fit in the queue, by endpoint, without superseded ones.
 type Overflow = Arc<Mutex<BTreeMap<Name, Vec<Drive>>>>;
 type Leases = Arc<Mutex<BTreeMap<Name, Arc<AtomicU64>>>>;
 
-/// The driver's thread, as the owner sees it.
+/// The sending end.
 #[derive(Clone, Debug)]
 pub(crate) struct DriverHandle {
     queue: SyncSender<Drive>,
@@ -84,7 +76,6 @@ pub(crate) struct Orders {
     leases: Leases,
 }
 
-/// Both ends.
 pub(crate) fn channel() -> (DriverHandle, Orders) {
     channel_of(ORDERS_MAX)
 }
@@ -97,8 +88,8 @@ fn channel_of(room: usize) -> (DriverHandle, Orders) {
 }
 
 impl Orders {
-    /// Waits for orders, at most so long: all that were given, in their order. Nothing once the owner has ended
-    /// and everything was taken.
+    /// Waits up to `wait` and returns all pending jobs in order. `None` once the senders are gone and no job
+    /// is left.
     pub(crate) fn take(&self, wait: Duration) -> Option<Vec<Drive>> {
         let first = match self.queue.recv_timeout(wait) {
             Ok(order) => Some(order),
@@ -106,7 +97,7 @@ impl Orders {
             Err(RecvTimeoutError::Disconnected) if self.has_late() => None,
             Err(RecvTimeoutError::Disconnected) => return None,
         };
-        // Under the lock, or the queue might fill again in between and what overflowed then be taken before it.
+        // Drain under the lock. Otherwise the queue could refill, and newer overflow jobs would overtake it.
         let mut overflow = self.overflow.lock().unwrap_or_else(PoisonError::into_inner);
         let queued: Vec<Drive> = first.into_iter().chain(self.queue.try_iter()).collect();
         Some(queued.into_iter().chain(std::mem::take(&mut *overflow).into_values().flatten()).collect())
@@ -116,13 +107,13 @@ impl Orders {
         !self.overflow.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Where it is said when an endpoint's lease ends, in nanoseconds: for another thread.
+    /// The endpoint's lease expiry in nanoseconds, for sharing with another thread.
     pub(crate) fn lease(&self, endpoint: &Name) -> Arc<AtomicU64> {
         let mut leases = self.leases.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(leases.entry(endpoint.clone()).or_default())
     }
 
-    /// When an endpoint's lease ends, as far as the owner has said.
+    /// The endpoint's lease expiry, as last set by the event loop.
     pub(crate) fn lease_end(&self, endpoint: &Name) -> Instant {
         let leases = self.leases.lock().unwrap_or_else(PoisonError::into_inner);
         Instant::from_ns(leases.get(endpoint).map_or(0, |lease| lease.load(Ordering::Relaxed)))
@@ -130,7 +121,7 @@ impl Orders {
 }
 
 impl DriverHandle {
-    /// Gives an order; never waits.
+    /// Queues a job without blocking.
     pub(crate) fn tell(&self, order: Drive) {
         if let Drive::Serve { endpoint, serving, .. } = &order {
             self.extend(endpoint, serving.until);
@@ -207,7 +198,7 @@ mod tests {
         handle.tell(serve("www", 101));
         handle.tell(serve("mail", 101));
         drop(handle);
-        assert_eq!(ranks(&orders), [101, 101], "also after the end");
+        assert_eq!(ranks(&orders), [101, 101], "also after the sender is dropped");
         assert!(orders.take(Duration::ZERO).is_none());
     }
 

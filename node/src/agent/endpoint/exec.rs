@@ -1,15 +1,15 @@
 //! The operator's own command that moves an endpoint: `COMMAND… claim|release ENDPOINT ADDRESS EPOCH`.
 //!
-//! It has no gate. The lease of the endpoint is over, and the other nodes are told so, when `release` *begins*;
-//! the next holder's `claim` may run at the same time, or before it, and a node that lost its power or its
-//! network runs no `release` at all. A command may also be run again with the same arguments. So it has to
-//! be idempotent, and whoever it talks to (the provider) has to refuse an epoch lower than the highest
-//! that it was shown: epochs grow with each change of holder, and compare as two numbers, `PLAN.RANK`.
+//! There is no gate. When `release` *starts*, the lease has ended and peers know it, so the next holder's
+//! `claim` may run concurrently or earlier. A node that loses power or network runs no `release`. A command
+//! may also run twice with the same arguments. So it must be idempotent, and the provider that it calls must
+//! reject an epoch lower than the highest one seen. Epochs increase with each change of holder and compare as
+//! two numbers, `PLAN.RANK`.
 //!
-//! Deliberately absent: waiting for `release` before the lease is given back. It would bound nothing: the
-//! lease ends by itself without any command, whenever a holder falls silent.
+//! Deliberately absent: waiting for `release` before giving up the lease. That would guarantee nothing,
+//! because a silent holder's lease expires without any command.
 //!
-//! **Invariant.** It ends, by itself or by us: a command that hangs costs its own endpoint, no other.
+//! **Invariant.** A command that hangs is killed, and affects only its own endpoint.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -20,12 +20,11 @@ use stead_proto::time::Span;
 
 use crate::clock;
 
-/// How long it may take.
+/// The command's timeout.
 const WITHIN: Span = Span::from_ms(10_000);
-/// How often it is looked at.
 const POLL: Duration = Duration::from_millis(10);
 
-/// Runs it to its end, doing what else has to be done `meanwhile`.
+/// Runs the command to completion, calling `meanwhile` while it waits.
 pub(crate) fn run(
     command: &[String],
     verb: &str,
@@ -33,7 +32,7 @@ pub(crate) fn run(
     serving: &Serving,
     mut meanwhile: impl FnMut(),
 ) -> Result<(), String> {
-    let Some((program, arguments)) = command.split_first() else { return Err("an empty command".into()) };
+    let Some((program, arguments)) = command.split_first() else { return Err("the command is empty".into()) };
     let failed = |error: std::io::Error| format!("{program} {verb}: {error}");
     let mut child = Command::new(program)
         .args(arguments)
@@ -52,5 +51,5 @@ pub(crate) fn run(
         std::thread::sleep(POLL);
     }
     child.kill().and_then(|()| child.wait()).map_err(failed)?;
-    Err(format!("{program} {verb}: ended after {WITHIN}; let it do what takes longer in the background"))
+    Err(format!("{program} {verb}: killed after {WITHIN}; make it run longer work in the background"))
 }

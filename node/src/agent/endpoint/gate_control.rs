@@ -1,8 +1,9 @@
-//! The kernel's gate in the owner's hands: it guards every address of the site, and opens for those served here.
+//! Controls the kernel's lease gate, which guards all of the site's addresses and opens for those served
+//! here.
 //!
-//! **Invariant.** An address is not claimed before the gate has opened for it: one that the gate could not be made
-//! to guard would go on being heard when its lease is over. A gate that fails is told to the core as a trouble of
-//! the endpoint, so that another node serves it, and is tried again meanwhile.
+//! **Invariant.** An address is claimed only after the gate has opened for it, because an unguarded address
+//! would keep answering after its lease. A gate failure is reported to the core, so that another node serves
+//! the endpoint, and is retried meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,26 +16,29 @@ use stead_proto::time::{Instant, Span};
 use super::addresses::{gated_ports, is_gated};
 use crate::kernel::gate::{GateError, PacketGate};
 
-/// How soon a gate that did not open is tried again: it may take a while to fail.
+/// The retry interval for a gate that did not open. A failing attempt can be slow.
 const AGAIN_AFTER: Span = Span::from_ms(1_000);
-/// After this long an endpoint that the gate failed for may be served here again.
+/// How long after a gate failure this node may serve the endpoint again.
 const TROUBLE_FORGOTTEN_AFTER: Span = Span::from_ms(10_000);
 
-/// How the gate stands for an endpoint that is served here.
+/// The gate's state for an endpoint that is served here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stand {
-    /// Open until then.
-    Open { until: Instant },
-    /// It never opened; when that was tried last.
-    Shut { tried: Instant },
+    Open {
+        until: Instant,
+    },
+    /// The gate never opened; `tried` is the last attempt.
+    Shut {
+        tried: Instant,
+    },
 }
 
-/// The gate, if there is one, and how it stands for each endpoint.
+/// The gate, if there is one, and its state per endpoint.
 #[derive(Debug)]
 pub(crate) struct GateControl<G: ?Sized = dyn PacketGate> {
     gate: Option<Box<G>>,
     stands: BTreeMap<Name, Stand>,
-    /// What the core was told of, and when.
+    /// The failures reported to the core, and when.
     troubles: BTreeMap<Name, Instant>,
     /// Addresses that could not be guarded.
     unguarded: BTreeSet<IpAddr>,
@@ -45,26 +49,27 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         Self { gate, stands: BTreeMap::new(), troubles: BTreeMap::new(), unguarded: BTreeSet::new() }
     }
 
-    /// Guards the addresses of the site, also those that others hold, and no others but those in use.
+    /// Guards all `wanted` addresses, whichever node holds them. Stops guarding others unless they are in
+    /// use.
     pub(crate) fn follow(&mut self, wanted: &BTreeMap<IpAddr, Vec<u16>>, in_use: impl Fn(IpAddr) -> bool) {
         let Some(gate) = &mut self.gate else { return };
         for address in gate.watched() {
             if !wanted.contains_key(&address) && !in_use(address) {
-                log_failure("forget an address", gate.forget(address));
+                log_failure("remove an address from the lease gate", gate.forget(address));
             }
         }
         for (address, ports) in wanted {
             let guarded = gate.watch(*address).and_then(|()| gate.bind(*address, ports));
-            // What this kernel cannot do is told once, not with every change of the site.
+            // Log the failure once, not at every change of the site.
             if guarded.is_ok() {
                 self.unguarded.remove(address);
             } else if self.unguarded.insert(*address) {
-                log_failure("guard an address", guarded);
+                log_failure("add an address to the lease gate", guarded);
             }
         }
     }
 
-    /// Opens the gate for what is served from now on. Says whether the address may be claimed.
+    /// Opens the gate for a newly served endpoint. Returns whether the address may be claimed.
     pub(crate) fn open(
         &mut self,
         endpoint: &Name,
@@ -83,7 +88,7 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         opens
     }
 
-    /// Moves the end of a lease. Says whether the gate opened only now, so that the address may be claimed.
+    /// Extends a lease. Returns true if the gate has only now opened, so that the address may be claimed.
     pub(crate) fn extend(
         &mut self,
         endpoint: &Name,
@@ -112,7 +117,7 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         extends && was_shut
     }
 
-    /// Closes the gate; how long it may still be open if that fails.
+    /// Closes the gate. On failure, returns how long it may stay open.
     pub(crate) fn close(&mut self, endpoint: &Name, serving: &Serving, now: Instant) -> Option<Span> {
         let stand = self.stands.remove(endpoint);
         let gate = self.gate.as_mut().filter(|_| is_gated(&serving.spec))?;
@@ -121,12 +126,12 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         }
         let error = gate.close(serving.spec.address).err()?;
         tracing::error!(%error, "cannot block the address in the kernel: waiting until its lease ends");
-        // An agent that was started anew may have been told an older end than the kernel.
+        // After an agent restart, the kernel may have a later expiry than the agent knows.
         let latest = serving.until.max(now.after(LEASE_MAX));
         Some(latest.after(gate.slack()).since(now))
     }
 
-    /// What went wrong once need not be so for ever.
+    /// Expires old failures, so that the endpoint is tried again.
     pub(crate) fn forget_troubles(&mut self, now: Instant, news: &mut Vec<Event>) {
         let stands = &self.stands;
         self.troubles.retain(|endpoint, told| {
@@ -136,14 +141,14 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         });
     }
 
-    /// Each trouble is told once, until it is over.
+    /// Reports the start and the end of a failure, once each.
     fn tell(&mut self, endpoint: &Name, why: Option<String>, now: Instant, news: &mut Vec<Event>) {
         let Some(why) = why else {
             news.extend(self.troubles.remove(endpoint).map(|_| trouble(endpoint, None)));
             return;
         };
         if self.troubles.insert(endpoint.clone(), now).is_none() {
-            tracing::error!(%endpoint, why, "the kernel does not open the address, so this server cannot serve the endpoint");
+            tracing::error!(%endpoint, why, "cannot open the lease gate, so this server cannot serve the endpoint");
             news.push(trouble(endpoint, Some(why)));
         }
     }

@@ -1,4 +1,4 @@
-//! The holding pages of this node: one for each endpoint whose application has failed while we hold it.
+//! This node's holding (error) pages: one for each held endpoint whose application has failed.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,19 +13,19 @@ use crate::log_events;
 /// How often a page that could not be shown is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// What shall stand, and what does.
+/// The wanted and the active pages.
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
     wanted: BTreeMap<Name, EndpointSpec>,
-    /// One at each address where visitors come.
+    /// One page per address at which visitors arrive.
     standing: BTreeMap<Name, Vec<Holding>>,
-    /// Why some do not, as it was told.
+    /// The last logged error per endpoint.
     told: BTreeMap<Name, String>,
     tried: Option<Instant>,
 }
 
 impl Pages {
-    /// Puts a page in front of visitors, or takes it away; a page whose words or ports changed is shown anew.
+    /// Shows or removes a page. A page whose text or ports changed is restarted.
     pub(crate) async fn set(&mut self, endpoint: Name, spec: EndpointSpec, on: bool) {
         if on && self.wanted.get(&endpoint) == Some(&spec) && self.standing.contains_key(&endpoint) {
             return;
@@ -47,7 +47,7 @@ impl Pages {
         }
     }
 
-    /// Shows what should stand and does not, if it is time to.
+    /// Retries the missing pages if that is due.
     pub(crate) async fn retry(&mut self) {
         if self.retry_after().is_zero() {
             self.tend().await;
@@ -80,7 +80,7 @@ impl Pages {
         }
     }
 
-    /// How long until something should be tried again, however much else there is to do meanwhile.
+    /// The time until the next retry is due.
     pub(crate) fn retry_after(&self) -> Duration {
         if self.wanted.len() == self.standing.len() {
             return Duration::MAX;
@@ -88,7 +88,6 @@ impl Pages {
         self.tried.map_or(Duration::ZERO, |tried| RETRY_AFTER.saturating_sub(tried.elapsed()))
     }
 
-    /// Takes all pages away.
     pub(crate) async fn clear(&mut self) {
         self.wanted.clear();
         for (_, pages) in std::mem::take(&mut self.standing) {
@@ -97,7 +96,7 @@ impl Pages {
     }
 }
 
-/// At the address of an endpoint; if it has none of its own, at those of this host.
+/// Serves the page at the endpoint's address, or at this host's addresses if it has none.
 async fn serve_everywhere(spec: &EndpointSpec, page: &Page) -> Result<Vec<Holding>, String> {
     let mut pages = Vec::new();
     for address in arrivals(spec).map_err(|error| error.to_string())? {
@@ -124,7 +123,7 @@ mod tests {
     use std::collections::BTreeSet;
     use stead_proto::site::{Driver, HoldingText};
 
-    /// There is no page on a port that speaks TLS.
+    /// No page can be shown on a TLS port.
     fn without_a_page() -> EndpointSpec {
         EndpointSpec {
             address: std::net::Ipv4Addr::LOCALHOST.into(),
@@ -144,12 +143,12 @@ mod tests {
         assert_eq!(pages.retry_after(), Duration::MAX);
         pages.set("www".parse().unwrap(), without_a_page(), true).await;
 
-        // Effects of other kinds come and go, and each time it is looked whether it is time.
+        // The worker calls `retry` after every unrelated task.
         let lately = Instant::now().checked_sub(RETRY_AFTER / 2);
         pages.tried = lately;
         pages.retry().await;
         assert_eq!(pages.tried, lately);
-        assert!(pages.retry_after() <= RETRY_AFTER / 2, "they put nothing off");
+        assert!(pages.retry_after() <= RETRY_AFTER / 2, "early calls must not postpone the retry");
         let long_ago = Instant::now().checked_sub(RETRY_AFTER);
         pages.tried = long_ago;
         pages.retry().await;

@@ -1,11 +1,11 @@
-//! What happens to interfaces and addresses behind our back: told to the driver, which repairs, and to the
-//! core, which distrusts a node whose uplink is gone.
+//! Monitors external changes to interfaces and addresses. The driver restores addresses, and the core marks a
+//! node without an uplink as unhealthy.
 //!
-//! **Invariant.** A gate stands on the one interface for which it was opened. So when the uplink's name comes to
-//! another interface than that, or back to one that was gone, [`run`] returns and the agent ends, to be
-//! started again on it; the lease records survive that.
+//! **Invariant.** A gate is bound to one interface. If the uplink's name moves to another interface, or a
+//! missing uplink appears, [`run`] returns and the agent exits to be restarted. The lease records survive
+//! that.
 //!
-//! Deliberately absent: moving the gate, the driver and the probes to another interface while they work.
+//! Deliberately absent: moving the gate, the driver and the probes to another interface at run time.
 
 use stead_proto::mesh::Event;
 use stead_proto::report::Unwell;
@@ -19,14 +19,14 @@ use crate::vip::watch::{Event as Change, Watch};
 
 /// The uplink as the agent found it at its start.
 pub(crate) struct Uplink {
-    /// What `agent.toml` calls it.
+    /// The name in `agent.toml`.
     pub(crate) name: String,
-    /// Its index; nothing if it was not there.
+    /// `None` if the interface was missing.
     pub(crate) ifindex: Option<u32>,
 }
 
-/// Watches until there is another uplink than the one that was found; if the kernel ends the subscription,
-/// addresses are not repaired any more, and that is said.
+/// Returns when another interface becomes the uplink. If the netlink subscription fails, logs that and stops
+/// restoring addresses.
 pub(crate) async fn run(mut uplink: Uplink, driver: DriverHandle, events: mpsc::Sender<Event>) {
     let mut watch = match Watch::open() {
         Ok(watch) => watch,
@@ -35,7 +35,7 @@ pub(crate) async fn run(mut uplink: Uplink, driver: DriverHandle, events: mpsc::
             return std::future::pending().await;
         }
     };
-    // It may have come or gone before the subscription stood.
+    // The uplink may have changed before the subscription started.
     let mut look = true;
     loop {
         if std::mem::take(&mut look) {
@@ -102,7 +102,6 @@ impl Uplink {
     }
 }
 
-/// The interface of this name.
 pub(crate) fn find(name: &str) -> Option<Link> {
     let links = Rtnl::open().and_then(|mut rtnl| rtnl.links());
     links.unwrap_or_default().into_iter().find(|link| link.name == name)

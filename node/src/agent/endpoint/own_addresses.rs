@@ -1,7 +1,7 @@
-//! Tells the gate what it has to know of endpoints that are found by name: this host's own addresses, where it guards their ports, and
-//! the other servers, which get through to look whether the site works there.
+//! Keeps two address lists in the gate current for DNS endpoints: this host's addresses, whose ports it
+//! guards, and the other servers, whose health checks it lets through.
 //!
-//! A site without such endpoints costs nothing here.
+//! Idle if the site has no such endpoint.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -17,10 +17,10 @@ use crate::kernel::homes::Homes;
 use crate::kernel::refusal::Refusal;
 use crate::vip::own_addresses;
 
-/// How soon the ports of an address are guarded that this host has got.
+/// The longest delay until a new local address is guarded.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Keeps both until the core is gone.
+/// Updates both lists until the core ends.
 pub(crate) async fn run(
     me: NodeId,
     homes: Homes,

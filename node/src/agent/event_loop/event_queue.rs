@@ -1,7 +1,7 @@
-//! Where the owner gets its work from, and what comes first: lease messages, then timers, then the rest.
+//! The event loop's input, by priority: lease messages, timers, then everything else.
 //!
-//! **Invariant.** Nothing is starved: however many lease messages come, after [`DATAGRAMS_IN_A_ROW_MAX`] of them
-//! one piece of other work that waits has its turn. (Timers need none: the core looks at them with each event.)
+//! **Invariant.** Nothing starves: after [`DATAGRAMS_IN_A_ROW_MAX`] lease messages, one other waiting item is
+//! handled. Timers need no such turn, because the core checks them on every event.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,38 +14,34 @@ use tokio::sync::{mpsc, oneshot};
 use crate::clock::Clock;
 use crate::transport::Datagram;
 
-/// The longest sleep; a deadline far away is looked at again.
+/// A more distant deadline is rechecked after this time.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// Enough for a round of lease messages about every endpoint.
 const DATAGRAMS_IN_A_ROW_MAX: u32 = 32;
 
-/// A question for the core's status.
+/// A request for the core's status.
 #[derive(Debug)]
 pub(crate) struct StatusQuery {
     pub(crate) reply: oneshot::Sender<Box<Status>>,
 }
 
-/// What there is to do.
 #[derive(Debug)]
 pub(crate) enum Work {
-    /// For the core.
     Event(Event),
-    /// Somebody wants to know how things stand.
     Query(StatusQuery),
-    /// The time that was asked for is over.
+    /// The retry delay has passed.
     Retry,
 }
 
-/// The owner's queues.
 #[derive(Debug)]
 pub(crate) struct EventQueue {
     clock: Arc<dyn Clock>,
     datagrams: mpsc::Receiver<Datagram>,
     events: mpsc::Receiver<Event>,
     queries: mpsc::Receiver<StatusQuery>,
-    /// Lease messages since other work was looked for.
+    /// Lease messages since the other queues were last polled.
     in_a_row: u32,
-    /// Whose turn it is after them.
+    /// Which of the other queues is polled first.
     queries_first: bool,
 }
 
@@ -81,7 +77,7 @@ impl EventQueue {
         work
     }
 
-    /// Events and questions in turns, or one kind would starve the other.
+    /// Alternates between events and queries, so that neither starves.
     fn other_work(&mut self) -> Option<Work> {
         self.in_a_row = 0;
         self.queries_first = !self.queries_first;
@@ -131,9 +127,9 @@ mod tests {
                     heard += 1;
                 }
                 Work::Query(_) => asked += 1,
-                Work::Retry => panic!("nobody asked for it"),
+                Work::Retry => panic!("no retry was requested"),
             }
-            assert!(floods <= 3 * DATAGRAMS_IN_A_ROW_MAX, "{heard} events, {asked} questions");
+            assert!(floods <= 3 * DATAGRAMS_IN_A_ROW_MAX, "{heard} events, {asked} queries");
         }
     }
 }

@@ -1,11 +1,11 @@
-//! The owner of the mesh core: one thread, one loop, nothing in it that waits for a disk, a name or a check.
+//! The event loop that owns the mesh core. It never waits for a disk, DNS or a health check.
 //!
-//! It runs on a real-time thread together with the QUIC endpoint, so that a busy machine does not cost the
-//! lease. What takes time is handed to the endpoint driver's thread and to the worker runtime.
+//! It shares a real-time thread with the QUIC endpoint, so that a busy machine keeps its leases. Slow work
+//! goes to the endpoint driver's thread and to the worker runtime.
 //!
-//! **Invariant.** Effects are carried out in their order. While the lease records cannot be written, nothing
-//! is sent, served or extended: nothing is promised that a restarted agent would not know. And nothing
-//! behind a [`Effect::StopServing`] is sent before the gate is closed, if need be by waiting for its lease to end.
+//! **Invariant.** Effects run in order. While the lease records cannot be written, nothing is sent, served or
+//! extended, so a restarted agent knows all its promises. Nothing after an [`Effect::StopServing`] is sent
+//! until the gate is closed, if necessary by waiting for the lease to expire.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use crate::transport::Directory;
 /// The version that a status shows.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The core and its hands.
+/// The mesh core, and the handles that execute its effects.
 pub(crate) struct Owner {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) me: NodeId,
@@ -45,31 +45,27 @@ pub(crate) struct Owner {
     pub(crate) gate: GateControl,
     pub(crate) driver: DriverHandle,
     pub(crate) carrier: Arc<dyn Carrier>,
-    /// Whom this node backs, to tell it.
     pub(crate) promise_log: PromiseLog,
-    /// For what takes time.
     pub(crate) worker: TaskQueue,
     pub(crate) peers: Vec<NodeId>,
     /// The newest lease records, if they could not be written yet.
     pub(crate) unwritten: Option<Records>,
-    /// Endpoints that wait for them.
+    /// Endpoints to serve once the records are written.
     pub(crate) withheld: BTreeSet<Name>,
-    /// For the lookout, which renews the licence.
+    /// Read by the flood monitor, which renews the kernel's timer.
     pub(crate) leave: DeadManTimer,
-    /// Who may talk to this node.
     pub(crate) directory: Directory,
-    /// Who was cut off, for the firewall.
+    /// The isolated nodes, for the firewall.
     pub(crate) outcasts: watch::Sender<BTreeSet<NodeId>>,
-    /// Who restarts this agent if it stands still.
     pub(crate) systemd: Systemd,
 }
 
 impl Owner {
-    /// Runs until the agent was told to stop and has given back what it held.
+    /// Runs until [`Event::Stop`] has been handled and all leases are released.
     pub(crate) async fn run(mut self, mut event_queue: EventQueue) {
         let mut effects = Vec::new();
         loop {
-            // Whatever else happens: what waits does not wait for a quiet moment.
+            // Retry queued tasks on every turn, not only when idle.
             self.worker.retry();
             self.systemd.turned(self.clock.now());
             let again = self.worker.waits().then_some(task_queue::RETRY_AFTER);
@@ -98,7 +94,6 @@ impl Owner {
         }
     }
 
-    /// Both clocks.
     fn now(&self) -> Now {
         Now { at: self.clock.now(), unix_ms: self.clock.unix_ms() }
     }
@@ -113,7 +108,7 @@ impl Owner {
         self.gate.follow(&wanted, |address| serving.values().any(|s| s.spec.address == address));
     }
 
-    /// Carries out effects in their order; says what the core has to know of it at once.
+    /// Executes effects in order. Returns events that the core must handle immediately.
     fn carry_out(&mut self, effects: &mut Vec<Effect>) -> Vec<Event> {
         let mut news = Vec::new();
         self.gate.forget_troubles(self.clock.now(), &mut news);
@@ -165,7 +160,7 @@ impl Owner {
         news
     }
 
-    /// Closes what is open with a node and refuses its key, from now on; the firewall follows a moment later.
+    /// Closes the node's connections and bans its key. The firewall is updated asynchronously.
     fn cut_off(&mut self, member: &Member) {
         tracing::warn!(
             event = %log_events::NODE_CUT_OFF,
@@ -222,13 +217,13 @@ impl Owner {
     fn exhibit(&self, bytes: &Bytes) {
         for peer in &self.peers {
             if let Err(error) = self.carrier.send_exhibit(*peer, bytes.clone()) {
-                tracing::trace!(%peer, %error, "exhibit not sent");
+                tracing::trace!(%peer, %error, "forwarded report not sent");
             }
         }
     }
 
     fn serve(&mut self, endpoint: Name, serving: Serving, news: &mut Vec<Event>) {
-        // Before the gate: the journal's time is never later than the first frame.
+        // Log before opening the gate, so that the logged time precedes the first frame.
         let at_ns = self.clock.now().as_ns();
         tracing::info!(%endpoint, address = %serving.spec.address, epoch = %serving.epoch, at_ns, "the gate opens");
         if self.gate.open(&endpoint, &serving, self.clock.now(), news) {
@@ -248,10 +243,10 @@ impl Owner {
     }
 
     fn cease(&mut self, endpoint: Name, serving: Serving) {
-        // The driver repairs what disappears: not this.
+        // Expire the lease first, so that the driver does not restore the address.
         self.driver.extend(&endpoint, Instant::ZERO);
         if let Some(left) = self.gate.close(&endpoint, &serving, self.clock.now()) {
-            // What follows tells the others that this gate is closed: it has to be true by then.
+            // The following effects tell peers that the gate is closed, so wait until it is.
             std::thread::sleep(Duration::from_nanos(left.as_ns()));
         }
         self.driver.tell(Drive::Cease { endpoint, serving: Box::new(serving) });

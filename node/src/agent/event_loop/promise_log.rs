@@ -1,6 +1,6 @@
-//! Whom this node backs as the holder of each endpoint: to tell when that becomes somebody else, and how long nobody was heard.
+//! Logs when this node promises an endpoint to a new holder, and how long the previous holder was silent.
 //!
-//! **Invariant.** It only tells. What this node may agree to is decided in `stead_proto::lease`, by the records that are read here.
+//! **Invariant.** This module only reads the lease records. `stead_proto::lease` makes the decisions.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use stead_proto::time::Instant;
 
 use crate::log_events;
 
-/// Whom this node backs, by endpoint.
+/// The current promise for each endpoint.
 #[derive(Debug, Default)]
 pub(crate) struct PromiseLog(BTreeMap<Name, Backed>);
 
@@ -20,14 +20,14 @@ pub(crate) struct PromiseLog(BTreeMap<Name, Backed>);
 struct Backed {
     promise: Promise,
     heard: Instant,
-    /// When his predecessor was heard last.
+    /// When the previous holder was last heard.
     silent_since: Option<Instant>,
     agreed_at: Instant,
     told: bool,
 }
 
 impl PromiseLog {
-    /// With what was promised before this start, which is no news.
+    /// Starts with the promises of an earlier run, which are not logged again.
     pub(crate) fn resume(records: &Records, now: Instant) -> Self {
         let mut promise_log = Self::default();
         promise_log.follow(records, now);
@@ -35,7 +35,7 @@ impl PromiseLog {
         promise_log
     }
 
-    /// Takes note of promises that were just made or renewed.
+    /// Records new and renewed promises.
     pub(crate) fn follow(&mut self, records: &Records, now: Instant) {
         for (endpoint, promise) in records.promises() {
             match self.0.get_mut(endpoint) {
@@ -58,7 +58,7 @@ impl PromiseLog {
         self.0.get(endpoint)?.silent_since
     }
 
-    /// Tells what is new: after the agreement has left, which waits for nothing.
+    /// Logs new promises. Called after they are sent, so that logging never delays them.
     pub(crate) fn tell(&mut self) {
         for (endpoint, new) in self.0.iter_mut().filter(|(_, backed)| !backed.told) {
             new.told = true;
@@ -72,7 +72,7 @@ impl PromiseLog {
     }
 }
 
-/// Whether a promise goes on, perhaps under a newer epoch.
+/// Whether `new` renews `old`, perhaps under a newer epoch.
 fn is_same(old: &Promise, new: &Promise) -> bool {
     (old.to, old.first) == (new.to, new.first)
 }

@@ -1,4 +1,4 @@
-//! The thread that owns the lease path: its runtime, and its place before everybody else.
+//! The lease thread: its runtime and its real-time priority.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -12,7 +12,7 @@ const PRIORITY: u8 = 20;
 /// is asked for and permitted.
 ///
 /// # Errors
-/// What the system says about a new thread.
+/// If the thread cannot be created.
 pub(crate) fn spawn<F, W>(wanted: bool, work: W) -> io::Result<JoinHandle<()>>
 where
     F: Future<Output = ()>,

@@ -1,9 +1,9 @@
-//! What systemd is told of the agent (sd_notify(3)): when it takes part, and that the owner's loop still turns.
+//! Readiness and watchdog notifications for systemd (sd_notify(3)).
 //!
-//! **Invariant.** Nothing here waits: the owner's thread calls it. A message that systemd has no room for is lost, and the
-//! next turn says the same again.
+//! **Invariant.** Nothing here blocks, because the event loop calls it. If systemd's queue is full the
+//! message is dropped, and a later watchdog ping replaces it.
 //!
-//! Own code, because `sd-notify` writes to a socket that blocks. Without `$NOTIFY_SOCKET` nothing is told to anybody.
+//! The `sd-notify` crate is not used because its socket blocks. Without `$NOTIFY_SOCKET` nothing is sent.
 
 use std::env;
 use std::io;
@@ -13,33 +13,33 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use stead_proto::time::{Instant, Span};
 
-/// Who waits longer for the others counts as started all the same: after a power cut that hit every server, none shall hold up
-/// its own boot until the rest is back.
+/// After this long the agent reports readiness even without peers. After a power cut on all servers, no boot
+/// should wait for the others.
 const READY_WITHIN: Span = Span::from_ms(20_000);
-/// How often within the time that systemd allows a sign of life is given.
+/// Pings per watchdog timeout.
 const SIGNS: u64 = 4;
 
-/// The way to the systemd that started this agent, if one did.
+/// The connection to systemd, if it started this agent.
 #[derive(Debug)]
 pub(crate) struct Systemd {
     socket: Option<UnixDatagram>,
     phase: Phase,
-    /// How often it wants a sign of life.
+    /// The interval between watchdog pings.
     every: Option<Span>,
     sign_at: Instant,
 }
 
 #[derive(Debug)]
 enum Phase {
-    /// Until then the agent may wait for the others unnoticed.
+    /// Waiting for peers, and not ready until this time.
     Starting(Instant),
-    /// It counts as started, and still waits for them.
+    /// Reported as ready, but still waiting for peers.
     Waiting,
     TakingPart,
 }
 
 impl Systemd {
-    /// As the environment says.
+    /// Reads the settings from the environment.
     pub(crate) fn of_this_process(now: Instant) -> Self {
         let socket = env::var_os("NOTIFY_SOCKET").and_then(|path| {
             let opened = open(path.as_bytes());
@@ -55,13 +55,13 @@ impl Systemd {
         Self { socket, phase: Phase::Starting(now.after(READY_WITHIN)), every, sign_at: now }
     }
 
-    /// The owner's loop has turned once more.
+    /// Call on every turn of the event loop.
     pub(crate) fn turned(&mut self, now: Instant) {
         if let Phase::Starting(until) = self.phase
             && now >= until
         {
             self.phase = Phase::Waiting;
-            self.say("READY=1\nSTATUS=Waits until most of the other servers answer.");
+            self.say("READY=1\nSTATUS=Waiting for most of the other servers to answer.");
         }
         if let Some(every) = self.every
             && now >= self.sign_at
@@ -71,16 +71,16 @@ impl Systemd {
         }
     }
 
-    /// The node takes part from now on.
+    /// Reports that the node has joined the mesh.
     pub(crate) fn joined(&mut self) {
         self.phase = Phase::TakingPart;
-        self.say("READY=1\nSTATUS=Takes part in the mesh.");
+        self.say("READY=1\nSTATUS=Joined the mesh.");
     }
 
     fn say(&self, what: &str) {
         let Some(socket) = &self.socket else { return };
         if let Err(error) = socket.send(what.as_bytes()) {
-            tracing::debug!(%error, what, "systemd was not told");
+            tracing::debug!(%error, what, "cannot notify systemd");
         }
     }
 }
@@ -105,7 +105,7 @@ mod tests {
         Instant::ZERO.after(Span::from_ms(ms))
     }
 
-    /// A systemd that wants a sign of life every 4 s, and what it has heard since it was asked last.
+    /// A notifier with a 4 s watchdog, and a function that returns the messages sent since its last call.
     fn listened() -> (Systemd, impl Fn() -> Vec<String>) {
         let (here, there) = UnixDatagram::pair().unwrap();
         for socket in [&here, &there] {
@@ -129,10 +129,10 @@ mod tests {
         assert_eq!(heard(), ["WATCHDOG=1"]);
         systemd.turned(at(999));
         systemd.joined();
-        assert_eq!(heard(), ["READY=1\nSTATUS=Takes part in the mesh."]);
+        assert_eq!(heard(), ["READY=1\nSTATUS=Joined the mesh."]);
         systemd.turned(at(1_000));
         systemd.turned(at(60_000));
-        assert_eq!(heard(), ["WATCHDOG=1"; 2], "and not ready a second time");
+        assert_eq!(heard(), ["WATCHDOG=1"; 2], "readiness must be reported only once");
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(heard(), [""; 0]);
         systemd.turned(at(20_000));
         systemd.turned(at(21_000));
-        assert_eq!(heard(), ["READY=1\nSTATUS=Waits until most of the other servers answer."]);
+        assert_eq!(heard(), ["READY=1\nSTATUS=Waiting for most of the other servers to answer."]);
     }
 
     #[test]
@@ -152,7 +152,7 @@ mod tests {
         for second in 0..100_000 {
             systemd.turned(at(second * 1_000));
         }
-        assert!(heard().len() < 100_000, "its queue was never full: nothing was shown");
+        assert!(heard().len() < 100_000, "the queue never filled, so the test proves nothing");
         drop(heard);
         systemd.joined();
     }

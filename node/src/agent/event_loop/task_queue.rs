@@ -1,8 +1,9 @@
-//! The way from the owner to the worker, which may be slow: nothing waits for it, and nothing decisive gets lost.
+//! The queue from the event loop to the worker, which may be slow.
 //!
-//! **Invariant.** The owner never blocks. What the core wants only once (to join, to end, a holding page, what it
-//! saw of the others) arrives in the end, in its newest form; what it asks for again by itself may be dropped, and
-//! a dropped proposal is told to the core. Bounded: one waiting task for each thing that can be wanted.
+//! **Invariant.** The event loop never blocks. Tasks that the core issues only once (such as joining, a
+//! holding page or a write to the store) always arrive, in their newest form. Tasks that it repeats may be
+//! dropped, and a dropped proposal is reported to it. The backlog holds at most one task per kind and
+//! subject.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tokio::sync::mpsc::error::TrySendError;
 /// How soon a full queue is tried again.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(20);
 
-/// The worker's queue, and what found no room in it.
+/// The worker's channel, and the backlog that did not fit.
 #[derive(Debug)]
 pub(crate) struct TaskQueue {
     queue: Sender<Task>,
@@ -26,12 +27,12 @@ impl TaskQueue {
         Self { queue, waiting: VecDeque::new() }
     }
 
-    /// Whether [`TaskQueue::retry`] is wanted.
+    /// Whether there is a backlog for [`TaskQueue::retry`].
     pub(crate) fn waits(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// Hands a task over, now or later; the ticket of a proposal that will never arrive.
+    /// Queues a task. If it is a proposal and was dropped, returns its ticket.
     pub(crate) fn give(&mut self, task: Task) -> Option<u64> {
         self.retry();
         let task = match self.waits() {
@@ -44,7 +45,7 @@ impl TaskQueue {
         tracing::warn!("tasks of the agent are delayed, because the system is slow");
         match task {
             Task::Propose { ticket, .. } => return Some(ticket),
-            // A look is wanted again by itself.
+            // Safe to drop: the core issues these repeatedly.
             Task::Check(_)
             | Task::Swap { .. }
             | Task::AppendHistory(_)
@@ -69,7 +70,7 @@ impl TaskQueue {
         None
     }
 
-    /// Tries again, in order.
+    /// Sends the backlog in order.
     pub(crate) fn retry(&mut self) {
         while let Some(task) = self.waiting.pop_front() {
             match self.queue.try_send(task) {
@@ -80,7 +81,7 @@ impl TaskQueue {
     }
 }
 
-/// Whether an older task says nothing any more once this one is known.
+/// Whether `newer` supersedes `older`.
 fn replaces(newer: &Task, older: &Task) -> bool {
     match (newer, older) {
         (Task::HoldingPage { endpoint: newer, .. }, Task::HoldingPage { endpoint: older, .. }) => {
@@ -121,7 +122,7 @@ mod tests {
             }
         }
         assert_eq!(task_queue.waiting.len(), 2);
-        assert_eq!(task_queue.give(propose(3)), Some(3), "it must not overtake what waits");
+        assert_eq!(task_queue.give(propose(3)), Some(3), "a proposal must not overtake the backlog");
 
         let mut arrived = Vec::new();
         while let Ok(task) = receiver.try_recv() {

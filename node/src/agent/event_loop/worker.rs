@@ -1,4 +1,4 @@
-//! What the core wants done that takes time: proposals, elections, membership, the holding page.
+//! Runs the core's slow tasks, such as proposals, elections, membership changes and holding pages.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,26 +31,25 @@ const PROPOSAL_DEADLINE: Duration = Duration::from_secs(2);
 /// How long fencing may take: providers are slow, and another node tries a little later.
 const FENCE_WITHIN: Duration = Duration::from_secs(60);
 
-/// The hands of the core on the worker runtime.
 pub(crate) struct Worker {
     pub(crate) consensus: Arc<Consensus>,
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) joined: Arc<AtomicBool>,
-    /// On which machine it runs, if that can be told.
+    /// `None` if the machine cannot be identified.
     pub(crate) machine: Option<Machine>,
     /// When the agent had read its store.
     pub(crate) started: Instant,
     pub(crate) pages: Pages,
     pub(crate) chronicle: Chronicle,
-    /// For the [`keeper`](crate::agent::stored::persist).
+    /// Written to the store by [`persist`](crate::agent::stored::persist).
     pub(crate) memories: watch::Sender<Memories>,
     pub(crate) convictions: watch::Sender<Vec<Conviction>>,
 }
 
 impl Worker {
-    /// Carries out tasks until the owner ends, or until this server has to restart because it was restored from an old image: then
-    /// it returns what was recorded.
+    /// Runs tasks until the event loop ends. Returns the recorded position if the agent must restart because
+    /// the server was restored from an old image.
     pub(crate) async fn run(mut self, mut tasks: mpsc::Receiver<Task>) -> Option<Memory> {
         loop {
             self.pages.retry().await;
@@ -127,7 +126,7 @@ impl Worker {
         None
     }
 
-    /// From now on this node is this machine, and no copy of its disk.
+    /// Stores this machine's identity, so that a cloned disk can be detected.
     fn remember_machine(&self) {
         let (consensus, machine) = (self.consensus.clone(), self.machine);
         let Some(bytes) = machine.and_then(|it| codec::encode(&it, COMMAND_FRAME_BYTES_MAX).ok()) else {
@@ -181,11 +180,13 @@ impl Worker {
             let failed = notify::deliver(notice).await.err();
             let took_us = clock::us_since(begun);
             match &failed {
-                None => tracing::info!(event = %log_events::NOTICE_SENT, %to, title, key, took_us, "told"),
+                None => {
+                    tracing::info!(event = %log_events::NOTICE_SENT, %to, title, key, took_us, "delivered a notification")
+                }
                 Some(Undelivered { why, .. }) => {
                     tracing::warn!(
                         event = %log_events::NOTICE_FAILED,
-                        %to, title, key, why, took_us, "could not be told"
+                        %to, title, key, why, took_us, "cannot deliver a notification"
                     )
                 }
             }
@@ -246,7 +247,7 @@ impl Worker {
             match consensus.rebuild().await {
                 Ok(from) => tracing::warn!(
                     event = %log_events::STATE_REBUILT, from,
-                    "this node had come to another state than most of the others, and has taken theirs"
+                    "this server's data differed from that of most others, and was replaced by theirs"
                 ),
                 Err(error) => {
                     tracing::warn!(%error, "the data of this server differs from that of the others, and could not be replaced yet")
@@ -258,9 +259,9 @@ impl Worker {
     fn campaign(&self, told: u64) {
         let consensus = self.consensus.clone();
         tokio::spawn(async move {
-            tracing::info!(event = %log_events::ELECTION, "a majority does not hear the leader: asking for votes");
+            tracing::info!(event = %log_events::ELECTION, "a majority has lost contact with the leader: starting an election");
             if let Err(error) = consensus.campaign(told).await {
-                tracing::error!(%error, "cannot ask for votes");
+                tracing::error!(%error, "cannot start an election");
             }
         });
     }

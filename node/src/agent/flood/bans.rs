@@ -1,4 +1,4 @@
-//! What on this server may ban the other servers from it, for whoever asks how the server stands.
+//! Detects programs such as fail2ban that may ban the other servers, for the status.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,10 +10,10 @@ use stead_proto::bans::{BANNERS, spares};
 use stead_proto::id::NodeId;
 use stead_proto::state::State;
 
-/// Where systemd has the processes of a service that runs, with either version of control groups.
+/// The cgroup directories of running systemd services, for cgroup v2 and v1.
 const SERVICES: [&str; 2] = ["/sys/fs/cgroup/system.slice", "/sys/fs/cgroup/systemd/system.slice"];
 
-/// The first program that runs here and does not spare every other server.
+/// The first such program that is running and does not exempt all other servers.
 pub(crate) fn rung(state: &State, me: NodeId) -> Option<RungSeen> {
     let others = state.members.values().filter(|member| member.id != me);
     let addresses = others.flat_map(|member| &member.addresses).map(|at| at.ip().to_canonical());

@@ -1,8 +1,8 @@
-//! What holds floods in this node's kernel, as the lookout wants it: the limit on what goes out, and the shield
-//! in front of what comes in.
+//! Applies the flood monitor's decisions in the kernel: the SYN limit for outgoing traffic, and the SYN proxy
+//! for incoming traffic.
 //!
-//! **Invariant.** What cannot be done is tried again with the next tick, and told once. The limit stays when
-//! the agent goes: a killed agent closes the tap. The shield goes with it.
+//! **Invariant.** A failed change is logged once and retried at the next tick. The SYN limit outlives the
+//! agent, so it takes effect if the agent is killed. The SYN proxy is removed at exit.
 
 use std::net::IpAddr;
 
@@ -19,7 +19,7 @@ use crate::flood::syn_limit::limiter::{Counters, Found, Guard, GuardError};
 use crate::flood::syn_limit::rules::Rung;
 use crate::log_events;
 
-/// The limit and the shield of one uplink.
+/// The SYN limit and the SYN proxy of one uplink.
 pub(crate) struct FloodControl {
     guard: Option<Guard>,
     shortfalls: Vec<String>,
@@ -65,28 +65,28 @@ impl FloodControl {
         self.guard.as_ref().is_some_and(Guard::is_throttled)
     }
 
-    /// Whether a SYN proxy stands, and the fullest accept queue of the endpoints' ports.
+    /// Whether the SYN proxy is active, and the fullest accept queue of the endpoints' ports.
     pub(crate) fn inbound(&self) -> (bool, Option<QueueSeen>) {
         let told = self.syn_proxy.told();
         (told.raised, told.fullest)
     }
 
-    /// The site may have changed.
+    /// Applies changes of the site configuration.
     pub(crate) fn follow(&mut self, state: &State) {
         self.wish.endpoints = endpoints(state);
         if state.site.guard != self.policy {
             self.policy = state.site.guard.clone();
             let followed = self.guard.as_mut().map(|guard| guard.follow(state.site.guard.clone()));
-            self.told(followed, "the site's limit is not in place");
+            self.told(followed, "cannot apply the site's SYN limit");
         }
     }
 
-    /// What went through the limit and what it cut off, since its table was made, as of the last [`Self::cut`].
+    /// The limit's totals since its table was created, as of the last [`Self::cut`].
     pub(crate) const fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// SYNs that the limit cut off since it was asked last; `None` without one.
+    /// SYNs blocked since the last call; `None` if there is no limit.
     pub(crate) fn cut(&mut self) -> Option<u64> {
         let guard = self.guard.as_mut().filter(|guard| guard.rung() != Rung::None)?;
         let now = guard.counters().ok()?;
@@ -98,11 +98,13 @@ impl FloodControl {
         Some(cut)
     }
 
-    /// Compares the limit with what it should be; a sentence if somebody had changed it.
+    /// Verifies the limit's rules. Returns a message if they were tampered with.
     pub(crate) fn verify(&mut self) -> Option<String> {
         match self.guard.as_mut()?.verify() {
             Ok(Found::Intact) => None,
-            Ok(Found::Restored) => Some("somebody changed the SYN limit's rules; they are restored".into()),
+            Ok(Found::Restored) => {
+                Some("the SYN limit's rules were tampered with and have been restored".into())
+            }
             Err(error) => {
                 self.told(Some(Err(error)), "the SYN limit cannot be verified");
                 None
@@ -126,10 +128,10 @@ impl FloodControl {
             }
             (true, true) | (false, false) => return,
         };
-        self.told(Some(done), "the limit could not be switched");
+        self.told(Some(done), "cannot switch the SYN limit on or off");
     }
 
-    /// Shuts this host in, but for the site's friends and what others begin; or lets it out again.
+    /// Blocks or unblocks outgoing connections. The allow-list and incoming connections are exempt.
     pub(crate) fn quarantine(&mut self, on: bool) {
         let Some(guard) = &mut self.guard else { return };
         let done = match (on, guard.is_quarantined()) {
@@ -142,20 +144,20 @@ impl FloodControl {
             }
             (true, true) | (false, false) => return,
         };
-        self.told(Some(done), "the quarantine could not be switched");
+        self.told(Some(done), "cannot block or unblock outgoing connections");
     }
 
-    /// Renews the licence when that is due.
+    /// Renews the kernel's dead-man timer if that is due.
     pub(crate) fn renew(&mut self, at: Instant) {
         let every = Span::from_ms(self.policy.renew_every_ms.into());
         let due = at.since(self.renewed_at) >= every;
         let Some(guard) = self.guard.as_mut().filter(|guard| due && !guard.is_throttled()) else { return };
         self.renewed_at = at;
         let done = guard.renew();
-        self.told(Some(done), "the licence could not be renewed: new connections fall to the limit");
+        self.told(Some(done), "cannot renew the dead-man timer: the SYN limit will apply to new connections");
     }
 
-    /// Wants the shield up in front of the endpoints, or down.
+    /// Enables or disables the SYN proxy.
     pub(crate) fn shield(&mut self, on: bool) {
         self.wish.raised = on;
         self.syn_proxy.wish(&self.wish);
@@ -170,26 +172,26 @@ impl FloodControl {
             cost: rung.cost().into(),
             remedy: stead_proto::roster::bounded_text(&self.shortfalls.join("; ")),
         };
-        // It says nothing before it has looked for the first time.
+        // The proxy's status is empty until its thread has run once.
         let shield = Some(self.syn_proxy.told().rung).filter(|rung| !rung.part.is_empty());
         std::iter::once(limit).chain(shield).collect()
     }
 
-    /// What the agent's end leaves behind: the limit, on purpose.
+    /// Stops the SYN proxy, and deliberately leaves the SYN limit in place.
     pub(crate) fn leave(self) {
         let (limits, per_second) = (self.limits(), self.policy.limit.per_second);
         self.syn_proxy.end();
         if limits {
             tracing::info!(
                 per_second,
-                "the SYN limit stays in the kernel: from now on this host opens only so many connections a second; \
-                 `nft delete table` removes it (`nft list tables` names it), and deleting /sys/fs/bpf/stead what holds SYNs \
-                 made by hand"
+                "the SYN limit stays in the kernel and now limits this host's new connections. To remove \
+                 it, find its table with `nft list tables` and run `nft delete table`. To remove the \
+                 limit on raw-socket SYNs, delete /sys/fs/bpf/stead"
             );
         }
     }
 
-    /// Says that something does not work when it begins not to.
+    /// Logs the first of a series of failures.
     fn told(&mut self, done: Option<Result<(), GuardError>>, what: &str) {
         match done {
             Some(Err(error)) if !self.failed => {
@@ -202,7 +204,7 @@ impl FloodControl {
     }
 }
 
-/// Where visitors come; to endpoints that are found by name, at this host's own addresses.
+/// The addresses and ports at which visitors arrive. DNS endpoints use this host's own addresses.
 fn endpoints(state: &State) -> Vec<(IpAddr, Vec<u16>)> {
     let with_ports = |spec: &EndpointSpec| {
         let ports = spec.ports.clone();

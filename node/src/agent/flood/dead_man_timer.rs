@@ -1,17 +1,17 @@
-//! The core's leave for the licence to go on: a moment that the lookout's thread compares with its clock.
+//! The core's dead-man timer. The flood monitor renews the kernel's timer only while this one runs.
 //!
-//! **Invariant.** Only a core that handles events moves it. A lookout whose core hangs renews nothing, and the
-//! kernel falls back to the limit.
+//! **Invariant.** Only a core that handles events resets it. If the core hangs, the kernel falls back to the
+//! SYN limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use stead_proto::time::{Instant, Span};
 
-/// How long one leave lasts: several of the events that bring it may be late.
+/// Long enough for several resets to be late.
 const LEAVE: Span = Span::from_ms(2_000);
 
-/// Until when the licence may be renewed.
+/// Clones share one deadline.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeadManTimer {
     until_ns: Arc<AtomicU64>,
@@ -19,12 +19,11 @@ pub(crate) struct DeadManTimer {
 }
 
 impl DeadManTimer {
-    /// The core lives at `now`.
     pub(crate) fn give(&self, now: Instant) {
         self.until_ns.store(now.after(LEAVE).as_ns(), Ordering::Release);
     }
 
-    /// The node was cut off: never again.
+    /// Stops the timer permanently, because this node was isolated.
     pub(crate) fn end(&self) {
         self.ended.store(true, Ordering::Release);
     }

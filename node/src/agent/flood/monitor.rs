@@ -1,11 +1,11 @@
-//! The lookout's thread: reads the sensors ten times a second, or twice while nothing happens, and carries out what the lookout
-//! decides.
+//! The flood monitor's thread. It reads the sensors ten times per second (twice when idle) and applies the
+//! monitor's decisions.
 //!
-//! It has ordinary priority and shares nothing with the lease but a queue that it never waits for: what the
-//! core is told twice a second, or at once when it matters, ends up in this node's reports.
+//! It has normal priority and shares only a non-blocking queue with the lease thread. It updates the core
+//! twice per second, or at once if urgent, and the core puts the data in this node's reports.
 //!
-//! **Invariant.** The limit acts before anybody is told. The licence is renewed only while the core gives its
-//! [`DeadManTimer`], and only while the lookout does not throttle.
+//! **Invariant.** The SYN limit is applied before anything is reported. The kernel's timer is renewed only
+//! while the core's [`DeadManTimer`] runs and the monitor does not throttle.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -35,18 +35,18 @@ use crate::flood::syn_limit::limiter::Counters;
 
 /// How often the sensors are read while the uplink is quiet.
 const READ_EVERY: Span = TICK.times(5);
-/// How often the core is told when there is no news; it is also what keeps the licence alive. Like the next, half a tick less than
-/// the ticks that it lasts: they come a little early or late.
+/// The interval of routine updates to the core, which also make it reset the dead-man timer. This interval
+/// and the next are half a tick short, to tolerate jitter.
 const TELL_EVERY: Span = Span::from_ms(450);
-/// How often who sends is looked for, and a flood's record is kept.
+/// The interval for identifying senders and saving the flood record.
 const SLOW_EVERY: Span = Span::from_ms(950);
-/// How often the ladders are told anew, for operators.
+/// The interval for publishing the fallback levels.
 const RUNGS_EVERY: Span = Span::from_ms(5_000);
 
-/// How often free memory is given back: what an agent does now and then, such as a snapshot, takes more than what is left of it.
+/// The interval for returning free memory to the system, after peaks such as a snapshot.
 const GIVE_BACK_EVERY: Span = Span::from_ms(600_000);
 
-/// What the thread needs.
+/// The thread's inputs and outputs.
 pub(crate) struct Post {
     pub(crate) me: NodeId,
     pub(crate) uplink: String,
@@ -57,12 +57,13 @@ pub(crate) struct Post {
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) leave: DeadManTimer,
-    /// How the lease gate stands, for whoever asks.
+    /// The lease gate's fallback level, for the status.
     pub(crate) gate_rung: RungSeen,
     pub(crate) rungs: watch::Sender<Vec<RungSeen>>,
 }
 
-/// A flood's record, and what the limit had counted when it was written: the kernel goes on counting without us.
+/// A saved flood record, with the limit's counters at that time. The kernel keeps counting while no agent
+/// runs.
 #[derive(Debug, Serialize, Deserialize)]
 struct Kept {
     flood: Flood,
@@ -71,7 +72,7 @@ struct Kept {
 }
 
 impl Kept {
-    /// The record with what came about since then, until `now`.
+    /// The record, plus what the kernel has counted since it was saved.
     fn until_now(self, now: Counters) -> Flood {
         let mut flood = self.flood;
         let passed = (now.licensed + now.allowed + now.limited).saturating_sub(self.passed);
@@ -90,7 +91,7 @@ pub(crate) struct LookoutThread {
 }
 
 impl LookoutThread {
-    /// Ends the thread, which takes the shield out of the kernel, and leaves the limits.
+    /// Stops the thread, which removes the SYN proxy and leaves the limits in place.
     pub(crate) fn join(self) {
         self.ends.store(true, Ordering::Release);
         if self.thread.join().is_err() {
@@ -99,11 +100,11 @@ impl LookoutThread {
     }
 }
 
-/// Starts the thread. The last part of what it gives back ends with the thread: an agent without its lookout would
-/// let its licence run out, and nobody would know why.
+/// Starts the thread. The returned future completes when the thread ends; the agent must then exit, or the
+/// dead-man timer would expire unexplained.
 ///
 /// # Errors
-/// What the system says about a new thread.
+/// If the thread cannot be created.
 pub(crate) fn start(post: Post) -> std::io::Result<(LookoutThread, impl Future<Output = ()> + use<>)> {
     let ends = Arc::new(AtomicBool::new(false));
     let end = ends.clone();
@@ -120,7 +121,7 @@ struct Watch {
     sensor_reader: SensorReader,
     control: FloodControl,
     lookout: Lookout,
-    /// Where a flood's record outlives the agent; without it a restart begins a new record.
+    /// Preserves the flood record across agent restarts.
     kept: Option<RecordsFile>,
     kept_last: Option<Flood>,
     search: Option<Receiver<Vec<String>>>,
@@ -141,7 +142,7 @@ impl Watch {
         let (kept, found) = match opened {
             Ok((file, found)) => (Some(file), found),
             Err(error) => {
-                tracing::warn!(%error, "a flood's record will not outlive this agent");
+                tracing::warn!(%error, "cannot open the flood record file: flood totals will be lost when the agent restarts");
                 (None, None)
             }
         };
@@ -171,7 +172,7 @@ impl Watch {
         let mut next = clock::now();
         while !ends.load(Ordering::Acquire) {
             self.tick();
-            // After a pause the ticks go on from now: what was counted meanwhile is in the next sample.
+            // Skip missed ticks: the next sample includes their counts.
             next = next.after(TICK).max(clock::now());
             let pause = next.since(clock::now());
             std::thread::sleep(Duration::from_nanos(pause.as_ns()));
@@ -207,7 +208,7 @@ impl Watch {
         self.tell(at, orders.urgent);
     }
 
-    /// Whether the sensors would tell nothing that cannot wait for the next tick.
+    /// Whether reading the sensors can wait for the next tick.
     fn may_wait(&mut self, at: Instant) -> bool {
         at.since(self.read_at).plus(TICK.part(2)) < READ_EVERY
             && !self.post.states.has_changed().unwrap_or(false)
@@ -217,12 +218,12 @@ impl Watch {
             && self.sensor_reader.is_quiet()
     }
 
-    /// Renews the licence, or shuts this host in, as the core says.
+    /// Renews the kernel's timer, or blocks outgoing connections if this node is isolated.
     fn license(&mut self, at: Instant) {
         if self.post.leave.has_ended() {
             self.control.quarantine(true);
         } else if self.post.leave.lasts(at) {
-            // Under another key than the one that was convicted, or nobody would have given leave.
+            // A running timer means that the node's current key is not isolated.
             self.control.quarantine(false);
             self.control.renew(at);
         }
@@ -255,7 +256,7 @@ impl Watch {
         }
     }
 
-    /// Keeps the record of a flood where the next agent finds it.
+    /// Saves the flood record for the next agent.
     fn keep(&mut self) {
         let flood = self.lookout.flood();
         if self.kept_last.as_ref() == flood {
@@ -266,7 +267,7 @@ impl Watch {
             let kept =
                 Kept { flood: flood.clone(), passed: licensed + allowed + limited, cut: dropped + refused };
             if let Err(error) = file.write(&kept) {
-                tracing::debug!(%error, "a flood's record was not kept");
+                tracing::debug!(%error, "cannot save the flood record");
             }
         }
         self.kept_last = flood.cloned();
@@ -293,7 +294,8 @@ impl Watch {
     }
 }
 
-/// Looks for who has raw and packet sockets open, beside the ticks: a machine may have many descriptors.
+/// Lists the processes with raw or packet sockets. Uses a separate thread, because there may be many
+/// descriptors.
 fn search() -> Option<Receiver<Vec<String>>> {
     let (found, answer) = channel();
     let thread = std::thread::Builder::new().name("stead-search".into()).spawn(move || {
@@ -310,7 +312,10 @@ fn search() -> Option<Receiver<Vec<String>>> {
         named.dedup();
         let _ = found.send(named);
     });
-    thread.inspect_err(|error| tracing::debug!(%error, "no search for senders")).ok().map(|_| answer)
+    thread
+        .inspect_err(|error| tracing::debug!(%error, "cannot search for the sending processes"))
+        .ok()
+        .map(|_| answer)
 }
 
 #[cfg(test)]

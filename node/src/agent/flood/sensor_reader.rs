@@ -1,4 +1,4 @@
-//! The sensors as the lookout wants them: one [`Watched`] a tick, and what they could not see.
+//! Reads the sensors for the flood monitor: one [`Watched`] per tick, including lost inputs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,21 +15,21 @@ use crate::flood::sensors::{ForgedLimit, Hook, Missing, Sensors};
 
 /// Addresses that the sensor counts one by one, as in `flood/sensors/bpf/sensor.bpf.c`.
 const MEMBERS_MAX: usize = 256;
-/// What the mesh itself sends and receives in half a second, and a visitor or two. A flood is a multiple of it in one tick.
+/// Half a second of mesh traffic plus a few visitors. A flood sends many times more in one tick.
 const QUIET_PACKETS: u64 = 150;
 
-/// The open sensors, and what they were when they were looked at last.
+/// The open sensors and their last known state.
 pub(crate) struct SensorReader {
     sensors: Sensors,
     missing: Vec<Missing>,
     forged: ForgedLimit,
     members: BTreeSet<IpAddr>,
-    /// The address of another server that knocks most, and how often a second.
+    /// The peer address that sends the most SYNs, and its rate per second.
     loudest: Option<(IpAddr, u32)>,
     program: Option<Program>,
 }
 
-/// The file that this agent runs, to notice that somebody put another one in its place.
+/// The agent's executable, tracked to detect its replacement.
 struct Program {
     path: PathBuf,
     was: Option<(u64, u64, i64)>,
@@ -48,12 +48,12 @@ impl SensorReader {
         Self { sensors, missing, forged, members, loudest: None, program: Program::running() }
     }
 
-    /// What the agent's end leaves behind: the cut of SYNs made by hand, as the limit.
+    /// Leaves the limit on raw-socket SYNs in the kernel, like the SYN limit.
     pub(crate) fn leave(self) {
         self.sensors.leave();
     }
 
-    /// Site and roster may have changed.
+    /// Applies changes of the site and the roster.
     pub(crate) fn follow(&mut self, state: &State) {
         let members = members(state);
         if members != self.members {
@@ -67,12 +67,12 @@ impl SensorReader {
         }
     }
 
-    /// Whether so little passed the uplink since the last look that nothing can have begun.
+    /// Whether there was too little traffic since the last reading for a flood to have begun.
     pub(crate) fn is_quiet(&mut self) -> bool {
         self.missing.is_empty() && self.sensors.passed().is_some_and(|packets| packets < QUIET_PACKETS)
     }
 
-    /// One tick; `slow` when what costs more is due, too.
+    /// Takes one reading. `slow` includes the more expensive checks.
     pub(crate) fn watch(&mut self, slow: bool) -> Watched {
         let sample = self.sensors.read();
         let top = self.sensors.top().map(|top| (top.address, top.per_mille()));
@@ -113,7 +113,7 @@ impl SensorReader {
     }
 }
 
-/// Where SYNs of the mesh's servers come from; this one's own never arrive on its uplink.
+/// The addresses of all members. This node's own SYNs never arrive on its uplink.
 fn members(state: &State) -> BTreeSet<IpAddr> {
     let addresses = state.members.values().flat_map(|member| &member.addresses);
     addresses.map(|address| address.ip().to_canonical()).take(MEMBERS_MAX).collect()
@@ -126,7 +126,7 @@ impl Program {
         Some(Self { path, was })
     }
 
-    /// That another file lies where this agent was started from; told once for each.
+    /// Returns a message once for each replacement of the executable.
     fn replaced(&mut self) -> Option<String> {
         let is = identity(&self.path);
         if is == self.was {

@@ -1,8 +1,7 @@
-//! The shield on a thread of its own: raising it looks at every connection of the endpoint, which may take seconds on
-//! a busy host, and no licence waits for that.
+//! Runs the SYN proxy on its own thread. Enabling it scans all of an endpoint's connections, which can take
+//! seconds and must not delay the dead-man timer.
 //!
-//! **Invariant.** The newest wish is the one that is carried out. A shield that cannot be moved is tried again, and
-//! told once.
+//! **Invariant.** The newest desired state is applied. A failure is logged once and retried.
 
 use std::net::IpAddr;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -19,17 +18,17 @@ use crate::flood::syn_proxy::queues::queues;
 use crate::flood::syn_proxy::{Notice, ShieldError};
 use crate::log_events;
 
-/// How often it is looked after, and the listeners' queues are read.
+/// The interval for maintaining the proxy and reading the accept queues.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// What shall stand in front of what.
+/// The proxy's desired state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Wish {
     pub(crate) raised: bool,
     pub(crate) endpoints: Vec<(IpAddr, Vec<u16>)>,
 }
 
-/// What the thread says of itself.
+/// The status that the thread publishes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Told {
     pub(crate) raised: bool,
@@ -37,7 +36,7 @@ pub(crate) struct Told {
     pub(crate) rung: RungSeen,
 }
 
-/// The thread, as the lookout sees it.
+/// The flood monitor's handle to the thread.
 #[derive(Debug)]
 pub(crate) struct SynProxyHandle {
     wishes: Option<SyncSender<Wish>>,
@@ -60,7 +59,7 @@ impl SynProxyHandle {
         Self { wishes: Some(wishes), last: Wish::default(), told, thread }
     }
 
-    /// Carried out as soon as possible; nothing waits for it.
+    /// Sets the desired state without waiting.
     pub(crate) fn wish(&mut self, wish: &Wish) {
         let sent = |wishes: &SyncSender<Wish>| wishes.try_send(wish.clone()).is_ok();
         if *wish != self.last && self.wishes.as_ref().is_some_and(sent) {
@@ -72,7 +71,7 @@ impl SynProxyHandle {
         self.told.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Lowers the shield and ends.
+    /// Removes the proxy and stops the thread.
     pub(crate) fn end(mut self) {
         self.wishes = None;
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
@@ -121,7 +120,7 @@ impl SynProxyThread {
                 );
             }
             Ok(State::Lowered | State::Raised) => {}
-            Err(error) => tracing::warn!(%error, "the shield is left behind"),
+            Err(error) => tracing::warn!(%error, "cannot remove the SYN proxy"),
         }
     }
 

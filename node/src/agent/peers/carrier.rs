@@ -1,7 +1,7 @@
-//! The ways to the other nodes, as the agent uses them: QUIC, or a simulated network.
+//! The agent's interface to the network: QUIC, or a simulation.
 //!
-//! **Invariant.** Nothing that takes a [`Carrier`] knows which one it is. Deliberately absent: who may connect, and from
-//! where: that belongs to the [`Transport`] alone.
+//! **Invariant.** Users of a [`Carrier`] cannot tell which one it is. Deliberately absent: access control,
+//! which belongs to [`Transport`].
 
 use std::fmt;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use stead_proto::id::NodeId;
 
 use crate::transport::{CallError, SendError, Transport};
 
-/// What is said to other nodes goes this way.
+/// Sends messages to other nodes.
 pub trait Carrier: fmt::Debug + Send + Sync + 'static {
     /// As [`Transport::send_datagram`].
     ///
@@ -42,10 +42,10 @@ pub trait Carrier: fmt::Debug + Send + Sync + 'static {
         answer_bytes_max: usize,
     ) -> BoxFuture<'_, Result<Vec<u8>, CallError>>;
 
-    /// How long the way to each connected peer and back takes.
+    /// The round-trip time to each connected peer.
     fn round_trips(&self) -> Vec<(NodeId, Duration)>;
 
-    /// What was refused, dropped and given up since the start.
+    /// The transport's counters since the start.
     fn seen(&self) -> TransportSeen;
 }
 

@@ -1,21 +1,21 @@
-//! Who was cut off, in this host's firewall: nothing comes from or goes to his addresses.
+//! Firewall rules that drop all traffic to and from isolated nodes.
 //!
-//! Behind the transport, which refuses his key, and quicker to say no: a host that floods its peers meets a rule, not
-//! a handshake. Whoever moved to another address still has no accepted key.
+//! The transport already refuses their keys, from any address. The rules are a cheaper defence: a flood hits
+//! a rule instead of a handshake.
 //!
-//! | an address | is dropped |
+//! | an isolated node's address | dropped? |
 //! |---|---|
-//! | that the roster gives him, and from which his sessions came | yes |
-//! | that the roster gives him, while none of the same family came from anywhere | but for the mesh's port and SSH |
-//! | that the roster gives him, while they came from elsewhere | no: he has moved, and somebody else may have it by now |
-//! | from which only his sessions came | no: whoever has his key would choose whom this host refuses |
+//! | in the roster, and its connections came from there | yes |
+//! | in the roster, with no connection seen in that address family | except for the mesh port and SSH |
+//! | in the roster, but its connections came from elsewhere | no: it has moved, and the address may be reassigned |
+//! | not in the roster, but its connections came from there | no: an attacker with its key could get any host blocked |
 //!
-//! The second is so after a start of this agent, when nobody has been seen yet: whoever shares his address (a home has one for
-//! all) has to get through to be known for it.
+//! The second case applies after an agent restart. Another host behind the same NAT address must be able to
+//! connect, so that the address is recognised as shared.
 //!
-//! **Invariant.** No address is dropped that somebody else has as well: another node by the roster or by its sessions, an
-//! operator who came from there lately (his home may have a node, too), an endpoint, this machine. The rules stay when the
-//! agent ends; the next one replaces or removes them. What a stranger takes away comes back.
+//! **Invariant.** An address is never dropped if it also belongs to another node (by roster or by
+//! connection), a recently connected operator, an endpoint or this machine. The rules outlive the agent; the
+//! next one replaces or removes them. Deleted rules are restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -32,20 +32,20 @@ use crate::agent::events::tell_unwell;
 use crate::nft;
 use crate::transport::{Directory, Plane, Standing, Transport};
 
-/// How often it is looked whether they are out indeed.
+/// The interval for verifying that isolation is in effect.
 const AUDIT_EVERY: Duration = Duration::from_secs(10);
 
-/// What the audit asks, and what is known of who comes from where.
+/// The sources of connection data for the rules and the audit.
 pub(crate) struct Doors {
-    /// The mesh's port here.
+    /// The local mesh port.
     pub(crate) port: u16,
     pub(crate) transport: Transport,
     pub(crate) directory: Directory,
     pub(crate) events: mpsc::Sender<Event>,
 }
 
-/// Keeps the rules as the core and the state want them, until the core is gone, and looks again and again whether
-/// whoever was cut off is out: a revocation that is only written down is none.
+/// Maintains the rules until the core ends, and periodically verifies that isolated nodes really have no
+/// access.
 pub(crate) async fn run(
     mut outcasts: watch::Receiver<BTreeSet<NodeId>>,
     mut states: watch::Receiver<Arc<State>>,
@@ -65,18 +65,18 @@ pub(crate) async fn run(
             let done = tokio::task::spawn_blocking(move || put(&name, &set)).await;
             match done {
                 Ok(Ok(())) => {}
-                // What does not work is said once, not every ten seconds.
+                // Log a failure once, not at every audit.
                 Ok(Err(_)) if dropped.as_ref() == Some(&wanted) => {}
                 Ok(Err(why)) => tracing::warn!(
                     ?wanted,
                     why,
-                    "the firewall does not drop who was cut off; his key is refused all the same"
+                    "cannot block isolated servers in the firewall; their keys are still refused"
                 ),
                 Err(_) => tracing::error!("cannot set the firewall rules for isolated servers"),
             }
             dropped = Some(wanted);
         }
-        // The roster counts, too: a server that was admitted anew has its old address under a new key.
+        // The roster matters too: a readmitted server has its old address with a new key.
         let changed = tokio::select! {
             changed = outcasts.changed() => changed,
             changed = states.changed() => changed,
@@ -92,14 +92,14 @@ pub(crate) async fn run(
     }
 }
 
-/// What the firewall shall do.
+/// The desired rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Wanted {
     addresses: BTreeMap<IpAddr, Barred>,
     ports: Ports,
 }
 
-/// The ports of this host that stay open where somebody else may be.
+/// The local ports that stay open to an address that may be shared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Ports {
     mesh: u16,
@@ -109,18 +109,18 @@ struct Ports {
 /// Whether an address is dropped altogether.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Barred {
-    /// But for the [`Ports`]: the roster alone says that he is there.
+    /// Except for the [`Ports`], because only the roster links the node to this address.
     Mostly,
-    /// He was seen there.
+    /// The node has connected from this address.
     Wholly,
 }
 
-/// Where everybody is, as far as this host's connections tell.
+/// The source addresses of this host's connections.
 #[derive(Debug, Default)]
 struct Seen {
-    /// Those who were cut off, and where their sessions came from.
+    /// The addresses of each isolated node.
     outcasts: BTreeMap<NodeId, BTreeSet<IpAddr>>,
-    /// Where the others are, and operators were lately.
+    /// The addresses of other nodes and recent operators.
     others: BTreeSet<IpAddr>,
 }
 
@@ -130,7 +130,7 @@ impl Doors {
         Seen { outcasts, others: self.transport.others_at(out) }
     }
 
-    /// Whether the keys of those who are out are refused, and nothing is connected with them any more.
+    /// Checks that isolated nodes' keys are refused and their connections are closed.
     async fn audit(&self, state: &State, out: &BTreeSet<NodeId>) {
         let members = out.iter().filter_map(|node| state.members.get(node));
         let open: Vec<&str> = members
@@ -151,7 +151,7 @@ impl Doors {
     }
 }
 
-/// Whether the kernel has the rules still; where nft is missing there is nothing to look at.
+/// Whether the kernel still has the rules. False if nft is missing.
 async fn stands(table: &str, wanted: &Wanted) -> bool {
     if wanted.addresses.is_empty() {
         return true;
@@ -164,7 +164,7 @@ async fn stands(table: &str, wanted: &Wanted) -> bool {
     listed.await.is_ok_and(|listed| listed.unwrap_or_default())
 }
 
-/// The addresses that outcasts have, and nobody else.
+/// The addresses that only isolated nodes use.
 fn addresses(state: &State, seen: &Seen) -> BTreeMap<IpAddr, Barred> {
     let (mut theirs, mut shared) = (BTreeMap::new(), seen.others.clone());
     for member in state.members.values() {
@@ -183,7 +183,7 @@ fn addresses(state: &State, seen: &Seen) -> BTreeMap<IpAddr, Barred> {
     theirs
 }
 
-/// How to treat an address that the roster gives to a node whose sessions came from these; not at all if it has moved.
+/// How to block the roster address of a node that connected from `sessions`. `None` if the node has moved.
 fn barred_at(sessions: &BTreeSet<IpAddr>, listed: IpAddr) -> Option<Barred> {
     let mut same_family = sessions.iter().filter(|at| at.is_ipv4() == listed.is_ipv4()).peekable();
     if same_family.peek().is_none() {
@@ -192,7 +192,7 @@ fn barred_at(sessions: &BTreeSet<IpAddr>, listed: IpAddr) -> Option<Barred> {
     same_family.any(|at| *at == listed).then_some(Barred::Wholly)
 }
 
-/// The same for each start of this agent, and for no other agent of this host.
+/// A table name that is stable across restarts and unique per agent on this host.
 fn table(instance: &str) -> String {
     let name: String = instance.chars().filter(char::is_ascii_alphanumeric).collect();
     format!("stead_outcasts_{}", name.to_lowercase())
@@ -209,7 +209,7 @@ fn put(table: &str, wanted: &Wanted) -> Result<(), String> {
     }
 }
 
-/// One transaction that replaces whatever there was.
+/// One transaction that replaces the table.
 fn ruleset(table: &str, wanted: &Wanted) -> String {
     let set = |v4: bool, most: Barred| {
         let all = wanted.addresses.iter().filter(|(ip, barred)| ip.is_ipv4() == v4 && **barred <= most);
@@ -261,7 +261,7 @@ mod tests {
         }
     }
 
-    /// What is dropped of three nodes once these are out, and the others are at `others`.
+    /// The dropped addresses in a three-node mesh, given the isolated nodes and the others' addresses.
     fn dropped(outcasts: &[(u64, &[&str])], others: &[&str]) -> Vec<String> {
         let members = vec![
             member(1, &["192.0.2.1:7832", "[2001:db8::1]:7832"]),
@@ -284,11 +284,15 @@ mod tests {
     #[test]
     fn an_address_that_the_roster_gives_to_somebody_else_as_well_is_not_dropped() {
         assert_eq!(dropped(&[], &[]), Vec::<String>::new());
-        assert_eq!(dropped(&[(1, &["2001:db8::1"])], &[]), ["2001:db8::1"], "the other one is node 2's, too");
+        assert_eq!(
+            dropped(&[(1, &["2001:db8::1"])], &[]),
+            ["2001:db8::1"],
+            "node 2 shares the other address"
+        );
         let both: [(u64, &[&str]); 2] = [(1, &["192.0.2.1"]), (2, &["198.51.100.2"])];
         assert_eq!(dropped(&both, &[]), ["192.0.2.1", "198.51.100.2", "most of 2001:db8::1"]);
         assert_eq!(dropped(&[(3, &["198.51.100.3"])], &[]), ["198.51.100.3"], "never this machine");
-        assert_eq!(dropped(&[(9, &[])], &[]), Vec::<String>::new(), "who was removed from the roster");
+        assert_eq!(dropped(&[(9, &[])], &[]), Vec::<String>::new(), "a node that is not in the roster");
     }
 
     #[test]
@@ -301,7 +305,7 @@ mod tests {
     fn who_has_moved_leaves_his_old_address_to_others_and_chooses_none_that_is_dropped() {
         let moved = &["203.0.113.9"][..];
         assert_eq!(dropped(&[(3, moved)], &[]), Vec::<String>::new());
-        assert_eq!(dropped(&[(1, moved)], &[]), ["most of 2001:db8::1"], "nothing is known of his IPv6");
+        assert_eq!(dropped(&[(1, moved)], &[]), ["most of 2001:db8::1"], "no IPv6 connection was seen");
     }
 
     #[test]
@@ -317,7 +321,11 @@ mod tests {
                 assert!(place(&format!("{of} {} accept", open.replace("{port}", port))) < dropped, "{rules}");
             }
         }
-        assert_eq!(dropped(&[(2, &[])], &["198.51.100.2"]), Vec::<String>::new(), "and is let in altogether");
+        assert_eq!(
+            dropped(&[(2, &[])], &["198.51.100.2"]),
+            Vec::<String>::new(),
+            "a shared address is unblocked"
+        );
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! Who led when, as this node sees it: to tell when that changes, and how long it took.
+//! Tracks leader changes and their duration, for the log.
 
 use stead_proto::id::NodeId;
 use stead_proto::time::{Instant, Span};
 
-/// The leader that this node follows, or the time since when there is none.
+/// The last known leader, and since when there has been none.
 #[derive(Debug, Default)]
 pub(crate) struct Leadership {
     leader: Option<(u64, NodeId)>,
@@ -15,12 +15,12 @@ pub(crate) struct Leadership {
 pub(crate) struct Found {
     pub(crate) term: u64,
     pub(crate) leader: NodeId,
-    /// How long there was none.
+    /// The time without a leader.
     pub(crate) took: Span,
 }
 
 impl Leadership {
-    /// Takes note of the leader of a term, or that there is none; says when that is another one.
+    /// Records the current (term, leader), if any. Returns it if it is new.
     pub(crate) fn follow(&mut self, leader: Option<(u64, NodeId)>, now: Instant) -> Option<Found> {
         let Some((term, node)) = leader else {
             self.none_since.get_or_insert(now);
@@ -48,6 +48,6 @@ mod tests {
         let found = Found { term: 5, leader: NodeId(2), took: Span::from_ms(300) };
         assert_eq!(leadership.follow(Some(b), at(400)), Some(found));
         assert_eq!(leadership.follow(None, at(500)), None);
-        assert_eq!(leadership.follow(Some(b), at(600)), None, "the same one is heard again");
+        assert_eq!(leadership.follow(Some(b), at(600)), None, "the same leader is back");
     }
 }

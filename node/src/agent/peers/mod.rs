@@ -1,4 +1,4 @@
-//! The other nodes: how they are reached, which ones may connect, and what they are told.
+//! Peers: their addresses, their access, and requests to them.
 
 pub(super) mod carrier;
 pub(super) mod isolation_firewall;

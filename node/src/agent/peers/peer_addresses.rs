@@ -1,7 +1,7 @@
-//! Where the peers are: the addresses of the roster, and the configured names, looked up again and again.
+//! Peer addresses, from the roster and from configured names that are resolved periodically.
 //!
-//! **Invariant.** A name server that is slow or gone takes nothing away: what needs no look-up counts at once, and
-//! what a name last led to counts until it leads elsewhere.
+//! **Invariant.** A slow or failed name server removes no address. Literal addresses apply at once, and a
+//! name's last result is kept until it resolves to a new one.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ const LOOKUP_DEADLINE: Duration = Duration::from_secs(5);
 /// The configured `HOST:PORT` of each peer.
 type Hosts = BTreeMap<Name, Vec<String>>;
 
-/// Keeps the transport's hints.
+/// Keeps the transport's address hints current.
 pub(crate) async fn run(
     transport: Transport,
     mut configured: watch::Receiver<Hosts>,
@@ -49,7 +49,7 @@ pub(crate) async fn run(
     }
 }
 
-/// What each name led to when it was looked up last.
+/// The last successful lookup of each name.
 #[derive(Debug, Default)]
 struct Book {
     found: BTreeMap<String, Vec<SocketAddr>>,
@@ -62,7 +62,7 @@ impl Book {
         }
     }
 
-    /// What is configured comes first: it is newer than the roster, or nobody would have configured it.
+    /// Configured addresses come first, because they are presumably newer than the roster's.
     fn addresses(&self, member: &Member, hosts: &Hosts) -> Vec<SocketAddr> {
         let hosts = hosts.get(&member.name).into_iter().flatten();
         let configured = hosts.flat_map(|host| match host.parse() {
@@ -72,7 +72,7 @@ impl Book {
         configured.chain(member.addresses.iter().copied()).collect()
     }
 
-    /// Looks all names up at once; says whether any led elsewhere than before.
+    /// Resolves all names concurrently. Returns whether any result changed.
     async fn look_up(&mut self, hosts: &Hosts) -> bool {
         let names = || hosts.values().flatten().filter(|host| host.parse::<SocketAddr>().is_err());
         self.found.retain(|name, _| names().any(|host| host == name));
@@ -93,7 +93,7 @@ impl Book {
     }
 }
 
-/// Nothing if it cannot be found out now.
+/// Empty if the lookup fails.
 async fn look_up(host: &str) -> Vec<SocketAddr> {
     match tokio::time::timeout(LOOKUP_DEADLINE, tokio::net::lookup_host(host)).await {
         Ok(Ok(addresses)) => addresses.collect(),
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn a_name_server_that_is_gone_takes_no_address_away() {
         let mut book = Book::default();
-        assert_eq!(addresses(&book), [PLAIN, ROSTER], "these need none");
+        assert_eq!(addresses(&book), [PLAIN, ROSTER], "literal addresses need no lookup");
         assert!(book.note("b.example:7832".into(), vec![LOOKED_UP.parse().unwrap()]));
         assert_eq!(addresses(&book), [LOOKED_UP, PLAIN, ROSTER]);
         assert!(!book.note("b.example:7832".into(), Vec::new()));

@@ -1,8 +1,8 @@
-//! Tells of a recovery (`stead_proto::recovery`): survivors that they follow now, and those who were given up that they
-//! were, whenever one of them turns up.
+//! Delivers a recovery command (`stead_proto::recovery`) to the surviving nodes, and to removed nodes when
+//! they reappear.
 //!
-//! **Invariant.** Who was given up is never let in: it is called back at the address from which it knocked, and answers for
-//! its key there. Nobody is told anything but the admin's own order.
+//! **Invariant.** A removed node's connection is never accepted. Instead this node connects to its source
+//! address, where it must prove its key. Only the admin's signed command is sent.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -25,17 +25,16 @@ use crate::consensus::{Consensus, Role};
 use crate::identity::Identity;
 use crate::transport::{AdminClient, Transport};
 
-/// How long one of them may take to answer.
+/// The timeout for one connection attempt or request.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How often survivors are told until they know.
+/// The retry interval for survivors that have not answered.
 const TELL_EVERY: Duration = Duration::from_secs(1);
-/// How often the leader looks for who was given up where it used to be: it may know nobody who is still there.
+/// How often the leader tries the removed nodes' old addresses. They may know no remaining member.
 const CALL_EVERY: Duration = Duration::from_secs(30);
 
-/// Who may be called back at once: one who does not answer keeps nobody else waiting.
+/// Concurrent callbacks, so that a silent host does not delay the others.
 const CALLS_MAX: usize = 16;
 
-/// The one who tells.
 pub(crate) struct RecoveryNotifier {
     pub(crate) me: NodeId,
     pub(crate) cluster: ClusterId,
@@ -46,7 +45,8 @@ pub(crate) struct RecoveryNotifier {
 }
 
 impl RecoveryNotifier {
-    /// Runs until the agent ends. `knocks` are where somebody asked to be let in with a key that is not accepted.
+    /// Runs until the agent ends. `knocks` yields the addresses of connections that were rejected for their
+    /// key.
     pub(crate) async fn run(self, knocks: mpsc::Receiver<SocketAddr>) {
         let notifier = Arc::new(self);
         tokio::select! {
@@ -70,7 +70,7 @@ impl RecoveryNotifier {
         }
     }
 
-    /// Tells who shall follow the heir and may not know it; each answer will do.
+    /// Notifies the followers that have not answered yet. Any answer counts.
     async fn tell_followers(&self, state: &State, latest: &Recovered, told: &mut BTreeSet<NodeId>) {
         let is_there = |node: &NodeId| *node != self.me && state.members.contains_key(node);
         let untold: Vec<NodeId> =
@@ -94,7 +94,7 @@ impl RecoveryNotifier {
         }
     }
 
-    /// Looks for those who were given up: where somebody knocked, or where each of them used to be.
+    /// Notifies removed nodes at `knocked_at`, or else at their old addresses.
     async fn call(&self, knocked_at: Option<SocketAddr>) {
         let recoveries = self.states.borrow().recoveries.clone();
         for recovered in recoveries.iter().rev() {
@@ -104,7 +104,7 @@ impl RecoveryNotifier {
                 continue;
             };
             let mut lost: Vec<&Member> = recovered.lost.iter().collect();
-            // Whoever lived there is the first to be thought of.
+            // First try the node that had this address.
             lost.sort_by_key(|lost| {
                 !lost.addresses.iter().any(|at| knocked_at.is_some_and(|k| k.ip() == at.ip()))
             });
@@ -112,7 +112,7 @@ impl RecoveryNotifier {
                 let addresses = knocked_at.map_or_else(|| lost.addresses.clone(), |at| vec![at]);
                 for at in addresses {
                     if self.tell(lost, at, request.clone()).await {
-                        tracing::warn!(node = %lost.id, name = %lost.name, %at, "refused a server that a recovery gave up");
+                        tracing::warn!(node = %lost.id, name = %lost.name, %at, "refused a server that was removed in a recovery");
                         if knocked_at.is_some() {
                             return;
                         }
@@ -128,15 +128,16 @@ impl RecoveryNotifier {
                 AdminClient::connect(&self.identity, self.cluster, lost.key, at, PATIENCE).await.ok()?;
             let answer = client.request(request.into(), PATIENCE).await;
             client.close(Duration::from_millis(5)).await;
-            // It may have ended before its answer came.
-            tracing::debug!(node = %lost.id, answered = answer.is_ok(), "told");
+            // The node may exit before it answers.
+            tracing::debug!(node = %lost.id, answered = answer.is_ok(), "sent the recovery command");
             Some(())
         };
         matches!(timeout(2 * PATIENCE, asked).await, Ok(Some(())))
     }
 }
 
-/// Calls each back at once: those who come back together would else be a majority before the last one is told.
+/// Calls back concurrently. Otherwise nodes that return together could form a majority before the last is
+/// notified.
 async fn answer_knocks(notifier: &Arc<RecoveryNotifier>, mut knocks: mpsc::Receiver<SocketAddr>) {
     let (mut calls, mut called) = (JoinSet::new(), Called::default());
     loop {
@@ -146,7 +147,7 @@ async fn answer_knocks(notifier: &Arc<RecoveryNotifier>, mut knocks: mpsc::Recei
             },
             knock = knocks.recv() => match knock {
                 None => return,
-                // One that finds no room knocks again.
+                // A host that gets no slot will connect again.
                 Some(at) if called.begin(at) => {
                     let notifier = notifier.clone();
                     calls.spawn(async move {
@@ -160,12 +161,13 @@ async fn answer_knocks(notifier: &Arc<RecoveryNotifier>, mut knocks: mpsc::Recei
     }
 }
 
-/// Who is being called back: one of each household at a time, or a stranger would need nothing but ports to take all places.
+/// The callbacks in progress. One per source network, or an unknown host could fill all slots by varying its
+/// port.
 #[derive(Debug, Default)]
 struct Called(BTreeSet<IpAddr>);
 
 impl Called {
-    /// Whether there is room for a call there.
+    /// Reserves a slot for `at` if one is free.
     fn begin(&mut self, at: SocketAddr) -> bool {
         self.0.len() < CALLS_MAX && self.0.insert(household(at))
     }
@@ -175,7 +177,7 @@ impl Called {
     }
 }
 
-/// What one customer of a provider has for himself: an IPv4 address, or a /64 of IPv6.
+/// The network that one customer typically controls: an IPv4 address or an IPv6 /64.
 fn household(at: SocketAddr) -> IpAddr {
     match at.ip().to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & !u128::from(u64::MAX)).into(),

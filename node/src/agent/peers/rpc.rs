@@ -1,6 +1,6 @@
-//! What agents ask each other on the Raft plane: consensus itself, and what they pass on for operators.
+//! Requests on the Raft plane: Raft frames and forwarded operator requests.
 //!
-//! One kind byte, then the frame, so that consensus' frames are not copied into an envelope.
+//! A request is one type byte and the frame, so Raft frames need no envelope.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,17 +19,14 @@ use crate::transport::CallError;
 const CONSENSUS: u8 = 0;
 const ADMIN: u8 = 1;
 
-/// A request of a peer.
 #[derive(Debug)]
 pub(crate) enum PeerRequest<'a> {
-    /// A frame of consensus.
     Consensus(&'a [u8]),
-    /// An operator's request that the peer passes on, and what the peer reads.
+    /// A forwarded operator request, and the version that the peer can read.
     Admin(MeshVersion, Box<admin::Request>),
 }
 
 impl<'a> PeerRequest<'a> {
-    /// Reads one.
     pub(crate) fn decode(frame: &'a [u8]) -> Result<Self, CodecError> {
         match frame.split_first() {
             Some((&CONSENSUS, body)) => Ok(Self::Consensus(body)),
@@ -41,7 +38,7 @@ impl<'a> PeerRequest<'a> {
     }
 }
 
-/// Passes an operator's request on to a peer, which answers in the version of the mesh.
+/// Forwards an operator request to a peer, which answers in the mesh version.
 pub(crate) async fn pass_on(
     carrier: &dyn Carrier,
     to: NodeId,
@@ -51,12 +48,12 @@ pub(crate) async fn pass_on(
     let body = codec::encode_at(version.0, request, ADMIN_FRAME_BYTES_MAX - 1).unwrap_or_default();
     let answer = carrier.call(to, frame(ADMIN, &body), deadline, ADMIN_FRAME_BYTES_MAX).await?;
     Ok(codec::decode(&answer, ADMIN_FRAME_BYTES_MAX).unwrap_or_else(|error| admin::Answer::Unavailable {
-        why: format!("unreadable answer of {to}: {error}"),
+        why: format!("unreadable answer from {to}: {error}"),
         unknown: true,
     }))
 }
 
-/// Carries consensus.
+/// Sends Raft frames over a [`Carrier`].
 #[derive(Debug)]
 pub(crate) struct PeerCourier(pub(crate) Arc<dyn Carrier>);
 

@@ -1,5 +1,5 @@
-//! Carries what the committed state says into the agent's surroundings: who may talk to us, what is probed; and
-//! tells the core how Raft stands and how far the peers are.
+//! Applies the committed state to the key directory and the health checks, and reports Raft status and
+//! round-trip times to the core.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,11 +27,11 @@ use crate::log_events;
 use crate::service::{Fronts, ServiceError, ServiceEvent, Services};
 use crate::transport::{Directory, Who};
 
-/// The local fact that holds what was seen of the others.
+/// The metadata key of the peers' last seen positions.
 pub(crate) const MEMORIES_KEY: &str = "memories";
-/// The local fact that holds the convictions of everybody who was cut off.
+/// The metadata key of the isolation records.
 pub(crate) const CONVICTIONS_KEY: &str = "convictions";
-/// How often a leader proves to itself that it still leads.
+/// How often a leader checks that it still has a quorum.
 const FRESHNESS_ROUND: Duration = Duration::from_millis(100);
 /// How often round-trip times are read.
 const ROUND_TRIPS_EVERY: Duration = Duration::from_secs(1);
@@ -44,15 +44,15 @@ pub(crate) fn accepted_keys(state: &State) -> BTreeMap<PublicKey, Who> {
     operators.chain(members).collect()
 }
 
-/// Whoever looks whether the services of the site are well on this node.
+/// Runs the health checks of the site's services on this node.
 pub(crate) trait Prober: Send + 'static {
-    /// Probes exactly these from now on.
+    /// Replaces the set of checked services.
     fn probe(
         &mut self,
         services: Vec<Service>,
         fronts: Fronts,
     ) -> impl Future<Output = Result<(), ServiceError>> + Send;
-    /// Which it probes.
+    /// The services being checked.
     fn probed(&self) -> Vec<Name>;
 }
 
@@ -67,7 +67,7 @@ impl Prober for Services {
     }
 }
 
-/// Follows the state: directory, hints, services; then tells the core.
+/// On each state change, updates the directory, address hints and health checks, then notifies the core.
 pub(crate) async fn state(
     me: NodeId,
     overrides: Overrides,
@@ -118,7 +118,7 @@ pub(crate) async fn reload(read: Reload, peers: watch::Sender<BTreeMap<Name, Vec
     }
 }
 
-/// Tells the core how Raft stands, at each change and, on a leader, as its quorum is confirmed.
+/// Reports the Raft status to the core on each change, including whether a leader still has a quorum.
 pub(crate) async fn raft(
     consensus: Arc<Consensus>,
     clock: Arc<dyn Clock>,
@@ -143,7 +143,7 @@ pub(crate) async fn raft(
         if let Some(found) = leadership.follow(elected, clock.now()) {
             tracing::info!(
                 event = %log_events::LEADER_FOUND,
-                term = found.term, leader = %found.leader, took_us = found.took.as_ns() / 1_000, "follows a leader"
+                term = found.term, leader = %found.leader, took_us = found.took.as_ns() / 1_000, "the mesh has a leader"
             );
         }
         let facts = facts(&status, consensus.is_fresh_leader(fresh_for));
@@ -176,7 +176,7 @@ fn facts(status: &Status, leading: bool) -> RaftFacts {
     }
 }
 
-/// Tells the core how long the way to each peer and back takes, as QUIC measures it.
+/// Reports QUIC's round-trip time for each peer to the core.
 pub(crate) async fn round_trips(carrier: Arc<dyn Carrier>, events: mpsc::Sender<Event>) {
     let mut told: BTreeMap<NodeId, u32> = BTreeMap::new();
     loop {
@@ -198,7 +198,7 @@ pub(crate) async fn round_trips(carrier: Arc<dyn Carrier>, events: mpsc::Sender<
     }
 }
 
-/// Tells the core how the services are.
+/// Reports changes of service health to the core.
 pub(crate) async fn services(mut changes: mpsc::Receiver<ServiceEvent>, events: mpsc::Sender<Event>) {
     while let Some(change) = changes.recv().await {
         let seen = Some(seen(&change));

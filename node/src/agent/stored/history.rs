@@ -1,7 +1,7 @@
-//! Keeps the history of what this node saw: in memory, and once a minute in a file.
+//! Keeps this node's history in memory, and saves it to a file once a minute.
 //!
-//! The file is replaced whole, without a sync: what a power cut may take is the last minute of something that nothing is
-//! decided by. One that cannot be read is begun anew, and that is logged.
+//! The file is replaced without a sync: no decision depends on it, so a power cut may lose the last minute.
+//! If it is unreadable, a warning is logged and the history starts empty.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -16,10 +16,8 @@ use stead_proto::limits::HISTORY_BYTES_MAX;
 
 use crate::clock;
 
-/// How often the file is written.
 const WRITE_EVERY: Duration = Duration::from_secs(60);
 
-/// The history of this node's sight.
 #[derive(Clone, Debug)]
 pub(crate) struct Chronicle {
     history: Arc<Mutex<History>>,
@@ -27,7 +25,7 @@ pub(crate) struct Chronicle {
 }
 
 impl Chronicle {
-    /// Goes on with what is in the file.
+    /// Loads the history from `file`.
     pub(crate) fn open(file: PathBuf) -> Self {
         let history = match read(&file) {
             Ok(history) => history.unwrap_or_default(),
@@ -39,17 +37,15 @@ impl Chronicle {
         Self { history: Arc::new(Mutex::new(history)), file }
     }
 
-    /// Writes down what has just been seen.
     pub(crate) fn add(&self, moment: &Moment) {
         self.history.lock().unwrap_or_else(PoisonError::into_inner).add(clock::unix_ms(), moment);
     }
 
-    /// What was seen since then.
     pub(crate) fn since(&self, since_unix_ms: u64) -> Series {
         self.history.lock().unwrap_or_else(PoisonError::into_inner).since(since_unix_ms, clock::unix_ms())
     }
 
-    /// Writes the file now and then, for ever.
+    /// Saves the history periodically. Never returns.
     pub(crate) async fn keep(self) {
         loop {
             tokio::time::sleep(WRITE_EVERY).await;
@@ -58,7 +54,6 @@ impl Chronicle {
         }
     }
 
-    /// Writes the file.
     pub(crate) fn write(&self) {
         let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes = codec::encode(&*history, HISTORY_BYTES_MAX).map_err(io::Error::other);

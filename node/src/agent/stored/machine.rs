@@ -9,10 +9,10 @@ use tokio::time::timeout;
 
 /// The hardware address of a machine's uplink: a copy of its disk that boots elsewhere has another one.
 pub(crate) type Machine = [u8; 6];
-/// The local fact that holds on which machine this node took part last.
+/// The metadata key of the machine on which this node last joined.
 pub(crate) const MACHINE_KEY: &str = "machine";
 pub(crate) const INCARNATION_KEY: &str = "incarnation";
-/// How long the disk may take for what this node has to know of itself.
+/// The timeout for writing local metadata.
 pub(crate) const META_DEADLINE: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Records that this server was restored from an old image, and may have forgotten votes and log entries up to this point.
@@ -26,6 +26,6 @@ pub(crate) async fn rejoin(consensus: &Consensus, beyond: Memory) -> Result<(), 
         // Last: until this is written, the store still counts as old.
         consensus.meta_put(INCARNATION_KEY, &bytes(beyond.incarnation)).await
     };
-    timeout(META_DEADLINE, steps).await.map_err(|_| AgentError::Ended("the disk"))??;
+    timeout(META_DEADLINE, steps).await.map_err(|_| AgentError::Ended("a disk operation"))??;
     Ok(())
 }

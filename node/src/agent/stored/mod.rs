@@ -1,4 +1,4 @@
-//! What an agent keeps in its store: the replicated state and its own facts.
+//! The agent's stored data: the replicated state and local metadata.
 
 pub(super) mod history;
 pub(super) mod machine;

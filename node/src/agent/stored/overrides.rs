@@ -1,7 +1,7 @@
-//! What operators told this node about the roster ahead of its log: the seed that it was admitted with, a recovery that it
-//! follows.
+//! Roster changes that a node learns from operators before its log has them: its admission roster, and a
+//! recovery.
 //!
-//! **Invariant.** Each counts until the log has come to it, and never after.
+//! **Invariant.** Each override applies only until the log has caught up with it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use stead_proto::recovery::Recovery;
 use stead_proto::seed::Seed;
 use stead_proto::state::State;
 
-/// Nothing, for most nodes.
+/// Empty on most nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overrides {
-    /// Who belonged to the mesh when this node was admitted.
+    /// The roster at this node's admission.
     pub(crate) seed: Option<Seed>,
-    /// The recovery after which it follows the heir.
+    /// A recovery in which this node is a follower.
     pub(crate) recovery: Option<Recovery>,
 }
 
 impl Overrides {
-    /// The state to go by.
+    /// The state with the overrides applied.
     pub(crate) fn view(&self, state: Arc<State>) -> Arc<State> {
         let state = match &self.seed {
             Some(seed) => seed.view(state),
@@ -33,7 +33,7 @@ impl Overrides {
         }
     }
 
-    /// Who votes by an admin's word, whatever the lists of members in the log say.
+    /// The voters set by a recovery, which take precedence over the log's memberships.
     pub(crate) fn decreed(&self, state: &State) -> Option<BTreeSet<NodeId>> {
         let recovery = self.recovery.as_ref().filter(|recovery| state.applied < recovery.index())?;
         Some([recovery.heir].into())

@@ -1,8 +1,8 @@
-//! Keeps what this node has to know again after a restart, soon: what was seen of the others (DESIGN §11 P3), and who
-//! was cut off by which certificate.
+//! Stores data that must survive a restart, in the background: the peers' last seen positions (rule P3), and
+//! the isolation certificates.
 //!
-//! **Invariant.** One write at a time, always of the newest: what the disk holds never goes back, whatever a slow
-//! or failing disk does to the order of things. What could not be written is written later.
+//! **Invariant.** Only one write runs at a time, always of the newest value, so the stored value never
+//! regresses, even on a slow or failing disk. Failed writes are retried.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::consensus::Consensus;
 const WRITE_DEADLINE: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Keeps what comes. Does not end: a worker that is gone says itself why the agent has to.
+/// Stores each new value. Never returns, so that a worker that ends can report its own exit reason.
 pub(crate) async fn run<T: Serialize + Send + Sync>(
     consensus: Arc<Consensus>,
     key: &'static str,
@@ -33,7 +33,7 @@ pub(crate) async fn run<T: Serialize + Send + Sync>(
     std::future::pending().await
 }
 
-/// Until the sender is gone.
+/// Runs until the sender is dropped.
 async fn keep<T: Serialize, E: Display, W: Future<Output = Result<(), E>>>(
     mut newest: watch::Receiver<T>,
     mut put: impl FnMut(Vec<u8>) -> W,
@@ -41,12 +41,14 @@ async fn keep<T: Serialize, E: Display, W: Future<Output = Result<(), E>>>(
 ) {
     while newest.changed().await.is_ok() {
         let bytes = codec::encode(&*newest.borrow_and_update(), COMMAND_FRAME_BYTES_MAX);
-        let Ok(bytes) = bytes.inspect_err(|error| tracing::error!(%error, "too much to be kept")) else {
+        let Ok(bytes) = bytes.inspect_err(|error| tracing::error!(%error, "the data that this server needs after a restart is too large to store")) else {
             continue;
         };
         match timeout(WRITE_DEADLINE, put(bytes)).await {
             Ok(Ok(())) => continue,
-            Ok(Err(error)) => tracing::warn!(%error, "cannot keep what a restart has to know again"),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot store the data that this server needs after a restart")
+            }
             Err(_) => tracing::warn!("the disk is too slow to store what this server needs after a restart"),
         }
         newest.mark_changed();
@@ -90,7 +92,7 @@ mod tests {
         };
         let keeper = tokio::spawn(keep(receiver, put, Duration::ZERO));
         sender.send_replace(memories(1));
-        // The first write is under way, and slow, while more is seen.
+        // More values arrive during the slow first write.
         tokio::task::yield_now().await;
         for incarnation in 2..=9 {
             sender.send_replace(memories(incarnation));

@@ -33,10 +33,13 @@ impl StateReplica {
     fn read(&self, index: u64, bytes: &[u8]) -> Result<State, String> {
         let state: State = codec::decode(bytes, SNAPSHOT_BYTES_MAX).map_err(|error| error.to_string())?;
         if state.cluster != self.state.borrow().cluster {
-            return Err("a snapshot of another mesh".into());
+            return Err("the snapshot belongs to another mesh".into());
         }
         if state.applied > index {
-            return Err(format!("a snapshot that claims entry {} where {index} is its last", state.applied));
+            return Err(format!(
+                "the snapshot's state is at entry {}, but its last entry is {index}",
+                state.applied
+            ));
         }
         Ok(state)
     }
@@ -53,7 +56,7 @@ impl Replica for StateReplica {
     }
 
     fn marks(&self, command: &[u8]) -> bool {
-        // Only frames of a later version than the first can tell of it.
+        // Frames of the first mesh version cannot record a divergence.
         MeshVersion::of(command) > MeshVersion::default()
             && self.state.borrow().version.has(command)
             && matches!(
@@ -98,7 +101,7 @@ impl Replica for StateReplica {
     }
 }
 
-/// Who may vote, by the state, or by what operators said ahead of it.
+/// The voters according to the state and the operator overrides.
 #[derive(Debug)]
 pub(crate) struct StateElectors {
     pub(crate) states: watch::Receiver<Arc<State>>,

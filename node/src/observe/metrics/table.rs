@@ -40,9 +40,13 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("stead_node_ready", "Whether the node has joined the mesh.", |s, take| {
         take(&[], s.waiting.is_none().into());
     }),
-    gauge("stead_node_leads", "Whether the node is the leader, recently confirmed by a majority.", |s, take| {
-        take(&[], (s.leader_fresh && s.own.log.leader == Some(s.node)).into());
-    }),
+    gauge(
+        "stead_node_leads",
+        "Whether the node is the leader, recently confirmed by a majority.",
+        |s, take| {
+            take(&[], (s.leader_fresh && s.own.log.leader == Some(s.node)).into());
+        },
+    ),
     gauge(
         "stead_node_follows",
         "Whether the node follows a leader that a majority recently confirmed.",
@@ -108,14 +112,10 @@ pub(super) const METRICS: &[Metric] = &[
                 .for_each(|e| take(&[("endpoint", e.name.as_str())], e.serving.is_some().into()));
         },
     ),
-    gauge(
-        "stead_endpoint_lease_seconds",
-        "Time left on the node's lease for the endpoint.",
-        |s, take| {
-            let serving = s.endpoints.iter().filter_map(|e| Some((&e.name, e.serving?.1)));
-            serving.for_each(|(name, ms)| take(&[("endpoint", name.as_str())], Value::Ms(ms)));
-        },
-    ),
+    gauge("stead_endpoint_lease_seconds", "Time left on the node's lease for the endpoint.", |s, take| {
+        let serving = s.endpoints.iter().filter_map(|e| Some((&e.name, e.serving?.1)));
+        serving.for_each(|(name, ms)| take(&[("endpoint", name.as_str())], Value::Ms(ms)));
+    }),
     gauge(
         "stead_endpoint_plan_index",
         "Index of the plan under which the node serves the endpoint. It changes after a move.",
@@ -124,13 +124,9 @@ pub(super) const METRICS: &[Metric] = &[
             serving.for_each(|(name, epoch)| take(&[("endpoint", name.as_str())], epoch.plan.into()));
         },
     ),
-    gauge(
-        "stead_endpoint_ready",
-        "Whether the endpoint's services are healthy on the node.",
-        |s, take| {
-            s.endpoints.iter().for_each(|e| take(&[("endpoint", e.name.as_str())], e.ready.into()));
-        },
-    ),
+    gauge("stead_endpoint_ready", "Whether the endpoint's services are healthy on the node.", |s, take| {
+        s.endpoints.iter().for_each(|e| take(&[("endpoint", e.name.as_str())], e.ready.into()));
+    }),
     gauge("stead_endpoint_holding_page", "Whether the node shows visitors the error page.", |s, take| {
         s.endpoints.iter().for_each(|e| take(&[("endpoint", e.name.as_str())], e.holding_page.into()));
     }),
@@ -156,9 +152,13 @@ pub(super) const METRICS: &[Metric] = &[
             take(&[], s.own.traffic.out.syn.into());
         },
     ),
-    gauge("stead_syn_out_cut", "Outgoing connection attempts that the SYN limit dropped in the last second.", |s, take| {
-        take(&[], s.own.traffic.out.cut.into());
-    }),
+    gauge(
+        "stead_syn_out_cut",
+        "Outgoing connection attempts that the SYN limit dropped in the last second.",
+        |s, take| {
+            take(&[], s.own.traffic.out.cut.into());
+        },
+    ),
     gauge(
         "stead_syn_out_unanswered",
         "Outgoing connection attempts in the last second that were sent but not answered.",
@@ -190,9 +190,15 @@ pub(super) const METRICS: &[Metric] = &[
         },
     ),
     // Notifications; only the leader has these values.
-    gauge("stead_recipient_untold", "Incidents that the recipient has not been notified of yet.", |s, take| {
-        s.recipients.iter().for_each(|seen| take(&[("recipient", seen.to.as_str())], seen.waiting.into()));
-    }),
+    gauge(
+        "stead_recipient_untold",
+        "Incidents that the recipient has not been notified of yet.",
+        |s, take| {
+            s.recipients
+                .iter()
+                .for_each(|seen| take(&[("recipient", seen.to.as_str())], seen.waiting.into()));
+        },
+    ),
     gauge(
         "stead_recipient_failing_seconds",
         "How long notifications to the recipient have been failing.",

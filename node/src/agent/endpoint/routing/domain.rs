@@ -1,4 +1,5 @@
-//! Points the name of an endpoint to its holder: the records at a DNS service, until every name server of the zone returns them.
+//! Points an endpoint's DNS name to its holder, and waits until every name server of the zone returns the new
+//! records.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,7 +14,6 @@ use crate::clock;
 use crate::dns::{self, Authorities, Behind, Failure, Service};
 use crate::log_events;
 
-/// One name.
 pub(crate) struct DomainRouter {
     dns: Dns,
     host: String,
@@ -22,13 +22,13 @@ pub(crate) struct DomainRouter {
     tenure: Option<Tenure>,
 }
 
-/// What belongs to one epoch.
+/// The state of the DNS update for one epoch.
 struct Tenure {
     epoch: Epoch,
     writer: Writer,
-    /// For how long resolvers may keep what was there before, in seconds.
+    /// How long resolvers may cache the previous records.
     old_ttl_s: u32,
-    /// When the service had taken the records.
+    /// When the new records took effect.
     written: Option<Instant>,
 }
 
@@ -79,7 +79,7 @@ impl DomainRouter {
         }
     }
 
-    /// The service has the records: whether all name servers return them, too.
+    /// Checks whether all name servers return the records that the service has.
     fn spread(&mut self, held: &Held, records: &Records) -> Outcome {
         if self.authorities.is_none() {
             self.know_authorities();
@@ -93,7 +93,7 @@ impl DomainRouter {
                 Outcome::Blocked(behind.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
             }
             Some(Err(why)) => Outcome::Blocked(why),
-            // Where they are not known, the service's word has to do.
+            // If the name servers are unknown, trust the service.
             Some(Ok(_)) | None => {
                 let at = *tenure.written.get_or_insert_with(clock::now);
                 let since_unix_ms = clock::unix_ms().saturating_sub(clock::now().since(at).as_ms());
@@ -105,7 +105,7 @@ impl DomainRouter {
         }
     }
 
-    /// Has the name point to these addresses, by which visitors reach this node.
+    /// Points the name to `addresses`, at which visitors reach this node.
     pub(crate) fn point(&mut self, context: &Context, held: &Held, addresses: &BTreeSet<IpAddr>) -> Outcome {
         let found = match self.service().and_then(|service| service.read()) {
             Ok(found) => found,

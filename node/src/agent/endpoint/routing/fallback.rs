@@ -10,7 +10,6 @@ use super::floating_ip::FloatingIpRouter;
 use super::router::{Context, Held, Outcome, PATIENCE, Router};
 use crate::api::Failure;
 
-/// Both methods.
 pub(crate) struct Fallback {
     floating_ip: FloatingIpRouter,
     domain: DomainRouter,
@@ -67,7 +66,7 @@ impl Router for Fallback {
         self.domain.point(context, held, &addresses)
     }
 
-    /// A server of another company has no floating IP to check.
+    /// A server at another provider has no floating IP to check.
     fn rehearse(&mut self, context: &Context) -> Outcome {
         self.domain.rehearse(context)
     }

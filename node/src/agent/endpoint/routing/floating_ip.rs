@@ -1,6 +1,7 @@
-//! Has a provider route the address of an endpoint to its holder.
+//! Asks a provider to route an endpoint's address to its holder.
 //!
-//! No provider takes a condition: a former holder's request that arrives late is corrected at the next check of the holder.
+//! No provider supports conditional requests. If a former holder's request arrives late, the current holder's
+//! next check corrects it.
 
 use std::net::IpAddr;
 
@@ -14,7 +15,6 @@ use crate::floating::{self, Provider};
 use crate::log_events;
 use crate::vip::own_addresses;
 
-/// One address.
 pub(crate) struct FloatingIpRouter {
     floating: FloatingIp,
     address: IpAddr,

@@ -41,12 +41,12 @@ const LOOK_EVERY: Duration = Duration::from_secs(20);
 const REHEARSE_EVERY: Duration = Duration::from_secs(300);
 /// How soon another node tries again after a failure.
 const REHEARSE_AGAIN: Duration = Duration::from_secs(30);
-/// The same while its token is missing: the operator copies it right after a deployment, and no service is asked without it.
+/// The retry interval while the token file is missing. The operator copies it right after a deployment, and
+/// no request is sent without it.
 const TOKEN_AGAIN: Duration = Duration::from_secs(1);
 /// The first and the longest pause of a holder before it tries again.
 const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(10)];
 
-/// The one that an endpoint needs, if any.
 fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
     match &spec.driver {
         Driver::Vip | Driver::Exec(_) => None,
@@ -73,14 +73,14 @@ impl Routing {
         Self { context, threads: BTreeMap::new() }
     }
 
-    /// Has a thread for each endpoint that needs one, and no other.
+    /// Starts and stops threads so that exactly the routed endpoints have one.
     pub(crate) fn follow(&mut self, lease: impl Fn(&Name) -> Arc<AtomicU64>) {
         let state = self.context.states.borrow().clone();
         let needs_one = |name: &Name| {
             let spec = state.site.endpoints.get(name);
             spec.is_some_and(|spec| !matches!(spec.driver, Driver::Vip | Driver::Exec(_)))
         };
-        // Without a sender it ends.
+        // Dropping its sender ends a thread.
         self.threads.retain(|name, _| needs_one(name));
         for name in state.site.endpoints.keys().filter(|name| needs_one(name)) {
             if !self.threads.contains_key(name) {
@@ -89,13 +89,13 @@ impl Routing {
         }
     }
 
-    /// From now on this node holds the endpoint under this epoch, or does not.
+    /// Sets the epoch under which this node holds the endpoint; `None` if it does not hold it.
     pub(crate) fn tell(&mut self, endpoint: &Name, epoch: Option<Epoch>, lease: Arc<AtomicU64>) {
         if epoch.is_some() && !self.threads.contains_key(endpoint) {
             self.begin(endpoint, lease);
         }
         if let Some(thread) = self.threads.get(endpoint) {
-            // It only ends without its sender.
+            // The thread runs as long as its sender exists.
             let _ = thread.send(epoch);
         }
     }
@@ -118,17 +118,17 @@ impl Routing {
     }
 }
 
-/// One endpoint's.
+/// The routing thread of one endpoint.
 struct Thread {
     context: Context,
     endpoint: Name,
     /// When the lease ends, on this node's clock in nanoseconds.
     lease: Arc<AtomicU64>,
-    /// For the site as it was then.
+    /// The router, and the configuration for which it was built.
     router: Option<(EndpointSpec, Box<dyn Router>)>,
     held: Option<Held>,
     told: Option<RoutingSeen>,
-    /// So many attempts in a row.
+    /// Consecutive unsuccessful attempts.
     failed: u32,
 }
 
@@ -151,7 +151,7 @@ impl Thread {
         }
     }
 
-    /// Looks once; how long until the next time.
+    /// Runs one check and returns the delay until the next.
     fn look(&mut self) -> Duration {
         let Some(spec) = self.context.states.borrow().site.endpoints.get(&self.endpoint).cloned() else {
             return REHEARSE_EVERY;
@@ -182,7 +182,7 @@ impl Thread {
                 again(self.failed)
             }
             Outcome::Failed(_) | Outcome::Blocked(_) => {
-                // A holder has more to lose than a line in the log, and tries on before it is told.
+                // A reported failure can cost the holder its endpoint, so a new holder retries first.
                 let is_new = self.held.as_ref().is_some_and(|held| held.for_long() < PATIENCE);
                 self.tell(match outcome {
                     _ if is_new => Progress::Pending,
@@ -196,12 +196,12 @@ impl Thread {
         }
     }
 
-    /// Says how it stands, if that is news.
+    /// Reports the progress if it has changed.
     fn tell(&mut self, progress: Progress) {
         let epoch = self.held.as_ref().map(|held| held.epoch);
         let seen = RoutingSeen { endpoint: self.endpoint.clone(), epoch, progress };
         let is_told = |told: &RoutingSeen| match (&told.progress, &seen.progress) {
-            // With the numbers of the moment when it began to be so.
+            // Keep the timings of the first report.
             (Progress::Active { .. }, Progress::Active { .. }) => told.epoch == seen.epoch,
             _ => *told == seen,
         };

@@ -1,4 +1,4 @@
-//! What all methods of routing visitors to this node have in common.
+//! The interface shared by all routing methods.
 
 use crate::clock;
 use std::collections::BTreeSet;
@@ -17,18 +17,17 @@ use tokio::sync::{mpsc, watch};
 /// A change may take this long before a problem is reported.
 pub(crate) const PATIENCE: Span = Span::from_ms(10_000);
 
-/// What every thread needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
     pub(crate) me: NodeId,
-    /// Where visitors reach this server, if it is not where the roster has it.
+    /// This server's public addresses, if they differ from those in the roster.
     pub(crate) public: Vec<IpAddr>,
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) events: mpsc::Sender<Event>,
 }
 
 impl Context {
-    /// Where visitors find this node.
+    /// The addresses at which visitors reach this node.
     pub(crate) fn own_addresses(&self) -> BTreeSet<IpAddr> {
         if !self.public.is_empty() {
             return self.public.iter().copied().collect();
@@ -36,7 +35,7 @@ impl Context {
         homes(self.states.borrow().members.get(&self.me))
     }
 
-    /// Where visitors find any, floating IPs included.
+    /// The addresses of all nodes, including floating IPs.
     pub(crate) fn all_addresses(&self) -> BTreeSet<IpAddr> {
         let state = self.states.borrow().clone();
         let shared = state.site.endpoints.values().map(|spec| spec.address);
@@ -48,7 +47,7 @@ fn homes<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeSet<IpAddr> 
     members.into_iter().flat_map(|member| &member.addresses).map(|home| home.ip().to_canonical()).collect()
 }
 
-/// A tenure of this node.
+/// A lease that this node holds.
 #[derive(Clone, Debug)]
 pub(crate) struct Held {
     pub(crate) epoch: Epoch,
@@ -57,26 +56,24 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// For how long already.
     pub(crate) fn for_long(&self) -> Span {
         clock::now().since(self.since)
     }
 
-    /// Whether anything may be changed now.
+    /// Whether the lease is still valid, so that changes are allowed.
     pub(crate) fn is_on(&self) -> bool {
         self.lease.load(Ordering::Relaxed) > clock::now().as_ns()
     }
 }
 
-/// What came of one look.
+/// The result of one check.
 pub(crate) enum Outcome {
-    /// All is as it should be.
     Done(Progress),
     /// The change is requested.
     Waits,
     /// The service or the provider failed.
     Failed(String),
-    /// Something else prevents it, on every node.
+    /// An obstacle that would block every node.
     Blocked(String),
 }
 
@@ -85,6 +82,6 @@ pub(crate) trait Router: Send {
     /// Checks whether visitors are routed to this node, and requests it if not.
     fn route(&mut self, context: &Context, held: &Held) -> Outcome;
 
-    /// Checks whether that would work, and collects what it needs.
+    /// Checks that routing would work, and prepares for it.
     fn rehearse(&mut self, context: &Context) -> Outcome;
 }
