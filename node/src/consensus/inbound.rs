@@ -6,7 +6,7 @@
 use super::Consensus;
 use super::error::HandleError;
 use super::gate::{self, GateError};
-use super::members::Lists;
+use super::membership_rules::Lists;
 use super::types::TypeConfig;
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, SnapshotImage};
 use crate::storage::Space;

@@ -12,8 +12,7 @@
 //! [`Consensus::campaign`] after its pre-vote), which nodes may be members, and what a command means.
 
 mod checkpoints;
-mod contact;
-mod courier;
+mod client;
 mod elections;
 mod error;
 mod flusher;
@@ -23,20 +22,21 @@ mod gate;
 mod inbound;
 mod log_store;
 mod machine;
-mod members;
 mod membership;
+mod membership_rules;
+mod monitor;
 mod propose;
+mod quorum_contact;
 mod rebuild;
 mod regroup;
 mod rejoin;
+mod snapshot_check;
 mod status;
 mod terms;
 mod types;
-mod vouching;
-mod watchman;
 mod wire;
 
-pub use courier::{Courier, CourierError};
+pub use client::{Courier, CourierError};
 pub use elections::Electors;
 pub use error::HandleError;
 pub use flusher::Disk;
@@ -51,12 +51,12 @@ pub use status::{Role, Status};
 pub use types::{Replica, STATE_BYTES_MAX, Wanted};
 
 use self::checkpoints::Checkpoints;
-use self::contact::Contact;
-use self::courier::{Admitted, Peers};
+use self::client::{Admitted, Peers};
 use self::elections::Elections;
 use self::flusher::{Durability, Flusher};
 use self::log_store::LogStore;
 use self::machine::Machine;
+use self::quorum_contact::Contact;
 use self::status::Source;
 use self::terms::Terms;
 use self::types::{SharedReplica, TypeConfig};
@@ -265,7 +265,7 @@ impl Consensus {
         let terms = Arc::new(Terms::new(clock, vote_term));
         let forgotten = rejoin::read(store.as_ref(), vote_term)?;
         let (changes, watchman) =
-            watchman::start(raft.clone(), source.clone(), terms.clone(), flusher.clone(), compaction);
+            monitor::start(raft.clone(), source.clone(), terms.clone(), flusher.clone(), compaction);
         Ok(Self {
             me,
             timing,

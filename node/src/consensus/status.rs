@@ -1,8 +1,8 @@
 //! The local status of consensus, available without network calls.
 
-use super::contact::Contact;
 use super::flusher::Disk;
 use super::log_store::LogStore;
+use super::quorum_contact::Contact;
 use super::types::TypeConfig;
 use super::wire::{Ballot, EntryId};
 use openraft::{EmptyNode, RaftMetrics, RaftTypeConfig, ServerState};

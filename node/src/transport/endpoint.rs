@@ -5,6 +5,7 @@
 //! (measured: 2 s instead of 0.2 s).
 
 use super::TransportError;
+use super::addresses::canonical;
 use super::core::Core;
 use super::counters::Refusal;
 use super::directory::{Directory, Standing, Who};
@@ -13,7 +14,6 @@ use super::inbound::Inbound;
 use super::links::Live;
 use super::profile::Profile;
 use super::serve::serve;
-use super::whereabouts::canonical;
 use super::{tls, wire};
 use crate::identity::Identity;
 use quinn::{Connection, Endpoint, EndpointConfig, Incoming, ServerConfig, Side, TokioRuntime};

@@ -9,12 +9,12 @@
 //!
 //! Deliberately absent: tasks and waiting. Every function here returns at once.
 
+use super::addresses::{Whereabouts, canonical};
 use super::counters::Tally;
 use super::directory::{Directory, Standing, Table, Who};
 use super::error::Close;
 use super::plane::Plane;
 use super::profile::{CALLS_AT_ONCE_MAX, OPERATOR_CALLS_AT_ONCE_MAX, OPERATOR_CONNECTIONS_MAX, Profile};
-use super::whereabouts::{Whereabouts, canonical};
 use bytes::Bytes;
 use quinn::Connection;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -9,6 +9,7 @@
 //!
 //! Deliberately absent: what the frames mean, and any decision about peers. See `stead_proto`.
 
+mod addresses;
 mod client;
 mod core;
 mod counters;
@@ -25,7 +26,6 @@ mod send;
 mod serve;
 mod supervise;
 mod tls;
-mod whereabouts;
 mod wire;
 
 pub use client::{AdminClient, ClientError};

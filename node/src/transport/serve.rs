@@ -4,6 +4,7 @@
 //! inbox is full they are dropped and counted. Everything else waits for a bounded time, in a bounded number
 //! of tasks.
 
+use super::addresses::canonical;
 use super::core::Core;
 use super::directory::Who;
 use super::error::Cut;
@@ -11,7 +12,6 @@ use super::inbound::{Datagram, Inbound, Reply};
 use super::links::{Admitted, Copy, Live};
 use super::plane::Plane;
 use super::profile::{ANSWER_WAIT_MAX, INBOX_WAIT_MAX, READ_MAX, REPORTS_AT_ONCE_MAX};
-use super::whereabouts::canonical;
 use super::wire::{read_frame, send_frame};
 use crate::clock;
 use quinn::{ReadToEndError, RecvStream, SendStream};

@@ -6,9 +6,9 @@
 //! original voters. A failed connection is `Unreachable` and is retried after a pause; a late answer is
 //! `Timeout`.
 
-use super::contact::Contact;
 use super::elections::Elections;
 use super::gate::{self, GateError, Sent};
+use super::quorum_contact::Contact;
 use super::types::TypeConfig;
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, SnapshotImage};
 use futures_util::future::BoxFuture;
