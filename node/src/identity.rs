@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_others_may_read_is_refused_with_the_cure() {
+    fn a_key_that_others_may_read_is_refused_with_a_remedy() {
         let (_directory, path) = new_file();
         Identity::create(&path).unwrap();
         for mode in [0o640, 0o604, 0o620, 0o601] {

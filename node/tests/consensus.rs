@@ -35,7 +35,7 @@ use stead_proto::sign::SecretKey;
 use stead_proto::time::Span;
 
 const CLUSTER: ClusterId = ClusterId([7; 32]);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const TIMING: Timing =
     Timing { heartbeat: Duration::from_millis(50), election_timeout: Duration::from_millis(300) };
 /// The variant index of `Frame::Append`.
@@ -104,7 +104,7 @@ struct Wires {
     refused: Vec<GateError>,
     unvouched: u64,
     /// The false digest that each lying node returns.
-    perjury: BTreeMap<u64, [u8; 32]>,
+    false_digests: BTreeMap<u64, [u8; 32]>,
 }
 
 struct Wire {
@@ -125,7 +125,7 @@ impl Courier for Wire {
                 wires.frames.insert((self.from, to), frame.clone());
                 let silent = wires.cut.contains(&(self.from, to)) || wires.cut.contains(&(to, self.from));
                 // The variant index follows the version byte.
-                if let Some(digest) = wires.perjury.get(&to).filter(|_| frame.get(1) == Some(&VOUCH)) {
+                if let Some(digest) = wires.false_digests.get(&to).filter(|_| frame.get(1) == Some(&VOUCH)) {
                     let answer = forged::Answered::Vouch { digest: Some(*digest) };
                     return Ok(codec::encode(&answer, 100).unwrap());
                 }
@@ -160,9 +160,9 @@ struct Cluster {
 }
 
 async fn until(what: &str, mut predicate: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !predicate() {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
+        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -208,7 +208,7 @@ impl Cluster {
         self.net.0.lock().unwrap().running.keys().copied().collect()
     }
 
-    fn cut_off(&self, node: u64) {
+    fn partition(&self, node: u64) {
         let mut wires = self.net.0.lock().unwrap();
         let others: Vec<u64> = wires.running.keys().copied().filter(|other| *other != node).collect();
         wires.cut.extend(others.into_iter().map(|other| (node, other)));
@@ -218,7 +218,7 @@ impl Cluster {
         self.net.0.lock().unwrap().cut.clear();
     }
 
-    fn unite(&self, node: u64) {
+    fn reconnect(&self, node: u64) {
         self.net.0.lock().unwrap().cut.retain(|(from, _)| *from != node);
     }
 
@@ -230,9 +230,9 @@ impl Cluster {
                 && self.node(next).status().last_log == self.node(leader).status().last_log
         })
         .await;
-        self.cut_off(leader);
+        self.partition(leader);
         self.elect(next).await;
-        self.unite(leader);
+        self.reconnect(leader);
     }
 
     /// The highest term that the nodes would report to each other.
@@ -243,7 +243,7 @@ impl Cluster {
     /// Lets `node` campaign until it leads.
     async fn elect(&self, node: u64) {
         let consensus = self.node(node);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !consensus.is_fresh_leader(FRESH) {
             assert!(Instant::now() < deadline, "#{node} was not elected: {:?}", consensus.status());
             consensus.campaign(self.highest_term()).await.unwrap();
@@ -337,13 +337,13 @@ async fn what_was_acknowledged_outlives_every_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_was_cut_off_knows_that_it_knows_nothing() {
+async fn a_partitioned_leader_is_not_fresh_and_commits_nothing() {
     let cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
     cluster.write(1, "before").await;
     // Otherwise #3 might be the only electable node.
     cluster.agree().await;
-    cluster.cut_off(1);
+    cluster.partition(1);
     let old = cluster.node(1);
     let lost = old.propose(b"lost".to_vec(), Duration::from_millis(500)).await;
     assert_eq!(lost, Err(ProposeError::Timeout));
@@ -365,7 +365,7 @@ async fn a_follower_that_lags_far_behind_catches_up_by_snapshot() {
     cluster.elect(1).await;
     cluster.write(1, "first").await;
     cluster.agree().await;
-    cluster.cut_off(3);
+    cluster.partition(3);
     for i in 0..400 {
         cluster.write(1, &format!("write {i}")).await;
     }
@@ -429,7 +429,7 @@ async fn a_leader_that_loses_its_vote_steps_down_and_its_successor_takes_it_in_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_not_caught_up_gets_no_vote() {
+async fn a_lagging_node_does_not_become_a_voter() {
     let cluster = Cluster::of(1, SMALL).await;
     cluster.elect(1).await;
     for i in 0..60 {
@@ -546,7 +546,7 @@ async fn a_candidate_deposes_no_fresh_leader_and_comes_back_once_it_is_admitted(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loser_of_the_leaders_own_term_comes_back_once_it_is_admitted() {
     let cluster = Cluster::of(3, Compaction::default()).await;
-    cluster.cut_off(3);
+    cluster.partition(3);
     cluster.elect(1).await;
     cluster.write(1, "before").await;
     let (leader, loser) = (cluster.node(1), cluster.node(3));
@@ -591,16 +591,16 @@ async fn only_a_leader_takes_proposals_and_only_such_as_fit() {
         last = cluster.node(1).propose(longest.clone(), Duration::from_secs(5)).await.unwrap().0;
     }
     for node in [1, 2, 3] {
-        cluster.node(node).await_applied(last, PATIENCE).await.unwrap();
+        cluster.node(node).await_applied(last, TIMEOUT).await.unwrap();
     }
     cluster.agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_off_leader_collects_a_bounded_backlog() {
+async fn a_partitioned_leader_collects_a_bounded_backlog() {
     let cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
-    cluster.cut_off(1);
+    cluster.partition(1);
     let old = cluster.node(1);
     let mut refused = false;
     for _ in 0..2_000 {

@@ -30,7 +30,7 @@ const CUTS_PER_LIFE: u64 = 10;
 /// The writer's disk: room for its store, and for the journal of ext4.
 const DISK_BYTES: u64 = 128 << 20;
 /// The size of the sparse btrfs volume.
-const PLATTER_BYTES: u64 = 4 << 30;
+const VOLUME_BYTES: u64 = 4 << 30;
 
 fn run(program: &str, arguments: &[&str], path: &Path) {
     let output = Command::new(program).args(arguments).arg(path).output().expect(program);
@@ -61,23 +61,23 @@ impl Drop for Mounted {
 }
 
 /// The btrfs volume that holds the disk and its copies.
-struct Platter {
+struct Volume {
     mounted: Mounted,
     _directory: tempfile::TempDir,
 }
 
-impl Platter {
+impl Volume {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         // On tmpfs, because the underlying device is irrelevant and real flushes are slow.
         run("mount", &["-t", "tmpfs", "tmpfs"], directory.path());
         let image = directory.path().join("platter");
-        sparse(&image, PLATTER_BYTES);
+        sparse(&image, VOLUME_BYTES);
         run("mkfs.btrfs", &["-q"], &image);
-        let platter = Self { mounted: Mounted::of(&image), _directory: directory };
-        sparse(&platter.disk(), DISK_BYTES);
-        run("mkfs.ext4", &["-q", "-F"], &platter.disk());
-        platter
+        let volume = Self { mounted: Mounted::of(&image), _directory: directory };
+        sparse(&volume.disk(), DISK_BYTES);
+        run("mkfs.ext4", &["-q", "-F"], &volume.disk());
+        volume
     }
 
     fn disk(&self) -> PathBuf {
@@ -95,12 +95,12 @@ impl Platter {
 
 /// Runs the writer once. Returns cuts at random times, each with the writes acknowledged before it.
 fn cuts(
-    platter: &Platter,
+    volume: &Volume,
     dice: &mut Dice,
     known: Acknowledged,
     preload: Option<&Path>,
 ) -> Vec<(PathBuf, Acknowledged)> {
-    let disk = Mounted::of(&platter.disk());
+    let disk = Mounted::of(&volume.disk());
     let before = known.numbers.len();
     let writer = Writer::start(&disk.0.join("store"), known, preload);
     let cut = |number| {
@@ -110,7 +110,7 @@ fn cuts(
         }
         std::thread::sleep(Duration::from_micros(dice.below(60_000)));
         let acknowledged = writer.acknowledged();
-        (platter.cut(&format!("cut-{number}")), acknowledged)
+        (volume.cut(&format!("cut-{number}")), acknowledged)
     };
     let cuts = (0..CUTS_PER_LIFE).map(cut).collect();
     writer.kill();
@@ -151,16 +151,16 @@ fn in_a_namespace<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'sta
 #[test]
 fn a_power_cut_loses_nothing_that_was_acknowledged() {
     in_a_namespace(|| async {
-        let (platter, mut dice, began) = (Platter::new(), Dice::new(), Instant::now());
+        let (volume, mut dice, began) = (Volume::new(), Dice::new(), Instant::now());
         let (mut known, mut tried) = (Acknowledged::default(), 0);
         while tried < rounds("STEAD_CUTS", 100) {
-            let cuts = cuts(&platter, &mut dice, known, None);
+            let cuts = cuts(&volume, &mut dice, known, None);
             let last = usize::try_from(dice.below(CUTS_PER_LIFE)).unwrap();
             // The writer continues from this cut.
-            std::fs::rename(&cuts[last].0, platter.disk()).unwrap();
+            std::fs::rename(&cuts[last].0, volume.disk()).unwrap();
             rustix::fs::ioctl_ficlone(
                 File::create(&cuts[last].0).unwrap(),
-                File::open(platter.disk()).unwrap(),
+                File::open(volume.disk()).unwrap(),
             )
             .unwrap();
             for (image, acknowledged) in &cuts {
@@ -189,8 +189,8 @@ fn without_fdatasync_the_same_cuts_lose_what_was_acknowledged() {
         run("cc", &["-shared", "-fPIC", "-o", shim.to_str().unwrap()], &source);
         let (mut dice, mut missed, mut tried) = (Dice::new(), 0, 0);
         for _ in 0..2 {
-            let platter = Platter::new();
-            for (image, acknowledged) in cuts(&platter, &mut dice, Acknowledged::default(), Some(&shim)) {
+            let volume = Volume::new();
+            for (image, acknowledged) in cuts(&volume, &mut dice, Acknowledged::default(), Some(&shim)) {
                 if acknowledged.numbers.is_empty() {
                     continue;
                 }

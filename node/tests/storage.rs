@@ -80,7 +80,7 @@ fn what_was_synced_is_there_after_a_restart() {
 }
 
 #[test]
-fn nothing_starts_empty_in_silence() {
+fn a_store_never_silently_starts_empty() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().join("store");
     assert!(matches!(open(&at, Create::Never), Err(StoreError::Absent { .. })));
@@ -187,7 +187,7 @@ fn a_creation_interrupted_after_its_last_step_is_a_store() {
 }
 
 #[test]
-fn what_is_not_ours_is_never_overwritten() {
+fn foreign_files_are_never_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let prepare: [fn(&Path); 3] = [|_| (), |at| interrupted(at, 0), |at| interrupted(at, 3)];
     for (number, prepare) in prepare.into_iter().enumerate() {
@@ -443,8 +443,8 @@ fn an_engine_that_met_a_full_disk_is_opened_again_with_all_that_it_missed() {
     assert_eq!(indexes, (0..next).map(key).collect::<Vec<_>>());
 }
 
-struct Nobody;
-impl Courier for Nobody {
+struct NoPeers;
+impl Courier for NoPeers {
     fn call(&self, _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
         ready(Err(CourierError::Unreachable("no peers".into()))).boxed()
     }
@@ -491,7 +491,7 @@ async fn an_agent_on_a_full_disk_refuses_writes_and_heals_without_a_restart() {
         electors: Arc::new(Alone),
         clock: Arc::new(MachineClock),
     };
-    let consensus = Consensus::open(settings, Counter::default(), Nobody).await.unwrap();
+    let consensus = Consensus::open(settings, Counter::default(), NoPeers).await.unwrap();
     consensus.initialize([1].into()).await.unwrap();
     consensus.campaign(0).await.unwrap();
     let propose = async || consensus.propose(vec![7; 1_000], Duration::from_secs(5)).await;

@@ -358,7 +358,7 @@ async fn frames_beyond_their_limit_are_cut_off_and_others_go_on() {
 }
 
 #[tokio::test]
-async fn random_packets_disturb_nobody() {
+async fn random_packets_do_not_affect_connections() {
     let (mut a, b) = pair().await;
     let socket = std::net::UdpSocket::bind(LOOPBACK).unwrap();
     let (mut noise, target) = (1_u64, a.transport.local_addr().unwrap());
@@ -565,7 +565,7 @@ async fn dropping_the_last_handle_tells_the_peers_and_frees_the_port() {
 }
 
 #[tokio::test]
-async fn what_was_said_last_arrives_before_the_end() {
+async fn queued_datagrams_are_sent_before_closing() {
     let (a, mut b) = pair().await;
     // As in an agent's shutdown, nothing else runs on this thread between the last send and the close.
     for n in 0..8_u8 {
@@ -580,7 +580,7 @@ async fn what_was_said_last_arrives_before_the_end() {
 }
 
 #[tokio::test]
-async fn idle_connections_of_an_operator_keep_no_place_from_busy_ones() {
+async fn idle_connections_of_an_operator_do_not_block_busy_ones() {
     let operator = identity(77);
     let a = node(1, [(operator.public(), Who::Operator)].into());
     let address = a.transport.local_addr().unwrap();

@@ -39,10 +39,10 @@ use super::event_loop::task_queue::TaskQueue;
 use super::event_loop::worker::Worker;
 use super::flood::dead_man_timer::DeadManTimer;
 use super::peers::carrier::Carrier;
-use super::peers::state_sync as watching;
-use super::peers::state_sync::{CONVICTIONS_KEY, MEMORIES_KEY, Prober};
+use super::peers::state_sync;
+use super::peers::state_sync::{ISOLATIONS_KEY, MEMORIES_KEY, Prober};
 use super::records_file::{self, RecordsFile};
-use super::stored::history::Chronicle;
+use super::stored::history::HistoryFile;
 use super::stored::machine::{INCARNATION_KEY, MACHINE_KEY, META_DEADLINE, Machine};
 use super::stored::overrides::Overrides;
 use super::stored::persist;
@@ -55,7 +55,7 @@ pub(super) const EVENTS_MAX: usize = 512;
 const TASKS_MAX: usize = 128;
 const QUERIES_MAX: usize = 16;
 /// Addresses of rejected connections queued for the recovery notifier.
-const KNOCKS_MAX: usize = 4;
+const REJECTED_CONNECTIONS_MAX: usize = 4;
 
 /// The agent's dependencies.
 pub(super) struct Parts<P> {
@@ -89,7 +89,7 @@ pub(super) struct Parts<P> {
     pub(super) rungs: watch::Receiver<Vec<RungSeen>>,
     /// The system vendor in the DMI data of this machine.
     pub(super) vendor: String,
-    pub(super) chronicle: Chronicle,
+    pub(super) history_file: HistoryFile,
 }
 
 /// An assembled agent: its loops, which the caller must run, and its output channels.
@@ -101,13 +101,13 @@ pub(super) struct Assembled {
     /// Already running. They must not end before the agent.
     pub(super) tasks: JoinSet<()>,
     pub(super) admin: Admin,
-    pub(super) leave: DeadManTimer,
+    pub(super) dead_man_timer: DeadManTimer,
     /// The isolated nodes.
-    pub(super) outcasts: watch::Receiver<BTreeSet<NodeId>>,
+    pub(super) isolated: watch::Receiver<BTreeSet<NodeId>>,
     /// The newest state, once the directory has it.
     pub(super) followed: watch::Receiver<Arc<State>>,
     /// The addresses of connections that were rejected for their key.
-    pub(super) knocks: mpsc::Receiver<std::net::SocketAddr>,
+    pub(super) rejected_connections: mpsc::Receiver<std::net::SocketAddr>,
     /// This node's role in a recovery.
     pub(super) recoveries: mpsc::Receiver<Part>,
 }
@@ -134,7 +134,7 @@ fn read_meta<T: serde::de::DeserializeOwned>(
 
 /// Builds the agent and starts its background tasks.
 pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentError> {
-    let Parts { me, states, consensus, own, clock, carrier, directory, chronicle, .. } = parts;
+    let Parts { me, states, consensus, own, clock, carrier, directory, history_file, .. } = parts;
     let (event_sender, events) = parts.events;
     let state = parts.overrides.view(states.borrow().clone());
     let now = clock.now();
@@ -153,7 +153,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
             own,
             incarnation: own.incarnation + 1,
             memories: read_meta(&consensus, MEMORIES_KEY)?.unwrap_or_default(),
-            convictions: read_meta(&consensus, CONVICTIONS_KEY)?.unwrap_or_default(),
+            convictions: read_meta(&consensus, ISOLATIONS_KEY)?.unwrap_or_default(),
             election_timeout: parts.election_timeout,
             seed: parts.seed,
             gate: parts.gate_seen,
@@ -164,10 +164,10 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
     );
     let (query_sender, queries) = mpsc::channel::<StatusQuery>(QUERIES_MAX);
     let (task_sender, worker_tasks) = mpsc::channel::<Task>(TASKS_MAX);
-    let (outcast_sender, outcasts) = watch::channel(BTreeSet::new());
-    let (knock_sender, knocks) = mpsc::channel(KNOCKS_MAX);
+    let (isolated_sender, isolated) = watch::channel(BTreeSet::new());
+    let (rejected_sender, rejected_connections) = mpsc::channel(REJECTED_CONNECTIONS_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
-    let (leave, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
+    let (dead_man_timer, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
     let owner = Owner {
         clock: clock.clone(),
         me,
@@ -181,9 +181,9 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         peers: Vec::new(),
         unwritten: None,
         withheld: BTreeSet::new(),
-        leave: leave.clone(),
+        dead_man_timer: dead_man_timer.clone(),
         directory: directory.clone(),
-        outcasts: outcast_sender,
+        isolated: isolated_sender,
         systemd: Systemd::of_this_process(now),
     };
     let event_queue = EventQueue::new(clock.clone(), parts.datagrams, events, queries);
@@ -197,7 +197,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         genesis: parts.genesis,
         rungs: parts.rungs,
         vendor: parts.vendor,
-        chronicle: chronicle.clone(),
+        history_file: history_file.clone(),
         recoveries: recovery_sender,
     };
     let inbox = Inbox {
@@ -205,16 +205,16 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         admin: admin.clone(),
         events: event_sender.clone(),
         joined: joined.clone(),
-        knocks: knock_sender,
+        rejected_connections: rejected_sender,
     };
 
     let mut tasks = JoinSet::new();
     tasks.spawn(inbox.run(parts.messages));
-    tasks.spawn(watching::round_trips(carrier, event_sender.clone()));
-    tasks.spawn(watching::raft(consensus.clone(), clock, parts.election_timeout, event_sender.clone()));
+    tasks.spawn(state_sync::round_trips(carrier, event_sender.clone()));
+    tasks.spawn(state_sync::raft(consensus.clone(), clock, parts.election_timeout, event_sender.clone()));
     let (followed_sender, followed) = watch::channel(state);
     let newest = states.clone();
-    tasks.spawn(watching::state(
+    tasks.spawn(state_sync::state(
         me,
         parts.overrides,
         states,
@@ -226,7 +226,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
     let (memories, newest_memories) = watch::channel(Memories::default());
     tasks.spawn(persist::run(consensus.clone(), MEMORIES_KEY, newest_memories));
     let (convictions, newest_convictions) = watch::channel(Vec::new());
-    tasks.spawn(persist::run(consensus.clone(), CONVICTIONS_KEY, newest_convictions));
+    tasks.spawn(persist::run(consensus.clone(), ISOLATIONS_KEY, newest_convictions));
     let worker = Worker {
         consensus,
         events: event_sender,
@@ -235,7 +235,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         machine: parts.machine,
         started: now,
         pages: Pages::default(),
-        chronicle,
+        history_file,
         memories,
         convictions,
     };
@@ -246,10 +246,10 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         worker_tasks,
         tasks,
         admin,
-        leave,
-        outcasts,
+        dead_man_timer,
+        isolated,
         followed,
-        knocks,
+        rejected_connections,
         recoveries,
     })
 }

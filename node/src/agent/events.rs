@@ -7,7 +7,7 @@ use stead_proto::state::State;
 use tokio::sync::mpsc;
 
 /// Reports to the core that a health problem of this node began or ended.
-pub(super) async fn tell_unwell(events: &mpsc::Sender<Event>, what: Unwell, on: bool) {
+pub(super) async fn report_unhealthy(events: &mpsc::Sender<Event>, what: Unwell, on: bool) {
     let _ = events.send(Event::Unwell { what, on }).await;
 }
 

@@ -24,7 +24,7 @@ pub(super) enum Censor {
 }
 
 /// The current content of the mode file.
-fn orders() -> Option<String> {
+fn mode() -> Option<String> {
     static FILE: OnceLock<Option<PathBuf>> = OnceLock::new();
     let file = FILE.get_or_init(|| std::env::var_os(HOSTILE_FILE).map(PathBuf::from)).as_ref()?;
     std::fs::read_to_string(file).ok()
@@ -32,12 +32,12 @@ fn orders() -> Option<String> {
 
 /// Whether it sends no reports.
 pub(super) fn is_mute() -> bool {
-    orders().is_some_and(|orders| orders.trim() == "mute")
+    mode().is_some_and(|mode| mode.trim() == "mute")
 }
 
 /// The censoring mode, if one is set.
 pub(super) fn censor() -> Option<Censor> {
-    match orders()?.trim() {
+    match mode()?.trim() {
         "sits" => Some(Censor::Sits),
         "lies" => Some(Censor::Lies),
         "refuses" => Some(Censor::Refuses),

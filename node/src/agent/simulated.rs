@@ -32,7 +32,7 @@ use super::error::AgentError;
 pub use super::peers::carrier::Carrier;
 use super::peers::rpc::PeerCourier;
 use super::peers::state_sync::{Prober, accepted_keys};
-use super::stored::history::Chronicle;
+use super::stored::history::HistoryFile;
 use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
 use crate::clock::Clock;
@@ -165,7 +165,7 @@ impl Agent {
             states: states.clone(),
             consensus: consensus.clone(),
             own,
-            chronicle: Chronicle::open(host.run_dir.join("history")),
+            history_file: HistoryFile::open(host.run_dir.join("history")),
             run_dir: host.run_dir,
             boot: host.boot,
             election_timeout,
@@ -217,7 +217,7 @@ fn run(agent: Assembled, me: NodeId, witness: Arc<dyn Witness>) -> (JoinSet<()>,
     tasks.spawn(async move {
         while let Some(task) = worker_tasks.recv().await {
             witness.wanted(me, &task);
-            let Some(task) = beyond_the_machine(task, &events).await else { continue };
+            let Some(task) = filter_side_effects(task, &events).await else { continue };
             if sender.send(task).await.is_err() {
                 return;
             }
@@ -227,7 +227,7 @@ fn run(agent: Assembled, me: NodeId, witness: Arc<dyn Witness>) -> (JoinSet<()>,
 }
 
 /// Filters out or fakes the tasks with external side effects.
-async fn beyond_the_machine(task: Task, events: &mpsc::Sender<Event>) -> Option<Task> {
+async fn filter_side_effects(task: Task, events: &mpsc::Sender<Event>) -> Option<Task> {
     // The core repeats a check that gets no answer.
     if matches!(task, Task::HoldingPage { .. } | Task::AppendHistory(_) | Task::Check(_) | Task::Swap { .. })
     {

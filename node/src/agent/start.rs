@@ -30,13 +30,13 @@ use super::error::AgentError;
 use super::event_loop::event_queue::EventQueue;
 use super::event_loop::owner::Owner;
 use super::event_loop::realtime;
-use super::events::tell_unwell;
+use super::events::report_unhealthy;
 use super::flood::monitor;
 use super::peers::recovery_notifier::RecoveryNotifier;
 use super::peers::rpc::PeerCourier;
 use super::peers::state_sync::accepted_keys;
-use super::peers::{isolation_firewall, peer_addresses, state_sync as watching};
-use super::stored::history::Chronicle;
+use super::peers::{isolation_firewall, peer_addresses, state_sync};
+use super::stored::history::HistoryFile;
 use super::stored::machine::META_DEADLINE;
 use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
@@ -59,7 +59,7 @@ use crate::vip::rtnl::Link;
 const DATAGRAMS_MAX: usize = 256;
 const MESSAGES_MAX: usize = 64;
 /// How long shutdown may take to notify the peers.
-const FAREWELL: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The kernel facilities available for leases.
 struct Kernel {
@@ -86,7 +86,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let cluster = genesis
         .cluster()
         .map_err(|error| AgentError::Genesis { path: config.genesis_file.clone(), source: error.into() })?;
-    let (me, roster) = who_am_i(config, &genesis, cluster, identity.public())?;
+    let (me, roster) = identify(config, &genesis, cluster, identity.public())?;
     let mut overrides = Overrides { seed: roster, recovery: None };
     make_dir(&config.run_dir)?;
     let listener =
@@ -114,7 +114,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
             owner.run(event_queue).await;
             // The connections live on this thread, so flush the last messages before it ends.
             if let Some(transport) = transport {
-                transport.close(FAREWELL).await;
+                transport.close(CLOSE_TIMEOUT).await;
             }
         }
     })
@@ -146,12 +146,12 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         driver::start(kernel.uplink.as_ref(), kernel.vip, kernel.coarse, context)
             .map_err(AgentError::Threads)?;
     if kernel.ifindex.is_none() {
-        tell_unwell(&event_sender, Unwell::UplinkMissing, true).await;
+        report_unhealthy(&event_sender, Unwell::UplinkMissing, true).await;
     }
-    let gate_rung = gate_rung(&kernel.seen);
-    let (rung_sender, rungs) = watch::channel(vec![gate_rung.clone()]);
+    let gate_level = gate_level(&kernel.seen);
+    let (rung_sender, rungs) = watch::channel(vec![gate_level.clone()]);
     let (services, service_events) = Services::new();
-    let chronicle = Chronicle::open(config.data_dir.join("history"));
+    let history_file = HistoryFile::open(config.data_dir.join("history"));
     let mut agent = assemble(Parts {
         me,
         key: Identity::load(&config.key_file)?.into_key(),
@@ -179,11 +179,11 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         prober: services,
         rungs,
         vendor: vendor(),
-        chronicle: chronicle.clone(),
+        history_file: history_file.clone(),
     })?;
     owner_sender.send((agent.owner, agent.event_queue)).map_err(|_| AgentError::Ended("the lease thread"))?;
 
-    let post = monitor::Post {
+    let context = monitor::MonitorContext {
         me,
         uplink: config.uplink.clone(),
         instance: instance(config, cluster),
@@ -191,11 +191,11 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         run_dir: config.run_dir.clone(),
         states: states.clone(),
         events: event_sender.clone(),
-        leave: agent.leave,
-        gate_rung,
+        dead_man_timer: agent.dead_man_timer,
+        gate_level,
         rungs: rung_sender,
     };
-    let (lookout, lookout_ended) = monitor::start(post).map_err(AgentError::Threads)?;
+    let (flood_monitor, monitor_ended) = monitor::start(context).map_err(AgentError::Threads)?;
 
     let notifier = RecoveryNotifier {
         me,
@@ -213,7 +213,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
             async move { admin.metrics().await }
         }));
     }
-    tasks.spawn(notifier.run(agent.knocks));
+    tasks.spawn(notifier.run(agent.rejected_connections));
     tasks.spawn(socket::serve(listener, agent.admin));
     if let Some(uplink) = kernel.uplink {
         tasks.spawn(address_conflicts::run(me, uplink, states.clone(), event_sender.clone()));
@@ -221,20 +221,25 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     if let Some((homes, refusal)) = kernel.homes {
         tasks.spawn(own_addresses::run(me, homes, refusal, states.clone()));
     }
-    tasks.spawn(watching::services(service_events, event_sender.clone()));
+    tasks.spawn(state_sync::services(service_events, event_sender.clone()));
     let (peer_sender, peers) = watch::channel(config.peers.clone());
-    tasks.spawn(watching::reload(reload, peer_sender));
+    tasks.spawn(state_sync::reload(reload, peer_sender));
     tasks.spawn(peer_addresses::run(transport.clone(), peers, agent.followed));
-    let doors = isolation_firewall::Doors {
+    let connections = isolation_firewall::Connections {
         port: config.listen.port(),
         transport,
         directory,
         events: event_sender.clone(),
     };
-    tasks.spawn(isolation_firewall::run(agent.outcasts, states.clone(), instance(config, cluster), doors));
-    tasks.spawn(chronicle.clone().keep());
+    tasks.spawn(isolation_firewall::run(
+        agent.isolated,
+        states.clone(),
+        instance(config, cluster),
+        connections,
+    ));
+    tasks.spawn(history_file.clone().keep());
     tasks.spawn(driver_ended);
-    tasks.spawn(lookout_ended);
+    tasks.spawn(monitor_ended);
     let worker = tokio::spawn(agent.worker.run(agent.worker_tasks));
     tracing::info!(
         event = %log_events::AGENT_STARTED,
@@ -246,10 +251,11 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let another_uplink = link_changes::run(found, drives, event_sender.clone());
     let ended = wait_for_end(worker, agent.tasks, another_uplink, agent.recoveries, outgrown, config).await;
     let _ = event_sender.send(Event::Stop).await;
-    let thread = tokio::task::spawn_blocking(move || (thread.join(), driver_thread.join(), lookout.join()));
+    let thread =
+        tokio::task::spawn_blocking(move || (thread.join(), driver_thread.join(), flood_monitor.join()));
     let _ = tokio::time::timeout(META_DEADLINE, thread).await;
     consensus.shutdown().await?;
-    chronicle.write();
+    history_file.write();
     ended
 }
 
@@ -300,7 +306,7 @@ fn read(path: &Path) -> Result<Vec<u8>, AgentError> {
 }
 
 /// This node's ID, and its admission roster if it is not in the genesis.
-fn who_am_i(
+fn identify(
     config: &Config,
     genesis: &Genesis,
     cluster: ClusterId,
@@ -371,7 +377,7 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
     let vip = Vip::open()
         .inspect_err(|error| tracing::warn!(%error, "cannot configure addresses: netlink is not available"))
         .ok();
-    let wanted = config.gate.as_deref().and_then(rung_named);
+    let wanted = config.gate.as_deref().and_then(level_named);
     let mut seen = GateSeen { rung: "none".into(), slack_ms: 0, shortfalls: Vec::new() };
     let ifindex = uplink.as_ref().map(|link| link.ifindex);
     let Some(uplink_ifindex) = ifindex else {
@@ -389,7 +395,7 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
             useless: Some(missing),
         };
     };
-    let useless = missing_right(&config.uplink);
+    let useless = missing_capability(&config.uplink);
     if let Some(missing) = &useless {
         tracing::error!("{missing}");
         seen.shortfalls.push(stead_proto::roster::bounded_text(missing));
@@ -449,7 +455,7 @@ fn instance(config: &Config, cluster: ClusterId) -> String {
 }
 
 /// A message if this process lacks the capability to configure addresses.
-fn missing_right(uplink: &str) -> Option<String> {
+fn missing_capability(uplink: &str) -> Option<String> {
     let may = rustix::thread::capabilities(None)
         .is_ok_and(|sets| sets.effective.contains(rustix::thread::CapabilitySet::NET_ADMIN));
     (!may).then(|| {
@@ -467,7 +473,7 @@ fn vendor() -> String {
 }
 
 /// The lease gate's fallback level, for the status.
-fn gate_rung(seen: &GateSeen) -> RungSeen {
+fn gate_level(seen: &GateSeen) -> RungSeen {
     RungSeen {
         part: "lease gate".into(),
         rung: seen.rung.clone(),
@@ -482,7 +488,7 @@ fn gate_rung(seen: &GateSeen) -> RungSeen {
 }
 
 /// The fallback level that `gate` in agent.toml selects.
-fn rung_named(word: &str) -> Option<Rung> {
+fn level_named(word: &str) -> Option<Rung> {
     match word {
         "tcx" => Some(Rung::Tcx),
         "clsact" => Some(Rung::Clsact),

@@ -24,11 +24,11 @@ use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 /// Checkpoints between two snapshots of a node, so that a snapshot is never much older than the log.
 const BETWEEN_SNAPSHOTS: u64 = 4;
 /// The number of digests kept: enough for the last four snapshots.
-const REMEMBERED: usize = 16;
+const DIGESTS_MAX: usize = 16;
 const KEY: &[u8] = b"consensus/checkpoints";
 
 /// The index of a checkpoint, and the SHA-256 of its image.
-type Sworn = (u64, [u8; 32]);
+type CheckpointDigest = (u64, [u8; 32]);
 
 /// Clones share their data.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ struct Known {
     /// The last entry that was applied.
     applied: u64,
     bytes_since: u64,
-    sworn: VecDeque<Sworn>,
+    digests: VecDeque<CheckpointDigest>,
 }
 
 impl Checkpoints {
@@ -55,7 +55,7 @@ impl Checkpoints {
         flusher: Flusher,
         compaction: Compaction,
     ) -> Result<Self, StoreError> {
-        let sworn = match store.get(Tree::Meta, KEY)? {
+        let digests = match store.get(Tree::Meta, KEY)? {
             None => VecDeque::new(),
             // If they are lost, peers only have to wait for a later snapshot.
             Some(bytes) => codec::decode(&bytes, super::META_BYTES_MAX).unwrap_or_else(|error| {
@@ -63,7 +63,7 @@ impl Checkpoints {
                 VecDeque::new()
             }),
         };
-        let known = Arc::new(Mutex::new(Known { sworn, ..Known::default() }));
+        let known = Arc::new(Mutex::new(Known { digests, ..Known::default() }));
         let (entries, bytes) = (compaction.entries / BETWEEN_SNAPSHOTS, compaction.bytes / BETWEEN_SNAPSHOTS);
         Ok(Self { entries: entries.max(1), bytes: bytes.max(1), flusher, known })
     }
@@ -113,18 +113,18 @@ impl Checkpoints {
     }
 
     fn take(&self, known: &mut Known, last: EntryId, image: Image) {
-        let sworn = (last.index, digest(&image));
+        let new = (last.index, digest(&image));
         (known.latest, known.bytes_since) = (Some((last, image)), 0);
         // After a restart the digest is already stored.
-        if known.sworn.contains(&sworn) {
+        if known.digests.contains(&new) {
             return;
         }
-        known.sworn.retain(|(index, _)| *index != last.index);
-        known.sworn.push_back(sworn);
-        while known.sworn.len() > REMEMBERED {
-            known.sworn.pop_front();
+        known.digests.retain(|(index, _)| *index != last.index);
+        known.digests.push_back(new);
+        while known.digests.len() > DIGESTS_MAX {
+            known.digests.pop_front();
         }
-        let Ok(bytes) = codec::encode(&known.sworn, super::META_BYTES_MAX) else { return };
+        let Ok(bytes) = codec::encode(&known.digests, super::META_BYTES_MAX) else { return };
         // Digests lost in a crash are recomputed from the log.
         self.flusher.keep(Op::Put(Tree::Meta, KEY.to_vec(), bytes), "the list of checkpoints");
     }
@@ -134,8 +134,8 @@ impl Checkpoints {
     }
 
     /// The SHA-256 of this node's own image at this checkpoint, if it remembers one.
-    pub(super) fn sworn(&self, index: u64) -> Option<[u8; 32]> {
-        self.lock().sworn.iter().find(|(at, _)| *at == index).map(|(_, digest)| *digest)
+    pub(super) fn digest_at(&self, index: u64) -> Option<[u8; 32]> {
+        self.lock().digests.iter().find(|(at, _)| *at == index).map(|(_, digest)| *digest)
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {

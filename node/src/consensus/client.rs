@@ -8,7 +8,7 @@
 
 use super::elections::Elections;
 use super::gate::{self, GateError, Sent};
-use super::quorum_contact::Contact;
+use super::quorum_contact::QuorumContact;
 use super::types::TypeConfig;
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, SnapshotImage};
 use futures_util::future::BoxFuture;
@@ -79,7 +79,7 @@ impl Admitted {
 pub(super) struct Peers {
     pub(super) me: u64,
     pub(super) courier: Arc<dyn Courier>,
-    pub(super) contact: Arc<Contact>,
+    pub(super) contact: Arc<QuorumContact>,
     pub(super) admitted: Arc<Admitted>,
     pub(super) elections: Arc<Elections>,
 }
@@ -88,7 +88,7 @@ pub(super) struct Peer {
     me: u64,
     to: u64,
     courier: Arc<dyn Courier>,
-    contact: Arc<Contact>,
+    contact: Arc<QuorumContact>,
     admitted: Arc<Admitted>,
     elections: Arc<Elections>,
     /// The ballot whose certificate this peer has accepted.
@@ -121,7 +121,7 @@ impl Peer {
         let proven = |ballot| self.admitted.is(ballot) || self.elections.is_elected(ballot);
         gate::answer(sent, proven, &answer)
             .inspect_err(|error| tracing::debug!(peer = self.to, %error, "refused an answer"))?;
-        gate::disown(self.me, sent, &mut answer);
+        gate::mask_own_vote(self.me, sent, &mut answer);
         Ok(answer)
     }
 
@@ -218,7 +218,7 @@ impl RaftNetwork<TypeConfig> for Peer {
         let (deadline, action) = (option.hard_ttl(), RPCTypes::Vote);
         let ballot = Ballot::from(&rpc.vote);
         let mine = rpc.last_log_id.as_ref().map(EntryId::from);
-        self.elections.stand(ballot, mine);
+        self.elections.start_candidacy(ballot, mine);
         let frame = Frame::Vote { ballot, last: mine };
         let frame = codec::encode(&frame, RAFT_FRAME_BYTES_MAX)
             .map_err(|error| self.rpc_error(action, deadline, &error.into()))?;

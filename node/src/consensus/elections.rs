@@ -44,7 +44,7 @@ pub trait Electors: fmt::Debug + Send + Sync + 'static {
 }
 
 /// The stored form: term, leader and certificate.
-type Kept = (u64, u64, ElectionCertificate);
+type StoredCertificate = (u64, u64, ElectionCertificate);
 
 pub(super) struct Elections {
     me: u64,
@@ -77,7 +77,7 @@ impl Elections {
         let mut table = Table::default();
         if let Some(bytes) = store.get(Tree::Meta, CERTIFICATE_KEY)? {
             // If it is lost, the leader sends it again.
-            match codec::decode::<Kept>(&bytes, super::META_BYTES_MAX) {
+            match codec::decode::<StoredCertificate>(&bytes, super::META_BYTES_MAX) {
                 Ok((term, node, certificate)) => drop(table.certificates.insert((term, node), certificate)),
                 Err(error) => tracing::warn!(%error, "the last election certificate is unreadable"),
             }
@@ -114,7 +114,7 @@ impl Elections {
     }
 
     /// Starts collecting grants for this node's candidacy, beginning with its own.
-    pub(super) fn stand(&self, ballot: Ballot, last: Option<EntryId>) {
+    pub(super) fn start_candidacy(&self, ballot: Ballot, last: Option<EntryId>) {
         if self.lock().term >= ballot.term {
             return;
         }
@@ -170,7 +170,7 @@ impl Elections {
             return known;
         }
         // A sole voter sends no vote requests.
-        self.stand(ballot, None);
+        self.start_candidacy(ballot, None);
         let grants: Vec<_> = {
             let table = self.lock();
             if table.term != ballot.term {
@@ -201,7 +201,7 @@ impl Elections {
     }
 
     /// Verifies and stores the certificate for `ballot`.
-    pub(super) fn believe(
+    pub(super) fn verify_and_store(
         &self,
         ballot: Ballot,
         certificate: ElectionCertificate,
@@ -227,7 +227,7 @@ impl Elections {
         if newest != Some((ballot.term, ballot.node)) {
             return;
         }
-        let kept: Kept = (ballot.term, ballot.node, certificate);
+        let kept: StoredCertificate = (ballot.term, ballot.node, certificate);
         let Ok(bytes) = codec::encode(&kept, super::META_BYTES_MAX) else { return };
         // If this write is lost, the leader resends the certificate after a restart.
         self.flusher.keep(Op::Put(Tree::Meta, CERTIFICATE_KEY.to_vec(), bytes), "the election certificate");

@@ -163,13 +163,13 @@ impl Worker {
         if *self.report.borrow() == Disk::Failed {
             return Err(failed_before());
         }
-        let written = self.until_there_is_room(queue, || self.store.write(ops)).await;
+        let written = self.retry_while_full(queue, || self.store.write(ops)).await;
         let result = match (written, durability) {
             (Ok(()), Durability::Now) => {
                 if let Some(delay) = self.store.virtual_delay() {
                     sleep(delay).await;
                 }
-                self.until_there_is_room(queue, || self.store.sync()).await
+                self.retry_while_full(queue, || self.store.sync()).await
             }
             (written, Durability::Now | Durability::Later) => written,
         };
@@ -183,7 +183,7 @@ impl Worker {
     }
 
     /// Retries `work` while the disk is full, until the queue is closed.
-    async fn until_there_is_room(
+    async fn retry_while_full(
         &self,
         queue: &mpsc::Receiver<Job>,
         work: impl Fn() -> Result<(), StoreError> + Send,

@@ -54,14 +54,14 @@ pub enum GateError {
     Mismatch,
 }
 
-/// Validates a request from `from`. `believed` is the highest term that honest elections can have reached;
+/// Validates a request from `from`. `plausible` is the highest term that honest elections can have reached;
 /// `elected` returns whether a ballot's certificate was verified.
 ///
 /// # Errors
 /// [`GateError`] if the sender is broken or hostile.
 pub(crate) fn request(
     from: u64,
-    believed: u64,
+    plausible: u64,
     elected: impl Fn(Ballot) -> bool,
     frame: &Frame,
 ) -> Result<(), GateError> {
@@ -72,11 +72,11 @@ pub(crate) fn request(
             not_newer(*ballot, commit.as_ref())
         }
         Frame::Vote { ballot, last } => {
-            speaks_for(from, ballot.node)?;
+            check_sender(from, ballot.node)?;
             if ballot.committed {
                 return Err(GateError::WrongVote { kind: "candidate", other: "leader" });
             }
-            term(believed, ballot.term)?;
+            term(plausible, ballot.term)?;
             not_newer(*ballot, last.as_ref())
         }
         Frame::Snapshot { ballot, name, image } => {
@@ -154,7 +154,7 @@ pub(crate) fn answer(sent: Sent, proven: impl Fn(Ballot) -> bool, answer: &Answe
 /// Replaces a higher vote for this node with an even higher vote for no node. Another machine with this
 /// node's key requested that vote. openraft would mistake it for its own candidacy, and never lead or
 /// campaign again.
-pub(crate) fn disown(me: u64, sent: Sent, answer: &mut Answer) {
+pub(crate) fn mask_own_vote(me: u64, sent: Sent, answer: &mut Answer) {
     let ours = match sent {
         Sent::Append { ballot, .. } | Sent::Vote(ballot) | Sent::Snapshot(ballot) => ballot,
         Sent::Elected => return,
@@ -181,12 +181,12 @@ fn is_snapshot_name(index: u64, name: &str) -> bool {
         .is_some_and(|nonce| nonce.len() == 32 && nonce.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-fn speaks_for(from: u64, claimed: u64) -> Result<(), GateError> {
+fn check_sender(from: u64, claimed: u64) -> Result<(), GateError> {
     if from == claimed { Ok(()) } else { Err(GateError::Impostor { claimed, from }) }
 }
 
 fn leader(from: u64, elected: &impl Fn(Ballot) -> bool, ballot: Ballot) -> Result<(), GateError> {
-    speaks_for(from, ballot.node)?;
+    check_sender(from, ballot.node)?;
     if !ballot.committed {
         return Err(GateError::WrongVote { kind: "leader", other: "candidate" });
     }
@@ -195,9 +195,13 @@ fn leader(from: u64, elected: &impl Fn(Ballot) -> bool, ballot: Ballot) -> Resul
 }
 
 /// The limit is not relative to this node's own vote: repeated requests could then raise it without bound.
-fn term(believed: u64, term: u64) -> Result<(), GateError> {
-    let leaps = term > believed.saturating_add(TERM_JUMP_MAX) || term > TERM_MAX;
-    if !leaps || !Rule::TermJump.holds() { Ok(()) } else { Err(GateError::TermJump { term, believed }) }
+fn term(plausible: u64, term: u64) -> Result<(), GateError> {
+    let leaps = term > plausible.saturating_add(TERM_JUMP_MAX) || term > TERM_MAX;
+    if !leaps || !Rule::TermJump.holds() {
+        Ok(())
+    } else {
+        Err(GateError::TermJump { term, believed: plausible })
+    }
 }
 
 fn not_newer(ballot: Ballot, id: Option<&EntryId>) -> Result<(), GateError> {
@@ -271,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_speaks_for_another() {
+    fn a_message_must_name_its_sender() {
         let impostor = Err(GateError::Impostor { claimed: 2, from: 3 });
         assert_eq!(request(3, BELIEVED, any, &heartbeat(led_by(2, 11))), impostor);
         let vote = Frame::Vote { ballot: Ballot { term: 11, node: 2, committed: false }, last: None };
@@ -281,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_leads_without_a_proven_election() {
+    fn a_leader_needs_a_verified_certificate() {
         let claimed = led_by(2, 11);
         let refused = Err(GateError::Unelected { term: 11, leader: 2 });
         assert_eq!(request(2, BELIEVED, nobody, &heartbeat(claimed)), refused);
@@ -293,9 +297,9 @@ mod tests {
 
     #[test]
     fn a_candidates_term_jumps_no_further_than_allowed() {
-        let asked = |believed, term| {
+        let asked = |plausible, term| {
             let ballot = Ballot { term, node: 2, committed: false };
-            request(2, believed, nobody, &Frame::Vote { ballot, last: None })
+            request(2, plausible, nobody, &Frame::Vote { ballot, last: None })
         };
         let far = 10 + TERM_JUMP_MAX + 1;
         assert_eq!(asked(10, far - 1), Ok(()));
@@ -330,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_commands_and_senseless_member_lists_are_refused() {
+    fn oversized_commands_and_invalid_memberships_are_refused() {
         let with = |payload| {
             let one = LogEntry { id: EntryId { term: 9, node: 2, index: 0 }, payload };
             request(2, BELIEVED, any, &entries(None, vec![one]))
@@ -365,7 +369,7 @@ mod tests {
     const APPEND: Sent = Sent::Append { ballot: OURS, prev: None, last: None };
 
     #[test]
-    fn an_answer_deposes_nobody_without_proof() {
+    fn a_higher_vote_in_an_answer_needs_a_certificate() {
         let higher = led_by(2, 12);
         let unproven = Err(GateError::Unproven { term: 12 });
         let append = Answer::Append(AppendAnswer::Higher(higher));

@@ -6,7 +6,7 @@
 use super::Consensus;
 use super::error::HandleError;
 use super::gate::{self, GateError};
-use super::membership_rules::Lists;
+use super::membership_rules::MembershipCheck;
 use super::types::TypeConfig;
 use super::wire::{Answer, AppendAnswer, Ballot, EntryId, Frame, LogEntry, SnapshotImage};
 use crate::storage::Space;
@@ -37,12 +37,12 @@ impl Consensus {
             return Err(CodecError::TooLong { bytes: frame.len(), bytes_max: RAFT_FRAME_BYTES_MAX }.into());
         }
         let leads = matches!(frame_decoded, Frame::Append { .. } | Frame::Snapshot { .. });
-        if leads && self.forsaken.read().unwrap_or_else(PoisonError::into_inner).contains(&from) {
+        if leads && self.rejected_leaders.read().unwrap_or_else(PoisonError::into_inner).contains(&from) {
             return Err(GateError::Forsaken { leader: from }.into());
         }
         gate::request(
             from,
-            self.terms.believed(),
+            self.terms.plausible(),
             |ballot| self.elections.is_elected(ballot),
             &frame_decoded,
         )
@@ -82,7 +82,7 @@ impl Consensus {
         let _turn = self.appending.lock().await;
         let lists = self.check_members(prev, &entries).await?;
         let full = !entries.is_empty() && self.is_full(bytes);
-        let refuse = full || lists == Lists::Unknown;
+        let refuse = full || lists == MembershipCheck::Unknown;
         // A follower that cannot accept the entries treats the message as a heartbeat.
         let (entries, commit) = if refuse { (Vec::new(), None) } else { (entries, commit) };
         let request = AppendEntriesRequest::<TypeConfig> {
@@ -125,7 +125,7 @@ impl Consensus {
         if !self.elections.is_elected(ballot) {
             let (memberships, newest) = self.memberships().await?;
             let electorate = self.elections.electorate(memberships, newest);
-            self.elections.believe(ballot, certificate, &electorate).inspect_err(|error| {
+            self.elections.verify_and_store(ballot, certificate, &electorate).inspect_err(|error| {
                 let (term, leader) = (ballot.term, ballot.node);
                 tracing::warn!(term, leader, %error, "refused an election certificate");
             })?;
@@ -162,7 +162,7 @@ impl Consensus {
         let index = image.last.map_or(0, |id| id.index);
         self.replica.lock().check(index, &image.state.0).map_err(HandleError::Snapshot)?;
         let bytes = codec::encode(&image, SNAPSHOT_BYTES_MAX)?;
-        self.check_vouchers(ballot.node, index, &bytes).await.inspect_err(
+        self.confirm_snapshot(ballot.node, index, &bytes).await.inspect_err(
             |error| tracing::warn!(leader = ballot.node, %error, "refused a snapshot from the leader"),
         )?;
         let snapshot = Snapshot { meta: image.meta(name), snapshot: Box::new(bytes) };

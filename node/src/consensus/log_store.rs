@@ -23,7 +23,7 @@ use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX};
 /// Bytes of one stored entry: the longest command and its frame.
 pub(super) const ENTRY_BYTES_MAX: usize = COMMAND_FRAME_BYTES_MAX + 4_096;
 /// Bytes of a vote or an entry's id.
-pub(super) const FACT_BYTES_MAX: usize = 100;
+pub(super) const RAFT_META_BYTES_MAX: usize = 100;
 /// Bytes of the entries that one message carries.
 const BATCH_BYTES_MAX: usize = RAFT_FRAME_BYTES_MAX / 2;
 /// Entries that one job removes.
@@ -59,9 +59,9 @@ impl LogStore {
             appended_bytes: Arc::default(),
             vote: Arc::default(),
         };
-        let vote: Option<Ballot> = log.fact(VOTE)?;
+        let vote: Option<Ballot> = log.read_raft_meta(VOTE)?;
         log.keep_vote(vote.map_or((0, 0), |ballot| (ballot.term, ballot.node)));
-        let purged = log.fact(PURGED)?;
+        let purged = log.read_raft_meta(PURGED)?;
         let last = match log.store.last(Tree::Log)? {
             Some((key, value)) => Some(log.entry(&key, &value)?.id),
             None => None,
@@ -120,8 +120,8 @@ impl LogStore {
         self.appended_bytes.swap(0, Ordering::Relaxed)
     }
 
-    fn fact<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, StoreError> {
-        fact(self.store.as_ref(), key)
+    fn read_raft_meta<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, StoreError> {
+        read_raft_meta(self.store.as_ref(), key)
     }
 
     fn entry(&self, key: &[u8], value: &[u8]) -> Result<LogEntry, StoreError> {
@@ -206,7 +206,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        let op = put(Tree::Raft, VOTE.to_vec(), &Ballot::from(vote), FACT_BYTES_MAX)
+        let op = put(Tree::Raft, VOTE.to_vec(), &Ballot::from(vote), RAFT_META_BYTES_MAX)
             .map_err(|error| StorageIOError::write_vote(&error))?;
         self.flusher
             .write(vec![op], Durability::Now)
@@ -217,13 +217,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        let ballot: Option<Ballot> = self.fact(VOTE).map_err(|error| StorageIOError::read_vote(&error))?;
+        let ballot: Option<Ballot> =
+            self.read_raft_meta(VOTE).map_err(|error| StorageIOError::read_vote(&error))?;
         Ok(ballot.map(|ballot| Ballot { committed: false, ..ballot }.into()))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
         let Some(committed) = committed else { return Ok(()) };
-        let op = put(Tree::Raft, COMMITTED.to_vec(), &EntryId::from(&committed), FACT_BYTES_MAX)
+        let op = put(Tree::Raft, COMMITTED.to_vec(), &EntryId::from(&committed), RAFT_META_BYTES_MAX)
             .map_err(|error| StorageIOError::write(&error))?;
         self.flusher
             .write(vec![op], Durability::Later)
@@ -234,7 +235,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
         let committed: Option<EntryId> =
-            self.fact(COMMITTED).map_err(|error| StorageIOError::read(&error))?;
+            self.read_raft_meta(COMMITTED).map_err(|error| StorageIOError::read(&error))?;
         Ok(committed.map(LogId::from))
     }
 
@@ -283,7 +284,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, log_id: LogId<u64>) -> Result<(), StorageError<u64>> {
         let upto = EntryId::from(&log_id);
         let Extent { purged, last } = self.extent();
-        let op = put(Tree::Raft, PURGED.to_vec(), &upto, FACT_BYTES_MAX)
+        let op = put(Tree::Raft, PURGED.to_vec(), &upto, RAFT_META_BYTES_MAX)
             .map_err(|error| StorageIOError::write_logs(&error))?;
         self.flusher
             .write(vec![op], Durability::Now)
@@ -301,9 +302,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 }
 
 /// Reads the vote, the purged position or the committed position.
-pub(super) fn fact<T: DeserializeOwned>(store: &dyn Store, key: &[u8]) -> Result<Option<T>, StoreError> {
+pub(super) fn read_raft_meta<T: DeserializeOwned>(
+    store: &dyn Store,
+    key: &[u8],
+) -> Result<Option<T>, StoreError> {
     let Some(value) = store.get(Tree::Raft, key)? else { return Ok(None) };
-    codec::decode(&value, FACT_BYTES_MAX).map(Some).map_err(|error| unreadable(key, error))
+    codec::decode(&value, RAFT_META_BYTES_MAX).map(Some).map_err(|error| unreadable(key, error))
 }
 
 pub(super) fn index_key(index: u64) -> Vec<u8> {

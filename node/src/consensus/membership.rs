@@ -92,7 +92,7 @@ impl Consensus {
                     let mut changed = pin!(tokio::time::timeout(CHANGE_DEADLINE, changed));
                     let proposed = tokio::select! {
                         done = &mut changed => done,
-                        () = has_its_place(&mut metrics, before) => {
+                        () = await_appended(&mut metrics, before) => {
                             drop(turn);
                             changed.await
                         }
@@ -127,7 +127,7 @@ async fn settle(
     replica.lock().wanted(&[]).is_none_or(|now| now == *wanted).then_some(turn)
 }
 
-async fn has_its_place(metrics: &mut watch::Receiver<Metrics>, before: Option<LogId<u64>>) {
+async fn await_appended(metrics: &mut watch::Receiver<Metrics>, before: Option<LogId<u64>>) {
     let changed = metrics.wait_for(|now| *now.membership_config.log_id() != before);
     drop(changed.await);
 }

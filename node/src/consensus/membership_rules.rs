@@ -41,7 +41,7 @@ pub(super) fn follows(old: &Members, new: &Members, wanted: &Wanted) -> bool {
 
 /// The result of checking the memberships in a leader's entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lists {
+pub(super) enum MembershipCheck {
     /// All are valid, or there are none.
     Fine,
     /// Earlier entries are missing, so these entries cannot be accepted yet.
@@ -54,18 +54,18 @@ impl Consensus {
         &self,
         prev: Option<EntryId>,
         entries: &[LogEntry],
-    ) -> Result<Lists, HandleError> {
+    ) -> Result<MembershipCheck, HandleError> {
         let from = self.source.metrics.borrow().last_applied.map_or(0, |id| id.index.saturating_add(1));
         // A new leader resends old entries. Skip the applied ones, which may already be purged.
         let entries = entries.iter().skip_while(|entry| entry.id.index < from);
         if !entries.clone().any(|entry| matches!(entry.payload, Payload::Members(_))) {
-            return Ok(Lists::Fine);
+            return Ok(MembershipCheck::Fine);
         }
         let to = prev.map_or(0, |id| id.index.saturating_add(1)).max(from);
         let log = &self.source.log;
         let own = log.entries(from, to, RAFT_FRAME_BYTES_MAX).map_err(|_| HandleError::Stopped)?;
         if own.last().map_or(from, |entry| entry.id.index + 1) < to {
-            return Ok(Lists::Unknown);
+            return Ok(MembershipCheck::Unknown);
         }
         let mut members = self.members_before(to).await?;
         let mut commands: Vec<(u64, &[u8])> = own.iter().filter_map(command).collect();
@@ -83,7 +83,7 @@ impl Consensus {
             }
             members = list.clone();
         }
-        Ok(Lists::Fine)
+        Ok(MembershipCheck::Fine)
     }
 
     /// The membership in effect just before entry `index`.

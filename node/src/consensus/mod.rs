@@ -56,7 +56,7 @@ use self::elections::Elections;
 use self::flusher::{Durability, Flusher};
 use self::log_store::LogStore;
 use self::machine::Machine;
-use self::quorum_contact::Contact;
+use self::quorum_contact::QuorumContact;
 use self::status::Source;
 use self::terms::Terms;
 use self::types::{SharedReplica, TypeConfig};
@@ -89,7 +89,7 @@ const BATCH_ENTRIES_MAX: u64 = 256;
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// An ID that no node has.
-const NOBODY: u64 = 0;
+const NO_NODE: u64 = 0;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
@@ -160,7 +160,7 @@ pub struct Consensus {
     store: Arc<dyn Store>,
     replica: SharedReplica,
     /// The state before any entry.
-    founding: Vec<u8>,
+    initial: Vec<u8>,
     checkpoints: Checkpoints,
     courier: Arc<dyn Courier>,
     flusher: Flusher,
@@ -170,15 +170,15 @@ pub struct Consensus {
     elections: Arc<Elections>,
     terms: Arc<Terms>,
     changes: watch::Receiver<Status>,
-    watchman: tokio::task::JoinHandle<()>,
+    monitor: tokio::task::JoinHandle<()>,
     changing_members: Arc<Semaphore>,
     /// Proposals share this lock. A membership change holds it exclusively until it is appended.
     order: Arc<RwLock<()>>,
     appending: tokio::sync::Mutex<()>,
     /// Nodes that are rejected as leader.
-    forsaken: std::sync::RwLock<BTreeSet<u64>>,
+    rejected_leaders: std::sync::RwLock<BTreeSet<u64>>,
     /// Isolated nodes.
-    outcasts: std::sync::RwLock<BTreeSet<NodeId>>,
+    isolated: std::sync::RwLock<BTreeSet<NodeId>>,
     proposals: Semaphore,
     requests: Semaphore,
     /// The end of the log, (term, index), up to which this node may have forgotten entries that it acknowledged.
@@ -235,13 +235,13 @@ impl Consensus {
         let (flusher, thread) = Flusher::start(store.clone())
             .map_err(|source| StoreError::io("start a thread for", "store".as_ref(), source))?;
         let log = LogStore::open(store.clone(), flusher.clone())?;
-        let founding = replica.lock().snapshot();
+        let initial = replica.lock().snapshot();
         let checkpoints = Checkpoints::open(store.as_ref(), flusher.clone(), compaction)?;
         let machine = Machine::open(store.clone(), replica.clone(), checkpoints.clone())?;
         check_no_gap(&log, &machine)?;
         let elections = Elections::open(me, cluster, key, electors, store.as_ref(), flusher.clone())?;
         let (contact, admitted, elections) =
-            (Arc::new(Contact::new(clock.clone())), Arc::new(Admitted::default()), Arc::new(elections));
+            (Arc::new(QuorumContact::new(clock.clone())), Arc::new(Admitted::default()), Arc::new(elections));
         let peers = Peers {
             me,
             courier: courier.clone(),
@@ -264,7 +264,7 @@ impl Consensus {
         let vote_term = source.log.durable_vote().0;
         let terms = Arc::new(Terms::new(clock, vote_term));
         let forgotten = rejoin::read(store.as_ref(), vote_term)?;
-        let (changes, watchman) =
+        let (changes, monitor) =
             monitor::start(raft.clone(), source.clone(), terms.clone(), flusher.clone(), compaction);
         Ok(Self {
             me,
@@ -272,7 +272,7 @@ impl Consensus {
             raft,
             store,
             replica,
-            founding,
+            initial,
             checkpoints,
             courier,
             flusher,
@@ -282,13 +282,13 @@ impl Consensus {
             elections,
             terms,
             changes,
-            watchman,
+            monitor,
             changing_members: Arc::new(Semaphore::new(1)),
             order: Arc::default(),
             appending: tokio::sync::Mutex::default(),
             proposals: Semaphore::new(propose::PROPOSALS_MAX),
-            forsaken: std::sync::RwLock::default(),
-            outcasts: std::sync::RwLock::default(),
+            rejected_leaders: std::sync::RwLock::default(),
+            isolated: std::sync::RwLock::default(),
             requests: Semaphore::new(inbound::REQUESTS_MAX),
             forgotten,
         })
@@ -311,14 +311,14 @@ impl Consensus {
             return Ok(());
         }
         let members = Membership::new(vec![voters], ());
-        let founding = AppendEntriesRequest {
-            vote: Vote::new_committed(0, NOBODY),
+        let initial = AppendEntriesRequest {
+            vote: Vote::new_committed(0, NO_NODE),
             prev_log_id: None,
             entries: vec![Entry::new_membership(LogId::default(), members)],
             leader_commit: None,
         };
         // A higher vote means that the mesh was formed meanwhile: its leader sends the same entry.
-        self.raft.append_entries(founding).await.map(|_| ()).map_err(|error| ended(error.to_string()))
+        self.raft.append_entries(initial).await.map(|_| ()).map_err(|error| ended(error.to_string()))
     }
 
     /// Starts an election with this node as candidate. Raises the term, if possible above `told`, the highest
@@ -363,12 +363,12 @@ impl Consensus {
     /// one of them, it stops its heartbeats, but would still replicate proposed entries.
     pub fn forsake(&self, nodes: BTreeSet<u64>) {
         self.raft.runtime_config().heartbeat(!nodes.contains(&self.me));
-        *self.forsaken.write().unwrap_or_else(PoisonError::into_inner) = nodes;
+        *self.rejected_leaders.write().unwrap_or_else(PoisonError::into_inner) = nodes;
     }
 
     /// Records that `node` is isolated. It counts as one of the tolerated faulty nodes.
     pub fn distrust(&self, node: u64) {
-        self.outcasts.write().unwrap_or_else(PoisonError::into_inner).insert(NodeId(node));
+        self.isolated.write().unwrap_or_else(PoisonError::into_inner).insert(NodeId(node));
     }
 
     /// Cheap to call.
@@ -450,7 +450,7 @@ impl Consensus {
 
 impl Drop for Consensus {
     fn drop(&mut self) {
-        self.watchman.abort();
+        self.monitor.abort();
     }
 }
 

@@ -14,9 +14,9 @@ use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
 /// The interval between disk checks.
-const TEND_EVERY: Duration = Duration::from_millis(500);
+const DISK_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// This node counts as leader if a majority answered within this time.
-const LEADS: Span = Span::from_ms(1_000);
+const CONTACT_AGE_MAX: Span = Span::from_ms(1_000);
 
 /// Bytes appended to the log.
 #[derive(Debug, Default)]
@@ -33,12 +33,12 @@ pub(super) fn start(
     flusher: Flusher,
     compaction: Compaction,
 ) -> (watch::Receiver<Status>, JoinHandle<()>) {
-    let (announce, changes) = watch::channel(source.lasting());
-    let task = tokio::spawn(watch_over(raft, source, terms, flusher, compaction, announce));
+    let (announce, changes) = watch::channel(source.stable_status());
+    let task = tokio::spawn(run(raft, source, terms, flusher, compaction, announce));
     (changes, task)
 }
 
-async fn watch_over(
+async fn run(
     raft: Raft<TypeConfig>,
     mut source: Source,
     terms: Arc<Terms>,
@@ -47,7 +47,7 @@ async fn watch_over(
     announce: watch::Sender<Status>,
 ) {
     let mut growth = Growth::default();
-    let mut tend = tokio::time::interval(TEND_EVERY);
+    let mut tend = tokio::time::interval(DISK_CHECK_EVERY);
     tend.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -56,8 +56,8 @@ async fn watch_over(
             _ = tend.tick() => flusher.tend(),
         }
         source.metrics.mark_unchanged();
-        let now = source.lasting();
-        if source.contact_age().is_some_and(|age| age < LEADS) {
+        let now = source.stable_status();
+        if source.contact_age().is_some_and(|age| age < CONTACT_AGE_MAX) {
             terms.led(now.term);
         }
         announce.send_if_modified(|before| {

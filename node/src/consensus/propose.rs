@@ -60,7 +60,7 @@ impl Consensus {
             Ok(Ok(done)) => Ok((done.log_id.index, done.data.0)),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
                 Err(ProposeError::NotLeader {
-                    leader: to.leader_id.filter(|leader| ![self.me, super::NOBODY].contains(leader)),
+                    leader: to.leader_id.filter(|leader| ![self.me, super::NO_NODE].contains(leader)),
                 })
             }
             Ok(Err(

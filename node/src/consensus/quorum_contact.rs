@@ -14,7 +14,7 @@ use stead_proto::time::Instant;
 
 /// The answers to a leader's messages.
 #[derive(Debug)]
-pub(super) struct Contact {
+pub(super) struct QuorumContact {
     clock: Arc<dyn Clock>,
     answers: Mutex<Answers>,
 }
@@ -25,7 +25,7 @@ struct Answers {
     sent_at: BTreeMap<u64, Instant>,
 }
 
-impl Contact {
+impl QuorumContact {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, answers: Mutex::default() }
     }
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn answers_under_an_older_vote_do_not_count() {
         let ballot = |term| Ballot { term, node: 1, committed: true };
-        let contact = Contact::new(Arc::new(crate::clock::MachineClock));
+        let contact = QuorumContact::new(Arc::new(crate::clock::MachineClock));
         let voters = [BTreeSet::from([1, 2, 3])];
         contact.record(2, ballot(4), at(10));
         assert_eq!(contact.of_majority(1, ballot(4), &voters, at(20)), Some(at(10)));

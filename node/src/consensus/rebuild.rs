@@ -43,7 +43,7 @@ impl Consensus {
     pub async fn rebuild(&self) -> Result<u64, RebuildError> {
         let Some(at) = self.checkpoints.reach().0 else {
             // Before the first checkpoint the log is still complete.
-            self.replay(None, &self.founding)?;
+            self.replay(None, &self.initial)?;
             return Ok(0);
         };
         let (wanted, owners) = self.common_image(at).await?;

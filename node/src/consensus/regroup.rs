@@ -7,7 +7,9 @@
 //! **Invariant.** Existing entries are unchanged, and all count as committed afterwards. The commit position
 //! is written last, so a crash leaves either the old state or entries that the next start rewrites.
 
-use super::log_store::{COMMITTED, ENTRY_BYTES_MAX, FACT_BYTES_MAX, VOTE, fact, index_key, put, unreadable};
+use super::log_store::{
+    COMMITTED, ENTRY_BYTES_MAX, RAFT_META_BYTES_MAX, VOTE, index_key, put, read_raft_meta, unreadable,
+};
 use super::wire::{Ballot, Bytes, EntryId, LogEntry, Members, Payload, SnapshotImage};
 use super::{Consensus, ConsensusError};
 use crate::storage::{Store, StoreError, Tree};
@@ -45,7 +47,7 @@ pub enum Regrouped {
 /// # Errors
 /// [`StoreError`].
 pub fn has_regrouped(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreError> {
-    let committed: Option<EntryId> = fact(store, COMMITTED)?;
+    let committed: Option<EntryId> = read_raft_meta(store, COMMITTED)?;
     Ok(committed.is_some_and(|id| id.index > last.1))
 }
 
@@ -88,12 +90,12 @@ pub fn regroup(store: &dyn Store, how: &Regrouping) -> Result<Regrouped, StoreEr
         ops.push(put(Tree::Log, index_key(last.index), &entry, ENTRY_BYTES_MAX).map_err(too_long)?);
     }
     let vote = Ballot { term: how.term, node: how.me, committed: false };
-    if fact::<Ballot>(store, VOTE)?.is_none_or(|before| before < vote) {
-        ops.push(put(Tree::Raft, VOTE.to_vec(), &vote, FACT_BYTES_MAX).map_err(too_long)?);
+    if read_raft_meta::<Ballot>(store, VOTE)?.is_none_or(|before| before < vote) {
+        ops.push(put(Tree::Raft, VOTE.to_vec(), &vote, RAFT_META_BYTES_MAX).map_err(too_long)?);
     }
     store.write(&ops)?;
     store.sync()?;
-    store.write(&[put(Tree::Raft, COMMITTED.to_vec(), &last, FACT_BYTES_MAX).map_err(too_long)?])?;
+    store.write(&[put(Tree::Raft, COMMITTED.to_vec(), &last, RAFT_META_BYTES_MAX).map_err(too_long)?])?;
     store.sync()?;
     Ok(Regrouped::Now)
 }

@@ -4,7 +4,7 @@
 //! recorded one. So no leader is elected with its vote that lacks an entry which it once acknowledged.
 
 use super::wire::EntryId;
-use super::{Consensus, ConsensusError, NOBODY};
+use super::{Consensus, ConsensusError, NO_NODE};
 use crate::storage::{Store, StoreError, Tree};
 use openraft::Vote;
 use openraft::raft::VoteRequest;
@@ -44,7 +44,7 @@ impl Consensus {
         let ended = |error: String| ConsensusError::Stopped(error);
         loop {
             let last = self.source.data.borrow().last_log;
-            let vote = VoteRequest::new(Vote::new(term, NOBODY), last);
+            let vote = VoteRequest::new(Vote::new(term, NO_NODE), last);
             let answer = self.raft.vote(vote).await.map_err(|error| ended(error.to_string()))?;
             if answer.vote.leader_id.term >= term {
                 return Ok(());

@@ -20,11 +20,11 @@ use stead_proto::limits::RAFT_FRAME_BYTES_MAX;
 use tokio::time::timeout;
 
 /// How long a peer may take to return its digest.
-const PATIENCE: Duration = Duration::from_secs(1);
+const DIGEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Consensus {
     /// Whether enough others have the same image of the checkpoint at `index` as `leader` sent.
-    pub(super) async fn check_vouchers(
+    pub(super) async fn confirm_snapshot(
         &self,
         leader: u64,
         index: u64,
@@ -33,17 +33,17 @@ impl Consensus {
         let digest = digest(image);
         let (memberships, newest) = self.memberships().await?;
         let electorate = self.elections.electorate(memberships, newest);
-        let needed = 1 + self.unknown_liars(&electorate);
+        let needed = 1 + self.undetected_faults_max(&electorate);
         let mut others = electorate.keys;
         others.remove(&NodeId(leader));
-        let mut sworn = self.ask_for_digests(index, others.into_keys())?;
+        let mut answers = self.ask_for_digests(index, others.into_keys())?;
         // The leader confirms the image by sending it.
         let mut given = 1;
         while given < needed {
-            let Some((_, sworn)) = sworn.next().await else {
+            let Some((_, theirs)) = answers.next().await else {
                 return Err(HandleError::Unvouched { index, given, needed });
             };
-            given += usize::from(sworn == Some(digest));
+            given += usize::from(theirs == Some(digest));
         }
         Ok(())
     }
@@ -52,10 +52,10 @@ impl Consensus {
     pub(super) async fn common_image(&self, index: u64) -> Result<([u8; 32], Vec<NodeId>), HandleError> {
         let (memberships, newest) = self.memberships().await?;
         let electorate = self.elections.electorate(memberships, newest);
-        let needed = 1 + self.unknown_liars(&electorate);
-        let mut sworn = self.ask_for_digests(index, electorate.keys.into_keys())?;
+        let needed = 1 + self.undetected_faults_max(&electorate);
+        let mut answers = self.ask_for_digests(index, electorate.keys.into_keys())?;
         let mut owners: BTreeMap<[u8; 32], Vec<NodeId>> = BTreeMap::new();
-        while let Some((node, digest)) = sworn.next().await {
+        while let Some((node, digest)) = answers.next().await {
             let Some(digest) = digest else { continue };
             let owners = owners.entry(digest).or_default();
             owners.push(node);
@@ -75,29 +75,31 @@ impl Consensus {
     ) -> Result<impl Stream<Item = (NodeId, Option<[u8; 32]>)> + Unpin, HandleError> {
         let frame = codec::encode(&Frame::Vouch { index }, RAFT_FRAME_BYTES_MAX)?;
         let ask = |node: NodeId| {
-            let answer = timeout(PATIENCE, self.courier.call(node.0, frame.clone(), PATIENCE));
-            answer.map(move |answer| (node, answer.ok().and_then(Result::ok).and_then(|bytes| sworn(&bytes))))
+            let answer = timeout(DIGEST_TIMEOUT, self.courier.call(node.0, frame.clone(), DIGEST_TIMEOUT));
+            answer.map(move |answer| {
+                (node, answer.ok().and_then(Result::ok).and_then(|bytes| decode_digest(&bytes)))
+            })
         };
         Ok(nodes.filter(|node| node.0 != self.me).map(ask).collect::<FuturesUnordered<_>>())
     }
 
     /// How many voters may be faulty besides those already isolated.
-    fn unknown_liars(&self, electorate: &Electorate) -> usize {
-        let outcasts = self.outcasts.read().unwrap_or_else(PoisonError::into_inner);
+    fn undetected_faults_max(&self, electorate: &Electorate) -> usize {
+        let isolated = self.isolated.read().unwrap_or_else(PoisonError::into_inner);
         let sets = electorate.memberships.iter().flatten();
-        let liars = |voters: &BTreeSet<NodeId>| {
-            (voters.len().saturating_sub(1) / 2).saturating_sub(voters.intersection(&outcasts).count())
+        let faulty = |voters: &BTreeSet<NodeId>| {
+            (voters.len().saturating_sub(1) / 2).saturating_sub(voters.intersection(&isolated).count())
         };
-        sets.map(liars).max().unwrap_or_default()
+        sets.map(faulty).max().unwrap_or_default()
     }
 
     /// Answers with this node's digest of the checkpoint at `index`.
     pub(super) fn vouch(&self, index: u64) -> Answer {
-        Answer::Vouch { digest: self.checkpoints.sworn(index) }
+        Answer::Vouch { digest: self.checkpoints.digest_at(index) }
     }
 }
 
-fn sworn(answer: &[u8]) -> Option<[u8; 32]> {
+fn decode_digest(answer: &[u8]) -> Option<[u8; 32]> {
     match codec::decode(answer, RAFT_FRAME_BYTES_MAX) {
         Ok(Answer::Vouch { digest }) => digest,
         Ok(_) | Err(_) => None,

@@ -2,7 +2,7 @@
 
 use super::flusher::Disk;
 use super::log_store::LogStore;
-use super::quorum_contact::Contact;
+use super::quorum_contact::QuorumContact;
 use super::types::TypeConfig;
 use super::wire::{Ballot, EntryId};
 use openraft::{EmptyNode, RaftMetrics, RaftTypeConfig, ServerState};
@@ -60,18 +60,18 @@ pub(super) struct Source {
     pub(super) data: watch::Receiver<openraft::metrics::RaftDataMetrics<u64>>,
     pub(super) disk: watch::Receiver<Disk>,
     pub(super) log: LogStore,
-    pub(super) contact: Arc<Contact>,
+    pub(super) contact: Arc<QuorumContact>,
 }
 
 impl Source {
     pub(super) fn status(&self) -> Status {
-        let mut status = self.lasting();
+        let mut status = self.stable_status();
         status.quorum_acked_ms_ago = self.contact_age().map(Span::as_ms);
         status
     }
 
     /// The status without its time-dependent field.
-    pub(super) fn lasting(&self) -> Status {
+    pub(super) fn stable_status(&self) -> Status {
         let last_log = self.data.borrow().last_log.as_ref().map(EntryId::from).map(EntryId::position);
         let (vote_term, vote_for) = self.log.durable_vote();
         let metrics = self.metrics.borrow();
@@ -79,7 +79,7 @@ impl Source {
         Status {
             term: metrics.current_term,
             role: role(&metrics),
-            leader: metrics.current_leader.filter(|leader| *leader != super::NOBODY),
+            leader: metrics.current_leader.filter(|leader| *leader != super::NO_NODE),
             last_log,
             durable_log: self.log.last_durable().map(EntryId::position),
             vote_term,

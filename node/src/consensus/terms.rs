@@ -17,19 +17,19 @@ use stead_proto::time::Instant;
 #[derive(Debug)]
 pub(super) struct Terms {
     clock: Arc<dyn Clock>,
-    last: Mutex<Led>,
+    last: Mutex<LastLeader>,
 }
 
 /// The last term known to have had a leader, and when.
 #[derive(Clone, Copy, Debug)]
-struct Led {
+struct LastLeader {
     term: u64,
     at: Instant,
 }
 
 impl Terms {
     pub(super) fn new(clock: Arc<dyn Clock>, term: u64) -> Self {
-        let last = Mutex::new(Led { term, at: clock.now() });
+        let last = Mutex::new(LastLeader { term, at: clock.now() });
         Self { clock, last }
     }
 
@@ -37,11 +37,11 @@ impl Terms {
     /// leader: a node keeps naming its last leader until it votes for another.
     pub(super) fn led(&self, term: u64) {
         let mut last = self.lock();
-        *last = Led { term: term.max(last.term), at: self.clock.now() };
+        *last = LastLeader { term: term.max(last.term), at: self.clock.now() };
     }
 
     /// The highest term that honest elections can have reached. Jumps are measured from it.
-    pub(super) fn believed(&self) -> u64 {
+    pub(super) fn plausible(&self) -> u64 {
         self.lock().after(self.clock.now(), TERM_JUMP_MAX)
     }
 
@@ -50,12 +50,12 @@ impl Terms {
         told.min(self.lock().after(self.clock.now(), TERM_JUMP_MAX / 2))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Led> {
+    fn lock(&self) -> MutexGuard<'_, LastLeader> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Led {
+impl LastLeader {
     fn after(self, now: Instant, per_second: u64) -> u64 {
         self.term.saturating_add(per_second.saturating_mul(now.since(self.at).as_ms()) / 1_000)
     }
@@ -67,17 +67,17 @@ mod tests {
     use stead_proto::time::Span;
 
     fn after(seconds: u64, per_second: u64) -> u64 {
-        let led = Led { term: 7, at: Instant::ZERO };
+        let led = LastLeader { term: 7, at: Instant::ZERO };
         led.after(Instant::ZERO.after(Span::from_ms(1_000 * seconds)), per_second)
     }
 
     #[test]
-    fn the_longer_nobody_leads_the_further_terms_may_have_come() {
+    fn the_plausible_term_grows_while_there_is_no_leader() {
         assert_eq!([after(0, 64), after(10, 64), after(10, 32)], [7, 647, 327]);
     }
 
     #[test]
-    fn a_century_of_it_is_far_from_the_highest_term() {
+    fn a_century_without_a_leader_stays_far_below_the_maximum_term() {
         assert!(after(100 * 366 * 86_400, TERM_JUMP_MAX) < stead_proto::limits::TERM_MAX / 1_000_000);
     }
 }

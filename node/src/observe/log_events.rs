@@ -3,7 +3,7 @@
 //! **Invariant.** A name never changes; its description may. An event that lasts is logged with `took_us`, its duration in
 //! microseconds, and exported as a span of that length.
 
-macro_rules! happenings {
+macro_rules! log_events {
     ($($constant:ident = $name:literal: $meaning:literal,)*) => {
         $(#[doc = $meaning] pub(crate) const $constant: &str = $name;)*
         /// All event names with their descriptions.
@@ -11,7 +11,7 @@ macro_rules! happenings {
     };
 }
 
-happenings! {
+log_events! {
     AGENT_STARTED = "agent-started": "the agent has started",
     AGENT_JOINED = "agent-joined": "peers confirmed that this server's data is current: it votes and may serve",
     AGENT_WITHDRAWN = "agent-withdrawn": "this server cannot reach a majority: it neither votes nor serves until it can",

@@ -18,10 +18,10 @@ pub struct Image(Content, Option<(String, Vec<u8>)>);
 
 /// The disk; it outlives the process that uses it.
 #[derive(Debug, Clone, Default)]
-pub struct SimDisk(Arc<Mutex<Platter>>);
+pub struct SimDisk(Arc<Mutex<DiskState>>);
 
 #[derive(Debug, Default)]
-struct Platter {
+struct DiskState {
     durable: Content,
     visible: Content,
     unsynced: Vec<Op>,
@@ -32,7 +32,7 @@ struct Platter {
     syncs: u64,
     delay: Option<Duration>,
     /// A record that reads as corrupted until it is overwritten.
-    rotten: Option<(Tree, Key)>,
+    corrupted: Option<(Tree, Key)>,
     /// Whether the disk was rolled back to an image.
     is_old: bool,
     is_rejoining: bool,
@@ -48,92 +48,92 @@ pub struct SimStore {
 }
 
 impl SimDisk {
-    fn platter(&self) -> MutexGuard<'_, Platter> {
+    fn state(&self) -> MutexGuard<'_, DiskState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A handle for the process that runs now.
     #[must_use]
     pub fn open(&self) -> SimStore {
-        SimStore { disk: self.clone(), life: self.platter().life }
+        SimStore { disk: self.clone(), life: self.state().life }
     }
 
     /// Writes that no sync has covered yet.
     #[must_use]
     pub fn unsynced(&self) -> usize {
-        self.platter().unsynced.len()
+        self.state().unsynced.len()
     }
 
     /// How often the disk was synced.
     #[must_use]
     pub fn syncs(&self) -> u64 {
-        self.platter().syncs
+        self.state().syncs
     }
 
     /// Cuts the power: of the writes since the last sync, only the first `kept` reached the disk.
     pub fn crash(&self, kept: usize) {
-        let mut platter = self.platter();
-        let unsynced = std::mem::take(&mut platter.unsynced);
+        let mut state = self.state();
+        let unsynced = std::mem::take(&mut state.unsynced);
         for op in unsynced.into_iter().take(kept) {
-            apply(&mut platter.durable, op);
+            apply(&mut state.durable, op);
         }
-        platter.visible = platter.durable.clone();
-        platter.life += 1;
-        platter.withheld = false;
+        state.visible = state.durable.clone();
+        state.life += 1;
+        state.withheld = false;
     }
 
     /// Switches to virtual time, where a sync takes `delay`: see [`Store::virtual_delay`].
     pub fn set_delay(&self, delay: Duration) {
-        self.platter().delay = Some(delay);
+        self.state().delay = Some(delay);
     }
 
     /// From now on the disk only pretends to sync, so that a later crash can fall between any two writes.
     pub fn withhold_syncs(&self) {
-        self.platter().withheld = true;
+        self.state().withheld = true;
     }
 
     /// Silently corrupts the record selected by `number`, if there is any.
     pub fn rot(&self, number: usize) {
-        let mut platter = self.platter();
-        let records = platter.durable.len().max(1);
-        platter.rotten = platter.durable.keys().nth(number % records).cloned();
+        let mut state = self.state();
+        let records = state.durable.len().max(1);
+        state.corrupted = state.durable.keys().nth(number % records).cloned();
     }
 
     /// Marks the node as rejoining: from its next start it skips what it has forgotten.
     pub fn rejoin(&self) {
-        self.platter().is_rejoining = true;
+        self.state().is_rejoining = true;
     }
 
     /// Whether the node rejoined automatically and may still lack data.
     #[must_use]
     pub fn is_rejoining(&self) -> bool {
-        let platter = self.platter();
-        platter.is_old && platter.is_rejoining
+        let state = self.state();
+        state.is_old && state.is_rejoining
     }
 
     /// Marks the node as caught up.
     pub fn complete(&self) {
-        let mut platter = self.platter();
-        (platter.is_old, platter.is_rejoining) = (false, false);
+        let mut state = self.state();
+        (state.is_old, state.is_rejoining) = (false, false);
     }
 
     /// Whether a record is corrupted or the disk is outdated.
     #[must_use]
     pub fn is_untrue(&self) -> bool {
-        let platter = self.platter();
-        platter.rotten.is_some() || platter.is_old
+        let state = self.state();
+        state.corrupted.is_some() || state.is_old
     }
 
     #[must_use]
     pub fn image(&self) -> Image {
-        let platter = self.platter();
-        Image(platter.durable.clone(), platter.snapshot.clone())
+        let state = self.state();
+        Image(state.durable.clone(), state.snapshot.clone())
     }
 
     /// Whether the disk was ever cloned. The clone may have made it outdated.
     #[must_use]
     pub fn is_copied(&self) -> bool {
-        self.platter().is_copied
+        self.state().is_copied
     }
 
     /// An independent disk with the same content.
@@ -141,36 +141,36 @@ impl SimDisk {
     pub fn copy(&self) -> Self {
         let copy = Self::default();
         copy.restore(self.image());
-        self.platter().is_copied = true;
-        copy.platter().is_old = false;
-        copy.platter().delay = self.platter().delay;
+        self.state().is_copied = true;
+        copy.state().is_old = false;
+        copy.state().delay = self.state().delay;
         copy
     }
 
     /// Marks the disk as outdated because the node continued on another one.
     pub fn outdate(&self) {
-        let mut platter = self.platter();
-        (platter.is_old, platter.is_rejoining) = (true, false);
+        let mut state = self.state();
+        (state.is_old, state.is_rejoining) = (true, false);
     }
 
     /// Rolls the disk back to `image`. The disk must not be in use.
     pub fn restore(&self, image: Image) {
-        let mut platter = self.platter();
-        (platter.durable, platter.snapshot) = (image.0, image.1);
-        platter.visible = platter.durable.clone();
-        platter.unsynced.clear();
-        (platter.is_old, platter.is_rejoining) = (true, false);
+        let mut state = self.state();
+        (state.durable, state.snapshot) = (image.0, image.1);
+        state.visible = state.durable.clone();
+        state.unsynced.clear();
+        (state.is_old, state.is_rejoining) = (true, false);
     }
 
     pub fn set_full(&self, space: Space) {
-        self.platter().full = space == Space::Full;
+        self.state().full = space == Space::Full;
     }
 }
 
-impl Platter {
+impl DiskState {
     /// Fails like a checksum mismatch if the record is corrupted.
-    fn look_at(&self, tree: Tree, key: &[u8]) -> Result<(), StoreError> {
-        if self.rotten.as_ref().is_some_and(|(of, rotten)| (*of, rotten.as_slice()) == (tree, key)) {
+    fn check_intact(&self, tree: Tree, key: &[u8]) -> Result<(), StoreError> {
+        if self.corrupted.as_ref().is_some_and(|(of, corrupted)| (*of, corrupted.as_slice()) == (tree, key)) {
             return Err(StoreError::Lost { file: PathBuf::from("simulated"), why: "a bit flipped".into() });
         }
         Ok(())
@@ -185,26 +185,26 @@ fn apply(content: &mut Content, op: Op) {
 }
 
 impl SimStore {
-    fn platter(&self) -> Result<MutexGuard<'_, Platter>, StoreError> {
-        let platter = self.disk.platter();
-        if platter.life == self.life {
-            return Ok(platter);
+    fn state(&self) -> Result<MutexGuard<'_, DiskState>, StoreError> {
+        let state = self.disk.state();
+        if state.life == self.life {
+            return Ok(state);
         }
         let source = io::Error::other("the power was cut");
         Err(StoreError::Io { what: "use", path: PathBuf::from("simulated"), source })
     }
 
-    fn writable(&self) -> Result<MutexGuard<'_, Platter>, StoreError> {
-        let platter = self.platter()?;
-        if platter.full { Err(StoreError::Full { dir: PathBuf::from("simulated") }) } else { Ok(platter) }
+    fn writable(&self) -> Result<MutexGuard<'_, DiskState>, StoreError> {
+        let state = self.state()?;
+        if state.full { Err(StoreError::Full { dir: PathBuf::from("simulated") }) } else { Ok(state) }
     }
 }
 
 impl Store for SimStore {
     fn get(&self, tree: Tree, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        let platter = self.platter()?;
-        platter.look_at(tree, key)?;
-        Ok(platter.visible.get(&(tree, key.to_vec())).cloned())
+        let state = self.state()?;
+        state.check_intact(tree, key)?;
+        Ok(state.visible.get(&(tree, key.to_vec())).cloned())
     }
 
     fn range(
@@ -217,14 +217,14 @@ impl Store for SimStore {
         if from >= to {
             return Ok(Vec::new());
         }
-        let platter = self.platter()?;
+        let state = self.state()?;
         let mut records: Vec<(Key, Vec<u8>)> = Vec::new();
         let mut bytes = 0_usize;
-        for ((_, key), value) in platter.visible.range((tree, from.to_vec())..(tree, to.to_vec())) {
+        for ((_, key), value) in state.visible.range((tree, from.to_vec())..(tree, to.to_vec())) {
             if bytes >= bytes_max && !records.is_empty() {
                 break;
             }
-            platter.look_at(tree, key)?;
+            state.check_intact(tree, key)?;
             bytes = bytes.saturating_add(value.len());
             records.push((key.clone(), value.clone()));
         }
@@ -232,58 +232,58 @@ impl Store for SimStore {
     }
 
     fn last(&self, tree: Tree) -> Result<Option<(Key, Vec<u8>)>, StoreError> {
-        let platter = self.platter()?;
-        let mut records = platter.visible.iter().rev().filter(|((of, _), _)| *of == tree);
+        let state = self.state()?;
+        let mut records = state.visible.iter().rev().filter(|((of, _), _)| *of == tree);
         let Some(((_, key), value)) = records.next() else { return Ok(None) };
-        platter.look_at(tree, key)?;
+        state.check_intact(tree, key)?;
         Ok(Some((key.clone(), value.clone())))
     }
 
     fn write(&self, ops: &[Op]) -> Result<(), StoreError> {
-        let mut platter = self.writable()?;
+        let mut state = self.writable()?;
         for op in ops {
             let (Op::Put(tree, key, _) | Op::Remove(tree, key)) = op;
-            if platter.look_at(*tree, key).is_err() {
-                platter.rotten = None;
+            if state.check_intact(*tree, key).is_err() {
+                state.corrupted = None;
             }
-            platter.unsynced.push(op.clone());
-            apply(&mut platter.visible, op.clone());
+            state.unsynced.push(op.clone());
+            apply(&mut state.visible, op.clone());
         }
         Ok(())
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        let mut platter = self.writable()?;
-        if platter.withheld {
+        let mut state = self.writable()?;
+        if state.withheld {
             return Ok(());
         }
-        let unsynced = std::mem::take(&mut platter.unsynced);
+        let unsynced = std::mem::take(&mut state.unsynced);
         for op in unsynced {
-            apply(&mut platter.durable, op);
+            apply(&mut state.durable, op);
         }
-        platter.syncs += 1;
+        state.syncs += 1;
         Ok(())
     }
 
     fn virtual_delay(&self) -> Option<Duration> {
-        self.disk.platter().delay
+        self.disk.state().delay
     }
 
     fn space(&self, _bytes: u64) -> Space {
-        if self.disk.platter().full { Space::Full } else { Space::Ok }
+        if self.disk.state().full { Space::Full } else { Space::Ok }
     }
 
     fn tend(&self) {}
 
     fn put_snapshot(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
-        let mut platter = self.writable()?;
-        if platter.snapshot.as_ref().is_none_or(|(there, _)| there.as_str() <= name) {
-            platter.snapshot = Some((name.to_owned(), bytes.to_vec()));
+        let mut state = self.writable()?;
+        if state.snapshot.as_ref().is_none_or(|(there, _)| there.as_str() <= name) {
+            state.snapshot = Some((name.to_owned(), bytes.to_vec()));
         }
         Ok(())
     }
 
     fn snapshot(&self) -> Result<Option<(String, Vec<u8>)>, StoreError> {
-        Ok(self.platter()?.snapshot.clone())
+        Ok(self.state()?.snapshot.clone())
     }
 }

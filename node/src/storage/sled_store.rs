@@ -10,7 +10,7 @@
 
 use super::layout::{self, Create, Owner};
 use super::record::{self, Assembly, Damage};
-use super::space::Room;
+use super::space::FreeSpace;
 use super::{Key, Op, Space, Store, StoreError, Tree, is_out_of_space, lock, snapshot_file};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -29,7 +29,7 @@ const IDENTITY_KEY: &[u8] = b"identity";
 /// A store in a directory of its own.
 pub struct SledStore {
     dir: PathBuf,
-    room: Room,
+    free_space: FreeSpace,
     engine: RwLock<Engine>,
     pending: Mutex<Pending>,
     snapshots: Mutex<()>,
@@ -52,7 +52,7 @@ enum Engine {
     Closed,
 }
 
-enum Trouble {
+enum EngineError {
     Full,
     Broken(String),
     Io(std::io::Error),
@@ -68,7 +68,7 @@ impl SledStore {
         if !layout::is_present(dir)? {
             match create {
                 Create::Never => return Err(StoreError::Absent { dir: dir.to_path_buf() }),
-                Create::IfAbsent => layout::create(dir, owner, |dir| found(dir, owner))?,
+                Create::IfAbsent => layout::create(dir, owner, |dir| initialize(dir, owner))?,
             }
         }
         layout::verify(dir, owner)?;
@@ -76,27 +76,27 @@ impl SledStore {
         require(&layout::snapshot_dir(dir))?;
         layout::tidy(dir)?;
         snapshot_file::tidy(&layout::snapshot_dir(dir))?;
-        let room = Room::of(dir, layout::reserve_file(dir));
-        if room.make().is_err() {
+        let free_space = FreeSpace::of(dir, layout::reserve_file(dir));
+        if free_space.ensure().is_err() {
             tracing::warn!(dir = %dir.display(), "opening the store on a full disk");
         }
         let engine = match open_engine(dir) {
             Err(StoreError::Full { .. }) => {
-                room.give_up_reserve();
+                free_space.release_reserve();
                 open_engine(dir)?
             }
             other => other?,
         };
         let store = Self {
             dir: dir.to_path_buf(),
-            room,
+            free_space,
             engine: RwLock::new(engine),
             pending: Mutex::default(),
             snapshots: Mutex::default(),
             _lock: lock,
         };
         store.check_identity(owner)?;
-        store.room.restore_reserve();
+        store.free_space.restore_reserve();
         Ok(store)
     }
 
@@ -113,7 +113,10 @@ impl SledStore {
     }
 
     /// Runs `work` on the open engine. A panic inside sled counts as corruption.
-    fn with_engine<T>(&self, work: impl FnOnce(&sled::Db) -> Result<T, Trouble>) -> Result<T, StoreError> {
+    fn with_engine<T>(
+        &self,
+        work: impl FnOnce(&sled::Db) -> Result<T, EngineError>,
+    ) -> Result<T, StoreError> {
         let engine = self.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Engine::Open { db, .. } = &*engine else {
             return Err(StoreError::Full { dir: self.dir.clone() });
@@ -121,25 +124,25 @@ impl SledStore {
         self.guard(|| work(db))
     }
 
-    fn guard<T>(&self, work: impl FnOnce() -> Result<T, Trouble>) -> Result<T, StoreError> {
+    fn guard<T>(&self, work: impl FnOnce() -> Result<T, EngineError>) -> Result<T, StoreError> {
         let file = layout::engine_dir(&self.dir).join("db");
         match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(value)) => Ok(value),
-            Ok(Err(Trouble::Full)) => Err(StoreError::Full { dir: self.dir.clone() }),
-            Ok(Err(Trouble::Broken(why))) => Err(self.lost(why)),
-            Ok(Err(Trouble::Io(source))) => Err(StoreError::io("use", &file, source)),
+            Ok(Err(EngineError::Full)) => Err(StoreError::Full { dir: self.dir.clone() }),
+            Ok(Err(EngineError::Broken(why))) => Err(self.lost(why)),
+            Ok(Err(EngineError::Io(source))) => Err(StoreError::io("use", &file, source)),
             Err(_) => Err(self.lost("the database panicked on its content".into())),
         }
     }
 
     /// Closes a failed engine, opens it again and repeats the writes that no sync covered.
-    fn revive(&self, pending: &mut Pending) -> Result<(), StoreError> {
-        self.room.make()?;
+    fn reopen(&self, pending: &mut Pending) -> Result<(), StoreError> {
+        self.free_space.ensure()?;
         let mut engine = self.engine.write().unwrap_or_else(PoisonError::into_inner);
         *engine = Engine::Closed;
         let opened = match open_engine(&self.dir) {
             Err(StoreError::Full { .. }) => {
-                self.room.give_up_reserve();
+                self.free_space.release_reserve();
                 open_engine(&self.dir)?
             }
             other => other?,
@@ -160,7 +163,7 @@ impl SledStore {
         };
         self.guard(|| {
             db.flush()?;
-            file.sync_data().map_err(Trouble::from)
+            file.sync_data().map_err(EngineError::from)
         })
     }
 }
@@ -173,7 +176,7 @@ impl Store for SledStore {
             let mut assembly = Assembly::begin(&head_place, &head)?;
             while assembly.wants_more() {
                 let place = record::place(tree, key, assembly.next_part())
-                    .map_err(|error| Trouble::Broken(error.to_string()))?;
+                    .map_err(|error| EngineError::Broken(error.to_string()))?;
                 let Some(part) = db.get(&place)? else { break };
                 assembly.add(&place, &part)?;
             }
@@ -213,9 +216,9 @@ impl Store for SledStore {
 
     fn write(&self, ops: &[Op]) -> Result<(), StoreError> {
         let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
-        self.room.make()?;
+        self.free_space.ensure()?;
         if pending.engine_failed {
-            self.revive(&mut pending)?;
+            self.reopen(&mut pending)?;
         }
         pending.ops.extend_from_slice(ops);
         match self.with_engine(|db| ops.iter().try_for_each(|op| apply(db, op))) {
@@ -240,18 +243,18 @@ impl Store for SledStore {
                 }
             }
         }
-        self.revive(&mut pending)?;
+        self.reopen(&mut pending)?;
         self.flush().inspect_err(|error| pending.engine_failed = error.is_full())?;
         pending.ops.clear();
         Ok(())
     }
 
     fn space(&self, bytes: u64) -> Space {
-        self.room.space(bytes)
+        self.free_space.space(bytes)
     }
 
     fn tend(&self) {
-        self.room.restore_reserve();
+        self.free_space.restore_reserve();
     }
 
     fn put_snapshot(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
@@ -265,7 +268,7 @@ impl Store for SledStore {
     }
 }
 
-impl From<sled::Error> for Trouble {
+impl From<sled::Error> for EngineError {
     fn from(error: sled::Error) -> Self {
         match error {
             sled::Error::Io(source) => source.into(),
@@ -277,20 +280,20 @@ impl From<sled::Error> for Trouble {
     }
 }
 
-impl From<std::io::Error> for Trouble {
+impl From<std::io::Error> for EngineError {
     fn from(source: std::io::Error) -> Self {
         if is_out_of_space(&source) { Self::Full } else { Self::Io(source) }
     }
 }
 
-impl From<Damage> for Trouble {
+impl From<Damage> for EngineError {
     fn from(damage: Damage) -> Self {
         Self::Broken(damage.to_string())
     }
 }
 
-fn unreadable_place() -> Trouble {
-    Trouble::Broken("a key has an invalid format".into())
+fn unreadable_place() -> EngineError {
+    EngineError::Broken("a key has an invalid format".into())
 }
 
 fn identity(owner: Owner) -> Vec<u8> {
@@ -300,20 +303,20 @@ fn identity(owner: Owner) -> Vec<u8> {
 }
 
 /// Fills the directory of a new store: the engine with the identity in it, and the reserve.
-fn found(dir: &Path, owner: Owner) -> Result<(), StoreError> {
+fn initialize(dir: &Path, owner: Owner) -> Result<(), StoreError> {
     let engine = layout::engine_dir(dir);
     fs::create_dir(&engine).map_err(|e| StoreError::io("create the directory", &engine, e))?;
     let db = start(&engine)?;
     let put = || {
         apply(&db, &Op::Put(Tree::Store, IDENTITY_KEY.to_vec(), identity(owner)))?;
-        db.flush().map_err(Trouble::from)?;
-        File::open(engine.join("db")).and_then(|file| file.sync_all()).map_err(Trouble::from)
+        db.flush().map_err(EngineError::from)?;
+        File::open(engine.join("db")).and_then(|file| file.sync_all()).map_err(EngineError::from)
     };
     put().map_err(|trouble| trouble.into_error(&engine))?;
     drop(db);
     sync_tree(&engine)?;
-    let room = Room::of(dir, layout::reserve_file(dir));
-    room.build_reserve()
+    let free_space = FreeSpace::of(dir, layout::reserve_file(dir));
+    free_space.build_reserve()
 }
 
 /// Syncs every file and directory of the engine.
@@ -382,7 +385,7 @@ fn start(engine: &Path) -> Result<sled::Db, StoreError> {
                 }
                 std::thread::sleep(lock::STEP);
             }
-            Ok(Err(error)) => return Err(Trouble::from(error).into_error(engine)),
+            Ok(Err(error)) => return Err(EngineError::from(error).into_error(engine)),
             Err(_) => {
                 let why = "the database panicked while opening".into();
                 return Err(StoreError::Lost { file: engine.join("db"), why });
@@ -391,7 +394,7 @@ fn start(engine: &Path) -> Result<sled::Db, StoreError> {
     }
 }
 
-impl Trouble {
+impl EngineError {
     fn into_error(self, engine: &Path) -> StoreError {
         let file = engine.join("db");
         match self {
@@ -402,10 +405,10 @@ impl Trouble {
     }
 }
 
-fn apply(db: &sled::Db, op: &Op) -> Result<(), Trouble> {
+fn apply(db: &sled::Db, op: &Op) -> Result<(), EngineError> {
     match op {
         Op::Put(tree, key, value) => {
-            let parts = record::seal(*tree, key, value).map_err(|e| Trouble::Broken(e.to_string()))?;
+            let parts = record::seal(*tree, key, value).map_err(|e| EngineError::Broken(e.to_string()))?;
             if parts.len() > 1 {
                 remove(db, *tree, key)?;
             }
@@ -418,8 +421,8 @@ fn apply(db: &sled::Db, op: &Op) -> Result<(), Trouble> {
     }
 }
 
-fn remove(db: &sled::Db, tree: Tree, key: &[u8]) -> Result<(), Trouble> {
-    let place = |part| record::place(tree, key, part).map_err(|e| Trouble::Broken(e.to_string()));
+fn remove(db: &sled::Db, tree: Tree, key: &[u8]) -> Result<(), EngineError> {
+    let place = |part| record::place(tree, key, part).map_err(|e| EngineError::Broken(e.to_string()));
     db.remove(place(0)?)?;
     let rest: BTreeSet<_> =
         db.range(place(1)?..=place(u16::MAX)?).keys().collect::<Result<_, sled::Error>>()?;
@@ -429,7 +432,7 @@ fn remove(db: &sled::Db, tree: Tree, key: &[u8]) -> Result<(), Trouble> {
     Ok(())
 }
 
-fn collect(items: sled::Iter, bytes_max: usize) -> Result<Vec<(Key, Vec<u8>)>, Trouble> {
+fn collect(items: sled::Iter, bytes_max: usize) -> Result<Vec<(Key, Vec<u8>)>, EngineError> {
     let mut records: Vec<(Key, Vec<u8>)> = Vec::new();
     let mut bytes = 0_usize;
     let mut open: Option<Assembly> = None;

@@ -19,13 +19,13 @@ pub(super) const FLOOR_BYTES: u64 = 1024 * 1024;
 
 /// The free space in one directory's file system.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct FreeSpace {
     dir: PathBuf,
     reserve: PathBuf,
     privileged: bool,
 }
 
-impl Room {
+impl FreeSpace {
     pub(super) fn of(dir: &Path, reserve: PathBuf) -> Self {
         Self { dir: dir.to_path_buf(), reserve, privileged: rustix::process::geteuid().is_root() }
     }
@@ -45,14 +45,14 @@ impl Room {
     }
 
     /// Ensures that sled has space, releasing the reserve if necessary.
-    pub(super) fn make(&self) -> Result<(), StoreError> {
+    pub(super) fn ensure(&self) -> Result<(), StoreError> {
         if self.free() < FLOOR_BYTES {
-            self.give_up_reserve();
+            self.release_reserve();
         }
         if self.free() < FLOOR_BYTES { Err(StoreError::Full { dir: self.dir.clone() }) } else { Ok(()) }
     }
 
-    pub(super) fn give_up_reserve(&self) {
+    pub(super) fn release_reserve(&self) {
         if fs::remove_file(&self.reserve).is_ok() {
             tracing::warn!(file = %self.reserve.display(), "the disk is full: using the reserved space");
         }
@@ -85,14 +85,14 @@ mod tests {
     #[test]
     fn the_reserve_is_given_up_and_comes_back() {
         let dir = tempfile::tempdir().unwrap();
-        let room = Room::of(dir.path(), dir.path().join("reserve"));
-        assert_eq!(room.space(0), Space::Full);
-        room.restore_reserve();
-        assert_eq!(room.space(0), Space::Ok);
-        assert_eq!(room.space(u64::MAX), Space::Full);
-        room.give_up_reserve();
-        assert_eq!(room.space(0), Space::Full);
-        room.restore_reserve();
+        let free_space = FreeSpace::of(dir.path(), dir.path().join("reserve"));
+        assert_eq!(free_space.space(0), Space::Full);
+        free_space.restore_reserve();
+        assert_eq!(free_space.space(0), Space::Ok);
+        assert_eq!(free_space.space(u64::MAX), Space::Full);
+        free_space.release_reserve();
+        assert_eq!(free_space.space(0), Space::Full);
+        free_space.restore_reserve();
         assert_eq!(fs::metadata(dir.path().join("reserve")).unwrap().len(), RESERVE_BYTES);
     }
 }

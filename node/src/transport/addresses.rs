@@ -9,14 +9,14 @@ const SEEN_MAX: usize = 4;
 
 /// The addresses of one peer.
 #[derive(Debug, Default)]
-pub(super) struct Whereabouts {
+pub(super) struct KnownAddresses {
     candidates: Vec<SocketAddr>,
     /// The addresses at which connections began and ended, latest first. Several are kept because not all
     /// connections migrate with the peer, and the last to end may have the old address.
     seen: Vec<SocketAddr>,
 }
 
-impl Whereabouts {
+impl KnownAddresses {
     /// Replaces the configured addresses, keeping at most [`ADDRESSES_MAX`].
     pub(super) fn set_candidates(&mut self, addresses: &[SocketAddr]) {
         self.candidates = addresses.iter().copied().map(canonical).take(ADDRESSES_MAX).collect();
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_connection_that_was_left_behind_does_not_hide_where_the_peer_went() {
-        let mut peer = Whereabouts::default();
+        let mut peer = KnownAddresses::default();
         peer.set_candidates(&[at(1)]);
         peer.see(at(1));
         // The peer moves from 1 to 2: one of its connections follows it, the other one idles out.
@@ -73,8 +73,8 @@ mod tests {
     }
 
     #[test]
-    fn a_few_places_are_kept_and_what_is_said_comes_after_them_in_turns() {
-        let mut peer = Whereabouts::default();
+    fn recent_addresses_come_first_and_configured_ones_rotate() {
+        let mut peer = KnownAddresses::default();
         peer.set_candidates(&[at(1), at(2), at(3)]);
         for last in 10..20 {
             peer.see(at(last));

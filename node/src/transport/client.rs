@@ -74,7 +74,7 @@ impl AdminClient {
         let endpoint = Endpoint::client((Ipv6Addr::UNSPECIFIED, 0).into())
             .or_else(|_| Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into()))
             .map_err(ClientError::Socket)?;
-        let shown = tls::Shown::new(identity).map_err(TransportError::Tls)?;
+        let shown = tls::LocalKey::new(identity).map_err(TransportError::Tls)?;
         let crypto =
             tls::client_config(&shown, Accept::Key(node_key), Plane::Admin).map_err(TransportError::Tls)?;
         let mut config = ClientConfig::new(Arc::new(crypto));

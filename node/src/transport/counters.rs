@@ -58,7 +58,7 @@ impl Count {
 
 /// The live counters.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct LiveCounters {
     pub(super) evicted: Count,
     pub(super) duplicates: Count,
     pub(super) stale: Count,
@@ -81,7 +81,7 @@ struct Refusals {
     last_by_peer: Option<(Option<NodeId>, Refusal, Instant)>,
 }
 
-impl Tally {
+impl LiveCounters {
     /// Counts a handshake that this side refused. Logs at most once per minute.
     pub(super) fn refuse(&self, why: Refusal, source: IpAddr) {
         debug!(?why, %source, "handshake refused");
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_of_strangers_is_one_line_a_minute_and_a_bounded_map() {
+    fn a_flood_of_unknown_hosts_costs_one_line_a_minute_and_a_bounded_map() {
         let (mut refusals, start) = (Refusals::default(), Instant::now());
         let mut lines = Vec::new();
         for n in 0..120_000_u32 {

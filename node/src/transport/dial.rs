@@ -35,13 +35,13 @@ const TRIED_MAX: usize = 2 * ADDRESSES_MAX;
 
 /// Dials `peer` whenever there is no connection, until aborted.
 pub(super) async fn keep(core: Arc<Core>, peer: NodeId, plane: Plane, config: ClientConfig) {
-    let bells = core.links.bells(peer, plane);
+    let wakers = core.links.wakers(peer, plane);
     let (mut failures, mut turn, mut spares) = (0_u32, 0_usize, 0_u32);
     let mut up_since = None;
     loop {
         if core.links.best(peer, plane).is_some() {
             up_since.get_or_insert_with(Instant::now);
-            bells.changed.notified().await;
+            wakers.changed.notified().await;
             continue;
         }
         if let Some(since) = up_since.take() {
@@ -50,13 +50,13 @@ pub(super) async fn keep(core: Arc<Core>, peer: NodeId, plane: Plane, config: Cl
         if failures > 0 {
             tokio::select! {
                 () = sleep(core.profile.backoff(failures, peer.0)) => {}
-                () = bells.poke.notified() => {}
+                () = wakers.poke.notified() => {}
                 // The new connection may already be gone, so end the pause but keep the failure count.
-                () = bells.changed.notified() => if core.links.best(peer, plane).is_some() { continue },
+                () = wakers.changed.notified() => if core.links.best(peer, plane).is_some() { continue },
             }
         }
         turn = turn.wrapping_add(1);
-        let Some(connection) = dial(&core, peer, turn, &config, &bells.poke).await else {
+        let Some(connection) = dial(&core, peer, turn, &config, &wakers.poke).await else {
             failures = failures.saturating_add(1);
             continue;
         };
@@ -106,13 +106,13 @@ async fn dial(
 /// Returns a connection if `peer` is at `address` and accepts this node.
 async fn reach(core: &Core, peer: NodeId, address: SocketAddr, config: ClientConfig) -> Option<Connection> {
     let connecting = core.endpoint.connect_with(config, address, &core.name).ok()?;
-    match shake_hands(connecting).await {
+    match complete_handshake(connecting).await {
         Ok(connection) => Some(connection),
         Err(error) => {
             debug!(%address, %error, "cannot connect");
             match refusal(&error, Side::Client) {
-                Some(Refused::ByUs(why)) => core.links.tally.refuse(why, address.ip()),
-                Some(Refused::ByPeer(why)) => core.links.tally.refused_by_peer(why, Some(peer)),
+                Some(Refused::ByUs(why)) => core.links.counters.refuse(why, address.ip()),
+                Some(Refused::ByPeer(why)) => core.links.counters.refused_by_peer(why, Some(peer)),
                 None => {}
             }
             None
@@ -121,7 +121,7 @@ async fn reach(core: &Core, peer: NodeId, address: SocketAddr, config: ClientCon
 }
 
 /// A TLS 1.3 client finishes before the server has verified it, so wait for the welcome frame.
-async fn shake_hands(connecting: quinn::Connecting) -> Result<Connection, ConnectionError> {
+async fn complete_handshake(connecting: quinn::Connecting) -> Result<Connection, ConnectionError> {
     let connection = connecting.await?;
     wire::welcomed(&connection).await?;
     Ok(connection)

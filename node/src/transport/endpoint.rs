@@ -29,7 +29,7 @@ use tokio::time::timeout;
 /// With this many pending handshakes, clients must first validate their address.
 const HANDSHAKES_UNPROVEN_MAX: usize = 16;
 /// With this many pending handshakes, only peers' addresses are accepted.
-const HANDSHAKES_STRANGERS_MAX: usize = 64;
+const HANDSHAKES_UNKNOWN_HOSTS_MAX: usize = 64;
 /// The overall limit of pending handshakes.
 const HANDSHAKES_MAX: usize = 128;
 /// Prioritises mesh packets in this host's queues (`TC_PRIO_INTERACTIVE`).
@@ -90,19 +90,19 @@ pub(super) async fn accept(core: Arc<Core>) {
         while tasks.try_join_next().is_some() {}
         let source = canonical(incoming.remote_address()).ip();
         let under_way = Arc::strong_count(&handshakes) - 1;
-        match door(under_way, core.links.may_be_a_peer(source), incoming.remote_address_validated()) {
-            Door::Open => {
+        match admission(under_way, core.links.may_be_a_peer(source), incoming.remote_address_validated()) {
+            Admission::Accept => {
                 let (core, handshake) = (core.clone(), handshakes.clone());
                 tasks.spawn(async move {
-                    let Some(connection) = shake_hands(&core, incoming, source).await else { return };
+                    let Some(connection) = complete_handshake(&core, incoming, source).await else { return };
                     drop(handshake);
                     receive(&core, connection, source).await;
                 });
             }
             // Fails only for a validated address, which never reaches this branch.
-            Door::ProveAddress => drop(incoming.retry()),
-            Door::Shut => {
-                core.links.tally.refuse(Refusal::Crowded, source);
+            Admission::ProveAddress => drop(incoming.retry()),
+            Admission::Reject => {
+                core.links.counters.refuse(Refusal::Crowded, source);
                 incoming.ignore();
             }
         }
@@ -110,23 +110,23 @@ pub(super) async fn accept(core: Arc<Core>) {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Door {
-    Open,
+enum Admission {
+    Accept,
     ProveAddress,
-    Shut,
+    Reject,
 }
 
-const fn door(under_way: usize, may_be_a_peer: bool, proven: bool) -> Door {
-    if under_way >= HANDSHAKES_MAX || (under_way >= HANDSHAKES_STRANGERS_MAX && !may_be_a_peer) {
-        Door::Shut
+const fn admission(under_way: usize, may_be_a_peer: bool, proven: bool) -> Admission {
+    if under_way >= HANDSHAKES_MAX || (under_way >= HANDSHAKES_UNKNOWN_HOSTS_MAX && !may_be_a_peer) {
+        Admission::Reject
     } else if under_way >= HANDSHAKES_UNPROVEN_MAX && !proven {
-        Door::ProveAddress
+        Admission::ProveAddress
     } else {
-        Door::Open
+        Admission::Accept
     }
 }
 
-async fn shake_hands(core: &Core, incoming: Incoming, source: IpAddr) -> Option<Connection> {
+async fn complete_handshake(core: &Core, incoming: Incoming, source: IpAddr) -> Option<Connection> {
     let at = canonical(incoming.remote_address());
     // `accept` already reports errors in the first packet, such as an unknown ALPN name.
     let shaken = async { incoming.accept()?.await };
@@ -136,12 +136,12 @@ async fn shake_hands(core: &Core, incoming: Incoming, source: IpAddr) -> Option<
     };
     match refusal(&error, Side::Server) {
         Some(Refused::ByUs(why)) => {
-            core.links.tally.refuse(why, source);
+            core.links.counters.refuse(why, source);
             if matches!(why, Refusal::EvictedKey | Refusal::UnknownKey) {
                 drop(core.inboxes.messages.try_send(Inbound::Knocked { at }));
             }
         }
-        Some(Refused::ByPeer(why)) => core.links.tally.refused_by_peer(why, None),
+        Some(Refused::ByPeer(why)) => core.links.counters.refused_by_peer(why, None),
         None => {}
     }
     None
@@ -154,7 +154,7 @@ async fn receive(core: &Arc<Core>, connection: Connection, source: IpAddr) {
     let (live, admitted) = match admitted {
         Ok(admitted) => admitted,
         Err(close) => {
-            core.links.tally.refuse(close.refusal().unwrap_or(Refusal::Malformed), source);
+            core.links.counters.refuse(close.refusal().unwrap_or(Refusal::Malformed), source);
             close.close(&connection);
             return;
         }
@@ -179,11 +179,15 @@ mod tests {
 
     #[test]
     fn a_flood_of_handshakes_leaves_places_for_peers() {
-        assert_eq!(door(0, false, false), Door::Open);
-        assert_eq!(door(HANDSHAKES_UNPROVEN_MAX, true, false), Door::ProveAddress, "sources can be forged");
-        assert_eq!(door(HANDSHAKES_UNPROVEN_MAX, false, true), Door::Open);
-        assert_eq!(door(HANDSHAKES_STRANGERS_MAX, false, true), Door::Shut);
-        assert_eq!(door(HANDSHAKES_STRANGERS_MAX, true, true), Door::Open);
-        assert_eq!(door(HANDSHAKES_MAX, true, true), Door::Shut);
+        assert_eq!(admission(0, false, false), Admission::Accept);
+        assert_eq!(
+            admission(HANDSHAKES_UNPROVEN_MAX, true, false),
+            Admission::ProveAddress,
+            "sources can be forged"
+        );
+        assert_eq!(admission(HANDSHAKES_UNPROVEN_MAX, false, true), Admission::Accept);
+        assert_eq!(admission(HANDSHAKES_UNKNOWN_HOSTS_MAX, false, true), Admission::Reject);
+        assert_eq!(admission(HANDSHAKES_UNKNOWN_HOSTS_MAX, true, true), Admission::Accept);
+        assert_eq!(admission(HANDSHAKES_MAX, true, true), Admission::Reject);
     }
 }

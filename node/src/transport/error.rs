@@ -96,14 +96,14 @@ impl Close {
 
 /// The reason for resetting a stream.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Cut {
+pub(super) enum ResetCode {
     TooLong,
     Busy,
     Refused,
     Cancelled,
 }
 
-impl Cut {
+impl ResetCode {
     pub(super) const fn code(self) -> VarInt {
         match self {
             Self::TooLong => VarInt::from_u32(1),

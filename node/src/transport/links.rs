@@ -9,8 +9,8 @@
 //!
 //! Deliberately absent: tasks and waiting. Every function here returns at once.
 
-use super::addresses::{Whereabouts, canonical};
-use super::counters::Tally;
+use super::addresses::{KnownAddresses, canonical};
+use super::counters::LiveCounters;
 use super::directory::{Directory, Standing, Table, Who};
 use super::error::Close;
 use super::plane::Plane;
@@ -29,11 +29,11 @@ use tokio::sync::{Notify, Semaphore};
 /// Two from a simultaneous dial, and one that is being replaced.
 const LIVE_MAX: usize = 3;
 /// Forwarded reports queued per peer.
-const EXHIBITS_MAX: usize = 4;
+const FORWARDED_MAX: usize = 4;
 
 /// Simultaneous dials cannot explain this many duplicates in so short a time.
-const STRANGER_TIMES: u32 = 3;
-const STRANGER_FOR: Duration = Duration::from_secs(60);
+const DUPLICATE_KEY_TIMES: u32 = 3;
+const DUPLICATE_KEY_WINDOW: Duration = Duration::from_secs(60);
 
 /// With addresses for this many peers, those of peers outside the directory are dropped.
 const HINTS_MAX: usize = 2 * NODES_MAX;
@@ -93,7 +93,7 @@ pub(super) enum Admitted {
 
 /// Wakes one peer's tasks.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Bells {
+pub(super) struct Wakers {
     /// A connection was added or removed.
     pub(super) changed: Arc<Notify>,
     /// Dial now.
@@ -107,11 +107,11 @@ struct Slot {
     live: Vec<Arc<Live>>,
     /// How often the slot went from empty to connected.
     generation: u64,
-    bells: Bells,
+    wakers: Wakers,
     /// The newest report that was not sent yet.
     report: Option<Bytes>,
     /// Other nodes' reports to forward.
-    exhibits: VecDeque<Bytes>,
+    forwarded: VecDeque<Bytes>,
 }
 
 /// A second machine with the key of a peer.
@@ -123,30 +123,30 @@ pub(super) struct Copy {
 
 /// Counts connections that use a connected peer's key from another address.
 #[derive(Debug, Default)]
-struct Strangers {
+struct DuplicateKeyUses {
     times: u32,
     last: Option<Instant>,
 }
 
-impl Strangers {
+impl DuplicateKeyUses {
     /// Counts one, and returns whether a second machine must exist.
     fn add(&mut self, is_sure: bool) -> bool {
         let now = Instant::now();
-        let is_new = self.last.replace(now).is_none_or(|last| now - last > STRANGER_FOR);
+        let is_new = self.last.replace(now).is_none_or(|last| now - last > DUPLICATE_KEY_WINDOW);
         self.times = if is_new { 1 } else { self.times.saturating_add(1) };
-        is_sure || self.times >= STRANGER_TIMES
+        is_sure || self.times >= DUPLICATE_KEY_TIMES
     }
 }
 
 #[derive(Debug, Default)]
 struct State {
     slots: BTreeMap<(NodeId, Plane), Slot>,
-    strangers: BTreeMap<NodeId, Strangers>,
+    duplicate_key_uses: BTreeMap<NodeId, DuplicateKeyUses>,
     /// Connections on the admin plane.
-    guests: Vec<Arc<Live>>,
+    admin_connections: Vec<Arc<Live>>,
     /// Operators' recent addresses.
-    operators: Whereabouts,
-    hints: BTreeMap<NodeId, Whereabouts>,
+    operators: KnownAddresses,
+    hints: BTreeMap<NodeId, KnownAddresses>,
     permits: BTreeMap<PublicKey, Arc<Semaphore>>,
 }
 
@@ -156,8 +156,8 @@ pub(super) struct Links {
     me: NodeId,
     pub(super) directory: Directory,
     /// An older connection cannot stem from the same simultaneous dial as a new one.
-    twin_age_max: Duration,
-    pub(super) tally: Tally,
+    duplicate_age_max: Duration,
+    pub(super) counters: LiveCounters,
     /// A connection was added or removed.
     pub(super) changed: Notify,
     state: Mutex<State>,
@@ -168,8 +168,8 @@ impl Links {
         Self {
             me,
             directory,
-            twin_age_max: profile.dial_max.saturating_add(profile.idle_timeout / 2),
-            tally: Tally::default(),
+            duplicate_age_max: profile.dial_max.saturating_add(profile.idle_timeout / 2),
+            counters: LiveCounters::default(),
             changed: Notify::new(),
             state: Mutex::default(),
         }
@@ -182,7 +182,7 @@ impl Links {
             return Err(Close::Evicted);
         }
         match (live.plane, live.who) {
-            (Plane::Admin, _) => state.admit_guest(live),
+            (Plane::Admin, _) => state.admit_admin(live),
             (Plane::Raft | Plane::Report, Who::Operator) => Err(Close::WrongPlane),
             (Plane::Raft | Plane::Report, Who::Node(id)) if id == self.me => Err(Close::WrongPlane),
             (Plane::Raft | Plane::Report, Who::Node(id)) => {
@@ -204,10 +204,10 @@ impl Links {
         };
         slot.live.insert(place, live.clone());
         for worst in slot.live.drain(slot.live.len().min(LIVE_MAX)..) {
-            self.tally.duplicates.add();
+            self.counters.duplicates.add();
             Close::Duplicate.close(&worst.connection);
         }
-        slot.bells.changed.notify_one();
+        slot.wakers.changed.notify_one();
         if slot.live.len() > 1 { Admitted::Contested } else { Admitted::Alone }
     }
 
@@ -218,19 +218,19 @@ impl Links {
     fn better(&self, old: &Live, new: &Live) -> bool {
         old.opened_from == new.opened_from
             && (old.dialled_by == new.dialled_by
-                || new.since.saturating_duration_since(old.since) > self.twin_age_max
+                || new.since.saturating_duration_since(old.since) > self.duplicate_age_max
                 || new.dialled_by < old.dialled_by)
     }
 
     /// Forgets a connection that has ended.
     pub(super) fn remove(&self, live: &Arc<Live>) {
         let mut state = self.lock();
-        state.guests.retain(|other| !Arc::ptr_eq(other, live));
+        state.admin_connections.retain(|other| !Arc::ptr_eq(other, live));
         let Who::Node(id) = live.who else { return };
         let State { slots, hints, .. } = &mut *state;
         let Some(slot) = slots.get_mut(&(id, live.plane)) else { return };
         slot.live.retain(|other| !Arc::ptr_eq(other, live));
-        slot.bells.changed.notify_one();
+        slot.wakers.changed.notify_one();
         // Record the current address: the connection may have migrated.
         hints.entry(id).or_default().see(live.connection.remote_address());
         self.changed.notify_one();
@@ -245,18 +245,18 @@ impl Links {
             return None;
         }
         let mut state = self.lock();
-        let State { slots, strangers, .. } = &mut *state;
+        let State { slots, duplicate_key_uses, .. } = &mut *state;
         let slot = slots.get(&(id, live.plane))?;
         let first = slot.live.first().filter(|first| !Arc::ptr_eq(first, live))?;
         for worse in slot.live.iter().skip(1) {
-            self.tally.duplicates.add();
+            self.counters.duplicates.add();
             Close::Duplicate.close(&worse.connection);
         }
         let is_from_elsewhere = first.opened_from != live.opened_from && live.plane == Plane::Report;
         // A connected peer never dials again. Otherwise both sides may have dialled at once over different
         // paths.
         let is_sure = again || (first.dialled_by == live.dialled_by && live.dialled_by == id);
-        let is_copy = is_from_elsewhere && strangers.entry(id).or_default().add(is_sure);
+        let is_copy = is_from_elsewhere && duplicate_key_uses.entry(id).or_default().add(is_sure);
         is_copy.then(|| Copy { of: id, at: live.opened_from.ip() })
     }
 
@@ -268,18 +268,18 @@ impl Links {
         let stays = |live: &Arc<Live>| {
             let stays = table.standing(&live.key) == Standing::Accepted(live.who);
             if !stays {
-                self.tally.evicted.add();
+                self.counters.evicted.add();
                 Close::Evicted.close(&live.connection);
             }
             stays
         };
-        state.guests.retain(stays);
+        state.admin_connections.retain(stays);
         for slot in state.slots.values_mut() {
             slot.live.retain(stays);
-            slot.bells.changed.notify_one();
+            slot.wakers.changed.notify_one();
         }
         state.slots.retain(|(id, _), _| table.peers(self.me).any(|peer| peer == *id));
-        state.strangers.retain(|id, _| table.peers(self.me).any(|peer| peer == *id));
+        state.duplicate_key_uses.retain(|id, _| table.peers(self.me).any(|peer| peer == *id));
         state.permits.retain(|key, _| matches!(table.standing(key), Standing::Accepted(_)));
         self.changed.notify_one();
         table
@@ -314,15 +314,15 @@ impl Links {
         self.lock().slots.iter().filter_map(up).collect()
     }
 
-    pub(super) fn bells(&self, peer: NodeId, plane: Plane) -> Bells {
-        self.lock().slots.entry((peer, plane)).or_default().bells.clone()
+    pub(super) fn wakers(&self, peer: NodeId, plane: Plane) -> Wakers {
+        self.lock().slots.entry((peer, plane)).or_default().wakers.clone()
     }
 
     /// Makes the diallers of `peer` try at once.
     pub(super) fn poke(&self, peer: NodeId) {
         let state = self.lock();
         for slot in Plane::BETWEEN_NODES.iter().filter_map(|plane| state.slots.get(&(peer, *plane))) {
-            slot.bells.poke.notify_one();
+            slot.wakers.poke.notify_one();
         }
     }
 
@@ -332,21 +332,21 @@ impl Links {
         let slot = state.slots.get_mut(&(peer, Plane::Report)).filter(|slot| !slot.live.is_empty());
         let Some(slot) = slot else { return false };
         if slot.report.replace(report).is_some() {
-            self.tally.reports_dropped.add();
+            self.counters.reports_dropped.add();
         }
-        slot.bells.report.notify_one();
+        slot.wakers.report.notify_one();
         true
     }
 
     /// Queues another node's report, dropping the oldest if the queue is full.
-    pub(super) fn queue_exhibit(&self, peer: NodeId, exhibit: Bytes) -> bool {
+    pub(super) fn queue_forwarded(&self, peer: NodeId, forwarded_report: Bytes) -> bool {
         let mut state = self.lock();
         let slot = state.slots.get_mut(&(peer, Plane::Report)).filter(|slot| !slot.live.is_empty());
         let Some(slot) = slot else { return false };
-        slot.exhibits.push_back(exhibit);
-        let excess = slot.exhibits.len().saturating_sub(EXHIBITS_MAX);
-        slot.exhibits.drain(..excess);
-        slot.bells.report.notify_one();
+        slot.forwarded.push_back(forwarded_report);
+        let excess = slot.forwarded.len().saturating_sub(FORWARDED_MAX);
+        slot.forwarded.drain(..excess);
+        slot.wakers.report.notify_one();
         true
     }
 
@@ -354,14 +354,14 @@ impl Links {
     pub(super) fn take_report(&self, peer: NodeId) -> Option<Bytes> {
         let mut state = self.lock();
         let slot = state.slots.get_mut(&(peer, Plane::Report))?;
-        slot.report.take().or_else(|| slot.exhibits.pop_front())
+        slot.report.take().or_else(|| slot.forwarded.pop_front())
     }
 
     /// Whether [`take_report`](Self::take_report) would return a report.
     pub(super) fn report_waits(&self, peer: NodeId) -> bool {
         let state = self.lock();
         let slot = state.slots.get(&(peer, Plane::Report));
-        slot.is_some_and(|slot| slot.report.is_some() || !slot.exhibits.is_empty())
+        slot.is_some_and(|slot| slot.report.is_some() || !slot.forwarded.is_empty())
     }
 
     /// Replaces the addresses to try.
@@ -380,7 +380,7 @@ impl Links {
 
     /// A peer's recent addresses.
     pub(super) fn seen_at(&self, peer: NodeId) -> BTreeSet<IpAddr> {
-        self.lock().hints.get(&peer).into_iter().flat_map(Whereabouts::seen).collect()
+        self.lock().hints.get(&peer).into_iter().flat_map(KnownAddresses::seen).collect()
     }
 
     /// The recent addresses of operators and of all peers except `but`, connected or not.
@@ -412,14 +412,16 @@ impl Links {
 }
 
 impl State {
-    fn admit_guest(&mut self, live: &Arc<Live>) -> Result<Admitted, Close> {
-        if self.guests.iter().filter(|guest| guest.key == live.key).count() >= OPERATOR_CONNECTIONS_MAX {
+    fn admit_admin(&mut self, live: &Arc<Live>) -> Result<Admitted, Close> {
+        if self.admin_connections.iter().filter(|other| other.key == live.key).count()
+            >= OPERATOR_CONNECTIONS_MAX
+        {
             return Err(Close::Crowded);
         }
         if live.who == Who::Operator {
             self.operators.see(live.connection.remote_address());
         }
-        self.guests.push(live.clone());
+        self.admin_connections.push(live.clone());
         Ok(Admitted::Alone)
     }
 }
@@ -429,7 +431,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_a_peer_was_counts_while_it_is_away() {
+    fn a_disconnected_peer_keeps_its_addresses() {
         let links = Links::new(NodeId(1), Directory::new(BTreeMap::new()), &Profile::default());
         let at = |last: u8| SocketAddr::from(([192, 0, 2, last], 7832));
         for (peer, last) in [(2, 2), (3, 3)] {

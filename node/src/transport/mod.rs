@@ -155,7 +155,7 @@ impl Transport {
     /// # Errors
     /// [`SendError`]; nothing was queued.
     pub fn send_exhibit(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
-        send::exhibit(&self.core, to, bytes)
+        send::forwarded_report(&self.core, to, bytes)
     }
 
     /// Sends a frame of consensus and waits for the answer, at most `deadline`. A connection on which two
@@ -219,7 +219,7 @@ impl Transport {
 
     #[must_use]
     pub fn counters(&self) -> Counters {
-        self.core.links.tally.read()
+        self.core.links.counters.read()
     }
 
     /// Flushes queued datagrams, then closes all connections and waits for them to drain. Each step gets half

@@ -1,7 +1,7 @@
-//! Sends calls, this node's latest report, and forwarded reports (exhibits) to peers.
+//! Sends calls, this node's latest report, and forwarded reports to peers.
 
 use super::core::Core;
-use super::error::{CallError, Close, Cut, SendError};
+use super::error::{CallError, Close, ResetCode, SendError};
 use super::plane::Plane;
 use super::wire::{read_frame, send_frame};
 use bytes::Bytes;
@@ -33,26 +33,26 @@ pub(super) fn report(core: &Core, to: NodeId, bytes: Bytes) -> Result<(), SendEr
     if core.links.queue_report(to, bytes) { Ok(()) } else { Err(SendError::NotConnected) }
 }
 
-pub(super) fn exhibit(core: &Core, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
+pub(super) fn forwarded_report(core: &Core, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
     check(bytes.len(), REPORT_FRAME_BYTES_MAX)?;
-    if core.links.queue_exhibit(to, bytes) { Ok(()) } else { Err(SendError::NotConnected) }
+    if core.links.queue_forwarded(to, bytes) { Ok(()) } else { Err(SendError::NotConnected) }
 }
 
-/// Sends what [`report`] and [`exhibit`] queue, until aborted.
+/// Sends what [`report`] and [`forwarded_report`] queue, until aborted.
 pub(super) async fn reports(core: Arc<Core>, to: NodeId) {
-    let bell = core.links.bells(to, Plane::Report).report;
+    let waker = core.links.wakers(to, Plane::Report).report;
     loop {
-        bell.notified().await;
+        waker.notified().await;
         let sent = match core.links.best(to, Plane::Report) {
             Some(live) => timeout(REPORT_MAX, one_report(&core, to, &live.connection)).await,
             None => Ok(false),
         };
         if !matches!(sent, Ok(true)) {
             drop(core.links.take_report(to));
-            core.links.tally.reports_dropped.add();
+            core.links.counters.reports_dropped.add();
         }
         if core.links.report_waits(to) {
-            bell.notify_one();
+            waker.notify_one();
         }
     }
 }
@@ -62,7 +62,7 @@ async fn one_report(core: &Core, to: NodeId, connection: &Connection) -> bool {
     let Ok(mut stream) = connection.open_uni().await else { return false };
     match core.links.take_report(to) {
         Some(bytes) => send_frame(&mut stream, bytes).await.is_ok(),
-        None => stream.reset(Cut::Cancelled.code()).is_ok(),
+        None => stream.reset(ResetCode::Cancelled.code()).is_ok(),
     }
 }
 
@@ -79,9 +79,9 @@ pub(super) async fn call(
         live.timeouts.store(0, Ordering::Relaxed);
         return answer;
     }
-    core.links.tally.calls_timed_out.add();
+    core.links.counters.calls_timed_out.add();
     if live.timeouts.fetch_add(1, Ordering::Relaxed) + 1 >= TIMEOUTS_MAX {
-        core.links.tally.stale.add();
+        core.links.counters.stale.add();
         Close::Stale.close(&live.connection);
     }
     Err(CallError::TimedOut)

@@ -7,7 +7,7 @@
 use super::addresses::canonical;
 use super::core::Core;
 use super::directory::Who;
-use super::error::Cut;
+use super::error::ResetCode;
 use super::inbound::{Datagram, Inbound, Reply};
 use super::links::{Admitted, Copy, Live};
 use super::plane::Plane;
@@ -62,9 +62,9 @@ async fn take_datagrams(core: &Core, live: &Live, from: NodeId) {
     while let Ok(bytes) = live.connection.read_datagram().await {
         let at = clock::now();
         if bytes.len() > LEASE_FRAME_BYTES_MAX {
-            core.links.tally.oversize.add();
+            core.links.counters.oversize.add();
         } else if core.inboxes.datagrams.try_send(Datagram { from, bytes, at }).is_err() {
-            core.links.tally.datagrams_dropped.add();
+            core.links.counters.datagrams_dropped.add();
         }
         taken += 1;
         if taken.is_multiple_of(DATAGRAMS_IN_A_ROW_MAX) {
@@ -117,7 +117,7 @@ async fn take_call(
     live: &Live,
     send: &mut SendStream,
     mut receive: RecvStream,
-) -> Result<(), Cut> {
+) -> Result<(), ResetCode> {
     let bytes = read(core, &mut receive, live.plane).await?;
     let (reply, answer) = Reply::channel();
     let key = live.key;
@@ -126,39 +126,39 @@ async fn take_call(
             Inbound::Admin { from, key, remote: canonical(live.connection.remote_address()), bytes, reply }
         }
         (Plane::Raft, Who::Node(from)) => Inbound::Raft { from, bytes, reply },
-        (Plane::Raft | Plane::Report, _) => return Err(Cut::Refused),
+        (Plane::Raft | Plane::Report, _) => return Err(ResetCode::Refused),
     };
     if !deliver(core, message).await {
-        return Err(Cut::Busy);
+        return Err(ResetCode::Busy);
     }
     let answer = tokio::select! {
-        answer = timeout(ANSWER_WAIT_MAX, answer) => answer.ok().and_then(Result::ok).ok_or(Cut::Refused)?,
-        _ = send.stopped() => return Err(Cut::Cancelled),
+        answer = timeout(ANSWER_WAIT_MAX, answer) => answer.ok().and_then(Result::ok).ok_or(ResetCode::Refused)?,
+        _ = send.stopped() => return Err(ResetCode::Cancelled),
     };
     match timeout(READ_MAX, send_frame(send, answer.into())).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) | Err(_) => Err(Cut::Cancelled),
+        Ok(Err(_)) | Err(_) => Err(ResetCode::Cancelled),
     }
 }
 
 /// Reads one frame. Fails if it is too long, too slow or reset.
-async fn read(core: &Core, stream: &mut RecvStream, plane: Plane) -> Result<Vec<u8>, Cut> {
+async fn read(core: &Core, stream: &mut RecvStream, plane: Plane) -> Result<Vec<u8>, ResetCode> {
     match timeout(READ_MAX, read_frame(stream, plane.frame_bytes_max())).await {
         Ok(Ok(frame)) => Ok(frame),
         Ok(Err(ReadToEndError::TooLong)) => {
-            core.links.tally.oversize.add();
+            core.links.counters.oversize.add();
             // An error means that the stream is gone already.
-            let _ = stream.stop(Cut::TooLong.code());
-            Err(Cut::TooLong)
+            let _ = stream.stop(ResetCode::TooLong.code());
+            Err(ResetCode::TooLong)
         }
-        Ok(Err(ReadToEndError::Read(_))) | Err(_) => Err(Cut::Cancelled),
+        Ok(Err(ReadToEndError::Read(_))) | Err(_) => Err(ResetCode::Cancelled),
     }
 }
 
 async fn deliver(core: &Core, message: Inbound) -> bool {
     let delivered = matches!(timeout(INBOX_WAIT_MAX, core.inboxes.messages.send(message)).await, Ok(Ok(())));
     if !delivered {
-        core.links.tally.busy.add();
+        core.links.counters.busy.add();
     }
     delivered
 }

@@ -16,7 +16,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 /// The data needed for dialling: the TLS key, but not the identity itself.
 pub(super) struct Dialling {
-    shown: tls::Shown,
+    shown: tls::LocalKey,
     directory: Directory,
     transport: Arc<TransportConfig>,
 }
@@ -27,7 +27,7 @@ impl Dialling {
         directory: &Directory,
         profile: &Profile,
     ) -> Result<Self, TransportError> {
-        let shown = tls::Shown::new(identity)?;
+        let shown = tls::LocalKey::new(identity)?;
         Ok(Self { shown, directory: directory.clone(), transport: profile.quinn(Side::Client)? })
     }
 

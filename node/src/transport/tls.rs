@@ -45,9 +45,9 @@ pub(super) enum Accept {
 
 /// The local key, ready to sign handshakes.
 #[derive(Clone, Debug)]
-pub(super) struct Shown(Arc<CertifiedKey>);
+pub(super) struct LocalKey(Arc<CertifiedKey>);
 
-impl Shown {
+impl LocalKey {
     pub(super) fn new(identity: &Identity) -> Result<Self, Error> {
         let mut private = Zeroizing::new(Vec::with_capacity(PKCS8_PREFIX.len() + 32));
         private.extend_from_slice(&PKCS8_PREFIX);
@@ -65,7 +65,11 @@ struct Pinned {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-pub(super) fn client_config(shown: &Shown, accept: Accept, plane: Plane) -> Result<QuicClientConfig, Error> {
+pub(super) fn client_config(
+    shown: &LocalKey,
+    accept: Accept,
+    plane: Plane,
+) -> Result<QuicClientConfig, Error> {
     let provider = ciphers::provider();
     let shown = shown.0.clone();
     let pinned = Arc::new(Pinned::new(accept, &provider));
@@ -85,7 +89,7 @@ pub(super) fn server_config(
     directory: Directory,
 ) -> Result<QuicServerConfig, Error> {
     let provider = ciphers::provider();
-    let shown = Shown::new(identity)?.0;
+    let shown = LocalKey::new(identity)?.0;
     let pinned = Arc::new(Pinned::new(Accept::Listed(directory), &provider));
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
@@ -119,7 +123,11 @@ impl Pinned {
     }
 
     /// Each error maps to a distinct TLS alert, which tells the peer the reason.
-    fn judge(&self, spki: &CertificateDer<'_>, more: &[CertificateDer<'_>]) -> Result<(), CertificateError> {
+    fn verify_key(
+        &self,
+        spki: &CertificateDer<'_>,
+        more: &[CertificateDer<'_>],
+    ) -> Result<(), CertificateError> {
         if !more.is_empty() {
             return Err(CertificateError::BadEncoding);
         }
@@ -158,7 +166,7 @@ impl ServerCertVerifier for Pinned {
         _ocsp: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.judge(end_entity, intermediates)?;
+        self.verify_key(end_entity, intermediates)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -200,7 +208,7 @@ impl ClientCertVerifier for Pinned {
         intermediates: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.judge(end_entity, intermediates)?;
+        self.verify_key(end_entity, intermediates)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -241,11 +249,11 @@ mod tests {
     }
 
     fn spki(n: u8) -> CertificateDer<'static> {
-        Shown::new(&identity(n)).unwrap().0.cert[0].clone()
+        LocalKey::new(&identity(n)).unwrap().0.cert[0].clone()
     }
 
-    fn judge(accept: Accept, shown: &[CertificateDer<'_>]) -> Result<(), CertificateError> {
-        Pinned::new(accept, &ciphers::provider()).judge(&shown[0], &shown[1..])
+    fn verify_key(accept: Accept, shown: &[CertificateDer<'_>]) -> Result<(), CertificateError> {
+        Pinned::new(accept, &ciphers::provider()).verify_key(&shown[0], &shown[1..])
     }
 
     #[test]
@@ -253,14 +261,14 @@ mod tests {
         let node = |n: u8| (identity(n).public(), Who::Node(NodeId(n.into())));
         let directory = Directory::new([node(1), node(2), node(3)].into());
         directory.replace([node(1), node(2)].into_iter().collect::<BTreeMap<_, _>>());
-        let listed = |n| judge(Accept::Listed(directory.clone()), &[spki(n)]);
+        let listed = |n| verify_key(Accept::Listed(directory.clone()), &[spki(n)]);
         assert_eq!(listed(1), Ok(()));
         assert_eq!(listed(3), Err(CertificateError::Revoked));
         assert_eq!(listed(4), Err(CertificateError::UnknownIssuer));
-        let second = |n| judge(Accept::Node(directory.clone(), NodeId(2)), &[spki(n)]);
+        let second = |n| verify_key(Accept::Node(directory.clone(), NodeId(2)), &[spki(n)]);
         assert_eq!(second(2), Ok(()));
         assert_eq!(second(1), Err(CertificateError::ApplicationVerificationFailure));
-        let pinned = |n| judge(Accept::Key(identity(9).public()), &[spki(n)]);
+        let pinned = |n| verify_key(Accept::Key(identity(9).public()), &[spki(n)]);
         assert_eq!(pinned(9), Ok(()));
         assert_eq!(pinned(1), Err(CertificateError::ApplicationVerificationFailure));
     }
@@ -273,8 +281,8 @@ mod tests {
         let mut other_algorithm = good.clone();
         other_algorithm[8] = 0x71; // Ed448
         for bad in [vec![], good[..43].to_vec(), [&good[..], &[0]].concat(), other_algorithm] {
-            assert_eq!(judge(anybody(), &[bad.into()]), Err(CertificateError::BadEncoding));
+            assert_eq!(verify_key(anybody(), &[bad.into()]), Err(CertificateError::BadEncoding));
         }
-        assert_eq!(judge(anybody(), &[spki(1), spki(1)]), Err(CertificateError::BadEncoding));
+        assert_eq!(verify_key(anybody(), &[spki(1), spki(1)]), Err(CertificateError::BadEncoding));
     }
 }

@@ -3,7 +3,7 @@
 //! **Invariant.** A partly sent frame never looks complete. quinn finishes a stream on drop, so an unfinished
 //! stream is reset first.
 
-use super::error::Cut;
+use super::error::ResetCode;
 use bytes::Bytes;
 use quinn::{ReadToEndError, RecvStream, SendStream, WriteError};
 
@@ -46,7 +46,7 @@ impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
         if let Some(stream) = self.0.take() {
             // An error means that the stream is gone already.
-            let _ = stream.reset(Cut::Cancelled.code());
+            let _ = stream.reset(ResetCode::Cancelled.code());
         }
     }
 }

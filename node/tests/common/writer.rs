@@ -19,10 +19,10 @@ use stead_node::storage::Create;
 use stead_proto::id::ClusterId;
 
 const DIR: &str = "STEAD_WRITER_DIR";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-struct Nobody;
-impl Courier for Nobody {
+struct NoPeers;
+impl Courier for NoPeers {
     fn call(&self, _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
         ready(Err(CourierError::Unreachable("no peers".into()))).boxed()
     }
@@ -78,13 +78,13 @@ async fn lead(dir: &Path, create: Create) -> Result<(Consensus, Numbers), Consen
         electors: Arc::new(Alone),
         clock: Arc::new(MachineClock),
     };
-    let consensus = Consensus::open(settings, numbers.clone(), Nobody).await?;
+    let consensus = Consensus::open(settings, numbers.clone(), NoPeers).await?;
     consensus.initialize([1].into()).await.unwrap();
     consensus.campaign(0).await.unwrap();
     let mut changes = consensus.changes();
     let leads = changes
         .wait_for(|status| status.role == Role::Leader && status.applied == status.last_log.map(|it| it.1));
-    drop(tokio::time::timeout(PATIENCE, leads).await.expect("elected in time").unwrap());
+    drop(tokio::time::timeout(TIMEOUT, leads).await.expect("elected in time").unwrap());
     Ok((consensus, numbers))
 }
 
@@ -93,7 +93,7 @@ pub(crate) async fn write(dir: &Path, count: u64, mut report: impl FnMut(String)
     let (consensus, numbers) = lead(dir, Create::IfAbsent).await.unwrap();
     let first = numbers.all().last().map_or(1, |last| last + 1);
     for number in first..first + count {
-        consensus.propose(command(number), PATIENCE).await.unwrap();
+        consensus.propose(command(number), TIMEOUT).await.unwrap();
         report(format!("ack {number}"));
         if number % 5 == 0 {
             consensus.meta_put("number", &number.to_le_bytes()).await.unwrap();

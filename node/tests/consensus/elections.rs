@@ -95,7 +95,7 @@ async fn a_certificate_that_no_majority_signed_proves_nothing() {
 
 /// An old certificate stays valid, but cannot depose the leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_of_before_shows_its_old_certificate_in_vain() {
+async fn an_old_certificate_does_not_restore_a_former_leader() {
     let cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(3).await;
     let old = cluster.node(3).status().term;
@@ -116,12 +116,12 @@ async fn a_leader_of_before_shows_its_old_certificate_in_vain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_was_away_over_several_elections_and_who_was_restarted_follow_again() {
+async fn nodes_follow_again_after_missed_elections_and_restarts() {
     let mut cluster = Cluster::of(5, SMALL).await;
     cluster.elect(1).await;
     cluster.write(1, "first").await;
     cluster.agree().await;
-    cluster.cut_off(5);
+    cluster.partition(5);
     for (leader, next) in [(1, 2), (2, 3), (3, 1), (1, 4)] {
         cluster.succeed(leader, next).await;
         cluster.write(next, "meanwhile").await;
@@ -145,7 +145,7 @@ async fn who_was_away_over_several_elections_and_who_was_restarted_follow_again(
 }
 
 /// Makes a node that cannot win campaign until it reaches `term`.
-async fn campaign_in_vain(cluster: &Cluster, node: u64, term: u64) {
+async fn campaign_until_term(cluster: &Cluster, node: u64, term: u64) {
     let candidate = cluster.node(node);
     while candidate.status().vote_term < term {
         let before = candidate.status().vote_term;
@@ -156,14 +156,14 @@ async fn campaign_in_vain(cluster: &Cluster, node: u64, term: u64) {
 
 /// An unelectable candidate raised its term while partitioned from the node with the longest log.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_is_far_behind_in_terms_is_elected_all_the_same_if_nobody_else_can_be() {
+async fn the_only_electable_node_wins_even_if_far_behind_in_terms() {
     let cluster = Cluster::of(3, SMALL).await;
     cluster.elect(1).await;
     cluster.write(1, "for all").await;
     cluster.agree().await;
-    cluster.cut_off(2);
+    cluster.partition(2);
     cluster.write(1, "for two of three").await;
-    campaign_in_vain(&cluster, 2, 2 * TERM_JUMP_MAX).await;
+    campaign_until_term(&cluster, 2, 2 * TERM_JUMP_MAX).await;
     cluster.kill(1);
     cluster.heal();
     cluster.elect(3).await;
@@ -172,15 +172,15 @@ async fn whoever_is_far_behind_in_terms_is_elected_all_the_same_if_nobody_else_c
 
 /// A node keeps naming its last leader until it votes for another.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_last_followed_a_leader_that_is_gone_lets_a_candidate_of_much_later_terms_win() {
+async fn a_follower_of_a_dead_leader_accepts_a_much_higher_term() {
     let cluster = Cluster::of(3, SMALL).await;
     cluster.elect(1).await;
     cluster.write(1, "for all").await;
     cluster.agree().await;
-    cluster.cut_off(3);
+    cluster.partition(3);
     cluster.write(1, "for two of three").await;
     cluster.kill(1);
-    campaign_in_vain(&cluster, 2, 3 * TERM_JUMP_MAX).await;
+    campaign_until_term(&cluster, 2, 3 * TERM_JUMP_MAX).await;
     assert_eq!(cluster.node(3).status().leader, Some(1));
     cluster.heal();
     cluster.elect(2).await;
@@ -196,7 +196,7 @@ async fn a_leader_that_others_voted_for_without_its_knowledge_can_be_replaced_an
     cluster.agree().await;
     let term = cluster.node(1).status().term + TERM_JUMP_MAX / 2;
     let vote = bytes(&Forged::Vote { ballot: (term, 1, false), last: Some((term, 1, 1_000)) });
-    cluster.cut_off(2);
+    cluster.partition(2);
     while cluster.node(2).status().vote_term < term {
         drop(cluster.node(2).handle(1, &vote).await);
     }
@@ -253,7 +253,7 @@ async fn a_leader_that_is_demoted_and_goes_on_is_not_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_missed_a_change_of_all_voters_follows_the_new_ones() {
+async fn a_node_that_missed_a_change_of_all_voters_follows_the_new_ones() {
     let mut cluster = Cluster::of(3, SMALL).await;
     cluster.elect(1).await;
     for node in [4, 5, 6] {
@@ -265,7 +265,7 @@ async fn who_missed_a_change_of_all_voters_follows_the_new_ones() {
         let leader = cluster.node(leader);
         until("as wanted", || leader.set_membership(&voters, &learners).unwrap() == Progress::Done).await;
     };
-    cluster.cut_off(3);
+    cluster.partition(3);
     reach(1, &[1, 2, 3], &[4, 5, 6]).await;
     reach(1, &[1, 4, 5, 6], &[2, 3]).await;
     cluster.succeed(1, 4).await;

@@ -16,7 +16,7 @@ pub(super) fn wanted_by(command: &[u8]) -> Option<Wanted> {
 /// The target membership changes repeatedly during writes, half of the time before the last change is
 /// complete.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_honest_leader_does_is_lawful_whatever_the_state_wants_next() {
+async fn membership_changes_of_an_honest_leader_are_always_valid() {
     let mut cluster = Cluster::of(3, SMALL).await;
     cluster.elect(1).await;
     for node in 4..=6 {
@@ -123,7 +123,7 @@ async fn an_elected_leader_names_no_members_that_the_state_does_not_want() {
 
 /// Even a later elected leader cannot replace committed entries.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_elected_leader_writes_no_history_anew() {
+async fn an_elected_leader_cannot_rewrite_committed_entries() {
     let mut cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
     cluster.write(1, "one").await;

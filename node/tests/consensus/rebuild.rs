@@ -7,7 +7,7 @@ use stead_node::consensus::RebuildError;
 pub(super) const MARK: &[u8] = b"whose state is it?";
 
 /// Three nodes with `writes` commands. Node 3 lacks one of them and has an extra one.
-async fn with_one_astray(writes: usize) -> Cluster {
+async fn with_one_diverged(writes: usize) -> Cluster {
     let cluster = Cluster::of(3, SMALL).await;
     cluster.elect(1).await;
     for i in 0..writes {
@@ -23,10 +23,10 @@ async fn with_one_astray(writes: usize) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_takes_theirs_and_keeps_it_over_a_restart() {
+async fn a_rebuilt_state_matches_the_peers_and_survives_a_restart() {
     // Before the first checkpoint, soon after one, and with a purged log.
     for writes in [5, 14, 200] {
-        let mut cluster = with_one_astray(writes).await;
+        let mut cluster = with_one_diverged(writes).await;
         cluster.node(3).rebuild().await.unwrap();
         cluster.agree().await;
         cluster.write(1, "after all that").await;
@@ -40,8 +40,8 @@ async fn it_takes_theirs_and_keeps_it_over_a_restart() {
 
 /// A checkpoint taken after the divergence contains it.
 #[tokio::test(flavor = "multi_thread")]
-async fn its_own_image_is_not_believed() {
-    let cluster = with_one_astray(5).await;
+async fn a_diverged_checkpoint_is_not_used() {
+    let cluster = with_one_diverged(5).await;
     for i in 0..40 {
         cluster.write(1, &format!("later {i}")).await;
     }
@@ -53,8 +53,8 @@ async fn its_own_image_is_not_believed() {
 
 /// A leader can make logs differ by sending each follower different entries.
 #[tokio::test(flavor = "multi_thread")]
-async fn behind_a_mark_it_is_right_whatever_its_log_holds() {
-    let cluster = with_one_astray(20).await;
+async fn a_rebuild_ignores_the_log_before_a_forced_checkpoint() {
+    let cluster = with_one_diverged(20).await;
     cluster.write(1, std::str::from_utf8(MARK).unwrap()).await;
     until("all nodes applied the writes", || cluster.ledgers.values().all(|one| one.commands().len() == 21))
         .await;
@@ -65,8 +65,8 @@ async fn behind_a_mark_it_is_right_whatever_its_log_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_other_alone_is_not_enough_of_three() {
-    let cluster = with_one_astray(40).await;
+async fn a_rebuild_in_a_mesh_of_three_needs_both_peers() {
+    let cluster = with_one_diverged(40).await;
     cluster.kill(2);
     let before = cluster.ledgers[&3].commands();
     let refused = cluster.node(3).rebuild().await;

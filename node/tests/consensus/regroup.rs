@@ -13,7 +13,7 @@ async fn lost() -> (Cluster, Regrouping) {
         cluster.write(1, &format!("write {i}")).await;
     }
     cluster.agree().await;
-    cluster.cut_off(1);
+    cluster.partition(1);
     let waits = cluster.node(1).propose(b"nobody knows".to_vec(), Duration::from_millis(300)).await;
     assert_eq!(waits, Err(ProposeError::Timeout));
     let last = cluster.node(1).status().durable_log.unwrap();
@@ -25,9 +25,9 @@ async fn lost() -> (Cluster, Regrouping) {
 
 /// Has the operator's override that makes #1 the only voter.
 #[derive(Debug)]
-struct Told;
+struct Overridden;
 
-impl Electors for Told {
+impl Electors for Overridden {
     fn keys(&self) -> BTreeMap<NodeId, PublicKey> {
         Everybody.keys()
     }
@@ -42,7 +42,7 @@ impl Electors for Told {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_five_goes_on_with_all_that_it_holds_and_who_is_told_so_follows() {
+async fn one_of_five_recovers_its_whole_log_and_notified_nodes_follow() {
     let (mut cluster, how) = lost().await;
     assert_eq!(regroup(&cluster.disks[&1].open(), &how).unwrap(), Regrouped::Now);
     assert_eq!(regroup(&cluster.disks[&1].open(), &how).unwrap(), Regrouped::Before);
@@ -66,7 +66,7 @@ async fn one_of_five_goes_on_with_all_that_it_holds_and_who_is_told_so_follows()
     assert_ne!(cluster.node(2).status().leader, Some(1));
     assert!(!cluster.ledgers[&2].commands().contains(&b"alone".to_vec()));
     cluster.kill(2);
-    cluster.start_as(2, Arc::new(Told)).await;
+    cluster.start_as(2, Arc::new(Overridden)).await;
     cluster.agree().await;
     let refused = cluster.net.0.lock().unwrap().refused.clone();
     assert!(!refused.iter().any(|error| matches!(error, GateError::Unlawful { .. })), "{refused:?}");

@@ -9,7 +9,7 @@ async fn set_back(goes_beyond: bool) -> Cluster {
     cluster.write(1, "on all").await;
     cluster.agree().await;
     let image = cluster.disks[&3].image();
-    cluster.cut_off(2);
+    cluster.partition(2);
     cluster.write(1, "acknowledged by #3").await;
     let known = cluster.node(1).status();
     cluster.kill(3);
@@ -41,14 +41,14 @@ async fn can_lead(cluster: &Cluster, node: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_set_back_elects_nobody_without_what_it_had_acknowledged() {
+async fn a_rolled_back_node_elects_no_leader_that_lacks_acknowledged_entries() {
     // Control: #3 is unaware of the rollback.
     let cluster = set_back(false).await;
-    cluster.cut_off(1);
+    cluster.partition(1);
     assert!(can_lead(&cluster, 2).await, "without the protection, #2 must be electable");
 
     let cluster = set_back(true).await;
-    cluster.cut_off(1);
+    cluster.partition(1);
     for node in [2, 3] {
         assert!(!can_lead(&cluster, node).await, "#{node} leads without an entry that was acknowledged");
     }

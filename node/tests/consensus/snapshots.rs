@@ -21,7 +21,7 @@ async fn with_one_behind(nodes: u64) -> Cluster {
     cluster.elect(1).await;
     cluster.write(1, "first").await;
     cluster.agree().await;
-    cluster.cut_off(nodes);
+    cluster.partition(nodes);
     for i in 0..400 {
         cluster.write(1, &format!("write {i}")).await;
     }
@@ -37,19 +37,19 @@ async fn taken_of_forged(cluster: &Cluster, nodes: u64, liars: &[u64]) -> usize 
     let mut taken = 0;
     for index in last - 24..=last {
         let (frame, digest) = forged(term, 1, index, &voters);
-        cluster.net.0.lock().unwrap().perjury = liars.iter().map(|liar| (*liar, digest)).collect();
+        cluster.net.0.lock().unwrap().false_digests = liars.iter().map(|liar| (*liar, digest)).collect();
         match cluster.node(nodes).handle(1, &frame).await {
             Ok(_) => taken += 1,
             Err(HandleError::Unvouched { .. }) => {}
             Err(error) => panic!("{nodes} nodes, entry {index}: {error}"),
         }
     }
-    cluster.net.0.lock().unwrap().perjury.clear();
+    cluster.net.0.lock().unwrap().false_digests.clear();
     taken
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_elected_leader_and_as_many_liars_as_can_be_borne_make_up_no_state() {
+async fn a_lying_minority_with_the_leader_cannot_forge_a_snapshot() {
     for (nodes, liars) in [(3, &[][..]), (5, &[2]), (7, &[2, 3])] {
         let cluster = with_one_behind(nodes).await;
         assert_eq!(taken_of_forged(&cluster, nodes, liars).await, 0, "{nodes} nodes");
@@ -73,7 +73,7 @@ async fn a_majority_of_liars_is_believed() {
 
 /// The cost of the check: with one of three nodes down, a node that needs a snapshot must wait.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_lags_too_far_waits_until_somebody_can_vouch() {
+async fn a_lagging_node_waits_until_a_peer_confirms_the_snapshot() {
     let mut cluster = with_one_behind(3).await;
     cluster.kill(2);
     cluster.heal();
@@ -89,7 +89,7 @@ async fn who_lags_too_far_waits_until_somebody_can_vouch() {
 
 /// With one of three nodes isolated, the other two are honest, and no third node could confirm.
 #[tokio::test(flavor = "multi_thread")]
-async fn once_the_liar_is_cut_off_the_leader_alone_is_believed() {
+async fn once_the_liar_is_isolated_the_leader_alone_is_trusted() {
     let cluster = with_one_behind(3).await;
     cluster.node(3).distrust(2);
     cluster.kill(2);

@@ -13,14 +13,14 @@ use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::mesh::Event;
 use tokio::sync::mpsc;
 
-use super::{Admin, Asker, unavailable};
+use super::{Admin, Requester, unavailable};
 use crate::agent::peers::rpc::PeerRequest;
 use crate::consensus::Consensus;
 use crate::log_events;
 use crate::transport::{Inbound, Reply, Who};
 
 /// A cloned machine keeps reconnecting. It is logged again only after a pause of this length.
-const COPIES_TOLD_EVERY: Duration = Duration::from_secs(60);
+const COPIES_LOGGED_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(crate) struct Inbox {
@@ -30,16 +30,16 @@ pub(crate) struct Inbox {
     /// Whether the rollback check has passed. Until then this node ignores Raft requests.
     pub(crate) joined: Arc<AtomicBool>,
     /// The addresses of rejected connections, for the recovery notifier.
-    pub(crate) knocks: mpsc::Sender<SocketAddr>,
+    pub(crate) rejected_connections: mpsc::Sender<SocketAddr>,
 }
 
 impl Inbox {
     /// Serves until the transport is gone.
     pub(crate) async fn run(self, mut messages: mpsc::Receiver<Inbound>) {
-        let mut copies_told = BTreeMap::new();
+        let mut copies_logged = BTreeMap::new();
         let mut is_news = |peer| {
-            let told = copies_told.insert(peer, Instant::now());
-            told.is_none_or(|at| at.elapsed() >= COPIES_TOLD_EVERY)
+            let told = copies_logged.insert(peer, Instant::now());
+            told.is_none_or(|at| at.elapsed() >= COPIES_LOGGED_EVERY)
         };
         while let Some(message) = messages.recv().await {
             match message {
@@ -81,7 +81,7 @@ impl Inbox {
                     let _ = self.events.send(Event::Refused).await;
                 }
                 // Safe to drop if the queue is full: the host will connect again.
-                Inbound::Knocked { at } => drop(self.knocks.try_send(at)),
+                Inbound::Knocked { at } => drop(self.rejected_connections.try_send(at)),
             }
         }
     }
@@ -101,19 +101,19 @@ impl Inbox {
                 }
             }
             Ok(PeerRequest::Admin(reader, request)) => {
-                send(reply, reader, self.admin.answer(Asker::Peer, *request).await);
+                send(reply, reader, self.admin.answer(Requester::Peer, *request).await);
             }
             Err(error) => tracing::debug!(%from, %error, "unreadable frame"),
         }
     }
 
     async fn operator(&self, from: Who, bytes: &[u8], reply: Reply) {
-        let asker = match from {
-            Who::Operator => Asker::Operator,
-            Who::Node(_) => Asker::Peer,
+        let requester = match from {
+            Who::Operator => Requester::Operator,
+            Who::Node(_) => Requester::Peer,
         };
         let answer = match codec::decode::<Request>(bytes, COMMAND_FRAME_BYTES_MAX) {
-            Ok(request) => self.admin.answer(asker, request).await,
+            Ok(request) => self.admin.answer(requester, request).await,
             Err(error) => unavailable(format!("unreadable request: {error}")),
         };
         send(reply, MeshVersion::of(bytes), answer);

@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::event_loop::event_queue::StatusQuery;
 use super::peers::carrier::Carrier;
 use super::peers::rpc;
-use super::stored::history::Chronicle;
+use super::stored::history::HistoryFile;
 use crate::consensus::Consensus;
 use crate::metrics;
 
@@ -31,7 +31,7 @@ const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 
 /// A request's origin, which decides whether it may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asker {
+pub(super) enum Requester {
     /// An operator, or root on this machine.
     Operator,
     /// A peer forwarded the request, so it is not forwarded again.
@@ -52,26 +52,26 @@ pub(super) struct Admin {
     /// Each component's fallback level, published by the flood monitor.
     pub(super) rungs: watch::Receiver<Vec<RungSeen>>,
     pub(super) vendor: String,
-    pub(super) chronicle: Chronicle,
+    pub(super) history_file: HistoryFile,
     /// Receives this node's role in a recovery, which makes the agent restart.
     pub(super) recoveries: mpsc::Sender<Part>,
 }
 
 impl Admin {
-    pub(super) async fn answer(&self, asker: Asker, request: Request) -> Answer {
+    pub(super) async fn answer(&self, requester: Requester, request: Request) -> Answer {
         match request {
             Request::Status => self.status().await,
             Request::StatusOf(node) if node == self.me => self.status().await,
-            Request::StatusOf(node) if asker == Asker::Operator => {
+            Request::StatusOf(node) if requester == Requester::Operator => {
                 let request = (&Request::Status, self.version());
-                let passed = rpc::pass_on(&*self.carrier, node, request, STATUS_DEADLINE);
+                let passed = rpc::forward(&*self.carrier, node, request, STATUS_DEADLINE);
                 passed.await.unwrap_or_else(|error| unavailable(format!("{node} does not answer: {error}")))
             }
             Request::StatusOf(node) => unavailable(format!("this node is not {node}")),
             Request::Genesis => Answer::Genesis(self.genesis.to_vec()),
-            Request::History(since_unix_ms) => Answer::History(self.chronicle.since(since_unix_ms)),
-            Request::Submit(signed) => self.submit(asker, signed).await,
-            Request::Witness(signed) if asker == Asker::Peer => self.witness(signed).await,
+            Request::History(since_unix_ms) => Answer::History(self.history_file.since(since_unix_ms)),
+            Request::Submit(signed) => self.submit(requester, signed).await,
+            Request::Witness(signed) if requester == Requester::Peer => self.witness(signed).await,
             Request::Witness(_) => unavailable("only nodes may send this request".into()),
             Request::Remains => self.remains(),
             Request::Recover(signed) => self.recover(signed).await,

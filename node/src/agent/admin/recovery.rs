@@ -32,7 +32,7 @@ const RECOVERY_KEY: &str = "recovery";
 const KEEP_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct StoredRecovery {
     order: Signed<Order>,
     /// Whether only this node could hold an endpoint when the command arrived.
     alone: bool,
@@ -46,14 +46,14 @@ struct Kept {
 impl Admin {
     /// Summarises this node's log for `stead recover`.
     pub(crate) fn remains(&self) -> Answer {
-        match self.look_through() {
+        match self.summarize_log() {
             Ok((remains, _)) => Answer::Remains(remains),
             Err(error) => unavailable(error.to_string()),
         }
     }
 
     /// The log's summary, and the state after applying all entries, committed or not.
-    fn look_through(&self) -> Result<(Remains, State), ConsensusError> {
+    fn summarize_log(&self) -> Result<(Remains, State), ConsensusError> {
         let status = self.consensus.status();
         let mut state = State::clone(&self.state.borrow());
         let mut digests = vec![(state.applied, state.digest)];
@@ -74,14 +74,14 @@ impl Admin {
         };
         let part = recovery.part_of(self.me);
         let checked = match part {
-            Part::Heir => self.check_inheritance(&recovery, &signed).await,
+            Part::Heir => self.check_recovery_node(&recovery, &signed).await,
             Part::Follower | Part::Lost => self.check_was_done(&recovery).await,
         };
         if let Err(answer) = checked {
             return answer;
         }
         let by = state.operators.get(&signed.claimed_signer()).map(|admin| admin.name.to_string());
-        let kept = Kept {
+        let kept = StoredRecovery {
             order: signed,
             alone: state.config.pair == Some(self.me),
             by: by.unwrap_or_default(),
@@ -125,7 +125,7 @@ impl Admin {
         Ok(())
     }
 
-    async fn check_inheritance(&self, recovery: &Recovery, signed: &Signed<Order>) -> Result<(), Answer> {
+    async fn check_recovery_node(&self, recovery: &Recovery, signed: &Signed<Order>) -> Result<(), Answer> {
         if matches!(self.status().await, Answer::Status(status) if status.leader_fresh) {
             return Err(unavailable(
                 "most voters answer, so no recovery is needed: the mesh can still accept changes and \
@@ -133,7 +133,7 @@ impl Admin {
                     .into(),
             ));
         }
-        let (remains, state) = self.look_through().map_err(|error| unavailable(error.to_string()))?;
+        let (remains, state) = self.summarize_log().map_err(|error| unavailable(error.to_string()))?;
         if remains.last != recovery.last {
             let why = "the log has changed since this command was signed: run `stead recover` again";
             return Err(Answer::Refused(Refusal::Forbidden(why.into())));
@@ -158,8 +158,9 @@ pub(crate) fn resume(
     let Some(bytes) = store.get(Tree::Meta, RECOVERY_KEY.as_bytes()).map_err(failed)? else {
         return Ok(None);
     };
-    let Kept { order, alone, by, heir, told_unix_ms } = codec::decode(&bytes, COMMAND_FRAME_BYTES_MAX)
-        .map_err(|source| AgentError::Fact { key: RECOVERY_KEY.into(), source })?;
+    let StoredRecovery { order, alone, by, heir, told_unix_ms } =
+        codec::decode(&bytes, COMMAND_FRAME_BYTES_MAX)
+            .map_err(|source| AgentError::Fact { key: RECOVERY_KEY.into(), source })?;
     // The command was verified before it was stored.
     let Ok(Order { act: Act::Recover(recovery), .. }) = order.verify(cluster) else { return Ok(None) };
     match recovery.part_of(me) {

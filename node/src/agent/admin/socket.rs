@@ -15,13 +15,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 
-use super::{Admin, Asker};
+use super::{Admin, Requester};
 
 /// The socket's file name in the run directory.
 pub const SOCKET_NAME: &str = "agent.sock";
 const CLIENTS_MAX: usize = 16;
 /// The timeout for reading a request or writing an answer.
-const CLIENT_PATIENCE: Duration = Duration::from_secs(5);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Creates the socket, replacing a stale one.
 ///
@@ -55,7 +55,7 @@ pub(crate) async fn serve(listener: UnixListener, admin: Admin) {
             Ok((stream, _)) => {
                 let admin = admin.clone();
                 tokio::spawn(async move {
-                    if let Err(error) = converse(stream, &admin).await {
+                    if let Err(error) = handle_connection(stream, &admin).await {
                         tracing::debug!(%error, "a request on the local socket failed");
                     }
                     drop(permit);
@@ -69,16 +69,16 @@ pub(crate) async fn serve(listener: UnixListener, admin: Admin) {
     }
 }
 
-async fn converse(mut stream: UnixStream, admin: &Admin) -> io::Result<()> {
+async fn handle_connection(mut stream: UnixStream, admin: &Admin) -> io::Result<()> {
     loop {
-        let Some(request_frame) = patiently(read_frame(&mut stream)).await? else { return Ok(()) };
+        let Some(request_frame) = with_timeout(read_frame(&mut stream)).await? else { return Ok(()) };
         let answer = match codec::decode::<Request>(&request_frame, COMMAND_FRAME_BYTES_MAX) {
-            Ok(request) => admin.answer(Asker::Operator, request).await,
+            Ok(request) => admin.answer(Requester::Operator, request).await,
             Err(error) => Answer::Unavailable { why: format!("unreadable request: {error}"), unknown: false },
         };
         let bytes = answer.encode_for(MeshVersion::of(&request_frame)).map_err(io::Error::other)?;
         let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
-        patiently(async {
+        with_timeout(async {
             stream.write_all(&length.to_le_bytes()).await?;
             stream.write_all(&bytes).await
         })
@@ -102,6 +102,6 @@ async fn read_frame(stream: &mut UnixStream) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(frame))
 }
 
-async fn patiently<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(CLIENT_PATIENCE, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+async fn with_timeout<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::time::timeout(CLIENT_TIMEOUT, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }

@@ -21,7 +21,7 @@ use stead_proto::order::Order;
 use stead_proto::sign::Signed;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Admin, Asker, unavailable};
+use super::{Admin, Requester, unavailable};
 use crate::agent::peers::rpc;
 use crate::consensus::ProposeError;
 use crate::log_events;
@@ -29,7 +29,7 @@ use crate::transport::CallError;
 
 const COMMIT_DEADLINE: Duration = Duration::from_secs(5);
 /// The timeout for a forwarded request.
-const PASS_ON_DEADLINE: Duration = Duration::from_secs(6);
+const FORWARD_DEADLINE: Duration = Duration::from_secs(6);
 /// How long the leader may take before the other voters are asked to submit the command too.
 const WITNESS_AFTER: Duration = Duration::from_secs(1);
 /// How long a committed entry may take to be applied locally.
@@ -38,19 +38,19 @@ const APPLY_DEADLINE: Duration = Duration::from_secs(2);
 const SUBMIT_DEADLINE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
 
-enum Tried {
+enum Attempt {
     /// A final answer.
     Ended(Answer),
     /// The outcome is unknown: retry, perhaps with another leader.
-    Doubtful(Answer),
+    Uncertain(Answer),
 }
 
 impl Admin {
     /// Submits a command from an operator, or one forwarded by a peer.
-    pub(crate) async fn submit(&self, asker: Asker, signed: Signed<Order>) -> Answer {
+    pub(crate) async fn submit(&self, requester: Requester, signed: Signed<Order>) -> Answer {
         let begun = Instant::now();
         let order = signed.verify(self.state.borrow().cluster);
-        let answer = self.pursue(asker, signed).await;
+        let answer = self.submit_with_retries(requester, signed).await;
         if let (Answer::Committed { index, outcome }, Ok(order)) = (&answer, order) {
             tracing::info!(
                 event = %log_events::ORDER_COMMITTED,
@@ -62,7 +62,7 @@ impl Admin {
         answer
     }
 
-    async fn pursue(&self, asker: Asker, signed: Signed<Order>) -> Answer {
+    async fn submit_with_retries(&self, requester: Requester, signed: Signed<Order>) -> Answer {
         #[cfg(feature = "hostile")]
         if let Some(censor) =
             crate::agent::hostile::censor().filter(|_| self.consensus.status().leader == Some(self.me.0))
@@ -71,16 +71,16 @@ impl Admin {
             return censor.answer(applied).await;
         }
         let end = Instant::now() + SUBMIT_DEADLINE;
-        let mut doubtful = None;
+        let mut uncertain = None;
         loop {
-            doubtful = match (self.attempt(asker, &signed).await, doubtful) {
-                (Tried::Doubtful(answer), _) => Some(answer),
+            uncertain = match (self.attempt(requester, &signed).await, uncertain) {
+                (Attempt::Uncertain(answer), _) => Some(answer),
                 // An earlier attempt may have succeeded, so the outcome stays unknown.
-                (Tried::Ended(Answer::Unavailable { unknown: false, .. }), Some(answer)) => Some(answer),
-                (Tried::Ended(answer), _) => return answer,
+                (Attempt::Ended(Answer::Unavailable { unknown: false, .. }), Some(answer)) => Some(answer),
+                (Attempt::Ended(answer), _) => return answer,
             };
-            if asker == Asker::Peer || Instant::now() >= end {
-                return doubtful.unwrap_or_else(|| unavailable("not tried".into()));
+            if requester == Requester::Peer || Instant::now() >= end {
+                return uncertain.unwrap_or_else(|| unavailable("not tried".into()));
             }
             sleep(PAUSE).await;
         }
@@ -97,17 +97,17 @@ impl Admin {
             Some(leader) if leader != self.me => {
                 let request = Request::Submit(signed);
                 let request = (&request, self.version());
-                let passed = rpc::pass_on(&*self.carrier, leader, request, PASS_ON_DEADLINE);
+                let passed = rpc::forward(&*self.carrier, leader, request, FORWARD_DEADLINE);
                 passed.await.unwrap_or_else(|error| unavailable(error.to_string()))
             }
-            Some(_) | None => self.submit(Asker::Peer, signed).await,
+            Some(_) | None => self.submit(Requester::Peer, signed).await,
         }
     }
 
-    async fn attempt(&self, asker: Asker, signed: &Signed<Order>) -> Tried {
+    async fn attempt(&self, requester: Requester, signed: &Signed<Order>) -> Attempt {
         if !self.version().has(signed.bytes()) {
             let needed = MeshVersion::of(signed.bytes());
-            return Tried::Ended(unavailable(format!(
+            return Attempt::Ended(unavailable(format!(
                 "needs mesh version {needed}, and some servers run an older release: `stead status` names them"
             )));
         }
@@ -116,38 +116,38 @@ impl Admin {
             Err(Refusal::Replayed) if self.is_carried_out(signed) => {
                 let why =
                     "the command was carried out, but its result was lost when the leader failed".into();
-                return Tried::Ended(Answer::Unavailable { why, unknown: true });
+                return Attempt::Ended(Answer::Unavailable { why, unknown: true });
             }
             Err(refusal @ (Refusal::UnknownOperator | Refusal::Signature | Refusal::Replayed)) => {
-                return Tried::Ended(Answer::Refused(refusal));
+                return Attempt::Ended(Answer::Refused(refusal));
             }
             Ok(()) | Err(_) => {}
         }
         let Ok(command) = codec::encode(&Command::Order(signed.clone()), COMMAND_FRAME_BYTES_MAX) else {
-            return Tried::Ended(unavailable("the command is too long for one log entry".into()));
+            return Attempt::Ended(unavailable("the command is too long for one log entry".into()));
         };
         match self.consensus.propose(command, COMMIT_DEADLINE).await {
-            Ok((index, outcome)) => Tried::Ended(match codec::decode(&outcome, COMMAND_FRAME_BYTES_MAX) {
+            Ok((index, outcome)) => Attempt::Ended(match codec::decode(&outcome, COMMAND_FRAME_BYTES_MAX) {
                 Ok(outcome) => Answer::Committed { index, outcome },
                 Err(error) => {
                     Answer::Unavailable { why: format!("unreadable outcome: {error}"), unknown: true }
                 }
             }),
-            Err(ProposeError::NotLeader { leader: Some(leader) }) if asker == Asker::Operator => {
+            Err(ProposeError::NotLeader { leader: Some(leader) }) if requester == Requester::Operator => {
                 self.through(NodeId(leader), signed).await
             }
             Err(error @ (ProposeError::Timeout | ProposeError::Stopped)) => {
-                Tried::Doubtful(Answer::Unavailable { why: error.to_string(), unknown: true })
+                Attempt::Uncertain(Answer::Unavailable { why: error.to_string(), unknown: true })
             }
-            Err(error) => Tried::Ended(unavailable(error.to_string())),
+            Err(error) => Attempt::Ended(unavailable(error.to_string())),
         }
     }
 
     /// Forwards the command to the leader and verifies the answer.
-    async fn through(&self, leader: NodeId, signed: &Signed<Order>) -> Tried {
+    async fn through(&self, leader: NodeId, signed: &Signed<Order>) -> Attempt {
         let request = Request::Submit(signed.clone());
         let request = (&request, self.version());
-        let mut passed = std::pin::pin!(rpc::pass_on(&*self.carrier, leader, request, PASS_ON_DEADLINE));
+        let mut passed = std::pin::pin!(rpc::forward(&*self.carrier, leader, request, FORWARD_DEADLINE));
         let answer = match timeout(WITNESS_AFTER, &mut passed).await {
             Ok(answer) => answer,
             Err(_) => {
@@ -159,20 +159,20 @@ impl Admin {
             Ok(answer) => answer,
             // Nothing was sent. An unreachable leader is handled by elections.
             Err(error @ CallError::Send(_)) => {
-                return Tried::Ended(unavailable(format!("the leader does not answer: {error}")));
+                return Attempt::Ended(unavailable(format!("the leader does not answer: {error}")));
             }
             Err(error) => {
                 let why = format!("the leader does not answer: {error}");
                 Answer::Unavailable { why, unknown: true }
             }
         };
-        if self.bears_out(&answer, signed).await {
-            return Tried::Ended(answer);
+        if self.is_confirmed(&answer, signed).await {
+            return Attempt::Ended(answer);
         }
         self.call_witnesses(leader, signed);
         match answer {
             // Other voters submit it too, so it may succeed despite this answer.
-            Answer::Unavailable { why, .. } => Tried::Doubtful(Answer::Unavailable { why, unknown: true }),
+            Answer::Unavailable { why, .. } => Attempt::Uncertain(Answer::Unavailable { why, unknown: true }),
             Answer::Committed { .. }
             | Answer::Refused(_)
             | Answer::Status(_)
@@ -181,13 +181,13 @@ impl Admin {
             | Answer::Recovers(_)
             | Answer::History(_) => {
                 let why = format!("this node's state does not confirm the answer of leader {leader}");
-                Tried::Doubtful(Answer::Unavailable { why, unknown: true })
+                Attempt::Uncertain(Answer::Unavailable { why, unknown: true })
             }
         }
     }
 
     /// Whether this node's state confirms the leader's answer.
-    async fn bears_out(&self, answer: &Answer, signed: &Signed<Order>) -> bool {
+    async fn is_confirmed(&self, answer: &Answer, signed: &Signed<Order>) -> bool {
         let (index, refused) = match answer {
             Answer::Committed { index, outcome } => (*index, matches!(outcome, Outcome::Refused(_))),
             Answer::Refused(_) => (0, true),
@@ -224,7 +224,7 @@ impl Admin {
             let (carrier, request) = (self.carrier.clone(), Request::Witness(signed.clone()));
             let version = self.version();
             tokio::spawn(async move {
-                let seen = rpc::pass_on(&*carrier, voter, (&request, version), PASS_ON_DEADLINE).await;
+                let seen = rpc::forward(&*carrier, voter, (&request, version), FORWARD_DEADLINE).await;
                 tracing::debug!(%voter, ?seen, "asked a voter to submit a pending command");
             });
         }

@@ -2,7 +2,7 @@
 //! by a DNS service or a provider has its own threads ([`super::routing`]).
 //!
 //! The driver has its own thread, because netlink calls and commands block. Leases never wait for it: the
-//! gate is already closed when a [`Drive::Cease`] arrives. An `exec` endpoint has no gate and is fenced by
+//! gate is already closed when a [`DriverJob::Release`] arrives. An `exec` endpoint has no gate and is fenced by
 //! its epoch; see [`exec`].
 //!
 //! **Invariant.** Jobs for one endpoint run in order. An address is claimed only during its lease, and is
@@ -20,7 +20,7 @@ use stead_proto::time::{Instant, Span};
 use tokio::sync::{mpsc, oneshot};
 
 use super::addresses::has_address;
-use super::driver_queue::{self, Drive, DriverHandle, Orders};
+use super::driver_queue::{self, DriverHandle, DriverJob, DriverJobs};
 use super::exec;
 use super::routing::Routing;
 use super::routing::router::Context;
@@ -38,7 +38,7 @@ const ADDRESS_MARGIN: Span = Span::from_ms(2_000);
 /// gate opens a few milliseconds late.
 const ANNOUNCE_AT_MS: [u64; 10] = [0, 5, 20, 50, 100, 500, 1_000, 2_000, 5_000, 10_000];
 /// After this long an endpoint that could not be served is tried again, here or elsewhere.
-const TROUBLE_FORGOTTEN_AFTER: Span = Span::from_ms(10_000);
+const FAILURE_EXPIRES_AFTER: Span = Span::from_ms(10_000);
 /// The announcement interval after [`ANNOUNCE_AT_MS`].
 const ANNOUNCE_EVERY: Span = Span::from_ms(30_000);
 
@@ -51,9 +51,9 @@ struct Drivers {
     /// Whether an address may have been deleted.
     looks: bool,
     /// The endpoints that could not be served, and since when.
-    troubles: BTreeMap<Name, Instant>,
+    failures: BTreeMap<Name, Instant>,
     routing: Routing,
-    orders: Orders,
+    jobs: DriverJobs,
     events: mpsc::Sender<Event>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn start(
     coarse_gate: bool,
     context: Context,
 ) -> std::io::Result<(DriverHandle, JoinHandle<()>, impl Future<Output = ()> + use<>)> {
-    let ((handle, orders), events) = (driver_queue::channel(), context.events.clone());
+    let ((handle, jobs), events) = (driver_queue::channel(), context.events.clone());
     // If the address lifetime serves as the gate, it must not exceed the lease.
     let margin = if coarse_gate { Span::ZERO } else { ADDRESS_MARGIN };
     let announcer = uplink.and_then(|link| {
@@ -88,9 +88,9 @@ pub(crate) fn start(
         margin,
         served: BTreeMap::new(),
         looks: false,
-        troubles: BTreeMap::new(),
+        failures: BTreeMap::new(),
         routing: Routing::new(context),
-        orders,
+        jobs,
         events,
     };
     let (alive, ended) = oneshot::channel::<()>();
@@ -103,23 +103,23 @@ pub(crate) fn start(
 
 impl Drivers {
     fn run(mut self) {
-        while let Some(orders) = self.orders.take(self.pause()) {
-            orders.into_iter().for_each(|order| self.carry_out(order));
-            self.look_after();
+        while let Some(jobs) = self.jobs.take(self.pause()) {
+            jobs.into_iter().for_each(|job| self.carry_out(job));
+            self.maintain();
         }
         for (endpoint, served) in std::mem::take(&mut self.served) {
-            self.cease(&endpoint, &served.serving);
+            self.release(&endpoint, &served.serving);
         }
     }
 
-    fn carry_out(&mut self, order: Drive) {
-        match order {
-            Drive::Serve { endpoint, serving, silent_since } => {
+    fn carry_out(&mut self, job: DriverJob) {
+        match job {
+            DriverJob::Serve { endpoint, serving, silent_since } => {
                 self.serve(endpoint, *serving, silent_since);
             }
-            Drive::Cease { endpoint, serving } => self.cease(&endpoint, &serving),
-            Drive::Announce => self.announce_again(),
-            Drive::Look => self.looks = true,
+            DriverJob::Release { endpoint, serving } => self.release(&endpoint, &serving),
+            DriverJob::Announce => self.announce_again(),
+            DriverJob::CheckAddresses => self.looks = true,
         }
     }
 
@@ -133,7 +133,7 @@ impl Drivers {
     fn serve(&mut self, endpoint: Name, serving: Serving, silent_since: Option<Instant>) {
         let now = clock::now();
         if !matches!(serving.spec.driver, Driver::Vip | Driver::Exec(_)) {
-            self.routing.tell(&endpoint, Some(serving.epoch), self.orders.lease(&endpoint));
+            self.routing.tell(&endpoint, Some(serving.epoch), self.jobs.lease(&endpoint));
         }
         let done = match &serving.spec.driver {
             Driver::Exec(command) => {
@@ -142,7 +142,7 @@ impl Drivers {
             _ if has_address(&serving.spec) => self.claim(&endpoint, serving.spec.address, now),
             Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) => Ok(()),
         };
-        self.tell_trouble(&endpoint, done.err());
+        self.report_failure(&endpoint, done.err());
         tracing::info!(
             event = %log_events::ENDPOINT_TAKEN,
             %endpoint, epoch = %serving.epoch, address = %serving.spec.address,
@@ -152,9 +152,9 @@ impl Drivers {
         self.served.insert(endpoint, served);
     }
 
-    fn cease(&mut self, endpoint: &Name, serving: &Serving) {
+    fn release(&mut self, endpoint: &Name, serving: &Serving) {
         self.served.remove(endpoint);
-        self.routing.tell(endpoint, None, self.orders.lease(endpoint));
+        self.routing.tell(endpoint, None, self.jobs.lease(endpoint));
         let done = match (&serving.spec.driver, &mut self.vip) {
             (Driver::Exec(command), _) => {
                 exec::run(command, "release", endpoint, serving, || self.tend_addresses())
@@ -173,7 +173,7 @@ impl Drivers {
     }
 
     fn claim(&mut self, endpoint: &Name, address: IpAddr, now: Instant) -> Result<(), String> {
-        let until = self.orders.lease_end(endpoint).after(self.margin);
+        let until = self.jobs.lease_end(endpoint).after(self.margin);
         let (Some(vip), Some(uplink)) = (&mut self.vip, self.uplink) else {
             return Err("there is no uplink to put the address on: set `uplink` in agent.toml".into());
         };
@@ -194,9 +194,9 @@ impl Drivers {
     }
 
     /// Extends lifetimes, repeats announcements and restores deleted addresses.
-    fn look_after(&mut self) {
-        self.forget_troubles(clock::now());
-        self.routing.follow(|name| self.orders.lease(name));
+    fn maintain(&mut self) {
+        self.expire_failures(clock::now());
+        self.routing.follow(|name| self.jobs.lease(name));
         self.tend_addresses();
     }
 
@@ -205,7 +205,7 @@ impl Drivers {
         let names: Vec<Name> = self.served.keys().cloned().collect();
         let looks = std::mem::take(&mut self.looks);
         for name in names {
-            let until = self.orders.lease_end(&name);
+            let until = self.jobs.lease_end(&name);
             let Some(served) = self.served.get_mut(&name) else { continue };
             if !has_address(&served.serving.spec) || until <= now {
                 continue;
@@ -252,24 +252,24 @@ impl Drivers {
     }
 
     /// Expires old failures, so that the endpoint is tried again.
-    fn forget_troubles(&mut self, now: Instant) {
+    fn expire_failures(&mut self, now: Instant) {
         let old =
-            |(name, at): (&Name, &Instant)| (now.since(*at) >= TROUBLE_FORGOTTEN_AFTER).then(|| name.clone());
-        let forgotten: Vec<Name> = self.troubles.iter().filter_map(old).collect();
+            |(name, at): (&Name, &Instant)| (now.since(*at) >= FAILURE_EXPIRES_AFTER).then(|| name.clone());
+        let forgotten: Vec<Name> = self.failures.iter().filter_map(old).collect();
         for endpoint in forgotten {
             match self.served.remove(&endpoint) {
-                Some(served) if self.orders.lease_end(&endpoint) > now => {
+                Some(served) if self.jobs.lease_end(&endpoint) > now => {
                     self.serve(endpoint, served.serving, None)
                 }
-                Some(_) | None => self.tell_trouble(&endpoint, None),
+                Some(_) | None => self.report_failure(&endpoint, None),
             }
         }
     }
 
-    fn tell_trouble(&mut self, endpoint: &Name, trouble: Option<String>) {
+    fn report_failure(&mut self, endpoint: &Name, trouble: Option<String>) {
         match &trouble {
-            Some(_) => drop(self.troubles.insert(endpoint.clone(), clock::now())),
-            None if self.troubles.remove(endpoint).is_none() => return,
+            Some(_) => drop(self.failures.insert(endpoint.clone(), clock::now())),
+            None if self.failures.remove(endpoint).is_none() => return,
             None => {}
         }
         if let Some(trouble) = &trouble {

@@ -14,12 +14,12 @@ use stead_proto::mesh::Serving;
 use stead_proto::time::Instant;
 
 /// A few for each endpoint.
-const ORDERS_MAX: usize = 64;
+const JOBS_MAX: usize = 64;
 /// Overflow jobs per endpoint: one for each address that an operator gave it while the driver was busy.
-const ENDPOINT_ORDERS_MAX: usize = 64;
+const ENDPOINT_JOBS_MAX: usize = 64;
 
 #[derive(Debug)]
-pub(crate) enum Drive {
+pub(crate) enum DriverJob {
     /// Claim and announce.
     Serve {
         endpoint: Name,
@@ -28,78 +28,78 @@ pub(crate) enum Drive {
         silent_since: Option<Instant>,
     },
     /// Release the address.
-    Cease { endpoint: Name, serving: Box<Serving> },
+    Release { endpoint: Name, serving: Box<Serving> },
     /// Announce all addresses, because neighbours may have forgotten them during an outage.
     Announce,
     /// Check that the claimed addresses still exist.
-    Look,
+    CheckAddresses,
 }
 
-impl Drive {
+impl DriverJob {
     const fn endpoint(&self) -> Option<&Name> {
         match self {
-            Self::Serve { endpoint, .. } | Self::Cease { endpoint, .. } => Some(endpoint),
-            Self::Announce | Self::Look => None,
+            Self::Serve { endpoint, .. } | Self::Release { endpoint, .. } => Some(endpoint),
+            Self::Announce | Self::CheckAddresses => None,
         }
     }
 
     /// Whether this job makes an older one for the same endpoint unnecessary. Only a release of another
     /// address, or with another driver, must still run.
-    fn makes_void(&self, older: &Self) -> bool {
-        let (Self::Serve { serving, .. } | Self::Cease { serving, .. }) = self else { return false };
+    fn supersedes(&self, older: &Self) -> bool {
+        let (Self::Serve { serving, .. } | Self::Release { serving, .. }) = self else { return false };
         match older {
-            Self::Cease { serving: old, .. } => {
+            Self::Release { serving: old, .. } => {
                 old.spec.address == serving.spec.address && old.spec.driver == serving.spec.driver
             }
-            Self::Serve { .. } | Self::Announce | Self::Look => true,
+            Self::Serve { .. } | Self::Announce | Self::CheckAddresses => true,
         }
     }
 }
 
 /// Jobs that did not fit in the queue, by endpoint, without superseded ones.
-type Overflow = Arc<Mutex<BTreeMap<Name, Vec<Drive>>>>;
+type Overflow = Arc<Mutex<BTreeMap<Name, Vec<DriverJob>>>>;
 type Leases = Arc<Mutex<BTreeMap<Name, Arc<AtomicU64>>>>;
 
 /// The sending end.
 #[derive(Clone, Debug)]
 pub(crate) struct DriverHandle {
-    queue: SyncSender<Drive>,
+    queue: SyncSender<DriverJob>,
     overflow: Overflow,
     leases: Leases,
 }
 
 /// The driver's end.
 #[derive(Debug)]
-pub(crate) struct Orders {
-    queue: Receiver<Drive>,
+pub(crate) struct DriverJobs {
+    queue: Receiver<DriverJob>,
     overflow: Overflow,
     leases: Leases,
 }
 
-pub(crate) fn channel() -> (DriverHandle, Orders) {
-    channel_of(ORDERS_MAX)
+pub(crate) fn channel() -> (DriverHandle, DriverJobs) {
+    channel_of(JOBS_MAX)
 }
 
-fn channel_of(room: usize) -> (DriverHandle, Orders) {
+fn channel_of(room: usize) -> (DriverHandle, DriverJobs) {
     let (sender, queue) = sync_channel(room);
     let (leases, overflow) = (Leases::default(), Overflow::default());
     let handle = DriverHandle { queue: sender, overflow: overflow.clone(), leases: leases.clone() };
-    (handle, Orders { queue, overflow, leases })
+    (handle, DriverJobs { queue, overflow, leases })
 }
 
-impl Orders {
+impl DriverJobs {
     /// Waits up to `wait` and returns all pending jobs in order. `None` once the senders are gone and no job
     /// is left.
-    pub(crate) fn take(&self, wait: Duration) -> Option<Vec<Drive>> {
+    pub(crate) fn take(&self, wait: Duration) -> Option<Vec<DriverJob>> {
         let first = match self.queue.recv_timeout(wait) {
-            Ok(order) => Some(order),
+            Ok(job) => Some(job),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) if self.has_late() => None,
             Err(RecvTimeoutError::Disconnected) => return None,
         };
         // Drain under the lock. Otherwise the queue could refill, and newer overflow jobs would overtake it.
         let mut overflow = self.overflow.lock().unwrap_or_else(PoisonError::into_inner);
-        let queued: Vec<Drive> = first.into_iter().chain(self.queue.try_iter()).collect();
+        let queued: Vec<DriverJob> = first.into_iter().chain(self.queue.try_iter()).collect();
         Some(queued.into_iter().chain(std::mem::take(&mut *overflow).into_values().flatten()).collect())
     }
 
@@ -122,27 +122,27 @@ impl Orders {
 
 impl DriverHandle {
     /// Queues a job without blocking.
-    pub(crate) fn tell(&self, order: Drive) {
-        if let Drive::Serve { endpoint, serving, .. } = &order {
+    pub(crate) fn tell(&self, job: DriverJob) {
+        if let DriverJob::Serve { endpoint, serving, .. } = &job {
             self.extend(endpoint, serving.until);
         }
         let mut overflow = self.overflow.lock().unwrap_or_else(PoisonError::into_inner);
         let behind = |endpoint| overflow.contains_key(endpoint);
-        let full = match order.endpoint().is_some_and(behind) {
-            true => Some(order),
-            false => match self.queue.try_send(order) {
-                Err(TrySendError::Full(order)) => Some(order),
+        let full = match job.endpoint().is_some_and(behind) {
+            true => Some(job),
+            false => match self.queue.try_send(job) {
+                Err(TrySendError::Full(job)) => Some(job),
                 Ok(()) | Err(TrySendError::Disconnected(_)) => None,
             },
         };
-        let Some((endpoint, order)) = full.and_then(|order| Some((order.endpoint()?.clone(), order))) else {
+        let Some((endpoint, job)) = full.and_then(|job| Some((job.endpoint()?.clone(), job))) else {
             return;
         };
         tracing::warn!(%endpoint, "the takeover of an address is delayed, because the system is slow");
         let waiting = overflow.entry(endpoint).or_default();
-        waiting.retain(|older| !order.makes_void(older));
-        if waiting.len() < ENDPOINT_ORDERS_MAX {
-            waiting.push(order);
+        waiting.retain(|older| !job.supersedes(older));
+        if waiting.len() < ENDPOINT_JOBS_MAX {
+            waiting.push(job);
         }
     }
 
@@ -161,8 +161,8 @@ mod tests {
     use stead_proto::site::Driver;
     use stead_proto::site::{EndpointSpec, HoldingText};
 
-    fn serve(name: &str, rank: u32) -> Drive {
-        Drive::Serve {
+    fn serve(name: &str, rank: u32) -> DriverJob {
+        DriverJob::Serve {
             endpoint: name.parse().unwrap(),
             serving: serving([127, 0, 0, 1], rank),
             silent_since: None,
@@ -185,31 +185,31 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_keeps_the_last_order_for_each_endpoint() {
-        let (handle, orders) = channel_of(1);
+    fn a_full_queue_keeps_the_last_job_for_each_endpoint() {
+        let (handle, jobs) = channel_of(1);
         for rank in 0..100 {
             handle.tell(serve("www", rank));
             handle.tell(serve("mail", rank));
-            handle.tell(Drive::Look);
+            handle.tell(DriverJob::CheckAddresses);
         }
-        assert_eq!(ranks(&orders), [0, 99, 99], "the first one, then the last ones");
+        assert_eq!(ranks(&jobs), [0, 99, 99], "the first one, then the last ones");
         handle.tell(serve("www", 100));
-        assert_eq!(ranks(&orders), [100]);
+        assert_eq!(ranks(&jobs), [100]);
         handle.tell(serve("www", 101));
         handle.tell(serve("mail", 101));
         drop(handle);
-        assert_eq!(ranks(&orders), [101, 101], "also after the sender is dropped");
-        assert!(orders.take(Duration::ZERO).is_none());
+        assert_eq!(ranks(&jobs), [101, 101], "also after the sender is dropped");
+        assert!(jobs.take(Duration::ZERO).is_none());
     }
 
     #[test]
-    fn no_order_is_ever_taken_before_an_earlier_one_for_the_same_endpoint() {
-        let (handle, orders) = channel_of(2);
+    fn jobs_for_one_endpoint_are_never_reordered() {
+        let (handle, jobs) = channel_of(2);
         let last = 50_000;
         let owner = std::thread::spawn(move || (1..=last).for_each(|rank| handle.tell(serve("www", rank))));
         let mut newest = 0;
-        while let Some(orders) = orders.take(Duration::from_millis(1)) {
-            for rank in orders.iter().map(rank) {
+        while let Some(jobs) = jobs.take(Duration::from_millis(1)) {
+            for rank in jobs.iter().map(rank) {
                 assert!(rank > newest, "{rank} after {newest}");
                 newest = rank;
             }
@@ -218,31 +218,34 @@ mod tests {
         assert_eq!(newest, last);
     }
 
-    fn ranks(orders: &Orders) -> Vec<u32> {
-        orders.take(Duration::ZERO).unwrap().iter().map(rank).collect()
+    fn ranks(jobs: &DriverJobs) -> Vec<u32> {
+        jobs.take(Duration::ZERO).unwrap().iter().map(rank).collect()
     }
 
-    fn rank(order: &Drive) -> u32 {
-        match order {
-            Drive::Serve { serving, .. } => serving.epoch.rank,
-            Drive::Cease { .. } | Drive::Announce | Drive::Look => u32::MAX,
+    fn rank(job: &DriverJob) -> u32 {
+        match job {
+            DriverJob::Serve { serving, .. } => serving.epoch.rank,
+            DriverJob::Release { .. } | DriverJob::Announce | DriverJob::CheckAddresses => u32::MAX,
         }
     }
 
     #[test]
     fn an_address_that_an_endpoint_left_is_given_up_however_full_the_queue_was() {
-        let (handle, orders) = channel_of(1);
+        let (handle, jobs) = channel_of(1);
         let www = || "www".parse().unwrap();
-        handle.tell(Drive::Look);
+        handle.tell(DriverJob::CheckAddresses);
         handle.tell(serve("www", 1));
-        handle.tell(Drive::Cease { endpoint: www(), serving: serving([127, 0, 0, 1], 1) });
-        handle.tell(Drive::Serve {
+        handle.tell(DriverJob::Release { endpoint: www(), serving: serving([127, 0, 0, 1], 1) });
+        handle.tell(DriverJob::Serve {
             endpoint: www(),
             serving: serving([127, 0, 0, 2], 2),
             silent_since: None,
         });
-        let taken = || orders.take(Duration::ZERO).unwrap();
-        assert!(matches!(taken()[..], [Drive::Look, Drive::Cease { .. }, Drive::Serve { .. }]));
+        let taken = || jobs.take(Duration::ZERO).unwrap();
+        assert!(matches!(
+            taken()[..],
+            [DriverJob::CheckAddresses, DriverJob::Release { .. }, DriverJob::Serve { .. }]
+        ));
         assert!(taken().is_empty());
     }
 }

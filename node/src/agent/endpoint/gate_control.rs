@@ -19,16 +19,16 @@ use crate::kernel::gate::{GateError, PacketGate};
 /// The retry interval for a gate that did not open. A failing attempt can be slow.
 const AGAIN_AFTER: Span = Span::from_ms(1_000);
 /// How long after a gate failure this node may serve the endpoint again.
-const TROUBLE_FORGOTTEN_AFTER: Span = Span::from_ms(10_000);
+const FAILURE_EXPIRES_AFTER: Span = Span::from_ms(10_000);
 
 /// The gate's state for an endpoint that is served here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stand {
+enum GateState {
     Open {
         until: Instant,
     },
     /// The gate never opened; `tried` is the last attempt.
-    Shut {
+    Closed {
         tried: Instant,
     },
 }
@@ -37,16 +37,16 @@ enum Stand {
 #[derive(Debug)]
 pub(crate) struct GateControl<G: ?Sized = dyn PacketGate> {
     gate: Option<Box<G>>,
-    stands: BTreeMap<Name, Stand>,
+    states: BTreeMap<Name, GateState>,
     /// The failures reported to the core, and when.
-    troubles: BTreeMap<Name, Instant>,
+    failures: BTreeMap<Name, Instant>,
     /// Addresses that could not be guarded.
     unguarded: BTreeSet<IpAddr>,
 }
 
 impl<G: PacketGate + ?Sized> GateControl<G> {
     pub(crate) const fn new(gate: Option<Box<G>>) -> Self {
-        Self { gate, stands: BTreeMap::new(), troubles: BTreeMap::new(), unguarded: BTreeSet::new() }
+        Self { gate, states: BTreeMap::new(), failures: BTreeMap::new(), unguarded: BTreeSet::new() }
     }
 
     /// Guards all `wanted` addresses, whichever node holds them. Stops guarding others unless they are in
@@ -75,16 +75,16 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         endpoint: &Name,
         serving: &Serving,
         now: Instant,
-        news: &mut Vec<Event>,
+        events: &mut Vec<Event>,
     ) -> bool {
         let opened = self.try_open(serving, serving.until);
-        let stand = match &opened {
-            Ok(()) => Stand::Open { until: serving.until },
-            Err(_) => Stand::Shut { tried: now },
+        let state = match &opened {
+            Ok(()) => GateState::Open { until: serving.until },
+            Err(_) => GateState::Closed { tried: now },
         };
-        self.stands.insert(endpoint.clone(), stand);
+        self.states.insert(endpoint.clone(), state);
         let opens = opened.is_ok();
-        self.tell(endpoint, opened.err(), now, news);
+        self.report(endpoint, opened.err(), now, events);
         opens
     }
 
@@ -95,33 +95,33 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
         serving: &Serving,
         until: Instant,
         now: Instant,
-        news: &mut Vec<Event>,
+        events: &mut Vec<Event>,
     ) -> bool {
-        let stand = self.stands.get(endpoint).copied().unwrap_or(Stand::Open { until: now });
-        let (was_shut, closed) = match stand {
-            Stand::Shut { tried } if now < tried.after(AGAIN_AFTER) => return false,
-            Stand::Shut { .. } => (true, true),
+        let state = self.states.get(endpoint).copied().unwrap_or(GateState::Open { until: now });
+        let (was_closed, closed) = match state {
+            GateState::Closed { tried } if now < tried.after(AGAIN_AFTER) => return false,
+            GateState::Closed { .. } => (true, true),
             // Until it has closed, the next renewal may still come in time.
-            Stand::Open { until } => (false, until <= now),
+            GateState::Open { until } => (false, until <= now),
         };
         let extended = self.try_open(serving, until);
-        let (extends, stand) = match &extended {
-            Ok(()) => (true, Stand::Open { until }),
-            Err(_) if was_shut => (false, Stand::Shut { tried: now }),
-            Err(_) => (false, stand),
+        let (extends, state) = match &extended {
+            Ok(()) => (true, GateState::Open { until }),
+            Err(_) if was_closed => (false, GateState::Closed { tried: now }),
+            Err(_) => (false, state),
         };
-        self.stands.insert(endpoint.clone(), stand);
+        self.states.insert(endpoint.clone(), state);
         if extends || closed {
-            self.tell(endpoint, extended.err(), now, news);
+            self.report(endpoint, extended.err(), now, events);
         }
-        extends && was_shut
+        extends && was_closed
     }
 
     /// Closes the gate. On failure, returns how long it may stay open.
     pub(crate) fn close(&mut self, endpoint: &Name, serving: &Serving, now: Instant) -> Option<Span> {
-        let stand = self.stands.remove(endpoint);
+        let state = self.states.remove(endpoint);
         let gate = self.gate.as_mut().filter(|_| is_gated(&serving.spec))?;
-        if matches!(stand, Some(Stand::Shut { .. })) {
+        if matches!(state, Some(GateState::Closed { .. })) {
             return None;
         }
         let error = gate.close(serving.spec.address).err()?;
@@ -132,24 +132,24 @@ impl<G: PacketGate + ?Sized> GateControl<G> {
     }
 
     /// Expires old failures, so that the endpoint is tried again.
-    pub(crate) fn forget_troubles(&mut self, now: Instant, news: &mut Vec<Event>) {
-        let stands = &self.stands;
-        self.troubles.retain(|endpoint, told| {
-            let stays = stands.contains_key(endpoint) || now.since(*told) < TROUBLE_FORGOTTEN_AFTER;
-            news.extend((!stays).then(|| trouble(endpoint, None)));
+    pub(crate) fn expire_failures(&mut self, now: Instant, events: &mut Vec<Event>) {
+        let states = &self.states;
+        self.failures.retain(|endpoint, told| {
+            let stays = states.contains_key(endpoint) || now.since(*told) < FAILURE_EXPIRES_AFTER;
+            events.extend((!stays).then(|| trouble(endpoint, None)));
             stays
         });
     }
 
     /// Reports the start and the end of a failure, once each.
-    fn tell(&mut self, endpoint: &Name, why: Option<String>, now: Instant, news: &mut Vec<Event>) {
+    fn report(&mut self, endpoint: &Name, why: Option<String>, now: Instant, events: &mut Vec<Event>) {
         let Some(why) = why else {
-            news.extend(self.troubles.remove(endpoint).map(|_| trouble(endpoint, None)));
+            events.extend(self.failures.remove(endpoint).map(|_| trouble(endpoint, None)));
             return;
         };
-        if self.troubles.insert(endpoint.clone(), now).is_none() {
+        if self.failures.insert(endpoint.clone(), now).is_none() {
             tracing::error!(%endpoint, why, "cannot open the lease gate, so this server cannot serve the endpoint");
-            news.push(trouble(endpoint, Some(why)));
+            events.push(trouble(endpoint, Some(why)));
         }
     }
 
@@ -250,55 +250,55 @@ mod tests {
         Serving { epoch: Epoch { plan: 1, rank: 0 }, until: at(350), spec, holding_page: false }
     }
 
-    fn told(news: &mut Vec<Event>) -> Vec<bool> {
+    fn told(events: &mut Vec<Event>) -> Vec<bool> {
         let on = |event| {
             let Event::Trouble { text, .. } = event else { panic!("{event:?}") };
             text.is_some()
         };
-        std::mem::take(news).into_iter().map(on).collect()
+        std::mem::take(events).into_iter().map(on).collect()
     }
 
     #[test]
     fn an_address_is_not_claimed_before_the_gate_has_opened_for_it() {
-        let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
+        let (www, serving, mut events) = ("www".parse().unwrap(), serving(), Vec::new());
         let mut control = GateControl::new(Some(Box::new(Fake { broken: true, ..Fake::default() })));
-        assert!(!control.open(&www, &serving, at(0), &mut news));
-        assert_eq!(told(&mut news), [true], "the core has to know, so that another node serves it");
+        assert!(!control.open(&www, &serving, at(0), &mut events));
+        assert_eq!(told(&mut events), [true], "the core has to know, so that another node serves it");
 
         control.gate.as_mut().unwrap().broken = false;
-        let mut extend = |ms| control.extend(&www, &serving, at(ms + 350), at(ms), &mut news);
+        let mut extend = |ms| control.extend(&www, &serving, at(ms + 350), at(ms), &mut events);
         assert!(!extend(999), "not at each renewal");
         assert!(extend(1_000));
         assert!(!extend(1_100), "it is open already");
-        assert_eq!(told(&mut news), [false]);
+        assert_eq!(told(&mut events), [false]);
         assert_eq!(control.gate.as_ref().unwrap().open[&serving.spec.address], at(1_450));
     }
 
     #[test]
     fn a_gate_that_never_opened_is_closed_without_waiting() {
-        let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
+        let (www, serving, mut events) = ("www".parse().unwrap(), serving(), Vec::new());
         let mut control = GateControl::new(Some(Box::new(Fake { broken: true, ..Fake::default() })));
-        control.open(&www, &serving, at(0), &mut news);
+        control.open(&www, &serving, at(0), &mut events);
         assert_eq!(control.close(&www, &serving, at(10)), None);
-        control.forget_troubles(at(9_999), &mut news);
-        assert_eq!(told(&mut news), [true], "or the endpoint would come back at once");
-        control.forget_troubles(at(10_000), &mut news);
-        assert_eq!(told(&mut news), [false]);
+        control.expire_failures(at(9_999), &mut events);
+        assert_eq!(told(&mut events), [true], "or the endpoint would come back at once");
+        control.expire_failures(at(10_000), &mut events);
+        assert_eq!(told(&mut events), [false]);
     }
 
     #[test]
-    fn a_gate_that_closed_against_our_will_is_told_once_until_it_is_open_again() {
-        let (www, serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
+    fn a_gate_that_closes_unexpectedly_is_reported_once() {
+        let (www, serving, mut events) = ("www".parse().unwrap(), serving(), Vec::new());
         let mut control = GateControl::new(Some(Box::new(Fake::default())));
-        assert!(control.open(&www, &serving, at(0), &mut news));
+        assert!(control.open(&www, &serving, at(0), &mut events));
         control.gate.as_mut().unwrap().broken = true;
         for (ms, expected) in [(100, vec![]), (200, vec![]), (350, vec![true]), (450, vec![])] {
-            control.extend(&www, &serving, at(ms + 350), at(ms), &mut news);
-            assert_eq!(told(&mut news), expected, "at {ms} ms");
+            control.extend(&www, &serving, at(ms + 350), at(ms), &mut events);
+            assert_eq!(told(&mut events), expected, "at {ms} ms");
         }
         control.gate.as_mut().unwrap().broken = false;
-        control.extend(&www, &serving, at(900), at(550), &mut news);
-        assert_eq!(told(&mut news), [false]);
+        control.extend(&www, &serving, at(900), at(550), &mut events);
+        assert_eq!(told(&mut events), [false]);
 
         control.gate.as_mut().unwrap().broken = true;
         let left = control.close(&www, &serving, at(300));
@@ -307,15 +307,15 @@ mod tests {
 
     #[test]
     fn without_a_gate_only_endpoints_of_a_command_are_served() {
-        let (www, mut serving, mut news) = ("www".parse().unwrap(), serving(), Vec::new());
+        let (www, mut serving, mut events) = ("www".parse().unwrap(), serving(), Vec::new());
         let mut control = GateControl::<Fake>::new(None);
-        assert!(!control.open(&www, &serving, at(0), &mut news));
-        assert_eq!(told(&mut news), [true]);
+        assert!(!control.open(&www, &serving, at(0), &mut events));
+        assert_eq!(told(&mut events), [true]);
         control.close(&www, &serving, at(1));
         serving.spec.driver = Driver::Exec(vec!["true".into()]);
-        assert!(control.open(&www, &serving, at(2), &mut news));
-        assert!(!control.extend(&www, &serving, at(400), at(3), &mut news));
+        assert!(control.open(&www, &serving, at(2), &mut events));
+        assert!(!control.extend(&www, &serving, at(400), at(3), &mut events));
         assert_eq!(control.close(&www, &serving, at(4)), None);
-        assert_eq!(told(&mut news), [false]);
+        assert_eq!(told(&mut events), [false]);
     }
 }

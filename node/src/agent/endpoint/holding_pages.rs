@@ -18,29 +18,29 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 pub(crate) struct Pages {
     wanted: BTreeMap<Name, EndpointSpec>,
     /// One page per address at which visitors arrive.
-    standing: BTreeMap<Name, Vec<Holding>>,
+    active: BTreeMap<Name, Vec<Holding>>,
     /// The last logged error per endpoint.
-    told: BTreeMap<Name, String>,
+    logged: BTreeMap<Name, String>,
     tried: Option<Instant>,
 }
 
 impl Pages {
     /// Shows or removes a page. A page whose text or ports changed is restarted.
     pub(crate) async fn set(&mut self, endpoint: Name, spec: EndpointSpec, on: bool) {
-        if on && self.wanted.get(&endpoint) == Some(&spec) && self.standing.contains_key(&endpoint) {
+        if on && self.wanted.get(&endpoint) == Some(&spec) && self.active.contains_key(&endpoint) {
             return;
         }
-        self.take_away(&endpoint).await;
+        self.remove(&endpoint).await;
         if on {
             self.wanted.insert(endpoint, spec);
-            self.tend().await;
+            self.show_missing().await;
         }
     }
 
-    async fn take_away(&mut self, endpoint: &Name) {
+    async fn remove(&mut self, endpoint: &Name) {
         self.wanted.remove(endpoint);
-        self.told.remove(endpoint);
-        if let Some(pages) = self.standing.remove(endpoint) {
+        self.logged.remove(endpoint);
+        if let Some(pages) = self.active.remove(endpoint) {
             let served: u64 = pages.iter().map(Holding::served).sum();
             tracing::info!(event = %log_events::PAGE_DOWN, %endpoint, served, "the error page is no longer shown");
             stop(pages).await;
@@ -50,14 +50,14 @@ impl Pages {
     /// Retries the missing pages if that is due.
     pub(crate) async fn retry(&mut self) {
         if self.retry_after().is_zero() {
-            self.tend().await;
+            self.show_missing().await;
         }
     }
 
-    async fn tend(&mut self) {
+    async fn show_missing(&mut self) {
         self.tried = Some(Instant::now());
         for (endpoint, spec) in &self.wanted {
-            if self.standing.contains_key(endpoint) {
+            if self.active.contains_key(endpoint) {
                 continue;
             }
             let page = Page {
@@ -66,14 +66,14 @@ impl Pages {
                 retry_after_s: spec.holding.retry_after_s,
             };
             match serve_everywhere(spec, &page).await {
-                Ok(pages) => drop(self.standing.insert(endpoint.clone(), pages)),
+                Ok(pages) => drop(self.active.insert(endpoint.clone(), pages)),
                 Err(why) => {
-                    if self.told.get(endpoint) != Some(&why) {
+                    if self.logged.get(endpoint) != Some(&why) {
                         tracing::error!(
                             event = %log_events::PAGE_MISSING,
                             %endpoint, why, "cannot show the error page"
                         );
-                        self.told.insert(endpoint.clone(), why);
+                        self.logged.insert(endpoint.clone(), why);
                     }
                 }
             }
@@ -82,7 +82,7 @@ impl Pages {
 
     /// The time until the next retry is due.
     pub(crate) fn retry_after(&self) -> Duration {
-        if self.wanted.len() == self.standing.len() {
+        if self.wanted.len() == self.active.len() {
             return Duration::MAX;
         }
         self.tried.map_or(Duration::ZERO, |tried| RETRY_AFTER.saturating_sub(tried.elapsed()))
@@ -90,7 +90,7 @@ impl Pages {
 
     pub(crate) async fn clear(&mut self) {
         self.wanted.clear();
-        for (_, pages) in std::mem::take(&mut self.standing) {
+        for (_, pages) in std::mem::take(&mut self.active) {
             stop(pages).await;
         }
     }

@@ -11,8 +11,8 @@ use stead_proto::mesh::Event;
 use stead_proto::report::Unwell;
 use tokio::sync::mpsc;
 
-use super::driver_queue::{Drive, DriverHandle};
-use crate::agent::events::tell_unwell;
+use super::driver_queue::{DriverHandle, DriverJob};
+use crate::agent::events::report_unhealthy;
 use crate::log_events;
 use crate::vip::rtnl::{Link, Rtnl};
 use crate::vip::watch::{Event as Change, Watch};
@@ -41,25 +41,25 @@ pub(crate) async fn run(mut uplink: Uplink, driver: DriverHandle, events: mpsc::
         if std::mem::take(&mut look) {
             match find(&uplink.name) {
                 Some(link) if Some(link.ifindex) != uplink.ifindex => return,
-                Some(link) => tell_unwell(&events, Unwell::UplinkMissing, !link.running).await,
-                None => tell_unwell(&events, Unwell::UplinkMissing, true).await,
+                Some(link) => report_unhealthy(&events, Unwell::UplinkMissing, !link.running).await,
+                None => report_unhealthy(&events, Unwell::UplinkMissing, true).await,
             }
         }
         match watch.next().await {
-            Ok(Change::AddressGone { .. }) => driver.tell(Drive::Look),
+            Ok(Change::AddressGone { .. }) => driver.tell(DriverJob::CheckAddresses),
             Ok(Change::Missed) => {
-                driver.tell(Drive::Look);
+                driver.tell(DriverJob::CheckAddresses);
                 look = true;
             }
             Ok(Change::LinkUp { ifindex, name }) if uplink.is(ifindex) => {
                 tracing::info!(event = %log_events::UPLINK_UP, name, "the network interface is up");
-                tell_unwell(&events, Unwell::UplinkMissing, false).await;
-                driver.tell(Drive::Look);
-                driver.tell(Drive::Announce);
+                report_unhealthy(&events, Unwell::UplinkMissing, false).await;
+                driver.tell(DriverJob::CheckAddresses);
+                driver.tell(DriverJob::Announce);
             }
             Ok(Change::LinkDown { ifindex, name }) if uplink.is(ifindex) => {
                 tracing::warn!(event = %log_events::UPLINK_DOWN, name, "the network interface is down");
-                tell_unwell(&events, Unwell::UplinkMissing, true).await;
+                report_unhealthy(&events, Unwell::UplinkMissing, true).await;
             }
             Ok(Change::LinkGone { ifindex, name }) if uplink.is(ifindex) => {
                 tracing::warn!(
@@ -67,7 +67,7 @@ pub(crate) async fn run(mut uplink: Uplink, driver: DriverHandle, events: mpsc::
                     name, "the network interface is gone: this server cannot serve addresses until it is back"
                 );
                 uplink.ifindex = None;
-                tell_unwell(&events, Unwell::UplinkMissing, true).await;
+                report_unhealthy(&events, Unwell::UplinkMissing, true).await;
             }
             Ok(Change::LinkRenamed { ifindex, from, to }) if uplink.is(ifindex) => {
                 tracing::warn!(

@@ -24,7 +24,7 @@ use super::promise_log::PromiseLog;
 use super::systemd::Systemd;
 use super::task_queue::{self, TaskQueue};
 use crate::agent::endpoint::addresses::gated;
-use crate::agent::endpoint::driver_queue::{Drive, DriverHandle};
+use crate::agent::endpoint::driver_queue::{DriverHandle, DriverJob};
 use crate::agent::endpoint::gate_control::GateControl;
 use crate::agent::flood::dead_man_timer::DeadManTimer;
 use crate::agent::peers::carrier::Carrier;
@@ -53,10 +53,10 @@ pub(crate) struct Owner {
     /// Endpoints to serve once the records are written.
     pub(crate) withheld: BTreeSet<Name>,
     /// Read by the flood monitor, which renews the kernel's timer.
-    pub(crate) leave: DeadManTimer,
+    pub(crate) dead_man_timer: DeadManTimer,
     pub(crate) directory: Directory,
     /// The isolated nodes, for the firewall.
-    pub(crate) outcasts: watch::Sender<BTreeSet<NodeId>>,
+    pub(crate) isolated: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) systemd: Systemd,
 }
 
@@ -100,9 +100,9 @@ impl Owner {
 
     /// The gate guards every address of the site, also those that others hold.
     fn follow(&mut self, state: &State) {
-        let outcasts = self.outcasts.borrow();
-        self.peers = state.trusted().filter(|id| *id != self.me && !outcasts.contains(id)).collect();
-        drop(outcasts);
+        let isolated = self.isolated.borrow();
+        self.peers = state.trusted().filter(|id| *id != self.me && !isolated.contains(id)).collect();
+        drop(isolated);
         let wanted = gated(state, self.me);
         let serving = self.mesh.serving();
         self.gate.follow(&wanted, |address| serving.values().any(|s| s.spec.address == address));
@@ -111,7 +111,7 @@ impl Owner {
     /// Executes effects in order. Returns events that the core must handle immediately.
     fn carry_out(&mut self, effects: &mut Vec<Effect>) -> Vec<Event> {
         let mut news = Vec::new();
-        self.gate.forget_troubles(self.clock.now(), &mut news);
+        self.gate.expire_failures(self.clock.now(), &mut news);
         if let Some(records) = self.unwritten.clone() {
             self.remember(records);
         }
@@ -132,19 +132,19 @@ impl Owner {
                     }
                 }
                 Effect::Report(bytes) => self.report(&Bytes::from(bytes)),
-                Effect::ForwardReport(bytes) => self.exhibit(&Bytes::from(bytes)),
+                Effect::ForwardReport(bytes) => self.forward_to_peers(&Bytes::from(bytes)),
                 Effect::Serve { endpoint, serving } => self.serve(endpoint, *serving, &mut news),
                 Effect::Extend { endpoint, until } => self.extend(&endpoint, until, &mut news),
-                Effect::StopServing { endpoint, serving } => self.cease(endpoint, *serving),
-                Effect::ResetDeadManTimer => self.leave.give(self.clock.now()),
-                Effect::Isolate(member) => self.cut_off(&member),
+                Effect::StopServing { endpoint, serving } => self.release(endpoint, *serving),
+                Effect::ResetDeadManTimer => self.dead_man_timer.reset(self.clock.now()),
+                Effect::Isolate(member) => self.isolate(&member),
                 Effect::IsolateSelf => {
                     tracing::error!(
                         event = %log_events::CUT_OFF,
                         "the other servers have isolated this one. It neither votes nor serves, and its kernel blocks outgoing \
                          connections except to the allow-list of [guard]. `stead incidents` on another server shows why"
                     );
-                    self.leave.end();
+                    self.dead_man_timer.end();
                 }
                 Effect::Task(task) => {
                     if matches!(task, Task::Join) {
@@ -161,15 +161,15 @@ impl Owner {
     }
 
     /// Closes the node's connections and bans its key. The firewall is updated asynchronously.
-    fn cut_off(&mut self, member: &Member) {
+    fn isolate(&mut self, member: &Member) {
         tracing::warn!(
             event = %log_events::NODE_CUT_OFF,
             node = %member.id, name = %member.name, "isolated a server, by a decision of the mesh or an operator"
         );
         self.directory.ban(member.key);
         self.peers.retain(|peer| *peer != member.id);
-        self.outcasts.send_modify(|outcasts| {
-            outcasts.insert(member.id);
+        self.isolated.send_modify(|isolated| {
+            isolated.insert(member.id);
         });
     }
 
@@ -214,7 +214,7 @@ impl Owner {
         }
     }
 
-    fn exhibit(&self, bytes: &Bytes) {
+    fn forward_to_peers(&self, bytes: &Bytes) {
         for peer in &self.peers {
             if let Err(error) = self.carrier.send_exhibit(*peer, bytes.clone()) {
                 tracing::trace!(%peer, %error, "forwarded report not sent");
@@ -228,7 +228,7 @@ impl Owner {
         tracing::info!(%endpoint, address = %serving.spec.address, epoch = %serving.epoch, at_ns, "the gate opens");
         if self.gate.open(&endpoint, &serving, self.clock.now(), news) {
             let silent_since = self.promise_log.silent_since(&endpoint);
-            self.driver.tell(Drive::Serve { endpoint, serving: Box::new(serving), silent_since });
+            self.driver.tell(DriverJob::Serve { endpoint, serving: Box::new(serving), silent_since });
         }
     }
 
@@ -237,18 +237,18 @@ impl Owner {
         if self.gate.extend(endpoint, serving, until, self.clock.now(), news) {
             let serving = Box::new(serving.clone());
             let silent_since = self.promise_log.silent_since(endpoint);
-            self.driver.tell(Drive::Serve { endpoint: endpoint.clone(), serving, silent_since });
+            self.driver.tell(DriverJob::Serve { endpoint: endpoint.clone(), serving, silent_since });
         }
         self.driver.extend(endpoint, until);
     }
 
-    fn cease(&mut self, endpoint: Name, serving: Serving) {
+    fn release(&mut self, endpoint: Name, serving: Serving) {
         // Expire the lease first, so that the driver does not restore the address.
         self.driver.extend(&endpoint, Instant::ZERO);
         if let Some(left) = self.gate.close(&endpoint, &serving, self.clock.now()) {
             // The following effects tell peers that the gate is closed, so wait until it is.
             std::thread::sleep(Duration::from_nanos(left.as_ns()));
         }
-        self.driver.tell(Drive::Cease { endpoint, serving: Box::new(serving) });
+        self.driver.tell(DriverJob::Release { endpoint, serving: Box::new(serving) });
     }
 }

@@ -14,10 +14,10 @@ use crate::log_events;
 
 /// The current promise for each endpoint.
 #[derive(Debug, Default)]
-pub(crate) struct PromiseLog(BTreeMap<Name, Backed>);
+pub(crate) struct PromiseLog(BTreeMap<Name, Promised>);
 
 #[derive(Debug)]
-struct Backed {
+struct Promised {
     promise: Promise,
     heard: Instant,
     /// When the previous holder was last heard.
@@ -31,7 +31,7 @@ impl PromiseLog {
     pub(crate) fn resume(records: &Records, now: Instant) -> Self {
         let mut promise_log = Self::default();
         promise_log.follow(records, now);
-        promise_log.0.values_mut().for_each(|backed| backed.told = true);
+        promise_log.0.values_mut().for_each(|promised| promised.told = true);
         promise_log
     }
 
@@ -39,15 +39,15 @@ impl PromiseLog {
     pub(crate) fn follow(&mut self, records: &Records, now: Instant) {
         for (endpoint, promise) in records.promises() {
             match self.0.get_mut(endpoint) {
-                Some(backed) if backed.promise == *promise => {}
-                Some(backed) if is_same(&backed.promise, promise) => {
-                    (backed.promise, backed.heard) = (*promise, now);
+                Some(promised) if promised.promise == *promise => {}
+                Some(promised) if is_same(&promised.promise, promise) => {
+                    (promised.promise, promised.heard) = (*promise, now);
                 }
                 before => {
-                    let silent_since = before.map(|backed| backed.heard);
-                    let backed =
-                        Backed { promise: *promise, heard: now, silent_since, agreed_at: now, told: false };
-                    self.0.insert(endpoint.clone(), backed);
+                    let silent_since = before.map(|promised| promised.heard);
+                    let promised =
+                        Promised { promise: *promise, heard: now, silent_since, agreed_at: now, told: false };
+                    self.0.insert(endpoint.clone(), promised);
                 }
             }
         }
@@ -60,7 +60,7 @@ impl PromiseLog {
 
     /// Logs new promises. Called after they are sent, so that logging never delays them.
     pub(crate) fn tell(&mut self) {
-        for (endpoint, new) in self.0.iter_mut().filter(|(_, backed)| !backed.told) {
+        for (endpoint, new) in self.0.iter_mut().filter(|(_, promised)| !promised.told) {
             new.told = true;
             let (epoch, holder): (Epoch, NodeId) = (new.promise.epoch, new.promise.to);
             let took_us = new.silent_since.map(|since| new.agreed_at.since(since).as_ns() / 1_000);

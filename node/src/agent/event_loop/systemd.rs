@@ -17,7 +17,7 @@ use stead_proto::time::{Instant, Span};
 /// should wait for the others.
 const READY_WITHIN: Span = Span::from_ms(20_000);
 /// Pings per watchdog timeout.
-const SIGNS: u64 = 4;
+const PINGS_PER_TIMEOUT: u64 = 4;
 
 /// The connection to systemd, if it started this agent.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Systemd {
     phase: Phase,
     /// The interval between watchdog pings.
     every: Option<Span>,
-    sign_at: Instant,
+    ping_at: Instant,
 }
 
 #[derive(Debug)]
@@ -35,7 +35,7 @@ enum Phase {
     Starting(Instant),
     /// Reported as ready, but still waiting for peers.
     Waiting,
-    TakingPart,
+    Joined,
 }
 
 impl Systemd {
@@ -51,8 +51,8 @@ impl Systemd {
     }
 
     fn new(socket: Option<UnixDatagram>, watchdog_us: Option<u64>, now: Instant) -> Self {
-        let every = watchdog_us.map(|us| Span::from_ns(us.saturating_mul(1_000) / SIGNS));
-        Self { socket, phase: Phase::Starting(now.after(READY_WITHIN)), every, sign_at: now }
+        let every = watchdog_us.map(|us| Span::from_ns(us.saturating_mul(1_000) / PINGS_PER_TIMEOUT));
+        Self { socket, phase: Phase::Starting(now.after(READY_WITHIN)), every, ping_at: now }
     }
 
     /// Call on every turn of the event loop.
@@ -64,16 +64,16 @@ impl Systemd {
             self.say("READY=1\nSTATUS=Waiting for most of the other servers to answer.");
         }
         if let Some(every) = self.every
-            && now >= self.sign_at
+            && now >= self.ping_at
         {
-            self.sign_at = now.after(every);
+            self.ping_at = now.after(every);
             self.say("WATCHDOG=1");
         }
     }
 
     /// Reports that the node has joined the mesh.
     pub(crate) fn joined(&mut self) {
-        self.phase = Phase::TakingPart;
+        self.phase = Phase::Joined;
         self.say("READY=1\nSTATUS=Joined the mesh.");
     }
 
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_ready_when_it_takes_part_and_gives_a_sign_of_life_four_times_as_often_as_asked() {
+    fn the_agent_is_ready_once_joined_and_pings_four_times_per_timeout() {
         let (mut systemd, heard) = listened();
         systemd.turned(at(0));
         assert_eq!(heard(), ["WATCHDOG=1"]);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_nobody_answers_does_not_hold_up_the_boot() {
+    fn an_agent_without_peers_does_not_delay_the_boot() {
         let (mut systemd, heard) = listened();
         systemd.every = None;
         systemd.turned(at(19_999));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_systemd_that_does_not_listen_stops_nobody() {
+    fn a_full_notify_socket_does_not_block() {
         let (mut systemd, heard) = listened();
         for second in 0..100_000 {
             systemd.turned(at(second * 1_000));

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_loses_no_decision_and_tells_of_each_lost_proposal() {
+    fn a_full_queue_keeps_one_time_tasks_and_reports_dropped_proposals() {
         let (sender, mut receiver) = channel(1);
         let mut task_queue = TaskQueue::new(sender);
         assert_eq!(task_queue.give(propose(1)), None);

@@ -20,7 +20,7 @@ use stead_proto::time::Instant;
 use tokio::sync::{mpsc, watch};
 
 use crate::agent::endpoint::holding_pages::Pages;
-use crate::agent::stored::history::Chronicle;
+use crate::agent::stored::history::HistoryFile;
 use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
 use crate::clock;
 use crate::consensus::Consensus;
@@ -41,7 +41,7 @@ pub(crate) struct Worker {
     /// When the agent had read its store.
     pub(crate) started: Instant,
     pub(crate) pages: Pages,
-    pub(crate) chronicle: Chronicle,
+    pub(crate) history_file: HistoryFile,
     /// Written to the store by [`persist`](crate::agent::stored::persist).
     pub(crate) memories: watch::Sender<Memories>,
     pub(crate) convictions: watch::Sender<Vec<Conviction>>,
@@ -64,7 +64,7 @@ impl Worker {
                 Task::Rebuild => self.rebuild(),
                 Task::Check(look) => self.look(look),
                 Task::Notify(notice) => self.notify(*notice),
-                Task::AppendHistory(moment) => self.chronicle.add(&moment),
+                Task::AppendHistory(moment) => self.history_file.add(&moment),
                 Task::RejectAsLeaders(nodes) => {
                     if !nodes.is_empty() {
                         tracing::warn!(?nodes, "these servers are not accepted as leaders for now");

@@ -13,7 +13,7 @@ use stead_proto::site::EndpointSpec;
 use stead_proto::state::State;
 use stead_proto::time::{Instant, Span};
 
-use super::syn_proxy::{SynProxyHandle, Wish};
+use super::syn_proxy::{DesiredState, SynProxyHandle};
 use crate::agent::endpoint::addresses::arrivals;
 use crate::flood::syn_limit::limiter::{Counters, Found, Guard, GuardError};
 use crate::flood::syn_limit::rules::Rung;
@@ -27,7 +27,7 @@ pub(crate) struct FloodControl {
     counters: Counters,
     renewed_at: Instant,
     syn_proxy: SynProxyHandle,
-    wish: Wish,
+    desired: DesiredState,
     failed: bool,
 }
 
@@ -51,7 +51,7 @@ impl FloodControl {
             counters,
             renewed_at: Instant::ZERO,
             syn_proxy: SynProxyHandle::start(uplink),
-            wish: Wish { raised: false, endpoints: endpoints(state) },
+            desired: DesiredState { raised: false, endpoints: endpoints(state) },
             failed: false,
         }
     }
@@ -67,17 +67,17 @@ impl FloodControl {
 
     /// Whether the SYN proxy is active, and the fullest accept queue of the endpoints' ports.
     pub(crate) fn inbound(&self) -> (bool, Option<QueueSeen>) {
-        let told = self.syn_proxy.told();
-        (told.raised, told.fullest)
+        let status = self.syn_proxy.status();
+        (status.raised, status.fullest)
     }
 
     /// Applies changes of the site configuration.
     pub(crate) fn follow(&mut self, state: &State) {
-        self.wish.endpoints = endpoints(state);
+        self.desired.endpoints = endpoints(state);
         if state.site.guard != self.policy {
             self.policy = state.site.guard.clone();
             let followed = self.guard.as_mut().map(|guard| guard.follow(state.site.guard.clone()));
-            self.told(followed, "cannot apply the site's SYN limit");
+            self.log_failure(followed, "cannot apply the site's SYN limit");
         }
     }
 
@@ -106,7 +106,7 @@ impl FloodControl {
                 Some("the SYN limit's rules were tampered with and have been restored".into())
             }
             Err(error) => {
-                self.told(Some(Err(error)), "the SYN limit cannot be verified");
+                self.log_failure(Some(Err(error)), "the SYN limit cannot be verified");
                 None
             }
         }
@@ -128,7 +128,7 @@ impl FloodControl {
             }
             (true, true) | (false, false) => return,
         };
-        self.told(Some(done), "cannot switch the SYN limit on or off");
+        self.log_failure(Some(done), "cannot switch the SYN limit on or off");
     }
 
     /// Blocks or unblocks outgoing connections. The allow-list and incoming connections are exempt.
@@ -144,7 +144,7 @@ impl FloodControl {
             }
             (true, true) | (false, false) => return,
         };
-        self.told(Some(done), "cannot block or unblock outgoing connections");
+        self.log_failure(Some(done), "cannot block or unblock outgoing connections");
     }
 
     /// Renews the kernel's dead-man timer if that is due.
@@ -154,13 +154,16 @@ impl FloodControl {
         let Some(guard) = self.guard.as_mut().filter(|guard| due && !guard.is_throttled()) else { return };
         self.renewed_at = at;
         let done = guard.renew();
-        self.told(Some(done), "cannot renew the dead-man timer: the SYN limit will apply to new connections");
+        self.log_failure(
+            Some(done),
+            "cannot renew the dead-man timer: the SYN limit will apply to new connections",
+        );
     }
 
     /// Enables or disables the SYN proxy.
     pub(crate) fn shield(&mut self, on: bool) {
-        self.wish.raised = on;
-        self.syn_proxy.wish(&self.wish);
+        self.desired.raised = on;
+        self.syn_proxy.set(&self.desired);
     }
 
     pub(crate) fn rungs(&self) -> Vec<RungSeen> {
@@ -173,7 +176,7 @@ impl FloodControl {
             remedy: stead_proto::roster::bounded_text(&self.shortfalls.join("; ")),
         };
         // The proxy's status is empty until its thread has run once.
-        let shield = Some(self.syn_proxy.told().rung).filter(|rung| !rung.part.is_empty());
+        let shield = Some(self.syn_proxy.status().rung).filter(|rung| !rung.part.is_empty());
         std::iter::once(limit).chain(shield).collect()
     }
 
@@ -192,7 +195,7 @@ impl FloodControl {
     }
 
     /// Logs the first of a series of failures.
-    fn told(&mut self, done: Option<Result<(), GuardError>>, what: &str) {
+    fn log_failure(&mut self, done: Option<Result<(), GuardError>>, what: &str) {
         match done {
             Some(Err(error)) if !self.failed => {
                 self.failed = true;

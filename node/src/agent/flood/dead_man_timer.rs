@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use stead_proto::time::{Instant, Span};
 
 /// Long enough for several resets to be late.
-const LEAVE: Span = Span::from_ms(2_000);
+const TIMEOUT: Span = Span::from_ms(2_000);
 
 /// Clones share one deadline.
 #[derive(Clone, Debug, Default)]
@@ -19,8 +19,8 @@ pub(crate) struct DeadManTimer {
 }
 
 impl DeadManTimer {
-    pub(crate) fn give(&self, now: Instant) {
-        self.until_ns.store(now.after(LEAVE).as_ns(), Ordering::Release);
+    pub(crate) fn reset(&self, now: Instant) {
+        self.until_ns.store(now.after(TIMEOUT).as_ns(), Ordering::Release);
     }
 
     /// Stops the timer permanently, because this node was isolated.
@@ -32,7 +32,7 @@ impl DeadManTimer {
         self.ended.load(Ordering::Acquire)
     }
 
-    pub(crate) fn lasts(&self, now: Instant) -> bool {
+    pub(crate) fn is_running(&self, now: Instant) -> bool {
         !self.has_ended() && now.as_ns() < self.until_ns.load(Ordering::Acquire)
     }
 }
@@ -42,20 +42,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leave_ends_two_seconds_after_the_last_sign_of_life() {
-        let leave = DeadManTimer::default();
-        assert!(!leave.lasts(Instant::ZERO));
-        leave.give(Instant::ZERO);
-        assert!(leave.clone().lasts(Instant::ZERO.after(Span::from_ms(1_999))));
-        assert!(!leave.lasts(Instant::ZERO.after(Span::from_ms(2_000))));
+    fn the_timer_expires_two_seconds_after_the_last_reset() {
+        let timer = DeadManTimer::default();
+        assert!(!timer.is_running(Instant::ZERO));
+        timer.reset(Instant::ZERO);
+        assert!(timer.clone().is_running(Instant::ZERO.after(Span::from_ms(1_999))));
+        assert!(!timer.is_running(Instant::ZERO.after(Span::from_ms(2_000))));
     }
 
     #[test]
-    fn who_was_cut_off_has_no_leave_any_more() {
-        let leave = DeadManTimer::default();
-        leave.give(Instant::ZERO);
-        leave.clone().end();
-        leave.give(Instant::ZERO);
-        assert!(!leave.lasts(Instant::ZERO));
+    fn an_isolated_node_cannot_reset_the_timer() {
+        let timer = DeadManTimer::default();
+        timer.reset(Instant::ZERO);
+        timer.clone().end();
+        timer.reset(Instant::ZERO);
+        assert!(!timer.is_running(Instant::ZERO));
     }
 }

@@ -41,13 +41,13 @@ const TELL_EVERY: Span = Span::from_ms(450);
 /// The interval for identifying senders and saving the flood record.
 const SLOW_EVERY: Span = Span::from_ms(950);
 /// The interval for publishing the fallback levels.
-const RUNGS_EVERY: Span = Span::from_ms(5_000);
+const LEVELS_EVERY: Span = Span::from_ms(5_000);
 
 /// The interval for returning free memory to the system, after peaks such as a snapshot.
 const GIVE_BACK_EVERY: Span = Span::from_ms(600_000);
 
 /// The thread's inputs and outputs.
-pub(crate) struct Post {
+pub(crate) struct MonitorContext {
     pub(crate) me: NodeId,
     pub(crate) uplink: String,
     /// The name of this agent in the kernel.
@@ -56,22 +56,22 @@ pub(crate) struct Post {
     pub(crate) run_dir: PathBuf,
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) events: mpsc::Sender<Event>,
-    pub(crate) leave: DeadManTimer,
+    pub(crate) dead_man_timer: DeadManTimer,
     /// The lease gate's fallback level, for the status.
-    pub(crate) gate_rung: RungSeen,
+    pub(crate) gate_level: RungSeen,
     pub(crate) rungs: watch::Sender<Vec<RungSeen>>,
 }
 
 /// A saved flood record, with the limit's counters at that time. The kernel keeps counting while no agent
 /// runs.
 #[derive(Debug, Serialize, Deserialize)]
-struct Kept {
+struct SavedFlood {
     flood: Flood,
     passed: u64,
     cut: u64,
 }
 
-impl Kept {
+impl SavedFlood {
     /// The record, plus what the kernel has counted since it was saved.
     fn until_now(self, now: Counters) -> Flood {
         let mut flood = self.flood;
@@ -85,12 +85,12 @@ impl Kept {
 
 /// The running thread; dropping it does not end it.
 #[derive(Debug)]
-pub(crate) struct LookoutThread {
+pub(crate) struct MonitorThread {
     ends: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
-impl LookoutThread {
+impl MonitorThread {
     /// Stops the thread, which removes the SYN proxy and leaves the limits in place.
     pub(crate) fn join(self) {
         self.ends.store(true, Ordering::Release);
@@ -105,22 +105,24 @@ impl LookoutThread {
 ///
 /// # Errors
 /// If the thread cannot be created.
-pub(crate) fn start(post: Post) -> std::io::Result<(LookoutThread, impl Future<Output = ()> + use<>)> {
+pub(crate) fn start(
+    context: MonitorContext,
+) -> std::io::Result<(MonitorThread, impl Future<Output = ()> + use<>)> {
     let ends = Arc::new(AtomicBool::new(false));
     let end = ends.clone();
     let (alive, ended) = oneshot::channel::<()>();
     let thread = std::thread::Builder::new().name("stead-lookout".into()).spawn(move || {
         let _alive = alive;
-        Watch::open(post).run(&end);
+        MonitorLoop::open(context).run(&end);
     })?;
-    Ok((LookoutThread { ends, thread }, async { drop(ended.await) }))
+    Ok((MonitorThread { ends, thread }, async { drop(ended.await) }))
 }
 
-struct Watch {
-    post: Post,
+struct MonitorLoop {
+    context: MonitorContext,
     sensor_reader: SensorReader,
     control: FloodControl,
-    lookout: Lookout,
+    flood_monitor: Lookout,
     /// Preserves the flood record across agent restarts.
     kept: Option<RecordsFile>,
     kept_last: Option<Flood>,
@@ -129,16 +131,16 @@ struct Watch {
     read_at: Instant,
     told_at: Instant,
     slow_at: Instant,
-    rungs_at: Instant,
+    levels_at: Instant,
     gave_back_at: Instant,
 }
 
-impl Watch {
-    fn open(mut post: Post) -> Self {
-        let state = post.states.borrow_and_update().clone();
-        let sensor_reader = SensorReader::open(&post.uplink, &post.instance, &state);
-        let control = FloodControl::open(&post.uplink, post.ifindex, &state);
-        let opened = RecordsFile::open::<Kept>(&post.run_dir.join("flood"));
+impl MonitorLoop {
+    fn open(mut context: MonitorContext) -> Self {
+        let state = context.states.borrow_and_update().clone();
+        let sensor_reader = SensorReader::open(&context.uplink, &context.instance, &state);
+        let control = FloodControl::open(&context.uplink, context.ifindex, &state);
+        let opened = RecordsFile::open::<SavedFlood>(&context.run_dir.join("flood"));
         let (kept, found) = match opened {
             Ok((file, found)) => (Some(file), found),
             Err(error) => {
@@ -149,13 +151,13 @@ impl Watch {
         let throttled = control.is_throttled();
         let flood = found.filter(|_| throttled).map(|kept| kept.until_now(control.counters()));
         let resumed = Resumed { limited: control.limits(), throttled, flood };
-        let lookout = Lookout::new(resumed);
-        let [read_at, told_at, slow_at, rungs_at, gave_back_at] = [Instant::ZERO; 5];
+        let flood_monitor = Lookout::new(resumed);
+        let [read_at, told_at, slow_at, levels_at, gave_back_at] = [Instant::ZERO; 5];
         Self {
-            post,
+            context,
             sensor_reader,
             control,
-            lookout,
+            flood_monitor,
             kept,
             kept_last: None,
             search: None,
@@ -163,7 +165,7 @@ impl Watch {
             read_at,
             told_at,
             slow_at,
-            rungs_at,
+            levels_at,
             gave_back_at,
         }
     }
@@ -183,19 +185,19 @@ impl Watch {
 
     fn tick(&mut self) {
         let at = clock::now();
-        self.license(at);
+        self.update_timer(at);
         if self.may_wait(at) {
             return;
         }
         self.read_at = at;
-        if self.post.states.has_changed().unwrap_or(false) {
-            let state = self.post.states.borrow_and_update().clone();
+        if self.context.states.has_changed().unwrap_or(false) {
+            let state = self.context.states.borrow_and_update().clone();
             self.sensor_reader.follow(&state);
             self.control.follow(&state);
         }
         let slow = at.since(self.slow_at) >= SLOW_EVERY;
         let watched = self.watch(slow);
-        let orders = self.lookout.tick(at, clock::unix_ms(), &watched);
+        let orders = self.flood_monitor.tick(at, clock::unix_ms(), &watched);
         self.act(orders);
         if slow {
             self.slow_at = at;
@@ -211,18 +213,18 @@ impl Watch {
     /// Whether reading the sensors can wait for the next tick.
     fn may_wait(&mut self, at: Instant) -> bool {
         at.since(self.read_at).plus(TICK.part(2)) < READ_EVERY
-            && !self.post.states.has_changed().unwrap_or(false)
+            && !self.context.states.has_changed().unwrap_or(false)
             && self.search.is_none()
             && !self.urgent
-            && self.lookout.is_calm()
+            && self.flood_monitor.is_calm()
             && self.sensor_reader.is_quiet()
     }
 
     /// Renews the kernel's timer, or blocks outgoing connections if this node is isolated.
-    fn license(&mut self, at: Instant) {
-        if self.post.leave.has_ended() {
+    fn update_timer(&mut self, at: Instant) {
+        if self.context.dead_man_timer.has_ended() {
             self.control.quarantine(true);
-        } else if self.post.leave.lasts(at) {
+        } else if self.context.dead_man_timer.is_running(at) {
             // A running timer means that the node's current key is not isolated.
             self.control.quarantine(false);
             self.control.renew(at);
@@ -248,7 +250,7 @@ impl Watch {
         }
         match self.search.as_ref().map(Receiver::try_recv) {
             Some(Ok(senders)) => {
-                self.lookout.accuse(&senders);
+                self.flood_monitor.accuse(&senders);
                 self.search = None;
             }
             Some(Err(TryRecvError::Disconnected)) => self.search = None,
@@ -258,14 +260,17 @@ impl Watch {
 
     /// Saves the flood record for the next agent.
     fn keep(&mut self) {
-        let flood = self.lookout.flood();
+        let flood = self.flood_monitor.flood();
         if self.kept_last.as_ref() == flood {
             return;
         }
         if let (Some(file), Some(flood)) = (&mut self.kept, flood) {
             let Counters { licensed, allowed, limited, dropped, refused } = self.control.counters();
-            let kept =
-                Kept { flood: flood.clone(), passed: licensed + allowed + limited, cut: dropped + refused };
+            let kept = SavedFlood {
+                flood: flood.clone(),
+                passed: licensed + allowed + limited,
+                cut: dropped + refused,
+            };
             if let Err(error) = file.write(&kept) {
                 tracing::debug!(%error, "cannot save the flood record");
             }
@@ -275,20 +280,20 @@ impl Watch {
 
     fn tell(&mut self, at: Instant, urgent: bool) {
         self.urgent |= urgent;
-        if at.since(self.rungs_at) >= RUNGS_EVERY {
-            self.rungs_at = at;
-            let mut rungs = vec![self.post.gate_rung.clone()];
+        if at.since(self.levels_at) >= LEVELS_EVERY {
+            self.levels_at = at;
+            let mut rungs = vec![self.context.gate_level.clone()];
             rungs.extend(self.sensor_reader.rungs());
             rungs.extend(self.control.rungs());
-            rungs.extend(bans::rung(&self.post.states.borrow(), self.post.me));
-            self.post.rungs.send_replace(rungs);
+            rungs.extend(bans::rung(&self.context.states.borrow(), self.context.me));
+            self.context.rungs.send_replace(rungs);
         }
         if !self.urgent && at.since(self.told_at) < TELL_EVERY {
             return;
         }
-        let seen = Box::new(self.lookout.seen().clone());
+        let seen = Box::new(self.flood_monitor.seen().clone());
         // A queue that is full is tried again with the next tick.
-        if self.post.events.try_send(Event::Traffic { seen, urgent: self.urgent }).is_ok() {
+        if self.context.events.try_send(Event::Traffic { seen, urgent: self.urgent }).is_ok() {
             (self.urgent, self.told_at) = (false, at);
         }
     }
@@ -325,16 +330,16 @@ mod tests {
     #[test]
     fn what_the_kernel_counted_without_an_agent_is_added_to_the_record() {
         let flood = Flood { sent: 100, escaped: 30, ..Flood::default() };
-        let kept = Kept { flood, passed: 1_000, cut: 70 };
+        let kept = SavedFlood { flood, passed: 1_000, cut: 70 };
         let now = Counters { licensed: 990, allowed: 5, limited: 15, dropped: 2_060, refused: 10 };
         let flood = kept.until_now(now);
         assert_eq!((flood.sent, flood.escaped), (2_110, 40));
     }
 
     #[test]
-    fn a_table_that_was_made_anew_takes_nothing_back() {
+    fn reset_counters_do_not_reduce_the_record() {
         let flood = Flood { sent: 100, escaped: 30, ..Flood::default() };
-        let kept = Kept { flood, passed: 1_000, cut: 70 };
+        let kept = SavedFlood { flood, passed: 1_000, cut: 70 };
         let flood = kept.until_now(Counters::default());
         assert_eq!((flood.sent, flood.escaped), (100, 30));
     }

@@ -23,14 +23,14 @@ const ROUND: Duration = Duration::from_secs(1);
 
 /// The proxy's desired state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct DesiredState {
     pub(crate) raised: bool,
     pub(crate) endpoints: Vec<(IpAddr, Vec<u16>)>,
 }
 
 /// The status that the thread publishes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct ProxyStatus {
     pub(crate) raised: bool,
     pub(crate) fullest: Option<QueueSeen>,
     pub(crate) rung: RungSeen,
@@ -39,41 +39,41 @@ pub(crate) struct Told {
 /// The flood monitor's handle to the thread.
 #[derive(Debug)]
 pub(crate) struct SynProxyHandle {
-    wishes: Option<SyncSender<Wish>>,
-    last: Wish,
-    told: Arc<Mutex<Told>>,
+    updates: Option<SyncSender<DesiredState>>,
+    last: DesiredState,
+    status: Arc<Mutex<ProxyStatus>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl SynProxyHandle {
     pub(crate) fn start(uplink: &str) -> Self {
-        let (wishes, orders) = sync_channel(1);
-        let told = Arc::new(Mutex::new(Told::default()));
-        let (uplink, teller) = (uplink.to_owned(), told.clone());
+        let (updates, orders) = sync_channel(1);
+        let status = Arc::new(Mutex::new(ProxyStatus::default()));
+        let (uplink, shared) = (uplink.to_owned(), status.clone());
         let spawned = std::thread::Builder::new()
             .name("stead-shield".into())
-            .spawn(move || SynProxyThread::open(&uplink, teller).run(&orders));
+            .spawn(move || SynProxyThread::open(&uplink, shared).run(&orders));
         let thread = spawned
             .inspect_err(|error| tracing::error!(%error, "cannot start the protection against SYN floods"))
             .ok();
-        Self { wishes: Some(wishes), last: Wish::default(), told, thread }
+        Self { updates: Some(updates), last: DesiredState::default(), status, thread }
     }
 
     /// Sets the desired state without waiting.
-    pub(crate) fn wish(&mut self, wish: &Wish) {
-        let sent = |wishes: &SyncSender<Wish>| wishes.try_send(wish.clone()).is_ok();
-        if *wish != self.last && self.wishes.as_ref().is_some_and(sent) {
-            self.last = wish.clone();
+    pub(crate) fn set(&mut self, desired: &DesiredState) {
+        let sent = |updates: &SyncSender<DesiredState>| updates.try_send(desired.clone()).is_ok();
+        if *desired != self.last && self.updates.as_ref().is_some_and(sent) {
+            self.last = desired.clone();
         }
     }
 
-    pub(crate) fn told(&self) -> Told {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn status(&self) -> ProxyStatus {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Removes the proxy and stops the thread.
     pub(crate) fn end(mut self) {
-        self.wishes = None;
+        self.updates = None;
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
             tracing::error!(
                 "the protection against SYN floods has crashed; restart the agent, and check `nft list table inet stead_shield`"
@@ -85,32 +85,32 @@ impl SynProxyHandle {
 struct SynProxyThread {
     shield: Shield,
     notices: Vec<Notice>,
-    wish: Wish,
-    complaint: Option<String>,
-    told: Arc<Mutex<Told>>,
+    desired: DesiredState,
+    last_error: Option<String>,
+    status: Arc<Mutex<ProxyStatus>>,
 }
 
 impl SynProxyThread {
-    fn open(uplink: &str, told: Arc<Mutex<Told>>) -> Self {
+    fn open(uplink: &str, status: Arc<Mutex<ProxyStatus>>) -> Self {
         let (shield, notices) = Shield::open(uplink);
         for notice in &notices {
             tracing::warn!("{notice}");
         }
-        Self { shield, notices, wish: Wish::default(), complaint: None, told }
+        Self { shield, notices, desired: DesiredState::default(), last_error: None, status }
     }
 
-    fn run(mut self, wishes: &Receiver<Wish>) {
+    fn run(mut self, updates: &Receiver<DesiredState>) {
         loop {
             self.tell();
-            match wishes.recv_timeout(ROUND) {
-                Ok(wish) => self.wish = wish,
+            match updates.recv_timeout(ROUND) {
+                Ok(desired) => self.desired = desired,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
-            let moved = self.obey();
-            self.hear(moved);
+            let moved = self.apply();
+            self.log_result(moved);
             let tended = self.shield.tend().map(drop);
-            self.hear(tended);
+            self.log_result(tended);
         }
         match self.shield.close() {
             Ok(State::Draining { connections }) => {
@@ -124,10 +124,10 @@ impl SynProxyThread {
         }
     }
 
-    fn obey(&mut self) -> Result<(), ShieldError> {
-        match (self.wish.raised, self.shield.is_raised()) {
+    fn apply(&mut self) -> Result<(), ShieldError> {
+        match (self.desired.raised, self.shield.is_raised()) {
             (true, was) => {
-                self.shield.raise(&self.wish.endpoints)?;
+                self.shield.raise(&self.desired.endpoints)?;
                 if !was {
                     tracing::warn!(
                         event = %log_events::SHIELD_UP,
@@ -144,34 +144,35 @@ impl SynProxyThread {
         Ok(())
     }
 
-    fn hear(&mut self, done: Result<(), ShieldError>) {
+    fn log_result(&mut self, done: Result<(), ShieldError>) {
         match done {
-            Ok(()) => self.complaint = None,
+            Ok(()) => self.last_error = None,
             Err(error) => {
                 let text = error.to_string();
-                if self.complaint.as_ref() != Some(&text) {
+                if self.last_error.as_ref() != Some(&text) {
                     tracing::warn!("{text}");
-                    self.complaint = Some(text);
+                    self.last_error = Some(text);
                 }
             }
         }
     }
 
     fn tell(&self) {
-        let mut ports: Vec<u16> = self.wish.endpoints.iter().flat_map(|(_, ports)| ports.clone()).collect();
+        let mut ports: Vec<u16> =
+            self.desired.endpoints.iter().flat_map(|(_, ports)| ports.clone()).collect();
         ports.sort_unstable();
         ports.dedup();
         let queues = queues(&ports).unwrap_or_default();
         let fullest =
             queues.iter().max_by_key(|queue| u64::from(queue.used) * 1_000 / u64::from(queue.max.max(1)));
         let fullest = fullest.map(|queue| QueueSeen { port: queue.port, used: queue.used, max: queue.max });
-        let told = Told { raised: self.shield.is_raised(), fullest, rung: self.rung() };
-        *self.told.lock().unwrap_or_else(PoisonError::into_inner) = told;
+        let status = ProxyStatus { raised: self.shield.is_raised(), fullest, rung: self.rung() };
+        *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 
     fn rung(&self) -> RungSeen {
-        let complaint = self.complaint.clone().map(|complaint| ("", complaint));
-        let shortfalls = self.notices.iter().filter_map(Notice::shortfall).chain(complaint);
+        let last_error = self.last_error.clone().map(|last_error| ("", last_error));
+        let shortfalls = self.notices.iter().filter_map(Notice::shortfall).chain(last_error);
         let (costs, remedies): (Vec<&str>, Vec<String>) = shortfalls.unzip();
         let proxy = !self.notices.iter().any(|notice| matches!(notice, Notice::NoProxy { .. }));
         RungSeen {

@@ -28,7 +28,7 @@ use stead_proto::report::Unwell;
 use stead_proto::state::State;
 use tokio::sync::{mpsc, watch};
 
-use crate::agent::events::tell_unwell;
+use crate::agent::events::report_unhealthy;
 use crate::nft;
 use crate::transport::{Directory, Plane, Standing, Transport};
 
@@ -36,7 +36,7 @@ use crate::transport::{Directory, Plane, Standing, Transport};
 const AUDIT_EVERY: Duration = Duration::from_secs(10);
 
 /// The sources of connection data for the rules and the audit.
-pub(crate) struct Doors {
+pub(crate) struct Connections {
     /// The local mesh port.
     pub(crate) port: u16,
     pub(crate) transport: Transport,
@@ -47,19 +47,19 @@ pub(crate) struct Doors {
 /// Maintains the rules until the core ends, and periodically verifies that isolated nodes really have no
 /// access.
 pub(crate) async fn run(
-    mut outcasts: watch::Receiver<BTreeSet<NodeId>>,
+    mut isolated: watch::Receiver<BTreeSet<NodeId>>,
     mut states: watch::Receiver<Arc<State>>,
     instance: String,
-    doors: Doors,
+    connections: Connections,
 ) {
     let table = table(&instance);
     let (mut dropped, mut audits) = (None, false);
     let mut audit = tokio::time::interval(AUDIT_EVERY);
     loop {
-        let (state, out) = (states.borrow_and_update().clone(), outcasts.borrow_and_update().clone());
-        let ports = Ports { mesh: doors.port, ssh: state.site.watch.ssh_port };
-        let wanted = Wanted { addresses: addresses(&state, &doors.seen(&out)), ports };
-        let gone = std::mem::take(&mut audits) && !stands(&table, &wanted).await;
+        let (state, out) = (states.borrow_and_update().clone(), isolated.borrow_and_update().clone());
+        let ports = Ports { mesh: connections.port, ssh: state.site.watch.ssh_port };
+        let wanted = Wanted { addresses: addresses(&state, &connections.seen(&out)), ports };
+        let gone = std::mem::take(&mut audits) && !rules_exist(&table, &wanted).await;
         if gone || dropped.as_ref() != Some(&wanted) {
             let (name, set) = (table.clone(), wanted.clone());
             let done = tokio::task::spawn_blocking(move || put(&name, &set)).await;
@@ -78,11 +78,11 @@ pub(crate) async fn run(
         }
         // The roster matters too: a readmitted server has its old address with a new key.
         let changed = tokio::select! {
-            changed = outcasts.changed() => changed,
+            changed = isolated.changed() => changed,
             changed = states.changed() => changed,
             _ = audit.tick(), if !out.is_empty() => {
                 audits = true;
-                doors.audit(&state, &out).await;
+                connections.audit(&state, &out).await;
                 Ok(())
             }
         };
@@ -95,7 +95,7 @@ pub(crate) async fn run(
 /// The desired rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Wanted {
-    addresses: BTreeMap<IpAddr, Barred>,
+    addresses: BTreeMap<IpAddr, Blocked>,
     ports: Ports,
 }
 
@@ -108,7 +108,7 @@ struct Ports {
 
 /// Whether an address is dropped altogether.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Barred {
+enum Blocked {
     /// Except for the [`Ports`], because only the roster links the node to this address.
     Mostly,
     /// The node has connected from this address.
@@ -119,15 +119,15 @@ enum Barred {
 #[derive(Debug, Default)]
 struct Seen {
     /// The addresses of each isolated node.
-    outcasts: BTreeMap<NodeId, BTreeSet<IpAddr>>,
+    isolated: BTreeMap<NodeId, BTreeSet<IpAddr>>,
     /// The addresses of other nodes and recent operators.
     others: BTreeSet<IpAddr>,
 }
 
-impl Doors {
+impl Connections {
     fn seen(&self, out: &BTreeSet<NodeId>) -> Seen {
-        let outcasts = out.iter().map(|node| (*node, self.transport.seen_at(*node))).collect();
-        Seen { outcasts, others: self.transport.others_at(out) }
+        let isolated = out.iter().map(|node| (*node, self.transport.seen_at(*node))).collect();
+        Seen { isolated, others: self.transport.others_at(out) }
     }
 
     /// Checks that isolated nodes' keys are refused and their connections are closed.
@@ -147,12 +147,12 @@ impl Doors {
                 "an isolated server is still connected: restart this agent, and report this as a bug"
             );
         }
-        tell_unwell(&self.events, Unwell::OutcastLetIn, !open.is_empty()).await;
+        report_unhealthy(&self.events, Unwell::OutcastLetIn, !open.is_empty()).await;
     }
 }
 
 /// Whether the kernel still has the rules. False if nft is missing.
-async fn stands(table: &str, wanted: &Wanted) -> bool {
+async fn rules_exist(table: &str, wanted: &Wanted) -> bool {
     if wanted.addresses.is_empty() {
         return true;
     }
@@ -165,17 +165,17 @@ async fn stands(table: &str, wanted: &Wanted) -> bool {
 }
 
 /// The addresses that only isolated nodes use.
-fn addresses(state: &State, seen: &Seen) -> BTreeMap<IpAddr, Barred> {
+fn addresses(state: &State, seen: &Seen) -> BTreeMap<IpAddr, Blocked> {
     let (mut theirs, mut shared) = (BTreeMap::new(), seen.others.clone());
     for member in state.members.values() {
         let listed = member.addresses.iter().map(|address| address.ip().to_canonical());
-        let Some(sessions) = seen.outcasts.get(&member.id) else {
+        let Some(sessions) = seen.isolated.get(&member.id) else {
             shared.extend(listed);
             continue;
         };
-        for (ip, barred) in listed.filter_map(|ip| Some((ip, barred_at(sessions, ip)?))) {
-            let known = theirs.entry(ip).or_insert(barred);
-            *known = barred.max(*known);
+        for (ip, blocked) in listed.filter_map(|ip| Some((ip, blocked_at(sessions, ip)?))) {
+            let known = theirs.entry(ip).or_insert(blocked);
+            *known = blocked.max(*known);
         }
     }
     shared.extend(state.site.endpoints.values().map(|spec| spec.address));
@@ -184,12 +184,12 @@ fn addresses(state: &State, seen: &Seen) -> BTreeMap<IpAddr, Barred> {
 }
 
 /// How to block the roster address of a node that connected from `sessions`. `None` if the node has moved.
-fn barred_at(sessions: &BTreeSet<IpAddr>, listed: IpAddr) -> Option<Barred> {
+fn blocked_at(sessions: &BTreeSet<IpAddr>, listed: IpAddr) -> Option<Blocked> {
     let mut same_family = sessions.iter().filter(|at| at.is_ipv4() == listed.is_ipv4()).peekable();
     if same_family.peek().is_none() {
-        return Some(Barred::Mostly);
+        return Some(Blocked::Mostly);
     }
-    same_family.any(|at| *at == listed).then_some(Barred::Wholly)
+    same_family.any(|at| *at == listed).then_some(Blocked::Wholly)
 }
 
 /// A table name that is stable across restarts and unique per agent on this host.
@@ -211,8 +211,8 @@ fn put(table: &str, wanted: &Wanted) -> Result<(), String> {
 
 /// One transaction that replaces the table.
 fn ruleset(table: &str, wanted: &Wanted) -> String {
-    let set = |v4: bool, most: Barred| {
-        let all = wanted.addresses.iter().filter(|(ip, barred)| ip.is_ipv4() == v4 && **barred <= most);
+    let set = |v4: bool, most: Blocked| {
+        let all = wanted.addresses.iter().filter(|(ip, blocked)| ip.is_ipv4() == v4 && **blocked <= most);
         all.map(|(ip, _)| ip.to_string()).collect::<Vec<_>>().join(", ")
     };
     let Ports { mesh, ssh } = wanted.ports;
@@ -224,11 +224,11 @@ fn ruleset(table: &str, wanted: &Wanted) -> String {
                     rules.push_str(&format!("    {family} {address} {{ {set} }} {then}\n"));
                 }
             };
-            rule(set(v4, Barred::Mostly), format!("udp {port} {mesh} accept"));
+            rule(set(v4, Blocked::Mostly), format!("udp {port} {mesh} accept"));
             if ssh != 0 {
-                rule(set(v4, Barred::Mostly), format!("tcp {port} {ssh} accept"));
+                rule(set(v4, Blocked::Mostly), format!("tcp {port} {ssh} accept"));
             }
-            rule(set(v4, Barred::Wholly), "counter drop".into());
+            rule(set(v4, Blocked::Wholly), "counter drop".into());
         }
         rules
     };
@@ -262,7 +262,7 @@ mod tests {
     }
 
     /// The dropped addresses in a three-node mesh, given the isolated nodes and the others' addresses.
-    fn dropped(outcasts: &[(u64, &[&str])], others: &[&str]) -> Vec<String> {
+    fn dropped(isolated: &[(u64, &[&str])], others: &[&str]) -> Vec<String> {
         let members = vec![
             member(1, &["192.0.2.1:7832", "[2001:db8::1]:7832"]),
             member(2, &["192.0.2.1:7833", "198.51.100.2:7832"]),
@@ -272,17 +272,17 @@ mod tests {
         let genesis = Genesis { nonce: [0; 16], members, operators, site };
         let state = State::begin(ClusterId([0; 32]), &genesis);
         let ips = |all: &[&str]| all.iter().map(|ip| ip.parse().unwrap()).collect::<BTreeSet<IpAddr>>();
-        let outcasts = outcasts.iter().map(|(node, sessions)| (NodeId(*node), ips(sessions))).collect();
-        let seen = Seen { outcasts, others: ips(others) };
-        let show = |(ip, barred): (&IpAddr, &Barred)| match barred {
-            Barred::Wholly => ip.to_string(),
-            Barred::Mostly => format!("most of {ip}"),
+        let isolated = isolated.iter().map(|(node, sessions)| (NodeId(*node), ips(sessions))).collect();
+        let seen = Seen { isolated, others: ips(others) };
+        let show = |(ip, blocked): (&IpAddr, &Blocked)| match blocked {
+            Blocked::Wholly => ip.to_string(),
+            Blocked::Mostly => format!("most of {ip}"),
         };
         addresses(&state, &seen).iter().map(show).collect()
     }
 
     #[test]
-    fn an_address_that_the_roster_gives_to_somebody_else_as_well_is_not_dropped() {
+    fn an_address_shared_in_the_roster_is_not_dropped() {
         assert_eq!(dropped(&[], &[]), Vec::<String>::new());
         assert_eq!(
             dropped(&[(1, &["2001:db8::1"])], &[]),
@@ -302,16 +302,16 @@ mod tests {
     }
 
     #[test]
-    fn who_has_moved_leaves_his_old_address_to_others_and_chooses_none_that_is_dropped() {
+    fn neither_the_old_nor_the_new_address_of_a_moved_node_is_dropped() {
         let moved = &["203.0.113.9"][..];
         assert_eq!(dropped(&[(3, moved)], &[]), Vec::<String>::new());
         assert_eq!(dropped(&[(1, moved)], &[]), ["most of 2001:db8::1"], "no IPv6 connection was seen");
     }
 
     #[test]
-    fn after_a_restart_whoever_shares_an_outcasts_address_can_show_himself() {
+    fn after_a_restart_a_host_that_shares_an_isolated_address_can_connect() {
         assert_eq!(dropped(&[(2, &[])], &[]), ["most of 198.51.100.2"]);
-        let addresses = [("198.51.100.2".parse().unwrap(), Barred::Mostly)].into();
+        let addresses = [("198.51.100.2".parse().unwrap(), Blocked::Mostly)].into();
         let rules = ruleset("t", &Wanted { addresses, ports: Ports { mesh: 7832, ssh: 22 } });
         let place = |rule: &str| rules.find(rule).unwrap_or_else(|| panic!("{rule} is not in {rules}"));
         for (way, port) in [("saddr", "dport"), ("daddr", "sport")] {
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn the_rules_name_each_address_in_both_directions() {
-        let addresses = ["192.0.2.1", "2001:db8::1"].map(|ip| (ip.parse().unwrap(), Barred::Wholly)).into();
+        let addresses = ["192.0.2.1", "2001:db8::1"].map(|ip| (ip.parse().unwrap(), Blocked::Wholly)).into();
         let wanted = Wanted { addresses, ports: Ports { mesh: 7832, ssh: 22 } };
         let rules = ruleset(&table("Cluster(ab01)-n1"), &wanted);
         for rule in ["ip saddr { 192.0.2.1 }", "ip daddr { 192.0.2.1 }", "ip6 daddr { 2001:db8::1 }"] {

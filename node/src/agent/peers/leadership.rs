@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_leader_is_told_once_with_the_time_that_there_was_none() {
+    fn a_new_leader_is_reported_once_with_the_leaderless_time() {
         let (a, b) = ((3, NodeId(1)), (5, NodeId(2)));
         let at = |ms| Instant::ZERO.after(Span::from_ms(ms));
         let mut leadership = Leadership::default();

@@ -29,13 +29,13 @@ pub(crate) async fn run(
     mut configured: watch::Receiver<Hosts>,
     mut states: watch::Receiver<Arc<State>>,
 ) {
-    let mut book = Book::default();
+    let mut cache = NameCache::default();
     loop {
         let state = states.borrow_and_update().clone();
         let hosts = configured.borrow_and_update().clone();
-        book.tell(&transport, &state, &hosts);
-        if book.look_up(&hosts).await {
-            book.tell(&transport, &state, &hosts);
+        cache.tell(&transport, &state, &hosts);
+        if cache.look_up(&hosts).await {
+            cache.tell(&transport, &state, &hosts);
         }
         let changed = async {
             tokio::select! {
@@ -51,11 +51,11 @@ pub(crate) async fn run(
 
 /// The last successful lookup of each name.
 #[derive(Debug, Default)]
-struct Book {
+struct NameCache {
     found: BTreeMap<String, Vec<SocketAddr>>,
 }
 
-impl Book {
+impl NameCache {
     fn tell(&self, transport: &Transport, state: &State, hosts: &Hosts) {
         for member in state.members.values() {
             transport.set_hints(member.id, &self.addresses(member, hosts));
@@ -133,25 +133,25 @@ mod tests {
         [("b".parse().unwrap(), vec!["b.example:7832".into(), PLAIN.into()])].into()
     }
 
-    fn addresses(book: &Book) -> Vec<String> {
-        book.addresses(&member(), &hosts()).iter().map(ToString::to_string).collect()
+    fn addresses(cache: &NameCache) -> Vec<String> {
+        cache.addresses(&member(), &hosts()).iter().map(ToString::to_string).collect()
     }
 
     #[test]
     fn a_name_server_that_is_gone_takes_no_address_away() {
-        let mut book = Book::default();
-        assert_eq!(addresses(&book), [PLAIN, ROSTER], "literal addresses need no lookup");
-        assert!(book.note("b.example:7832".into(), vec![LOOKED_UP.parse().unwrap()]));
-        assert_eq!(addresses(&book), [LOOKED_UP, PLAIN, ROSTER]);
-        assert!(!book.note("b.example:7832".into(), Vec::new()));
-        assert_eq!(addresses(&book), [LOOKED_UP, PLAIN, ROSTER]);
+        let mut cache = NameCache::default();
+        assert_eq!(addresses(&cache), [PLAIN, ROSTER], "literal addresses need no lookup");
+        assert!(cache.note("b.example:7832".into(), vec![LOOKED_UP.parse().unwrap()]));
+        assert_eq!(addresses(&cache), [LOOKED_UP, PLAIN, ROSTER]);
+        assert!(!cache.note("b.example:7832".into(), Vec::new()));
+        assert_eq!(addresses(&cache), [LOOKED_UP, PLAIN, ROSTER]);
     }
 
     #[tokio::test]
     async fn names_that_are_not_configured_any_more_are_forgotten() {
-        let mut book = Book::default();
-        book.note("b.example:7832".into(), vec![LOOKED_UP.parse().unwrap()]);
-        assert!(!book.look_up(&Hosts::new()).await);
-        assert!(book.found.is_empty());
+        let mut cache = NameCache::default();
+        cache.note("b.example:7832".into(), vec![LOOKED_UP.parse().unwrap()]);
+        assert!(!cache.look_up(&Hosts::new()).await);
+        assert!(cache.found.is_empty());
     }
 }

@@ -26,7 +26,7 @@ use crate::identity::Identity;
 use crate::transport::{AdminClient, Transport};
 
 /// The timeout for one connection attempt or request.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The retry interval for survivors that have not answered.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 /// How often the leader tries the removed nodes' old addresses. They may know no remaining member.
@@ -45,14 +45,14 @@ pub(crate) struct RecoveryNotifier {
 }
 
 impl RecoveryNotifier {
-    /// Runs until the agent ends. `knocks` yields the addresses of connections that were rejected for their
+    /// Runs until the agent ends. `rejected_connections` yields the addresses of connections that were rejected for their
     /// key.
-    pub(crate) async fn run(self, knocks: mpsc::Receiver<SocketAddr>) {
+    pub(crate) async fn run(self, rejected_connections: mpsc::Receiver<SocketAddr>) {
         let notifier = Arc::new(self);
         tokio::select! {
             () = notifier.tell_survivors() => {}
             () = notifier.look_for_lost() => {}
-            () = answer_knocks(&notifier, knocks) => {}
+            () = call_back_rejected(&notifier, rejected_connections) => {}
         }
     }
 
@@ -77,7 +77,7 @@ impl RecoveryNotifier {
             latest.followers.iter().copied().filter(|node| is_there(node) && !told.contains(node)).collect();
         for node in untold {
             let request = Request::Recover(latest.order.clone());
-            if let Ok(answer) = rpc::pass_on(&self.transport, node, (&request, state.version), PATIENCE).await
+            if let Ok(answer) = rpc::forward(&self.transport, node, (&request, state.version), TIMEOUT).await
             {
                 tracing::info!(%node, ?answer, "another server was informed of the recovery");
                 told.insert(node);
@@ -94,8 +94,8 @@ impl RecoveryNotifier {
         }
     }
 
-    /// Notifies removed nodes at `knocked_at`, or else at their old addresses.
-    async fn call(&self, knocked_at: Option<SocketAddr>) {
+    /// Notifies removed nodes at `rejected_at`, or else at their old addresses.
+    async fn call(&self, rejected_at: Option<SocketAddr>) {
         let recoveries = self.states.borrow().recoveries.clone();
         for recovered in recoveries.iter().rev() {
             let Ok(request) =
@@ -106,14 +106,14 @@ impl RecoveryNotifier {
             let mut lost: Vec<&Member> = recovered.lost.iter().collect();
             // First try the node that had this address.
             lost.sort_by_key(|lost| {
-                !lost.addresses.iter().any(|at| knocked_at.is_some_and(|k| k.ip() == at.ip()))
+                !lost.addresses.iter().any(|at| rejected_at.is_some_and(|k| k.ip() == at.ip()))
             });
             for lost in lost {
-                let addresses = knocked_at.map_or_else(|| lost.addresses.clone(), |at| vec![at]);
+                let addresses = rejected_at.map_or_else(|| lost.addresses.clone(), |at| vec![at]);
                 for at in addresses {
                     if self.tell(lost, at, request.clone()).await {
                         tracing::warn!(node = %lost.id, name = %lost.name, %at, "refused a server that was removed in a recovery");
-                        if knocked_at.is_some() {
+                        if rejected_at.is_some() {
                             return;
                         }
                     }
@@ -125,27 +125,30 @@ impl RecoveryNotifier {
     async fn tell(&self, lost: &Member, at: SocketAddr, request: Vec<u8>) -> bool {
         let asked = async {
             let client =
-                AdminClient::connect(&self.identity, self.cluster, lost.key, at, PATIENCE).await.ok()?;
-            let answer = client.request(request.into(), PATIENCE).await;
+                AdminClient::connect(&self.identity, self.cluster, lost.key, at, TIMEOUT).await.ok()?;
+            let answer = client.request(request.into(), TIMEOUT).await;
             client.close(Duration::from_millis(5)).await;
             // The node may exit before it answers.
             tracing::debug!(node = %lost.id, answered = answer.is_ok(), "sent the recovery command");
             Some(())
         };
-        matches!(timeout(2 * PATIENCE, asked).await, Ok(Some(())))
+        matches!(timeout(2 * TIMEOUT, asked).await, Ok(Some(())))
     }
 }
 
 /// Calls back concurrently. Otherwise nodes that return together could form a majority before the last is
 /// notified.
-async fn answer_knocks(notifier: &Arc<RecoveryNotifier>, mut knocks: mpsc::Receiver<SocketAddr>) {
-    let (mut calls, mut called) = (JoinSet::new(), Called::default());
+async fn call_back_rejected(
+    notifier: &Arc<RecoveryNotifier>,
+    mut rejected_connections: mpsc::Receiver<SocketAddr>,
+) {
+    let (mut calls, mut called) = (JoinSet::new(), Callbacks::default());
     loop {
         tokio::select! {
             Some(ended) = calls.join_next() => if let Ok(at) = ended {
                 called.end(at);
             },
-            knock = knocks.recv() => match knock {
+            rejected = rejected_connections.recv() => match rejected {
                 None => return,
                 // A host that gets no slot will connect again.
                 Some(at) if called.begin(at) => {
@@ -164,21 +167,21 @@ async fn answer_knocks(notifier: &Arc<RecoveryNotifier>, mut knocks: mpsc::Recei
 /// The callbacks in progress. One per source network, or an unknown host could fill all slots by varying its
 /// port.
 #[derive(Debug, Default)]
-struct Called(BTreeSet<IpAddr>);
+struct Callbacks(BTreeSet<IpAddr>);
 
-impl Called {
+impl Callbacks {
     /// Reserves a slot for `at` if one is free.
     fn begin(&mut self, at: SocketAddr) -> bool {
-        self.0.len() < CALLS_MAX && self.0.insert(household(at))
+        self.0.len() < CALLS_MAX && self.0.insert(source_network(at))
     }
 
     fn end(&mut self, at: SocketAddr) {
-        self.0.remove(&household(at));
+        self.0.remove(&source_network(at));
     }
 }
 
 /// The network that one customer typically controls: an IPv4 address or an IPv6 /64.
-fn household(at: SocketAddr) -> IpAddr {
+fn source_network(at: SocketAddr) -> IpAddr {
     match at.ip().to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & !u128::from(u64::MAX)).into(),
         ip @ IpAddr::V4(_) => ip,
@@ -190,8 +193,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_stranger_with_many_ports_or_addresses_leaves_room_for_who_was_given_up() {
-        let mut called = Called::default();
+    fn one_host_with_many_ports_or_addresses_cannot_fill_all_slots() {
+        let mut called = Callbacks::default();
         for port in 1..=100 {
             for at in ["203.0.113.9".to_owned(), format!("2001:db8::{port}"), "::ffff:203.0.113.9".to_owned()]
             {
@@ -206,8 +209,8 @@ mod tests {
     }
 
     #[test]
-    fn no_more_are_called_at_once_than_there_are_places() {
-        let mut called = Called::default();
+    fn concurrent_callbacks_are_limited() {
+        let mut called = Callbacks::default();
         let begun = (0..=255).filter(|last| called.begin(SocketAddr::from(([203, 0, 113, *last], 1))));
         assert_eq!(begun.count(), CALLS_MAX);
     }

@@ -39,7 +39,7 @@ impl<'a> PeerRequest<'a> {
 }
 
 /// Forwards an operator request to a peer, which answers in the mesh version.
-pub(crate) async fn pass_on(
+pub(crate) async fn forward(
     carrier: &dyn Carrier,
     to: NodeId,
     (request, version): (&admin::Request, MeshVersion),

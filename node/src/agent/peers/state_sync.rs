@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 use super::carrier::Carrier;
 use super::leadership::Leadership;
 use crate::agent::Reload;
-use crate::agent::events::{state_event, tell_unwell};
+use crate::agent::events::{report_unhealthy, state_event};
 use crate::agent::stored::overrides::Overrides;
 use crate::clock::Clock;
 use crate::consensus::{Consensus, Disk, Role, Status};
@@ -30,7 +30,7 @@ use crate::transport::{Directory, Who};
 /// The metadata key of the peers' last seen positions.
 pub(crate) const MEMORIES_KEY: &str = "memories";
 /// The metadata key of the isolation records.
-pub(crate) const CONVICTIONS_KEY: &str = "convictions";
+pub(crate) const ISOLATIONS_KEY: &str = "convictions";
 /// How often a leader checks that it still has a quorum.
 const FRESHNESS_ROUND: Duration = Duration::from_millis(100);
 /// How often round-trip times are read.
@@ -136,8 +136,8 @@ pub(crate) async fn raft(
         }
         if status.disk != disk {
             disk = status.disk;
-            tell_unwell(&events, Unwell::DiskFull, matches!(disk, Disk::Full)).await;
-            tell_unwell(&events, Unwell::StoreFailed, matches!(disk, Disk::Failed)).await;
+            report_unhealthy(&events, Unwell::DiskFull, matches!(disk, Disk::Full)).await;
+            report_unhealthy(&events, Unwell::StoreFailed, matches!(disk, Disk::Failed)).await;
         }
         let elected = status.leader.map(|leader| (status.term, NodeId(leader)));
         if let Some(found) = leadership.follow(elected, clock.now()) {

@@ -19,12 +19,12 @@ use crate::clock;
 const WRITE_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
-pub(crate) struct Chronicle {
+pub(crate) struct HistoryFile {
     history: Arc<Mutex<History>>,
     file: PathBuf,
 }
 
-impl Chronicle {
+impl HistoryFile {
     /// Loads the history from `file`.
     pub(crate) fn open(file: PathBuf) -> Self {
         let history = match read(&file) {
@@ -49,8 +49,8 @@ impl Chronicle {
     pub(crate) async fn keep(self) {
         loop {
             tokio::time::sleep(WRITE_EVERY).await;
-            let chronicle = self.clone();
-            let _ = tokio::task::spawn_blocking(move || chronicle.write()).await;
+            let history_file = self.clone();
+            let _ = tokio::task::spawn_blocking(move || history_file.write()).await;
         }
     }
 
@@ -97,28 +97,28 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_outlives_the_agent() {
+    fn the_history_survives_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("history");
-        let before = Chronicle::open(file.clone());
+        let before = HistoryFile::open(file.clone());
         before.add(&moment());
         before.write();
-        let after = Chronicle::open(file);
+        let after = HistoryFile::open(file);
         let since = clock::unix_ms() - 60_000;
         assert_eq!(after.since(since), before.since(since));
         assert_eq!(after.since(since).stretches[0].nodes[&NodeId(3)].out, 4_000);
     }
 
     #[test]
-    fn a_file_that_says_nothing_is_begun_anew() {
+    fn an_unreadable_file_is_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("history");
         for bytes in [&b""[..], b"steady as she goes", &[0xff; 64]] {
             fs::write(&file, bytes).unwrap();
-            let chronicle = Chronicle::open(file.clone());
-            chronicle.add(&moment());
-            chronicle.write();
-            assert_eq!(Chronicle::open(file.clone()).since(0).stretches.len(), 1);
+            let history_file = HistoryFile::open(file.clone());
+            history_file.add(&moment());
+            history_file.write();
+            assert_eq!(HistoryFile::open(file.clone()).since(0).stretches.len(), 1);
         }
     }
 }

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_chose_cannot_leave_its_label() {
+    fn label_values_are_escaped() {
         let mut family = Family::new("stead_x", Kind::Gauge, "A test.");
         family.sample("a", &[("why", "\"} 1\nstead_y 2\\")], Value::Ms(1_050));
         let mut text = String::new();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn seconds_are_told_to_the_digit_that_was_measured() {
+    fn seconds_are_printed_with_the_measured_precision() {
         assert_eq!(Value::Us(310).to_string(), "0.000310");
         assert_eq!(Value::Ms(61_007).to_string(), "61.007");
     }

@@ -41,7 +41,7 @@ async fn serve_on<F: Future<Output = Option<String>> + Send + 'static>(
             Ok((stream, _)) => {
                 let metrics = metrics.clone();
                 tokio::spawn(async move {
-                    let answered = timeout(CLIENT_TIME_MAX, converse(stream, metrics)).await;
+                    let answered = timeout(CLIENT_TIME_MAX, handle_connection(stream, metrics)).await;
                     if let Ok(Err(error)) = answered {
                         tracing::debug!(%error, "a metrics request failed");
                     }
@@ -71,7 +71,7 @@ async fn bound(listen: SocketAddr) -> TcpListener {
     }
 }
 
-async fn converse<F: Future<Output = Option<String>>>(
+async fn handle_connection<F: Future<Output = Option<String>>>(
     mut stream: TcpStream,
     metrics: impl Fn() -> F,
 ) -> io::Result<()> {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_collector_gets_the_metrics_and_everybody_else_is_told_where_they_are() {
+    async fn only_get_metrics_returns_the_metrics() {
         let listener = bound("127.0.0.1:0".parse().unwrap()).await;
         let listen = listener.local_addr().unwrap();
         tokio::spawn(serve_on(listener, || async { Some("stead_x 1\n".to_string()) }));

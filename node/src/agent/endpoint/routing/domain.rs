@@ -9,7 +9,7 @@ use stead_proto::plan::Epoch;
 use stead_proto::routing::Progress;
 use stead_proto::time::Instant;
 
-use super::router::{Context, Held, Outcome, PATIENCE, Router};
+use super::router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
 use crate::clock;
 use crate::dns::{self, Authorities, Behind, Failure, Service};
 use crate::log_events;
@@ -19,11 +19,11 @@ pub(crate) struct DomainRouter {
     host: String,
     service: Option<Box<dyn Service>>,
     authorities: Option<Authorities>,
-    tenure: Option<Tenure>,
+    update: Option<DnsUpdate>,
 }
 
 /// The state of the DNS update for one epoch.
-struct Tenure {
+struct DnsUpdate {
     epoch: Epoch,
     writer: Writer,
     /// How long resolvers may cache the previous records.
@@ -34,7 +34,7 @@ struct Tenure {
 
 impl DomainRouter {
     pub(crate) const fn new(dns: Dns, host: String) -> Self {
-        Self { dns, host, service: None, authorities: None, tenure: None }
+        Self { dns, host, service: None, authorities: None, update: None }
     }
 
     fn service(&mut self) -> Result<&mut Box<dyn Service>, Failure> {
@@ -44,7 +44,7 @@ impl DomainRouter {
         Ok(self.service.as_mut().expect("it was just opened"))
     }
 
-    fn know_authorities(&mut self) {
+    fn find_authorities(&mut self) {
         match Authorities::find(&self.dns) {
             Ok(found) => self.authorities = Some(found),
             Err(why) => {
@@ -57,7 +57,7 @@ impl DomainRouter {
         }
     }
 
-    fn replace(&mut self, held: &Held, found: &Records, next: &Records) -> Outcome {
+    fn replace(&mut self, held: &HeldLease, found: &Records, next: &Records) -> Outcome {
         if !held.is_on() {
             return Outcome::Waits;
         }
@@ -69,8 +69,8 @@ impl DomainRouter {
                     host = self.host, addresses = ?next.addresses, took_us = clock::us_since(begun),
                     "the records point to this server"
                 );
-                if let Some(tenure) = &mut self.tenure {
-                    (tenure.old_ttl_s, tenure.written) = (found.ttl_s, None);
+                if let Some(update) = &mut self.update {
+                    (update.old_ttl_s, update.written) = (found.ttl_s, None);
                 }
                 Outcome::Waits
             }
@@ -80,14 +80,14 @@ impl DomainRouter {
     }
 
     /// Checks whether all name servers return the records that the service has.
-    fn spread(&mut self, held: &Held, records: &Records) -> Outcome {
+    fn check_propagation(&mut self, held: &HeldLease, records: &Records) -> Outcome {
         if self.authorities.is_none() {
-            self.know_authorities();
+            self.find_authorities();
         }
         let is_proxied = self.service.as_ref().is_some_and(|service| service.is_proxied());
         let authorities = self.authorities.as_ref().filter(|_| !is_proxied);
         let behind = authorities.map(|all| all.behind(&self.host, &records.addresses));
-        let Some(tenure) = &mut self.tenure else { return Outcome::Waits };
+        let Some(update) = &mut self.update else { return Outcome::Waits };
         match behind {
             Some(Ok(behind)) if behind.iter().any(|one| counts(held, one)) => {
                 Outcome::Blocked(behind.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
@@ -95,9 +95,9 @@ impl DomainRouter {
             Some(Err(why)) => Outcome::Blocked(why),
             // If the name servers are unknown, trust the service.
             Some(Ok(_)) | None => {
-                let at = *tenure.written.get_or_insert_with(clock::now);
+                let at = *update.written.get_or_insert_with(clock::now);
                 let since_unix_ms = clock::unix_ms().saturating_sub(clock::now().since(at).as_ms());
-                let old_ttl_s = if is_proxied { 0 } else { tenure.old_ttl_s };
+                let old_ttl_s = if is_proxied { 0 } else { update.old_ttl_s };
                 let old_until_unix_ms = since_unix_ms + 1_000 * u64::from(old_ttl_s);
                 let took_ms = at.since(held.since).as_ms();
                 Outcome::Done(Progress::Active { since_unix_ms, took_ms, old_until_unix_ms })
@@ -106,22 +106,27 @@ impl DomainRouter {
     }
 
     /// Points the name to `addresses`, at which visitors reach this node.
-    pub(crate) fn point(&mut self, context: &Context, held: &Held, addresses: &BTreeSet<IpAddr>) -> Outcome {
+    pub(crate) fn point(
+        &mut self,
+        context: &Context,
+        held: &HeldLease,
+        addresses: &BTreeSet<IpAddr>,
+    ) -> Outcome {
         let found = match self.service().and_then(|service| service.read()) {
             Ok(found) => found,
             Err(failure) => return Outcome::Failed(failure.to_string()),
         };
         let servers = context.all_addresses();
         let fits =
-            |tenure: &Tenure| tenure.epoch == held.epoch && tenure.writer.wanted().addresses == *addresses;
-        if !self.tenure.as_ref().is_some_and(fits) {
+            |update: &DnsUpdate| update.epoch == held.epoch && update.writer.wanted().addresses == *addresses;
+        if !self.update.as_ref().is_some_and(fits) {
             let mesh = context.states.borrow().cluster;
             let writer = Writer::new(mesh, held.epoch, addresses.clone(), self.dns.ttl_s);
-            self.tenure = Some(Tenure { epoch: held.epoch, writer, old_ttl_s: 0, written: None });
+            self.update = Some(DnsUpdate { epoch: held.epoch, writer, old_ttl_s: 0, written: None });
         }
-        let tenure = self.tenure.as_mut().expect("it was just made");
-        match tenure.writer.next(&found, held.for_long(), &servers) {
-            Step::Rest => self.spread(held, &found),
+        let update = self.update.as_mut().expect("it was just made");
+        match update.writer.next(&found, held.held_for(), &servers) {
+            Step::Rest => self.check_propagation(held, &found),
             Step::Write(next) => self.replace(held, &found, &next),
             Step::Stop(obstacle) => Outcome::Blocked(obstacle.to_string()),
         }
@@ -129,22 +134,22 @@ impl DomainRouter {
 }
 
 impl Router for DomainRouter {
-    fn route(&mut self, context: &Context, held: &Held) -> Outcome {
+    fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
         self.point(context, held, &context.own_addresses())
     }
 
-    fn rehearse(&mut self, _: &Context) -> Outcome {
+    fn dry_run(&mut self, _: &Context) -> Outcome {
         // Its token may have been replaced.
         self.service = None;
         if let Err(failure) = self.service().and_then(|service| service.read().and(service.may_change())) {
             return Outcome::Failed(failure.to_string());
         }
-        self.know_authorities();
+        self.find_authorities();
         Outcome::Done(Progress::Ready)
     }
 }
 
 /// Whether a name server still returns something else. One that does not answer counts for a limited time only: resolvers ask the others.
-fn counts(held: &Held, behind: &Behind) -> bool {
-    behind.returns.is_some() || held.for_long() < PATIENCE
+fn counts(held: &HeldLease, behind: &Behind) -> bool {
+    behind.returns.is_some() || held.held_for() < GRACE_PERIOD
 }

@@ -7,7 +7,7 @@ use stead_proto::plan::Epoch;
 
 use super::domain::DomainRouter;
 use super::floating_ip::FloatingIpRouter;
-use super::router::{Context, Held, Outcome, PATIENCE, Router};
+use super::router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
 use crate::api::Failure;
 
 pub(crate) struct Fallback {
@@ -46,13 +46,13 @@ fn target(answer: &Result<bool, Failure>, was_routed: bool, is_new: bool) -> Tar
 }
 
 impl Router for Fallback {
-    fn route(&mut self, context: &Context, held: &Held) -> Outcome {
+    fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
         let answer = self.floating_ip.assign(context, held);
         if let Ok(is_routed) = answer {
             self.routed = is_routed.then_some(held.epoch);
         }
         let before = self.target;
-        self.target = target(&answer, self.routed == Some(held.epoch), held.for_long() < PATIENCE);
+        self.target = target(&answer, self.routed == Some(held.epoch), held.held_for() < GRACE_PERIOD);
         if let (Target::OwnAddress, Err(failure)) = (self.target, answer)
             && before != Target::OwnAddress
         {
@@ -67,8 +67,8 @@ impl Router for Fallback {
     }
 
     /// A server at another provider has no floating IP to check.
-    fn rehearse(&mut self, context: &Context) -> Outcome {
-        self.domain.rehearse(context)
+    fn dry_run(&mut self, context: &Context) -> Outcome {
+        self.domain.dry_run(context)
     }
 }
 

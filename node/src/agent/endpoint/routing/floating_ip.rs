@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::routing::Progress;
 
-use super::router::{Context, Held, Outcome, Router};
+use super::router::{Context, HeldLease, Outcome, Router};
 use crate::api::Failure;
 use crate::clock;
 use crate::floating::{self, Provider};
@@ -45,7 +45,7 @@ impl FloatingIpRouter {
     }
 
     /// Whether the provider routes the address to this node; requests it if not.
-    pub(crate) fn assign(&mut self, context: &Context, held: &Held) -> Result<bool, Failure> {
+    pub(crate) fn assign(&mut self, context: &Context, held: &HeldLease) -> Result<bool, Failure> {
         let begun = clock::now();
         let provider = self.provider(context)?;
         if provider.is_routed_here()? {
@@ -63,10 +63,10 @@ impl FloatingIpRouter {
 }
 
 impl Router for FloatingIpRouter {
-    fn route(&mut self, context: &Context, held: &Held) -> Outcome {
+    fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
         match self.assign(context, held) {
             Ok(true) => {
-                let (since_unix_ms, took_ms) = (clock::unix_ms(), held.for_long().as_ms());
+                let (since_unix_ms, took_ms) = (clock::unix_ms(), held.held_for().as_ms());
                 Outcome::Done(Progress::Active { since_unix_ms, took_ms, old_until_unix_ms: since_unix_ms })
             }
             Ok(false) => Outcome::Waits,
@@ -74,7 +74,7 @@ impl Router for FloatingIpRouter {
         }
     }
 
-    fn rehearse(&mut self, context: &Context) -> Outcome {
+    fn dry_run(&mut self, context: &Context) -> Outcome {
         // Its token may have been replaced.
         self.provider = None;
         let checked =

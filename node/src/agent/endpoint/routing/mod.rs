@@ -33,14 +33,14 @@ use crate::log_events;
 use domain::DomainRouter;
 use fallback::Fallback;
 use floating_ip::FloatingIpRouter;
-use router::{Context, Held, Outcome, PATIENCE, Router};
+use router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
 
 /// How often a holder checks a complete change.
-const LOOK_EVERY: Duration = Duration::from_secs(20);
+const CHECK_EVERY: Duration = Duration::from_secs(20);
 /// How often another node checks whether it could take over.
-const REHEARSE_EVERY: Duration = Duration::from_secs(300);
+const DRY_RUN_EVERY: Duration = Duration::from_secs(300);
 /// How soon another node tries again after a failure.
-const REHEARSE_AGAIN: Duration = Duration::from_secs(30);
+const DRY_RUN_AGAIN: Duration = Duration::from_secs(30);
 /// The retry interval while the token file is missing. The operator copies it right after a deployment, and
 /// no request is sent without it.
 const TOKEN_AGAIN: Duration = Duration::from_secs(1);
@@ -126,7 +126,7 @@ struct Thread {
     lease: Arc<AtomicU64>,
     /// The router, and the configuration for which it was built.
     router: Option<(EndpointSpec, Box<dyn Router>)>,
-    held: Option<Held>,
+    held: Option<HeldLease>,
     told: Option<RoutingSeen>,
     /// Consecutive unsuccessful attempts.
     failed: u32,
@@ -141,7 +141,7 @@ impl Thread {
                     // Only the last of several counts.
                     let epoch = orders.try_iter().last().unwrap_or(epoch);
                     let (since, lease) = (clock::now(), &self.lease);
-                    self.held = epoch.map(|epoch| Held { epoch, since, lease: lease.clone() });
+                    self.held = epoch.map(|epoch| HeldLease { epoch, since, lease: lease.clone() });
                     self.failed = 0;
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -154,27 +154,24 @@ impl Thread {
     /// Runs one check and returns the delay until the next.
     fn look(&mut self) -> Duration {
         let Some(spec) = self.context.states.borrow().site.endpoints.get(&self.endpoint).cloned() else {
-            return REHEARSE_EVERY;
+            return DRY_RUN_EVERY;
         };
-        let rehearse_again = if spec.token_files().any(|file| Path::new(file).exists()) {
-            REHEARSE_AGAIN
-        } else {
-            TOKEN_AGAIN
-        };
+        let dry_run_again =
+            if spec.token_files().any(|file| Path::new(file).exists()) { DRY_RUN_AGAIN } else { TOKEN_AGAIN };
         if self.router.as_ref().is_none_or(|(known, _)| *known != spec) {
             self.router = router_of(&spec).map(|router| (spec, router));
         }
-        let Some((_, router)) = &mut self.router else { return REHEARSE_EVERY };
+        let Some((_, router)) = &mut self.router else { return DRY_RUN_EVERY };
         let outcome = match &self.held {
             Some(held) => router.route(&self.context, held),
-            None => router.rehearse(&self.context),
+            None => router.dry_run(&self.context),
         };
         let again = |failed: u32| (AGAIN_AFTER[0] * 2_u32.saturating_pow(failed)).min(AGAIN_AFTER[1]);
         match outcome {
             Outcome::Done(progress) => {
                 self.failed = 0;
                 self.tell(progress);
-                if self.held.is_some() { LOOK_EVERY } else { REHEARSE_EVERY }
+                if self.held.is_some() { CHECK_EVERY } else { DRY_RUN_EVERY }
             }
             Outcome::Waits => {
                 self.tell(Progress::Pending);
@@ -183,7 +180,7 @@ impl Thread {
             }
             Outcome::Failed(_) | Outcome::Blocked(_) => {
                 // A reported failure can cost the holder its endpoint, so a new holder retries first.
-                let is_new = self.held.as_ref().is_some_and(|held| held.for_long() < PATIENCE);
+                let is_new = self.held.as_ref().is_some_and(|held| held.held_for() < GRACE_PERIOD);
                 self.tell(match outcome {
                     _ if is_new => Progress::Pending,
                     Outcome::Failed(why) => Progress::Unable(bounded_text(&why)),
@@ -191,7 +188,7 @@ impl Thread {
                     Outcome::Done(_) | Outcome::Waits => Progress::Pending,
                 });
                 self.failed = self.failed.saturating_add(1);
-                if self.held.is_some() { again(self.failed) } else { rehearse_again }
+                if self.held.is_some() { again(self.failed) } else { dry_run_again }
             }
         }
     }

@@ -15,7 +15,7 @@ use stead_proto::time::{Instant, Span};
 use tokio::sync::{mpsc, watch};
 
 /// A change may take this long before a problem is reported.
-pub(crate) const PATIENCE: Span = Span::from_ms(10_000);
+pub(crate) const GRACE_PERIOD: Span = Span::from_ms(10_000);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
@@ -49,14 +49,14 @@ fn homes<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeSet<IpAddr> 
 
 /// A lease that this node holds.
 #[derive(Clone, Debug)]
-pub(crate) struct Held {
+pub(crate) struct HeldLease {
     pub(crate) epoch: Epoch,
     pub(crate) since: Instant,
     pub(crate) lease: Arc<AtomicU64>,
 }
 
-impl Held {
-    pub(crate) fn for_long(&self) -> Span {
+impl HeldLease {
+    pub(crate) fn held_for(&self) -> Span {
         clock::now().since(self.since)
     }
 
@@ -80,8 +80,8 @@ pub(crate) enum Outcome {
 /// One method to route visitors to this node.
 pub(crate) trait Router: Send {
     /// Checks whether visitors are routed to this node, and requests it if not.
-    fn route(&mut self, context: &Context, held: &Held) -> Outcome;
+    fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome;
 
     /// Checks that routing would work, and prepares for it.
-    fn rehearse(&mut self, context: &Context) -> Outcome;
+    fn dry_run(&mut self, context: &Context) -> Outcome;
 }
