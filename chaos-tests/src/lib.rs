@@ -1,30 +1,17 @@
 //! Simulation, fault-injecting lab scenarios, oracles and benchmarks of stead.
 
-pub mod adversary;
-pub mod bad_input;
-pub mod chaos;
-pub mod commits;
-pub mod cores;
-pub mod cost;
-pub mod deploy_walk;
+pub mod bench;
 pub mod documents;
-pub mod failover;
-pub mod flood;
-pub mod footprint;
+pub mod fakes;
 pub mod fuzz;
-pub mod growth;
-pub mod known_bugs;
-pub mod lease_search;
+pub mod lab;
 pub mod ledger;
-pub mod misfortune;
-pub mod name_servers;
-pub mod pictures;
-pub mod providers;
 pub mod releases;
-pub mod rivals;
-pub mod soak;
-pub mod tally;
+pub mod rng;
+pub mod sim;
 pub mod traffic;
-pub mod trials;
-pub mod upgrade_walk;
-pub mod vopr;
+
+pub use bench::{commits, cost, footprint, growth, pictures, rivals};
+pub use fakes::{name_servers, providers};
+pub use lab::{adversary, bad_input, chaos, deploy_walk, failover, flood, misfortune, soak, upgrade_walk};
+pub use sim::{cores, known_bugs, lease_search, tally, trials, vopr};

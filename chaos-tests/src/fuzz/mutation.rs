@@ -1,6 +1,6 @@
 //! Small changes to inputs, without knowing what they mean.
 
-use crate::lease_search::rng::Rng;
+use crate::rng::Rng;
 
 /// What tells bincode's integers of two to sixteen bytes apart, ends of ranges, and what texts are made of.
 const TELLING: [u8; 12] = [0, 1, 127, 128, 250, 251, 252, 253, 255, b'"', b'[', b'\n'];

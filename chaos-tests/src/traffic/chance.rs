@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** One draw takes one number of the generator, so that a seed fixes everything after it.
 
-use crate::lease_search::rng::Rng;
+use crate::rng::Rng;
 
 /// Gaps between independent events, in millionths of their mean (64 quantiles, mean corrected).
 const EXPONENTIAL_PPM: [u64; 64] = [

@@ -5,7 +5,7 @@
 
 use super::chance;
 use super::profile::{Load, Profile};
-use crate::lease_search::rng::Rng;
+use crate::rng::Rng;
 use stead_proto::telemetry::{BySource, Egress, KernelTcp, Sample, TICK, Uplink};
 
 const TICK_US: u64 = 100_000;

@@ -6,7 +6,7 @@
 use super::flood::{Flood, Kind};
 use super::profile::{PROFILES, Profile};
 use super::source::Source;
-use crate::lease_search::rng::Rng;
+use crate::rng::Rng;
 use serde::Serialize;
 use stead_proto::detect::{Detector, Detectors, Integrity, Level};
 use stead_proto::telemetry::TICK;

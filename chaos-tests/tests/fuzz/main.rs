@@ -6,7 +6,7 @@
 mod sys;
 
 use chaos_tests::fuzz::{TARGETS, Target, corpus, mutation::mutate};
-use chaos_tests::lease_search::rng::Rng;
+use chaos_tests::rng::Rng;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 #[global_allocator]

@@ -5,7 +5,7 @@
 //! through unchanged.
 #![allow(unsafe_code, clippy::as_conversions, reason = "the C library's interface")]
 
-use chaos_tests::lease_search::rng::Rng;
+use chaos_tests::rng::Rng;
 use libc::{c_long, c_uint, c_void, size_t, ssize_t};
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,0 +1,222 @@
+//! A fault that befalls a node: how it begins, goes on, and ends.
+
+use std::collections::BTreeSet;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use stead::demo::stage::Stage;
+use stead_deploy::lab::weather::Weather;
+use stead_deploy::lab::{Place, now};
+use stead_proto::admin::Answer;
+use stead_proto::order::Act;
+use stead_proto::time::Instant;
+
+use super::disks::Disks;
+use super::kind::Kind;
+use super::schedule::Strike;
+use crate::misfortune::clock;
+use crate::rng::Rng;
+
+/// An agent that is told to end may take this long; then it is killed, as systemd does.
+const ENDED_WITHIN: Duration = Duration::from_secs(5);
+/// Of each so many milliseconds an overloaded agent runs the last fifth.
+const SLICE_MS: u64 = 100;
+const A_DAY_S: u64 = 86_400;
+
+/// Directed pairs that do not reach each other.
+pub(super) type Cuts = BTreeSet<(Place, Place)>;
+
+/// A fault that lasts.
+#[derive(Debug)]
+pub(super) struct Fault {
+    /// What was drawn.
+    pub(super) strike: Strike,
+    /// Whom it befell.
+    pub(super) node: usize,
+    /// When it began.
+    pub(super) began: Instant,
+    /// Whether what comes and goes is there just now.
+    on: bool,
+    /// The operator, who waits for the answer to his order.
+    order: Option<JoinHandle<anyhow::Result<Answer>>>,
+}
+
+impl Fault {
+    /// Lets it befall node `node`.
+    ///
+    /// # Errors
+    /// What could not be brought about: no verdict on the mesh.
+    pub(super) fn begin(
+        strike: Strike,
+        node: usize,
+        stage: &mut Stage,
+        disks: &Disks,
+    ) -> anyhow::Result<Self> {
+        let mut rng = Rng::new(strike.seed);
+        let mut fault = Self { strike, node, began: now(), on: true, order: None };
+        let player = stage.player(node)?;
+        let (place, id, directory) = (player.place, player.id, player.directory().to_owned());
+        match strike.kind {
+            Kind::AgentKilled => stage.kill_agent(node)?,
+            Kind::AgentStopped | Kind::Overloaded => stage.agent(node)?.stop()?,
+            Kind::AgentEnded => stage.agent(node)?.terminate()?,
+            Kind::HostLost => {
+                // The cable first, or its last words would be heard.
+                stage.lab.link_down(place)?;
+                stage.kill_agent(node)?;
+                stage.kill_site(node)?;
+            }
+            Kind::LinkDown | Kind::LinkFlaps => stage.lab.link_down(place)?,
+            Kind::CutOff | Kind::CutOffFromNodes | Kind::Deaf | Kind::Mute | Kind::Estranged => {}
+            Kind::Delay | Kind::Jitter | Kind::Loss | Kind::Scrambled => {
+                let weather = weather(strike.kind, &mut rng);
+                stage.lab.set_weather(place, weather, move || rng.bits())?;
+            }
+            Kind::ClockJumps => {
+                let seconds = i64::try_from(rng.between(60, A_DAY_S))?;
+                clock::jump(&directory, if rng.chance(500_000) { seconds } else { -seconds })?;
+            }
+            Kind::DiskFull => disks.fill(&player.name)?,
+            Kind::SiteDead => stage.kill_site(node)?,
+            Kind::SiteHangs => stage.hang_site(node, true)?,
+            Kind::AddressDeleted => {
+                let address = stage.address;
+                for player in &stage.players {
+                    stage.lab.delete_address(player.place, address)?;
+                }
+            }
+            Kind::Moved => {
+                let (director, act) = (stage.director(), Act::Move { endpoint: "www".parse()?, to: id });
+                let through = rng.place(stage.players.len());
+                fault.order = Some(std::thread::spawn(move || director.order(through, act)));
+            }
+            Kind::AllRestart => {
+                (0..stage.players.len()).try_for_each(|i| stage.kill_agent(i))?;
+                (0..stage.players.len()).try_for_each(|i| stage.start_agent(i))?;
+            }
+        }
+        Ok(fault)
+    }
+
+    /// Who does not reach whom because of it.
+    ///
+    /// # Errors
+    /// That the node is not there.
+    pub(super) fn cuts(&self, stage: &Stage) -> anyhow::Result<Cuts> {
+        let place = stage.player(self.node)?.place;
+        let others: Vec<Place> = stage.players.iter().map(|p| p.place).filter(|p| *p != place).collect();
+        let stranger = Rng::new(self.strike.seed).place(others.len());
+        let out = |to: &[Place]| to.iter().map(|to| (place, *to)).collect::<Cuts>();
+        let into = |from: &[Place]| from.iter().map(|from| (*from, place)).collect::<Cuts>();
+        let both = |others: &[Place]| out(others).union(&into(others)).copied().collect::<Cuts>();
+        Ok(match self.strike.kind {
+            Kind::CutOff => both(&[&others[..], &[Place::Visitor]].concat()),
+            Kind::CutOffFromNodes => both(&others),
+            Kind::Deaf => into(&others),
+            Kind::Mute => out(&others),
+            Kind::Estranged => both(others.get(stranger..=stranger).unwrap_or_default()),
+            Kind::AgentKilled
+            | Kind::AgentStopped
+            | Kind::AgentEnded
+            | Kind::Overloaded
+            | Kind::HostLost
+            | Kind::LinkDown
+            | Kind::LinkFlaps
+            | Kind::Delay
+            | Kind::Jitter
+            | Kind::Loss
+            | Kind::Scrambled
+            | Kind::ClockJumps
+            | Kind::DiskFull
+            | Kind::SiteDead
+            | Kind::SiteHangs
+            | Kind::AddressDeleted
+            | Kind::Moved
+            | Kind::AllRestart => Cuts::new(),
+        })
+    }
+
+    /// What comes and goes comes or goes.
+    ///
+    /// # Errors
+    /// What the system says.
+    pub(super) fn go_on(&mut self, stage: &mut Stage) -> anyhow::Result<()> {
+        let since_ms = now().since(self.began).as_ms();
+        let (overloaded, flaps) = (self.strike.kind == Kind::Overloaded, self.strike.kind == Kind::LinkFlaps);
+        // A link flaps from three times a second to once.
+        let on = (overloaded && since_ms % SLICE_MS < SLICE_MS * 4 / 5)
+            || (flaps && (since_ms / (150 + self.strike.seed % 350)).is_multiple_of(2));
+        if !(overloaded || flaps) || on == self.on {
+            return Ok(());
+        }
+        self.on = on;
+        let place = stage.player(self.node)?.place;
+        match (overloaded, on) {
+            (true, true) => stage.agent(self.node)?.stop()?,
+            (true, false) => stage.agent(self.node)?.cont()?,
+            (false, true) => stage.lab.link_down(place)?,
+            (false, false) => stage.lab.link_up(place)?,
+        }
+        Ok(())
+    }
+
+    /// Undoes it.
+    ///
+    /// # Errors
+    /// What could not be undone.
+    pub(super) fn end(self, stage: &mut Stage, disks: &Disks) -> anyhow::Result<()> {
+        let (place, node) = (stage.player(self.node)?.place, self.node);
+        match self.strike.kind {
+            Kind::AgentKilled => stage.start_agent(node)?,
+            Kind::AgentStopped | Kind::Overloaded => stage.agent(node)?.cont()?,
+            Kind::AgentEnded => {
+                if stage.agent(node)?.wait(ENDED_WITHIN).is_err() {
+                    stage.kill_agent(node)?;
+                }
+                stage.start_agent(node)?;
+            }
+            Kind::HostLost => {
+                stage.lab.link_up(place)?;
+                stage.start_site(node)?;
+                stage.start_agent(node)?;
+            }
+            Kind::LinkDown | Kind::LinkFlaps => stage.lab.link_up(place)?,
+            Kind::Delay | Kind::Jitter | Kind::Loss | Kind::Scrambled => stage.lab.clear_weather(place)?,
+            Kind::ClockJumps => clock::jump(stage.player(node)?.directory(), 0)?,
+            Kind::DiskFull => disks.free(&stage.player(node)?.name)?,
+            Kind::SiteDead => stage.start_site(node)?,
+            Kind::SiteHangs => stage.hang_site(node, false)?,
+            Kind::CutOff
+            | Kind::CutOffFromNodes
+            | Kind::Deaf
+            | Kind::Mute
+            | Kind::Estranged
+            | Kind::AddressDeleted
+            | Kind::Moved
+            | Kind::AllRestart => {}
+        }
+        // What becomes of an order in the middle of this is the mesh's business: refused is an answer.
+        if let Some(order) = self.order {
+            let _answer = order.join().map_err(|_| anyhow::anyhow!("the operator panicked"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Bad, but such as a lease can live with on the whole.
+fn weather(kind: Kind, rng: &mut Rng) -> Weather {
+    let mut ms = |low, high| Duration::from_millis(rng.between(low, high));
+    let (delay, jitter, little) = (ms(5, 40), ms(10, 60), ms(1, 10));
+    let mut ppm = |low, high| u32::try_from(rng.between(low, high)).unwrap_or(u32::MAX);
+    let (lost_ppm, doubled_ppm) = (ppm(20_000, 300_000), ppm(100_000, 500_000));
+    let fine = Weather::default();
+    if kind == Kind::Delay {
+        Weather { delay, ..fine }
+    } else if kind == Kind::Jitter {
+        Weather { jitter, ..fine }
+    } else if kind == Kind::Loss {
+        Weather { lost_ppm, ..fine }
+    } else {
+        Weather { jitter: little, doubled_ppm, ..fine }
+    }
+}

@@ -1,0 +1,182 @@
+//! Which faults befall whom, and when: drawn from a seed alone.
+//!
+//! Faults come in rounds: some at a time, overlapping, then all is healed and the mesh has to be well. Kinds are dealt
+//! like cards, each once before any comes again.
+//!
+//! **Invariant.** In a round that is not [`Round::beyond`] no more nodes are broken than the mesh can lose. No two
+//! faults of one node take hold of the same part of it.
+
+use std::collections::BTreeSet;
+
+use super::kind::{Kind, Part};
+use crate::rng::Rng;
+
+/// The most faults of one round.
+const STRIKES_MAX: u64 = 5;
+/// One round in so many may break everybody.
+const BEYOND_ONE_IN: u64 = 8;
+/// When the last fault of a round begins.
+const BEGINS_MS_MAX: u64 = 1_500;
+/// How long one lasts: from about a lease to several.
+const LASTS_MS: (u64, u64) = (400, 2_500);
+
+/// One fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Strike {
+    /// What.
+    pub kind: Kind,
+    /// Whom: a seat of [`Round::seats`].
+    pub seat: usize,
+    /// When, after the round's beginning.
+    pub at_ms: u64,
+    /// For how long.
+    pub lasts_ms: u64,
+    /// What decides its details.
+    pub seed: u64,
+}
+
+/// Who sits on the first seat, which is struck most.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Aim {
+    /// Who serves.
+    #[default]
+    Holder,
+    /// Who leads.
+    Leader,
+    /// Whoever comes.
+    Anybody,
+}
+
+/// Faults that overlap, until all is healed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Round {
+    /// Whose turn the first seat is.
+    pub aim: Aim,
+    /// By how much the others are turned round the table.
+    pub turn: usize,
+    /// Whether more may be broken than the mesh can lose.
+    pub beyond: bool,
+    /// In the order of their beginnings.
+    pub strikes: Vec<Strike>,
+}
+
+impl Round {
+    /// Which node has which seat.
+    #[must_use]
+    pub fn seats(&self, nodes: usize, holder: usize, leader: usize) -> Vec<usize> {
+        let mut seats: Vec<usize> = (0..nodes).map(|i| (i + self.turn) % nodes.max(1)).collect();
+        let first = match self.aim {
+            Aim::Holder => Some(holder),
+            Aim::Leader => Some(leader),
+            Aim::Anybody => None,
+        };
+        seats.sort_by_key(|node| Some(*node) != first);
+        seats
+    }
+}
+
+/// The rounds of a run with so many faults.
+#[must_use]
+pub fn schedule(seed: u64, nodes: usize, faults: usize) -> Vec<Round> {
+    let mut rng = Rng::new(seed);
+    let (mut deck, mut left, mut rounds) = (Vec::new(), faults, Vec::new());
+    while left > 0 {
+        let round = draw(&mut rng, &mut deck, nodes, left);
+        left = left.saturating_sub(round.strikes.len());
+        rounds.push(round);
+    }
+    rounds
+}
+
+fn draw(rng: &mut Rng, deck: &mut Vec<Kind>, nodes: usize, left: usize) -> Round {
+    let mut beyond = rng.below(BEYOND_ONE_IN) == 0;
+    let wanted = usize::try_from(rng.between(2, STRIKES_MAX)).unwrap_or(1).min(left);
+    let (mut strikes, mut taken) = (Vec::new(), BTreeSet::new());
+    while strikes.len() < wanted {
+        if deck.is_empty() {
+            deck.extend(Kind::ALL);
+            rng.shuffle(deck);
+        }
+        let Some(kind) = deck.pop() else { break };
+        let Some(seat) = free_seat(rng, kind, nodes, beyond, &taken) else {
+            // Its turn comes with the next round, in which all are free.
+            deck.push(kind);
+            break;
+        };
+        let everybody = kind == Kind::AllRestart;
+        beyond |= everybody;
+        for seat in if everybody { 0..nodes } else { seat..seat + 1 } {
+            taken.extend(kind.parts().iter().map(|part| (seat, *part)));
+        }
+        let (at_ms, lasts_ms) = (rng.below(BEGINS_MS_MAX), rng.between(LASTS_MS.0, LASTS_MS.1));
+        strikes.push(Strike { kind, seat, at_ms, lasts_ms, seed: rng.bits() });
+    }
+    strikes.sort_by_key(|strike| strike.at_ms);
+    let aim = rng.pick(&[Aim::Holder, Aim::Holder, Aim::Leader, Aim::Anybody]);
+    Round { aim, turn: rng.place(nodes), beyond, strikes }
+}
+
+/// A seat whose node has all parts that the fault takes hold of.
+fn free_seat(
+    rng: &mut Rng,
+    kind: Kind,
+    nodes: usize,
+    beyond: bool,
+    taken: &BTreeSet<(usize, Part)>,
+) -> Option<usize> {
+    let seats = if beyond || !kind.breaks() { nodes } else { nodes.saturating_sub(1) / 2 };
+    let free = |seat: &usize| kind.parts().iter().all(|part| !taken.contains(&(*seat, *part)));
+    if kind == Kind::AllRestart {
+        return (0..nodes).all(|seat| free(&seat)).then_some(0);
+    }
+    let free: Vec<usize> = (0..seats).filter(free).collect();
+    (!free.is_empty()).then(|| rng.pick(&free))
+}
+
+#[cfg(test)]
+#[allow(clippy::indexing_slicing, reason = "a test fails by panicking")]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn every_kind_is_dealt_before_any_comes_again() {
+        let mut dealt: BTreeMap<Kind, usize> = BTreeMap::new();
+        let rounds = schedule(1, 5, 3 * Kind::ALL.len());
+        rounds.iter().flat_map(|round| &round.strikes).for_each(|s| *dealt.entry(s.kind).or_default() += 1);
+        assert_eq!((dealt.len(), dealt.values().max(), dealt.values().min()), (23, Some(&3), Some(&3)));
+    }
+
+    #[test]
+    fn never_more_are_broken_than_a_mesh_can_lose_but_on_purpose() {
+        for (nodes, bearable) in [(3, 1), (5, 2), (7, 3)] {
+            let rounds = schedule(2, nodes, 2_000);
+            let broken = |round: &Round| {
+                let breaking = round.strikes.iter().filter(|strike| strike.kind.breaks());
+                breaking.map(|strike| strike.seat).collect::<BTreeSet<_>>().len()
+            };
+            assert!(rounds.iter().filter(|round| !round.beyond).all(|round| broken(round) <= bearable));
+            assert!(rounds.iter().any(|round| round.beyond && broken(round) > bearable));
+        }
+    }
+
+    #[test]
+    fn no_part_of_a_node_is_struck_twice_in_a_round() {
+        for round in schedule(3, 5, 2_000) {
+            let parts = round.strikes.iter().flat_map(|strike| {
+                let all = if strike.kind == Kind::AllRestart { 0..5 } else { strike.seat..strike.seat + 1 };
+                all.flat_map(|seat| strike.kind.parts().iter().map(move |part| (seat, *part)))
+            });
+            let parts: Vec<_> = parts.collect();
+            assert_eq!(parts.iter().collect::<BTreeSet<_>>().len(), parts.len(), "{round:?}");
+        }
+    }
+
+    #[test]
+    fn the_first_seat_is_whom_the_round_aims_at() {
+        let round = |aim| Round { aim, turn: 1, beyond: false, strikes: Vec::new() };
+        assert_eq!(round(Aim::Holder).seats(3, 0, 2), [0, 1, 2]);
+        assert_eq!(round(Aim::Leader).seats(3, 0, 2), [2, 1, 0]);
+        assert_eq!(round(Aim::Anybody).seats(3, 0, 2), [1, 2, 0]);
+    }
+}

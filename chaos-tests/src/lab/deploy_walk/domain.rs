@@ -1,0 +1,110 @@
+//! What the README tells somebody who rents servers: from nothing to a domain that follows the site, and then a server is lost.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::IpAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow, ensure};
+use stead_deploy::lab::{Place, Shape};
+use stead_node::dns::Authorities;
+
+use super::{Hosts, text};
+use crate::name_servers::{HOST, Kind, NameServer, access};
+
+const EXAMPLE: &str = include_str!("../../../../deploy/examples/domain.toml");
+const NAMES: [&str; 3] = ["web1", "web2", "tiny"];
+/// Who keeps the zone.
+const NAME_SERVER: Place = Place::Node(3);
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The operator's machine, and what he calls there.
+struct Desk<'a> {
+    hosts: &'a Hosts,
+    authorities: Authorities,
+}
+
+impl Desk<'_> {
+    /// Calls `stead`, prints what the operator would see, and returns it; the exit code has to be this one.
+    fn calls(&self, arguments: &[&str], code: i32) -> anyhow::Result<String> {
+        let mut command = Command::new(&self.hosts.program);
+        // Its context and its keys go there, too.
+        command.args(arguments).current_dir(&self.hosts.directory).env("HOME", &self.hosts.directory);
+        command.env_remove("XDG_CONFIG_HOME").stdin(Stdio::null());
+        let output = self.hosts.lab.namespace(Place::Visitor)?.run(|| command.output())??;
+        let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
+        println!("$ stead {}\n{said}", arguments.join(" "));
+        ensure!(output.status.code() == Some(code), "{}: {said}\n{}", output.status, self.hosts.logs());
+        Ok(said)
+    }
+
+    /// Waits until the name points to one of these servers alone; returns it.
+    fn until_named(&self, among: &[u8]) -> anyhow::Result<u8> {
+        let begun = Instant::now();
+        loop {
+            for node in among {
+                let address: IpAddr = self.hosts.lab.ip4(Place::Node(*node)).into();
+                let wanted = BTreeSet::from([address]);
+                let look = || self.authorities.behind(HOST, &wanted);
+                let behind = self.hosts.lab.namespace(Place::Visitor)?.run(look)?;
+                if behind.map_err(|why| anyhow!(why))?.is_empty() {
+                    return Ok(*node);
+                }
+            }
+            ensure!(begun.elapsed() < PATIENCE, "the name does not follow\n{}", self.hosts.logs());
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+}
+
+/// Two servers, a witness and a domain, by the commands of the README; how long the name takes to follow when the serving server is lost.
+///
+/// # Errors
+/// What did not come about, with the hosts' logs.
+pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration> {
+    let hosts = Hosts::start_in(Shape::of(4).routed(), program, directory, &NAMES)?;
+    let names = directory.join("names");
+    fs::create_dir(&names)?;
+    let at: IpAddr = hosts.lab.ip4(NAME_SERVER).into();
+    let _server = NameServer::primary(Kind::Bind, hosts.lab.namespace(NAME_SERVER)?, &names, &[at], "")?;
+    let dns = access(at, &names)?;
+    let authorities = hosts.lab.namespace(Place::Visitor)?.run(|| Authorities::find(&dns))?;
+    let desk = Desk { hosts: &hosts, authorities: authorities.map_err(|why| anyhow!(why))? };
+
+    // The example, but for the DNS service, and for a systemd that the lab does not have.
+    let site = EXAMPLE
+        .replace("\"cloudflare\"", &format!("\"rfc2136\", server = \"{at}\""))
+        .replace("restart = { unit = \"nginx.service\" }\n", "");
+    fs::write(directory.join("site.toml"), site)?;
+    let check = ["apply", "site.toml", "--check"];
+    ensure!(desk.calls(&check, 0)?.contains("the token was not tested"));
+    fs::write(directory.join("dns.token"), "hmac-sha256:stead:d3Jvbmcgc2VjcmV0")?;
+    ensure!(desk.calls(&check, 0)?.contains("has another secret"));
+    fs::copy(&dns.token_file, directory.join("dns.token"))?;
+    let deploy = ["deploy", "web1", "web2", "--witness", "tiny", "--site", "site.toml", "--yes"];
+    let said = desk.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &hosts.ssh]].concat(), 0)?;
+    for name in ["web1", "web2"] {
+        ensure!(said.contains(&format!("scp dns.token {name}:/etc/stead/dns.token")), "{said}");
+    }
+    let token = fs::read_to_string(&dns.token_file)?;
+    for name in ["web1", "web2"] {
+        hosts.on(name, &format!("umask 077; echo '{}' > /etc/stead/dns.token", token.trim()))?;
+    }
+    let holder = desk.until_named(&[0, 1])?;
+    let name = NAMES.get(usize::from(holder)).context("no such server")?;
+    desk.calls(&["status"], 0)?;
+    let why = desk.calls(&["why", "www"], 0)?;
+    ensure!(why.contains(name), "{name} serves: {why}");
+
+    ensure!(desk.calls(&["drill", "www", "--within", "15s"], 0)?.contains("resolver kept the old address"));
+
+    let begun = Instant::now();
+    hosts.lab.link_down(Place::Node(holder))?;
+    let next = desk.until_named(&[1 - holder])?;
+    let took = begun.elapsed();
+    let why = desk.calls(&["why", "www"], 0)?;
+    ensure!(NAMES.get(usize::from(next)).is_some_and(|name| why.contains(name)), "{why}");
+    Ok(took)
+}

@@ -1,0 +1,11 @@
+//! Scenarios that run real agents in network namespaces and inject faults. They need root.
+
+pub mod adversary;
+pub mod bad_input;
+pub mod chaos;
+pub mod deploy_walk;
+pub mod failover;
+pub mod flood;
+pub mod misfortune;
+pub mod soak;
+pub mod upgrade_walk;

@@ -1,0 +1,148 @@
+//! What the cores of one mesh keep over weeks in virtual time: a life with a misfortune now and then, in which no agent ends.
+//!
+//! A core prints all that it keeps, so the length of what each of its fields prints stands for their size: a collection that
+//! grows without an end cannot hide from it, and a new one needs no line here.
+
+use super::world::World;
+use crate::rng::Rng;
+use crate::vopr::story::Story;
+use crate::vopr::swarm::{Ailment, Fault, Shape};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// What goes wrong. An agent that starts anew would have forgotten what it kept.
+const MISFORTUNES: [Fault; 12] = [
+    Fault::Weather,
+    Fault::Cut(Shape::One),
+    Fault::Cut(Shape::Halves),
+    Fault::Cut(Shape::Some),
+    Fault::Cut(Shape::OneWay),
+    Fault::Ail(Ailment::Application),
+    Fault::Ail(Ailment::WallClock),
+    Fault::Ail(Ailment::Halt),
+    Fault::Ail(Ailment::Mute),
+    Fault::Ail(Ailment::Front),
+    Fault::Ail(Ailment::Address),
+    Fault::Ail(Ailment::Move),
+];
+/// The life is told in so many parts of the same length.
+const PARTS: u32 = 8;
+/// What a field may gain from one half of a life to the next, in percent: numbers get longer.
+const GAINS_MAX: usize = 10;
+/// What the smallest may gain, in bytes.
+const BYTES_MAX: usize = 256;
+
+/// One field of the cores: how much the fullest of them printed of it, in bytes, when it was least in each part of the life. What
+/// comes and goes does not raise that; what only comes does.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Kept(pub Vec<usize>);
+
+/// What a life came to.
+#[derive(Clone, Debug, Serialize)]
+pub struct Life {
+    /// How often an endpoint went to another server.
+    pub takeovers: u64,
+    /// How much went into the log.
+    pub entries: u64,
+    /// What the cores kept, by field.
+    pub kept: BTreeMap<String, Kept>,
+    /// The rule that was broken.
+    pub violation: Option<String>,
+}
+
+impl Kept {
+    /// Whether it still grows in the second half of the life.
+    #[must_use]
+    pub fn grows(&self) -> bool {
+        let (first, second) = self.0.split_at(self.0.len() / 2);
+        let most = |part: &[usize]| part.iter().copied().max().unwrap_or_default();
+        most(second) > most(first) * (100 + GAINS_MAX) / 100 + BYTES_MAX
+    }
+}
+
+impl Life {
+    /// The fields that grow without an end, as far as this life tells.
+    pub fn growing(&self) -> impl Iterator<Item = (&str, &Kept)> {
+        self.kept.iter().filter(|(_, kept)| kept.grows()).map(|(field, kept)| (field.as_str(), kept))
+    }
+}
+
+/// Plays the life of a seed, with at most `calm` between two misfortunes and between two orders, and looks as often at what is
+/// kept. Tells when a part of it is over.
+#[must_use]
+pub fn live(seed: u64, lasts: Duration, calm: Duration, told: impl Fn(u32)) -> Life {
+    let mut world = World::new(&mut Rng::new(seed), Story::default());
+    world.plan.faults = MISFORTUNES.into();
+    let calm_ms = u64::try_from(calm.as_millis()).unwrap_or(u64::MAX);
+    (world.plan.calm_ms, world.plan.orders_ms) = (calm_ms, calm_ms);
+    world.begin_misfortune();
+    let mut kept: BTreeMap<String, Kept> = BTreeMap::new();
+    let looks = (lasts.as_secs() / calm.as_secs().max(1)).max(PARTS.into());
+    for look in 0..looks {
+        world.run(world.now + calm_ms * 1_000_000);
+        let part = usize::try_from(look * u64::from(PARTS) / looks).unwrap_or_default();
+        for (field, bytes) in fullest(&world) {
+            let parts = &mut kept.entry(field).or_default().0;
+            parts.resize(parts.len().max(part + 1), usize::MAX);
+            if let Some(least) = parts.get_mut(part) {
+                *least = bytes.min(*least);
+            }
+        }
+        if (look + 1) * u64::from(PARTS) / looks > look * u64::from(PARTS) / looks {
+            told(u32::try_from(part + 1).unwrap_or(PARTS));
+        }
+    }
+    let outcome = world.outcome(seed);
+    Life { takeovers: outcome.takeovers, entries: outcome.entries, kept, violation: outcome.violation }
+}
+
+/// How much the fullest core prints of each field.
+fn fullest(world: &World) -> BTreeMap<String, usize> {
+    let mut found = BTreeMap::new();
+    for agent in world.hosts.values().filter_map(|host| host.agent.as_ref()) {
+        for (field, bytes) in fields(&format!("{:#?}", agent.mesh)) {
+            let most: &mut usize = found.entry(field).or_default();
+            *most = bytes.max(*most);
+        }
+    }
+    found
+}
+
+/// How long each field of a struct is that was printed with a line each.
+fn fields(text: &str) -> BTreeMap<String, usize> {
+    let (mut found, mut current) = (BTreeMap::new(), String::new());
+    for line in text.lines() {
+        let field =
+            line.strip_prefix("    ").filter(|rest| rest.starts_with(|c: char| c.is_ascii_lowercase()));
+        if let Some((name, _)) = field.and_then(|field| field.split_once(':')) {
+            name.clone_into(&mut current);
+        }
+        *found.entry(current.clone()).or_default() += line.trim_start().len();
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_field_is_measured_with_all_that_is_in_it() {
+        #[derive(Debug)]
+        #[expect(dead_code, reason = "it is only printed")]
+        struct Core {
+            few: Vec<u8>,
+            many: Vec<u8>,
+        }
+        let found = fields(&format!("{:#?}", Core { few: vec![1], many: vec![1; 100] }));
+        assert!(found["few"] < 20 && found["many"] > 200, "{found:?}");
+    }
+
+    #[test]
+    fn what_stays_or_shrinks_is_told_from_what_grows() {
+        assert!(!Kept(vec![100, 5_000, 5_100, 5_200]).grows());
+        assert!(!Kept(vec![9_000, 10, 10, 10]).grows());
+        assert!(Kept(vec![1_000, 2_000, 3_000, 4_000]).grows());
+    }
+}

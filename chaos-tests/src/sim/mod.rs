@@ -1,0 +1,8 @@
+//! Deterministic simulations in virtual time. A seed replays a run exactly.
+
+pub mod cores;
+pub mod known_bugs;
+pub mod lease_search;
+pub mod tally;
+pub mod trials;
+pub mod vopr;

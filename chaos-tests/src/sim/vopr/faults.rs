@@ -1,0 +1,274 @@
+//! What goes wrong in a run, one fault after another; most pass by themselves, some stay until the next of their kind.
+
+use super::machine::Machine;
+use super::swarm::{Ailment, Fault, Shape, Stop, Weather};
+use super::world::World;
+use crate::rng::Rng;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use stead_node::storage::Space;
+use stead_proto::id::NodeId;
+
+/// By how much a wall clock is wrong at most, in ms: an hour.
+const WALL_OFF_MS: i64 = 3_600_000;
+
+/// How long a server with an old or damaged disk has until its operator puts another one in its place, in ms. One that was set back
+/// comes back by itself before that.
+const NOTICED_MS: u64 = 120_000;
+
+/// How often each kind struck, and how many links changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Struck {
+    /// By kind.
+    pub faults: BTreeMap<Fault, u64>,
+    /// Directed links that were cut or healed, or whose weather changed.
+    pub links: u64,
+}
+
+/// Everything that is to be undone, and when, in ms.
+#[derive(Debug, Default)]
+pub struct Faults {
+    /// What struck so far.
+    pub struck: Struck,
+    /// Whose agent comes back when.
+    down: BTreeMap<NodeId, u64>,
+    links_heal_ms: Option<u64>,
+    weather_clears_ms: Option<u64>,
+    /// Whose disk or application recovers when.
+    ailing: BTreeMap<(Ailment, NodeId), u64>,
+}
+
+impl Faults {
+    /// When something has to be undone next.
+    #[must_use]
+    pub fn next_ms(&self) -> Option<u64> {
+        let ends = self.down.values().chain(self.ailing.values()).copied();
+        ends.chain(self.links_heal_ms).chain(self.weather_clears_ms).min()
+    }
+
+    /// Undoes what is over by `now`.
+    ///
+    /// # Errors
+    /// That a host's tmpfs cannot be emptied.
+    pub fn pass(&mut self, world: &mut World, rng: &mut Rng, now: u64) -> std::io::Result<()> {
+        let back: Vec<NodeId> = self.down.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
+        for id in back {
+            self.down.remove(&id);
+            world.start(id, rng);
+            if world.is_untrue(id) {
+                self.ailing.entry((Ailment::Rot, id)).or_insert(now.saturating_add(NOTICED_MS));
+            }
+        }
+        if self.links_heal_ms.is_some_and(|end| end <= now) {
+            self.links_heal_ms = None;
+            self.struck.links += world.net.cut(BTreeSet::new());
+        }
+        if self.weather_clears_ms.is_some_and(|end| end <= now) {
+            self.weather_clears_ms = None;
+            world.net.set_weather(world.plan.fair);
+        }
+        let well: Vec<_> =
+            self.ailing.iter().filter(|(_, end)| **end <= now).map(|(what, _)| *what).collect();
+        for what in well {
+            self.ailing.remove(&what);
+            match what {
+                // A server that noticed nothing until now is replaced all the same, unless it has written it anew.
+                (Ailment::Rot, node) if world.is_untrue(node) => world.lose(node, rng)?,
+                (Ailment::Copy, node) => world.keep_one(node, rng)?,
+                _ => recover(world, what),
+            }
+        }
+        Ok(())
+    }
+
+    /// Something goes wrong, if it can.
+    ///
+    /// # Errors
+    /// That a host's tmpfs cannot be emptied.
+    pub fn strike(&mut self, world: &mut World, rng: &mut Rng, now: u64) -> std::io::Result<()> {
+        let fault = rng.pick(&world.plan.faults);
+        let nodes: Vec<NodeId> = world.machines.keys().copied().collect();
+        let node = rng.pick(&nodes);
+        let lasts = if rng.chance(200_000) { rng.between(10_000, 60_000) } else { rng.between(100, 10_000) };
+        // Nobody takes a copy for the node before the first machine was silent for long.
+        let lasts = if fault == Fault::Ail(Ailment::Copy) { 3 * lasts + 10_000 } else { lasts };
+        let end = now + lasts;
+        match fault {
+            Fault::Cut(shape) => {
+                self.struck.links += world.net.cut(links(shape, &nodes, node, rng));
+                self.links_heal_ms = Some(end);
+            }
+            Fault::Weather => {
+                world.net.set_weather(bad_weather(world.plan.fair, rng));
+                self.struck.links += world.plan.nodes * (world.plan.nodes - 1);
+                self.weather_clears_ms = Some(end);
+            }
+            Fault::Stop(how) => {
+                if !self.stop(how, node, world, rng)? {
+                    return Ok(());
+                }
+                // Nobody finds out an old image but those who were there meanwhile.
+                self.down.insert(node, if how == Stop::Restore { now } else { end });
+            }
+            Fault::Turn(_) | Fault::Ail(Ailment::Rot) if !world.is_whole() => return Ok(()),
+            Fault::Turn(crime) => world.turn(node, crime, rng),
+            Fault::Ail(Ailment::Copy) if !world.copy(node, rng)? => return Ok(()),
+            Fault::Ail(how) => {
+                ail(world, how, node, rng);
+                self.ailing.insert((how, node), end);
+            }
+        }
+        *self.struck.faults.entry(fault).or_default() += 1;
+        world.judge.tell(|| format!("{} ({node}), until {end} ms", fault.name()));
+        world.judge.record(|trace| {
+            trace.numbers(&[now, node.0, end]);
+            trace.bytes(fault.name().as_bytes());
+        });
+        Ok(())
+    }
+
+    /// Stops an agent, if the mesh can bear it.
+    fn stop(&mut self, how: Stop, node: NodeId, world: &mut World, rng: &mut Rng) -> std::io::Result<bool> {
+        if matches!(how, Stop::Loss | Stop::Restore) && !world.is_whole() {
+            return Ok(false);
+        }
+        if how == Stop::Restore {
+            // A server that forgets what it had acknowledged is as much as three can bear: all others are well meanwhile.
+            self.end(world, rng)?;
+        }
+        // Less than a majority is rarer, but happens: a power cut hits a whole room.
+        let (all, up) = (world.machines.len(), world.machines.len().saturating_sub(self.down.len()));
+        if self.down.contains_key(&node) || (up <= all / 2 + 1 && !rng.chance(100_000)) {
+            return Ok(false);
+        }
+        match how {
+            Stop::Kill => world.kill(node, rng),
+            Stop::PowerLoss => world.lose_power(node, rng)?,
+            Stop::Loss => world.lose(node, rng)?,
+            Stop::Restore => return world.restore(node, rng),
+            Stop::Restart => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// These nodes have something for good, until [`Faults::end`].
+    pub fn sicken<'a>(&mut self, world: &mut World, nodes: impl Iterator<Item = &'a NodeId>, rng: &mut Rng) {
+        for node in nodes {
+            let how = rng.pick(&[
+                Ailment::Halt,
+                Ailment::FullDisk,
+                Ailment::SlowDisk,
+                Ailment::Mute,
+                Ailment::Siege,
+            ]);
+            ail(world, how, *node, rng);
+            self.ailing.insert((how, *node), u64::MAX);
+            world.judge.tell(|| format!("{} ({node})", Fault::Ail(how).name()));
+        }
+    }
+
+    /// All of it is over: every server runs, and every link carries.
+    ///
+    /// # Errors
+    /// As [`Faults::pass`].
+    pub fn end(&mut self, world: &mut World, rng: &mut Rng) -> std::io::Result<()> {
+        self.pass(world, rng, u64::MAX)
+    }
+}
+
+pub(crate) fn bad_weather(fair: Weather, rng: &mut Rng) -> Weather {
+    Weather {
+        delay_ms: fair.delay_ms * rng.between(1, 4),
+        jitter_ms: rng.pick(&[fair.jitter_ms, 100, 800]),
+        loss_ppm: rng.between(0, 300_000),
+        twice_ppm: rng.between(0, 200_000),
+    }
+}
+
+/// Which links are cut.
+pub(crate) fn links(
+    shape: Shape,
+    nodes: &[NodeId],
+    node: NodeId,
+    rng: &mut Rng,
+) -> BTreeSet<(NodeId, NodeId)> {
+    let mut part: Vec<NodeId> = nodes.to_vec();
+    rng.shuffle(&mut part);
+    part.truncate(nodes.len() / 2);
+    let mut all = BTreeSet::new();
+    for one in nodes {
+        for other in nodes.iter().filter(|other| *other != one) {
+            let cut = match shape {
+                Shape::One => *one == node || *other == node,
+                Shape::Halves => part.contains(one) != part.contains(other),
+                Shape::Some => one < other && rng.chance(400_000),
+                Shape::OneWay => rng.chance(300_000),
+            };
+            if cut {
+                all.insert((*one, *other));
+                if shape != Shape::OneWay {
+                    all.insert((*other, *one));
+                }
+            }
+        }
+    }
+    all
+}
+
+fn ail(world: &mut World, how: Ailment, node: NodeId, rng: &mut Rng) {
+    match how {
+        Ailment::Halt => world.halt(node, true),
+        Ailment::Mute => world.net.mute(node, true),
+        Ailment::Siege => world.besiege(node, rng),
+        Ailment::Rot => at(world, node, |server| server.disk.rot(rng.place(1_000_000))),
+        Ailment::Application => at(world, node, |server| {
+            let _ = server.healthy.send_replace(false);
+        }),
+        Ailment::FullDisk => at(world, node, |server| server.disk.set_full(Space::Full)),
+        Ailment::SlowDisk => {
+            let delay = Duration::from_millis(rng.between(50, 2_000));
+            at(world, node, |server| server.disk.set_delay(delay));
+        }
+        Ailment::WallClock => {
+            let off_ms = rng.pick(&[-WALL_OFF_MS, -WALL_OFF_MS / 60, WALL_OFF_MS / 60, WALL_OFF_MS]);
+            at(world, node, |server| server.clock.set_wall(off_ms));
+        }
+        Ailment::Slander
+        | Ailment::HostKey
+        | Ailment::Front
+        | Ailment::Address
+        | Ailment::Censor
+        | Ailment::Copy
+        | Ailment::Move => {}
+    }
+}
+
+fn recover(world: &mut World, (how, node): (Ailment, NodeId)) {
+    let sync = Duration::from_millis(world.plan.sync_ms);
+    match how {
+        Ailment::Halt => world.halt(node, false),
+        Ailment::Mute => world.net.mute(node, false),
+        Ailment::Siege => world.relieve(node),
+        Ailment::Rot
+        | Ailment::Slander
+        | Ailment::HostKey
+        | Ailment::Front
+        | Ailment::Address
+        | Ailment::Censor
+        | Ailment::Copy
+        | Ailment::Move => {}
+        Ailment::Application => at(world, node, |server| {
+            let _ = server.healthy.send_replace(true);
+        }),
+        Ailment::FullDisk => world.empty_disk(node),
+        Ailment::SlowDisk => at(world, node, |server| server.disk.set_delay(sync)),
+        Ailment::WallClock => at(world, node, |server| server.clock.set_wall(0)),
+    }
+}
+
+/// Does it to a server that is still there.
+fn at(world: &World, node: NodeId, what: impl FnOnce(&Machine)) {
+    if let Some(server) = world.machines.get(&node) {
+        what(server);
+    }
+}

@@ -1,0 +1,239 @@
+//! A simulated server: what outlives the agent on it, and what outlives a loss of power.
+
+use super::crime::SecondFace;
+use super::flaw::{Flaw, FlawedGate, FlawedStore};
+use super::invariants::Judge;
+use super::net::{Net, Wire};
+use super::time::{HostClock, Time};
+use crate::rng::Rng;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use stead_node::kernel::gate::GateError;
+use stead_node::kernel::gate::PacketGate;
+use stead_node::storage::{Image, SimDisk, Store};
+use stead_proto::flood::monitor::TrafficSeen;
+use stead_proto::id::NodeId;
+use stead_proto::lease::BootId;
+use stead_proto::seed::Seed;
+use stead_proto::time::{Instant, Span};
+use tokio::sync::watch;
+
+/// The server.
+#[derive(Debug)]
+pub struct Machine {
+    /// Which node lives on it.
+    pub id: NodeId,
+    /// Its disk.
+    pub disk: SimDisk,
+    /// Its clocks.
+    pub clock: HostClock,
+    /// Its kernel's gate.
+    pub gate: Gate,
+    /// Whether its applications are well.
+    pub healthy: watch::Sender<bool>,
+    /// What its sensors see.
+    pub traffic: watch::Sender<TrafficSeen>,
+    /// What it shows to one of its peers, if it is in strange hands.
+    pub second_face: Arc<OnceLock<SecondFace>>,
+    /// How many agents have run on it.
+    pub lives: u64,
+    /// The roster that the operator gave to it, unless it was there from the beginning.
+    pub seed: Option<Seed>,
+    /// A copy of its disk that the provider keeps.
+    pub image: Option<Image>,
+    /// The hardware address of its uplink. It goes with the disk when that moves, as if the other parts had been changed.
+    pub address: [u8; 6],
+    boots: u64,
+    run_dir: PathBuf,
+    flaw: Option<Flaw>,
+}
+
+impl Machine {
+    /// One that was just installed; `run_dir` is its tmpfs.
+    ///
+    /// # Errors
+    /// That there is no room for it.
+    pub fn new(
+        id: NodeId,
+        time: Time,
+        rate: u64,
+        sync: Duration,
+        run_dir: PathBuf,
+        judge: Judge,
+        flaw: Option<Flaw>,
+    ) -> std::io::Result<Self> {
+        let by_wall = flaw == Some(Flaw::WallClockLease);
+        let (disk, clock) = (SimDisk::default(), HostClock::new(time, rate, since_boot(id, 0), by_wall));
+        disk.set_delay(sync);
+        let gate = Gate { id, clock: clock.clone(), judge, life: 0, kernel: Arc::default() };
+        std::fs::create_dir_all(&run_dir)?;
+        Ok(Self {
+            id,
+            disk,
+            clock,
+            gate,
+            healthy: watch::Sender::new(true),
+            traffic: watch::Sender::default(),
+            second_face: Arc::default(),
+            lives: 0,
+            seed: None,
+            image: None,
+            address: [2, 0, 0, 0, 0, low(id)],
+            boots: 0,
+            run_dir,
+            flaw,
+        })
+    }
+
+    /// Its power goes and comes back: only what was synced, and a part of the rest, is still there.
+    ///
+    /// # Errors
+    /// That its tmpfs cannot be emptied.
+    pub fn lose_power(&mut self, rng: &mut Rng) -> std::io::Result<()> {
+        let kept = if rng.chance(500_000) { 0 } else { rng.place(self.disk.unsynced() + 1) };
+        self.disk.crash(kept);
+        self.gate.lose_power();
+        self.boots += 1;
+        self.clock.boot(since_boot(self.id, self.boots));
+        std::fs::remove_dir_all(&self.run_dir)?;
+        std::fs::create_dir_all(&self.run_dir)
+    }
+
+    /// The disk in the hands of an agent that starts now.
+    #[must_use]
+    pub fn store(&self) -> Arc<dyn Store> {
+        let store = self.disk.open();
+        match self.flaw {
+            Some(flaw) => Arc::new(FlawedStore::new(store, flaw)),
+            None => Arc::new(store),
+        }
+    }
+
+    /// The network in the hands of whoever speaks with its key during this life.
+    #[must_use]
+    pub fn wire(&self, net: &Net) -> Wire {
+        Wire { me: self.id, life: self.lives, net: net.clone(), second_face: self.second_face.clone() }
+    }
+
+    /// The gate in the hands of the agent that starts now.
+    #[must_use]
+    pub fn door(&self) -> Box<dyn PacketGate> {
+        let gate = self.gate.of_life(self.lives);
+        match self.flaw {
+            Some(flaw) => Box::new(FlawedGate { gate, flaw }),
+            None => Box::new(gate),
+        }
+    }
+
+    /// Where its tmpfs is.
+    #[must_use]
+    pub fn run_dir(&self) -> PathBuf {
+        self.run_dir.clone()
+    }
+
+    /// This boot's number.
+    #[must_use]
+    pub fn boot_id(&self) -> BootId {
+        BootId((u128::from(self.id.0) << 64 | u128::from(self.boots + 1)).to_be_bytes())
+    }
+}
+
+const fn low(id: NodeId) -> u8 {
+    let [low, ..] = id.0.to_le_bytes();
+    low
+}
+
+/// What the clock since boot shows when the agent of this boot starts: some hours, differing from node to node.
+const fn since_boot(id: NodeId, boot: u64) -> u64 {
+    (7_200 + id.0 * 7 + boot % 5) * 1_000_000_000
+}
+
+/// The kernel's gate: it shuts by itself at the time that it was told, whatever becomes of the agent.
+#[derive(Clone, Debug)]
+pub struct Gate {
+    id: NodeId,
+    clock: HostClock,
+    judge: Judge,
+    /// Whose hand this is.
+    life: u64,
+    kernel: Arc<Mutex<Kernel>>,
+}
+
+#[derive(Debug, Default)]
+struct Kernel {
+    open: BTreeMap<IpAddr, Instant>,
+    /// The agent that runs. What an earlier one still does on its way out never happened.
+    life: u64,
+}
+
+impl Gate {
+    /// The gate in the hands of an agent that starts now.
+    #[must_use]
+    pub fn of_life(&self, life: u64) -> Self {
+        self.lock().life = life;
+        Self { life, ..self.clone() }
+    }
+
+    /// The agent is dead; the gate stays as it is.
+    pub fn outlive(&self) {
+        self.lock().life = 0;
+    }
+
+    fn lose_power(&self) {
+        *self.lock() = Kernel::default();
+        self.judge.closed(self.id);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Kernel> {
+        self.kernel.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_ours(&self) -> bool {
+        self.lock().life == self.life
+    }
+}
+
+impl PacketGate for Gate {
+    fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
+        self.lock().open.entry(address).or_insert(Instant::ZERO);
+        Ok(())
+    }
+
+    fn bind(&mut self, _: IpAddr, _: &[u16]) -> Result<(), GateError> {
+        Ok(())
+    }
+
+    fn forget(&mut self, address: IpAddr) -> Result<(), GateError> {
+        self.close(address)?;
+        self.lock().open.remove(&address);
+        Ok(())
+    }
+
+    fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError> {
+        if !self.is_ours() {
+            return Ok(());
+        }
+        self.lock().open.insert(address, until);
+        if until > self.clock.now() {
+            self.judge.opened(self.id, self.clock.truly(until));
+        } else {
+            self.judge.closed(self.id);
+        }
+        Ok(())
+    }
+
+    fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
+        self.set(address, Instant::ZERO)
+    }
+
+    fn watched(&self) -> Vec<IpAddr> {
+        self.lock().open.keys().copied().collect()
+    }
+
+    fn slack(&self) -> Span {
+        Span::ZERO
+    }
+}

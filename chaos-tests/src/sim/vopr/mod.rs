@@ -1,0 +1,268 @@
+//! A whole mesh in one process and in virtual time, with everything going wrong that may: real agents with real consensus on
+//! simulated disks, clocks, gates and links.
+//!
+//! Everything above [`stead_node::agent::simulated`] is the code that runs on servers. A run follows from its seed; the
+//! program `vopr` (TigerBeetle's word for it) closes what randomness is left, which takes a process for each run.
+//!
+//! ```text
+//! plan of the seed ─▶ faults, one after another, and orders ─▶ a majority heals ─▶ all heal
+//!                     └─ invariants, after each event ─┘        └─ leader, holder, new orders, equal states?
+//! ```
+//!
+//! **Invariant.** No thread but one, no waiting for the machine, no real time: nothing of the machine shows in a run.
+
+pub mod client;
+pub mod crime;
+pub mod faults;
+pub mod flaw;
+pub mod fleet;
+pub mod invariants;
+pub mod machine;
+pub mod minds;
+pub mod net;
+pub mod outcome;
+mod second;
+pub mod story;
+pub mod swarm;
+pub mod time;
+pub mod trace;
+pub mod world;
+pub mod yard;
+
+use crate::rng::Rng;
+use client::Client;
+use faults::Faults;
+use flaw::Flaw;
+use outcome::Outcome;
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use stead_proto::id::NodeId;
+use stead_proto::order::Act;
+use stead_proto::roster::{Member, Standing};
+use stead_proto::state::State;
+use story::Story;
+use swarm::{Fault, Plan};
+use tokio::time::sleep;
+use world::World;
+
+/// How long a mesh may take until it works once all faults are over, in ms: leases, elections, silent voters, forsaken
+/// leaders and slow retries, one after another.
+const RECOVERY_MS: u64 = 120_000;
+/// How long it may take until a new server votes in the place of a lost one, in ms: a change of voters waits for the one before
+/// it, and each for who comes back.
+const REPLACEMENT_MS: u64 = 300_000;
+/// How long it may take until the others have cut off a hostile server, in ms: as [`RECOVERY_MS`], for nothing is recorded
+/// without a leader.
+const CONVICTION_MS: u64 = RECOVERY_MS;
+/// How soon an agent that ended by itself is started again, in ms.
+const SUPERVISE_MS: u64 = 2_000;
+/// How often it is looked whether a mesh works again.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Orders that have to be carried out then.
+const FRESH_ORDERS: u32 = 3;
+
+/// What to play.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// From which all of it follows.
+    pub seed: u64,
+    /// How long faults go on.
+    pub lasts: Duration,
+    /// A known bug, planted to be found.
+    pub flaw: Option<Flaw>,
+    /// What is told of it.
+    pub story: Story,
+}
+
+/// Plays one: faults, then the recovery. Needs a runtime of one thread with paused time, and an empty directory.
+///
+/// # Errors
+/// That there is no room in `dir`.
+pub async fn play(run: Run, dir: &Path) -> io::Result<Outcome> {
+    let Run { seed, lasts, flaw, story } = run;
+    let mut rng = Rng::new(seed);
+    let plan = Plan { flaw, ..Plan::draw(&mut rng, Fault::strikes_meshes) };
+    if let Some(Flaw::Without(rule)) = flaw {
+        rule.switch_off();
+    }
+    let mut world = World::new(plan, &mut rng, dir, story)?;
+    let cluster = world.genesis.cluster().map_err(io::Error::other)?;
+    let client = |rng: &mut Rng| Client {
+        cluster,
+        nodes: world.machines.keys().copied().collect(),
+        minds: world.minds(),
+        net: world.net.clone(),
+        time: world.time,
+        judge: world.judge.clone(),
+        rng: Rng::new(rng.bits()),
+    };
+    let (orders, last_orders, steward) = (client(&mut rng), client(&mut rng), client(&mut rng));
+    let steward = yard::see_to_it(world.yard.clone(), world.minds(), steward, world.machines.len());
+    let steward = tokio::spawn(steward);
+    let mail = tokio::spawn(world.net.clone().deliver());
+    let orders = tokio::spawn(orders.run(world.plan.orders_ms));
+    for id in world.machines.keys().copied().collect::<Vec<_>>() {
+        world.start(id, &mut rng);
+    }
+    let mut faults = Faults::default();
+    let (judge, lasts_ms) = (world.judge.clone(), u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
+    tokio::select! {
+        biased;
+        _ = judge.violated() => {}
+        done = strike_on(&mut world, &mut faults, &mut rng, lasts_ms) => done?,
+    }
+    orders.abort();
+    if judge.verdict().is_none() {
+        faults.end(&mut world, &mut rng)?;
+        tokio::select! {
+            biased;
+            _ = judge.violated() => {}
+            healed = heal(&mut world, &mut faults, last_orders, &mut rng) => healed?,
+        }
+    }
+    steward.abort();
+    mail.abort();
+    Ok(Outcome::of(seed, &world, faults.struck))
+}
+
+async fn strike_on(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts_ms: u64) -> io::Result<()> {
+    let mut strike_ms = rng.between(1_000, world.plan.calm_ms);
+    while world.time.ms() < lasts_ms {
+        let now = world.time.ms();
+        let next = faults.next_ms().unwrap_or(u64::MAX).min(strike_ms).min(lasts_ms).min(now + SUPERVISE_MS);
+        sleep(Duration::from_millis(next.saturating_sub(now))).await;
+        let now = world.time.ms();
+        world.supervise(rng)?;
+        faults.pass(world, rng, now)?;
+        if now >= strike_ms {
+            faults.strike(world, rng, now)?;
+            strike_ms = now + rng.between(100, world.plan.calm_ms);
+        }
+    }
+    Ok(())
+}
+
+/// First only a majority heals, and has to do without the rest, which is gone, or there and sick: what is half dead does more
+/// harm than what is dead (Huang et al., HotOS 2017). Then everybody comes back.
+async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &mut Rng) -> io::Result<()> {
+    convict(world, rng).await?;
+    replace(world, rng).await?;
+    undrain(world, &mut client).await;
+    let mut nodes: Vec<NodeId> = world.machines.keys().copied().collect();
+    rng.shuffle(&mut nodes);
+    let all: BTreeSet<NodeId> = nodes.iter().copied().collect();
+    // A server with an old disk needs all others to rejoin.
+    if world.machines.values().any(|machine| machine.disk.is_copied() || machine.disk.is_untrue()) {
+        recover(world, &mut client, &all, rng).await?;
+    }
+    let core: BTreeSet<NodeId> = nodes.iter().copied().take(nodes.len() / 2 + 1).collect();
+    let apart = |one: &NodeId, other: &NodeId| core.contains(one) != core.contains(other);
+    if rng.chance(500_000) {
+        let links = nodes.iter().flat_map(|one| nodes.iter().map(|other| (*one, *other)));
+        world.net.cut(links.filter(|(one, other)| apart(one, other)).collect());
+        world.judge.tell(|| format!("only {core:?} are together"));
+    } else {
+        faults.sicken(world, all.difference(&core), rng);
+        world.judge.tell(|| format!("only {core:?} are well"));
+    }
+    recover(world, &mut client, &core, rng).await?;
+    world.net.cut(BTreeSet::new());
+    faults.end(world, rng)?;
+    world.judge.tell(|| "all are well and together".into());
+    recover(world, &mut client, &all, rng).await
+}
+
+/// A hostile server is cut off by now, or soon.
+async fn convict(world: &mut World, rng: &mut Rng) -> io::Result<()> {
+    let begun = world.time.ms();
+    while let Some(hostile) = world.hostile() {
+        if world.time.ms() - begun > CONVICTION_MS {
+            world
+                .judge
+                .fail("convicts", format!("{CONVICTION_MS} ms, and {hostile} is hostile and still there"));
+            return Ok(());
+        }
+        sleep(LOOK_EVERY).await;
+        world.supervise(rng)?;
+    }
+    Ok(())
+}
+
+/// A server that was lost gets its successor now, if it has none yet.
+async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
+    let begun = world.time.ms();
+    // Between two sets of voters, both of them are needed: whoever is lost then takes the mesh with him.
+    let is_between =
+        |world: &World| !world.minds().joint(&world.machines.keys().copied().collect()).is_empty();
+    while world.yard.lost().is_some() || is_between(world) {
+        if world.time.ms() - begun > REPLACEMENT_MS {
+            let lost = world.yard.lost();
+            let state = world.minds().newest().map(|(state, _)| (state.config.clone(), state.node_id_max));
+            world
+                .judge
+                .fail("replaces", format!("{REPLACEMENT_MS} ms, and no successor of {lost:?}: {state:?}"));
+            return Ok(());
+        }
+        sleep(LOOK_EVERY).await;
+        world.supervise(rng)?;
+    }
+    Ok(())
+}
+
+/// A server that an operator has drained serves nobody, even if it is the last one.
+async fn undrain(world: &World, client: &mut Client) {
+    let drained = |state: &State| {
+        let drained = |member: &&Member| member.standing == Standing::Drained;
+        state.members.values().find(drained).map(|member| member.id)
+    };
+    let end = world.time.ms() + RECOVERY_MS;
+    while let Some(node) = world.minds().newest().and_then(|(state, _)| drained(&state)) {
+        if world.time.ms() > end {
+            return world.judge.fail("works_again", format!("nobody undrains {node}"));
+        }
+        client.look_around();
+        client.give(Act::Drain { node, drained: false }).await;
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// These nodes have to have a leader, to serve and to obey again, and to agree on everything.
+async fn recover(
+    world: &mut World,
+    client: &mut Client,
+    nodes: &BTreeSet<NodeId>,
+    rng: &mut Rng,
+) -> io::Result<()> {
+    let (begun, minds) = (world.time.ms(), world.minds());
+    client.nodes = nodes.iter().copied().collect();
+    let mut carried_out = 0;
+    loop {
+        sleep(LOOK_EVERY).await;
+        world.supervise(rng)?;
+        let leader = minds.leader();
+        if leader.is_some() && carried_out < FRESH_ORDERS {
+            carried_out += u32::from(client.order_move().await);
+        }
+        let states: Vec<_> = minds.states().into_iter().filter(|(id, _)| nodes.contains(id)).collect();
+        let agree = states.windows(2).all(|two| matches!(two, [(_, a), (_, b)] if a.digest == b.digest));
+        let (served, joint) = (world.judge.is_served(), minds.joint(nodes));
+        let works = leader.is_some() && carried_out == FRESH_ORDERS && served && joint.is_empty();
+        if works && agree && states.len() == nodes.len() {
+            world.judge.durable(&states);
+            return Ok(());
+        }
+        if world.time.ms() - begun > RECOVERY_MS {
+            let applied: Vec<_> = states.iter().map(|(id, state)| (id.0, state.applied)).collect();
+            world.judge.fail(
+                "works_again",
+                format!(
+                    "{RECOVERY_MS} ms after the last fault: leader {leader:?}, {carried_out} orders carried out, \
+                     served: {served}, applied {applied:?}, half through a change of voters: {joint:?}"
+                ),
+            );
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,537 @@
+//! The network between simulated hosts: it delays, loses, doubles, reorders and cuts, all in virtual time.
+//!
+//! Datagrams get lost. What goes over a stream (reports, calls, answers) is sent again by QUIC, so a loss costs it time; a
+//! cut link costs it the connection once that has been silent for `IDLE_MS`, as in the agent's transport.
+//!
+//! A node may have a second machine, with its key: who is connected with one of them turns the other one away, as the agent's
+//! transport does.
+//!
+//! **Invariant.** Nothing comes from a process that has ended, and nothing from a key that the receiver does not accept.
+
+use super::crime::SecondFace;
+use super::invariants::Judge;
+use super::swarm::Weather;
+use super::time::Time;
+use crate::rng::Rng;
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt as _};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use stead_node::agent::simulated::Carrier;
+use stead_node::transport::{
+    CallError, Datagram, Directory, Inbound, Inboxes, Reply, SendError, Standing, Who,
+};
+use stead_proto::admin::TransportSeen;
+use stead_proto::id::{NodeId, PublicKey};
+use stead_proto::time::Instant;
+use tokio::sync::{Notify, oneshot};
+
+/// After so long without a word a connection is dead.
+const IDLE_MS: u64 = 1_000;
+/// How long it takes to connect again, at most.
+const DIAL_MS: u64 = 300;
+/// How long after a loss a stream sends again, besides a round trip.
+const AGAIN_MS: u64 = 25;
+/// How soon a machine that was turned away tries again.
+const TURNED_AWAY_MS: u64 = 1_000;
+/// By how much the number of a second machine is higher than that of its node.
+const SECOND: u64 = 100;
+/// When a full inbox is tried again.
+const BUSY_MS: u64 = 2;
+/// Kind and version of a frame of consensus, and the number of a snapshot: its name holds the real time.
+const SNAPSHOT: [u8; 3] = [0, 1, 2];
+
+/// The network. Clones are one.
+#[derive(Clone, Debug)]
+pub struct Net(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    time: Time,
+    judge: Judge,
+    wires: Mutex<Wires>,
+    /// Something is due earlier than the postman knew.
+    wake: Notify,
+}
+
+#[derive(Debug)]
+struct Wires {
+    rng: Rng,
+    weather: Weather,
+    ports: BTreeMap<NodeId, Port>,
+    /// Directed links that carry nothing.
+    cut: BTreeSet<(NodeId, NodeId)>,
+    /// Processes that stand still, since when, and what waits for them or was on its way out.
+    halted: BTreeMap<NodeId, (u64, Vec<Parcel>)>,
+    /// Whose agent sends no reports.
+    mute: BTreeSet<NodeId>,
+    /// Second machines.
+    seconds: BTreeSet<NodeId>,
+    /// Since when two machines cannot talk, by their lower and higher id.
+    apart: BTreeMap<(NodeId, NodeId), u64>,
+    parcels: BTreeMap<(u64, u64), Parcel>,
+    calls: BTreeMap<u64, oneshot::Sender<Result<Vec<u8>, CallError>>>,
+    number: u64,
+}
+
+/// A process that listens.
+#[derive(Clone, Debug)]
+pub struct Port {
+    /// Which start of the node's it is.
+    pub life: u64,
+    /// Its key.
+    pub key: PublicKey,
+    /// Where it takes things in.
+    pub inboxes: Inboxes,
+    /// Whom it accepts.
+    pub directory: Directory,
+}
+
+#[derive(Debug)]
+struct Parcel {
+    from: NodeId,
+    to: NodeId,
+    content: Content,
+}
+
+#[derive(Clone, Debug)]
+enum Content {
+    Datagram(Bytes),
+    Report(Bytes),
+    Call(u64, Bytes),
+    Answer(u64, Result<Vec<u8>, CallError>),
+    Connected,
+}
+
+impl Net {
+    /// With nobody on it.
+    #[must_use]
+    pub fn new(time: Time, judge: Judge, rng: Rng, weather: Weather) -> Self {
+        let wires = Wires {
+            rng,
+            weather,
+            ports: BTreeMap::new(),
+            cut: BTreeSet::new(),
+            halted: BTreeMap::new(),
+            mute: BTreeSet::new(),
+            seconds: BTreeSet::new(),
+            apart: BTreeMap::new(),
+            parcels: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            number: 0,
+        };
+        Self(Arc::new(Shared { time, judge, wires: Mutex::new(wires), wake: Notify::new() }))
+    }
+
+    /// A process listens from now on.
+    pub fn plug(&self, node: NodeId, port: Port) {
+        let mut wires = self.lock();
+        let peers: Vec<NodeId> =
+            wires.ports.keys().copied().filter(|peer| node_of(*peer) != node_of(node)).collect();
+        wires.ports.insert(node, port);
+        if node != node_of(node) {
+            wires.seconds.insert(node);
+        }
+        for peer in peers {
+            wires.apart.insert(pair(node, peer), 0);
+            self.reunite(&mut wires, node, peer);
+        }
+    }
+
+    /// A process has ended.
+    pub fn unplug(&self, node: NodeId) {
+        let mut wires = self.lock();
+        if wires.ports.remove(&node).is_some() {
+            let now = self.0.time.ms();
+            let peers: Vec<NodeId> = wires.ports.keys().copied().collect();
+            for peer in peers {
+                wires.apart.entry(pair(node, peer)).or_insert(now);
+            }
+        }
+    }
+
+    /// A second machine is gone for good.
+    pub fn forget(&self, second: NodeId) {
+        self.unplug(second);
+        let mut wires = self.lock();
+        wires.seconds.remove(&second);
+        wires.apart.retain(|(one, other), _| *one != second && *other != second);
+    }
+
+    /// Cuts exactly these directed links from now on; says how many changed.
+    pub fn cut(&self, links: BTreeSet<(NodeId, NodeId)>) -> u64 {
+        let mut wires = self.lock();
+        let changed: Vec<_> = wires.cut.symmetric_difference(&links).copied().collect();
+        wires.cut = links;
+        for (from, to) in &changed {
+            if wires.joins(*from, *to) {
+                self.reunite(&mut wires, *from, *to);
+            } else {
+                let now = self.0.time.ms();
+                wires.apart.entry(pair(*from, *to)).or_insert(now);
+            }
+        }
+        u64::try_from(changed.len()).unwrap_or(u64::MAX)
+    }
+
+    /// A process stands still, or goes on. After a while its connections are dead, and what they carried is lost.
+    pub fn halt(&self, node: NodeId, still: bool) {
+        let (mut wires, now) = (self.lock(), self.0.time.ms());
+        let peers: Vec<NodeId> = wires.ports.keys().copied().filter(|peer| *peer != node).collect();
+        if still {
+            wires.halted.entry(node).or_insert((now, Vec::new()));
+            for peer in peers {
+                wires.apart.entry(pair(node, peer)).or_insert(now);
+            }
+        } else if let Some((since, waits)) = wires.halted.remove(&node) {
+            for peer in peers {
+                self.reunite(&mut wires, node, peer);
+            }
+            if now.saturating_sub(since) < IDLE_MS {
+                waits.into_iter().for_each(|parcel| self.enqueue(&mut wires, 0, parcel));
+            }
+        }
+    }
+
+    /// The reports of a node are lost, or arrive again; everything else does.
+    pub fn mute(&self, node: NodeId, is_mute: bool) {
+        let mute = &mut self.lock().mute;
+        if is_mute {
+            mute.insert(node)
+        } else {
+            mute.remove(&node)
+        };
+    }
+
+    /// The weather changes.
+    pub fn set_weather(&self, weather: Weather) {
+        self.lock().weather = weather;
+    }
+
+    /// Delivers for as long as the run lasts.
+    pub async fn deliver(self) {
+        loop {
+            let now = self.0.time.ms();
+            loop {
+                let due = {
+                    let mut wires = self.lock();
+                    let first = wires.parcels.first_entry().filter(|first| first.key().0 <= now);
+                    first.map(std::collections::btree_map::OccupiedEntry::remove)
+                };
+                let Some(parcel) = due else { break };
+                self.hand_over(now, parcel);
+            }
+            let next = self.lock().parcels.first_key_value().map(|((due, _), _)| *due);
+            let pause = next.map_or(Duration::from_secs(3_600), |due| Duration::from_millis(due - now));
+            tokio::select! {
+                biased;
+                () = self.0.wake.notified() => {}
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Where a process takes things in, if it runs.
+    #[must_use]
+    pub fn inboxes(&self, node: NodeId) -> Option<Inboxes> {
+        let wires = self.lock();
+        wires.ports.get(&node).filter(|_| !wires.halted.contains_key(&node)).map(|port| port.inboxes.clone())
+    }
+
+    /// Two nodes that can talk again are connected a little later, if their connection is dead by now.
+    fn reunite(&self, wires: &mut Wires, one: NodeId, other: NodeId) {
+        if !wires.joins(one, other) {
+            return;
+        }
+        let now = self.0.time.ms();
+        let Some(since) = wires.apart.remove(&pair(one, other)) else { return };
+        if now.saturating_sub(since) >= IDLE_MS || since == 0 {
+            let dialled = wires.rng.between(2, DIAL_MS);
+            // Until then they are still apart.
+            wires.apart.insert(pair(one, other), since);
+            for (from, to) in [(one, other), (other, one)] {
+                self.enqueue(wires, dialled, Parcel { from, to, content: Content::Connected });
+            }
+        }
+    }
+
+    fn enqueue(&self, wires: &mut Wires, in_ms: u64, parcel: Parcel) {
+        let due = self.0.time.ms() + in_ms;
+        wires.number += 1;
+        let place = (due, wires.number);
+        if wires.parcels.first_key_value().is_none_or(|(first, _)| place < *first) {
+            self.0.wake.notify_one();
+        }
+        wires.parcels.insert(place, parcel);
+    }
+
+    fn post(&self, life: u64, mut parcel: Parcel) -> Result<(), SendError> {
+        let mut wires = self.lock();
+        parcel.to = wires.machine_of(self.0.time.ms(), parcel.from, parcel.to);
+        if wires.ports.get(&parcel.from).is_none_or(|port| port.life != life) {
+            return Err(SendError::NotConnected);
+        }
+        if wires.are_apart(self.0.time.ms(), parcel.from, parcel.to) {
+            return Err(SendError::NotConnected);
+        }
+        if matches!(parcel.content, Content::Report(_)) && wires.mute.contains(&parcel.from) {
+            return Ok(());
+        }
+        let is_datagram = matches!(parcel.content, Content::Datagram(_));
+        let weather = wires.weather;
+        let mut in_ms = weather.delay(&mut wires.rng);
+        let mut copies = 1;
+        if is_datagram {
+            copies = u32::from(!wires.rng.chance(weather.loss_ppm));
+            copies *= 1 + u32::from(wires.rng.chance(weather.twice_ppm));
+        } else {
+            while wires.rng.chance(weather.loss_ppm) {
+                in_ms += AGAIN_MS + 2 * weather.delay(&mut wires.rng);
+            }
+        }
+        for _ in 0..copies {
+            let Parcel { from, to, ref content } = parcel;
+            self.enqueue(&mut wires, in_ms, Parcel { from, to, content: content.clone() });
+            in_ms = weather.delay(&mut wires.rng);
+        }
+        Ok(())
+    }
+
+    fn hand_over(&self, now: u64, parcel: Parcel) {
+        let Parcel { from, to, content } = parcel;
+        let port = {
+            let mut wires = self.lock();
+            if wires.cut.contains(&(from, to)) {
+                return;
+            }
+            let still = [from, to].into_iter().find(|node| wires.halted.contains_key(node));
+            if let Some((_, waits)) = still.and_then(|node| wires.halted.get_mut(&node)) {
+                return waits.push(Parcel { from, to, content });
+            }
+            if matches!(content, Content::Connected) {
+                if !wires.joins(from, to) {
+                    return;
+                }
+                if let Some(inbound) = wires.turned_away(now, from, to) {
+                    self.enqueue(&mut wires, TURNED_AWAY_MS, Parcel { from, to, content });
+                    let inboxes = wires.ports.get(&to).map(|port| port.inboxes.clone());
+                    drop(inboxes.map(|inboxes| inboxes.messages.try_send(inbound)));
+                    return;
+                }
+                wires.apart.remove(&pair(from, to));
+            }
+            let Some(sender) = wires.ports.get(&from).map(|port| port.key) else { return };
+            let Some(port) = wires.ports.get(&to).cloned() else { return };
+            if port.directory.standing(&sender) != Standing::Accepted(Who::Node(node_of(from))) {
+                return;
+            }
+            port
+        };
+        let waits = !matches!(content, Content::Datagram(_) | Content::Answer(..));
+        if waits && port.inboxes.messages.capacity() == 0 {
+            let mut wires = self.lock();
+            return self.enqueue(&mut wires, BUSY_MS, Parcel { from, to, content });
+        }
+        self.record(now, from, to, &content);
+        let node = node_of(from);
+        let message = match content {
+            Content::Datagram(bytes) => {
+                // A full inbox loses it, as the agent's own transport does.
+                let _ = port.inboxes.datagrams.try_send(Datagram { from: node, bytes, at: Instant::ZERO });
+                return;
+            }
+            Content::Answer(call, answer) => {
+                if let Some(caller) = self.lock().calls.remove(&call) {
+                    let _ = caller.send(answer);
+                }
+                return;
+            }
+            Content::Connected => Inbound::Connected { peer: node },
+            Content::Report(bytes) => {
+                Inbound::Report { from: node, at: Some(home(from)), bytes: bytes.to_vec() }
+            }
+            Content::Call(call, frame) => {
+                let (reply, answer) = Reply::channel();
+                let (net, life) = (self.clone(), port.life);
+                tokio::spawn(async move {
+                    let answer = answer.await.map_err(|_| CallError::Refused);
+                    let _ =
+                        net.post(life, Parcel { from: to, to: from, content: Content::Answer(call, answer) });
+                });
+                Inbound::Raft { from: node, bytes: frame.to_vec(), reply }
+            }
+        };
+        // There is room, as was seen above, or the process ends.
+        let _ = port.inboxes.messages.try_send(message);
+    }
+
+    fn record(&self, now: u64, from: NodeId, to: NodeId, content: &Content) {
+        self.0.judge.record(|trace| match content {
+            Content::Connected => trace.numbers(&[now, from.0, to.0, 0]),
+            Content::Datagram(bytes) => {
+                trace.numbers(&[now, from.0, to.0, 1]);
+                trace.bytes(bytes);
+            }
+            Content::Report(bytes) => {
+                trace.numbers(&[now, from.0, to.0, 2]);
+                trace.bytes(bytes);
+            }
+            Content::Call(call, frame) => {
+                trace.numbers(&[now, from.0, to.0, 3, *call]);
+                if !frame.starts_with(&SNAPSHOT) {
+                    trace.bytes(frame);
+                }
+            }
+            Content::Answer(call, answer) => {
+                trace.numbers(&[now, from.0, to.0, 4, *call]);
+                trace.bytes(answer.as_deref().unwrap_or_default());
+            }
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Wires> {
+        self.0.wires.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Wires {
+    /// Whether packets go both ways between two processes that run.
+    fn joins(&self, one: NodeId, other: NodeId) -> bool {
+        let cut = self.cut.contains(&(one, other)) || self.cut.contains(&(other, one));
+        let still = self.halted.contains_key(&one) || self.halted.contains_key(&other);
+        node_of(one) != node_of(other)
+            && !cut
+            && !still
+            && self.ports.contains_key(&one)
+            && self.ports.contains_key(&other)
+    }
+
+    /// With which machine of a node somebody is connected; with the first one, if with none.
+    fn machine_of(&self, now: u64, from: NodeId, node: NodeId) -> NodeId {
+        let (first, second) = (node_of(node), second(node));
+        let is_second = self.seconds.contains(&second) && !self.are_apart(now, from, second);
+        if is_second { second } else { first }
+    }
+
+    /// What the receiver hears if one of these two is connected with another machine of the other's node.
+    fn turned_away(&self, now: u64, from: NodeId, to: NodeId) -> Option<Inbound> {
+        let has_another = |one: NodeId, other: NodeId| {
+            self.seconds.contains(&second(other)) && !self.are_apart(now, one, twin(other))
+        };
+        if has_another(to, from) {
+            Some(Inbound::Copied { peer: node_of(from), at: home(from) })
+        } else if has_another(from, to) {
+            Some(Inbound::Refused { peer: node_of(from) })
+        } else {
+            None
+        }
+    }
+
+    fn are_apart(&self, now: u64, one: NodeId, other: NodeId) -> bool {
+        let since = self.apart.get(&pair(one, other));
+        since.is_some_and(|since| now.saturating_sub(*since) >= IDLE_MS || *since == 0)
+    }
+}
+
+/// The second machine of a node.
+#[must_use]
+pub const fn second(node: NodeId) -> NodeId {
+    NodeId(node.0 % SECOND + SECOND)
+}
+
+/// Whose machine this is.
+const fn node_of(machine: NodeId) -> NodeId {
+    NodeId(machine.0 % SECOND)
+}
+
+/// The other machine of the same node.
+fn twin(machine: NodeId) -> NodeId {
+    if machine == node_of(machine) { second(machine) } else { node_of(machine) }
+}
+
+/// Where a machine is, by the roster.
+#[must_use]
+pub fn home(node: NodeId) -> IpAddr {
+    let [low, ..] = node.0.to_le_bytes();
+    Ipv4Addr::new(198, 51, 100, low).into()
+}
+
+fn pair(one: NodeId, other: NodeId) -> (NodeId, NodeId) {
+    (one.min(other), one.max(other))
+}
+
+/// One process's way onto the network.
+#[derive(Debug)]
+pub struct Wire {
+    /// Whose.
+    pub me: NodeId,
+    /// Which start of the node's.
+    pub life: u64,
+    /// The network.
+    pub net: Net,
+    /// What one of its peers gets in place of reports.
+    pub second_face: Arc<OnceLock<SecondFace>>,
+}
+
+impl Wire {
+    fn post(&self, to: NodeId, content: Content) -> Result<(), SendError> {
+        self.net.post(self.life, Parcel { from: self.me, to, content })
+    }
+}
+
+impl Carrier for Wire {
+    fn send_datagram(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
+        self.post(to, Content::Datagram(bytes))
+    }
+
+    fn send_report(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
+        let other = self.second_face.get().and_then(|face| face.shown(to, &bytes));
+        self.post(to, Content::Report(other.unwrap_or(bytes)))
+    }
+
+    fn send_exhibit(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
+        self.post(to, Content::Report(bytes))
+    }
+
+    fn call(
+        &self,
+        to: NodeId,
+        frame: Bytes,
+        deadline: Duration,
+        _answer_bytes_max: usize,
+    ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
+        async move {
+            let (caller, answer) = oneshot::channel();
+            let call = {
+                let mut wires = self.net.lock();
+                wires.number += 1;
+                let call = wires.number;
+                wires.calls.insert(call, caller);
+                call
+            };
+            let posted = self.post(to, Content::Call(call, frame));
+            let answer = match posted {
+                Ok(()) => tokio::time::timeout(deadline, answer).await,
+                Err(error) => Ok(Ok(Err(error.into()))),
+            };
+            self.net.lock().calls.remove(&call);
+            answer.map_err(|_| CallError::TimedOut)?.map_err(|_| CallError::Lost)?
+        }
+        .boxed()
+    }
+
+    fn round_trips(&self) -> Vec<(NodeId, Duration)> {
+        let now = self.net.0.time.ms();
+        let wires = self.net.lock();
+        let others = wires.ports.keys().filter(|peer| node_of(**peer) != node_of(self.me));
+        let peers = others.filter(|peer| !wires.are_apart(now, self.me, **peer));
+        let rtt = Duration::from_millis(2 * wires.weather.delay_ms);
+        peers.map(|peer| (node_of(*peer), rtt)).collect()
+    }
+
+    fn seen(&self) -> TransportSeen {
+        TransportSeen::default()
+    }
+}

@@ -1,0 +1,475 @@
+//! The servers of one run, with the agents that live on them.
+
+use super::crime::{self, SecondFace};
+use super::invariants::Judge;
+use super::machine::Machine;
+use super::minds::Minds;
+use super::net::{Net, Port, second};
+use super::second::Second;
+use super::story::Story;
+use super::swarm::{Crime, Plan};
+use super::time::Time;
+use super::yard::Yard;
+use crate::adversary::raft::Member as Attacker;
+use crate::lease_search::host::draw_rate;
+use crate::releases::ready_when;
+use crate::rng::Rng;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use stead_node::agent::AgentError;
+use stead_node::agent::simulated::{Agent, Host};
+use stead_node::clock::Clock as _;
+use stead_node::storage::{SimDisk, Space};
+use stead_proto::genesis::Genesis;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::report::LogSeen;
+use stead_proto::roster::{Member, Operator, OperatorRole, Role as MemberRole, Standing};
+use stead_proto::seed::Seed;
+use stead_proto::service::{Check, Service};
+use stead_proto::sign::SecretKey;
+use stead_proto::site::{Driver, EndpointSpec, HoldingText, Site};
+use tokio::task::JoinHandle;
+use zeroize::Zeroizing;
+
+/// The operator's number among the keys.
+const OPERATOR: u64 = 99;
+
+/// All servers.
+pub struct World {
+    /// What the run is made of.
+    pub plan: Plan,
+    /// True time.
+    pub time: Time,
+    /// The rules.
+    pub judge: Judge,
+    /// The network.
+    pub net: Net,
+    /// The mesh.
+    pub genesis: Genesis,
+    /// The servers.
+    pub machines: BTreeMap<NodeId, Machine>,
+    /// What becomes of those that are lost.
+    pub yard: Yard,
+    /// The server in strange hands, if there is one.
+    hostile: Option<NodeId>,
+    lives: BTreeMap<NodeId, JoinHandle<()>>,
+    /// The second machine of a node, if one has any.
+    second: Option<(NodeId, Second)>,
+    sieges: BTreeMap<NodeId, JoinHandle<()>>,
+    minds: Minds,
+    dir: PathBuf,
+}
+
+impl World {
+    /// The servers of `plan`, with nothing running; `dir` is for their tmpfs.
+    ///
+    /// # Errors
+    /// That there is no room for that.
+    pub fn new(plan: Plan, rng: &mut Rng, dir: &Path, story: Story) -> std::io::Result<Self> {
+        let time = Time::begin();
+        let judge = Judge::new(time, story);
+        judge.tell(|| format!("{plan:?}"));
+        let net = Net::new(time, judge.clone(), Rng::new(rng.bits()), plan.fair);
+        let genesis = genesis(&plan);
+        let mut world = Self {
+            plan,
+            time,
+            judge,
+            net,
+            genesis,
+            machines: BTreeMap::new(),
+            yard: Yard::default(),
+            hostile: None,
+            lives: BTreeMap::new(),
+            second: None,
+            sieges: BTreeMap::new(),
+            minds: Minds::default(),
+            dir: dir.to_owned(),
+        };
+        for (id, rate) in (1..).map(NodeId).zip(world.plan.rates.clone()) {
+            world.install(id, rate, None)?;
+        }
+        Ok(world)
+    }
+
+    fn install(&mut self, id: NodeId, rate: u64, seed: Option<Seed>) -> std::io::Result<()> {
+        let mut machine = self.build(id, rate)?;
+        machine.seed = seed;
+        self.machines.insert(id, machine);
+        Ok(())
+    }
+
+    fn build(&self, id: NodeId, rate: u64) -> std::io::Result<Machine> {
+        let run_dir = self.dir.join(id.0.to_string());
+        let sync = Duration::from_millis(self.plan.sync_ms);
+        Machine::new(id, self.time, rate, sync, run_dir, self.judge.clone(), self.plan.flaw)
+    }
+
+    /// Whether every node has its server and its vote, so that the mesh can do without one.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        let all: BTreeSet<NodeId> = self.machines.keys().copied().collect();
+        // A copy that announces itself makes the disk of the first machine old, also if it goes no further.
+        let all_there = self.yard.lost().is_none() && self.hostile.is_none() && self.second.is_none();
+        let settled = self.minds.all_vote(&all) && self.minds.joint(&all).is_empty();
+        all_there && settled && !all.iter().any(|id| self.is_untrue(*id))
+    }
+
+    /// Whether the disk of a server is damaged, or older than its node.
+    #[must_use]
+    pub fn is_untrue(&self, id: NodeId) -> bool {
+        self.machines.get(&id).is_some_and(|machine| machine.disk.is_untrue())
+    }
+
+    /// A server is gone for good, with its disk.
+    ///
+    /// # Errors
+    /// As [`World::lose_power`].
+    pub fn lose(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<()> {
+        self.keep_one(id, rng)?;
+        self.lose_power(id, rng)?;
+        self.machines.remove(&id);
+        self.yard.lose(id);
+        self.judge.tell(|| format!("{id} is lost for good"));
+        Ok(())
+    }
+
+    /// A server is in strange hands from now on, until its peers have cut it off.
+    pub fn turn(&mut self, id: NodeId, crime: Crime, rng: &mut Rng) {
+        let peers: Vec<NodeId> = self.machines.keys().copied().filter(|peer| *peer != id).collect();
+        let (peer, cluster) = (rng.pick(&peers), self.genesis.cluster());
+        let Some((machine, cluster)) = self.machines.get(&id).zip(cluster.ok()) else { return };
+        self.hostile = Some(id);
+        self.judge.turned(id);
+        match crime {
+            Crime::Flood => {
+                drop(machine.traffic.send_replace(crime::flood(machine.clock.of_process().unix_ms())))
+            }
+            Crime::TwoFaces => {
+                // It has no other one yet: nobody turns twice.
+                let _ = machine.second_face.set(SecondFace { peer, key: key(id.0), cluster });
+            }
+        }
+    }
+
+    /// Somebody with the key of a node speaks consensus with all others, until [`World::relieve`]. Its agent does not campaign
+    /// meanwhile: it has no disk to write to.
+    pub fn besiege(&mut self, id: NodeId, rng: &mut Rng) {
+        let Some((machine, cluster)) = self.machines.get(&id).zip(self.genesis.cluster().ok()) else {
+            return;
+        };
+        let nodes = u64::try_from(self.machines.len()).unwrap_or(u64::MAX);
+        let member = Attacker { id: id.0, key: key(id.0), cluster, log: LogSeen::default(), nodes };
+        let siege = crime::besiege(member, machine.wire(&self.net), self.minds(), Rng::new(rng.bits()));
+        machine.disk.set_full(Space::Full);
+        if let Some(before) = self.sieges.insert(id, tokio::spawn(siege)) {
+            before.abort();
+        }
+    }
+
+    /// He is gone.
+    pub fn relieve(&mut self, id: NodeId) {
+        if let Some(siege) = self.sieges.remove(&id) {
+            siege.abort();
+            self.empty_disk(id);
+        }
+    }
+
+    /// There is room on a disk again, unless somebody besieges the others from there.
+    pub fn empty_disk(&self, id: NodeId) {
+        if let Some(machine) = self.machines.get(&id).filter(|_| !self.sieges.contains_key(&id)) {
+            machine.disk.set_full(Space::Ok);
+        }
+    }
+
+    /// The server in strange hands that nobody has cut off yet.
+    #[must_use]
+    pub const fn hostile(&self) -> Option<NodeId> {
+        self.hostile
+    }
+
+    /// Who runs.
+    #[must_use]
+    pub fn running(&self) -> BTreeSet<NodeId> {
+        self.lives.keys().copied().collect()
+    }
+
+    /// What can be read of them.
+    #[must_use]
+    pub fn minds(&self) -> Minds {
+        self.minds.clone()
+    }
+
+    /// Starts the agent of a server, unless one runs there.
+    pub fn start(&mut self, id: NodeId, rng: &mut Rng) {
+        let Some(machine) = self.machines.get_mut(&id).filter(|_| !self.lives.contains_key(&id)) else {
+            return;
+        };
+        machine.lives += 1;
+        let life = machine.lives;
+        self.judge.tell(|| format!("{id} starts, for the {life}. time"));
+        let Some(machine) = self.machines.get(&id) else { return };
+        let (host, disk) = (self.host(id, machine, rng.bits()), machine.disk.clone());
+        let (net, judge, minds) = (self.net.clone(), self.judge.clone(), self.minds.clone());
+        self.lives.insert(id, tokio::spawn(live((id, life), host, disk, net, judge, minds)));
+    }
+
+    /// What the agent of a node stands on, on this machine.
+    fn host(&self, id: NodeId, machine: &Machine, seed: u64) -> Host {
+        Host {
+            me: id,
+            key_seed: key_seed(id.0),
+            genesis: self.genesis.clone(),
+            store: machine.store(),
+            run_dir: machine.run_dir(),
+            boot: machine.boot_id(),
+            machine: machine.address,
+            carrier: Arc::new(machine.wire(&self.net)),
+            clock: Arc::new(machine.clock.of_process()),
+            gate: machine.door(),
+            timing: self.plan.timing,
+            compaction: self.plan.compaction,
+            healthy: machine.healthy.subscribe(),
+            traffic: machine.traffic.subscribe(),
+            seed,
+            witness: Arc::new(self.judge.clone()),
+            roster: machine.seed.clone(),
+            ready_when: ready_when(id, machine.lives),
+        }
+    }
+
+    /// The disk of a server is copied, and boots on another machine: beside it, or in its place.
+    ///
+    /// # Errors
+    /// That there is no room for that machine.
+    pub fn copy(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<bool> {
+        if self.second.is_some() || !self.is_whole() {
+            return Ok(false);
+        }
+        let mut machine = self.build(second(id), draw_rate(rng, false))?;
+        let Some(first) = self.machines.get(&id) else { return Ok(false) };
+        let disk = first.disk.clone();
+        (machine.disk, machine.seed, machine.lives) = (disk.copy(), first.seed.clone(), 1);
+        if rng.chance(500_000) {
+            self.lose_power(id, rng)?;
+        }
+        let host = self.host(id, &machine, rng.bits());
+        let second = Second::start(machine, host, disk, (self.net.clone(), self.judge.clone()));
+        self.second = Some((id, second));
+        Ok(true)
+    }
+
+    /// One machine is left of a node with two, and it runs, with the disk of the one that took part last.
+    ///
+    /// # Errors
+    /// As [`World::lose_power`].
+    pub fn keep_one(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<()> {
+        let Some((_, mut second)) = self.second.take_if(|(of, _)| *of == id) else { return Ok(()) };
+        let (is_old, is_rejoining) =
+            self.machines.get(&id).map_or((false, false), |it| (it.disk.is_untrue(), it.disk.is_rejoining()));
+        let took_part = second.stop(&self.net) && is_old;
+        if is_rejoining {
+            second.machine.disk.outdate();
+        }
+        second.machine.lose_power(rng)?;
+        if took_part {
+            self.lose_power(id, rng)?;
+            if let Some(first) = self.machines.get_mut(&id) {
+                first.lose_power(rng)?;
+                std::mem::swap(&mut first.disk, &mut second.machine.disk);
+                std::mem::swap(&mut first.address, &mut second.machine.address);
+            }
+        }
+        self.judge.tell(|| format!("{id} is one machine again, the second one: {took_part}"));
+        self.start(id, rng);
+        Ok(())
+    }
+
+    /// The provider sets a server back to the image that he has of it; if there is none, he makes one. Some images are empty: the data of
+    /// that server was lost, but not its key.
+    ///
+    /// # Errors
+    /// As [`World::lose_power`].
+    pub fn restore(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<bool> {
+        let Some(machine) = self.machines.get_mut(&id) else { return Ok(false) };
+        let is_lost = rng.chance(300_000);
+        let Some(image) =
+            machine.image.take().map(|image| if is_lost { SimDisk::default().image() } else { image })
+        else {
+            machine.image = Some(machine.disk.image());
+            return Ok(false);
+        };
+        self.lose_power(id, rng)?;
+        self.judge.tell(|| format!("{id} is set back to an image, an empty one: {is_lost}"));
+        self.machines.entry(id).and_modify(|machine| machine.disk.restore(image));
+        Ok(true)
+    }
+
+    /// Starts again whoever ended with an error that a new start may cure, as a service manager does, and the servers that
+    /// have just come; gives up the one that was cut off.
+    ///
+    /// # Errors
+    /// That there is no room for those.
+    pub fn supervise(&mut self, rng: &mut Rng) -> std::io::Result<()> {
+        if let Some(hostile) = self.hostile.filter(|it| self.minds.isolate(*it)) {
+            self.hostile = None;
+            self.lose(hostile, rng)?;
+        }
+        if let Some((id, seed)) = self.yard.deliver() {
+            self.install(id, draw_rate(rng, false), Some(seed))?;
+            self.start(id, rng);
+        }
+        let ended = self.lives.iter().filter(|(_, life)| life.is_finished()).map(|(id, _)| *id);
+        for id in ended.collect::<Vec<_>>() {
+            self.kill(id, rng);
+            self.start(id, rng);
+        }
+        Ok(())
+    }
+
+    /// The agent of a server stands still, or goes on.
+    pub fn halt(&mut self, id: NodeId, still: bool) {
+        if let Some(machine) = self.machines.get(&id).filter(|_| !still || self.lives.contains_key(&id)) {
+            machine.clock.halt(still);
+            self.net.halt(id, still);
+        }
+    }
+
+    /// Kills the agent of a server. What it had not synced is gone, but for a part.
+    pub fn kill(&mut self, id: NodeId, rng: &mut Rng) {
+        let Some(life) = self.lives.remove(&id) else { return };
+        self.judge.tell(|| format!("{id} is killed"));
+        life.abort();
+        self.halt(id, false);
+        self.net.unplug(id);
+        self.minds.end(id);
+        if let Some(machine) = self.machines.get_mut(&id) {
+            machine.gate.outlive();
+            let kept = rng.place(machine.disk.unsynced() + 1);
+            machine.disk.crash(kept);
+        }
+    }
+
+    /// Cuts the power of a server.
+    ///
+    /// # Errors
+    /// That its tmpfs cannot be emptied.
+    pub fn lose_power(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<()> {
+        let Some(life) = self.lives.remove(&id) else { return Ok(()) };
+        self.judge.tell(|| format!("{id} loses power"));
+        life.abort();
+        self.halt(id, false);
+        self.net.unplug(id);
+        self.minds.end(id);
+        self.machines.get_mut(&id).map_or(Ok(()), |machine| machine.lose_power(rng))
+    }
+}
+
+/// One agent, from its start until it is killed. It never ends by itself.
+async fn live((id, life): (NodeId, u64), host: Host, disk: SimDisk, net: Net, judge: Judge, minds: Minds) {
+    let mut agent = match Agent::start(host).await {
+        Ok(agent) => agent,
+        Err(_) if disk.is_untrue() => return,
+        // A disk that takes nothing when an agent starts is no fault of the agent's.
+        Err(AgentError::Ended(_)) => return,
+        Err(error) => return judge.fail("starts_again", format!("{id}, start {life}: {error}")),
+    };
+    let port = Port {
+        life,
+        key: key(id.0).public(),
+        inboxes: agent.inboxes.clone(),
+        directory: agent.directory.clone(),
+    };
+    net.plug(id, port);
+    minds.begin(id, agent.consensus.clone(), agent.states.clone());
+    let mut changes = agent.consensus.changes();
+    loop {
+        let status = changes.borrow_and_update().clone();
+        if let Some(leader) = status.leader {
+            judge.follows((id, life), NodeId(leader), status.term);
+        }
+        if disk.is_rejoining() && status.durable_log == Some(agent.consensus.known_log()) {
+            judge.tell(|| format!("{id} has copied what it had forgotten"));
+            disk.complete();
+        }
+        tokio::select! {
+            beyond = agent.ended() => {
+                if beyond.is_some() && disk.is_copied() {
+                    // Its copy has announced itself, and then did not take part.
+                    disk.outdate();
+                }
+                if !disk.is_untrue() {
+                    judge.fail("goes_on", format!("{id} has ended, start {life}, and would go on beyond {beyond:?}"));
+                } else if beyond.is_some() {
+                    judge.tell(|| format!("{id} was set back, and starts again beyond {beyond:?}"));
+                    disk.rejoin();
+                }
+                return;
+            }
+            _ = changes.changed() => {}
+        }
+    }
+}
+
+/// The endpoint of every run.
+#[must_use]
+pub fn www() -> Name {
+    "www".parse().expect("it is a name")
+}
+
+/// The operator's key.
+#[must_use]
+pub fn operator() -> &'static SecretKey {
+    static KEY: LazyLock<SecretKey> = LazyLock::new(|| key(OPERATOR));
+    &KEY
+}
+
+/// A node as an operator writes it into the roster.
+#[must_use]
+pub fn member(id: NodeId) -> Member {
+    Member {
+        id,
+        name: format!("n{}", id.0).parse().expect("it is a name"),
+        key: key(id.0).public(),
+        role: MemberRole::Voter,
+        addresses: vec![SocketAddr::new(super::net::home(id), 7832)],
+        standing: Standing::Active,
+    }
+}
+
+pub(crate) fn key(number: u64) -> SecretKey {
+    SecretKey::from_seed(&Zeroizing::new(key_seed(number)))
+}
+
+fn key_seed(number: u64) -> [u8; 32] {
+    let [low, ..] = number.to_le_bytes();
+    [low; 32]
+}
+
+pub(crate) fn genesis(plan: &Plan) -> Genesis {
+    let web: Name = "web".parse().expect("it is a name");
+    let mut site = Site::default();
+    let check = Check::http(80, "/");
+    site.services.insert(web.clone(), Service::new(web.clone(), check));
+    let spec = EndpointSpec {
+        address: Ipv4Addr::new(192, 0, 2, 10).into(),
+        ports: vec![80],
+        host: None,
+        services: BTreeSet::from([web]),
+        driver: Driver::Vip,
+        lease_ms: plan.lease_ms,
+        prefer: Vec::new(),
+        holding: HoldingText::default(),
+    };
+    site.endpoints.insert(www(), spec);
+    let ann = Operator { name: "ann".parse().expect("it is a name"), role: OperatorRole::Admin, serial: 0 };
+    Genesis {
+        nonce: [0; 16],
+        members: (1..=plan.nodes).map(|id| member(NodeId(id))).collect(),
+        operators: BTreeMap::from([(operator().public(), ann)]),
+        site,
+    }
+}
