@@ -12,7 +12,7 @@ type Module = Vec<String>;
 
 #[test]
 fn no_two_modules_import_each_other() {
-    for name in ["proto", "node", "cli", "deploy"] {
+    for name in ["proto", "node", "cli", "deploy", "chaos-tests"] {
         let mut sources = BTreeMap::new();
         read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src"), &[], &mut sources);
         assert!(imports(&sources).len() > 20, "{name}: the imports are read wrongly");

@@ -1,12 +1,11 @@
 //! What agents are told, and what comes of what their cores want.
 
-use super::consensus::Reign;
 use super::host::Host;
 use super::recovery::shop;
-use super::world::{Happening, World};
+use super::world::{Happening, Reign, World};
 use crate::vopr::crime;
+use crate::vopr::fixtures::{key, www};
 use crate::vopr::swarm::Crime;
-use crate::vopr::world::{key, www};
 use std::sync::Arc;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Effect, Event, Task};

@@ -6,23 +6,12 @@
 //! Deliberately absent: the log's entries one by one, snapshots, and whatever an implementation may get wrong.
 
 use super::host::{Agent, Host};
-use super::world::{Happening, World};
+use super::world::{Happening, Reign, World};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::{Event, RaftFacts};
 use stead_proto::state::State;
-
-/// Who leads, in which life and term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reign {
-    /// The leader, or the candidate.
-    pub node: NodeId,
-    /// Which of its agents.
-    pub life: u64,
-    /// Its term.
-    pub term: u64,
-}
 
 impl World {
     /// A candidate votes for itself and asks the others.

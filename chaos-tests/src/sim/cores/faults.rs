@@ -1,7 +1,7 @@
 //! What goes wrong, one fault after another, and how each passes.
 
 use super::host::Host;
-use super::world::{Happening, World};
+use super::world::{Happening, Trouble, World};
 use crate::lease_search::host::Clock;
 use crate::lease_search::host::draw_rate;
 use crate::vopr::crime;
@@ -13,19 +13,6 @@ use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 
 const MS: u64 = 1_000_000;
-
-/// What is wrong for a while.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
-    /// Links are cut.
-    Links,
-    /// The weather is bad.
-    Weather,
-    /// An agent is down.
-    Down(NodeId),
-    /// Something ails a server.
-    Ail(Ailment, NodeId),
-}
 
 impl World {
     /// Lets everything go wrong that the plan knows, until the true instant `end`.

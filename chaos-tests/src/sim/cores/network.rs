@@ -1,9 +1,9 @@
 //! What becomes of what cores say to each other. Datagrams get lost; reports go over streams, which send again what was lost.
 
 use super::world::{Happening, World};
-use crate::vopr::crime::SecondFace;
+use crate::vopr::fixtures::key;
+use crate::vopr::second_face::SecondFace;
 use crate::vopr::swarm::Crime;
-use crate::vopr::world::key;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use stead_proto::id::NodeId;

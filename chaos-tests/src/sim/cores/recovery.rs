@@ -1,10 +1,9 @@
 //! After all faults: what has to work again, and how soon, and that nothing moves any more once it does.
 
-use super::faults::Trouble;
 use super::host::Host;
-use super::world::{Happening, World, encoded};
+use super::world::{Happening, Trouble, World, encoded};
+use crate::vopr::fixtures::{operator, www};
 use crate::vopr::swarm::{Ailment, Fault, Stop};
-use crate::vopr::world::{operator, www};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use stead_proto::command::Command;

@@ -8,7 +8,7 @@ use stead_proto::isolation::{Ground, Place, Sanction, Subject, Testimony};
 use stead_proto::limits::LEASE_FRAME_BYTES_MAX;
 use stead_proto::message::Message;
 
-use crate::vopr::world::key;
+use crate::vopr::fixtures::key;
 
 const MS: u64 = 1_000_000;
 

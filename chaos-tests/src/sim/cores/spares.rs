@@ -6,10 +6,10 @@
 //! **Invariant.** [`World::hosts`] has the machine that takes part. Another one that would take part beside it is a violation.
 
 use super::host::Host;
-use super::world::{Happening, World};
+use super::world::{Happening, Spare, World};
 use crate::lease_search::host::{Clock, draw_rate};
-use crate::vopr::world::key;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::vopr::fixtures::key;
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::{Effect, Event, Task};
@@ -24,22 +24,6 @@ const IDLES_OUT: u64 = 1_000 * MS;
 const TURNED_AWAY: u64 = 3_000 * MS;
 /// No agent of one machine has the number of one on the other.
 const LIVES_APART: u64 = 1_000;
-
-/// The machine that does not take part.
-#[derive(Debug)]
-pub(super) struct Spare {
-    host: Host,
-    /// The server on whose network it is.
-    beside: NodeId,
-    /// Who is connected with it, and not with the other machine.
-    peers: BTreeSet<NodeId>,
-    /// When each of the others was connected with the other machine last.
-    apart: BTreeMap<NodeId, u64>,
-    /// When it starts, or has started.
-    starts_ns: u64,
-    /// Whether it has told the others that it takes part soon: from then on the other machine is outdated.
-    pub(super) announced: bool,
-}
 
 impl World {
     /// One machine is left, and it runs: the one whose disk is newer.

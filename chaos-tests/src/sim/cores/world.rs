@@ -3,18 +3,15 @@
 //! **Invariant.** Everything follows from the seed: one queue, ordered by time and then by number, and timers in the order of
 //! the nodes.
 
-use super::consensus::Reign;
-use super::faults::Trouble;
 use super::host::Host;
 use super::judge::Judge;
-use super::spares::Spare;
 use crate::lease_search::host::Clock;
 use crate::rng::Rng;
 use crate::vopr::faults::Struck;
+use crate::vopr::fixtures::genesis;
 use crate::vopr::outcome::Outcome;
 use crate::vopr::story::Story;
-use crate::vopr::swarm::{Fault, Plan, Weather};
-use crate::vopr::world::genesis;
+use crate::vopr::swarm::{Ailment, Fault, Plan, Weather};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stead_proto::codec;
@@ -58,6 +55,46 @@ pub struct World {
     pub(super) rng: Rng,
     queue: BTreeMap<(u64, u64), Happening>,
     number: u64,
+}
+
+/// Who leads, in which life and term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reign {
+    /// The leader, or the candidate.
+    pub node: NodeId,
+    /// Which of its agents.
+    pub life: u64,
+    /// Its term.
+    pub term: u64,
+}
+
+/// What is wrong for a while.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trouble {
+    /// Links are cut.
+    Links,
+    /// The weather is bad.
+    Weather,
+    /// An agent is down.
+    Down(NodeId),
+    /// Something ails a server.
+    Ail(Ailment, NodeId),
+}
+
+/// The machine that does not take part.
+#[derive(Debug)]
+pub(super) struct Spare {
+    pub(super) host: Host,
+    /// The server on whose network it is.
+    pub(super) beside: NodeId,
+    /// Who is connected with it, and not with the other machine.
+    pub(super) peers: BTreeSet<NodeId>,
+    /// When each of the others was connected with the other machine last.
+    pub(super) apart: BTreeMap<NodeId, u64>,
+    /// When it starts, or has started.
+    pub(super) starts_ns: u64,
+    /// Whether it has told the others that it takes part soon: from then on the other machine is outdated.
+    pub(super) announced: bool,
 }
 
 /// Something that is due.

@@ -1,10 +1,10 @@
 //! The operator: signs orders, gives them to some node, and remembers what he is told.
 
+use super::fixtures::{operator, www};
 use super::invariants::Judge;
 use super::minds::Minds;
 use super::net::Net;
 use super::time::Time;
-use super::world::{operator, www};
 use crate::rng::Rng;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;

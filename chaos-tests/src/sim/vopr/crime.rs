@@ -9,13 +9,9 @@ use crate::rng::Rng;
 use bytes::Bytes;
 use std::time::Duration;
 use stead_node::agent::simulated::Carrier as _;
-use stead_proto::codec;
 use stead_proto::detect::{Detector, Level};
 use stead_proto::flood::monitor::{Flood, TrafficSeen};
-use stead_proto::id::{ClusterId, NodeId};
-use stead_proto::limits::REPORT_FRAME_BYTES_MAX;
-use stead_proto::report::Report;
-use stead_proto::sign::{SecretKey, Signed};
+use stead_proto::id::NodeId;
 
 /// What the sensors of a server see that floods strangers.
 #[must_use]
@@ -28,29 +24,6 @@ pub fn flood(unix_ms: u64) -> TrafficSeen {
         ..Flood::default()
     };
     TrafficSeen { flood: Some(flood), ..TrafficSeen::default() }
-}
-
-/// The second face of a server that shows one of its peers another one.
-#[derive(Debug)]
-pub struct SecondFace {
-    /// Who sees it.
-    pub peer: NodeId,
-    /// The server's key.
-    pub key: SecretKey,
-    /// Its mesh.
-    pub cluster: ClusterId,
-}
-
-impl SecondFace {
-    /// What `to` gets in place of a report.
-    #[must_use]
-    pub fn shown(&self, to: NodeId, report: &Bytes) -> Option<Bytes> {
-        let signed: Signed<Report> = codec::decode(report, REPORT_FRAME_BYTES_MAX).ok()?;
-        let report = signed.verify(self.cluster).ok().filter(|_| to == self.peer)?;
-        let other = Report { unix_ms: report.unix_ms + 1, ..report };
-        let other = self.key.sign(self.cluster, &other).ok()?;
-        codec::encode(&other, REPORT_FRAME_BYTES_MAX).ok().map(Bytes::from)
-    }
 }
 
 /// How long it pauses at most between two attempts, in ms: it looks for a way, or lets nobody come to anything.

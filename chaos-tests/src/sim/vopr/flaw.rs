@@ -1,7 +1,6 @@
 //! Known bugs, planted on purpose: each breaks something that the agent has to be able to rely on, as if the agent itself did
 //! it wrong. A simulation that does not find them proves nothing by finding no others.
 
-use super::machine::Gate;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -135,12 +134,12 @@ impl Store for FlawedStore {
 
 /// A gate that does some of it wrong.
 #[derive(Debug)]
-pub(super) struct FlawedGate {
-    pub(super) gate: Gate,
+pub(super) struct FlawedGate<G> {
+    pub(super) gate: G,
     pub(super) flaw: Flaw,
 }
 
-impl PacketGate for FlawedGate {
+impl<G: PacketGate> PacketGate for FlawedGate<G> {
     fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
         self.gate.watch(address)
     }

@@ -1,9 +1,9 @@
 //! A simulated server: what outlives the agent on it, and what outlives a loss of power.
 
-use super::crime::SecondFace;
 use super::flaw::{Flaw, FlawedGate, FlawedStore};
 use super::invariants::Judge;
 use super::net::{Net, Wire};
+use super::second_face::SecondFace;
 use super::time::{HostClock, Time};
 use crate::rng::Rng;
 use std::collections::BTreeMap;

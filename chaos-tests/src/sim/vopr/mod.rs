@@ -14,6 +14,7 @@
 pub mod client;
 pub mod crime;
 pub mod faults;
+pub mod fixtures;
 pub mod flaw;
 pub mod fleet;
 pub mod invariants;
@@ -22,6 +23,7 @@ pub mod minds;
 pub mod net;
 pub mod outcome;
 mod second;
+pub mod second_face;
 pub mod story;
 pub mod swarm;
 pub mod time;

@@ -8,8 +8,8 @@
 //!
 //! **Invariant.** Nothing comes from a process that has ended, and nothing from a key that the receiver does not accept.
 
-use super::crime::SecondFace;
 use super::invariants::Judge;
+use super::second_face::SecondFace;
 use super::swarm::Weather;
 use super::time::Time;
 use crate::rng::Rng;

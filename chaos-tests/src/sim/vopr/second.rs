@@ -55,7 +55,7 @@ impl Second {
 
 /// Until it is switched off, or finds out that it is outdated.
 async fn live(machine: NodeId, life: u64, host: Host, net: Net) {
-    let key = super::world::key(host.me.0).public();
+    let key = super::fixtures::key(host.me.0).public();
     let Ok(mut agent) = Agent::start(host).await else { return };
     let port = Port { life, key, inboxes: agent.inboxes.clone(), directory: agent.directory.clone() };
     net.plug(machine, port);

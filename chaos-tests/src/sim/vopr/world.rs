@@ -1,11 +1,13 @@
 //! The servers of one run, with the agents that live on them.
 
-use super::crime::{self, SecondFace};
+use super::crime;
+use super::fixtures::{genesis, key, key_seed};
 use super::invariants::Judge;
 use super::machine::Machine;
 use super::minds::Minds;
 use super::net::{Net, Port, second};
 use super::second::Second;
+use super::second_face::SecondFace;
 use super::story::Story;
 use super::swarm::{Crime, Plan};
 use super::time::Time;
@@ -15,27 +17,18 @@ use crate::lease_search::host::draw_rate;
 use crate::releases::ready_when;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 use stead_node::agent::AgentError;
 use stead_node::agent::simulated::{Agent, Host};
 use stead_node::clock::Clock as _;
 use stead_node::storage::{SimDisk, Space};
 use stead_proto::genesis::Genesis;
-use stead_proto::id::{Name, NodeId};
+use stead_proto::id::NodeId;
 use stead_proto::report::LogSeen;
-use stead_proto::roster::{Member, Operator, OperatorRole, Role as MemberRole, Standing};
 use stead_proto::seed::Seed;
-use stead_proto::service::{Check, Service};
-use stead_proto::sign::SecretKey;
-use stead_proto::site::{Driver, EndpointSpec, HoldingText, Site};
 use tokio::task::JoinHandle;
-use zeroize::Zeroizing;
-
-/// The operator's number among the keys.
-const OPERATOR: u64 = 99;
 
 /// All servers.
 pub struct World {
@@ -411,65 +404,5 @@ async fn live((id, life): (NodeId, u64), host: Host, disk: SimDisk, net: Net, ju
             }
             _ = changes.changed() => {}
         }
-    }
-}
-
-/// The endpoint of every run.
-#[must_use]
-pub fn www() -> Name {
-    "www".parse().expect("it is a name")
-}
-
-/// The operator's key.
-#[must_use]
-pub fn operator() -> &'static SecretKey {
-    static KEY: LazyLock<SecretKey> = LazyLock::new(|| key(OPERATOR));
-    &KEY
-}
-
-/// A node as an operator writes it into the roster.
-#[must_use]
-pub fn member(id: NodeId) -> Member {
-    Member {
-        id,
-        name: format!("n{}", id.0).parse().expect("it is a name"),
-        key: key(id.0).public(),
-        role: MemberRole::Voter,
-        addresses: vec![SocketAddr::new(super::net::home(id), 7832)],
-        standing: Standing::Active,
-    }
-}
-
-pub(crate) fn key(number: u64) -> SecretKey {
-    SecretKey::from_seed(&Zeroizing::new(key_seed(number)))
-}
-
-fn key_seed(number: u64) -> [u8; 32] {
-    let [low, ..] = number.to_le_bytes();
-    [low; 32]
-}
-
-pub(crate) fn genesis(plan: &Plan) -> Genesis {
-    let web: Name = "web".parse().expect("it is a name");
-    let mut site = Site::default();
-    let check = Check::http(80, "/");
-    site.services.insert(web.clone(), Service::new(web.clone(), check));
-    let spec = EndpointSpec {
-        address: Ipv4Addr::new(192, 0, 2, 10).into(),
-        ports: vec![80],
-        host: None,
-        services: BTreeSet::from([web]),
-        driver: Driver::Vip,
-        lease_ms: plan.lease_ms,
-        prefer: Vec::new(),
-        holding: HoldingText::default(),
-    };
-    site.endpoints.insert(www(), spec);
-    let ann = Operator { name: "ann".parse().expect("it is a name"), role: OperatorRole::Admin, serial: 0 };
-    Genesis {
-        nonce: [0; 16],
-        members: (1..=plan.nodes).map(|id| member(NodeId(id))).collect(),
-        operators: BTreeMap::from([(operator().public(), ann)]),
-        site,
     }
 }

@@ -2,8 +2,8 @@
 //! each other.
 
 use super::client::Client;
+use super::fixtures::member;
 use super::minds::Minds;
-use super::world::member;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use stead_proto::id::NodeId;
