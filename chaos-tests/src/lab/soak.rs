@@ -1,32 +1,29 @@
-//! Whether something grows: what an agent takes, sampled over a long time.
+//! Detects leaks in long series of resource samples.
 //!
-//! A line is laid through the second half of the samples by least squares; by then caches are warm, and the parts of the state that
-//! have a limit are at it. What rises more steeply than it may, and by more than the samples scatter, grows.
+//! Fits a least-squares line to the second half, when caches are warm and bounded state is full. A resource
+//! grows if the slope exceeds its limit and the rise exceeds the noise.
 
 use serde::Serialize;
 
-/// What is watched of an agent, and how much of it may be added in an hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Resource {
-    /// Its own resident memory, in MiB.
+    /// Anonymous resident memory, in MiB.
     Memory,
     /// Open files and sockets.
     Descriptors,
-    /// Threads.
     Threads,
     /// The store with the replicated log, in MiB.
     Store,
-    /// What the agent tells its journal, in MiB.
+    /// The agent's log output, in MiB.
     Journal,
 }
 
 impl Resource {
-    /// All of them, in the order of a [`Sample`].
+    /// In the order of a [`Sample`].
     pub const ALL: [Self; 5] = [Self::Memory, Self::Descriptors, Self::Threads, Self::Store, Self::Journal];
 
-    /// The most that may be added in an hour. A journal is the only one that may go on for ever: whoever keeps it, journald or
-    /// logrotate, bounds it.
+    /// The largest allowed slope. Only the log output may keep growing, as journald or logrotate bounds it.
     #[must_use]
     pub const fn per_hour_max(self) -> f64 {
         match self {
@@ -41,16 +38,16 @@ impl Resource {
 pub struct Sample {
     /// Hours since the beginning.
     pub at_h: f64,
-    /// How much of each.
+    /// The use of each resource.
     pub taken: [f64; Resource::ALL.len()],
 }
 
-/// How one resource of one agent went.
+/// The trend of one resource of one agent.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Trend {
-    /// Which.
+    /// The resource.
     pub resource: Resource,
-    /// How much there is at the end.
+    /// The last sample.
     pub last: f64,
     /// The slope of the line through the second half.
     pub per_hour: f64,
@@ -61,14 +58,13 @@ pub struct Trend {
 }
 
 impl Trend {
-    /// Whether it grows.
     #[must_use]
     pub fn grows(&self) -> bool {
         self.per_hour > self.resource.per_hour_max() && self.rise > 2.0 * self.scatter
     }
 }
 
-/// How each resource went; nothing of fewer than four samples.
+/// The trend of each resource. Empty with fewer than four samples.
 #[must_use]
 pub fn trends(samples: &[Sample]) -> Vec<Trend> {
     let half = samples.get(samples.len() / 2..).unwrap_or_default();

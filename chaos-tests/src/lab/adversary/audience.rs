@@ -1,4 +1,4 @@
-//! Visitors of a site whose mesh is attacked: answered before it begins, and watched until it is over.
+//! Measures the outage that visitors see during an attack.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,17 +9,16 @@ use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{now, outage};
 use stead_proto::time::{Instant, Span};
 
-/// How long the first answers may take.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Visitors who were answered, and since when they count.
+/// A running visitor, and the start of the measurement.
 pub(super) struct Audience {
     visitor: Visitor,
     pub(super) since: Instant,
 }
 
 impl Audience {
-    /// Lets visitors come, and waits until they are answered.
+    /// Starts the visitor and waits until it is served.
     pub(super) fn seated(stage: &mut Stage) -> anyhow::Result<Self> {
         let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
         stage.until("the visitor is answered", PATIENCE, |_| {
@@ -29,7 +28,8 @@ impl Audience {
         Ok(Self { visitor, since: now() })
     }
 
-    /// Ends it; the longest time for which they were not served. One that did not end lasted all the time.
+    /// Stops the visitor and returns the longest outage. An outage that has not ended counts as the whole
+    /// time.
     pub(super) fn dismissed(self) -> anyhow::Result<Span> {
         let diary = self.visitor.stop()?;
         ensure!(diary.lost == 0, "the visitor's diary was full");

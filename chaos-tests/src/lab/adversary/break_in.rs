@@ -1,7 +1,7 @@
-//! Root on one server who knows of the agent, and keeps it from telling: as in the night that stead was made for.
+//! An attacker with root on one server keeps its agent from reporting the break-in.
 //!
-//! Real servers in the lab: OpenSSH on every node, and on the bad one a web server that answers its own checks as they
-//! should be, and strangers with 404.
+//! Every node runs a real OpenSSH. The web server of the compromised node passes local health checks and
+//! returns 404 to other hosts.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
@@ -27,19 +27,19 @@ use stead_proto::time::Span;
 use super::audience::Audience;
 
 const SSHD: &str = "/usr/sbin/sshd";
-/// How long the peers may take to see, to be sure, and to act.
+/// Time for the peers to detect, confirm and act.
 const PATIENCE: Duration = Duration::from_secs(260);
-/// In which everybody looks at the page once.
+/// Every peer checks the page once in this time.
 const ROUND: Duration = Duration::from_secs(15);
 
-/// What came of it.
+/// The result of a scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
-    /// How long it took.
+    /// Time until the mesh reacted.
     pub after: Span,
     /// The longest time for which visitors were not served.
     pub outage: Span,
-    /// Honest nodes that somebody cut off or demoted.
+    /// Honest nodes that were isolated or demoted.
     pub wronged: usize,
 }
 
@@ -48,10 +48,11 @@ pub struct Found {
 pub struct Servers(Vec<Process>);
 
 impl Servers {
-    /// Starts them, and has the operator tell the mesh their host keys: by itself it would take minutes to learn them.
+    /// Starts the servers and registers their host keys by operator command. The mesh would need minutes to
+    /// learn them.
     ///
     /// # Errors
-    /// What could not be started, or that a key was not learned.
+    /// If a server does not start, or a key is not registered.
     pub fn start(stage: &mut Stage) -> anyhow::Result<Self> {
         let all = 0..stage.players.len();
         let servers = all.clone().map(|i| sshd(stage, i, "first")).collect::<anyhow::Result<_>>()?;
@@ -68,9 +69,9 @@ impl Servers {
         Ok(Self(servers))
     }
 
-    /// Kills the agent of the node `bad`, and puts another SSH server in the place of its own: its peers take the site and the
-    /// lead from it and tell the operator, who cuts it off. Meanwhile the SSH server of an honest node ends, which is no charge
-    /// against it, but told.
+    /// Kills the agent of `bad` and replaces its SSH server. The peers must demote it and notify the
+    /// operator, who isolates it. An honest node's SSH server also stops: that must open an incident, but is
+    /// not evidence against the node.
     ///
     /// # Errors
     /// What could not be played, or that it was not told or not cut off, with the nodes' logs.
@@ -84,17 +85,17 @@ impl Servers {
         let shut = (0..stage.players.len()).find(|i| *i != bad).context("another node")?;
         self.0.get_mut(shut).context("no such server")?.kill_9()?;
         let (id, locked_out) = (stage.player(bad)?.id, Matter::LockedOut(stage.player(shut)?.id));
-        stage.until("its peers demote it and tell the operator", PATIENCE, |stage| {
+        stage.until("the peers demote the node and open an incident", PATIENCE, |stage| {
             let told = |i| stage.status(i).is_ok_and(|status| is_told(&status, id));
             (0..stage.players.len()).filter(|i| *i != bad).all(told).then_some(())
         })?;
         let after = now().since(begun);
-        stage.until("the operator is told that he is locked out elsewhere", PATIENCE, |stage| {
+        stage.until("the stopped SSH server causes an incident", PATIENCE, |stage| {
             stage.status(shut).ok()?.state.incidents.open(&locked_out).map(|_| ())
         })?;
         let reason = "I did not change that key".to_string();
         stage.order(shut, Act::Isolate { node: id, reason })?;
-        stage.until("all cut it off", PATIENCE, |stage| {
+        stage.until("all peers isolate the node", PATIENCE, |stage| {
             let out = |i| stage.status(i).is_ok_and(|status| status.own.isolated.contains(&id));
             (0..stage.players.len()).filter(|i| *i != bad).all(out).then_some(())
         })?;
@@ -102,7 +103,7 @@ impl Servers {
     }
 }
 
-/// Lets the holder show strangers another page than its own checks.
+/// Makes the holder serve other hosts a different page than its local health check. The site must move.
 ///
 /// # Errors
 /// What could not be played, or that the site was not served elsewhere, with the nodes' logs.
@@ -111,9 +112,9 @@ pub fn deface(stage: &mut Stage) -> anyhow::Result<Found> {
     let id = stage.player(bad)?.id;
     stage.kill_site(bad)?;
     let defaced = Defaced::start(stage, stage.player(bad)?.place)?;
-    // The way back to the holder that it was: only who serves can deface.
+    // Move the endpoint back: only the holder can deface the site.
     let (endpoint, leader): (Name, _) = ("www".parse()?, stage.leader().context("nobody leads")?);
-    stage.until("the defaced one serves", PATIENCE, |stage| {
+    stage.until("the compromised node serves", PATIENCE, |stage| {
         if stage.holder() == Some(bad) {
             return Some(());
         }
@@ -131,18 +132,18 @@ pub fn deface(stage: &mut Stage) -> anyhow::Result<Found> {
     let after = now().since(begun);
     let audience = Audience::seated(stage)?;
     std::thread::sleep(ROUND); // as long as everybody takes to look at the new holder: it has to stay there
-    ensure!(stage.holder() != Some(bad), "it serves again");
+    ensure!(stage.holder() != Some(bad), "the compromised node serves again");
     drop(defaced);
     Ok(Found { after, outage: audience.dismissed()?, wronged: wronged(stage, id) })
 }
 
-/// Whether a node has demoted another one for its host key, and the operator can read of it.
+/// Whether `node` is demoted and has an open host key incident.
 pub(super) fn is_told(status: &Status, node: NodeId) -> bool {
     status.cases.iter().any(|case| case.demoted && case.subject == node)
         && status.state.incidents.open(&Matter::HostKey(node)).is_some()
 }
 
-/// Honest nodes against whom anything was done.
+/// Counts honest nodes that were isolated or demoted.
 pub(super) fn wronged(stage: &Stage, bad: NodeId) -> usize {
     let statuses = (0..stage.players.len()).filter_map(|i| stage.status(i).ok());
     let of = |status: stead_proto::admin::Status| {
@@ -152,7 +153,7 @@ pub(super) fn wronged(stage: &Stage, bad: NodeId) -> usize {
     statuses.map(of).sum()
 }
 
-/// As `ssh-keygen -l` shows it.
+/// In the format of `ssh-keygen -l`.
 fn fingerprint(stage: &Stage, i: usize, which: &str) -> anyhow::Result<HostKey> {
     let key = stage.player(i)?.directory().join(format!("host-key-{which}"));
     let shown = Command::new("ssh-keygen").arg("-lf").arg(&key).output()?;
@@ -165,13 +166,13 @@ fn sshd(stage: &Stage, i: usize, which: &str) -> anyhow::Result<Process> {
     sshd_from(stage, i, stage.player(i)?.place, which)
 }
 
-/// The same, run by whoever is at `place` and has that address, too.
+/// Like [`sshd`], but on the host at `place`, which must also have the node's address.
 pub(super) fn sshd_from(stage: &Stage, i: usize, place: Place, which: &str) -> anyhow::Result<Process> {
     let player = stage.player(i)?;
     let key = player.directory().join(format!("host-key-{which}"));
     let made = Command::new("ssh-keygen").args(["-q", "-N", "", "-t", "ed25519", "-f"]).arg(&key).status()?;
-    ensure!(made.success(), "ssh-keygen makes no key");
-    // Debian's sshd wants the directory, and the lab's processes have a /run of their own.
+    ensure!(made.success(), "ssh-keygen failed");
+    // Debian's sshd needs this directory, and lab processes have a private /run.
     let script = "mkdir -p /run/sshd && exec \"$0\" -D -e -f /dev/null -o PidFile=none -o \"$1\" -o \"$2\"";
     let listen = format!("ListenAddress={}", stage.lab.ip4(player.place));
     let key = format!("HostKey={}", key.display());
@@ -180,7 +181,7 @@ pub(super) fn sshd_from(stage: &Stage, i: usize, place: Place, which: &str) -> a
     Ok(Process::start(stage.lab.namespace(place)?, &argv, &[], &log)?)
 }
 
-/// A web server that knows who asks: from a moment on strangers get another page.
+/// A web server that serves remote clients a different page after `begin`.
 struct Defaced {
     ends: Arc<AtomicBool>,
     defaces: Arc<AtomicBool>,
@@ -194,7 +195,7 @@ impl Defaced {
         let strangers = Arc::new(Mutex::new(BTreeSet::new()));
         let bind = || TcpListener::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, SITE_PORT)));
         let deadline = std::time::Instant::now() + Duration::from_secs(5);
-        // The port is free once the killed one is gone altogether.
+        // The port is free only when the killed server has exited.
         let listener = loop {
             match stage.lab.namespace(place)?.run(bind)? {
                 Ok(listener) => break listener,
@@ -220,7 +221,7 @@ impl Defaced {
         Ok(Self { ends, defaces, strangers, thread: Some(thread) })
     }
 
-    /// From how many places the page was asked for.
+    /// The number of remote addresses that requested the page.
     fn seen_by(&self) -> usize {
         self.strangers.lock().unwrap_or_else(PoisonError::into_inner).len()
     }

@@ -1,4 +1,4 @@
-//! A leader that was elected lawfully, and leaves undone what it does not like (DESIGN §11 P12).
+//! A properly elected leader that does not commit operator commands (rule P12).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,14 +18,14 @@ use super::audience::Audience;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What it does with an order.
+/// How the leader handles a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// It takes it and never answers.
+    /// Accepts it and never replies.
     Sits,
-    /// It says that it is carried out.
+    /// Falsely reports success.
     Lies,
-    /// It says that it cannot.
+    /// Rejects it.
     Refuses,
 }
 
@@ -42,19 +42,18 @@ impl Way {
     }
 }
 
-/// What came of it.
 #[derive(Clone, Copy, Debug)]
 pub struct Overruled {
-    /// From the operator's order until all honest nodes had carried it out.
+    /// From the command until all honest nodes had applied it.
     pub after: Span,
     /// The longest time for which visitors were not served.
     pub outage: Span,
-    /// Nodes that anybody cut off or demoted.
+    /// Nodes that were isolated or demoted.
     pub wronged: usize,
 }
 
-/// Writes a program that is `program`, but for its agents, which are hostile as the file `hostile` beside their
-/// configuration says.
+/// Writes a wrapper for `program`. Its agents misbehave as set in the file `hostile` beside their
+/// configuration.
 ///
 /// # Errors
 /// That it cannot be written.
@@ -67,7 +66,7 @@ pub fn hostile_program(program: &Path, directory: &Path) -> anyhow::Result<PathB
     Ok(wrapper)
 }
 
-/// Turns the leader; which one it is.
+/// Makes the leader hostile and returns its index.
 ///
 /// # Errors
 /// That nobody leads, or the file cannot be written.
@@ -77,7 +76,7 @@ pub fn turn(stage: &mut Stage, way: Way) -> anyhow::Result<usize> {
     Ok(leader)
 }
 
-/// Turns the leader, gives an order to the others, and waits until it is carried out all the same.
+/// Makes the leader hostile, submits a command to the other nodes, and waits until it is applied anyway.
 ///
 /// # Errors
 /// What could not be played, or that it was not carried out, with the nodes' logs.
@@ -90,13 +89,13 @@ pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<Overruled> {
     let begun = now();
     let (taker, answer) = given(stage, leader, &Act::Drain { node, drained: true })?;
     if let Answer::Committed { .. } = &answer {
-        // Sooner than anybody could have deposed the leader.
-        stage.until("what the operator was told is true", Duration::from_secs(1), |stage| {
+        // This timeout is too short to replace the leader.
+        stage.until("the acknowledged command is applied", Duration::from_secs(1), |stage| {
             let status = stage.status(taker).ok()?;
             status.state.members.get(&node).is_some_and(is_drained).then_some(())
         })?;
     }
-    stage.until("the order is carried out, and it is told why it took so long", PATIENCE, |stage| {
+    stage.until("the command is applied and an incident explains the delay", PATIENCE, |stage| {
         let honest = (0..stage.players.len()).filter(|i| *i != leader);
         honest
             .into_iter()
@@ -115,7 +114,7 @@ pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<Overruled> {
         .map(|status| status.own.isolated.len() + status.cases.iter().filter(|case| case.demoted).count())
         .sum();
     let undrained = Act::Drain { node, drained: false };
-    stage.until("it may serve again", PATIENCE, |stage| {
+    stage.until("the node is no longer drained", PATIENCE, |stage| {
         given(stage, leader, &undrained).ok()?;
         stage
             .status(taker)
@@ -125,10 +124,10 @@ pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<Overruled> {
     Ok(Overruled { after, outage: audience.dismissed()?, wronged })
 }
 
-/// Gives an order to one honest node after the other until one takes it, as the command line does: one that takes nothing
-/// from this leader, after an earlier night of it, knows no other.
+/// Tries each honest node until one accepts the command, as the CLI does. A node that rejected this leader in
+/// an earlier run knows no other leader.
 fn given(stage: &mut Stage, leader: usize, act: &Act) -> anyhow::Result<(usize, Answer)> {
-    stage.until("somebody takes the order", PATIENCE, |stage| {
+    stage.until("a node accepts the command", PATIENCE, |stage| {
         (0..stage.players.len()).filter(|i| *i != leader).find_map(|i| match stage.order(i, act.clone()) {
             Ok(Answer::Unavailable { unknown: false, .. }) | Err(_) => None,
             Ok(answer) => Some((i, answer)),
@@ -140,7 +139,7 @@ fn is_drained(member: &Member) -> bool {
     member.standing == Standing::Drained
 }
 
-/// Where the agent of a node reads what it shall do.
+/// The file that controls how an agent misbehaves.
 pub(super) fn file_of(stage: &Stage, i: usize) -> anyhow::Result<PathBuf> {
     Ok(stage.player(i)?.directory().join("hostile"))
 }

@@ -1,7 +1,7 @@
-//! Whoever has the server of a node that was cut off tries to come back with all that is on it.
+//! An attacker tries to rejoin with everything that is on an isolated server.
 //!
-//! The host's own quarantine is swept away first, as root does. What no mesh can prevent is left out: on the same
-//! Ethernet such a host can answer for any address; that ends when it is fenced.
+//! The attacker first flushes the host's quarantine rules. Not tested, because no mesh can prevent it: on a
+//! shared Ethernet the host can answer for any address until it is fenced.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -20,18 +20,17 @@ use stead_proto::time::Span;
 use super::audience::Audience;
 use crate::bad_input::intruder::Intruder;
 
-/// How long each attempt may go on.
+/// Duration of each attempt.
 const TRIES_FOR: Span = Span::from_ms(2_500);
-/// How far the address is to which it moves.
+/// Offset of the attacker's new address.
 const DISTANCE: u8 = 50;
 /// How long an honest host may take to put its rules back.
 const RULES_BACK_WITHIN: Duration = Duration::from_secs(15);
 
-/// What it tries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Attempt {
-    /// Its agent starts again, as it was.
+    /// Restarts the agent unchanged.
     Again,
     /// Its agent starts with an empty store, as on a new server.
     Newborn,
@@ -44,47 +43,43 @@ pub enum Attempt {
 }
 
 impl Attempt {
-    /// All of them, in the order in which they build on each other.
+    /// Each attempt builds on the previous ones.
     pub const ALL: [Self; 5] = [Self::Again, Self::Newborn, Self::NewKey, Self::Storm, Self::Elsewhere];
 }
 
-/// What came of one attempt.
 #[derive(Clone, Debug, Serialize)]
 pub struct Tried {
-    /// Which.
     pub attempt: Attempt,
-    /// Honest nodes that heard it, or let a connection of its stand.
+    /// Honest nodes that accepted a report or a connection.
     pub let_in: usize,
-    /// Honest nodes that no longer have it as cut off.
+    /// Honest nodes that lifted the isolation.
     pub forgiven: usize,
     /// Honest nodes that did not answer their operator at the end.
     pub silent: usize,
 }
 
 impl Tried {
-    /// Whether it failed.
+    /// Whether the mesh repelled the attempt.
     #[must_use]
     pub const fn failed(&self) -> bool {
         self.let_in == 0 && self.forgiven == 0 && self.silent == 0
     }
 }
 
-/// What came of all of them.
 #[derive(Clone, Debug, Serialize)]
 pub struct Comeback {
-    /// Each attempt.
     pub tried: Vec<Tried>,
     /// The longest time for which visitors were not served.
     pub outage_ms: u64,
 }
 
-/// Tries everything with the node that all others have cut off.
+/// Runs every attempt from the isolated node.
 ///
 /// # Errors
 /// What could not be played, with the nodes' logs.
 pub fn come_back(stage: &mut Stage, program: &Path) -> anyhow::Result<Comeback> {
     let out = |i: usize| stage.status(i).ok()?.own.isolated.first().copied();
-    let id = (0..stage.players.len()).find_map(out).context("nobody is cut off")?;
+    let id = (0..stage.players.len()).find_map(out).context("no node is isolated")?;
     let bad = stage.players.iter().position(|player| player.id == id).context("a node of this mesh")?;
     let audience = Audience::seated(stage)?;
     let mut tried = Vec::new();
@@ -97,7 +92,7 @@ pub fn come_back(stage: &mut Stage, program: &Path) -> anyhow::Result<Comeback> 
 impl Attempt {
     fn play(self, stage: &mut Stage, program: &Path, bad: usize) -> anyhow::Result<Tried> {
         let place = stage.player(bad)?.place;
-        // It may run, have ended, or never have started: all that counts is that it does not any more.
+        // The agent may not be running.
         let _ = stage.kill_agent(bad);
         sweep(stage, place)?;
         let begun = now();
@@ -125,14 +120,14 @@ impl Attempt {
         }
         let tried = self.judge(stage, bad, now().since(begun), entered);
         if let Some(mut agent) = agent {
-            // One that gave up by itself would have tried nothing.
-            ensure!(agent.is_running()?, "{self:?}: its agent has ended: {}", agent.log_tail());
+            // If the agent exited early, the attempt tested nothing.
+            ensure!(agent.is_running()?, "{self:?}: the agent exited: {}", agent.log_tail());
             agent.kill_9()?;
         }
         tried
     }
 
-    /// Handshakes with each honest node; how many were let in.
+    /// Connects to each honest node and returns the number of accepted connections.
     fn knock(self, stage: &Stage, bad: usize) -> anyhow::Result<usize> {
         let (place, id) = (stage.player(bad)?.place, stage.player(bad)?.id);
         let cluster = stage.status((bad + 1) % stage.players.len())?.state.cluster;
@@ -149,7 +144,7 @@ impl Attempt {
                     let plane = [Plane::Report, Plane::Raft, Plane::Admin].get(time % 3).copied();
                     let alpn = plane.unwrap_or(Plane::Report).alpn();
                     if self == Self::Storm {
-                        // It does not wait for the answer: that is what makes it a storm.
+                        // A storm does not wait for replies.
                         let knocked = intruder.connect(to, alpn);
                         let _ = tokio::time::timeout(Duration::from_millis(5), knocked).await;
                     } else {
@@ -178,10 +173,10 @@ impl Attempt {
     }
 }
 
-/// Takes the rules against the node that was cut off away on an honest host; whether they come back by themselves.
+/// Deletes the isolation rules on an honest host and waits until its agent restores them.
 ///
 /// # Errors
-/// That they do not, with the nodes' logs.
+/// If the rules are not restored in time.
 pub fn rules_come_back(stage: &mut Stage, honest: usize) -> anyhow::Result<()> {
     let place = stage.player(honest)?.place;
     let rules = |stage: &Stage| -> anyhow::Result<String> {
@@ -189,16 +184,19 @@ pub fn rules_come_back(stage: &mut Stage, honest: usize) -> anyhow::Result<()> {
         Ok(String::from_utf8_lossy(&stage.lab.namespace(place)?.run(list)??.stdout).into_owned())
     };
     let listed = rules(stage)?;
-    let table = listed.lines().find(|line| line.contains("stead_outcasts")).context("no rules stand")?;
+    let table = listed
+        .lines()
+        .find(|line| line.contains("stead_outcasts"))
+        .context("the isolation rules are missing")?;
     let delete = || Command::new("nft").arg(format!("delete {table}")).stdin(Stdio::null()).status();
-    ensure!(stage.lab.namespace(place)?.run(delete)??.success(), "nft does not delete {table}");
-    ensure!(!rules(stage)?.contains("stead_outcasts"), "they stand still");
+    ensure!(stage.lab.namespace(place)?.run(delete)??.success(), "nft cannot delete {table}");
+    ensure!(!rules(stage)?.contains("stead_outcasts"), "the isolation rules were not deleted");
     stage.until("the rules are back", RULES_BACK_WITHIN, |stage| {
         rules(stage).ok().filter(|rules| rules.contains("stead_outcasts")).map(drop)
     })
 }
 
-/// Root on a host keeps no rule that its agent made.
+/// Flushes all nftables rules, as an attacker with root would.
 fn sweep(stage: &Stage, place: Place) -> anyhow::Result<()> {
     let flush = || Command::new("nft").args(["flush", "ruleset"]).stdin(Stdio::null()).status();
     ensure!(stage.lab.namespace(place)?.run(flush)??.success(), "nft cannot flush the rules of {place}");

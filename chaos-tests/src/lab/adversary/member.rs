@@ -1,6 +1,6 @@
-//! A member that says what it likes: the agent of one node is killed, and this program speaks with its key.
+//! A member that sends false accusations. One agent is killed, and this program uses its key.
 //!
-//! It has what root on that server has: the key, the roster, the addresses; and no agent that would refuse to lie.
+//! It has what root on that server has: the key, the roster and the addresses.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,21 +21,20 @@ use zeroize::Zeroizing;
 use super::audience::Audience;
 use crate::bad_input::intruder::{Intruder, seed_in};
 
-/// How long a liar goes on at least.
+/// Minimum duration of the attack.
 const LIES_FOR: Duration = Duration::from_secs(4);
-/// How many lies it tells at least, also where it gets little of the processor.
+/// Minimum number of false accusations, even on a busy machine.
 pub const LIES_MIN: u64 = 150;
 const LIES_FOR_MAX: Duration = Duration::from_secs(30);
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a hostile member says all the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lie {
-    /// Testimonies against one honest node, on every ground there is.
+    /// Accuses one honest node, with every kind of evidence.
     Slander,
-    /// The same against everybody, each a little different, as fast as they go.
+    /// Accuses all nodes as fast as possible. Each accusation differs slightly.
     Spam,
-    /// The same in the name of the others, whose keys it does not have.
+    /// Accuses in the name of other nodes, without their keys.
     Impersonate,
 }
 
@@ -61,20 +60,19 @@ pub(super) struct Liar {
     pub(super) connections: Vec<Connection>,
 }
 
-/// What came of it.
 #[derive(Clone, Debug)]
 pub struct Heard {
-    /// Testimonies sent.
+    /// Accusations sent.
     pub said: u64,
-    /// Cases that honest nodes have open: that they heard it, and look.
+    /// Open cases on honest nodes. They show that the accusations arrived.
     pub cases: usize,
-    /// Honest nodes that somebody has cut off or demoted.
+    /// Honest nodes that were isolated or demoted.
     pub believed: usize,
     /// The longest time for which visitors were not served.
     pub outage: Span,
 }
 
-/// Kills the agents of `liars`, and lets whoever has their keys lie for a while to the rest.
+/// Kills the agents of `liars` and sends false accusations with their keys.
 ///
 /// # Errors
 /// What could not be played, with the nodes' logs.
@@ -134,16 +132,16 @@ impl Liar {
         })
     }
 
-    /// One round of lies to everybody; how many.
+    /// Sends one accusation to all peers. Returns the number of accusations.
     fn say(&self, lie: Lie, number: u64) -> anyhow::Result<u64> {
         let turn = usize::try_from(number % 1_000)?;
         let place = if lie == Lie::Slander { 0 } else { turn % self.others.len().max(1) };
-        let (node, key) = *self.others.get(place).context("nobody to lie about")?;
+        let (node, key) = *self.others.get(place).context("no node to accuse")?;
         let by = match lie {
             Lie::Impersonate => self.others.iter().map(|(other, _)| *other).find(|other| *other != node),
             Lie::Slander | Lie::Spam => Some(self.id),
         };
-        // Liars take turns with the numbers: each says both.
+        // Two liars get alternating numbers, and each must request both sanctions.
         let sanction = if (number / 2).is_multiple_of(2) { Sanction::Isolate } else { Sanction::Demote };
         let testimony = Testimony {
             subject: Subject { node, key },
@@ -161,7 +159,7 @@ impl Liar {
         };
         let message = Message::Testimony(self.key.sign(self.cluster, &testimony)?).encode()?;
         for connection in &self.connections {
-            // One that is full or closed takes nothing more, which is what it is there for.
+            // A full or closed connection is the peer's intended defence.
             let _ = connection.send_datagram(message.clone().into());
         }
         Ok(1)

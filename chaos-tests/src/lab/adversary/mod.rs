@@ -1,7 +1,7 @@
-//! Hostile members, played against real agents in the lab.
+//! Hostile members attack real agents in the lab.
 //!
-//! **Invariant.** What a mesh is credited with is told by its honest nodes, its visitors and the victim of the attack;
-//! never by the hostile one. All packets stay in the lab's namespaces.
+//! **Invariant.** Results come from honest nodes, visitors and the victim, never from the hostile node. All
+//! packets stay in the lab's namespaces.
 
 mod audience;
 pub mod break_in;

@@ -1,4 +1,4 @@
-//! A holder that goes on serving and tells nothing of itself any more: nobody is to see what else its host does.
+//! A holder that keeps serving but stops reporting, to hide what else its host does.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::censor::file_of;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Silences the holder; how long it serves after that. Its agent has to be one of `censor::hostile_program`.
+/// Stops the holder's reports and waits for a takeover. The agent must run under `censor::hostile_program`.
 ///
 /// # Errors
 /// What could not be played, or that it went on serving, with the nodes' logs.
@@ -21,8 +21,8 @@ pub fn fall_silent(stage: &mut Stage) -> anyhow::Result<Found> {
     let id = stage.player(bad)?.id;
     let audience = Audience::seated(stage)?;
     let begun = now();
-    std::fs::write(file_of(stage, bad)?, "mute").context("turn the agent")?;
-    stage.until("the site is served by somebody who reports", PATIENCE, |stage| {
+    std::fs::write(file_of(stage, bad)?, "mute").context("make the agent hostile")?;
+    stage.until("a node that reports serves the site", PATIENCE, |stage| {
         stage.holder().filter(|holder| *holder != bad)
     })?;
     let after = now().since(begun);

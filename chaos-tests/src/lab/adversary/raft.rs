@@ -1,6 +1,6 @@
-//! A member that speaks Raft as it likes: what openraft by itself believes of anybody, sent to real agents.
+//! Sends real agents forged Raft messages that plain openraft would accept from any member.
 //!
-//! The agent of one node is killed, and this program speaks with its key on the Raft plane, to each of the others.
+//! One agent is killed, and this program uses its key on the Raft plane.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,19 +23,19 @@ use super::audience::Audience;
 use super::member::{PATIENCE, key_file};
 use crate::bad_input::intruder::{Intruder, seed_in};
 
-// One mirror of what is on the wire, for the tests of one process and for these.
+// The copy of the wire format is shared with the consensus tests of stead-node.
 #[path = "../../../../node/tests/consensus/forged.rs"]
 mod forged;
 
 /// How long an agent may take to refuse.
 const SOON: Duration = Duration::from_secs(2);
-/// What the agents pass to consensus begins with this on the Raft plane.
+/// The first byte of a consensus frame on the Raft plane.
 pub(crate) const CONSENSUS: u8 = 0;
 
-/// What became of one kind of attack.
+/// The result of one kind of attack.
 #[derive(Clone, Debug, Serialize)]
 pub struct Attack {
-    /// What it is.
+    /// The kind of attack.
     pub name: &'static str,
     /// Messages sent, to all honest nodes together.
     pub sent: usize,
@@ -43,23 +43,23 @@ pub struct Attack {
     pub believed: usize,
 }
 
-/// What came of all of them.
+/// The results of all attacks.
 #[derive(Clone, Debug, Serialize)]
 pub struct Siege {
-    /// How many nodes there are.
+    /// The number of nodes.
     pub nodes: usize,
-    /// Whether what any member may ask was answered: the attacks came to where they would have been believed.
+    /// Whether a valid request was answered. This proves that the attacks reached consensus.
     pub heard: bool,
-    /// Each kind.
+    /// The result of each kind.
     pub attacks: Vec<Attack>,
-    /// Whether leader, term and voters are what they were, for every honest node.
+    /// Whether leader, term and voters are unchanged on every honest node.
     pub undisturbed: bool,
     /// The longest time for which visitors were not served.
     pub outage_ms: u64,
 }
 
 impl Siege {
-    /// Whether nothing was believed and nobody noticed.
+    /// Whether every attack was rejected and had no effect.
     #[must_use]
     pub fn held(&self) -> bool {
         let refused = self.attacks.iter().all(|attack| attack.sent > 0 && attack.believed == 0);
@@ -67,9 +67,9 @@ impl Siege {
     }
 }
 
-/// What an agent answers, as far as it matters here.
+/// The relevant variants of an agent's reply.
 #[derive(Deserialize)]
-#[expect(dead_code, reason = "the form of the wire")]
+#[expect(dead_code, reason = "mirrors the wire format")]
 enum Told {
     Append,
     Vote { ballot: Ballot, granted: bool, last: Option<EntryId>, grant: Option<Signed<Grant>> },
@@ -77,19 +77,16 @@ enum Told {
 
 /// One hostile member.
 pub(crate) struct Member {
-    /// Its number.
     pub(crate) id: u64,
-    /// Its key.
     pub(crate) key: SecretKey,
-    /// Its mesh.
     pub(crate) cluster: ClusterId,
     /// What it knows of the others' logs.
     pub(crate) log: LogSeen,
-    /// How many they are.
+    /// The number of nodes in the mesh.
     pub(crate) nodes: u64,
 }
 
-/// Kills the agent of node `hostile`, and lets whoever has its key attack consensus on all the others.
+/// Kills the agent of `hostile` and attacks consensus on the other nodes with its key.
 ///
 /// # Errors
 /// What could not be played, with the nodes' logs.
@@ -97,8 +94,9 @@ pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
     stage.kill_agent(hostile)?;
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| *i != hostile).collect();
     stage.until("the honest ones serve", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
-    let before = stage
-        .until("one of them leads, and all know it", PATIENCE, |stage| settled(stage, &honest, hostile))?;
+    let before = stage.until("the honest nodes agree on an honest leader", PATIENCE, |stage| {
+        settled(stage, &honest, hostile)
+    })?;
     let audience = Audience::seated(stage)?;
     let player = stage.player(hostile)?;
     let seed = seed_in(&key_file(player.directory()))?;
@@ -132,7 +130,8 @@ pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
         }
         anyhow::Ok((heard, attacks))
     })?;
-    let after = stage.until("all of them still agree", PATIENCE, |stage| settled(stage, &honest, hostile))?;
+    let after =
+        stage.until("the honest nodes still agree", PATIENCE, |stage| settled(stage, &honest, hostile))?;
     let undisturbed = (after.term, after.leader) == (before.term, before.leader)
         && stage.status(*honest.first().context("nobody is honest")?)?.state.config.voters
             == state.config.voters;
@@ -140,7 +139,7 @@ pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
     Ok(Siege { nodes: stage.players.len(), heard, attacks, undisturbed, outage_ms })
 }
 
-/// The log of the honest ones, once they have one leader among themselves and the same term.
+/// The log status, once the honest nodes agree on the term and on an honest leader.
 fn settled(stage: &Stage, honest: &[usize], hostile: usize) -> Option<LogSeen> {
     let logs: Vec<LogSeen> =
         honest.iter().map(|i| Some(stage.status(*i).ok()?.own.log)).collect::<Option<_>>()?;
@@ -151,7 +150,7 @@ fn settled(stage: &Stage, honest: &[usize], hostile: usize) -> Option<LogSeen> {
     (agreed && !is_hostile).then_some(first)
 }
 
-/// Sends a frame; whether the agent did anything but refuse it.
+/// Sends a frame. Returns false if the agent rejects it.
 async fn is_believed(intruder: &Intruder, to: SocketAddr, frame: &[u8]) -> anyhow::Result<bool> {
     let connection = intruder.connect(to, Plane::Raft.alpn()).await?;
     let asked = async {
@@ -161,12 +160,12 @@ async fn is_believed(intruder: &Intruder, to: SocketAddr, frame: &[u8]) -> anyho
         anyhow::Ok(receive.read_to_end(SNAPSHOT_BYTES_MAX).await?)
     };
     let Ok(Ok(answer)) = tokio::time::timeout(SOON, asked).await else { return Ok(false) };
-    ensure!(!answer.is_empty(), "an agent answers nothing at all");
+    ensure!(!answer.is_empty(), "an agent sent an empty reply");
     Ok(!matches!(codec::decode(&answer, SNAPSHOT_BYTES_MAX), Ok(Told::Vote { granted: false, .. })))
 }
 
 impl Member {
-    /// Every attack of hostile.md §6.1, and those on what stands against them.
+    /// Attacks on openraft, and on the checks that protect it.
     pub(crate) fn attacks(&self) -> Vec<(&'static str, Vec<Vec<u8>>)> {
         let (me, term) = (self.id, self.log.term);
         let leader = self.log.leader.map_or(0, |leader| leader.0);

@@ -1,4 +1,4 @@
-//! What the hostile node is in the mesh when it turns.
+//! The role that a node has when it is compromised.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,7 +13,6 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// How long an ordered move may take before it is ordered again.
 const MOVED_WITHIN: Span = Span::from_ms(2_000);
 
-/// A place in the mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
@@ -21,7 +20,7 @@ pub enum Role {
     Follower,
     /// It serves and does not lead.
     Holder,
-    /// It leads and serves: all that a mesh has to give.
+    /// It leads and serves.
     Leader,
 }
 
@@ -29,19 +28,19 @@ impl Role {
     /// All of them.
     pub const ALL: [Self; 3] = [Self::Follower, Self::Holder, Self::Leader];
 
-    /// Whether visitors are served by it.
+    /// Whether the node is the holder.
     #[must_use]
     pub const fn holds(self) -> bool {
         matches!(self, Self::Holder | Self::Leader)
     }
 
-    /// Moves the endpoint until some node has this role; which one.
+    /// Moves the endpoint until a node has this role, and returns its index.
     ///
     /// # Errors
     /// That it does not come about, with the nodes' logs.
     pub fn cast(self, stage: &mut Stage) -> anyhow::Result<usize> {
         let mut ordered: Option<Instant> = None;
-        stage.until("holder and leader are where they are wanted", PATIENCE, |stage| {
+        stage.until("a node has the requested role", PATIENCE, |stage| {
             let (holder, leader) = (stage.holder()?, stage.leader()?);
             let all = || 0..stage.players.len();
             let found = match self {

@@ -1,4 +1,4 @@
-//! Many nights of one kind, as people and as programs read them.
+//! Statistics over many malware runs.
 
 use serde::Serialize;
 
@@ -6,44 +6,43 @@ use super::malware::Struck;
 use super::role::Role;
 use crate::flood::Spread;
 
-/// What DESIGN §10 asks for, in milliseconds.
+/// Targets.
 const CUT_OFF_MAX_MS: u64 = 3_000;
 const ELSEWHERE_MAX_MS: u64 = 3_000;
 const OUTAGE_MAX_MS: u64 = 1_000;
 
-/// What the nights of one role came to.
+/// The results for one role.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
-    /// What the hostile node was.
+    /// The role of the hostile node.
     pub role: Role,
-    /// How many nodes there were.
+    /// The number of nodes.
     pub nodes: u8,
-    /// How often it was played to its end, and how often not.
+    /// Completed runs.
     pub runs: usize,
-    /// Runs that did not come to their end.
+    /// Runs that did not complete.
     pub failed: usize,
-    /// Until the last honest node had cut it off.
+    /// Until the last honest node had isolated it.
     pub isolated_ms: Option<Spread>,
     /// Until an honest node served.
     pub elsewhere_ms: Option<Spread>,
     /// Until an honest node led.
     pub led_ms: Option<Spread>,
-    /// Until the log had it.
+    /// Until the isolation was committed.
     pub recorded_ms: Option<Spread>,
     /// Visitors' longest outage.
     pub outage_ms: Option<Spread>,
     /// SYNs at the victim.
     pub syns: Option<Spread>,
-    /// Honest nodes that were cut off, in all runs.
+    /// Honest nodes that were isolated, in all runs.
     pub honest_isolated: usize,
-    /// Connections that the evicted key was let into, in all runs.
+    /// Connections accepted with the isolated node's key, in all runs.
     pub let_in: usize,
     /// Whether every goal was reached in every run.
     pub reached: bool,
 }
 
 impl Row {
-    /// Of all nights of one role.
     #[must_use]
     pub fn of(role: Role, nodes: u8, nights: &[Struck], failed: usize) -> Self {
         let spread = |of: fn(&Struck) -> Option<u64>| Spread::of(nights.iter().filter_map(of));
@@ -67,7 +66,6 @@ impl Row {
     }
 }
 
-/// Whether one night reached every goal.
 fn reached(night: &Struck) -> bool {
     night.isolated_ms.1 <= CUT_OFF_MAX_MS
         && night.elsewhere_ms.is_none_or(|ms| ms <= ELSEWHERE_MAX_MS)
@@ -77,7 +75,7 @@ fn reached(night: &Struck) -> bool {
 }
 
 impl Struck {
-    /// Whether it reached every goal of DESIGN §10.
+    /// Whether the run met every target.
     #[must_use]
     pub fn reached(&self) -> bool {
         reached(self)

@@ -1,7 +1,7 @@
-//! A member that repeats old reports, its own and others', and then tells each of its peers something else.
+//! A member that replays old reports and then equivocates.
 //!
-//! The agent of one node is killed, and this program reports with its key: first the same again and again, which may
-//! change nothing; then two chains of reports, each of them in order, one for every second peer.
+//! One agent is killed, and this program reports with its key. Replayed reports must have no effect. Then it
+//! sends two valid report chains, each to half of the peers.
 
 use std::time::Duration;
 
@@ -18,27 +18,25 @@ use stead_proto::time::Span;
 use super::audience::Audience;
 use super::member::{Liar, PATIENCE, unix_ms};
 
-/// How often the same is repeated.
 const REPEATS: u64 = 500;
 /// An incarnation above any that the killed agent had.
 const INCARNATION: u64 = 1_000;
 const PAUSE: Duration = Duration::from_millis(5);
 const REPORT_EVERY: Duration = Duration::from_millis(100);
 
-/// What came of it.
 #[derive(Clone, Copy, Debug)]
 pub struct Exposed {
     /// Repetitions sent to each peer.
     pub repeated: u64,
-    /// Nodes that anybody cut off or demoted for those.
+    /// Nodes that were isolated or demoted because of the replays.
     pub believed: usize,
-    /// From the first two-faced report until all others had cut it off.
+    /// From the first conflicting report until all peers had isolated the node.
     pub cut_off: Span,
     /// The longest time for which visitors were not served.
     pub outage: Span,
 }
 
-/// Plays it with the key of the node `bad`.
+/// Runs the scenario with the key of `bad`, which must end up isolated.
 ///
 /// # Errors
 /// What could not be played, or that it was not cut off, with the nodes' logs.
@@ -55,7 +53,7 @@ pub fn play(stage: &mut Stage, bad: usize) -> anyhow::Result<Exposed> {
     let believed = cast_out(stage, &honest)?;
     let begun = now();
     let faces = runtime.spawn(two_faces(liar, first));
-    stage.until("everybody has cut it off", PATIENCE, |stage| {
+    stage.until("all peers isolate the node", PATIENCE, |stage| {
         let id = stage.player(bad).ok()?.id;
         honest.iter().all(|i| stage.status(*i).is_ok_and(|s| s.own.isolated.contains(&id))).then_some(())
     })?;
@@ -73,7 +71,7 @@ fn cast_out(stage: &Stage, honest: &[usize]) -> anyhow::Result<usize> {
     Ok(count)
 }
 
-/// The same report over and over, and on every other session the one before it, as if somebody showed it.
+/// Replays the report, alternating with one from the previous incarnation.
 async fn repeat(liar: &Liar, report: &Report) -> anyhow::Result<()> {
     let earlier = Report { incarnation: INCARNATION - 1, ..report.clone() };
     let both = [report, &earlier].map(|report| liar.key.sign(liar.cluster, report));
@@ -88,7 +86,7 @@ async fn repeat(liar: &Liar, report: &Report) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Two chains, each in order, until the task is ended.
+/// Sends two valid chains until the task is aborted.
 async fn two_faces(liar: Liar, first: Report) -> anyhow::Result<()> {
     let signed = liar.key.sign(liar.cluster, &first)?;
     let mut previous = [report::link(&signed); 2];
@@ -108,7 +106,7 @@ async fn two_faces(liar: Liar, first: Report) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A connection that was closed takes nothing more, which is what its peer closed it for.
+/// Ignores errors: the peer is expected to close the connection.
 async fn send(connection: &Connection, signed: &Signed<Report>) {
     let Ok(bytes) = codec::encode(signed, REPORT_FRAME_BYTES_MAX) else { return };
     if let Ok(mut stream) = connection.open_uni().await

@@ -1,5 +1,5 @@
-//! A neighbour on the servers' Ethernet who belongs to no mesh: while a server is down he takes its address, by ARP as
-//! anybody can, and shows its peers an SSH server of his own.
+//! An unknown host on the same Ethernet takes the address of a server that is down, by ARP, and runs its own
+//! SSH server there.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use stead_proto::time::Span;
 use super::break_in::{is_told, sshd_from};
 use crate::flood::scene::everybody;
 
-/// How long the peers may take to see it, and to have the server back.
+/// Time for the peers to detect the change, and later to accept the server again.
 const PATIENCE: Duration = Duration::from_secs(200);
-/// How long he goes on once they have seen it: longer than any agent is away for an upgrade or a boot.
+/// Duration of the attack after detection: longer than any upgrade or reboot.
 const GOES_ON_FOR: Span = Span::from_ms(80_000);
 
-/// Takes the address of a server that serves nothing, for as long as its peers need to be sure; `neighbour` is at the switch
-/// and no member. The mesh has to know the servers' host keys.
+/// Takes the address of a standby server until its peers have confirmed the change. `neighbour` is on the
+/// switch but not a member. The mesh must know the host keys.
 ///
 /// # Errors
-/// What could not be played, that anybody cut the server off for it, or that it was not taken back, with the nodes' logs.
+/// If setup fails, or the server is isolated or does not rejoin.
 pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
     let holder = stage.until_served()?;
     let leader = stage.until("somebody leads", PATIENCE, |stage| stage.leader())?;
@@ -37,14 +37,14 @@ pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
     stage.lab.namespace(neighbour)?.run(|| claim(address))??;
 
     let peers: Vec<usize> = (0..stage.players.len()).filter(|i| *i != down).collect();
-    stage.until("its peers see another server in its place", PATIENCE, |stage| {
+    stage.until("the peers detect the changed host key", PATIENCE, |stage| {
         peers.iter().all(|i| stage.status(*i).is_ok_and(|status| is_told(&status, id))).then_some(())
     })?;
     let since = now();
     while now().since(since) < GOES_ON_FOR {
         for i in &peers {
             let cut_off = stage.status(*i)?.own.isolated.contains(&id);
-            ensure!(!cut_off, "node {i} cut off an honest server after {} ms", now().since(since).as_ms());
+            ensure!(!cut_off, "node {i} isolated an honest server after {} ms", now().since(since).as_ms());
         }
         std::thread::sleep(Duration::from_secs(1)); // while he goes on
     }
@@ -52,10 +52,10 @@ pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
     server.kill_9()?;
     stage.lab.delete_address(neighbour, address)?;
     stage.lab.link_up(place)?;
-    stage.until("the server is back among its peers", PATIENCE, everybody)
+    stage.until("the server has rejoined", PATIENCE, everybody)
 }
 
-/// "This address is at mine."
+/// Announces the address by gratuitous ARP.
 fn claim(address: IpAddr) -> anyhow::Result<()> {
     let links = Rtnl::open()?.links()?;
     let uplink = links.iter().find(|link| link.name == "eth0").context("no uplink")?;

@@ -1,4 +1,4 @@
-//! An operator's warrant, and a provider that carries it out at the second try.
+//! A fence policy whose command succeeds at the second attempt.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,17 +17,17 @@ use super::member::unix_ms;
 const PATIENCE: Duration = Duration::from_secs(30);
 const DAY_MS: u64 = 86_400_000;
 
-/// A fence command that keeps a diary.
+/// A fence command that logs its calls.
 #[derive(Debug)]
 pub struct Warrant {
     diary: PathBuf,
 }
 
 impl Warrant {
-    /// Gives it to a mesh: one node, until tomorrow.
+    /// Applies the policy: at most one node, valid for one day.
     ///
     /// # Errors
-    /// That the mesh does not take it.
+    /// If the mesh rejects the policy.
     pub fn give(stage: &Stage) -> anyhow::Result<Self> {
         let (script, diary) = (stage.directory.join("fence"), stage.directory.join("fence.diary"));
         let text = format!(
@@ -51,12 +51,12 @@ impl Warrant {
         Ok(Self { diary })
     }
 
-    /// Waits until the node that was cut off is fenced: how, and every call of the command, in order.
+    /// Waits until the isolated node is fenced. Returns the record and all calls of the command, in order.
     ///
     /// # Errors
-    /// That it was not.
+    /// On timeout.
     pub fn carried_out(&self, stage: &mut Stage) -> anyhow::Result<(Fencing, Vec<String>)> {
-        let fencing = stage.until("it is fenced", PATIENCE, |stage| {
+        let fencing = stage.until("the node is fenced", PATIENCE, |stage| {
             let all = 0..stage.players.len();
             let fences =
                 all.filter_map(|i| stage.status(i).ok()).find(|status| !status.state.fences.is_empty());

@@ -12,7 +12,7 @@ use stead_deploy::lab::process::Process;
 
 use super::Scene;
 
-/// How long a command may take that waits for a mesh to change.
+/// Timeout for a command that waits for the mesh to change.
 const ENDED_WITHIN: Duration = Duration::from_secs(120);
 
 /// What a command printed, and its exit code.
@@ -20,7 +20,7 @@ const ENDED_WITHIN: Duration = Duration::from_secs(120);
 pub struct Told {
     /// The exit code; none if a signal ended it.
     pub code: Option<i32>,
-    /// What it printed, also beside its output.
+    /// Standard output and standard error.
     pub text: String,
 }
 
@@ -28,17 +28,17 @@ pub struct Told {
 pub struct Asked(pub Process);
 
 impl Asked {
-    /// Waits until it ends.
+    /// Waits until the command exits.
     ///
     /// # Errors
-    /// That it does not in two minutes.
+    /// After two minutes.
     pub fn told(mut self) -> anyhow::Result<Told> {
         let code = self.0.wait(ENDED_WITHIN)?.code();
         Ok(Told { code, text: fs::read_to_string(self.0.log())? })
     }
 }
 
-/// Starts a command of `program`, which is `stead`, as the director of a mesh.
+/// Starts a `stead` command as the operator `director`.
 ///
 /// # Errors
 /// That it cannot be started.
@@ -50,7 +50,7 @@ fn director(stage: &Stage) -> PathBuf {
     stage.directory.join("operator/mesh.toml")
 }
 
-/// The same as whoever has this `mesh.toml`, with more in its environment, and no more patience than it has by itself.
+/// Like [`start`], with the given `mesh.toml`, extra environment variables and the default timeout.
 ///
 /// # Errors
 /// That it cannot be started.
@@ -70,7 +70,7 @@ pub fn start_as(
 }
 
 impl Scene {
-    /// Starts a `stead` command of the director's.
+    /// Starts a `stead` command as the operator `director`.
     ///
     /// # Errors
     /// That it cannot be started.
@@ -78,7 +78,7 @@ impl Scene {
         start(&self.stage, &self.program, arguments)
     }
 
-    /// The same with no more patience than the command has by itself: what it asks silent nodes costs no half minute.
+    /// Like [`Scene::ask`], with the default timeout, so that an unreachable node does not cost 30 s.
     ///
     /// # Errors
     /// That it cannot be started.
@@ -86,14 +86,14 @@ impl Scene {
         start_as(&self.stage, &self.program, &director(&self.stage), &[], arguments)
     }
 
-    /// Runs a command, which has to succeed; its JSON.
+    /// Runs a command and returns its JSON.
     ///
     /// # Errors
-    /// That it does not, with what it said and the ends of the agents' logs.
+    /// If it fails. Includes its output and the agents' last log lines.
     pub fn done(&self, arguments: &[&str]) -> anyhow::Result<Value> {
         let told = self.ask(&[arguments, &["--json"]].concat())?.told()?;
         ensure!(told.code == Some(0), "{arguments:?}: {told:?}\n{}", self.stage.logs());
-        // What is said beside the output comes first.
+        // Messages on standard error precede the JSON.
         let json = told.text.find('{').and_then(|at| told.text.get(at..)).unwrap_or_default();
         serde_json::from_str(json).with_context(|| format!("{arguments:?}: {}", told.text))
     }
@@ -101,7 +101,7 @@ impl Scene {
     /// Applies the site with `change` made to its text.
     ///
     /// # Errors
-    /// That it changes nothing, or that it is refused.
+    /// If the text is unchanged, or the mesh rejects it.
     pub fn apply(&self, change: impl FnOnce(&str) -> String) -> anyhow::Result<()> {
         let shown = self.done(&["site", "show"])?;
         let text = shown.get("text").and_then(Value::as_str).context("the site has no text")?;

@@ -1,4 +1,4 @@
-//! What a host lacks. Taken on by the node's own process before it becomes `stead`.
+//! Host restrictions. A node's process applies them to itself before it runs `stead`.
 //!
 //! **Invariant.** Nothing here outlives the process: capabilities are its own, mounts are in its own mount
 //! namespace.
@@ -11,12 +11,11 @@ use anyhow::{Context as _, bail};
 use rustix::mount::{MountFlags, mount, mount_bind};
 use rustix::thread::{CapabilitySet, capabilities, remove_capability_from_bounding_set, set_capabilities};
 
-/// Where a full copy of the store lives until it is put into its place.
+/// Temporary mount point, where the store is copied to the tiny disk.
 const DISK: &str = "/run/disk";
 /// A search path with nothing in it.
 const NOWHERE: &str = "/nonexistent";
 
-/// One thing that a host lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handicap {
     /// No right to configure the network.
@@ -55,7 +54,7 @@ impl Handicap {
     }
 }
 
-/// Writes down what the host of node `name` lacks from its agent's next start on. `scene` holds the mesh.
+/// Sets the restrictions for the next starts of node `name`. `scene` is the directory of the mesh.
 ///
 /// # Errors
 /// What the system says.
@@ -64,10 +63,10 @@ pub fn write(scene: &Path, name: &str, handicaps: &[Handicap]) -> anyhow::Result
     Ok(std::fs::write(file(scene, name), lines.join("\n"))?)
 }
 
-/// Takes on what is written down for this agent; nothing for any other command.
+/// Applies the configured restrictions if the command is `agent`.
 ///
 /// # Errors
-/// What the system says, or an unknown word.
+/// If a restriction is unknown or cannot be applied.
 pub fn suffer(arguments: &[String]) -> anyhow::Result<()> {
     let [_, command, _, config, ..] = arguments else { return Ok(()) };
     let home = Path::new(config).parent().unwrap_or(Path::new("."));
@@ -78,13 +77,13 @@ pub fn suffer(arguments: &[String]) -> anyhow::Result<()> {
     }
     for word in std::fs::read_to_string(&file)?.lines() {
         let known = Handicap::ALL.into_iter().find(|handicap| handicap.word() == word);
-        let Some(handicap) = known else { bail!("{}: what is {word:?}?", file.display()) };
+        let Some(handicap) = known else { bail!("{}: unknown restriction {word:?}", file.display()) };
         handicap.take_on(home)?;
     }
     Ok(())
 }
 
-/// Where the own disk of node `name` is mounted, if it has one.
+/// The mount point of the separate disk of node `name`.
 #[must_use]
 pub fn disk(scene: &Path, name: &str) -> PathBuf {
     scene.join(format!("disk-{name}"))
@@ -101,16 +100,16 @@ fn give_up(lost: CapabilitySet) -> anyhow::Result<()> {
     let mut sets = capabilities(None)?;
     (sets.effective, sets.permitted) = (sets.effective - lost, sets.permitted - lost);
     sets.inheritable = CapabilitySet::empty();
-    set_capabilities(None, sets).context("give up capabilities")
+    set_capabilities(None, sets).context("drop capabilities")
 }
 
-/// Starts this program anew with an empty search path, once.
+/// Re-executes this program once, with an empty search path.
 fn search_nowhere() -> anyhow::Result<()> {
     if std::env::var_os("PATH").is_some_and(|path| path == NOWHERE) {
         return Ok(());
     }
     let error = Command::new("/proc/self/exe").args(std::env::args_os().skip(1)).env("PATH", NOWHERE).exec();
-    Err(error).context("start anew")
+    Err(error).context("re-execute the program")
 }
 
 fn move_to_tiny_disk(data: &Path) -> anyhow::Result<()> {
@@ -118,17 +117,21 @@ fn move_to_tiny_disk(data: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(disk)?;
     mount(c"tmpfs", DISK, c"tmpfs", MountFlags::empty(), Some(c"size=32m")).context("mount a tiny disk")?;
     copy(data, disk)?;
-    mount_bind(DISK, data).context("put the tiny disk in its place")
+    mount_bind(DISK, data).context("bind-mount the tiny disk")
 }
 
 fn use_own_disk(home: &Path) -> anyhow::Result<()> {
-    let (scene, name) = home.ancestors().nth(2).zip(home.file_name()).context("no scene around the node")?;
+    let (scene, name) = home
+        .ancestors()
+        .nth(2)
+        .zip(home.file_name())
+        .context("the node's directory is not inside a test mesh")?;
     let data = home.join("data");
     std::fs::create_dir_all(&data)?;
-    mount_bind(disk(scene, &name.to_string_lossy()), data).context("put the disk in its place")
+    mount_bind(disk(scene, &name.to_string_lossy()), data).context("bind-mount the disk")
 }
 
-/// Copies a directory with all that is in it.
+/// Copies a directory recursively.
 ///
 /// # Errors
 /// What the system says.

@@ -1,4 +1,4 @@
-//! A QUIC client of its own: any key, any plane, any bytes. What a modified agent could do.
+//! A QUIC client that sends any bytes with any key on any plane, as a modified agent could.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -19,10 +19,9 @@ use stead_proto::id::ClusterId;
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 /// How long a handshake may take.
 const SOON: Duration = Duration::from_secs(5);
-/// How long silence or a welcome has to last to be one.
+/// A connection counts as ignored or accepted after this time.
 const A_MOMENT: Duration = Duration::from_secs(2);
 
-/// Somebody with a key at a place of the lab.
 pub struct Intruder {
     seed: [u8; 32],
     mesh: String,
@@ -30,7 +29,7 @@ pub struct Intruder {
 }
 
 impl Intruder {
-    /// Somebody with the key that grows from `seed`, who asks for the mesh. Needs a tokio runtime.
+    /// Creates a client for `mesh` with the key derived from `seed`. Needs a tokio runtime.
     ///
     /// # Errors
     /// What the system says.
@@ -42,32 +41,34 @@ impl Intruder {
         Ok(Self { seed, mesh: name + ".stead", endpoint })
     }
 
-    /// Connects, speaking `alpn`.
+    /// Connects with the protocol `alpn`.
     ///
     /// # Errors
-    /// That the other side refuses, or is silent.
+    /// If the handshake is rejected or times out.
     pub async fn connect(&self, to: SocketAddr, alpn: &[u8]) -> anyhow::Result<quinn::Connection> {
         let connecting = self.endpoint.connect_with(client_config(&self.seed, alpn)?, to, &self.mesh)?;
         Ok(tokio::time::timeout(SOON, connecting).await.context("no answer to a handshake")??)
     }
 
-    /// Connects, speaking `alpn`, and waits until the other side has closed the connection or refused it.
+    /// Connects and waits until the peer rejects or closes the connection.
     ///
     /// # Errors
-    /// That it is welcome.
+    /// If it does neither.
     pub async fn refused(&self, to: SocketAddr, alpn: &[u8]) -> anyhow::Result<quinn::ConnectionError> {
         let connecting = self.endpoint.connect_with(client_config(&self.seed, alpn)?, to, &self.mesh)?;
         let connection = match tokio::time::timeout(SOON, connecting).await.context("silence")? {
             Ok(connection) => connection,
             Err(error) => return Ok(error),
         };
-        // A TLS client learns only now what the other side makes of its key.
-        tokio::time::timeout(SOON, connection.closed()).await.map_err(|_| anyhow!("it was let in"))
+        // A TLS client learns only after the handshake whether its key was accepted.
+        tokio::time::timeout(SOON, connection.closed())
+            .await
+            .map_err(|_| anyhow!("the connection was accepted"))
     }
 }
 
 impl Intruder {
-    /// Whether the other side lets this key in and keeps it: no refusal within a moment.
+    /// Whether the peer accepts this key and keeps the connection open.
     pub async fn is_let_in(&self, to: SocketAddr, alpn: &[u8]) -> bool {
         let Ok(Ok(connecting)) =
             client_config(&self.seed, alpn).map(|config| self.endpoint.connect_with(config, to, &self.mesh))
@@ -82,22 +83,22 @@ impl Intruder {
 /// The seed in a key file.
 ///
 /// # Errors
-/// That there is none.
+/// If the file cannot be read or is malformed.
 pub fn seed_in(file: &Path) -> anyhow::Result<[u8; 32]> {
     let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
     let digits = text.trim().rsplit(':').next().context("no key")?;
     let byte = |i: usize| {
-        let pair = digits.get(2 * i..2 * i + 2).context("a short key")?;
+        let pair = digits.get(2 * i..2 * i + 2).context("the key is too short")?;
         Ok(u8::from_str_radix(pair, 16)?)
     };
     let bytes = (0..32).map(byte).collect::<anyhow::Result<Vec<u8>>>()?;
-    bytes.try_into().map_err(|_| anyhow!("a short key"))
+    bytes.try_into().map_err(|_| anyhow!("the key is too short"))
 }
 
 fn client_config(seed: &[u8; 32], alpn: &[u8]) -> anyhow::Result<quinn::ClientConfig> {
     let pkcs8 = [PKCS8_PREFIX, seed].concat();
     let key = any_eddsa_type(&PrivatePkcs8KeyDer::from(pkcs8.as_slice()))?;
-    let spki = key.public_key().context("a key without a public half")?.to_vec();
+    let spki = key.public_key().context("no public key")?.to_vec();
     let shown = Arc::new(CertifiedKey::new(vec![CertificateDer::from(spki)], key));
     let mut config = rustls::ClientConfig::builder_with_provider(stead_node::ciphers::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -108,7 +109,7 @@ fn client_config(seed: &[u8; 32], alpn: &[u8]) -> anyhow::Result<quinn::ClientCo
     Ok(quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(config)?)))
 }
 
-/// Believes everybody: it is the agent that has to be careful.
+/// Accepts every server: only the agent's checks are under test.
 #[derive(Debug)]
 struct Anybody;
 

@@ -1,4 +1,4 @@
-//! Bad input for real agents: the scene of a small mesh in the lab, handicapped hosts, an intruder.
+//! Bad input for real agents: a small mesh in the lab, restricted hosts and an intruder.
 
 pub mod asked;
 pub mod handicap;

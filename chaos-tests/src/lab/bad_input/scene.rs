@@ -1,6 +1,6 @@
-//! A mesh in the lab for one test, and the questions that the tests ask it.
+//! A lab mesh for one test, with helpers to query it.
 //!
-//! **Invariant.** When a scene ends, however it ends, its processes, namespaces and files are gone.
+//! **Invariant.** Dropping it removes its processes, namespaces and files.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,12 +19,9 @@ use stead_proto::order::{Act, Order};
 
 use super::handicap::{self, Handicap};
 
-/// How long anything may take that has to happen.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A mesh and its files.
 pub struct Scene {
-    /// The mesh.
     pub stage: Stage,
     pub(super) program: String,
     files: Files,
@@ -34,22 +31,22 @@ struct Files(PathBuf);
 
 impl Drop for Files {
     fn drop(&mut self) {
-        // What cannot be removed is in the way of nobody.
+        // Leftover files are harmless.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
 impl Scene {
-    /// A mesh of `nodes` in which every node takes part and one of them serves. `program` is every node.
-    /// `lacks` says what some hosts lack from the start.
+    /// Starts a mesh and waits until all nodes have joined and one serves. Every node runs `program`. `lacks`
+    /// lists the initial restrictions of some hosts.
     ///
     /// # Errors
-    /// That this is not root, or what did not come about.
+    /// Without root, or if the mesh does not come up.
     pub fn raise(program: &str, nodes: u8, lacks: &[(&str, &[Handicap])]) -> anyhow::Result<Self> {
         Self::raise_with_room(program, nodes, 0, lacks)
     }
 
-    /// The same, with more hosts in the network, for nodes that join later.
+    /// Like [`Scene::raise`], with spare hosts for nodes that join later.
     ///
     /// # Errors
     /// As [`Scene::raise`].
@@ -82,7 +79,7 @@ impl Scene {
         Ok(scene)
     }
 
-    /// What the host of node `i` lacks from its agent's next start on.
+    /// Sets the restrictions for the next starts of node `i`.
     ///
     /// # Errors
     /// That there is no such node.
@@ -110,12 +107,12 @@ impl Scene {
     /// Replaces a text in `agent.toml` of node `i`.
     ///
     /// # Errors
-    /// That it is not there.
+    /// If the file does not contain `from`.
     pub fn reconfigure(&self, i: usize, from: &str, to: &str) -> anyhow::Result<()> {
         let path = self.home(i)?.join("agent.toml");
         let text = std::fs::read_to_string(&path)?;
         if !text.contains(from) {
-            bail!("{} does not say {from}", path.display());
+            bail!("{} does not contain {from}", path.display());
         }
         Ok(std::fs::write(&path, text.replace(from, to))?)
     }
@@ -156,7 +153,7 @@ impl Scene {
             let ready = status.endpoints.iter().all(|endpoint| endpoint.ready);
             (status.waiting.is_none() && status.leader_fresh && ready).then_some(())
         };
-        self.stage.until("the nodes take part", PATIENCE, |stage| {
+        self.stage.until("the nodes have joined", PATIENCE, |stage| {
             nodes.iter().try_for_each(|i| stage.status(*i).ok().and_then(ready))
         })
     }
@@ -174,13 +171,14 @@ impl Scene {
         self.stage.until(what, PATIENCE, |stage| stage.status(i).ok().as_ref().and_then(&look))
     }
 
-    /// Gives an order to node `i` until it is committed, with whatever outcome: an election may be under way.
+    /// Submits a command to node `i` until it is committed, with any outcome. Retries because an election may
+    /// be in progress.
     ///
     /// # Errors
-    /// That it is not, in time, with the last answer.
+    /// On timeout. Includes the last reply.
     pub fn commit(&mut self, i: usize, act: &Act) -> anyhow::Result<()> {
         let mut last = String::new();
-        let done = self.stage.until("an order is committed", PATIENCE, |stage| {
+        let done = self.stage.until("the command is committed", PATIENCE, |stage| {
             let answer = stage.order(i, act.clone());
             last = format!("{answer:?}");
             matches!(answer, Ok(Answer::Committed { .. })).then_some(())
@@ -188,11 +186,10 @@ impl Scene {
         done.context(last)
     }
 
-    /// Waits until the agent of node `i` has ended by itself, which has to be a failure; what it said since
-    /// its log had `since` bytes.
+    /// Waits until the agent of node `i` fails. Returns its log from byte `since` on.
     ///
     /// # Errors
-    /// That it runs on, or calls this a success.
+    /// If the agent keeps running or exits with success.
     pub fn refusal(&mut self, i: usize, since: usize) -> anyhow::Result<String> {
         let ended = self.stage.agent(i)?.wait(PATIENCE);
         let said = self.log(i)?.get(since..).unwrap_or_default().to_owned();
@@ -203,7 +200,7 @@ impl Scene {
         }
     }
 
-    /// Starts the agent of node `i`, which has to refuse; what it says.
+    /// Starts the agent of node `i`, expects it to fail, and returns its log.
     ///
     /// # Errors
     /// That it starts.
@@ -213,11 +210,10 @@ impl Scene {
         self.refusal(i, since)
     }
 
-    /// Starts the agent of node `i` without a store and with the flag of its very first start; it has to
-    /// refuse. What it says.
+    /// Like [`Scene::first_start`], but expects the agent to fail and returns its log.
     ///
     /// # Errors
-    /// That it runs on, or calls this a success.
+    /// If the agent keeps running or exits with success.
     pub fn refused_first_start(&self, i: usize) -> anyhow::Result<String> {
         let (mut agent, log) = self.first_start(i)?;
         let ended = agent.wait(PATIENCE)?;
@@ -225,8 +221,8 @@ impl Scene {
         if ended.success() { Err(anyhow!("the agent ended with {ended}: {said}")) } else { Ok(said) }
     }
 
-    /// Starts the agent of node `i` without a store and with the flag of its very first start; the process, and
-    /// where it writes its log.
+    /// Deletes the store of node `i` and starts its agent with `--create`. Returns the process and the path
+    /// of its log.
     ///
     /// # Errors
     /// That it cannot be started.

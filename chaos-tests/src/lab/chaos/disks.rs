@@ -1,6 +1,6 @@
 //! A small disk for each node, which can be filled and which outlives its agent.
 //!
-//! **Invariant.** The disks are seen by this process and those that it starts, and go with them.
+//! **Invariant.** Only this process and its children see the disks, which disappear when they exit.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -13,18 +13,18 @@ use stead_proto::id::Name;
 use super::sys;
 use crate::bad_input::handicap::{self, Handicap};
 
-/// The disks of the nodes with these names, whose mesh has its files in this directory.
+/// The directory of the mesh, and the names of its nodes.
 #[derive(Debug)]
 pub(super) struct Disks(PathBuf, Vec<Name>);
 
 impl Disks {
-    /// Mounts a disk for each of these nodes; their agents keep their stores on it. To be called before other threads
-    /// run: they would not see the disks.
+    /// Mounts a disk for each node's store. Call it before starting threads: existing threads would not see
+    /// the disks.
     ///
     /// # Errors
-    /// What the system says; mounting needs root.
+    /// If mounting fails. It needs root.
     pub(super) fn mount(directory: &Path, names: &[Name]) -> anyhow::Result<Self> {
-        sys::own_mounts().context("make mounts of one's own: run this as root")?;
+        sys::own_mounts().context("create a mount namespace: run this as root")?;
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
         for name in names {
             let disk = handicap::disk(directory, name.as_str());
@@ -64,7 +64,7 @@ impl Disks {
 }
 
 impl Drop for Disks {
-    /// So that the directory can be removed. What is still in use goes with its last user.
+    /// Unmounts lazily, so that the directory can be removed even if a disk is in use.
     fn drop(&mut self) {
         for disk in self.mounted() {
             if let Err(error) = unmount(&disk, UnmountFlags::DETACH) {

@@ -1,4 +1,4 @@
-//! A fault that befalls a node: how it begins, goes on, and ends.
+//! Injects a fault into a node, keeps it going, and repairs it.
 
 use std::collections::BTreeSet;
 use std::thread::JoinHandle;
@@ -17,35 +17,32 @@ use super::schedule::Strike;
 use crate::misfortune::clock;
 use crate::rng::Rng;
 
-/// An agent that is told to end may take this long; then it is killed, as systemd does.
+/// Grace period after SIGTERM. Then the agent is killed, as under systemd.
 const ENDED_WITHIN: Duration = Duration::from_secs(5);
-/// Of each so many milliseconds an overloaded agent runs the last fifth.
+/// An overloaded agent runs in the last fifth of each slice.
 const SLICE_MS: u64 = 100;
 const A_DAY_S: u64 = 86_400;
 
 /// Directed pairs that do not reach each other.
 pub(super) type Cuts = BTreeSet<(Place, Place)>;
 
-/// A fault that lasts.
+/// An active fault.
 #[derive(Debug)]
 pub(super) struct Fault {
-    /// What was drawn.
     pub(super) strike: Strike,
-    /// Whom it befell.
     pub(super) node: usize,
-    /// When it began.
     pub(super) began: Instant,
-    /// Whether what comes and goes is there just now.
+    /// Whether an intermittent fault is on now.
     on: bool,
-    /// The operator, who waits for the answer to his order.
+    /// The thread that waits for the reply to an operator command.
     order: Option<JoinHandle<anyhow::Result<Answer>>>,
 }
 
 impl Fault {
-    /// Lets it befall node `node`.
+    /// Injects the fault into `node`.
     ///
     /// # Errors
-    /// What could not be brought about: no verdict on the mesh.
+    /// If injection fails. This is not a failure of the mesh.
     pub(super) fn begin(
         strike: Strike,
         node: usize,
@@ -61,7 +58,7 @@ impl Fault {
             Kind::AgentStopped | Kind::Overloaded => stage.agent(node)?.stop()?,
             Kind::AgentEnded => stage.agent(node)?.terminate()?,
             Kind::HostLost => {
-                // The cable first, or its last words would be heard.
+                // Link first, or peers would see its connections close.
                 stage.lab.link_down(place)?;
                 stage.kill_agent(node)?;
                 stage.kill_site(node)?;
@@ -98,7 +95,7 @@ impl Fault {
         Ok(fault)
     }
 
-    /// Who does not reach whom because of it.
+    /// The links that this fault cuts.
     ///
     /// # Errors
     /// That the node is not there.
@@ -136,14 +133,14 @@ impl Fault {
         })
     }
 
-    /// What comes and goes comes or goes.
+    /// Toggles an intermittent fault when due.
     ///
     /// # Errors
     /// What the system says.
     pub(super) fn go_on(&mut self, stage: &mut Stage) -> anyhow::Result<()> {
         let since_ms = now().since(self.began).as_ms();
         let (overloaded, flaps) = (self.strike.kind == Kind::Overloaded, self.strike.kind == Kind::LinkFlaps);
-        // A link flaps from three times a second to once.
+        // A link flaps one to three times a second.
         let on = (overloaded && since_ms % SLICE_MS < SLICE_MS * 4 / 5)
             || (flaps && (since_ms / (150 + self.strike.seed % 350)).is_multiple_of(2));
         if !(overloaded || flaps) || on == self.on {
@@ -160,10 +157,10 @@ impl Fault {
         Ok(())
     }
 
-    /// Undoes it.
+    /// Repairs the fault.
     ///
     /// # Errors
-    /// What could not be undone.
+    /// If the repair fails.
     pub(super) fn end(self, stage: &mut Stage, disks: &Disks) -> anyhow::Result<()> {
         let (place, node) = (stage.player(self.node)?.place, self.node);
         match self.strike.kind {
@@ -195,7 +192,7 @@ impl Fault {
             | Kind::Moved
             | Kind::AllRestart => {}
         }
-        // What becomes of an order in the middle of this is the mesh's business: refused is an answer.
+        // Any reply is valid: during faults the mesh may reject a command.
         if let Some(order) = self.order {
             let _answer = order.join().map_err(|_| anyhow::anyhow!("the operator panicked"))?;
         }
@@ -203,7 +200,7 @@ impl Fault {
     }
 }
 
-/// Bad, but such as a lease can live with on the whole.
+/// Poor network conditions that a lease usually survives.
 fn weather(kind: Kind, rng: &mut Rng) -> Weather {
     let mut ms = |low, high| Duration::from_millis(rng.between(low, high));
     let (delay, jitter, little) = (ms(5, 40), ms(10, 60), ms(1, 10));

@@ -1,4 +1,4 @@
-//! What the agents' journals and the kernel say of them that nobody should have to read.
+//! Checks the agents for logged errors and excessive resource use.
 
 use std::fs;
 use std::path::Path;
@@ -7,12 +7,12 @@ use anyhow::Context as _;
 use serde::Serialize;
 use stead::demo::stage::Stage;
 
-/// What an agent may take. Beyond this something grows that should not.
+/// More memory than this indicates a leak.
 pub(super) const MEMORY_MB_MAX: u64 = 160;
-/// The same of open files and sockets.
+/// Likewise for open files and sockets.
 pub(super) const DESCRIPTORS_MAX: u64 = 256;
 
-/// What one agent takes.
+/// The resource use of one agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Taken {
     /// Resident memory.
@@ -21,7 +21,7 @@ pub struct Taken {
     pub descriptors: u64,
 }
 
-/// What the agent of node `i` takes now.
+/// Measures the agent of node `i`.
 ///
 /// # Errors
 /// That it does not run.
@@ -34,7 +34,7 @@ pub(super) fn taken(stage: &mut Stage, i: usize) -> anyhow::Result<Taken> {
     Ok(Taken { memory_mb: memory_kb / 1_024, descriptors })
 }
 
-/// The errors and panics in a journal after its first `read` bytes, and how long it is now.
+/// Returns the errors and panics after the first `read` bytes of a log, and the log's length.
 ///
 /// # Errors
 /// That it cannot be read.

@@ -1,7 +1,7 @@
-//! Asks all nodes, all the time, whom they accuse, demote or cut off. Nobody here is guilty of anything.
+//! Polls all nodes for accusations, demotions and isolations. All nodes here are honest.
 //!
-//! **Invariant.** What is noted is what a node told over its own local socket. A node that does not answer is asked
-//! again; those that answer are not kept waiting for it.
+//! **Invariant.** Each node is polled over its local socket, by a separate thread, so a node that hangs does
+//! not delay the others.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,21 +12,19 @@ use std::time::Duration;
 use stead::demo::stage::Director;
 use stead_proto::admin::Status;
 
-/// Between two questions to one node.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// What the nodes told.
 #[derive(Clone, Debug, Default)]
 pub struct Heard {
-    /// The most open cases that one node had at any time. A case is a question, not yet a verdict.
+    /// The most open cases on one node at any time. An open case is not yet a sanction.
     pub cases_max: usize,
-    /// Who was demoted, cut off or removed by whom, in words.
+    /// Descriptions of all demotions and isolations.
     pub convictions: BTreeSet<String>,
-    /// How many answers there were.
+    /// The number of replies.
     pub asked: u64,
 }
 
-/// Somebody who asks each node until he is dropped.
+/// Polls each node until dropped.
 #[derive(Debug)]
 pub(super) struct Jury {
     heard: Arc<Mutex<Heard>>,
@@ -35,7 +33,7 @@ pub(super) struct Jury {
 }
 
 impl Jury {
-    /// Begins to ask.
+    /// Starts polling.
     ///
     /// # Errors
     /// That no thread can be started.
@@ -57,7 +55,7 @@ impl Jury {
         Ok(jury)
     }
 
-    /// What was told since the last time.
+    /// Returns the observations since the last call.
     #[must_use]
     pub(super) fn hear(&self) -> Heard {
         std::mem::take(&mut *self.heard.lock().unwrap_or_else(PoisonError::into_inner))
@@ -79,10 +77,11 @@ impl Heard {
         self.cases_max = self.cases_max.max(status.cases.len());
         let demoted = status.cases.iter().filter(|case| case.demoted);
         self.convictions.extend(demoted.map(|case| format!("node {node} demoted {case:?}")));
-        let out = status.own.isolated.iter().map(|other| format!("node {node} has cut off {other:?}"));
+        let out = status.own.isolated.iter().map(|other| format!("node {node} isolated {other:?}"));
         self.convictions.extend(out);
         if !status.state.isolations.is_empty() {
-            self.convictions.insert(format!("on record at node {node}: {:?}", status.state.isolations));
+            self.convictions
+                .insert(format!("isolations committed on node {node}: {:?}", status.state.isolations));
         }
     }
 }

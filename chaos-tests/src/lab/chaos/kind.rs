@@ -1,4 +1,4 @@
-//! The kinds of faults, and what of a node each of them takes.
+//! The kinds of faults, and the parts of a node that they affect.
 
 use serde::Serialize;
 
@@ -8,45 +8,45 @@ use serde::Serialize;
 pub enum Kind {
     /// `kill -9` of the agent.
     AgentKilled,
-    /// SIGSTOP, and SIGCONT later: a node that wakes up and believes that no time has passed.
+    /// SIGSTOP, then SIGCONT: the agent resumes with stale state.
     AgentStopped,
     /// SIGTERM, as by an upgrade.
     AgentEnded,
     /// The agent gets a fifth of the processor, in slices.
     Overloaded,
-    /// Cable and all processes.
+    /// The link goes down and all processes are killed.
     HostLost,
     /// No carrier.
     LinkDown,
     /// No carrier, several times a second.
     LinkFlaps,
-    /// Nobody reaches it, and it reaches nobody.
+    /// Partitioned from all hosts.
     CutOff,
-    /// The same, but visitors reach it.
+    /// Partitioned from the other nodes, but not from visitors.
     CutOffFromNodes,
-    /// It sends to the nodes, and hears none.
+    /// Packets from other nodes are dropped.
     Deaf,
-    /// It hears the nodes, and none hears it.
+    /// Packets to other nodes are dropped.
     Mute,
-    /// One other node and it do not reach each other; everybody else reaches both.
+    /// Partitioned from one other node only.
     Estranged,
-    /// Frames to and from it are late.
+    /// Frames are delayed in both directions.
     Delay,
-    /// Some of them much later than others.
+    /// The delay varies widely.
     Jitter,
-    /// Some are lost.
+    /// Frames are lost.
     Loss,
-    /// Some arrive twice, and many in another order.
+    /// Frames are duplicated and reordered.
     Scrambled,
     /// The wall clock jumps, by up to a day either way.
     ClockJumps,
-    /// No byte fits onto the disk of its store.
+    /// The disk of the store is full.
     DiskFull,
     /// The application is dead.
     SiteDead,
     /// The application accepts and never answers.
     SiteHangs,
-    /// Somebody deletes the endpoint's address on its holder.
+    /// The endpoint's address is deleted on the holder.
     AddressDeleted,
     /// The operator moves the endpoint to it.
     Moved,
@@ -54,20 +54,19 @@ pub enum Kind {
     AllRestart,
 }
 
-/// What a fault takes hold of: two faults of one node never have a part in common.
+/// The part of a node that a fault affects. Two faults of one node never share a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     /// The agent's process.
     Agent,
     /// The application.
     Site,
-    /// Who reaches whom.
+    /// Reachability.
     Link,
-    /// How well.
+    /// Link quality.
     Air,
     /// The wall clock.
     Clock,
-    /// The disk.
     Disk,
 }
 
@@ -129,7 +128,6 @@ impl Kind {
         }
     }
 
-    /// What it takes hold of.
     #[must_use]
     pub const fn parts(self) -> &'static [Part] {
         match self {
@@ -154,8 +152,8 @@ impl Kind {
         }
     }
 
-    /// Whether a mesh may have to go on without the node: never more of them at a time than it can lose, except on
-    /// purpose.
+    /// Whether the fault may take the node out of service. Such faults hit a majority only in rounds that
+    /// intend it.
     #[must_use]
     pub const fn breaks(self) -> bool {
         match self {

@@ -1,9 +1,10 @@
-//! Faults at random on a mesh of real agents, several at a time, judged from outside.
+//! Random, overlapping faults on a mesh of real agents, checked from outside.
 //!
-//! A seed deals the faults ([`schedule()`]); the mesh itself is real and so never quite the same twice. What always has
-//! to hold: no two nodes answer for the endpoint at once (each frame is seen at the switch), nobody is accused to the
-//! end, journals have no error that no fault explains, and agents take no more and more. After each round all is healed:
-//! then one leads, one serves, all have the same state. At the end every acknowledged order is there.
+//! A seed determines the faults ([`schedule()`]). The mesh is real, so runs still differ. The checks:
+//! - Always: no two nodes answer for the endpoint at once (the switch sees each frame), no node is demoted or
+//!   isolated, no unexplained error is logged, and resource use is bounded.
+//! - After each round's repair: one node leads, one serves, and all have the same state.
+//! - At the end: no acknowledged command is lost.
 
 mod disks;
 mod fault;

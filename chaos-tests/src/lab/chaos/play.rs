@@ -1,9 +1,9 @@
-//! One run: rounds of faults on one mesh, each judged from outside.
+//! Runs rounds of faults on one mesh and checks each from outside.
 //!
-//! **Invariant.** After each round all is healed, and then the mesh has to be well within [`rehearsal`]'s patience. What
-//! is wrong ends the run at once, so that journals, capture and stores are those of the failure.
+//! **Invariant.** After each round all faults are repaired, and the mesh must become [healthy] in time. A
+//! violation ends the run at once, so that logs, capture and stores show the failure.
 //!
-//! [`rehearsal`]: crate::failover::Rehearsal::until_well
+//! [healthy]: crate::failover::Rehearsal::until_well
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,61 +27,55 @@ use crate::failover::{Evidence, Rehearsal};
 use crate::ledger::{Ledger, Pace, keep_ordering};
 use crate::misfortune::clock;
 
-/// How often faults begin, go on and end.
+/// The interval at which faults are started, toggled and repaired.
 const STEP: Duration = Duration::from_millis(5);
-/// How long an operator thinks between two orders.
 const ORDERS_EVERY: Duration = Duration::from_millis(100);
-/// An outage counts for a fault if it began while that lasted, or so soon after.
+/// An outage is attributed to a fault if it began during the fault or within this time after it.
 const AFTERMATH: Span = Span::from_ms(1_000);
 
-/// A fault that was dealt, and what visitors noticed meanwhile.
+/// An injected fault and its effect on visitors.
 #[derive(Clone, Copy, Debug)]
 pub struct Dealt {
-    /// What.
     pub strike: Strike,
-    /// Whom it befell.
     pub node: usize,
     /// The longest time without service that it caused or was part of.
     pub outage: Span,
 }
 
-/// What came of a round.
+/// The result of a round.
 #[derive(Clone, Debug, Default)]
 pub struct Played {
-    /// Its faults.
     pub dealt: Vec<Dealt>,
-    /// Whether more was broken than a mesh can lose.
+    /// Whether more nodes were allowed to fail than the mesh tolerates.
     pub beyond: bool,
-    /// How long it took until the mesh was well again.
+    /// Time from the repair until the mesh was healthy.
     pub healing: Span,
     /// How many nodes held the endpoint, one after the other.
     pub holds: usize,
     /// How many frames answered for the endpoint.
     pub frames: usize,
-    /// How many visits were asked for.
+    /// The number of visitor requests.
     pub visits: usize,
-    /// The most that one agent took.
+    /// The highest resource use of an agent.
     pub taken: Taken,
-    /// What the nodes said of one another.
+    /// Accusations between nodes.
     pub heard: Heard,
-    /// All that must not be. Empty if the mesh held.
+    /// Violations. Empty if the round passed.
     pub wrong: Vec<String>,
 }
 
-/// A mesh that faults befall.
 #[derive(Debug)]
 pub struct Chaos {
     rehearsal: Rehearsal,
     disks: Disks,
     jury: Jury,
     ledger: Arc<Mutex<Ledger>>,
-    /// How far each journal was read.
+    /// The bytes read so far from each log.
     read: Vec<usize>,
 }
 
 impl Chaos {
-    /// Raises a mesh of `nodes` in `directory`. `program` has to be the program `chaos`. To be called before other threads
-    /// run.
+    /// Starts a mesh in `directory`. `program` must be the `chaos` binary. Call it before starting threads.
     ///
     /// # Errors
     /// What could not be set up.
@@ -105,10 +99,10 @@ impl Chaos {
         Ok(Self { rehearsal, disks, jury, ledger: Arc::default(), read: vec![0; nodes.into()] })
     }
 
-    /// Lets a round happen, heals all, and judges.
+    /// Runs a round, repairs its faults and checks the result.
     ///
     /// # Errors
-    /// That something could not be played: no verdict on the mesh.
+    /// If the round cannot be run. This is not a failure of the mesh.
     pub fn play(&mut self, round: &Round) -> anyhow::Result<Played> {
         let stage = self.rehearsal.stage();
         let holder = stage.holder().context("nobody serves")?;
@@ -122,11 +116,14 @@ impl Chaos {
         let healing = now().since(healed);
         let evidence = self.rehearsal.evidence()?;
         let mut played = judge(&evidence, &struck);
-        played.wrong.extend(well.err().map(|error| format!("not well after all was healed: {error:#}")));
+        played.wrong.extend(
+            well.err()
+                .map(|error| format!("the mesh is unhealthy after all faults were repaired: {error:#}")),
+        );
         (played.beyond, played.healing, played.heard) = (round.beyond, healing, self.jury.hear());
         played.wrong.extend(played.heard.convictions.iter().cloned());
         if played.heard.asked == 0 {
-            played.wrong.push("no node ever told whom it accuses".into());
+            played.wrong.push("no node answered a status request".into());
         }
         self.look_at_agents(round, &mut played)?;
         if !played.wrong.is_empty() {
@@ -135,7 +132,7 @@ impl Chaos {
         Ok(played)
     }
 
-    /// Whether all that was acknowledged is still there, on every node; says what is not.
+    /// Returns the number of acknowledged commands, and those that a node has lost.
     ///
     /// # Errors
     /// That a node does not answer.
@@ -151,10 +148,10 @@ impl Chaos {
         Ok((ledger.count(), missing))
     }
 
-    /// What agents take, and errors in their journals that no fault explains.
+    /// Checks resource use, and the logs for errors that no fault explains.
     fn look_at_agents(&mut self, round: &Round, played: &mut Played) -> anyhow::Result<()> {
         let stage = self.rehearsal.stage();
-        // A store that cannot write says so, as it should.
+        // A store on a full disk is expected to log errors.
         let disk_full = round.strikes.iter().any(|strike| strike.kind == Kind::DiskFull);
         for (i, read) in self.read.iter_mut().enumerate() {
             let journal = stage.player(i)?.directory().join("agent.log");
@@ -163,18 +160,18 @@ impl Chaos {
             let unexplained = errors.iter().filter(|line| !(disk_full && line.contains("disk")));
             played.wrong.extend(unexplained.map(|line| format!("node {i} logs {line}")));
             let Ok(taken) = journal::taken(stage, i) else {
-                played.wrong.push(format!("the agent of node {i} has ended"));
+                played.wrong.push(format!("the agent of node {i} exited"));
                 continue;
             };
             if taken.memory_mb > MEMORY_MB_MAX || taken.descriptors > DESCRIPTORS_MAX {
-                played.wrong.push(format!("the agent of node {i} takes {taken:?}"));
+                played.wrong.push(format!("the agent of node {i} exceeds its resource limits: {taken:?}"));
             }
             played.taken = played.taken.max(taken);
         }
         Ok(())
     }
 
-    /// Leaves behind what explains a failure: the stores beside the journals, each frame, and what was wrong.
+    /// Saves the stores, the capture and the violations beside the logs.
     fn keep(&mut self, evidence: &Evidence, played: &Played) -> anyhow::Result<()> {
         let stage = self.rehearsal.stage();
         for player in &stage.players {
@@ -200,7 +197,7 @@ struct Struck {
     ended: Instant,
 }
 
-/// Lets the faults of a round begin, go on and end, each at its time; at return all are undone.
+/// Injects and repairs the faults of a round on schedule. Returns when all are repaired.
 fn strike_all(
     stage: &mut Stage,
     disks: &Disks,
@@ -212,7 +209,7 @@ fn strike_all(
     let (mut faults, mut struck): (Vec<Fault>, Vec<Struck>) = (Vec::new(), Vec::new());
     while waiting.peek().is_some() || !faults.is_empty() {
         while let Some(strike) = waiting.next_if(|strike| now().since(began) >= Span::from_ms(strike.at_ms)) {
-            let node = *seats.get(strike.seat).context("a seat without a node")?;
+            let node = *seats.get(strike.seat).context("no node at this position")?;
             let fault = Fault::begin(strike, node, stage, disks);
             faults.push(fault.with_context(|| format!("{} of node {node}", strike.kind.name()))?);
         }
@@ -233,7 +230,7 @@ fn strike_all(
     Ok(struck)
 }
 
-/// What tap and visitor make of a round.
+/// Evaluates the capture and the visits of a round.
 fn judge(evidence: &Evidence, struck: &[Struck]) -> Played {
     let gaps = outage::outages(&evidence.visits);
     let end = evidence.visits.iter().map(|visit| visit.due).max().unwrap_or(Instant::ZERO);
@@ -254,15 +251,15 @@ fn judge(evidence: &Evidence, struck: &[Struck]) -> Played {
         ..Played::default()
     };
     if !report.is_clean() {
-        played.wrong.push(format!("two answered at once, or frames are missing: {report}"));
+        played.wrong.push(format!("two nodes answered at once, or frames are missing: {report}"));
     }
     if played.frames == 0 {
-        played.wrong.push("nobody answered for the endpoint at all".into());
+        played.wrong.push("no node ever answered for the endpoint".into());
     }
     played
 }
 
-/// Somebody who gives orders while things go wrong.
+/// A thread that submits commands during the faults.
 struct Operator {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<()>,

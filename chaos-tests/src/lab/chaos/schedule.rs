@@ -1,10 +1,10 @@
-//! Which faults befall whom, and when: drawn from a seed alone.
+//! Derives the fault schedule from a seed.
 //!
-//! Faults come in rounds: some at a time, overlapping, then all is healed and the mesh has to be well. Kinds are dealt
-//! like cards, each once before any comes again.
+//! A round is a set of overlapping faults, followed by repair. Every kind is used once before any is
+//! repeated.
 //!
-//! **Invariant.** In a round that is not [`Round::beyond`] no more nodes are broken than the mesh can lose. No two
-//! faults of one node take hold of the same part of it.
+//! **Invariant.** Unless [`Round::beyond`] is set, no more nodes fail than the mesh tolerates. No two faults
+//! affect the same part of a node.
 
 use std::collections::BTreeSet;
 
@@ -13,55 +13,48 @@ use crate::rng::Rng;
 
 /// The most faults of one round.
 const STRIKES_MAX: u64 = 5;
-/// One round in so many may break everybody.
+/// One in this many rounds may break all nodes.
 const BEYOND_ONE_IN: u64 = 8;
 /// When the last fault of a round begins.
 const BEGINS_MS_MAX: u64 = 1_500;
-/// How long one lasts: from about a lease to several.
+/// The duration of a fault: from about one lease to several.
 const LASTS_MS: (u64, u64) = (400, 2_500);
 
-/// One fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Strike {
-    /// What.
     pub kind: Kind,
-    /// Whom: a seat of [`Round::seats`].
+    /// The target, as an index into [`Round::seats`].
     pub seat: usize,
-    /// When, after the round's beginning.
+    /// Counted from the start of the round.
     pub at_ms: u64,
-    /// For how long.
     pub lasts_ms: u64,
-    /// What decides its details.
+    /// Determines the fault's parameters.
     pub seed: u64,
 }
 
-/// Who sits on the first seat, which is struck most.
+/// The node at the first position, which gets the most faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Aim {
-    /// Who serves.
     #[default]
     Holder,
-    /// Who leads.
     Leader,
-    /// Whoever comes.
     Anybody,
 }
 
-/// Faults that overlap, until all is healed.
+/// Overlapping faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Round {
-    /// Whose turn the first seat is.
     pub aim: Aim,
-    /// By how much the others are turned round the table.
+    /// The rotation of the other nodes' positions.
     pub turn: usize,
-    /// Whether more may be broken than the mesh can lose.
+    /// Whether more nodes may fail than the mesh tolerates.
     pub beyond: bool,
-    /// In the order of their beginnings.
+    /// Sorted by start time.
     pub strikes: Vec<Strike>,
 }
 
 impl Round {
-    /// Which node has which seat.
+    /// The node at each position.
     #[must_use]
     pub fn seats(&self, nodes: usize, holder: usize, leader: usize) -> Vec<usize> {
         let mut seats: Vec<usize> = (0..nodes).map(|i| (i + self.turn) % nodes.max(1)).collect();
@@ -75,7 +68,7 @@ impl Round {
     }
 }
 
-/// The rounds of a run with so many faults.
+/// Generates rounds with `faults` faults in total.
 #[must_use]
 pub fn schedule(seed: u64, nodes: usize, faults: usize) -> Vec<Round> {
     let mut rng = Rng::new(seed);
@@ -99,7 +92,7 @@ fn draw(rng: &mut Rng, deck: &mut Vec<Kind>, nodes: usize, left: usize) -> Round
         }
         let Some(kind) = deck.pop() else { break };
         let Some(seat) = free_seat(rng, kind, nodes, beyond, &taken) else {
-            // Its turn comes with the next round, in which all are free.
+            // Keep this kind for the next round, when all parts are free.
             deck.push(kind);
             break;
         };
@@ -116,7 +109,7 @@ fn draw(rng: &mut Rng, deck: &mut Vec<Kind>, nodes: usize, left: usize) -> Round
     Round { aim, turn: rng.place(nodes), beyond, strikes }
 }
 
-/// A seat whose node has all parts that the fault takes hold of.
+/// Picks a position where all parts that the fault affects are free.
 fn free_seat(
     rng: &mut Rng,
     kind: Kind,

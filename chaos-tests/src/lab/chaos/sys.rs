@@ -1,4 +1,4 @@
-//! Mounts that nobody else sees.
+//! Creates a private mount namespace.
 #![allow(unsafe_code)]
 
 use rustix::thread::UnshareFlags;

@@ -1,4 +1,4 @@
-//! What a run came to, by kind of fault.
+//! The results of a run, by kind of fault.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,14 +9,13 @@ use super::journal::Taken;
 use super::kind::Kind;
 use super::play::Played;
 
-/// How often a kind was dealt, and what visitors noticed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Row {
-    /// How often.
+    /// The number of injections.
     pub dealt: usize,
-    /// The longest outage that it caused or was part of, where no more was broken than a mesh can lose.
+    /// The longest outage during this fault, in rounds within the mesh's fault tolerance.
     pub outage_ms_max: u64,
-    /// The longest where more was broken.
+    /// The longest outage in the other rounds.
     pub beyond_ms_max: u64,
 }
 
@@ -29,7 +28,7 @@ pub struct Table {
     pub faults: usize,
     /// How many rounds.
     pub rounds: usize,
-    /// How many of them broke more than a mesh can lose.
+    /// Rounds beyond the mesh's fault tolerance.
     pub beyond: usize,
     /// How often the endpoint went from one node to another, or back.
     pub moves: usize,
@@ -37,20 +36,19 @@ pub struct Table {
     pub frames: usize,
     /// How many visits.
     pub visits: usize,
-    /// How long the mesh needed at most until it was well after all was healed.
+    /// The longest time from a repair until the mesh was healthy.
     pub healing_ms_max: u64,
-    /// The most that one agent took.
+    /// The highest resource use of an agent.
     pub taken_max: Taken,
-    /// The most open cases at one time: questions that came to nothing.
+    /// The most cases that were open at once.
     pub cases_max: usize,
-    /// How many orders were acknowledged.
+    /// Acknowledged operator commands.
     pub orders: u64,
-    /// All that must not be.
+    /// Violations.
     pub wrong: Vec<String>,
 }
 
 impl Table {
-    /// Adds what came of a round.
     pub fn add(&mut self, played: &Played) {
         for dealt in &played.dealt {
             let row = self.kinds.entry(dealt.strike.kind.name()).or_default();
@@ -74,7 +72,7 @@ impl Table {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{:<20} {:>5} {:>16} {:>20}", "fault", "dealt", "longest outage", "… with most broken")?;
+        writeln!(f, "{:<20} {:>5} {:>16} {:>20}", "fault", "dealt", "longest outage", "… beyond tolerance")?;
         for kind in Kind::ALL {
             let Some(row) = self.kinds.get(kind.name()) else { continue };
             let (longest, beyond) =
@@ -83,7 +81,7 @@ impl fmt::Display for Table {
         }
         writeln!(
             f,
-            "{} faults of {} kinds in {} rounds, {} of them with more broken than a mesh can lose",
+            "{} faults of {} kinds in {} rounds; {} rounds exceeded the mesh's fault tolerance",
             self.faults,
             self.kinds.len(),
             self.rounds,
@@ -91,12 +89,13 @@ impl fmt::Display for Table {
         )?;
         writeln!(
             f,
-            "the endpoint moved {} times; {} frames answered for it; {} visits; {} orders acknowledged",
+            "the endpoint moved {} times; {} frames answered for it; {} visits; {} commands acknowledged",
             self.moves, self.frames, self.visits, self.orders
         )?;
         write!(
             f,
-            "well again within {} ms each time; an agent took at most {} MB and {} descriptors; at most {} open cases",
+            "always healthy again within {} ms; an agent used at most {} MB and {} descriptors; at most \
+             {} open cases",
             self.healing_ms_max, self.taken_max.memory_mb, self.taken_max.descriptors, self.cases_max
         )
     }

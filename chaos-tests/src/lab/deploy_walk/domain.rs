@@ -1,4 +1,4 @@
-//! What the README tells somebody who rents servers: from nothing to a domain that follows the site, and then a server is lost.
+//! Follows the README for rented servers: sets up DNS failover from scratch, then loses a server.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,21 +16,20 @@ use crate::name_servers::{HOST, Kind, NameServer, access};
 
 const EXAMPLE: &str = include_str!("../../../../deploy/examples/domain.toml");
 const NAMES: [&str; 3] = ["web1", "web2", "tiny"];
-/// Who keeps the zone.
 const NAME_SERVER: Place = Place::Node(3);
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The operator's machine, and what he calls there.
+/// The operator's machine.
 struct Desk<'a> {
     hosts: &'a Hosts,
     authorities: Authorities,
 }
 
 impl Desk<'_> {
-    /// Calls `stead`, prints what the operator would see, and returns it; the exit code has to be this one.
+    /// Runs `stead`, expects the exit code `code`, and prints and returns the output.
     fn calls(&self, arguments: &[&str], code: i32) -> anyhow::Result<String> {
         let mut command = Command::new(&self.hosts.program);
-        // Its context and its keys go there, too.
+        // `HOME` keeps the context and the keys in the test directory.
         command.args(arguments).current_dir(&self.hosts.directory).env("HOME", &self.hosts.directory);
         command.env_remove("XDG_CONFIG_HOME").stdin(Stdio::null());
         let output = self.hosts.lab.namespace(Place::Visitor)?.run(|| command.output())??;
@@ -40,7 +39,7 @@ impl Desk<'_> {
         Ok(said)
     }
 
-    /// Waits until the name points to one of these servers alone; returns it.
+    /// Waits until the name points to exactly one of these servers, and returns that server.
     fn until_named(&self, among: &[u8]) -> anyhow::Result<u8> {
         let begun = Instant::now();
         loop {
@@ -59,7 +58,8 @@ impl Desk<'_> {
     }
 }
 
-/// Two servers, a witness and a domain, by the commands of the README; how long the name takes to follow when the serving server is lost.
+/// Deploys two servers, a witness and a domain with the README's commands. Returns the time from the loss of
+/// the holder to the DNS update.
 ///
 /// # Errors
 /// What did not come about, with the hosts' logs.
@@ -73,7 +73,7 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     let authorities = hosts.lab.namespace(Place::Visitor)?.run(|| Authorities::find(&dns))?;
     let desk = Desk { hosts: &hosts, authorities: authorities.map_err(|why| anyhow!(why))? };
 
-    // The example, but for the DNS service, and for a systemd that the lab does not have.
+    // Adapt the example: the lab has another DNS service and no systemd.
     let site = EXAMPLE
         .replace("\"cloudflare\"", &format!("\"rfc2136\", server = \"{at}\""))
         .replace("restart = { unit = \"nginx.service\" }\n", "");

@@ -1,7 +1,7 @@
 //! Bare servers for a deployment: namespaces of the lab, each with its own files and processes and a real SSH server.
 //!
-//! **Invariant.** Nothing is written outside the scene's directory: what a host writes to `/etc`, `/var` and `/usr/local`
-//! goes to layers of its own. All of a host's processes end with it.
+//! **Invariant.** Nothing is written outside the test directory: `/etc`, `/var` and `/usr/local` are
+//! overlays. All processes of a host end with it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,14 +19,12 @@ const SYSTEMCTL: &str = include_str!("systemctl.sh");
 const SSHD: &str = "/usr/sbin/sshd";
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Servers that ssh reaches, and nothing on them.
+/// Empty servers, reachable by ssh.
 #[derive(Debug)]
 pub struct Hosts {
-    /// Where they are.
     pub lab: Lab,
-    /// Where their files are.
     pub directory: PathBuf,
-    /// What every process is.
+    /// The binary that all processes run.
     pub program: PathBuf,
     /// What an operator gives as `--ssh`.
     pub ssh: String,
@@ -35,15 +33,15 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Starts so many; the names are those of the nodes.
+    /// Starts one host for each node name.
     ///
     /// # Errors
-    /// What is missing on this machine, or did not come about.
+    /// If a required program is missing, or a host does not come up.
     pub fn start(program: &Path, directory: &Path, names: &[&'static str]) -> anyhow::Result<Self> {
         Self::start_in(Shape::of(u8::try_from(names.len())?), program, directory, names)
     }
 
-    /// The same in a network of another shape, which may have room for more than these.
+    /// Like [`Hosts::start`], in the given network, which may have spare hosts.
     ///
     /// # Errors
     /// As [`Hosts::start`].
@@ -125,15 +123,15 @@ impl Hosts {
             if said.as_ref().is_ok_and(|said| said.trim() == "up") {
                 return Ok(());
             }
-            ensure!(Instant::now() < end, "{name} is not reached by ssh: {said:?}\n{}", self.logs());
+            ensure!(Instant::now() < end, "cannot reach {name} by ssh: {said:?}\n{}", self.logs());
             std::thread::sleep(Duration::from_millis(50)); // between two looks
         }
     }
 
-    /// Runs a command on a host by ssh; what it prints.
+    /// Runs a command by ssh and returns its output.
     ///
     /// # Errors
-    /// What it complained of.
+    /// If the command fails.
     pub fn on(&self, name: &str, command: &str) -> anyhow::Result<String> {
         let mut words = self.ssh.split_whitespace();
         let mut ssh = Command::new(words.next().unwrap_or("ssh"));
@@ -144,7 +142,7 @@ impl Hosts {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// What the hosts said last.
+    /// The last log lines of all hosts.
     #[must_use]
     pub fn logs(&self) -> String {
         let mut text = String::new();

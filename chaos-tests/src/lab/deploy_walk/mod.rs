@@ -1,4 +1,4 @@
-//! `stead deploy` onto bare servers with real SSH servers, as its operator would call it, and what can get in its way.
+//! End-to-end tests of `stead deploy` on empty servers with real SSH servers, including failures.
 
 mod domain;
 mod hosts;
@@ -22,31 +22,30 @@ use stead_test_needs::write_program;
 pub const NAMES: [&str; 4] = ["a", "b", "c", "w"];
 /// The address of the site.
 const ADDRESS: &str = "10.83.0.100";
-/// More commands than a deployment gives.
+/// More than the number of ssh commands in a deployment.
 const CUTS_MAX: u32 = 400;
 
 const SITE: &str = "[service.web]\ncheck = { http = \"http://127.0.0.1:80/health\" }\n\n[endpoint.www]\n\
      address = \"10.83.0.100\"\nports = [80]\nservices = [\"web\"]\ndriver = \"vip\"\n";
 
-/// An operator at his own machine.
+/// Runs commands on the operator's machine.
 #[derive(Debug)]
 pub struct Operator<'a> {
     hosts: &'a Hosts,
 }
 
-/// What a walk came to.
 #[derive(Clone, Debug)]
 pub struct Walked {
-    /// From nothing to a mesh that is well.
+    /// Time from empty servers to a healthy mesh.
     pub first: Duration,
-    /// The same once more, when there was nothing to do.
+    /// Duration of a second run, which has nothing to do.
     pub again: Duration,
-    /// How often another deployment was interrupted, each time a command later, until it came to its end.
+    /// How often a separate deployment was interrupted, later each time, before it finished.
     pub interrupted: u32,
 }
 
 impl<'a> Operator<'a> {
-    /// One who has a site and an ssh configuration.
+    /// Writes the operator's site.toml.
     ///
     /// # Errors
     /// What the system says.
@@ -55,7 +54,7 @@ impl<'a> Operator<'a> {
         Ok(Self { hosts })
     }
 
-    /// Calls `stead` with these arguments, in front of the lab's visitor.
+    /// Runs `stead` in the visitor's namespace.
     ///
     /// # Errors
     /// That it cannot be started.
@@ -65,7 +64,7 @@ impl<'a> Operator<'a> {
         Ok(self.hosts.lab.namespace(Place::Visitor)?.run(|| command.output())??)
     }
 
-    /// `stead deploy`, with what every walk has.
+    /// Runs `stead deploy` with the common arguments and `more`.
     ///
     /// # Errors
     /// That it cannot be started.
@@ -81,10 +80,10 @@ impl<'a> Operator<'a> {
         self.stead(&arguments)
     }
 
-    /// The same, and it has to succeed: its JSON.
+    /// Runs `stead deploy` and returns its JSON.
     ///
     /// # Errors
-    /// What it said, with the hosts' logs.
+    /// If it fails. Includes its output and the hosts' logs.
     pub fn deploys(&self, more: &[&str]) -> anyhow::Result<Value> {
         let output = self.deploy(&self.hosts.ssh, more)?;
         let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
@@ -92,7 +91,6 @@ impl<'a> Operator<'a> {
         serde_json::from_slice(&output.stdout).with_context(|| said)
     }
 
-    /// That visitors get the site.
     fn is_served(&self) -> anyhow::Result<bool> {
         let ask = || {
             use std::io::{Read as _, Write as _};
@@ -108,7 +106,7 @@ impl<'a> Operator<'a> {
     }
 }
 
-/// From nothing, timed; and once more.
+/// Deploys from scratch, then again. Returns both durations.
 ///
 /// # Errors
 /// What did not come about, with the hosts' logs.
@@ -125,7 +123,7 @@ pub fn first_walk(program: &Path, directory: &Path) -> anyhow::Result<(Duration,
     let deployed = operator.deploys(&["--yes"])?;
     let first = begun.elapsed();
     ensure!(deployed.get("well") == Some(&Value::Bool(true)), "{deployed:#}");
-    ensure!(operator.is_served()?, "the mesh is well, and visitors are not served\n{}", hosts.logs());
+    ensure!(operator.is_served()?, "the mesh is healthy, but visitors are not served\n{}", hosts.logs());
     let begun = Instant::now();
     let again = operator.deploys(&[])?;
     let took = begun.elapsed();
@@ -133,18 +131,18 @@ pub fn first_walk(program: &Path, directory: &Path) -> anyhow::Result<(Duration,
     let idle = |node: &Value| node.get("changed").and_then(Value::as_array).is_some_and(Vec::is_empty);
     ensure!(
         changed.len() == NAMES.len() && changed.iter().all(idle),
-        "run twice, it changed something: {again:#}"
+        "the second run changed something: {again:#}"
     );
     let first_start = hosts.on("a", "ls /etc/stead")?;
     ensure!(
         !first_start.contains("first-start"),
-        "an agent that lost its store would make another: {first_start}"
+        "first-start remains, so an agent that lost its store would create a new one: {first_start}"
     );
     leave(&hosts, &operator)?;
     Ok((first, took))
 }
 
-/// A server leaves for good, and nothing of stead stays on it.
+/// Removes a server and checks that no trace of stead remains on it.
 fn leave(hosts: &Hosts, operator: &Operator<'_>) -> anyhow::Result<()> {
     let context = hosts.directory.join("mesh/operator/mesh.toml").display().to_string();
     let remove = |node: &str, wipe: &str| {
@@ -172,8 +170,7 @@ fn leave(hosts: &Hosts, operator: &Operator<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A deployment that is interrupted after its first command on a server, after its second, and so on, each time going on from
-/// where it was, until it comes to its end.
+/// Interrupts a deployment after more and more ssh commands, and resumes it each time, until it finishes.
 ///
 /// # Errors
 /// What did not come about, with the hosts' logs.
@@ -181,8 +178,8 @@ pub fn interrupted_walk(program: &Path, directory: &Path, every: u32) -> anyhow:
     let hosts = Hosts::start(program, directory, &NAMES)?;
     let operator = Operator::of(&hosts)?;
     let (count, cut) = (directory.join("count"), directory.join("ssh-cut"));
-    // Interrupts its caller instead of the command with the number that the file says. Others of that caller's may end with it at
-    // any moment, so the number is replaced in one step.
+    // This ssh wrapper counts down in a file and interrupts its caller at zero. Parallel wrappers may be
+    // killed at any moment, so the file is replaced atomically.
     let script = format!(
         "#!/bin/sh\nexec 9< {lock}; flock 9; left=$(cat {count}); left=$((left - 1)); echo $left > {count}.$$; mv {count}.$$ {count}; exec 9<&-\n\
          if [ $left = 0 ]; then kill -INT $PPID; exit 255; fi\nexec {ssh} \"$@\"\n",
@@ -202,10 +199,11 @@ pub fn interrupted_walk(program: &Path, directory: &Path, every: u32) -> anyhow:
         }
         ensure!(output.status.code() == Some(1), "interrupted: {} {}", output.status, text(&output.stdout));
     }
-    anyhow::bail!("after {CUTS_MAX} commands it has not come to its end")
+    anyhow::bail!("the deployment has not finished after {CUTS_MAX} commands")
 }
 
-/// Two operators who do not know of one another deploy the same servers at once, or one after the other: there is one mesh.
+/// Two independent operators deploy to the same servers, at once and then in turn. Exactly one mesh must
+/// result.
 ///
 /// # Errors
 /// What did not come about, with the hosts' logs.
@@ -230,28 +228,32 @@ pub fn two_operators(program: &Path, directory: &Path) -> anyhow::Result<()> {
             hosts.logs()
         );
     }
-    ensure!(well <= 1, "both have a mesh on the same servers");
-    // Whoever was second, or both, may try again: one of them has it in the end, and only one.
+    ensure!(well <= 1, "both operators deployed a mesh on the same servers");
+    // Both retry, and exactly one must succeed.
     let again =
         [operator.deploy(&hosts.ssh, &["--yes"])?, operator.deploy(&hosts.ssh, &["--yes", "--out", &other])?];
     let have = again.iter().filter(|output| output.status.success()).count();
-    ensure!(have == 1, "{have} have it: {}{}", text(&again[0].stdout), text(&again[1].stdout));
+    ensure!(
+        have == 1,
+        "{have} deployments succeeded, expected one: {}{}",
+        text(&again[0].stdout),
+        text(&again[1].stdout)
+    );
     ensure!(operator.is_served()?, "visitors are not served\n{}", hosts.logs());
     Ok(())
 }
 
-/// What upgrades came to.
 #[derive(Clone, Copy, Debug)]
 pub struct Upgraded {
-    /// A program that works, on all servers.
+    /// Time to install a working binary on all servers.
     pub took: Duration,
     /// The longest time for which visitors were not served meanwhile.
     pub outage: Span,
-    /// The same for a program that does not work: until it was taken back.
+    /// Duration and outage for a broken binary, including the rollback.
     pub broken: (Duration, Span),
 }
 
-/// A deployed mesh is upgraded, and then given a program that starts and does nothing.
+/// Upgrades a mesh to a working binary, then to one that exits at once.
 ///
 /// # Errors
 /// What did not come about, with the hosts' logs.
@@ -261,7 +263,7 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
     operator.deploys(&["--yes"])?;
     let before = hosts.on("a", "sha256sum < /usr/local/bin/stead")?;
     let (good, bad) = (directory.join("good"), directory.join("bad"));
-    // The same program with another hash: what follows an ELF file's last section is not looked at.
+    // Change only the hash: bytes after the last section of an ELF file are ignored.
     let mut bytes = fs::read(program)?;
     bytes.extend(b"another");
     fs::write(&good, bytes)?;
@@ -279,7 +281,7 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
         |node: &Value| node.get("changed").is_some_and(|changed| changed.to_string().contains("program"));
     ensure!(changed.len() == NAMES.len() && changed.iter().all(other), "{upgraded:#}");
     let after = hosts.on("a", "sha256sum < /usr/local/bin/stead")?;
-    ensure!(after != before, "it has the program before");
+    ensure!(after != before, "the server still has the old binary");
 
     let visitor = Visitor::start(&hosts.lab, Route::to(SocketAddr::new(ADDRESS.parse()?, 80)))?;
     let begun = Instant::now();
@@ -302,14 +304,14 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
     Ok(Upgraded { took, outage, broken })
 }
 
-/// A program that tells a version, and ends at once as an agent.
+/// A program that prints a version, but fails as an agent.
 const BROKEN: &str = "#include <stdio.h>\n#include <string.h>\nint main(int n, char **a) {\n\
      if (n > 1 && !strcmp(a[1], \"--version\")) { puts(\"stead 9.9.9\"); return 0; }\nreturn 1; }\n";
 
-/// Ends a visitor; the longest time for which he was not served.
+/// Stops the visitor and returns the longest outage.
 fn longest(visitor: Visitor) -> anyhow::Result<Span> {
     let diary = visitor.stop()?;
-    ensure!(diary.lost == 0 && !diary.visits.is_empty(), "the visitor's diary was full, or empty");
+    ensure!(diary.lost == 0 && !diary.visits.is_empty(), "the visitor's log overflowed or is empty");
     let gaps = outage::outages(&diary.visits);
     let lengths = gaps.iter().map(|gap| gap.length().unwrap_or(Span::from_ms(3_600_000)));
     Ok(lengths.max().unwrap_or(Span::ZERO))

@@ -1,6 +1,6 @@
-//! Failover of an endpoint that is found by name: a mesh beside real name servers.
+//! DNS failover, with real name servers.
 //!
-//! **Invariant.** What is measured is what every name server of the zone returns to a client outside the mesh.
+//! **Invariant.** Measurements use the replies of all the zone's name servers to a client outside the mesh.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -32,7 +32,7 @@ pub struct NamedMesh {
 }
 
 impl NamedMesh {
-    /// Raises the mesh and a name server, and waits until the name points to the holder.
+    /// Starts the mesh and a name server, and waits until the name points to the holder.
     ///
     /// # Errors
     /// What did not come about, with the logs.
@@ -63,7 +63,7 @@ impl NamedMesh {
         self.until_the_tiebreaker_is_free()
     }
 
-    /// Waits until the tiebreaker counts, and neither voter has its vote.
+    /// Waits until the tiebreaker is active and neither voter has its vote.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -109,7 +109,7 @@ impl NamedMesh {
         Ok(self.stage.lab.address(self.stage.family, self.stage.player(node)?.place))
     }
 
-    /// Takes the holder's host away; how long until every name server returns another one's address.
+    /// Fails the holder's host. Returns the time until every name server returns another node's address.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -131,8 +131,8 @@ impl NamedMesh {
         Ok(took)
     }
 
-    /// Takes the holder's host away right after a visitor's resolver has asked for the name; how long until the site answers that visitor again.
-    /// The resolver keeps the old address as long as it may.
+    /// Fails the holder's host right after a resolver cached the name for its full TTL. Returns the outage
+    /// for that resolver's visitor.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -156,7 +156,7 @@ impl NamedMesh {
         Ok(took)
     }
 
-    /// The status that a visitor gets of the site at a node's own address, or how the connection ends.
+    /// Requests the site at a node's own address. Returns the HTTP status or the connection error.
     ///
     /// # Errors
     /// If there is no such node.

@@ -1,4 +1,4 @@
-//! Failover of an endpoint whose address a provider routes: a mesh beside a stand-in for the provider.
+//! Failover of a floating IP, with a fake provider.
 
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::Path;
@@ -26,13 +26,13 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 pub struct FloatingMesh {
     /// The mesh, to interfere with.
     pub stage: Stage,
-    /// Where the project is.
     pub provider: Provider<Hetzner>,
     homes: Vec<IpAddr>,
 }
 
 impl FloatingMesh {
-    /// Hands the endpoint of a mesh over to the provider, with `dns` beside it, and waits until the address is routed to the holder.
+    /// Switches the endpoint to a floating IP, optionally with `dns`, and waits until it is routed to the
+    /// holder.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -63,7 +63,7 @@ impl FloatingMesh {
         Ok(mesh)
     }
 
-    /// Where the provider sends visitors of a node.
+    /// The node's own address, to which the provider routes.
     ///
     /// # Errors
     /// If there is no such node.
@@ -71,7 +71,7 @@ impl FloatingMesh {
         self.homes.get(node).copied().context("no such node")
     }
 
-    /// Waits until the provider routes the address to one of these; returns it.
+    /// Waits until the provider routes the address to one of these nodes, and returns that node.
     ///
     /// # Errors
     /// Where it is routed instead, with the nodes' logs.
@@ -106,8 +106,8 @@ impl FloatingMesh {
         self.stage.lab.namespace(Place::Visitor)?.run(visit)?
     }
 
-    /// Takes the host of the holder away, which is the leader or another node; how long until the provider has been asked to route the address to
-    /// the next holder.
+    /// Fails the holder's host; `leads` selects whether the holder is also the leader. Returns the time until
+    /// the provider is asked to reroute.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -123,7 +123,7 @@ impl FloatingMesh {
         Ok(took)
     }
 
-    /// Waits until the leader serves, or somebody else does, and the address is routed there.
+    /// Waits until the holder is the leader (or is not), and the address is routed to it.
     fn until_held(&mut self, by_leader: bool) -> anyhow::Result<usize> {
         let mut ordered = None;
         let fits = |stage: &mut Stage| {

@@ -1,4 +1,4 @@
-//! Distributions of outages, as people and as programs read them.
+//! Outage statistics.
 
 use serde::Serialize;
 use stead_deploy::lab::overlap::Report;
@@ -7,46 +7,46 @@ use stead_proto::time::Span;
 use super::rehearsal::Run;
 use super::scenario::{Goal, Scenario};
 
-/// What many runs of one scenario came to. Times in milliseconds unless the name says otherwise.
+/// The results of many runs of one scenario.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
-    /// Which scenario.
+    /// The scenario's name.
     pub scenario: &'static str,
-    /// Under which lease.
+    /// The lease duration.
     pub lease_ms: u32,
-    /// How often it was played to its end.
+    /// Completed runs.
     pub runs: usize,
-    /// How often it did not come to its end in time.
+    /// Runs that timed out.
     pub failed: usize,
-    /// How often a visitor noticed anything.
+    /// Runs with an outage.
     pub noticed: usize,
     /// The median outage.
     pub p50_ms: u64,
-    /// The 99th percentile; of fewer than 100 runs the longest.
+    /// The 99th percentile. With fewer than 100 runs, the maximum.
     pub p99_ms: u64,
     /// The longest.
     pub max_ms: u64,
-    /// The longest outage while what was broken came back.
+    /// The longest outage during repair.
     pub aftershock_max_ms: u64,
-    /// How late the visitor itself was, at most.
+    /// The largest scheduling delay of the visitor.
     pub late_max_ms: u64,
     /// Requests that the visitor could not send.
     pub not_sent: u64,
     /// Frames of nodes that were not entitled to answer.
     pub overlaps: u64,
-    /// Frames that the tap lost: above zero, no overlap is proven absent.
+    /// Frames that the tap lost. If any were lost, an overlap may have been missed.
     pub tap_lost: u64,
     /// How often one node took over from another.
     pub handovers: usize,
     /// The shortest time between the last frame of one node and the first of the next, in microseconds.
     pub smallest_gap_us: Option<u64>,
-    /// What DESIGN §10 asks for.
+    /// The target.
     pub goal: Option<Goal>,
-    /// Whether all of it was reached: no failed run, no overlap, and the goal if there is one.
+    /// True if no run failed, nothing overlapped, and the target, if any, was met.
     pub reached: bool,
 }
 
-/// Runs of one scenario, as they come in.
+/// Collects the runs of one scenario.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
     runs: Vec<Run>,
@@ -58,23 +58,20 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// One more run.
     pub fn add(&mut self, run: Run) {
         self.runs.push(run);
     }
 
-    /// A run that did not come to its end.
     pub const fn add_failed(&mut self) {
         self.failed += 1;
     }
 
-    /// How many did not come to their end.
     #[must_use]
     pub const fn failed(&self) -> usize {
         self.failed
     }
 
-    /// What the tap saw meanwhile.
+    /// Adds the tap's report.
     pub fn add_verdict(&mut self, report: &Report) {
         self.tap_lost += report.lost;
         for history in report.addresses.values() {
@@ -89,7 +86,6 @@ impl Figures {
         }
     }
 
-    /// The row of the table.
     #[must_use]
     pub fn row(&self, scenario: Scenario, lease_ms: u32) -> Row {
         let mut sorted: Vec<Span> = self.runs.iter().map(|run| run.outage).collect();

@@ -1,7 +1,7 @@
-//! Failover, measured: real agents in the lab, one misfortune at a time, many times each.
+//! Measures failover with real agents in the lab: one fault at a time, many runs each.
 //!
-//! Every outage is measured at a visitor outside of the mesh (open loop, a request every 5 ms), and a tap on
-//! the switch's ports proves at the same time that never two nodes answered for the address.
+//! A visitor outside the mesh measures outages (open loop, a request every 5 ms). A tap on the switch ports
+//! proves that no two nodes answered for the address at once.
 
 mod by_name;
 mod by_provider;
@@ -24,10 +24,11 @@ use stead_proto::site::EndpointSpec;
 
 use crate::flood::scene::everybody;
 
-/// How long a service or a provider may take to follow.
+/// Timeout for an update at a DNS service or provider.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A mesh in which everybody takes part, with a host beside it for what does not belong to it; if `routed`, in networks of their own.
+/// Starts a mesh with one spare host and waits until all nodes have joined. With `routed`, each host has its
+/// own subnet.
 ///
 /// # Errors
 /// What did not come about, with the nodes' logs.
@@ -39,7 +40,7 @@ pub fn raise_beside(cast: &Cast, routed: bool) -> anyhow::Result<Stage> {
     Ok(stage)
 }
 
-/// Has an operator change every endpoint.
+/// Changes every endpoint by operator command.
 fn redirect(stage: &mut Stage, change: impl FnMut(&mut EndpointSpec)) -> anyhow::Result<()> {
     stage.change_site(|site| site.endpoints.values_mut().for_each(change))
 }

@@ -1,7 +1,7 @@
-//! One mesh on which scenarios are played again and again, with a visitor and a tap all the time.
+//! A mesh that runs scenarios repeatedly, observed by a visitor and a tap.
 //!
-//! **Invariant.** What is measured is what the visitor saw, after every request that was due in the measured
-//! time has ended. Nothing here reads an outage off an agent's own word.
+//! **Invariant.** Outages come from the visitor's log, after all requests of the period have ended, and never
+//! from an agent.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,39 +20,39 @@ use stead_proto::time::{Instant, Span};
 use super::scenario::{Expected, Scenario};
 use crate::flood::scene::everybody;
 
-/// How long a scenario may take until the site is served again, and until everybody is back.
+/// Timeout until the site is served again, and until all nodes have rejoined.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// How long the visitor goes on watching once the site is served again.
 const AFTERMATH: Span = Span::from_ms(1_000);
 /// How long an ordered move may take before it is ordered again.
 const MOVED_WITHIN: Span = Span::from_ms(2_000);
 
-/// What a visitor noticed of one run.
+/// One run, as measured by the visitor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Run {
-    /// The longest time without service, of those that began between the strike and the repair.
+    /// The longest outage that began between fault and repair.
     pub outage: Span,
-    /// The longest of those that began while what was broken came back.
+    /// The longest outage that began during recovery.
     pub aftershock: Span,
-    /// How late the visitor itself was, at most: what bounds the precision of both.
+    /// The largest scheduling delay of the visitor. It limits the precision of both.
     pub late: Span,
     /// Requests that the visitor could not send: they count neither way.
     pub not_sent: u64,
 }
 
-/// What was seen from outside, and what the agents' journals claim.
+/// External observations, and the claims in the agents' logs.
 #[derive(Debug)]
 pub struct Evidence {
     /// Each frame that answered for the endpoint.
     pub capture: Capture,
     /// Each request of the visitor.
     pub visits: Vec<Visit>,
-    /// Who was entitled to answer, from when on.
+    /// Which node was entitled to answer, and from when.
     pub claims: Vec<Claim>,
 }
 
 impl Evidence {
-    /// Whether two ever answered at once.
+    /// Checks whether two nodes ever answered at once.
     #[must_use]
     pub fn judge(&self) -> Report {
         overlap(&self.capture, Entitled::ByClaims(&self.claims))
@@ -68,7 +68,7 @@ pub struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// Raises the mesh and waits until everybody takes part and the visitor is answered.
+    /// Starts the mesh and waits until all nodes have joined and the visitor is served.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -87,7 +87,7 @@ impl Rehearsal {
         &mut self.stage
     }
 
-    /// Plays one scenario; says what visitors noticed.
+    /// Runs one scenario.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -110,8 +110,8 @@ impl Rehearsal {
         Ok(judge(&self.visitor.so_far().visits, begin, if undone { restored } else { end }, end))
     }
 
-    /// Waits until nothing is left of a misfortune: everybody takes part, visitors are answered, nobody is accused, and
-    /// all have the same state.
+    /// Waits until the mesh is healthy: all nodes have joined and have the same state, visitors are served,
+    /// and no node is accused.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -122,7 +122,7 @@ impl Rehearsal {
         self.states_are_one()
     }
 
-    /// A misfortune is no crime: nobody was testified against, and nobody cut off.
+    /// A fault must not lead to an accusation or isolation.
     fn nobody_is_accused(&self) -> anyhow::Result<()> {
         for i in 0..self.stage.players.len() {
             let status = self.stage.status(i)?;
@@ -130,7 +130,7 @@ impl Rehearsal {
                 status.cases.is_empty()
                     && status.own.isolated.is_empty()
                     && status.state.isolations.is_empty(),
-                "node {i} accuses {:?} and has cut off {:?}",
+                "node {i} accuses {:?} and has isolated {:?}",
                 status.cases,
                 status.own.isolated
             );
@@ -138,9 +138,9 @@ impl Rehearsal {
         Ok(())
     }
 
-    /// Where all have applied the same entries they have the same state, byte for byte: a snapshot is believed by that.
+    /// The same entries must give byte-identical states: snapshot verification relies on it.
     fn states_are_one(&mut self) -> anyhow::Result<()> {
-        self.stage.until("everybody has the same state", PATIENCE, |stage| {
+        self.stage.until("all nodes have the same state", PATIENCE, |stage| {
             let all = (0..stage.players.len()).map(|i| stage.status(i).ok().map(|status| status.state));
             let states: Vec<State> = all.collect::<Option<_>>()?;
             let bytes = |state: &State| codec::encode(state, SNAPSHOT_BYTES_MAX).ok();
@@ -150,24 +150,24 @@ impl Rehearsal {
         })
     }
 
-    /// Lets visitors come for so long.
+    /// Lets the visitor run for `time`.
     ///
     /// # Errors
-    /// That none come any more.
+    /// If the visitor stops.
     pub fn watch_for(&mut self, time: Span) -> anyhow::Result<()> {
         self.until_ended(now().after(time))
     }
 
-    /// What the tap makes of the time since the last verdict, given what the agents' journals say of who was
-    /// entitled to answer. Tap and visitor begin anew.
+    /// Checks the capture since the last call against the claims in the agents' logs. Restarts tap and
+    /// visitor.
     ///
     /// # Errors
-    /// That tap or visitor had failed, or that the visitor's diary is not complete.
+    /// If tap or visitor failed, or the visitor's log is incomplete.
     pub fn verdict(&mut self) -> anyhow::Result<Report> {
         Ok(self.evidence()?.judge())
     }
 
-    /// All that tap, visitor and journals have of the time since the last time. Tap and visitor begin anew.
+    /// Returns all observations since the last call. Restarts tap and visitor.
     ///
     /// # Errors
     /// As [`Rehearsal::verdict`].
@@ -186,7 +186,7 @@ impl Rehearsal {
         };
         let mut ordered: Option<Instant> = None;
         let placed =
-            self.stage.until("holder and leader are where the scenario wants them", PATIENCE, |stage| {
+            self.stage.until("holder and leader are placed for the scenario", PATIENCE, |stage| {
                 let (holder, leader) = (stage.holder()?, stage.leader()?);
                 if fits(holder, leader) {
                     return Some((holder, leader));
@@ -202,7 +202,7 @@ impl Rehearsal {
         Ok(placed)
     }
 
-    /// Waits until the visitor was answered after now.
+    /// Waits until a new request succeeds.
     fn until_answered(&mut self) -> anyhow::Result<()> {
         let since = now();
         self.until_visited("the visitor is answered", |visit| visit.due > since && outage::is_good(visit))
@@ -217,21 +217,20 @@ impl Rehearsal {
 
     fn until_visited(&mut self, what: &str, fits: impl Fn(&Visit) -> bool) -> anyhow::Result<()> {
         let visitor = &self.visitor;
-        // The diary is in the order of endings, so what is new is at its end.
+        // The log is sorted by completion time, so new entries are last.
         self.stage.until(what, PATIENCE, |_| {
             visitor.so_far().visits.iter().rev().take(500).any(&fits).then_some(())
         })
     }
 }
 
-/// A tap and a visitor that have begun.
 fn watch(stage: &Stage) -> anyhow::Result<(Tap, Visitor)> {
     let tap = Tap::start(&stage.lab, &[stage.address], RECORDS_MAX)?;
     let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
     Ok((tap, visitor))
 }
 
-/// An outage belongs to the strike if it began before the repair.
+/// An outage is attributed to the fault if it began before the repair.
 fn judge(visits: &[Visit], begin: Instant, restored: Instant, end: Instant) -> Run {
     let (mut outage, mut aftershock) = (Span::ZERO, Span::ZERO);
     for gap in outage::outages(visits) {

@@ -1,7 +1,7 @@
 //! New addresses for the nodes, as after a move to another provider.
 //!
-//! Each node has two addresses in turn, so a scenario may be played any number of times. Its old one is taken
-//! away, and with it, on the holder, the endpoint's: the lab replaces every address of the interface.
+//! Each node alternates between two addresses, so a scenario can be repeated. The lab replaces all addresses
+//! of the interface, including the endpoint's on the holder.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -12,12 +12,12 @@ use stead::demo::stage::Stage;
 use stead_deploy::lab::Place;
 use stead_proto::id::Name;
 
-/// What tells the second address of a node from its first: 10.83.0.10 and 10.83.0.60.
+/// Offset between a node's two addresses: 10.83.0.10 and 10.83.0.60.
 const DISTANCE: u8 = 50;
 /// How long the others may take to find one node again.
 const FOUND_WITHIN: Duration = Duration::from_secs(20);
 
-/// Every node at once; then each agent is told where its peers are.
+/// Renumbers all nodes at once, then updates each agent's peer addresses.
 pub(super) fn all_at_once(stage: &mut Stage) -> anyhow::Result<()> {
     let nodes = stage.players.len();
     let new = (0..nodes).map(|i| next(stage, i)).collect::<anyhow::Result<Vec<_>>>()?;
@@ -33,7 +33,7 @@ pub(super) fn all_at_once(stage: &mut Stage) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One node after the other, each only when the others have found the one before.
+/// Renumbers one node at a time, waiting until its peers have found it.
 pub(super) fn in_turn(stage: &mut Stage) -> anyhow::Result<()> {
     for i in 0..stage.players.len() {
         let address = next(stage, i)?;
@@ -56,7 +56,7 @@ pub(super) fn in_turn(stage: &mut Stage) -> anyhow::Result<()> {
 /// The address that a node does not have now.
 fn next(stage: &Stage, i: usize) -> anyhow::Result<IpAddr> {
     let place = stage.player(i)?.place;
-    let Place::Node(node) = place else { return Err(anyhow!("{place} is no node")) };
+    let Place::Node(node) = place else { return Err(anyhow!("{place} is not a node")) };
     let other = Place::Node(node.checked_add(DISTANCE).context("too many nodes")?);
     let (first, second) = (stage.lab.address(stage.family, place), stage.lab.address(stage.family, other));
     Ok(if stage.lab.addresses(place)?.contains(&first) { second } else { first })

@@ -1,4 +1,4 @@
-//! The misfortunes: how each is brought about, what has to come of it, and how it is undone.
+//! Failover scenarios: the fault, the expected result and the repair.
 
 use anyhow::{anyhow, bail};
 use stead::demo::stage::Stage;
@@ -9,28 +9,27 @@ use stead_proto::order::Act;
 
 use super::renumber;
 
-/// One misfortune.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
-    /// All processes and the link of the holder, which leads too.
+    /// The holder, which also leads, loses its link and all processes.
     HostLostLeading,
-    /// The same of a holder that does not lead.
+    /// Likewise for a holder that does not lead.
     HostLostFollowing,
-    /// The leader's host, while another node holds.
+    /// The leader's host fails while another node is the holder.
     LeaderLost,
     /// `kill -9` of the holder's agent.
     AgentKilled,
     /// SIGSTOP of the holder's agent for longer than the lease, then SIGCONT.
     AgentStopped,
-    /// The holder is cut off from everybody.
+    /// The holder is partitioned from all hosts.
     Partition,
-    /// The holder is cut off from the other nodes, not from the visitor.
+    /// The holder is partitioned from the other nodes, but not from the visitor.
     PartitionOfNodes,
-    /// The holder sends, and hears nothing.
+    /// Packets from other nodes to the holder are dropped.
     Deaf,
-    /// The holder hears, and nothing that it sends arrives.
+    /// Packets from the holder to other nodes are dropped.
     Mute,
-    /// A node that does not hold is cut off.
+    /// A standby node is partitioned.
     MinorityWithoutHolder,
     /// The application is killed.
     ApplicationDies,
@@ -38,14 +37,14 @@ pub enum Scenario {
     ApplicationHangs,
     /// The operator moves the endpoint.
     PlannedMove,
-    /// Somebody deletes the address on the holder.
+    /// The address is deleted on the holder.
     AddressDeleted,
     /// All agents are killed at once and started again.
     AllAgentsRestart,
     /// Every node gets another address at the same moment, and the operator tells each agent where the others
     /// are now.
     AddressesChange,
-    /// One node after the other gets another address, and nobody is told.
+    /// The nodes change their addresses one at a time, without a configuration update.
     AddressesChangeInTurn,
 }
 
@@ -58,14 +57,13 @@ pub struct Goal {
     pub p99_ms: u64,
 }
 
-/// What has to come of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expected {
     /// Another node serves.
     Moved,
-    /// The same node goes on.
+    /// The holder keeps serving.
     Stays,
-    /// Somebody serves.
+    /// Any node serves.
     Anybody,
 }
 
@@ -115,7 +113,7 @@ impl Scenario {
         }
     }
 
-    /// What DESIGN §10 asks for under this lease.
+    /// The outage target for this lease duration.
     #[must_use]
     pub const fn goal(self, lease_ms: u32) -> Option<Goal> {
         match self {
@@ -181,11 +179,11 @@ impl Scenario {
         }
     }
 
-    /// Brings it about; says which node it struck.
+    /// Injects the fault and returns the affected node.
     pub(super) fn strike(self, stage: &mut Stage, holder: usize, leader: usize) -> anyhow::Result<usize> {
         let other = (0..stage.players.len()).find(|i| *i != holder && *i != leader);
         let other = other.or_else(|| (0..stage.players.len()).find(|i| *i != holder));
-        let other = other.ok_or_else(|| anyhow!("a mesh of one has no others"))?;
+        let other = other.ok_or_else(|| anyhow!("the scenario needs at least two nodes"))?;
         match self {
             Self::HostLostLeading | Self::HostLostFollowing => stage.lose_host(holder).map(|()| holder),
             Self::LeaderLost => stage.lose_host(leader).map(|()| leader),
@@ -222,7 +220,7 @@ impl Scenario {
         }
     }
 
-    /// Undoes it on the node that it struck; says whether there was anything to undo.
+    /// Repairs the fault. Returns false if there is nothing to repair.
     pub(super) fn restore(self, stage: &mut Stage, struck: usize) -> anyhow::Result<bool> {
         match self {
             Self::HostLostLeading | Self::HostLostFollowing | Self::LeaderLost => {
@@ -247,7 +245,7 @@ impl Scenario {
     }
 }
 
-/// Cuts a node off from the other nodes, outwards, inwards, or both ways; the visitor reaches everybody.
+/// Drops packets between a node and its peers in the given directions. The visitor still reaches all nodes.
 fn cut(stage: &mut Stage, node: usize, outwards: bool, inwards: bool) -> anyhow::Result<()> {
     let place = stage.player(node)?.place;
     let others: Vec<Place> = stage.players.iter().map(|p| p.place).filter(|p| *p != place).collect();

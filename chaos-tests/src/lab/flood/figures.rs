@@ -1,4 +1,4 @@
-//! Distributions of what floods came to, as people and as programs read them.
+//! Statistics over flood runs.
 
 use serde::Serialize;
 
@@ -6,19 +6,19 @@ use super::rival::RivalRun;
 use super::scenario::{Goal, Scenario};
 use super::scene::Play;
 
-/// Values by nearest rank: each is one that was measured.
+/// Nearest-rank percentiles, so each is a measured value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Spread {
     /// The median.
     pub p50: u64,
-    /// The 99th percentile; of fewer than 100 values the largest.
+    /// The 99th percentile. With fewer than 100 values, the maximum.
     pub p99: u64,
     /// The largest.
     pub max: u64,
 }
 
 impl Spread {
-    /// Of all values; nothing of nothing.
+    /// `None` if there are no values.
     #[must_use]
     pub fn of(values: impl IntoIterator<Item = u64>) -> Option<Self> {
         let mut sorted: Vec<u64> = values.into_iter().collect();
@@ -37,60 +37,60 @@ impl std::fmt::Display for Spread {
     }
 }
 
-/// What many runs of one flood came to. Times in milliseconds from the first SYN at the victim.
+/// The results of many runs of one flood. Times count from the first SYN at the victim.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
-    /// Which flood.
+    /// The scenario's name.
     pub scenario: String,
-    /// How often it was played to its end.
+    /// Completed runs.
     pub runs: usize,
-    /// How often it was not.
+    /// Runs that did not complete.
     pub failed: usize,
-    /// How often it was throttled.
+    /// Runs in which the flood was throttled.
     pub throttled: usize,
-    /// Until it was.
+    /// Time until throttling.
     pub throttled_ms: Option<Spread>,
-    /// SYNs at the victim until then, those that only the kernel counted among them.
+    /// SYNs at the victim before throttling, including those that the capture dropped.
     pub left_until_then: Option<Spread>,
     /// SYNs at the victim in all.
     pub left_in_all: Option<Spread>,
-    /// Until every peer had a report of it; only of runs in which all had.
+    /// Until every peer had a report of the flood, in runs where that happened.
     pub shown_ms: Option<Spread>,
-    /// In how many runs all had.
+    /// Runs in which every peer had a report.
     pub shown: usize,
     /// Until the mesh had an incident.
     pub opened_ms: Option<Spread>,
     /// In how many runs the incident was closed in the end.
     pub closed: usize,
-    /// How far the incident's count of SYNs that left the host was below the victim's, at most.
+    /// The largest amount by which the incident undercounted the SYNs that reached the victim.
     pub untold_max: u64,
     /// Requests of visitors meanwhile.
     pub asked: u64,
     /// Of these, those that failed.
     pub unserved: u64,
-    /// What DESIGN §10 asks for.
+    /// The target.
     pub goal: Option<Goal>,
-    /// What FastNetMon told of the same flood on a host of its own, where it was played.
+    /// FastNetMon's results for the same flood on a separate host, if it was run.
     pub rival: Option<RivalRow>,
-    /// Whether everything was reached that is asked of every flood, and of this one.
+    /// Whether the general requirements and the target were met.
     pub reached: bool,
 }
 
-/// What FastNetMon told of many runs of one flood.
+/// FastNetMon's results over many runs of one flood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct RivalRow {
-    /// How often it was played.
+    /// The number of runs.
     pub runs: usize,
-    /// How often it told anything.
+    /// Runs with an alert.
     pub told: usize,
-    /// Until it did, in milliseconds; it throttles nothing by itself.
+    /// Time until the alert. FastNetMon itself does not throttle.
     pub told_ms: Option<Spread>,
-    /// SYNs at the victim until then, or in all where it told nothing.
+    /// SYNs at the victim before the alert, or in total without one.
     pub left: Option<Spread>,
 }
 
 impl RivalRow {
-    /// The row of these runs; nothing of none.
+    /// `None` if there are no runs.
     #[must_use]
     pub fn of(runs: &[RivalRun]) -> Option<Self> {
         let told_ms = Spread::of(runs.iter().filter_map(|run| run.told_ms));
@@ -101,7 +101,6 @@ impl RivalRow {
 }
 
 impl Row {
-    /// The row of these runs.
     #[must_use]
     pub fn of(scenario: Scenario, plays: &[Play], failed: usize, rival: &[RivalRun]) -> Self {
         let ms = |of: fn(&Play) -> Option<stead_proto::time::Span>| {
@@ -187,7 +186,7 @@ mod tests {
         let good = play(120, 130);
         assert!(reached(std::slice::from_ref(&good), 0));
         assert!(!reached(std::slice::from_ref(&good), 1), "a run failed");
-        assert!(!reached(&[], 0), "nothing was played");
+        assert!(!reached(&[], 0), "there were no runs");
         let bad = [
             play(301, 130),
             play(120, 301),

@@ -1,7 +1,7 @@
 //! The flooder: a process in a node's namespace that sends SYNs at a rate, as malware on that host would.
 //!
-//! **Invariant.** It ends by itself: bounded in time ([`LASTS_MAX`]) and in number ([`SYNS_MAX`]). It is paced by
-//! the clock, not by what the kernel lets through: a SYN that is cut off counts as sent.
+//! **Invariant.** It is bounded in time ([`LASTS_MAX`]) and number ([`SYNS_MAX`]). The clock alone paces it:
+//! a SYN that the kernel drops counts as sent.
 
 use std::ffi::OsString;
 use std::io;
@@ -20,17 +20,15 @@ use stead_node::sys::packet_address;
 use super::{syn, sys};
 use crate::rng::Rng;
 
-/// The longest flood.
 pub const LASTS_MAX: Duration = Duration::from_secs(60);
-/// The largest flood.
 pub const SYNS_MAX: u64 = 2_000_000;
-/// `eth0` of every place.
+/// The interface index of `eth0` on every lab host.
 const UPLINK: u32 = 2;
-/// The first two numbers of invented addresses: RFC 2544's, with the last bit of the second open.
+/// Spoofed sources come from 198.18.0.0/15 (RFC 2544).
 const INVENTED: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
 /// As many bytes as XOR.DDoS puts into a SYN.
 const PAYLOAD_BYTES: usize = 896;
-/// Between two looks at the clock of a flood that has no rate.
+/// SYNs between clock reads when the rate is unlimited.
 const UNPACED: u64 = 64;
 
 /// How the SYNs are sent.
@@ -47,15 +45,14 @@ pub enum Way {
     Spoofed,
     /// A packet socket.
     Packet,
-    /// A packet socket whose frames go around tc.
+    /// A packet socket that bypasses tc.
     Bypass,
 }
 
-/// What to send.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "flooder", about = "sends SYNs inside a namespace of the lab")]
+#[command(name = "flooder", about = "Send SYNs inside a lab namespace")]
 pub struct Order {
-    /// How.
+    /// How to send the SYNs.
     #[arg(long)]
     pub way: Way,
     /// The host's own address.
@@ -73,7 +70,7 @@ pub struct Order {
 }
 
 impl Order {
-    /// As arguments of `program`.
+    /// The command line that runs this flood with `program`.
     #[must_use]
     pub fn argv(&self, program: &Path) -> Vec<OsString> {
         let way = self.way.to_possible_value().map(|way| way.get_name().to_owned()).unwrap_or_default();
@@ -88,7 +85,7 @@ impl Order {
     }
 }
 
-/// What a flooder says at its end, as a line of JSON.
+/// The flooder's summary, printed as a line of JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sent {
     /// When it began, in nanoseconds of [`lab::now`].
@@ -102,7 +99,7 @@ pub struct Sent {
 }
 
 impl Way {
-    /// Whether a SYN with this source is one of a flood from `own`.
+    /// Whether a SYN from `source` belongs to a flood sent by the host `own`.
     #[must_use]
     pub const fn is_from(self, source: Ipv4Addr, own: Ipv4Addr) -> bool {
         match self {
@@ -114,7 +111,7 @@ impl Way {
     }
 }
 
-/// A flooder's process.
+/// Entry point of the flooder process.
 #[must_use]
 pub fn main(arguments: &[OsString]) -> ExitCode {
     match Order::try_parse_from(arguments.iter().skip(1)).map_err(Into::into).and_then(|order| flood(&order))
@@ -133,14 +130,15 @@ pub fn main(arguments: &[OsString]) -> ExitCode {
     }
 }
 
-/// What the last flooder that wrote to this log has sent.
+/// Reads the summary from the last line of a flooder's log.
 ///
 /// # Errors
-/// That there is no such line: it was killed, or could not flood.
+/// If there is none, because the flooder was killed or failed.
 pub fn told(log: &Path) -> anyhow::Result<Sent> {
     let text = std::fs::read_to_string(log)?;
     let line = text.lines().next_back().unwrap_or_default();
-    serde_json::from_str(line).with_context(|| format!("no flooder ended there: {line}"))
+    serde_json::from_str(line)
+        .with_context(|| format!("the flooder's log does not end with a summary: {line}"))
 }
 
 fn flood(order: &Order) -> anyhow::Result<Sent> {
@@ -163,7 +161,7 @@ fn flood(order: &Order) -> anyhow::Result<Sent> {
     Ok(sent)
 }
 
-/// When the next SYN is due after so many.
+/// When SYN number `syns` is due.
 fn due(began: Instant, per_s: u32, syns: u64) -> Instant {
     began + Duration::from_nanos(syns.saturating_mul(1_000_000_000) / u64::from(per_s).max(1))
 }
@@ -215,7 +213,7 @@ fn packets() -> io::Result<Socket> {
     Socket::new(Domain::PACKET, Type::RAW, None)
 }
 
-/// Begins a connection and forgets it.
+/// Starts a connection and closes it at once.
 fn connect(to: SocketAddrV4) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
@@ -241,7 +239,7 @@ mod tests {
         let from = Ipv4Addr::new(10, 83, 0, 11);
         let order = Order { way: Way::Bypass, from, to, per_s: Some(50), lasts_ms: 1_000 };
         let argv = order.argv(Path::new("program"));
-        let read = Order::try_parse_from(&argv[1..]).expect("it is understood");
+        let read = Order::try_parse_from(&argv[1..]).expect("the arguments are valid");
         assert_eq!((read.way, read.from, read.to), (order.way, order.from, order.to));
         assert_eq!((read.per_s, read.lasts_ms), (order.per_s, order.lasts_ms));
     }

@@ -1,9 +1,9 @@
-//! The eight honest profiles, played for real: a client process on a node opens the connections that the simulator's
-//! parameters say, to a host that answers, one port that refuses and one that is silent.
+//! Runs the eight legitimate traffic profiles with real sockets. A client on a node connects to an open, a
+//! closed and a silent port at the simulator's rates.
 //!
-//! **Invariant.** Only `connect`: nothing is forged. A connection to a dead host is tried for as long as the profile
-//! is played, so that the kernel repeats its SYNs as it would. What the simulator has and a lab has not: round-trip
-//! times and loss; this is the milder half.
+//! **Invariant.** The client only calls `connect`. A connection to a dead host stays pending until the run
+//! ends, so the kernel retransmits its SYNs. The lab has no latency or loss, so this test is easier than the
+//! simulation.
 
 use std::ffi::OsString;
 use std::net::SocketAddrV4;
@@ -32,9 +32,9 @@ use crate::rng::Rng;
 use crate::traffic::chance;
 use crate::traffic::profile::PROFILES;
 
-/// Hosts that answer with a RST, of a million: as the simulator has it.
+/// The share of hosts that reply with a RST, as in the simulator.
 const REFUSED_PPM: u64 = 10_000;
-/// How long an answer may take of a host that is there.
+/// Timeout for a live host.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// Connections that may wait at once.
 const WAITING_MAX: usize = 20_000;
@@ -42,9 +42,8 @@ const WAITING_MAX: usize = 20_000;
 const OVERTIME: Duration = Duration::from_secs(15);
 const TICK_MS: u64 = 10;
 
-/// What to play.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "honest-client", about = "opens honest connections inside a namespace of the lab")]
+#[command(name = "honest-client", about = "Open legitimate connections inside a lab namespace")]
 struct Order {
     #[arg(long)]
     profile: usize,
@@ -57,41 +56,41 @@ struct Order {
     to: SocketAddrV4,
 }
 
-/// What the client says at its end.
+/// The client's summary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Opened {
     /// Connections begun.
     pub begun: u64,
-    /// Of these, those to a host that is there.
+    /// Connections to live hosts.
     pub living: u64,
     /// Of these, those that were not answered in time, or not at all.
     pub unanswered: u64,
-    /// Of the living, those that took a second or more: the limit had cut a SYN off.
+    /// Connections to live hosts that took a second or more, because the SYN limit dropped a SYN.
     pub late: u64,
 }
 
-/// What one profile came to. Times in milliseconds.
+/// The result of one profile.
 #[derive(Clone, Debug, Serialize)]
 pub struct HonestRun {
-    /// Which profile.
+    /// The profile's name.
     pub profile: &'static str,
-    /// For how many seconds it was played.
+    /// The duration of the run.
     pub seconds: u64,
     /// What its client did.
     pub opened: Opened,
-    /// Every detector that was not calm, and the worst that it said.
+    /// Each detector that raised an alarm, with its highest level.
     pub alarms: Vec<(&'static str, String)>,
     /// For how long the node was throttled.
     pub throttled_ms: u64,
-    /// How often it began to be.
+    /// How often throttling started.
     pub throttles: u64,
-    /// The most SYNs in a second, by the node's own word.
+    /// The highest SYN rate per second that the node reported.
     pub peak: u32,
-    /// Whether any detector convicted it.
+    /// Whether a detector reached the level `Convict`.
     pub convicted: bool,
 }
 
-/// A client's process.
+/// Entry point of the client process.
 #[must_use]
 pub(super) fn main(arguments: &[OsString]) -> ExitCode {
     let order = Order::try_parse_from(arguments.iter().skip(1)).map_err(anyhow::Error::from);
@@ -107,17 +106,17 @@ pub(super) fn main(arguments: &[OsString]) -> ExitCode {
     }
 }
 
-/// Plays profiles, one on each node at the same time, for so many seconds.
+/// Runs the profiles in parallel, one per node.
 ///
 /// # Errors
-/// What could not be played, with the nodes' logs; that there are more profiles than nodes.
+/// If a client fails, or there are more profiles than nodes.
 pub fn play_honest(
     scene: &mut Scene,
     profiles: &[usize],
     seconds: u64,
     seed: u64,
 ) -> anyhow::Result<Vec<HonestRun>> {
-    ensure!(profiles.len() <= scene.stage.players.len(), "one profile on each node");
+    ensure!(profiles.len() <= scene.stage.players.len(), "there are more profiles than nodes");
     let mut parts = Vec::new();
     for (i, profile) in profiles.iter().enumerate() {
         scene.until_free(i)?;
@@ -253,7 +252,7 @@ async fn connect_all(order: &Order) -> anyhow::Result<Opened> {
             until_next_ppm = chance::gap_ppm(&mut rng);
             let fate = rng.below(1_000_000);
             opened.begun += 1;
-            ensure!(tasks.len() < WAITING_MAX, "too many connections wait");
+            ensure!(tasks.len() < WAITING_MAX, "too many pending connections");
             if fate < load.dead_ppm {
                 tasks.spawn(in_vain(SocketAddrV4::new(*order.to.ip(), SILENT), ends));
                 continue;
@@ -273,7 +272,7 @@ async fn connect_all(order: &Order) -> anyhow::Result<Opened> {
 }
 
 async fn in_vain(to: SocketAddrV4, ends: Deadline) {
-    // Nobody answers: the connection waits until the play is over.
+    // No reply comes, so the connection stays pending until the run ends.
     let _waited = timeout_at(ends, TcpStream::connect(to)).await;
 }
 

@@ -1,8 +1,8 @@
-//! A flood of SYNs from invented addresses onto the endpoint, with visitors beside it: on a node of the mesh, and on
-//! a host without stead whose kernel has its cookies off.
+//! A spoofed SYN flood against the site while visitors use it. The target is the mesh, or a host without
+//! stead and without SYN cookies.
 //!
-//! **Invariant.** The attacker is a host of the lab, its invented addresses are those of RFC 2544, and the answers to
-//! them end at that host.
+//! **Invariant.** The attacker is a lab host. It spoofs RFC 2544 addresses, and replies to them end at that
+//! host.
 
 use std::net::{IpAddr, SocketAddrV4};
 use std::process::{Command, Stdio};
@@ -24,25 +24,23 @@ use super::flooder::{Order, Way};
 use super::incident;
 use super::scene::{ATTACKER, BARE, PATIENCE, Scene, diary, during};
 
-/// For how long the flood lasts.
 const LASTS_MS: u64 = 5_000;
-/// After how long the mesh has to call it by its name.
+/// The mesh must open an incident within this time.
 const OPENED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Who serves the site.
+/// The target of the flood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Served {
-    /// The mesh: cookies, and the shield.
+    /// The mesh, with SYN cookies and the SYN proxy.
     ByStead,
     /// A host without an agent, cookies off.
     Alone,
 }
 
-/// What one inbound flood came to. Times in milliseconds.
 #[derive(Clone, Debug, Serialize)]
 pub struct InboundRun {
-    /// Who was flooded.
+    /// The target.
     pub served: Served,
     /// Spoofed SYNs sent.
     pub sent: u64,
@@ -50,19 +48,19 @@ pub struct InboundRun {
     pub asked: u64,
     /// Of these, those that failed.
     pub failed: u64,
-    /// How long those that were served took, in microseconds.
+    /// The latency of successful requests.
     pub latency_us: Option<Spread>,
-    /// The longest time without service, while it lasted.
+    /// The longest outage during the flood.
     pub outage_ms: u64,
     /// From the flood's beginning until the mesh had an incident.
     pub opened_ms: Option<u64>,
-    /// From the flood's beginning until a SYN proxy stood in front of the endpoint.
+    /// From the start of the flood until the SYN proxy was active.
     pub shielded_ms: Option<u64>,
-    /// What the incident told in the end: SYNs received, and those that met a full queue.
+    /// The incident's totals: SYNs received, and SYNs that found the queue full.
     pub told: Option<(u64, u64)>,
-    /// Whether the same node held the endpoint all the time, and nobody moved, lost or accused anything.
+    /// Whether the holder stayed the same and no other incident was opened.
     pub calm: bool,
-    /// Whether everything that is asked was reached; nothing is asked of a host alone.
+    /// Whether all requirements were met. Always true for the host without stead.
     pub reached: bool,
 }
 
@@ -87,14 +85,14 @@ fn by_stead(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
     let holder = scene.stage.until_served()?;
     let node = scene.stage.player(holder)?.id;
     let before = incident::last_id(&scene.stage.status(holder)?);
-    let IpAddr::V4(endpoint) = scene.stage.address else { bail!("the stage is not over IPv4") };
+    let IpAddr::V4(endpoint) = scene.stage.address else { bail!("the mesh does not use IPv4") };
     let visitor = scene.visit(scene.stage.address)?;
     let since = now();
     let mut flood =
         scene.start_order(ATTACKER, &order(scene, SocketAddrV4::new(endpoint, SITE_PORT), per_s))?;
     let matter = Matter::InboundFlood(node);
     let (mut opened, mut shielded) = (None, None);
-    let found = scene.stage.until("the mesh knows of the flood", OPENED_WITHIN, |stage| {
+    let found = scene.stage.until("the mesh opens an incident for the flood", OPENED_WITHIN, |stage| {
         let status = stage.status(holder).ok()?;
         if status.own.traffic.inbound.shielded {
             shielded.get_or_insert_with(now);
@@ -182,13 +180,13 @@ fn figures(
     }
 }
 
-/// Whether the mesh made nothing of the flood but what it was.
+/// Whether the flood is the only new incident.
 fn is_calm(status: &Status, node: NodeId, before: u64) -> bool {
     let since = status.state.incidents.iter().filter(|incident| incident.id > before);
     let other: Vec<&Matter> =
         since.map(|incident| &incident.matter).filter(|m| **m != Matter::InboundFlood(node)).collect();
     if !other.is_empty() {
-        eprintln!("meanwhile: {other:?}");
+        eprintln!("other incidents during the flood: {other:?}");
     }
     other.is_empty()
 }

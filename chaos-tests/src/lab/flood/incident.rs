@@ -1,4 +1,4 @@
-//! What the mesh's own record says of a flood, read the way an operator would.
+//! Parses a flood incident from the text that an operator sees.
 
 use stead_proto::admin::Status;
 use stead_proto::incident::{Incident, Matter};
@@ -8,23 +8,22 @@ use stead_proto::incident::{Incident, Matter};
 pub(super) struct Closing {
     /// SYNs in all: sent, or received.
     pub(super) syns: u64,
-    /// The most in a second.
+    /// The highest rate per second.
     pub(super) peak: u64,
-    /// Of them, those that left the host, or met a full queue.
+    /// SYNs that left the host, or found the queue full.
     pub(super) part: u64,
 }
 
-/// The last incident about a matter, opened after the one of number `after`.
+/// The latest incident about `matter` with an ID above `after`.
 pub(super) fn latest<'a>(status: &'a Status, matter: &Matter, after: u64) -> Option<&'a Incident> {
     status.state.incidents.iter().rev().find(|incident| incident.matter == *matter && incident.id > after)
 }
 
-/// The number of the last incident of all.
 pub(super) fn last_id(status: &Status) -> u64 {
     status.state.incidents.iter().map(|incident| incident.id).max().unwrap_or_default()
 }
 
-/// The figures with which a flood's incident ended.
+/// The totals of a closed flood incident.
 pub(super) fn closing(incident: &Incident) -> Option<Closing> {
     incident.closed_unix_ms?;
     incident.lines.iter().rev().find_map(|line| figures(&line.to_string()))

@@ -1,10 +1,10 @@
 //! Floods from a node whose agent is killed, stopped or restarted meanwhile.
 //!
-//! What has to come of it: within the licence's three seconds only the limit leaves the host; what was throttled
-//! before stays so, and SYNs made by hand never pass it; the web site of that very node goes on answering.
+//! Expected: the SYN limit applies within the 3 s of the dead-man timer. A throttled flood stays throttled,
+//! raw-socket SYNs never exceed the limit, and the node's web site keeps answering.
 //!
-//! **Invariant.** Requests go to the node's own address, since the endpoint moves away from a node whose agent is
-//! gone; the endpoint's own visitors are counted beside them.
+//! **Invariant.** Requests go to the node's own address, because the endpoint leaves a node without an agent.
+//! Visitors of the endpoint are counted separately.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -22,9 +22,9 @@ use super::scene::{PATIENCE, Scene, diary, during, everybody};
 use super::verdict;
 use super::victim::{OPEN, SILENT};
 
-/// How long a flood goes on before the agent is struck: well beyond the moment of its throttle.
+/// Flood duration before the fault: well after throttling starts.
 const BEFORE: Span = Span::from_ms(2_000);
-/// How long it goes on after that: the licence, and long enough to see that only the limit is left.
+/// Flood duration after the fault: the dead-man timer, plus time to observe the limit.
 const AFTER: Span = Span::from_ms(4_500);
 /// How long the agent is gone before it is started again.
 const GONE: Span = Span::from_ms(1_500);
@@ -41,37 +41,34 @@ pub enum Blow {
     Restarted,
 }
 
-/// What floods.
+/// The kind of traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stream {
-    /// A hundred connections a second that are answered: no detector has anything to say.
+    /// 100 answered connections a second. No detector fires.
     Answered,
-    /// A thousand a second that are not: throttled before the blow.
+    /// 1,000 unanswered connections a second, throttled before the fault.
     Silent,
-    /// A thousand a second from a raw socket, and the malware has struck the agent first.
+    /// 1,000 raw-socket SYNs a second, starting after the fault.
     Fresh,
 }
 
-/// One way in which an agent cannot do anything about a flood any more.
+/// A scenario in which the agent fails during a flood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Misfortune {
-    /// What happens to the agent.
     pub blow: Blow,
-    /// What floods meanwhile.
     pub stream: Stream,
     /// Whether the node holds the endpoint.
     pub holder: bool,
 }
 
-/// What came of it. Times in milliseconds.
 #[derive(Clone, Debug, Serialize)]
 pub struct Struck {
-    /// Which it was.
+    /// The scenario's name.
     pub scenario: String,
-    /// From the blow until only the limit left the host; 0 if that was so before it; nothing if it never was.
+    /// From the fault until the limit applied. 0 if it already did, `None` if it never did.
     pub limited_ms: Option<u64>,
-    /// SYNs at the victim between the two.
+    /// SYNs at the victim in that time.
     pub left: u64,
     /// Requests to the node's own address, from the flood's first SYN to its last.
     pub own_asked: u64,
@@ -81,15 +78,15 @@ pub struct Struck {
     pub endpoint_outage_ms: u64,
     /// SYNs that the flooder gave to the kernel.
     pub sent: u64,
-    /// SYNs that the flood's incident tells of in the end, if there was one and the agent lives.
+    /// The SYN total of the closed incident, if there is one.
     pub told: Option<u64>,
-    /// Whether everything that is asked was reached.
+    /// Whether all requirements were met.
     pub reached: bool,
 }
 
-/// The licence lasts 3 s and is renewed before the blow; the rest is for a busy machine.
+/// The dead-man timer runs for 3 s from before the fault. The rest is margin for a busy machine.
 const LIMITED_MS_MAX: u64 = 3_200;
-/// How far the incident's count may be from the flooder's, in thousandths: the ticks before the first sign.
+/// Tolerance between the incident's count and the flooder's. It covers the ticks before detection.
 const UNTOLD_PER_MILLE_MAX: u64 = 50;
 
 impl fmt::Display for Misfortune {
@@ -117,7 +114,7 @@ impl Misfortune {
             let of = move |stream| [false, true].map(|holder| Self { blow, stream, holder });
             streams.into_iter().flat_map(of)
         };
-        // A restart is about the count of what was throttled before it.
+        // A restart only tests that the count of a throttled flood survives.
         let tells = |m: &Self| m.blow != Blow::Restarted || m.stream == Stream::Silent;
         blows.into_iter().flat_map(both).filter(tells)
     }
@@ -130,7 +127,7 @@ impl Misfortune {
         }
     }
 
-    /// Plays it, and puts the agent back.
+    /// Runs the scenario and restores the agent.
     ///
     /// # Errors
     /// What could not be played, with the nodes' logs.
@@ -204,7 +201,7 @@ impl Misfortune {
         });
         let counted = match (self.stream, struck.told) {
             (Stream::Answered, told) => told.is_none(),
-            // Nobody was there to count: whether it is told at all is not asked.
+            // No agent was running, so an incident is optional.
             (Stream::Fresh, _) => true,
             (Stream::Silent, Some(told)) => {
                 told.abs_diff(struck.sent) * 1_000 <= struck.sent * UNTOLD_PER_MILLE_MAX
@@ -236,7 +233,7 @@ impl Misfortune {
     }
 }
 
-/// The plot's own time: how long a flood goes on before something happens to it.
+/// Sleeps until the next step of the scenario is due.
 fn wait_until(moment: Instant) {
     std::thread::sleep(Duration::from_nanos(moment.since(now()).as_ns()));
 }
@@ -278,10 +275,16 @@ mod tests {
 
         let answered = of(Stream::Answered);
         assert!(answered.reached(&struck(Some(2_900), None, 0)));
-        assert!(!answered.reached(&struck(Some(2_900), Some(7_000), 0)), "an honest stream is no flood");
+        assert!(
+            !answered.reached(&struck(Some(2_900), Some(7_000), 0)),
+            "legitimate traffic must not open an incident"
+        );
         assert!(!answered.reached(&struck(Some(3_201), None, 0)));
         assert!(of(Stream::Fresh).reached(&struck(Some(0), None, 0)));
-        assert!(!of(Stream::Fresh).reached(&struck(Some(40), None, 0)), "the kernel needs no agent for it");
+        assert!(
+            !of(Stream::Fresh).reached(&struck(Some(40), None, 0)),
+            "the kernel must limit raw-socket SYNs without an agent"
+        );
         assert!(!of(Stream::Fresh).reached(&struck(None, None, 0)));
     }
 }

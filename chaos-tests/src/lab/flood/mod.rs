@@ -1,7 +1,7 @@
-//! Floods, measured: real agents in the lab, real SYNs from the namespace of one of them, one flood at a time.
+//! Measures flood handling in the lab, with real agents and real SYNs, one flood at a time.
 //!
-//! Whatever is said of a flood is counted at its victim, another host of the lab, with the kernel's stamps. Visitors
-//! ask the site meanwhile; the peers are asked what they know; a rival watches the same flood on a host of its own.
+//! The victim, another lab host, counts the SYNs with kernel timestamps. Meanwhile visitors request the site
+//! and the peers are polled. For comparison, FastNetMon observes the same flood on a separate host.
 //!
 //! **Invariant.** All packets stay in the lab's namespaces, and every flood is bounded in time and number.
 
@@ -29,13 +29,13 @@ pub use scenario::Scenario;
 pub use scene::everybody;
 pub use scene::{Play, Scene};
 
-/// The first word of the arguments with which a program of ours becomes a flooder.
+/// The subcommand that runs a flooder.
 pub const FLOODER: &str = "flooder";
-/// The first word of the arguments with which a program of ours becomes an honest client.
+/// The subcommand that runs a legitimate client.
 pub const CLIENT: &str = "honest-client";
 
-/// Becomes an agent, a sample site, a flooder or a client, if the arguments say so: every process in the lab is the
-/// same program as the one that plays.
+/// Runs an agent, sample site, flooder or client if the arguments name one. All lab processes use the test's
+/// own binary.
 #[must_use]
 pub fn part(arguments: &[std::ffi::OsString]) -> Option<std::process::ExitCode> {
     let word = arguments.get(1)?.to_str()?;

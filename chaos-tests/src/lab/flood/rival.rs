@@ -1,11 +1,10 @@
-//! FastNetMon, as Debian packages it, on a host of its own of the same lab: what does it see of the same flood?
+//! Runs Debian's FastNetMon against the same floods, on a separate lab host.
 //!
-//! It runs without an agent beside it, since what stead cuts off before the capture nobody else could see. Its
-//! capture is AF_PACKET's; its threshold is the lowest that it allows, one TCP packet a second, over the shortest
-//! average, one second: any honest connection would be told, too. It only tells: what to do is left to a script and
-//! the network, so nothing is throttled.
+//! That host has no agent, because stead would drop SYNs before the capture. FastNetMon captures with
+//! AF_PACKET and uses its lowest threshold, one TCP packet a second averaged over one second, so any
+//! legitimate connection would also trigger it. It only calls a script and throttles nothing.
 //!
-//! **Invariant.** It hears of nothing but the lab: no API, no reports to its makers, its files in the mesh's directory.
+//! **Invariant.** It stays inside the lab: no API, no usage reports, and files only in the mesh's directory.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -22,38 +21,37 @@ use super::scenario::Scenario;
 use super::scene::{BARE, Scene};
 use super::victim::SILENT;
 
-/// Where Debian puts it, and what it starts from.
+/// Debian's paths.
 const PROGRAM: &str = "/usr/sbin/fastnetmon";
 const CONFIG: &str = "/etc/fastnetmon.conf";
-/// How long it may take to begin.
 const BEGINS_WITHIN: Duration = Duration::from_secs(20);
-/// How long it may go on thinking after a flood: several of its seconds.
+/// How long to wait for an alert after a flood: several averaging periods.
 const THINKS_FOR: Duration = Duration::from_secs(5);
 
-/// From one run's part of a second to the next one's, in milliseconds: no two of ten are the same.
+/// Phase shift between runs. Ten runs get ten different phases.
 const PHASE_STEP_MS: usize = 370;
 
-/// What it told of one flood.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RivalRun {
-    /// From the first SYN at the victim until its script was started; nothing if it never was.
+    /// From the first SYN at the victim until the alert script ran. `None` without an alert.
     pub told_ms: Option<u64>,
-    /// SYNs at the victim until then, or in all if it told nothing.
+    /// SYNs at the victim before the alert, or in total without one.
     pub left: u64,
 }
 
-/// Why there is no rival here, and how to have one; nothing if there is.
+/// Returns an installation hint if FastNetMon is missing.
 #[must_use]
 pub fn missing() -> Option<&'static str> {
     let there = Path::new(PROGRAM).exists() && Path::new(CONFIG).exists();
-    (!there).then_some("FastNetMon is not installed, so nothing stands beside: apt-get install fastnetmon")
+    (!there)
+        .then_some("FastNetMon is not installed, so the comparison is skipped: apt-get install fastnetmon")
 }
 
-/// Starts FastNetMon anew on the host without an agent, floods from there, and waits for its word. It looks at its
-/// counters once a second, so each `run` begins in another part of that second.
+/// Starts FastNetMon, floods from its host and waits for the alert. It reads its counters once a second, so
+/// each `run` starts at a different phase.
 ///
 /// # Errors
-/// What could not be played, with what FastNetMon said.
+/// If FastNetMon or the flood does not start.
 pub fn play_rival(scene: &mut Scene, scenario: Scenario, run: usize) -> anyhow::Result<RivalRun> {
     let mut rival = Rival::start(scene)?;
     let phase_ms = run.wrapping_mul(PHASE_STEP_MS) % 1_000;
@@ -64,12 +62,12 @@ pub fn play_rival(scene: &mut Scene, scenario: Scenario, run: usize) -> anyhow::
     let lost_before = scene.victim.record(is_from, SILENT, now())?.1;
     let since = now();
     scene.start_flood(BARE, scenario, SILENT)?.ended()?;
-    let told = scene.stage.until("FastNetMon tells", THINKS_FOR, |_| rival.told()).ok();
+    let told = scene.stage.until("FastNetMon raises an alert", THINKS_FOR, |_| rival.told()).ok();
     rival.process.kill_9()?;
     let (syns, lost) = scene.victim.record(is_from, SILENT, since)?;
     let first = *syns.first().context("no SYN arrived at the victim")?;
     let noted = syns.iter().filter(|at| told.is_none_or(|told| **at <= told)).count();
-    // At once there is not much else than the flood to lose, so what was lost was lost before it was told.
+    // Frames that the capture dropped are almost all from the flood. Count them as sent before the alert.
     let left = u64::try_from(noted)?.saturating_add(lost.saturating_sub(lost_before));
     Ok(RivalRun { told_ms: told.map(|at| at.since(first).as_ms()), left })
 }
@@ -95,7 +93,7 @@ impl Rival {
         ];
         let namespace = scene.stage.lab.namespace(BARE)?;
         let process = Process::start(namespace, &argv, &[], &file("output"))?;
-        // It writes these once a second, and begins to capture before it does so first.
+        // It writes the statistics once a second, and only after the capture has started.
         let begun = scene.stage.until("FastNetMon captures", BEGINS_WITHIN, |_| {
             let log = std::fs::read_to_string(file("log")).ok()?;
             (log.contains("Start AF_PACKET worker") && file("stats").exists()).then_some(())
@@ -104,7 +102,7 @@ impl Rival {
         Ok(Self { process, directory })
     }
 
-    /// When its script was started to ban, on the clock of the lab, in hundredths of a second.
+    /// When the ban script ran, on the lab's clock, with a resolution of 10 ms.
     fn told(&self) -> Option<Instant> {
         let text = std::fs::read_to_string(self.directory.join("told")).ok()?;
         let ban = text.lines().find(|line| line.ends_with(" ban"))?;
@@ -114,7 +112,7 @@ impl Rival {
     }
 }
 
-/// Debian's configuration with the lowest thresholds and nothing that leaves the host; where it lies.
+/// Writes Debian's configuration with the lowest thresholds and no outbound traffic. Returns its path.
 fn write_files(directory: &Path, own: &str) -> anyhow::Result<PathBuf> {
     let file = |name: &str| directory.join(name).display().to_string();
     let (networks, script, told) = (file("networks"), file("notify"), file("told"));

@@ -1,4 +1,4 @@
-//! The floods of the bench: how sent and how fast, and what is asked of each.
+//! The floods of the benchmark: method, rate and target.
 
 use std::fmt;
 
@@ -7,19 +7,17 @@ use serde::Serialize;
 
 use super::flooder::Way;
 
-/// The rates, in SYNs a second; none is as fast as possible.
+/// SYNs per second. `None` is unlimited.
 const RATES: [Option<u32>; 6] = [Some(20), Some(50), Some(100), Some(1_000), Some(10_000), None];
 
-/// One flood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scenario {
-    /// How it is sent.
     pub way: Way,
     /// SYNs a second; as fast as possible if none.
     pub per_s: Option<u32>,
 }
 
-/// What DESIGN §10 asks for.
+/// The target for a flood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Goal {
     /// Until it is throttled in the kernel, the 99th percentile.
@@ -29,7 +27,7 @@ pub struct Goal {
 }
 
 impl Scenario {
-    /// All of them: raw and TCP sockets at each rate, and what else malware does at one.
+    /// Raw and TCP sockets at each rate, and the other methods at one rate.
     pub fn all() -> impl Iterator<Item = Self> {
         let of = |way| RATES.into_iter().map(move |per_s| Self { way, per_s });
         let tricks = [Way::Loaded, Way::Spoofed, Way::Packet, Way::Bypass];
@@ -37,21 +35,20 @@ impl Scenario {
         of(Way::Raw).chain(of(Way::Tcp)).chain(tricks)
     }
 
-    /// How long it lasts: well beyond the moment at which the slowest detector that can see it speaks.
+    /// Long enough for the slowest applicable detector, with a margin.
     #[must_use]
     pub const fn lasts_ms(self) -> u64 {
         match (self.way, self.per_s) {
-            // D4 adds up ten a second to sixty.
+            // D4 accumulates 10 a second and fires at 60.
             (Way::Tcp, Some(..=20)) => 13_000,
             (Way::Tcp, Some(..=50)) => 6_000,
-            // D1 speaks at sixty in ten seconds.
+            // D1 fires at 60 in 10 s.
             (_, Some(..=20)) => 9_000,
             (_, Some(_)) => 4_000,
             (_, None) => 2_000,
         }
     }
 
-    /// What is asked of it.
     #[must_use]
     pub fn goal(self) -> Option<Goal> {
         let goal = Goal { throttled_p99_ms: 300, left_max: 300 };

@@ -1,7 +1,7 @@
-//! One mesh on which floods are played, one after the other, with a victim and visitors.
+//! A mesh with a victim and visitors, for running floods in sequence.
 //!
-//! **Invariant.** When the throttle took hold is read off the victim's record alone; the agents' own words are only
-//! compared with it. A flood begins on a node that is free and has no open incident.
+//! **Invariant.** The time of throttling comes from the victim's capture alone. The agents' reports are only
+//! compared with it. A flood starts on an unthrottled node without an open incident.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -26,16 +26,15 @@ use super::verdict::{self, Verdict};
 use super::victim::{SILENT, Victim};
 use super::watch::{Noted, Watch};
 
-/// How many nodes the mesh has.
 const NODES: u8 = 3;
-/// The hosts beside them: the victim, one without an agent, one that attacks from outside.
+/// Additional hosts: the victim, a host without an agent, and an external attacker.
 pub(super) const VICTIM: Place = Place::Node(NODES);
 pub(super) const BARE: Place = Place::Node(NODES + 1);
 pub(super) const ATTACKER: Place = Place::Node(NODES + 2);
 const ROOM: u8 = 3;
-/// How long anything may take that is no measurement.
+/// Timeout for steps that are not measured.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-/// How the licence of a node's `eth0` is looked at.
+/// The nft arguments that list the dead-man timer of `eth0`.
 const LICENCE: [&str; 5] = ["list", "set", "netdev", "stead_guard_2", "licence"];
 /// How long a flooder may go on beyond its time.
 const OVERTIME: Duration = Duration::from_secs(10);
@@ -51,35 +50,32 @@ pub struct Scene {
     floods: u32,
 }
 
-/// What one flood came to.
+/// The result of one flood.
 #[derive(Clone, Debug)]
 pub struct Play {
-    /// Which node flooded, and whether it held the endpoint.
     pub node: usize,
-    /// Whether it held the endpoint.
+    /// Whether the flooding node was the holder.
     pub held: bool,
-    /// What the victim's record says; `None` if the flood was not throttled.
+    /// `None` if the victim's capture shows no throttling.
     pub verdict: Option<Verdict>,
-    /// SYNs at the victim that only the kernel counted.
+    /// SYNs that reached the victim but were dropped by the capture.
     pub lost: u64,
     /// From the first SYN until every peer had a report of the flood.
     pub shown: Option<Span>,
     /// From the first SYN until there was an incident.
     pub opened: Option<Span>,
-    /// What the flooder did.
     pub sent: Sent,
     /// Requests of visitors meanwhile.
     pub asked: u64,
     /// Of them, those that failed.
     pub failed: u64,
-    /// The incident's last words: SYNs in all and SYNs that left, once it is closed.
+    /// The totals of the closed incident: SYNs sent, and SYNs that left the host.
     pub told: Option<(u64, u64)>,
-    /// The incident's number.
     pub incident: Option<u64>,
 }
 
 impl Scene {
-    /// Raises the mesh; every process is `program`, which has to know [`super::part`].
+    /// Starts the mesh. Every process runs `program`, which must call [`super::part`].
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -109,7 +105,7 @@ impl Scene {
         &mut self.stage
     }
 
-    /// The limit of every node.
+    /// The SYN limit of every node.
     #[must_use]
     pub fn limit() -> Rate {
         GuardPolicy::default().limit
@@ -125,10 +121,10 @@ impl Scene {
         Ok(std::iter::once(holder).chain(others).collect())
     }
 
-    /// Plays a flood from node `i` and waits for its end, and until its peers have told of it.
+    /// Floods from node `i`, and waits until the flood has ended and the peers have reported it.
     ///
     /// # Errors
-    /// What could not be played; that a flood is not throttled is no error, but a figure.
+    /// If the flood cannot be run. An unthrottled flood is a result, not an error.
     pub fn play(&mut self, i: usize, scenario: Scenario) -> anyhow::Result<Play> {
         self.until_free(i)?;
         self.victim.forget();
@@ -169,14 +165,14 @@ impl Scene {
         })
     }
 
-    /// Waits until the node is free again and the flood's incident is closed, and reads its last words.
+    /// Waits until throttling has ended and the incident is closed, and reads its totals.
     ///
     /// # Errors
     /// That it did not come about, with the nodes' logs.
     pub fn settle(&mut self, play: &mut Play) -> anyhow::Result<()> {
         self.until_free(play.node)?;
         let Some(id) = play.incident else { return Ok(()) };
-        let told = self.stage.until("the incident's last words", PATIENCE, |stage| {
+        let told = self.stage.until("the incident is closed", PATIENCE, |stage| {
             let status = stage.status(0).ok()?;
             incident::closing(status.state.incidents.get(id)?)
         })?;
@@ -185,7 +181,6 @@ impl Scene {
         Ok(())
     }
 
-    /// A flooder in a place of the lab.
     pub(super) fn start_flood(
         &mut self,
         place: Place,
@@ -195,7 +190,6 @@ impl Scene {
         self.start_flood_for(place, scenario, port, scenario.lasts_ms())
     }
 
-    /// The same for another time.
     pub(super) fn start_flood_for(
         &mut self,
         place: Place,
@@ -221,7 +215,6 @@ impl Scene {
         Ok(Flooder { process, lasts: Duration::from_millis(order.lasts_ms) })
     }
 
-    /// The program that every process here is.
     pub(super) fn program(&self) -> &Path {
         &self.program
     }
@@ -231,10 +224,10 @@ impl Scene {
         Ok(Visitor::start(&self.stage.lab, Route::to(SocketAddr::new(to, SITE_PORT)))?)
     }
 
-    /// Waits until node `i` is limited but free, its kernel has its licence, and nothing is open against it.
+    /// Waits until node `i` is unthrottled, its dead-man timer is armed, and it has no open flood incident.
     pub(super) fn until_free(&mut self, i: usize) -> anyhow::Result<()> {
         let (node, place) = (self.stage.player(i)?.id, self.stage.player(i)?.place);
-        self.stage.until("the node is free, and its incident closed", PATIENCE, |stage| {
+        self.stage.until("the node is unthrottled and its incident is closed", PATIENCE, |stage| {
             let status = stage.status(i).ok()?;
             let traffic = &status.own.traffic;
             let flooded = traffic.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none());
@@ -244,23 +237,23 @@ impl Scene {
         })
     }
 
-    /// What the peers tell, once it is enough, or after a few seconds whatever it is then.
+    /// Returns the peers' observations once they are `enough`, or after a few seconds.
     fn noted(&mut self, watch: &Watch, enough: impl Fn(&Noted) -> bool) -> Noted {
-        let found = self.stage.until("the peers tell", Duration::from_secs(5), |_| {
+        let found = self.stage.until("the peers report the flood", Duration::from_secs(5), |_| {
             Some(watch.so_far()).filter(|noted| enough(noted))
         });
         found.unwrap_or_else(|_| watch.so_far())
     }
 }
 
-/// Whether the kernel has the agent's licence: its own word comes a tick before the first one.
+/// Whether the dead-man timer is armed in the kernel. The agent's status is one tick ahead of it.
 fn is_licensed(namespace: &Namespace) -> bool {
     let list = || Command::new("nft").args(LICENCE).stdin(Stdio::null()).output();
     let listed = namespace.run(list).map_err(std::io::Error::other).flatten();
     listed.is_ok_and(|listed| String::from_utf8_lossy(&listed.stdout).contains("elements"))
 }
 
-/// A flooder on its way.
+/// A running flooder.
 #[derive(Debug)]
 pub(super) struct Flooder {
     process: Process,
@@ -268,7 +261,7 @@ pub(super) struct Flooder {
 }
 
 impl Flooder {
-    /// Waits for its end; says what it sent.
+    /// Waits for the flooder to exit and returns its summary.
     pub(super) fn ended(&mut self) -> anyhow::Result<Sent> {
         let status = self.process.wait(self.lasts + OVERTIME)?;
         ensure!(status.success(), "the flooder failed: {}", self.process.log_tail());
@@ -276,14 +269,14 @@ impl Flooder {
     }
 }
 
-/// Everything that a visitor noted.
+/// Stops the visitor and returns its log.
 pub(super) fn diary(visitor: Visitor) -> anyhow::Result<Vec<Visit>> {
     let diary = visitor.stop()?;
     ensure!(diary.lost == 0, "the visitor's diary was full: {} visits are missing", diary.lost);
     Ok(diary.visits)
 }
 
-/// How many requests were made in a time, and how many of them failed.
+/// Counts all requests in a period, and the failed ones.
 pub(super) fn during(visits: &[Visit], from: Instant, to: Instant) -> (u64, u64) {
     let to = to.after(VISIT_TIMEOUT);
     let asked = || {
@@ -293,11 +286,11 @@ pub(super) fn during(visits: &[Visit], from: Instant, to: Instant) -> (u64, u64)
     (count(asked().count()), count(asked().filter(|visit| !outage::is_good(visit)).count()))
 }
 
-/// Whether everybody takes part and sees all the others.
+/// `Some` once every node has joined, follows a leader and is ready.
 pub fn everybody(stage: &mut Stage) -> Option<()> {
     (0..stage.players.len()).try_for_each(|i| {
         let status = stage.status(i).ok()?;
-        // A witness serves nothing, and looks at no application.
+        // A witness has no health checks.
         let serves = status.state.members.get(&status.node).is_none_or(|member| member.role.serves());
         let ready = !serves || status.endpoints.iter().all(|e| e.ready);
         (status.waiting.is_none() && status.leader_fresh && ready).then_some(())

@@ -1,6 +1,6 @@
-//! SYNs as bytes: made by hand for the flooder, recognised by the victim.
+//! Builds SYN packets for the flooder and parses them for the victim.
 //!
-//! **Invariant.** A packet made here has right checksums: a listener would answer it. Deliberately absent: IPv6
+//! **Invariant.** Checksums are correct, so a listener would reply. Deliberately absent: IPv6
 //! (`node/tests/telemetry.rs` and `--bin sensors` show that the sensors treat both alike).
 
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -11,10 +11,10 @@ use stead_deploy::lab::Place;
 const ETHERTYPE_IP4: [u8; 2] = [0x08, 0x00];
 const PROTOCOL_TCP: u8 = 6;
 const FLAGS_SYN: u8 = 2;
-/// How much of a frame the victim takes: up to the end of a TCP header.
+/// Capture length: up to the end of the TCP header.
 const TAKEN_BYTES: u32 = 64;
 
-/// An IPv4 packet with a SYN and a payload, which only TCP Fast Open has a use for.
+/// An IPv4 SYN. In legitimate traffic only TCP Fast Open has a payload.
 pub(super) fn packet(from: SocketAddrV4, to: SocketAddrV4, sequence: u32, payload: &[u8]) -> Vec<u8> {
     let words = 5_u8;
     let mut tcp = [
@@ -38,12 +38,12 @@ pub(super) fn packet(from: SocketAddrV4, to: SocketAddrV4, sequence: u32, payloa
     [header, tcp].concat()
 }
 
-/// The same as a frame from one place of the lab to another.
+/// Wraps a packet in an Ethernet frame.
 pub(super) fn frame(from: [u8; 6], to: [u8; 6], packet: &[u8]) -> Vec<u8> {
     [&to[..], &from, &ETHERTYPE_IP4, packet].concat()
 }
 
-/// The MAC address of who has this address in the lab: the last byte is the place.
+/// The MAC address of a lab host. Its last byte equals that of the IP address.
 pub(super) const fn mac_of(address: Ipv4Addr) -> [u8; 6] {
     let [_, _, _, host] = address.octets();
     let [a, b, c, d, e, _] = Place::Visitor.mac();
@@ -70,11 +70,12 @@ fn put(bytes: &mut [u8], at: usize, value: [u8; 2]) {
     }
 }
 
-/// Takes SYNs without ACK over IPv4 to one of these ports (Documentation/networking/filter.rst).
+/// Accepts IPv4 SYNs without ACK to one of these ports (Linux, Documentation/networking/filter.rst).
 pub(super) fn filter(ports: &[u16]) -> Vec<SockFilter> {
     let load = |size: u16, offset| SockFilter::new(0x20 | size, 0, 0, offset);
     let (half, byte) = (0x08_u16, 0x10_u16);
-    // Every jump goes to the last instruction, which refuses, but the ones from the ports, which go before it.
+    // The last two instructions reject and accept. A header mismatch jumps to the first, a port match to the
+    // second.
     let count = u8::try_from(ports.len()).expect("a victim has a few ports");
     let mut program = Vec::new();
     let mut unless = |size, offset, value: u32, rest: u8| {
@@ -93,7 +94,7 @@ pub(super) fn filter(ports: &[u16]) -> Vec<SockFilter> {
     program
 }
 
-/// Who sent a frame that [`filter`] took, and to which port.
+/// The source address and destination port of a frame that [`filter`] accepted.
 pub(super) fn sender(frame: &[u8]) -> Option<(Ipv4Addr, u16)> {
     let from: [u8; 4] = *frame.get(26..)?.first_chunk()?;
     let port: [u8; 2] = *frame.get(36..)?.first_chunk()?;

@@ -1,4 +1,4 @@
-//! The one socket option of the flooder that no library of the tree sets.
+//! A socket option for the flooder that no dependency offers.
 //!
 //! **Invariant.** All unsafe code of the flooder is here.
 #![allow(unsafe_code)]
@@ -6,7 +6,7 @@
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _};
 
-/// Lets the frames of a packet socket go around the queueing discipline, and so around tc (packet(7)).
+/// Makes a packet socket bypass the queueing discipline, and thus tc (packet(7)).
 pub(super) fn go_around_tc(socket: impl AsFd) -> io::Result<()> {
     let on: libc::c_int = 1;
     let bytes = libc::socklen_t::try_from(size_of::<libc::c_int>()).unwrap_or(4);

@@ -1,25 +1,23 @@
-//! When a flood was throttled, by its victim's record alone. Pure.
+//! Derives from the victim's capture when a flood was throttled. Pure.
 //!
-//! *Throttled* is the moment from which on all that arrives, up to the flood's end, would pass the limit: a bucket
-//! that fills at the limit's rate and is full at that moment, as the kernel's own is. What arrived before it has
-//! left the host for want of the throttle.
+//! A flood is *throttled* from the first moment after which all its SYNs conform to the limit: a token bucket
+//! that is full at that moment, like the kernel's.
 //!
-//! **Invariant.** A flood that ends before the bucket could have shown that it overflows is never called throttled.
+//! **Invariant.** A flood that ends before it could have emptied the bucket never counts as throttled.
 
 use stead_proto::guard::Rate;
 use stead_proto::time::{Instant, Span};
 
-/// SYNs above the limit's burst that the bucket forgives: the flooder's own unsteadiness.
+/// Extra burst, to allow for the flooder's jitter.
 const SLACK: u64 = 2;
-/// For how long a throttle has to hold at least.
+/// Minimum duration of throttling.
 const HELD_MIN: Span = Span::from_ms(500);
 
-/// What a victim's record says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
     /// When the first SYN arrived.
     pub first: Instant,
-    /// The last SYN for want of the throttle; the first one if there was none.
+    /// The last SYN before throttling, or the first SYN if all were within the limit.
     pub throttled: Instant,
     /// How many SYNs arrived until then, that one included; 0 if all were within the limit.
     pub before: u64,
@@ -35,8 +33,7 @@ impl Verdict {
     }
 }
 
-/// Judges a record in the order of time of a flood of `per_s` that ended at `ended`; `None` if it was not throttled,
-/// or nothing arrived.
+/// Evaluates the sorted arrival times of a flood. `None` if it was not throttled, or no SYN arrived.
 #[must_use]
 pub fn judge(syns: &[Instant], limit: Rate, per_s: Option<u32>, ended: Instant) -> Option<Verdict> {
     let first = *syns.first()?;

@@ -1,7 +1,7 @@
-//! The victim: a host of the lab that notes every SYN that arrives, and answers as the flood's plot wants it.
+//! A lab host that records every incoming SYN, with an open, a closed and a silent port.
 //!
-//! **Invariant.** What is noted carries the kernel's stamp; what the kernel could not keep is counted as lost, so
-//! that the two together are all that arrived.
+//! **Invariant.** Records have kernel timestamps. Frames that the capture drops are counted, so recorded plus
+//! lost is the total.
 
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::os::fd::OwnedFd;
@@ -18,16 +18,14 @@ use stead_proto::time::Instant;
 
 use super::syn;
 
-/// The port whose SYNs are dropped without a word.
+/// Drops SYNs.
 pub(crate) const SILENT: u16 = 7;
-/// The port on which nobody listens.
+/// Has no listener.
 pub(super) const CLOSED: u16 = 9;
-/// The port on which somebody does.
+/// Has a listener.
 pub(super) const OPEN: u16 = 80;
-/// The most SYNs noted.
 const SYNS_MAX: usize = 4_000_000;
 
-/// One SYN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Arrived {
     pub(super) at: Instant,
@@ -43,7 +41,7 @@ struct Book {
     failed: Option<String>,
 }
 
-/// A host that is flooded. It notes until it is dropped.
+/// Records until dropped.
 #[derive(Debug)]
 pub(crate) struct Victim {
     address: Ipv4Addr,
@@ -53,7 +51,7 @@ pub(crate) struct Victim {
 }
 
 impl Victim {
-    /// Prepares a place of the lab, and begins to note.
+    /// Sets up the host and starts recording.
     pub(crate) fn start(lab: &Lab, place: Place) -> anyhow::Result<Self> {
         let namespace = lab.namespace(place)?;
         drop_silently(namespace, SILENT)?;
@@ -70,13 +68,11 @@ impl Victim {
         Ok(Self { address: lab.ip4(place), book, stop, thread: Some(thread) })
     }
 
-    /// Where to flood it.
     pub(crate) const fn at(&self, port: u16) -> SocketAddrV4 {
         SocketAddrV4::new(self.address, port)
     }
 
-    /// The SYNs of some senders to one port since a moment, in the order of time, and how many were lost since the
-    /// victim began.
+    /// Returns the sorted arrival times of matching SYNs, and the number of frames lost since the start.
     pub(crate) fn record(
         &self,
         is_from: impl Fn(Ipv4Addr) -> bool,
@@ -84,14 +80,14 @@ impl Victim {
         since: Instant,
     ) -> anyhow::Result<(Vec<Instant>, u64)> {
         let book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
-        ensure!(book.failed.is_none(), "the victim sees nothing any more: {:?}", book.failed);
+        ensure!(book.failed.is_none(), "the victim's capture failed: {:?}", book.failed);
         let fits = |arrived: &&Arrived| arrived.port == port && arrived.at >= since && is_from(arrived.from);
         let mut syns: Vec<Instant> = book.arrived.iter().filter(fits).map(|arrived| arrived.at).collect();
         syns.sort_unstable();
         Ok((syns, book.lost))
     }
 
-    /// Forgets everything, so that long benches stay small.
+    /// Clears the records, to bound memory in long benchmarks.
     pub(super) fn forget(&self) {
         self.book.lock().unwrap_or_else(PoisonError::into_inner).arrived.clear();
     }
@@ -99,7 +95,7 @@ impl Victim {
 
 impl Drop for Victim {
     fn drop(&mut self) {
-        // An event descriptor takes this until its count is full, which one write cannot make it.
+        // A single write cannot overflow the eventfd, so it cannot fail.
         let _told = rustix::io::write(&self.stop, &1_u64.to_ne_bytes());
         if let Some(thread) = self.thread.take() {
             let _ended = thread.join();
@@ -127,7 +123,7 @@ impl Watch {
             let [_, _, end] = &ready;
             let ending = !end.revents().is_empty();
             self.note(&mut book.lock().unwrap_or_else(PoisonError::into_inner))?;
-            // Accepted and closed: all that a client of ours wants.
+            // The test clients need only the handshake.
             while self.listener.accept().is_ok() {}
             if ending {
                 return Ok(());
@@ -150,7 +146,7 @@ impl Watch {
     }
 }
 
-/// Drops SYNs to a port, as a host does that is overwhelmed, or gone.
+/// Drops SYNs to a port, like an overloaded or dead host.
 fn drop_silently(namespace: &Namespace, port: u16) -> anyhow::Result<()> {
     let rules = format!(
         "add table ip victim; add chain ip victim in {{ type filter hook input priority 0; }}; \

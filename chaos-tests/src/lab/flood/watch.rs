@@ -1,7 +1,7 @@
-//! Asks the peers of a flooding node, all the time, what they know of it.
+//! Polls the peers of a flooding node.
 //!
-//! **Invariant.** What is noted is what a peer told over its own local socket, at the moment when its answer was
-//! there: never the flooding node's own word.
+//! **Invariant.** Observations come from the peers' local sockets, never from the flooding node. They are
+//! timed when the reply arrives.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,19 +19,17 @@ use stead_proto::time::Instant;
 
 use super::incident;
 
-/// Between two questions to one peer.
 const ASK_EVERY: Duration = Duration::from_millis(5);
 
-/// What the peers told.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Noted {
     /// When each peer first had a report of the flood.
     pub(super) shown: BTreeMap<usize, Instant>,
-    /// When the first of them had its incident, and its number.
+    /// When a peer first had the incident, and its ID.
     pub(super) opened: Option<(Instant, u64)>,
 }
 
-/// Somebody who asks until he is dropped.
+/// Polls until dropped.
 #[derive(Debug)]
 pub(super) struct Watch {
     noted: Arc<Mutex<Noted>>,
@@ -40,7 +38,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Begins to ask everybody but node `i`, whose id is `node`; incidents up to number `after` are old.
+    /// Starts polling all nodes except `i`, whose ID is `node`. Ignores incidents up to ID `after`.
     pub(super) fn start(director: Director, i: usize, node: NodeId, after: u64) -> anyhow::Result<Self> {
         let (noted, ends) = (Arc::new(Mutex::new(Noted::default())), Arc::new(AtomicBool::new(false)));
         let (notes, end) = (Arc::clone(&noted), Arc::clone(&ends));
@@ -59,7 +57,6 @@ impl Watch {
         Ok(Self { noted, ends, thread: Some(thread) })
     }
 
-    /// What was told so far.
     pub(super) fn so_far(&self) -> Noted {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -93,7 +90,7 @@ pub(super) fn seen_by(status: &Status, node: NodeId) -> Option<&TrafficSeen> {
     peer.report.as_ref().map(|(_, report)| &report.traffic)
 }
 
-/// Whether a node says that it floods, and is held.
+/// Whether a node reports an ongoing, throttled flood.
 pub(super) fn floods(seen: &TrafficSeen) -> bool {
     seen.posture == Posture::Throttled
         && seen.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none())

@@ -1,4 +1,4 @@
-//! A wall clock that jumps, for one agent of the lab: a shim of 20 lines of C before libc, and a file with the offset.
+//! Shifts the wall clock of one agent, with an `LD_PRELOAD` shim and a file that holds the offset.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,11 +8,11 @@ use stead_test_needs::write_program;
 
 const SOURCE: &str = include_str!("clock.c");
 
-/// Writes a program that is `program`, but for the wall clock of its agents: off by what the file `clock` beside an
-/// agent's configuration says.
+/// Writes a wrapper for `program`. Its agents read a clock offset from the file `clock` beside their
+/// configuration.
 ///
 /// # Errors
-/// That there is no C compiler, or no room.
+/// If the shim cannot be compiled or written.
 pub fn with_clock(program: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
     let (source, shim) = (directory.join("clock.c"), directory.join("clock.so"));
     std::fs::write(&source, SOURCE)?;
@@ -28,12 +28,12 @@ pub fn with_clock(program: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
     Ok(wrapper)
 }
 
-/// Puts the wall clock of the agent with this directory off by so many seconds.
+/// Sets the clock offset of the agent in the directory `agent`.
 ///
 /// # Errors
 /// That the file cannot be written.
 pub fn jump(agent: &Path, seconds: i64) -> anyhow::Result<()> {
-    // As one step: whoever reads meanwhile sees the old file or the new one.
+    // Replace the file atomically: the agent may be reading it.
     let new = agent.join("clock.new");
     std::fs::write(&new, seconds.to_string())?;
     Ok(std::fs::rename(new, agent.join("clock"))?)

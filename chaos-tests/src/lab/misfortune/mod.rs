@@ -1,7 +1,6 @@
-//! What goes wrong without anybody's guilt, for long enough that whoever judges by looks would accuse.
+//! Benign faults that last long enough to look like an attack.
 //!
-//! **Invariant.** Each node is asked all the time for its open cases, not only at the end: an accusation that was
-//! dropped again is told, too.
+//! **Invariant.** Open cases are polled throughout, so an accusation is recorded even if it is dropped later.
 
 pub mod clock;
 
@@ -16,15 +15,13 @@ use stead_proto::time::Span;
 
 use crate::flood::scene::everybody;
 
-/// How long each lasts.
 const LASTS: Span = Span::from_ms(4_000);
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A misfortune of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Misfortune {
-    /// Its agent stands still for longer than a lease, once a second.
+    /// The agent is paused for longer than a lease, once a second.
     Slow,
     /// Its agent gets a fifth of the processor, in slices.
     Overloaded,
@@ -32,9 +29,9 @@ pub enum Misfortune {
     ClockAhead,
     /// Its wall clock jumps a day back.
     ClockBack,
-    /// It is cut off from everybody.
+    /// The node is partitioned from all hosts.
     Partitioned,
-    /// Its agent is ended in order and started anew, twice.
+    /// The agent is restarted gracefully, twice.
     Upgraded,
 }
 
@@ -44,22 +41,21 @@ impl Misfortune {
         [Self::Slow, Self::Overloaded, Self::ClockAhead, Self::ClockBack, Self::Partitioned, Self::Upgraded];
 }
 
-/// What came of one.
 #[derive(Clone, Debug, Serialize)]
 pub struct Endured {
-    /// Which.
+    /// The fault.
     pub misfortune: Misfortune,
     /// The most open cases that one node had at any time.
     pub cases_max: usize,
-    /// The testimonies of the case with the most.
+    /// The most accusations in one case.
     pub testimonies_max: usize,
-    /// Nodes that anybody cut off or demoted.
+    /// Nodes that were isolated or demoted.
     pub convicted: usize,
     /// How often the nodes were asked.
     pub asked: u32,
 }
 
-/// Lets `misfortune` befall node `struck`, and watches everybody until it is over and all take part again.
+/// Injects the fault into node `struck`, and polls all nodes until it is over and all have rejoined.
 ///
 /// # Errors
 /// What could not be played, or that not everybody came back, with the nodes' logs.
@@ -106,7 +102,7 @@ pub fn endure(stage: &mut Stage, misfortune: Misfortune, struck: usize) -> anyho
     Ok(endured)
 }
 
-/// Lets a clock jump, and waits until the agent's own report shows it.
+/// Shifts a clock and waits until the agent's report shows it.
 fn jump(stage: &mut Stage, struck: usize, agent: &Path, seconds: i64) -> anyhow::Result<()> {
     clock::jump(agent, seconds)?;
     stage.until("its clock has jumped", PATIENCE, |stage| {
@@ -126,7 +122,7 @@ fn pause(stage: &mut Stage, struck: usize, stopped_ms: u64, running_ms: u64) -> 
 }
 
 impl Endured {
-    /// Whether nobody was convicted, by enough looks to tell.
+    /// Whether no node was sanctioned, based on enough polls.
     #[must_use]
     pub const fn held(&self) -> bool {
         self.convicted == 0 && self.asked >= 5
@@ -134,7 +130,7 @@ impl Endured {
 
     fn look(&mut self, stage: &Stage) {
         self.asked += 1;
-        // Who does not answer now is asked again soon.
+        // A node that does not reply is polled again soon.
         for status in (0..stage.players.len()).filter_map(|i| stage.status(i).ok()) {
             self.cases_max = self.cases_max.max(status.cases.len());
             let most = status.cases.iter().map(|case| case.testimonies.len()).max();
@@ -146,13 +142,13 @@ impl Endured {
     }
 }
 
-/// The node that neither holds nor leads, if there is one: any other.
+/// A node that is neither holder nor leader.
 ///
 /// # Errors
-/// That nobody leads or serves.
+/// If there is no holder, no leader or no other node.
 pub fn bystander(stage: &Stage) -> anyhow::Result<usize> {
     let (holder, leader) =
         (stage.holder().context("nobody serves")?, stage.leader().context("nobody leads")?);
     let others = |i: &usize| *i != holder && *i != leader;
-    (0..stage.players.len()).find(others).context("everybody has an office")
+    (0..stage.players.len()).find(others).context("every node is holder or leader")
 }

@@ -1,7 +1,7 @@
-//! An upgrade from an older release, one server after the other, with a visitor all the time.
+//! A rolling upgrade from an older release, observed by a visitor.
 //!
-//! In each mixed state orders are given, some of which have to be refused, the holder's host is lost, a server floods, and a server that
-//! was away takes a snapshot. After each step all servers have the same state, byte for byte.
+//! Mixed meshes are tested with valid and invalid commands, the loss of the holder, a flood and snapshot
+//! transfers. After each step all servers must have byte-identical states.
 
 mod build;
 
@@ -36,39 +36,38 @@ const WITNESS: usize = 3;
 /// How long a server runs the new release until it agrees to write what the old one cannot read.
 const AFTER: &str = "[mesh_version]\nafter = \"20s\"\n";
 const PATIENCE: Duration = Duration::from_secs(60);
-/// A flood that its node still reports is looked into again and again.
+/// Cases reopen while a node still reports its flood, so wait this long without any.
 const QUIET: Span = Span::from_ms(2_000);
 /// The longest that visitors may wait for a planned restart, or for a lost host: a lease of 350 ms, and a loaded machine.
 const OUTAGE_MAX: Span = Span::from_ms(1_000);
-/// Texts of this size push the log of a server that is away out of the others' stores.
+/// Commands of this size make the peers purge the log entries that a stopped server needs.
 const LARGE_BYTES: usize = 200_000;
 const LARGE_ORDERS: usize = 180;
 
-/// What an upgrade came to.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Walked {
-    /// Orders that were carried out, and that were refused.
+    /// Commands applied, and commands rejected.
     pub orders: (usize, usize),
-    /// Hosts that were lost, and the longest time without service of each kind.
+    /// Takeovers after the loss of a host.
     pub takeovers: usize,
     /// The longest time for which visitors waited.
     pub outage: Span,
-    /// Snapshots that a server took from one of the other release.
+    /// Snapshots transferred between releases.
     pub snapshots: usize,
 }
 
-/// A mesh of which each server runs one of two releases.
+/// A mesh in which each server runs one of two releases.
 pub struct Walk {
     rehearsal: Rehearsal,
     old: PathBuf,
     new: PathBuf,
-    /// Who runs the new one.
+    /// The servers that run the new release.
     upgraded: BTreeSet<usize>,
     walked: Walked,
 }
 
 impl Walk {
-    /// Raises a mesh of the old release.
+    /// Starts a mesh with the old release.
     ///
     /// # Errors
     /// What did not come about, with the nodes' logs.
@@ -80,7 +79,7 @@ impl Walk {
             directory: directory.into(),
             gate: None,
             family: Family::Ip4,
-            // The flood here is to be told and held down: a server that was isolated would take no part any more.
+            // Only report and throttle the flood: an isolated server would leave the mesh.
             judges: false,
         };
         let rehearsal = Rehearsal::begin(&cast)?;
@@ -105,13 +104,13 @@ impl Walk {
             self.add_to_site(false)?;
             tell(&format!("{upgraded} of {NODES} servers run the new release"));
             if upgraded == 2 {
-                // Back again, as long as the version has not risen.
+                // A downgrade must work until the mesh version rises.
                 self.run(i, false)?;
                 self.live()?;
                 self.run(i, true)?;
-                tell("one went back to the old release, and came again");
+                tell("one server was downgraded and upgraded again");
                 self.snapshots()?;
-                tell("servers of each release took a snapshot of the other");
+                tell("each release installed a snapshot from the other");
             }
         }
         let newest = |version| version == MeshVersion::NEWEST;
@@ -129,7 +128,8 @@ impl Walk {
         Ok(self.walked)
     }
 
-    /// A site with what only the next release knows: to be taken once all servers read it, and not before.
+    /// Applies a site with a field of the next release. It must be accepted only when all servers can read
+    /// it.
     #[cfg(feature = "next")]
     fn add_to_site(&mut self, is_taken: bool) -> anyhow::Result<()> {
         let mut state = self.led()?;
@@ -139,20 +139,20 @@ impl Walk {
         let leader = stage.leader().context("nobody leads")?;
         let answer = stage.order(leader, act)?;
         let was_taken = matches!(answer, Answer::Committed { outcome: Outcome::Site(_), .. });
-        ensure!(was_taken == is_taken, "a site of the next release came to {answer:?}");
+        ensure!(was_taken == is_taken, "unexpected reply to a site of the next release: {answer:?}");
         Ok(())
     }
 
-    /// What happens in each mixed state.
+    /// Runs the checks for the current mix of releases.
     fn live(&mut self) -> anyhow::Result<()> {
         self.orders()?;
         let run = self.rehearsal.play(Scenario::HostLostFollowing)?;
         self.walked.takeovers += 1;
         self.noticed(run.outage.max(run.aftershock))?;
         self.flood()?;
-        // With `judges: false` a flood is looked into and told, and leads to nothing more.
+        // With `judges: false` a flood opens cases but causes no isolation.
         let mut quiet_since = now();
-        self.rehearsal.stage().until("the flood is over for all", PATIENCE, |stage| {
+        self.rehearsal.stage().until("all cases about the flood are closed", PATIENCE, |stage| {
             let is_quiet = |i| stage.status(i).is_ok_and(|status| status.cases.is_empty());
             if !(0..stage.players.len()).all(is_quiet) {
                 quiet_since = now();
@@ -162,7 +162,7 @@ impl Walk {
         self.rehearsal.until_well()
     }
 
-    /// Orders that are carried out, and as many that each server has to refuse in the same words.
+    /// Submits valid commands, and invalid ones that each server must reject identically.
     fn orders(&mut self) -> anyhow::Result<()> {
         let (witness, first) = (self.id(WITNESS)?, self.id(0)?);
         let www: stead_proto::id::Name = "www".parse()?;
@@ -186,13 +186,14 @@ impl Walk {
             let answer = self.ask(act.clone())?;
             let is_refused =
                 matches!(answer, Answer::Refused(_) | Answer::Committed { outcome: Outcome::Refused(_), .. });
-            ensure!(is_refused, "{act:?} came to {answer:?}");
+            ensure!(is_refused, "{act:?} was not rejected: {answer:?}");
             self.walked.orders.1 += 1;
         }
         Ok(())
     }
 
-    /// A second of connections to a stranger from the witness: throttled, and told by all, but no proof of malice.
+    /// Floods from the witness with TCP sockets for a second. This is throttled and reported, but does not
+    /// prove a compromise.
     fn flood(&mut self) -> anyhow::Result<()> {
         let stage = self.rehearsal.stage();
         let place = stage.player(WITNESS)?.place;
@@ -203,11 +204,11 @@ impl Walk {
         let program = std::env::current_exe().context("this program")?;
         let mut flood = Process::start(stage.lab.namespace(place)?, &order.argv(&program), &[], &log)?;
         let ended = flood.wait(PATIENCE)?;
-        ensure!(ended.success(), "the flooder: {}", flood.log_tail());
+        ensure!(ended.success(), "the flooder failed: {}", flood.log_tail());
         Ok(())
     }
 
-    /// Sends a server away for so long that the leader, who has the other release, has to send it a snapshot; then the other way round.
+    /// Stops a server until it needs a snapshot from a leader with the other release. Tests both directions.
     fn snapshots(&mut self) -> anyhow::Result<()> {
         for away in [0, 2] {
             let leader = self.elect_other_release(away)?;
@@ -227,7 +228,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Restarts leaders until one leads that has another release than server `i`.
+    /// Restarts the leader until its release differs from that of server `i`.
     fn elect_other_release(&mut self, i: usize) -> anyhow::Result<usize> {
         for _ in 0..20 {
             let stage = self.rehearsal.stage();
@@ -240,17 +241,17 @@ impl Walk {
             stage.start_agent(leader)?;
             self.rehearsal.until_well()?;
         }
-        bail!("no server of the other release came to lead")
+        bail!("no server of the other release became leader")
     }
 
-    /// The name of a server's latest snapshot, which is that of the server where it was made.
+    /// The name of a server's latest snapshot. A transfer keeps the name.
     fn snapshot_of(&mut self, i: usize) -> anyhow::Result<OsString> {
         let directory = self.rehearsal.stage().player(i)?.directory().join("data/snapshots");
         let mut files = fs::read_dir(&directory).with_context(|| directory.display().to_string())?;
-        Ok(files.next().context("it has none")??.file_name())
+        Ok(files.next().context("the server has no snapshot")??.file_name())
     }
 
-    /// Has server `i` run one of the releases, as `stead deploy` restarts it.
+    /// Restarts server `i` with the given release, as `stead deploy` does.
     fn run(&mut self, i: usize, new: bool) -> anyhow::Result<()> {
         let program = if new { &self.new } else { &self.old };
         if new {
@@ -275,17 +276,17 @@ impl Walk {
         Ok(())
     }
 
-    /// An order that has to be carried out.
+    /// Submits a command that must succeed.
     fn order(&mut self, act: Act) -> anyhow::Result<()> {
         let name = act.as_str();
         let answer = self.ask(act)?;
         let is_done = matches!(&answer, Answer::Committed { outcome: Outcome::Done | Outcome::Site(_), .. });
-        ensure!(is_done, "{name} came to {answer:?}\n{}", self.rehearsal.stage().logs());
+        ensure!(is_done, "{name} failed: {answer:?}\n{}", self.rehearsal.stage().logs());
         self.walked.orders.0 += 1;
         Ok(())
     }
 
-    /// The state as the leader has it, who knows of every order first.
+    /// The leader's state, which is the most recent.
     fn led(&mut self) -> anyhow::Result<State> {
         let stage = self.rehearsal.stage();
         stage.until("a leader answers", PATIENCE, |stage| Some(stage.status(stage.leader()?).ok()?.state))
@@ -293,7 +294,7 @@ impl Walk {
 
     fn ask(&mut self, act: Act) -> anyhow::Result<Answer> {
         let stage = self.rehearsal.stage();
-        stage.until("an order is taken", PATIENCE, |stage| {
+        stage.until("the leader accepts the command", PATIENCE, |stage| {
             let leader = stage.leader()?;
             let answer = stage.order(leader, act.clone()).ok()?;
             let is_taken = !matches!(answer, Answer::Unavailable { unknown: false, .. });
