@@ -1,7 +1,7 @@
 //! `cargo bench -p chaos-tests --bench commits`: how soon a write is durable on two of three servers, with stead and with etcd.
 //!
-//! Prints a table for `docs/measurements.md` and, with `--json`, one line for each row. Both write to the same file system, one after
-//! the other, in turn. Needs root, and `apt install etcd-server`.
+//! Prints a table for `docs/measurements.md` and, with `--json`, one line per row. The two take turns on the
+//! same file system. Needs root, and `apt install etcd-server`.
 #![allow(missing_docs)]
 
 use std::process::ExitCode;
@@ -16,12 +16,12 @@ use serde::Serialize;
 use stead::demo::stage::{Cast, Stage, scratch};
 use stead_deploy::lab::Family;
 
-/// How many write at once.
+/// Numbers of concurrent clients.
 const CLIENTS: [u8; 2] = [1, 16];
 
 #[derive(Debug, Parser)]
 struct Options {
-    /// How often each is measured; what is told is the run with the median of writes a second.
+    /// Runs per measurement. The run with the median throughput is reported.
     #[arg(long, default_value_t = 5)]
     runs: usize,
     /// How long each run lasts.
@@ -52,7 +52,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
         return Ok(code);
     }
     let options = Options::parse();
-    let version = Etcd::version().context("there is no etcd here: apt install etcd-server")?;
+    let version = Etcd::version().context("etcd is not installed: apt install etcd-server")?;
     let directory = scratch(&std::env::temp_dir())?;
     println!(
         "| | clients | a write is durable after: median, 99th percentile | writes a second |\n|---|---|---|---|"

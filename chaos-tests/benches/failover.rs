@@ -1,8 +1,7 @@
 //! `cargo bench -p chaos-tests --bench failover`: how long visitors wait, scenario by scenario.
 //!
-//! Prints a table for people and, with `--json`, one line for each scenario. Needs root for the exact gate.
-//! Ends with an error if two nodes ever answered at once, if a frame was lost that could prove it, if a run
-//! did not come to its end, or if a goal was missed.
+//! Prints a table and, with `--json`, one line per scenario. Needs root for the exact gate. Fails if two
+//! nodes answered at once, the tap lost a frame, a run did not complete, or a target was missed.
 #![allow(missing_docs)]
 
 use std::path::Path;
@@ -18,13 +17,13 @@ use stead::demo::stage::{Cast, scratch};
 use stead_deploy::lab::Family;
 use stead_deploy::lab::overlap::Report;
 
-/// The median that a name may take to follow.
+/// Target for the DNS update.
 const NAMED_P50_MS_MAX: u128 = 600;
-/// The median until a provider is asked to route an address to the next server.
+/// Target for the request to reroute a floating IP.
 const ROUTED_P50_MS_MAX: u128 = 500;
-/// The median that a name may take to follow with two servers and no witness.
+/// Target for the DNS update with two servers and no witness.
 const TIEBREAKER_P50_MS_MAX: u128 = 7_000;
-/// After so many failed runs of one scenario, the next one is tried.
+/// A scenario is abandoned after this many failed runs.
 const FAILED_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -33,7 +32,7 @@ enum Profile {
     Default,
     /// A lease of 80 ms.
     Lan,
-    /// The default lease, for an endpoint that is found by name: how long until every name server returns the next holder's address.
+    /// DNS failover with the default lease: time until every name server returns the new holder's address.
     Dns,
     /// The default lease, for a floating IP: how long until the provider is asked to route it to the next holder.
     FloatingIp,
@@ -52,16 +51,16 @@ impl Profile {
 
 #[derive(Debug, Parser)]
 struct Options {
-    /// How often each scenario is played.
+    /// Runs per scenario.
     #[arg(long, default_value_t = 20)]
     runs: usize,
     /// The profiles to measure.
     #[arg(long, default_values = ["default", "lan"])]
     profile: Vec<Profile>,
-    /// Nodes and visitors meet over IPv6.
+    /// Use IPv6 for nodes and visitors.
     #[arg(long)]
     ipv6: bool,
-    /// Only scenarios whose names begin like this.
+    /// Run only scenarios with this name prefix.
     #[arg(long, default_value = "")]
     only: String,
     /// Print JSON lines besides the table.
@@ -161,7 +160,7 @@ fn bench(options: &Options, lease_ms: u32, directory: &Path) -> anyhow::Result<b
     Ok(reached)
 }
 
-/// The host of the holder is lost, again and again, beside each kind of name server.
+/// Fails the holder's host repeatedly, with each kind of name server.
 fn bench_names(options: &Options, profile: Profile, directory: &Path) -> anyhow::Result<bool> {
     let (lease_ms, nodes) = (profile.lease_ms(), if matches!(profile, Profile::Tiebreaker) { 2 } else { 3 });
     let (program, mut reached) = (std::env::current_exe().context("find this program")?, true);
@@ -191,7 +190,7 @@ fn bench_names(options: &Options, profile: Profile, directory: &Path) -> anyhow:
         let took = mesh.lose_holder_of_cached_name()?;
         println!(
             "{:<26} {lease_ms:>3} ms {:>4} {:>6} {:>4} ms",
-            "… for an old visitor",
+            "… with a cached name",
             1,
             0,
             took.as_millis()
@@ -200,7 +199,7 @@ fn bench_names(options: &Options, profile: Profile, directory: &Path) -> anyhow:
     Ok(reached)
 }
 
-/// The host of the holder is lost, again and again, beside a provider; with it the leader, or not.
+/// Fails the host of a floating IP's holder repeatedly, both as leader and as follower.
 fn bench_addresses(options: &Options, lease_ms: u32, directory: &Path) -> anyhow::Result<bool> {
     let (program, mut reached) = (std::env::current_exe().context("find this program")?, true);
     let directory = directory.join("floating-ip");
@@ -215,7 +214,7 @@ fn bench_addresses(options: &Options, lease_ms: u32, directory: &Path) -> anyhow
     Ok(reached)
 }
 
-/// Prints the median and the longest; whether the median is short enough.
+/// Prints median and maximum. Returns whether the median meets the target.
 fn print_times(options: &Options, name: &str, lease_ms: u32, took: &[Duration], p50_ms_max: u128) -> bool {
     let mut ms: Vec<u128> = took.iter().map(Duration::as_millis).collect();
     ms.sort_unstable();
@@ -228,7 +227,7 @@ fn print_times(options: &Options, name: &str, lease_ms: u32, took: &[Duration], 
     p50_ms <= p50_ms_max
 }
 
-/// Tells at once what must never be.
+/// Prints violations immediately.
 fn told(report: Report) -> Report {
     if !report.is_clean() {
         eprintln!("{report}");

@@ -1,9 +1,9 @@
-//! `cargo bench -p chaos-tests --bench figures`: every benchmark one after the other, their tables, and their pictures.
+//! `cargo bench -p chaos-tests --bench figures`: runs all benchmarks and draws the charts.
 //!
-//! The rows go to `chaos-tests/figures/rows.jsonl`, in the place of older ones of the same benchmark; the pictures beside them are
-//! drawn from all rows that are there. Needs root, and `apt install etcd-server keepalived fastnetmon`.
+//! New rows replace those of the same benchmark in `chaos-tests/figures/rows.jsonl`. The charts are drawn
+//! from all rows. Needs root, and `apt install etcd-server keepalived fastnetmon`.
 //!
-//! One program, so that all of them are built at once: by the name under which it is called it becomes one of them.
+//! All benchmarks are in this binary, so one build is enough. `argv[0]` selects one.
 #![allow(missing_docs)]
 
 use std::ffi::OsString;
@@ -41,16 +41,16 @@ const ROWS: &str = "rows.jsonl";
 
 #[derive(Debug, Parser)]
 struct Options {
-    /// Only these benchmarks.
+    /// Run only these benchmarks.
     #[arg(long, value_delimiter = ',', value_parser = BENCHES.map(|(name, _)| name))]
     only: Vec<String>,
-    /// How often each thing is measured, if not as often as each benchmark would by itself.
+    /// Override each benchmark's number of runs.
     #[arg(long)]
     runs: Option<usize>,
-    /// Measure nothing: draw the rows that are there.
+    /// Only draw the charts from the existing rows.
     #[arg(long)]
     draw: bool,
-    /// Where rows and pictures are.
+    /// The directory for rows and charts.
     #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/figures"))]
     directory: PathBuf,
     /// What `cargo bench` passes.
@@ -84,12 +84,12 @@ fn main() -> anyhow::Result<ExitCode> {
     for (name, picture) in pictures::draw(&read(&file)?)? {
         std::fs::write(options.directory.join(name), picture)?;
     }
-    println!("\nrows and pictures are in {}", options.directory.display());
-    ensure!(failed.is_empty(), "not everything was reached by {}", failed.join(", "));
+    println!("\nrows and charts are in {}", options.directory.display());
+    ensure!(failed.is_empty(), "these benchmarks failed: {}", failed.join(", "));
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shows people what a benchmark says to them; gives out its rows, and whether it reached what it has to.
+/// Runs a benchmark and prints its tables. Returns its JSON rows and whether it passed.
 fn run(name: &str, runs: Option<usize>) -> anyhow::Result<(Vec<String>, bool)> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg0(name).arg("--json").stdout(Stdio::piped());
@@ -98,7 +98,7 @@ fn run(name: &str, runs: Option<usize>) -> anyhow::Result<(Vec<String>, bool)> {
     }
     let mut child = command.spawn()?;
     let mut rows = Vec::new();
-    for line in BufReader::new(child.stdout.take().context("it has no output")?).lines() {
+    for line in BufReader::new(child.stdout.take().context("cannot read the benchmark's output")?).lines() {
         let line = line?;
         match line.starts_with('{') {
             true => rows.push(line),
@@ -113,7 +113,7 @@ fn read(file: &Path) -> anyhow::Result<Vec<Value>> {
     Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 
-/// Puts rows of a benchmark in the place of its older ones.
+/// Replaces the rows of one benchmark.
 fn replace(file: &Path, bench: &str, rows: &[String]) -> anyhow::Result<()> {
     let mut all = if file.exists() { read(file)? } else { Vec::new() };
     all.retain(|row| row.get("bench").is_none_or(|of| of != bench));

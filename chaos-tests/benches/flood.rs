@@ -1,9 +1,10 @@
-//! `cargo bench -p chaos-tests --bench flood`: how long a flood leaves its host, flood by flood.
+//! `cargo bench -p chaos-tests --bench flood`: how soon each kind of flood is throttled.
 //!
-//! Three tables for people and, with `--json`, one line for each row: floods that leave a node, with FastNetMon beside
-//! it; floods from a node whose agent is killed, stopped or restarted meanwhile; floods onto the endpoint. Needs root.
-//! Ends with an error if a flood was not throttled, not shown by every peer, not told by an incident that was closed,
-//! if a visitor's request failed, if a run did not come to its end, or if a goal was missed.
+//! Prints three tables and, with `--json`, one line per row: outbound floods, compared with FastNetMon;
+//! floods while the agent is killed, stopped or restarted; inbound floods. Needs root.
+//!
+//! Fails unless every flood is throttled, reported to every peer and recorded in a closed incident. Also
+//! fails if a visitor's request fails, a run does not complete, or a target is missed.
 #![allow(missing_docs)]
 
 use std::collections::BTreeMap;
@@ -18,24 +19,25 @@ use clap::Parser;
 use serde::Serialize;
 use stead::demo::stage::scratch;
 
-/// After so many failed runs of one flood, the next one is tried.
+/// A flood is abandoned after this many failed runs.
 const FAILED_MAX: usize = 3;
 
 #[derive(Debug, Parser)]
 struct Options {
-    /// How often each flood is played.
+    /// Runs per flood.
     #[arg(long, default_value_t = 20)]
     runs: usize,
-    /// How often FastNetMon is played beside each flood.
+    /// FastNetMon runs per flood.
     #[arg(long, default_value_t = 5)]
     rival_runs: usize,
-    /// How often each misfortune of an agent, and each flood onto the endpoint, is played.
+    /// Runs per agent fault and per inbound flood.
     #[arg(long, default_value_t = 3)]
     other_runs: usize,
-    /// Only what is called so, or begins with this and a hyphen: `raw-1000`, `tcp`, `killed`, `inbound`.
+    /// Run only scenarios with this name, or this prefix before a hyphen: `raw-1000`, `tcp`, `killed`,
+    /// `inbound`.
     #[arg(long)]
     only: Vec<String>,
-    /// SYNs a second of the floods onto the endpoint.
+    /// SYNs per second for inbound floods.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(1..=50_000))]
     inbound_per_s: u32,
     /// Print JSON lines besides the table.
@@ -146,7 +148,7 @@ impl Bench {
         Ok(reached)
     }
 
-    /// The nodes take turns, the holder first; each has to be free again before its next one.
+    /// The nodes take turns, the holder first. Each must be unthrottled before its next turn.
     fn play(&mut self, scenario: Scenario) -> anyhow::Result<Row> {
         let (mut plays, mut failed) = (Vec::new(), 0);
         let mut open: BTreeMap<usize, Play> = BTreeMap::new();
@@ -174,7 +176,7 @@ impl Bench {
         Ok(Row::of(scenario, &plays, failed, &rival))
     }
 
-    /// The same on the host without an agent. What FastNetMon does wrong is its own affair.
+    /// Runs the same flood against FastNetMon. Its errors do not fail the benchmark.
     fn rival(&mut self, scenario: Scenario) -> Vec<RivalRun> {
         let runs = if flood::rival_missing().is_some() { 0 } else { self.options.rival_runs };
         let mut played = Vec::new();
@@ -213,7 +215,7 @@ impl Bench {
             let program = std::env::current_exe().context("find this program")?;
             self.scene = Some(Scene::begin(&program, &made(&self.directory, self.meshes)?)?);
         }
-        self.scene.as_mut().context("it was made just now")
+        self.scene.as_mut().context("the mesh was just started")
     }
 
     fn tell(&self, scenario: Scenario, play: &Play) {
@@ -255,7 +257,7 @@ fn head_of_floods() {
         "closed",
         "untold",
         "visits failed",
-        "FastNetMon told",
+        "FastNetMon, ms",
         "SYNs until then",
         "runs"
     );
@@ -290,7 +292,7 @@ fn print_flood(row: &Row) {
 fn head_of_struck() {
     println!(
         "\n{:<26} {:>11} {:>9} {:>18} {:>15} {:>8} {:>8}",
-        "agent", "limited, ms", "SYNs left", "own visits failed", "endpoint's gap", "sent", "told"
+        "agent", "limited, ms", "SYNs left", "own visits failed", "endpoint outage", "sent", "told"
     );
 }
 

@@ -21,20 +21,20 @@ use stead_deploy::lab::Family;
 use stead_proto::time::Span;
 
 const LEASE_MS: u32 = 350;
-/// Voters, services and endpoints: one of them grows at a time, up to the most that there may be.
+/// Voters, services and endpoints. One grows at a time, up to its limit.
 const LAB: [(u8, u8, u8); 8] =
     [(3, 1, 1), (5, 1, 1), (7, 1, 1), (9, 1, 1), (3, 10, 1), (3, 32, 1), (3, 1, 4), (3, 1, 16)];
 /// Voters and learners, up to the largest roster.
 const SIMULATED: [(u8, u8); 7] = [(3, 0), (5, 0), (7, 0), (9, 0), (3, 10), (3, 29), (9, 23)];
-/// Until connections, leases and reports have found their rhythm.
+/// Time for connections, leases and reports to reach a steady state.
 const SETTLING: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Parser)]
 struct Options {
-    /// How many meshes of each size; what is told is the median of each figure.
+    /// Runs per mesh size. The median of each figure is reported.
     #[arg(long, default_value_t = 3)]
     runs: usize,
-    /// How long each is watched while nothing happens.
+    /// How long each idle mesh is measured.
     #[arg(long, default_value_t = 20)]
     seconds: u64,
     /// Print JSON lines besides the tables.
@@ -45,7 +45,7 @@ struct Options {
     bench: bool,
 }
 
-/// A mesh of real agents; on average over its nodes.
+/// Per-node averages in a mesh of real agents.
 #[derive(Debug, Serialize)]
 struct Row {
     voters: u8,
@@ -55,9 +55,9 @@ struct Row {
     cpu_percent: f64,
     /// With all headers, to all peers together.
     sent_kb_per_s: f64,
-    /// Of 10^6 bytes.
+    /// 1 MB = 10^6 bytes.
     rss_mb: f64,
-    /// Until an order is durable on most of them.
+    /// Until an operator command is durable on a majority.
     commit_ms: f64,
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
     }
     let options = Options::parse();
     let directory = scratch(&std::env::temp_dir())?;
-    println!("| voters | services | endpoints | processor | sent | memory | an order is durable after |");
+    println!("| voters | services | endpoints | processor | sent | memory | commit latency |");
     println!("|---|---|---|---|---|---|---|");
     for (number, (voters, services, endpoints)) in LAB.into_iter().enumerate() {
         let run = |run: usize| {
@@ -114,7 +114,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Processor in percent, kB/s sent, MB resident, and ms until an order is durable.
+/// Returns CPU in percent, kB/s sent, MB resident, and commit latency in ms.
 fn measure(directory: &Path, voters: u8, size: Size, seconds: u64) -> anyhow::Result<[f64; 4]> {
     let cast = Cast {
         nodes: voters,
@@ -146,7 +146,7 @@ fn measure(directory: &Path, voters: u8, size: Size, seconds: u64) -> anyhow::Re
     Ok([cpu_percent, sent_kb_per_s, rss_mb, median(&mut took)])
 }
 
-/// Of each figure by itself.
+/// The median of each column.
 fn medians(runs: &[[f64; 4]]) -> [f64; 4] {
     std::array::from_fn(|figure| {
         let mut values: Vec<f64> = runs.iter().filter_map(|run| run.get(figure).copied()).collect();

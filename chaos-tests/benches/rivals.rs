@@ -1,4 +1,5 @@
-//! `cargo bench -p chaos-tests --bench rivals`: stead and keepalived, struck by the same blows, in the same lab.
+//! `cargo bench -p chaos-tests --bench rivals`: compares stead and keepalived under the same faults in the
+//! same lab.
 //!
 //! Prints a table for `docs/measurements.md` and, with `--json`, one line for each row. Needs root, and `apt install keepalived`.
 #![allow(missing_docs)]
@@ -18,7 +19,7 @@ use stead_proto::time::Span;
 
 #[derive(Debug, Parser)]
 struct Options {
-    /// How often each blow is dealt.
+    /// Runs per fault.
     #[arg(long, default_value_t = 20)]
     runs: usize,
     /// Print JSON lines besides the table.
@@ -29,10 +30,10 @@ struct Options {
     bench: bool,
 }
 
-/// Who is struck, and how he is set up.
+/// The system under test, and its configuration.
 #[derive(Clone, Copy, Debug)]
 enum Rival {
-    /// With a lease of so many milliseconds.
+    /// The lease in ms.
     Stead(u32),
     Keepalived(Adverts),
 }
@@ -62,7 +63,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
         return Ok(code);
     }
     let options = Options::parse();
-    ensure!(is_installed(), "there is no keepalived here: apt install keepalived");
+    ensure!(is_installed(), "keepalived is not installed: apt install keepalived");
     let program = std::env::current_exe().context("find this program")?;
     let directory = scratch(&std::env::temp_dir())?;
 
@@ -89,7 +90,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Every blow to one rival, `runs` times.
+/// Injects each fault `runs` times into one system.
 fn strike(
     name: &'static str,
     rival: Rival,
@@ -115,7 +116,7 @@ fn strike(
                 let asker = Asker::start(&mesh.stage().lab, address)?;
                 let outage = mesh.play(blow.scenario())?.outage;
                 asker.end()?;
-                // Judged by each frame on the wire and the epochs in the agents' journals.
+                // Checks each captured frame against the epochs in the agents' logs.
                 let report = mesh.verdict()?;
                 ensure!(report.is_clean(), "two nodes answered: {report}");
                 Ok(Struck { outage, both: Span::ZERO })

@@ -1,8 +1,8 @@
-//! What an operator ordered, and what he was told is committed: all of that has to be there for ever.
+//! Records acknowledged operator commands and checks that none is lost.
 //!
-//! A later version number alone would prove little: a lost version can be given out again. So each order carries a
-//! number and names its predecessor, and each acknowledged one has to be an ancestor of what the nodes know later.
-//! Moves are looked up by the time that was signed with them.
+//! A higher site version proves little, because a lost version number can be reused. So each command has a
+//! number and a predecessor, and each acknowledged one must be an ancestor of the current version. Moves are
+//! found by their signed timestamp.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,46 +17,42 @@ use stead_proto::incident::Matter;
 use stead_proto::order::Act;
 use stead_proto::state::State;
 
-/// One order in so many is a move, where there are moves.
+/// With moves enabled, one in this many commands is a move.
 const MOVE_EVERY: u64 = 5;
 
-/// How an operator orders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// The next as soon as the last is answered; some of them move the endpoint.
+    /// No pauses. Some commands move the endpoint.
     AsFastAsPossible,
-    /// Changes of the site alone, with a pause between them.
+    /// Only site changes, with a pause between them.
     Calm(Duration),
 }
 
 /// A move that was acknowledged.
 #[derive(Clone, Debug)]
 pub struct Moved {
-    /// The signed time lies in here, in milliseconds since 1970.
+    /// Bounds of the signed timestamp, in Unix ms.
     pub between: (u64, u64),
-    /// To whom.
     pub to: Name,
 }
 
-/// What was asked, and what was answered.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// How many orders were given.
+    /// The number of commands submitted.
     pub orders: u64,
     /// The predecessor of each version that was ever submitted, acknowledged or not.
     parents: BTreeMap<u64, u64>,
-    /// The orders that made a version.
+    /// Acknowledged commands that created a version.
     pub acknowledged: BTreeSet<u64>,
-    /// The moves.
     pub moves: Vec<Moved>,
-    /// Where each acknowledged order stands in the log: nothing may ever stand there again.
+    /// The log indices of acknowledged commands. None may be reused.
     indices: BTreeSet<u64>,
-    /// Indices that were told twice.
+    /// Indices that were acknowledged twice.
     twice: BTreeSet<u64>,
 }
 
 impl Ledger {
-    /// How many orders were acknowledged.
+    /// The number of acknowledged commands.
     #[must_use]
     pub fn count(&self) -> u64 {
         u64::try_from(self.indices.len()).unwrap_or(u64::MAX)
@@ -68,7 +64,7 @@ impl Ledger {
         }
     }
 
-    /// What is wrong with this state, which a node shows later, if these moves have to be in it.
+    /// Describes the acknowledged commands and `moves` that `state` lacks.
     #[must_use]
     pub fn missing(&self, state: &State, moves: &[Moved]) -> Vec<String> {
         let mut ancestors = BTreeSet::new();
@@ -76,16 +72,17 @@ impl Ledger {
         while ancestors.insert(at) && at != 0 {
             at = *self.parents.get(&at).unwrap_or(&0);
         }
-        let lost = self.acknowledged.difference(&ancestors).map(|order| format!("version of order {order}"));
+        let lost =
+            self.acknowledged.difference(&ancestors).map(|order| format!("version of command {order}"));
         let shorter = self.indices.last().filter(|index| state.applied < **index);
         let shorter = shorter.map(|index| format!("the log ends at {} before {index}", state.applied));
         let moved = moves.iter().filter(|moved| !recorded(state, moved)).map(|moved| format!("{moved:?}"));
-        let twice = self.twice.iter().map(|index| format!("two acknowledged orders stand at index {index}"));
+        let twice = self.twice.iter().map(|index| format!("two acknowledged commands have index {index}"));
         lost.chain(shorter).chain(moved).chain(twice).collect()
     }
 }
 
-/// The number of the order that made the newest version; 0 for genesis.
+/// The number of the command that created the newest version; 0 for genesis.
 fn number(state: &State) -> u64 {
     let text = state.site_history.last().map_or("", |version| version.text.as_str());
     text.strip_prefix("# order ").and_then(|rest| rest.trim().parse().ok()).unwrap_or(0)
@@ -98,12 +95,12 @@ fn recorded(state: &State, moved: &Moved) -> bool {
     let lines = about_moves.flat_map(|incident| &incident.lines).filter(|line| line.unix_ms <= until);
     let mut orders: Vec<_> = lines.collect();
     orders.sort_by_key(|line| line.unix_ms);
-    // Who orders twice what was not done yet is told of once.
+    // Repeating a pending move adds no second line.
     let is_last = orders.last().is_some_and(|line| line.to_string() == text);
     is_last || orders.iter().any(|line| line.to_string() == text && line.unix_ms >= from)
 }
 
-/// Gives orders through one node after another, until it is told to stop.
+/// Submits commands through each node in turn until `stop` is set.
 pub fn keep_ordering(
     director: &Director,
     nodes: &[(NodeId, Name)],
@@ -146,7 +143,7 @@ fn order_move(director: &Director, through: usize, to: (NodeId, &Name), ledger: 
 
 fn order_version(director: &Director, through: usize, order: u64, ledger: &Mutex<Ledger>) {
     let Ok(status) = director.status(through) else { return };
-    // Before it is given: it may be committed though nobody hears of it.
+    // Record it first: the command may commit even if the reply is lost.
     lock(ledger).parents.insert(order, number(&status.state));
     let text = format!("# order {order}\n");
     let act = Act::Apply { base: status.state.site_version, site: Box::new(status.state.site), text };
@@ -161,7 +158,7 @@ fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
     ledger.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The turn of one among `of`.
+/// A round-robin index below `of`.
 fn nth(number: u64, of: usize) -> usize {
     usize::try_from(number).unwrap_or(0).checked_rem(of).unwrap_or(0)
 }
@@ -188,14 +185,14 @@ mod tests {
         ledger.acknowledged = [1, 3].into();
         assert_eq!(ledger.missing(&state, &[]), Vec::<String>::new());
         ledger.acknowledged = [1, 2].into();
-        assert_eq!(ledger.missing(&state, &[]), ["version of order 2"]);
+        assert_eq!(ledger.missing(&state, &[]), ["version of command 2"]);
         ledger.acknowledge(5);
         state.applied = 4;
         assert_eq!(ledger.missing(&state, &[]).len(), 2);
         let moved = Moved { between: (10, 20), to: "a".parse().unwrap() };
         assert_eq!(ledger.missing(&state, &[moved]).len(), 3);
         ledger.acknowledge(5);
-        assert_eq!(ledger.missing(&state, &[]).len(), 3, "two orders at one place of the log");
+        assert_eq!(ledger.missing(&state, &[]).len(), 3, "two commands at one log index");
     }
 
     fn state_after(text: &str) -> State {

@@ -5,8 +5,8 @@ use stead_proto::id::NodeId;
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::time::Span;
 
-/// When a server agrees to a higher mesh version: every second one has the release before in its first life, and is upgraded then.
-/// So a mesh rises at some time of its run, or never.
+/// When a server agrees to a higher mesh version. Every second server runs the previous release until its
+/// first restart, so the version rises at a varying point of a run, or never.
 #[must_use]
 pub fn ready_when(node: NodeId, life: u64) -> ReadyWhen {
     let is_old = life <= 1 && node.0.is_multiple_of(2);

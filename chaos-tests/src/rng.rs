@@ -1,14 +1,12 @@
-//! SplitMix64 (Steele, Lea, Flood 2014): one seed, one schedule, on every machine.
+//! SplitMix64 (Steele, Lea, Flood 2014). A seed gives the same numbers on every machine.
 
-/// A stream of numbers that is fixed by its seed.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// From one state of a stream to the next.
+    /// The state increment.
     pub const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-    /// The stream of `seed`.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self(seed)
@@ -37,7 +35,7 @@ impl Rng {
         self.below(1_000_000) < ppm
     }
 
-    /// A position in something of `len` parts.
+    /// An index below `len`.
     pub fn place(&mut self, len: usize) -> usize {
         let end = u64::try_from(len).unwrap_or(u64::MAX);
         usize::try_from(self.below(end)).unwrap_or(0)

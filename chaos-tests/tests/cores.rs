@@ -1,5 +1,5 @@
-//! The cores of whole meshes in virtual time: two hours of them, with `STEAD_TEST_ALL=1` a hundred. More of it is
-//! `cargo run --release -p chaos-tests --bin cores -- --seeds 10000`.
+//! Simulates the protocol cores for 2 virtual hours, or 100 with `STEAD_TEST_ALL=1`. For more, run `cargo run
+//! --release -p chaos-tests --bin cores -- --seeds 10000`.
 
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
@@ -16,31 +16,32 @@ const LASTS: Duration = Duration::from_secs(600);
 #[test]
 fn hours_of_misfortune_break_no_rule_and_leave_no_mesh_that_does_not_recover() {
     stead_proto::sign::mock::switch_on();
-    // Nothing that ends because of time would be the same on each machine.
+    // A time limit that is reached would make the result depend on the machine.
     let within = Duration::from_secs(3_600);
     let seeds = if all_wanted() { 500 } else { 12 };
-    let found = search(&Search { seed: 1, seeds, lasts: LASTS, within }, |_| ()).expect("it has cores");
+    let found =
+        search(&Search { seed: 1, seeds, lasts: LASTS, within }, |_| ()).expect("the search can start");
     println!("{found:#?}");
     assert!(found.failures.is_empty(), "{:?}", found.failures);
     if !all_wanted() {
         return;
     }
 
-    // They went where it hurts.
+    // Check that the runs covered the hard cases.
     let sum = &found.sum;
     let never = found.never_struck(Fault::strikes_cores);
     assert!(never.is_empty(), "{never:?}");
-    // Half of a mesh that looks hostile at once is for trials.rs, servers that are set back for the next test.
+    // trials.rs covers `BlamedNetwork`, and the next test covers `Rejoined`.
     let turns = Mark::ALL.iter().filter(|mark| !matches!(mark, Mark::BlamedNetwork | Mark::Rejoined));
     let never: Vec<_> = turns.filter(|mark| mark.hits() == 0).collect();
-    assert!(never.is_empty(), "decisions never came to {never:?}");
+    assert!(never.is_empty(), "coverage marks never hit: {never:?}");
     let figures = [
         ("cluster-hours", sum.simulated_ms / 3_600_000, 100),
         ("link faults", sum.link_faults, 30_000),
         ("losses of power", sum.faults.get("power lost").copied().unwrap_or_default(), 1_500),
         ("leaders", sum.leaders, 1_000),
         ("takeovers", sum.takeovers, 300),
-        ("hostile servers cut off", sum.isolated, 100),
+        ("hostile servers isolated", sum.isolated, 100),
     ];
     for (what, count, least) in figures {
         assert!(count >= least, "{count} {what}");
@@ -57,7 +58,7 @@ fn servers_that_are_set_back_to_old_images_rejoin_and_never_make_two_holders() {
         assert_eq!(outcome.violation, None, "seed {seed}");
         set_back += outcome.faults.get("server set back").copied().unwrap_or_default();
     }
-    println!("{set_back} servers were set back, {} rejoined", Mark::Rejoined.hits());
+    println!("{set_back} servers were rolled back, {} rejoined", Mark::Rejoined.hits());
     assert!(set_back >= seeds && Mark::Rejoined.hits() >= seeds / 2, "{set_back}");
 }
 
@@ -69,7 +70,7 @@ fn a_run_follows_from_its_seed_alone() {
     assert_ne!(once.trace, other.trace);
 }
 
-/// As much happens in these hours as in two quiet days.
+/// These hours contain as many faults as two normal days.
 #[test]
 fn what_agents_keep_has_an_end() {
     stead_proto::sign::mock::switch_on();

@@ -1,6 +1,6 @@
-//! What the sensors cost can be measured: a short run of `cargo run -p chaos-tests --bin sensors -- --cost`. Needs root.
+//! A smoke test of `cargo run -p chaos-tests --bin sensors -- --cost`. Needs root.
 //!
-//! No figure is judged here: a build machine is no place to measure on.
+//! It checks only that results are plausible, because build machines are too noisy.
 
 use chaos_tests::cost::{Costs, Fitted, Plan};
 use stead_test_needs::{ROOT, needs};

@@ -1,5 +1,5 @@
-//! The trials of the flood detectors, in the size that every change can afford. The full size is
-//! `cargo run --release -p chaos-tests --bin detectors -- --days 30`.
+//! A short evaluation of the flood detectors. The full one is `cargo run --release -p chaos-tests --bin
+//! detectors -- --days 30`.
 
 use chaos_tests::traffic::flood::Kind;
 use chaos_tests::traffic::profile::PROFILES;
@@ -7,7 +7,7 @@ use chaos_tests::traffic::trial::{floods, honest};
 use stead_proto::detect::Detector;
 
 const SEED: u64 = 1;
-/// Six hours: every profile but the newsletter and the outage has its bursts in them, at this seed or another.
+/// Six hours. With any seed, this includes bursts of every profile except the newsletter and the outage.
 const TICKS: u64 = 6 * 36_000;
 
 #[test]

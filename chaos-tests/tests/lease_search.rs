@@ -1,5 +1,5 @@
-//! The search for two holders, in the size that every change can afford. The full size is
-//! `cargo run --release -p chaos-tests --bin lease_search -- --schedules 1000000`.
+//! A short search for two holders. The full one is `cargo run --release -p chaos-tests --bin lease_search --
+//! --schedules 1000000`.
 
 use chaos_tests::lease_search::oracle::Heed;
 use chaos_tests::lease_search::world::{self, Telling};
@@ -14,7 +14,7 @@ fn run(schedules: u64, rules: Rules, heed: Heed) -> Found {
 
 fn two_holders_without(rule: Rule) {
     let found = run(20_000, Rules::SOUND.without(rule), Heed::TwoHolders);
-    assert!(found.failure.is_some(), "{rule:?} is off, and nobody noticed in {found:?}");
+    assert!(found.failure.is_some(), "{rule:?} is disabled, but no violation was found: {found:?}");
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn no_schedule_makes_two_holders_an_older_epoch_or_an_unserved_mesh() {
     let found = run(4_000, Rules::SOUND, Heed::Everything);
     assert!(found.failure.is_none(), "{found:?}");
     assert_eq!(found.schedules, 4_000);
-    // The schedules went where it hurts.
+    // Check that the schedules covered the hard cases.
     let seen = found.seen;
     let sometimes = [seen.changes, seen.alone, seen.third_votes, seen.releases, seen.refreshes, seen.configs];
     assert!(sometimes.iter().all(|&times| times > 100), "{seen:?}");

@@ -1,5 +1,5 @@
-//! The cheap half of the package's tests: its unit, its metadata and its scripts. That it installs, starts, is
-//! watched over and goes away again is shown by `deploy/package/walk`, on a fresh Debian.
+//! Static checks of the package: unit, metadata and scripts. `deploy/package/walk` tests installation, start,
+//! supervision and removal on a fresh Debian.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 use std::fs;
@@ -10,7 +10,8 @@ use serde_json::Value;
 use stead_deploy::servers::{Glibc, PROGRAM, UNIT_TEXT};
 use stead_test_needs::needs;
 
-/// What `systemd-analyze security` may say of the unit, times ten. It was 72 without most of its sandbox.
+/// The highest allowed score of `systemd-analyze security`, times ten. Without most of its sandbox the unit
+/// scores 72.
 const EXPOSURE_MAX: &str = "45";
 
 fn root() -> PathBuf {
@@ -31,7 +32,7 @@ fn the_unit_says_nothing_that_systemd_does_not_know_and_leaves_little_open() {
     needs!("systemd-analyze");
     let here = tempfile::tempdir().unwrap();
     let unit = here.path().join("stead.service");
-    // The program has to be there.
+    // `systemd-analyze verify` requires that the program exists.
     fs::write(&unit, UNIT_TEXT.replace(PROGRAM, "/bin/true")).unwrap();
     let unit = unit.to_str().unwrap();
     let verified = run("systemd-analyze", &["verify", "--man=no", unit]);
@@ -57,7 +58,7 @@ fn what_the_package_takes_from_the_repository_is_there() {
             }
             None => root().join("cli").join(source.trim_end_matches("/*")).exists(),
         };
-        assert!(there, "nobody makes {source}");
+        assert!(there, "{source} is neither in the repository nor built");
     }
     for key in ["license-file", "maintainer-scripts"] {
         let path = deb[key].as_str().or(deb[key][0].as_str()).unwrap();
@@ -68,7 +69,10 @@ fn what_the_package_takes_from_the_repository_is_there() {
 #[test]
 fn a_released_program_asks_for_no_newer_c_library_than_was_promised() {
     let promised = Glibc::RELEASED_FOR;
-    assert!(promised <= "2.28".parse().unwrap(), "{promised}: every Linux since 2018 was promised");
+    assert!(
+        promised <= "2.28".parse().unwrap(),
+        "glibc {promised} is too new: releases must run on every Linux since 2018"
+    );
     for (file, line) in [
         ("deploy/package/build", format!("readonly glibc={promised} ")),
         ("cli/Cargo.toml", format!("depends = \"libc6 (>= {promised})\"\n")),

@@ -1,21 +1,21 @@
-//! What the tree has to look like, as far as a program can tell: sizes, headers, arrows between crates,
-//! unsafe code, things left for later, and traces of somebody's machine.
+//! Checks the repository: file sizes, headers, crate dependencies, unsafe code, unfinished work and
+//! machine-specific paths.
 //!
-//! **Invariant.** Each rule is a pure function from a file to complaints, and is first shown a file that
-//! breaks it, so that no rule passes because it sees nothing.
+//! **Invariant.** Each rule is a pure function from a file to violations. It is first tested on a bad file,
+//! so it cannot pass vacuously.
 //!
-//! Deliberately absent: what rustfmt, clippy and cargo-deny see already.
+//! Deliberately absent: checks that rustfmt, clippy and cargo-deny make.
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A file with more lines is two ideas.
+/// A longer file usually has more than one concern.
 const LINES_MAX: usize = 600;
-/// Tests are lists of cases; a long one is easier to find one's way in than a clever one.
+/// Test files may be longer, because a plain list of cases is easy to read.
 const TEST_LINES_MAX: usize = 800;
-/// How the root of the repository may look: entries that are fixed, and what belongs to tools.
+/// The entries allowed in the root of the repository.
 const TOP_LEVEL: [&str; 22] = [
     ".ci",
     ".config",
@@ -49,7 +49,7 @@ const ARROWS: [(&str, &[&str]); 6] = [
     ("chaos-tests", &["stead-proto", "stead-node", "stead-deploy", "stead", "stead-test-needs"]),
     ("chaos-tests/needs", &[]),
 ];
-/// All that `proto` may be built from: encodings, signatures, hashes, errors. Nothing that can wait or look.
+/// The allowed dependencies of `proto`: encodings, signatures, hashes and errors. None does I/O.
 const PROTO_MAY_USE: [&str; 8] =
     ["serde", "serde_bytes", "base64ct", "bincode", "ed25519-dalek", "sha2", "thiserror", "zeroize"];
 
@@ -81,7 +81,7 @@ fn every_rust_file_opens_with_what_it_is_for_and_goes_on() {
             (true, true) => None,
             (false, _) => Some(format!("{}: begin with `//! `, purpose and invariant", file.path)),
             (true, false) => {
-                Some(format!("{}: a header and nothing under it: write it or drop it", file.path))
+                Some(format!("{}: the file has only a header: add code or delete it", file.path))
             }
         }
     };
@@ -92,7 +92,7 @@ fn every_rust_file_opens_with_what_it_is_for_and_goes_on() {
 
 #[test]
 fn every_rust_file_is_part_of_a_program() {
-    // A test in a file that no program names never runs, and nobody is told.
+    // Tests in a file without a `mod` declaration are silently never run.
     let forgotten = |tree: &[Tidied]| -> Vec<String> {
         let named: BTreeSet<(&str, &str)> = tree.iter().flat_map(modules_named).collect();
         let lost = rust(tree).filter(|file| {
@@ -135,7 +135,7 @@ fn nothing_names_a_machine_or_a_registry() {
         concat!("registry", ".npmjs"),
         concat!("deb.", "debian.org"),
     ];
-    let traces = |file: &Tidied| find(file, &bad, "it is true on one machine only");
+    let traces = |file: &Tidied| find(file, &bad, "remove this machine-specific path or host");
     assert_eq!(traces(&file("a.md", concat!("ok\nsee /wo", "rk/x"))).len(), 1);
     // The lock file has to say where its crates come from.
     none(tree().iter().filter(|file| file.path != "Cargo.lock").flat_map(traces));
@@ -181,7 +181,7 @@ fn crates_depend_on_each_other_along_the_arrows() {
 fn proto_can_reach_neither_the_standard_library_nor_unsafe_code() {
     let lib = read("proto/src/lib.rs");
     for attribute in ["#![no_std]", concat!("#![forbid(un", "safe_code)]")] {
-        assert!(lib.lines().any(|line| line == attribute), "proto/src/lib.rs: {attribute} is gone");
+        assert!(lib.lines().any(|line| line == attribute), "proto/src/lib.rs: {attribute} is missing");
     }
 }
 
@@ -213,7 +213,7 @@ fn the_top_level_is_as_it_was_agreed() {
     none(surplus.into_iter().map(|name| format!("{name}: the top level is fixed; put it into a crate")));
 }
 
-/// Uses of unsafe code that are in the wrong place, or without their argument right above the statement.
+/// Finds unsafe code outside `sys.rs`, or without a safety comment directly above it.
 fn unsafe_uses(file: &Tidied) -> Vec<String> {
     let words =
         ["{", "fn ", "impl", "extern", "trait"].map(|next| format!("{} {next}", concat!("un", "safe")));
@@ -224,7 +224,7 @@ fn unsafe_uses(file: &Tidied) -> Vec<String> {
     });
     let wrong = uses.filter_map(|(at, _)| {
         if file.path.rsplit('/').next() != Some("sys.rs") && !is_test(&file.path) {
-            return Some((at, "belongs into a module called sys.rs"));
+            return Some((at, "belongs in a module called sys.rs"));
         }
         let above = lines[..at].iter().rev().map(|line| line.trim());
         let argument = above
@@ -237,8 +237,7 @@ fn unsafe_uses(file: &Tidied) -> Vec<String> {
     wrong.map(|(at, what)| format!("{}:{}: unsafe code {what}", file.path, at + 1)).collect()
 }
 
-/// Whether a file holds nothing but tests.
-/// The modules that a file names, by `mod` or by their path, each with the crate it is in.
+/// The modules that a file declares with `mod` or a path attribute, each with its crate.
 fn modules_named(file: &Tidied) -> impl Iterator<Item = (&str, &str)> {
     let krate = file.path.split('/').next().unwrap_or_default();
     file.text.lines().filter_map(move |line| {
@@ -252,7 +251,7 @@ fn is_test(path: &str) -> bool {
     path.contains("/tests/") || path.ends_with("/tests.rs")
 }
 
-/// The names of the crates that a manifest asks for outside of tests.
+/// The dependencies in a manifest, without dev-dependencies.
 fn dependencies(manifest: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     let mut listing = false;
@@ -285,7 +284,7 @@ fn find(file: &Tidied, words: &[&str], advice: &str) -> Vec<String> {
     found.collect()
 }
 
-/// Fails with all complaints at once.
+/// Fails with all violations at once.
 fn none(complaints: impl Iterator<Item = String>) {
     let complaints: Vec<String> = complaints.collect();
     assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
@@ -308,7 +307,7 @@ fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Every file of the repository, built ones excepted; what is not text is read as if it were.
+/// All files except build output. Binary files are read as lossy UTF-8.
 fn tree() -> Vec<Tidied> {
     let mut files = BTreeMap::new();
     let mut directories = vec![root()];

@@ -1,5 +1,5 @@
-//! Trials among liars, in the size that every change can afford. The full size is
-//! `cargo run --release -p chaos-tests --bin trials`.
+//! A short test of the isolation quorum with lying nodes. The full one is `cargo run --release -p chaos-tests
+//! --bin trials`.
 
 use chaos_tests::trials::{Found, search};
 use stead_proto::isolation::Rules;
@@ -18,14 +18,14 @@ fn all(trials: u64, rules: Rules) -> impl Iterator<Item = Found> {
 fn the_hostile_are_isolated_and_the_honest_are_not() {
     for found in all(25, Rules::SOUND) {
         assert!(found.failure.is_none(), "{found:?}");
-        assert!(found.took_ms.len() >= 25, "each trial has somebody to isolate");
+        assert!(found.took_ms.len() >= 25, "each trial must isolate a node");
     }
     assert!(Mark::BlamedNetwork.hits() > 0, "half of a mesh never looked hostile at once");
 }
 
 fn matters(rule: Rule) {
     let mut found = all(400, Rules::SOUND.without(rule));
-    assert!(found.any(|found| found.failure.is_some()), "{rule:?} is off, and no trial ended badly");
+    assert!(found.any(|found| found.failure.is_some()), "{rule:?} is disabled, but no trial failed");
 }
 
 #[test]

@@ -1,9 +1,10 @@
-//! What tests need of the machine beside Rust and a C compiler.
+//! Prerequisites of tests, beyond Rust and a C compiler.
 //!
-//! A test says so first, by [`needs!`]. Where something is missing it ends there: it counts as passed, but is listed as not run,
-//! after the tests of its program and once more at the very end of `cargo test --workspace`. With [`ALL`] set it fails instead.
+//! A test declares them with [`needs!`]. If one is missing, the test passes early and is listed as not run:
+//! after its test binary, and again at the end of `cargo test --workspace`. With [`ALL`] set it fails
+//! instead.
 //!
-//! **Invariant.** A list holds the tests of one run of cargo: its file is named after that process.
+//! **Invariant.** Each run of cargo has its own list, in a file named after the cargo process.
 #![allow(clippy::panic, reason = "tests fail by panicking")]
 
 mod list;
@@ -22,12 +23,13 @@ pub use program::write_program;
 
 /// With this variable in the environment every test runs or fails, and simulations have their full length.
 pub const ALL: &str = "STEAD_TEST_ALL";
-/// Needed by who is root of the machine, not only of a container or a user namespace.
+/// Root on the machine, not only in a container or user namespace.
 pub const ROOT: &str = "root";
-/// Needed by who makes network and mount namespaces: as root, or in a user namespace, into which the test moves by itself.
+/// Permission to create network and mount namespaces. Without root, the test reruns itself in a user
+/// namespace.
 pub const NAMESPACES: &str = "namespaces";
 
-/// Ends the calling test here, unless there is all that it needs: programs, [`ROOT`], [`NAMESPACES`].
+/// Returns from the calling test unless all prerequisites are met: programs, [`ROOT`], [`NAMESPACES`].
 #[macro_export]
 macro_rules! needs {
     ($($thing:expr),+) => {
@@ -37,7 +39,8 @@ macro_rules! needs {
     };
 }
 
-/// Whether the calling test goes on here. If not, it is listed as not run, or has run in a user namespace.
+/// Whether the calling test should continue. If not, it was listed as not run, or has run in a user
+/// namespace.
 ///
 /// # Panics
 /// If something is missing and [`ALL`] is set, or if the test failed in its namespace.
@@ -51,12 +54,12 @@ pub fn go_on(needed: &[&str]) -> bool {
         }
         return !enclose;
     }
-    assert!(!all_wanted(), "this test needs what is missing: {missing}\n{}", list::remedies(&missing));
+    assert!(!all_wanted(), "missing prerequisites for this test: {missing}\n{}", list::remedies(&missing));
     list::note(&missing, &name_of_test());
     false
 }
 
-/// What is not there of all this, with commas between.
+/// The missing prerequisites, separated by commas.
 #[must_use]
 pub fn missing(needed: &[&str]) -> String {
     let missing: Vec<&str> = needed.iter().copied().filter(|thing| !is_there(thing)).collect();
@@ -83,12 +86,12 @@ fn is_there(thing: &str) -> bool {
 }
 
 fn may_unshare() -> bool {
-    let sets = rustix::thread::capabilities(None).expect("everybody may read their own");
+    let sets = rustix::thread::capabilities(None).expect("a thread may read its own capabilities");
     sets.effective.contains(rustix::thread::CapabilitySet::SYS_ADMIN)
 }
 
 fn run_in_user_namespace(test: &str) {
-    let program = env::current_exe().expect("it is still there");
+    let program = env::current_exe().expect("the test binary exists");
     let mut command = in_user_namespace(&program.to_string_lossy());
     let output = command.args([test, "--exact", "--nocapture", "--test-threads=1"]).output();
     let output = output.expect("unshare was there a moment ago");
@@ -103,7 +106,7 @@ fn in_user_namespace(program: &str) -> Command {
     command
 }
 
-/// Debian leaves the directories of root's programs out of the path of others.
+/// Debian omits the sbin directories from the PATH of normal users.
 fn path() -> String {
     env::var("PATH").unwrap_or_default() + ":/usr/local/sbin:/usr/sbin:/sbin"
 }

@@ -1,4 +1,4 @@
-//! The list of tests that could not run: a line each in a file that all test programs of one run of cargo share.
+//! Lists the tests that could not run, in a file shared by all test binaries of one cargo run.
 
 use crate::{NAMESPACES, ROOT, sys};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,33 +28,33 @@ const PACKAGES: [(&str, &str); 16] = [
 ];
 const PREFIX: &str = "tests-not-run-";
 
-/// Prints which tests of this run of cargo could not run, and forgets them.
+/// Prints the tests that could not run, and deletes the list.
 pub fn tell_all() {
     print!("{}", table(&read()));
     for file in directory().read_dir().into_iter().flatten().flatten() {
         let name = file.file_name().to_string_lossy().into_owned();
         let Some(run) = name.strip_prefix(PREFIX) else { continue };
-        // Runs of single packages, and those that failed, have left theirs.
+        // Failed runs and runs of single packages leave their files behind.
         let over = !Path::new("/proc").join(run.split('-').next().unwrap_or(run)).exists();
         if over || file.path() == path() {
-            // What somebody else left, such as root, is in the way of nobody.
+            // Another user's file may not be removable, which is harmless.
             let _ = fs::remove_file(file.path());
         }
     }
 }
 
-/// Enters a test, and has the list of this program printed when it ends.
+/// Adds a test to the list, which is printed when this binary exits.
 pub(crate) fn note(missing: &str, test: &str) {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| sys::at_exit(tell_own));
     let list = fs::File::options().create(true).append(true).open(path());
-    // At once: other threads write, too.
+    // A single write, because other threads append too.
     let line = format!("{missing}\t{}::{test}\n", program());
     let written = list.and_then(|mut list| list.write_all(line.as_bytes()));
     written.expect("cargo's directory can be written");
 }
 
-/// The one command that installs all missing programs, and the one that runs all tests as root.
+/// The commands that install the missing programs and run all tests as root.
 pub(crate) fn remedies(missing: &str) -> String {
     let missing: BTreeSet<&str> = missing.split(", ").collect();
     let packages = PACKAGES.iter().filter(|(program, _)| missing.contains(program));
@@ -78,7 +78,7 @@ fn read() -> String {
     fs::read_to_string(path()).unwrap_or_default()
 }
 
-/// The tests of a list by what they miss, and what to do about it.
+/// Groups the tests by missing prerequisites and appends the remedies.
 fn table(list: &str) -> String {
     let mut all: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (missing, test) in list.lines().filter_map(|line| line.split_once('\t')) {
@@ -96,7 +96,7 @@ fn table(list: &str) -> String {
     table + &remedies(&missing.join(", ")) + "\n"
 }
 
-/// The file of this run of cargo, which is the parent of each test program: its number, and when it began.
+/// The list file, named after the PID and start time of cargo, the parent process.
 fn path() -> PathBuf {
     let cargo = rustix::process::getppid().map_or(0, |cargo| cargo.as_raw_nonzero().get());
     let stat = fs::read_to_string(format!("/proc/{cargo}/stat")).unwrap_or_default();
@@ -105,15 +105,15 @@ fn path() -> PathBuf {
     directory().join(format!("{PREFIX}{cargo}-{began}"))
 }
 
-/// `target/debug`, of `target/debug/deps/program-0123456789abcdef`.
+/// `target/debug`, derived from `target/debug/deps/program-0123456789abcdef`.
 fn directory() -> PathBuf {
-    let program = env::current_exe().expect("it is still there");
-    program.ancestors().nth(2).expect("cargo put it there").to_owned()
+    let program = env::current_exe().expect("the test binary exists");
+    program.ancestors().nth(2).expect("the test binary is in cargo's deps directory").to_owned()
 }
 
 /// The name of this test program, without the number that cargo adds.
 fn program() -> String {
-    let program = env::current_exe().expect("it is still there");
+    let program = env::current_exe().expect("the test binary exists");
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     name.rsplit_once('-').map_or(name.as_ref(), |(name, _)| name).to_owned()
 }

@@ -1,12 +1,12 @@
-//! Ports on which nobody listens until a test does.
+//! Allocates unused ports for tests.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Below those that the kernel gives to whoever asks for any, and to each connection that goes out.
+/// Starts below the kernel's ephemeral port range.
 static NEXT: AtomicU16 = AtomicU16::new(20_000);
 
-/// A port that no other test gets, whatever it opens meanwhile.
+/// Returns a port that no other test gets, not even as an ephemeral port.
 #[must_use]
 pub fn free_port() -> u16 {
     loop {

@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 /// Writes a program that can be started at once.
 ///
-/// By another process: one that a thread of ours starts meanwhile would inherit the open file, and as long as anybody may write to
-/// it the kernel starts nothing from it ("Text file busy").
+/// A child process writes the file. If this process did, a concurrent fork would inherit the open descriptor,
+/// and exec would fail with "Text file busy".
 ///
 /// # Errors
 /// That it cannot be written.

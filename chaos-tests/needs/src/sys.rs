@@ -1,7 +1,7 @@
 //! The one system call that neither the standard library nor rustix has.
 #![allow(unsafe_code)]
 
-/// Has `call` called when this process ends in good order.
+/// Registers `call` to run at normal process exit.
 pub(crate) fn at_exit(call: extern "C" fn()) {
     // SAFETY: atexit(3) keeps nothing but the address of a function, which lasts as long as the process.
     let kept = unsafe { libc::atexit(call) };

@@ -1,7 +1,7 @@
-//! How soon a small write is durable on a majority, and how many there are in a second.
+//! Measures the latency and throughput of small writes that are durable on a majority.
 //!
-//! **Invariant.** A client sits on the host of its server, has one write under way at a time, and counts no write that was not
-//! acknowledged: the first error ends the measurement.
+//! **Invariant.** A client runs on its server's host and has one write in flight. Only acknowledged writes
+//! count: the first error ends the measurement.
 
 use std::sync::Barrier;
 use std::thread;
@@ -16,26 +16,22 @@ use stead_proto::command::Outcome;
 use stead_proto::order::Act;
 use stead_proto::roster::OperatorRole;
 
-/// Writes of each client before the first that counts: connections are open by then, and caches full.
+/// Uncounted writes per client, to open connections and warm caches.
 const WARMING_UP: u32 = 10;
 
 /// Writes something small and returns once it is acknowledged.
 pub type Write = Box<dyn FnMut() -> anyhow::Result<()> + Send>;
 
-/// Somebody who writes.
 pub struct Client {
-    /// Where he sits.
     pub host: Namespace,
-    /// What he does all the time.
     pub write: Write,
 }
 
-/// What came of it.
 #[derive(Clone, Debug)]
 pub struct Written {
     /// How long each acknowledged write took.
     pub took: Vec<Duration>,
-    /// From the first of them to the last.
+    /// The duration of the measurement.
     pub within: Duration,
 }
 
@@ -47,10 +43,10 @@ impl Written {
     }
 }
 
-/// Lets all clients write for so long, beginning together.
+/// Runs all clients for `time`, starting together.
 ///
 /// # Errors
-/// The first write that was not acknowledged.
+/// If a write is not acknowledged.
 pub fn measure(clients: Vec<Client>, time: Duration) -> anyhow::Result<Written> {
     let together = Barrier::new(clients.len());
     let work = |Client { host, mut write }: Client| {
@@ -67,7 +63,7 @@ pub fn measure(clients: Vec<Client>, time: Duration) -> anyhow::Result<Written> 
             threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a client panicked"))?);
         ended.collect::<anyhow::Result<_>>()
     })?;
-    let within = written.iter().map(|one| one.within).max().context("nobody writes")?;
+    let within = written.iter().map(|one| one.within).max().context("there are no clients")?;
     Ok(Written { took: written.into_iter().flat_map(|one| one.took).collect(), within })
 }
 
@@ -81,11 +77,11 @@ fn keep_writing(write: &mut Write, time: Duration) -> anyhow::Result<Written> {
     Ok(Written { took, within: begun.elapsed() })
 }
 
-/// Operators with a key each, the first one at the leader and the others at the next servers in turn. Each signs orders that
-/// change nothing but what the log has of him: an `undrain` of a node that is not drained.
+/// Creates operators with separate keys, spread over the servers starting at the leader. Each repeats a
+/// command without effect: an `undrain` of a node that is not drained.
 ///
 /// # Errors
-/// That nobody leads, or that they are not taken in.
+/// If there is no leader, or an operator cannot be added.
 pub fn operators(stage: &Stage, count: usize) -> anyhow::Result<Vec<Client>> {
     let leader = stage.leader().context("nobody leads")?;
     let director = stage.director();

@@ -1,4 +1,4 @@
-//! What a process takes of its machine, as the kernel counts it.
+//! Reads the resource use of a process from /proc.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -22,16 +22,15 @@ pub struct Footprint {
     pub received: f64,
     /// Resident memory, in KiB.
     pub rss_kib: f64,
-    /// The part of it that is its own: not the pages of programs and libraries, which come in as they are used.
+    /// Resident memory without file-backed pages, which are loaded on demand.
     pub anonymous_kib: f64,
     /// Open files and sockets.
     pub descriptors: f64,
-    /// Threads.
     pub threads: f64,
 }
 
 impl Footprint {
-    /// Those of all agents of a mesh now.
+    /// Measures all agents of a mesh.
     ///
     /// # Errors
     /// As [`Footprint::of`].
@@ -39,7 +38,7 @@ impl Footprint {
         (0..stage.players.len()).map(|i| Self::of(stage.agent(i)?.pid())).collect()
     }
 
-    /// That of a process now.
+    /// Measures a process.
     ///
     /// # Errors
     /// That it does not run, or has no `eth0`.
@@ -71,7 +70,7 @@ impl Footprint {
     }
 }
 
-/// The blocks that a file, or all below a directory, has on its disk, in bytes.
+/// The disk space allocated to a file or directory tree.
 ///
 /// # Errors
 /// That it is not there.
@@ -81,7 +80,7 @@ pub fn disk_bytes(path: &Path) -> anyhow::Result<f64> {
     if found.is_dir() {
         for entry in fs::read_dir(path)? {
             match disk_bytes(&entry?.path()) {
-                // Its owner may remove a file meanwhile.
+                // The agent may delete a file during the scan.
                 Err(error)
                     if error.downcast_ref::<std::io::Error>().map(std::io::Error::kind)
                         == Some(ErrorKind::NotFound) => {}

@@ -1,14 +1,14 @@
-//! A `stead` on a host with handicaps: without some capabilities, without nft, or with a tiny disk.
+//! `stead` on a restricted host: without some capabilities, without nft, or with a tiny disk.
 //!
-//! The handicaps of `stead agent --config <mesh>/<node>/agent.toml` stand in `<mesh>/../handicap-<node>`, one a
-//! line (see [`chaos_tests::bad_input::Handicap`]). Everything else is the product, unchanged.
+//! `stead agent --config <mesh>/<node>/agent.toml` reads its restrictions from `<mesh>/../handicap-<node>`,
+//! one per line (see [`chaos_tests::bad_input::Handicap`]). The product is otherwise unchanged.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().collect();
     if let Err(error) = chaos_tests::bad_input::handicap::suffer(&arguments) {
-        eprintln!("cannot take on the handicaps: {error:#}");
+        eprintln!("cannot apply the host restrictions: {error:#}");
         return ExitCode::FAILURE;
     }
     stead::main()

@@ -1,8 +1,9 @@
-//! Faults at random on a mesh of real agents.
+//! Injects random faults into a mesh of real agents.
 //!
 //!     cargo run --release -p chaos-tests --bin chaos -- --faults 120 --seed 1 [--nodes 5] [--json]
 //!
-//! As root. On a failure the journals, stores, frames and visits stay behind, and the last line repeats the run.
+//! Needs root. After a failure it keeps logs, stores, frames and visits, and prints the command that repeats
+//! the run.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -15,19 +16,19 @@ use chaos_tests::flood;
 use clap::Parser;
 use stead::demo::stage::scratch;
 
-/// Deals faults at random to a mesh of real agents, several at a time, and judges from outside.
+/// Inject random, overlapping faults into a mesh of real agents, and check it from outside.
 #[derive(Debug, Parser)]
 struct Options {
     /// How many faults.
     #[arg(long, default_value_t = 120)]
     faults: usize,
-    /// From which they are drawn.
+    /// The seed of the fault schedule.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// How many nodes.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(3..=7))]
     nodes: u8,
-    /// One JSON object instead of progress and table.
+    /// Print one JSON object instead of progress and table.
     #[arg(long)]
     json: bool,
 }
@@ -42,8 +43,9 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let options = Options::parse();
     let directory = scratch(&std::env::temp_dir())?;
-    let table = run(&options, &directory)
-        .with_context(|| format!("the run could not be played; its files are in {}", directory.display()))?;
+    let table = run(&options, &directory).with_context(|| {
+        format!("the run could not be completed; its files are in {}", directory.display())
+    })?;
     if options.json {
         println!("{}", serde_json::to_string(&table)?);
     } else {
@@ -53,10 +55,10 @@ fn main() -> anyhow::Result<ExitCode> {
         std::fs::remove_dir_all(&directory)?;
         return Ok(ExitCode::SUCCESS);
     }
-    table.wrong.iter().for_each(|wrong| eprintln!("WRONG: {wrong}"));
+    table.wrong.iter().for_each(|wrong| eprintln!("VIOLATION: {wrong}"));
     eprintln!(
-        "journals, stores, frames and visits are in {}\nonce more: cargo run --release -p chaos-tests --bin chaos -- \
-         --faults {} --seed {} --nodes {}",
+        "logs, stores, frames and visits are in {}\nrepeat it with: cargo run --release -p chaos-tests \
+         --bin chaos -- --faults {} --seed {} --nodes {}",
         directory.display(),
         options.faults,
         options.seed,
@@ -65,7 +67,7 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::FAILURE)
 }
 
-/// Plays until all faults are dealt, or something is wrong.
+/// Runs until all faults are injected or a check fails.
 fn run(options: &Options, directory: &Path) -> anyhow::Result<Table> {
     let program = std::env::current_exe().context("find this program")?;
     let mut chaos = Chaos::begin(&program, directory, options.nodes)?;
@@ -93,6 +95,6 @@ fn line(played: &Played) -> String {
         format!("{kind} {node} ({outage_ms} ms)")
     });
     let faults: Vec<String> = faults.collect();
-    let beyond = if played.beyond { "most broken: " } else { "" };
-    format!("{beyond}{}; well after {} ms", faults.join(", "), played.healing.as_ms())
+    let beyond = if played.beyond { "beyond tolerance: " } else { "" };
+    format!("{beyond}{}; healthy after {} ms", faults.join(", "), played.healing.as_ms())
 }

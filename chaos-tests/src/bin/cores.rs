@@ -1,4 +1,4 @@
-//! Plays the cores of many meshes in virtual time; prints the command that repeats a failure.
+//! Simulates the protocol cores of many meshes in virtual time. Prints the command that repeats a failure.
 
 use anyhow::{bail, ensure};
 use chaos_tests::cores::keeping::live;
@@ -12,34 +12,34 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use stead_proto::marks::Mark;
 
-/// The longest time between two misfortunes in a mesh that is left alone.
+/// The longest time between two faults with `--days`.
 const CALM: Duration = Duration::from_secs(600);
 
-/// Plays the cores of many meshes in virtual time, with hostile servers and everything else that may go wrong.
+/// Simulate the protocol cores of many meshes in virtual time, with faults and hostile servers.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// The seed of the run, or of the first one.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Plays so many runs, on all cores, and prints what they came to together.
+    /// Run this many seeds on all CPUs and print the totals.
     #[arg(long)]
     seeds: Option<u64>,
     /// How long the faults of a run go on, in virtual minutes.
     #[arg(long, default_value_t = 30)]
     minutes: u64,
-    /// Begins no further run after so many real minutes.
+    /// Start no new run after this many real minutes.
     #[arg(long, default_value_t = 60)]
     within: u64,
-    /// Plants a known bug, which has to be found.
+    /// Plant a known bug, which the search must find.
     #[arg(long, value_parser = FLAWS.map(|(name, _)| name))]
     flaw: Option<String>,
-    /// Tells a single run step by step, from this virtual second on.
+    /// Trace a single run from this virtual second on.
     #[arg(long, conflicts_with = "seeds")]
     tell_from: Option<u64>,
-    /// Plays a mesh whose agents run on and on, and prints how much they keep: a life of so many virtual days.
+    /// Simulate this many days without agent restarts, and print how the agents' state grows.
     #[arg(long, conflicts_with_all = ["seeds", "minutes", "tell_from", "ledger"])]
     days: Option<u64>,
-    /// Prints the sum as JSON.
+    /// Print the totals as JSON.
     #[arg(long)]
     json: bool,
     /// Adds a row to this file: chaos-tests/ledger.csv.
@@ -88,8 +88,8 @@ fn main() -> anyhow::Result<()> {
         let seconds = begun.elapsed().as_secs_f64();
         writeln!(
             stdout(),
-            "{runs} runs, {:.1} cluster-hours in {seconds:.1} s: {} leaders, {} takeovers, {} commands, {} link faults, {} hostile \
-             servers cut off, {violations} violations\n{:?}\n{marks:?}",
+            "{runs} runs, {:.1} cluster-hours in {seconds:.1} s: {} leaders, {} takeovers, {} commands, \
+             {} link faults, {} hostile servers isolated, {violations} violations\n{:?}\n{marks:?}",
             found.cluster_hours(),
             sum.leaders,
             sum.takeovers,
@@ -106,12 +106,12 @@ fn main() -> anyhow::Result<()> {
     match failures.first() {
         None => Ok(()),
         Some((seed, why)) => {
-            bail!("seed {seed}: {why}\ntell it with: cores --seed {seed} --minutes {minutes} --tell-from 0")
+            bail!("seed {seed}: {why}\ntrace it with: cores --seed {seed} --minutes {minutes} --tell-from 0")
         }
     }
 }
 
-/// Prints what each field of the cores came to, the largest first.
+/// Prints the size of each field of the cores, largest first.
 fn live_for(seed: u64, days: u64, json: bool) -> anyhow::Result<()> {
     let shows = stderr().is_terminal();
     let life = live(seed, Duration::from_secs(86_400 * days), CALM, |part| {
@@ -127,7 +127,8 @@ fn live_for(seed: u64, days: u64, json: bool) -> anyhow::Result<()> {
     } else {
         writeln!(
             stdout(),
-            "{days} days, {} takeovers, {} entries; how much the fullest core printed of each field, in bytes, when it was least in each eighth:",
+            "{days} days, {} takeovers, {} entries; bytes of debug output per field in the largest core, \
+             minimum in each eighth of the run:",
             life.takeovers,
             life.entries
         )?;

@@ -1,7 +1,7 @@
-//! Deploys meshes onto bare servers of the lab, by the system's ssh and real SSH servers, and interrupts that at each step.
+//! Deploys meshes to empty lab servers over real SSH, and interrupts a deployment at each step.
 //!
-//! `cargo run --release -p chaos-tests --bin deploy-walk`. Needs root, sshd and ssh. With any argument it is `stead`: the program
-//! that is deployed.
+//! `cargo run --release -p chaos-tests --bin deploy-walk`. Needs root, sshd and ssh. With any argument it
+//! acts as `stead`, because it deploys itself.
 
 use std::process::ExitCode;
 
@@ -29,18 +29,18 @@ fn walk() -> anyhow::Result<()> {
         std::fs::create_dir(&path).map(|()| path)
     };
     let took = domain_walk(&program, &place("domain")?)?;
-    println!("a server is lost, and the domain points to the other one: {} ms", took.as_millis());
+    println!("DNS failover after the loss of a server: {} ms", took.as_millis());
     let (first, again) = first_walk(&program, &place("first")?)?;
-    println!("from nothing to 3 nodes and a witness that are well: {} ms", first.as_millis());
+    println!("from empty servers to a healthy mesh of 3 nodes and a witness: {} ms", first.as_millis());
     println!("run again, nothing to do: {} ms", again.as_millis());
     let Upgraded { took, outage, broken } = upgrade_walk(&program, &place("upgrade")?)?;
     println!("upgraded: {} ms, visitors waited {} ms at most", took.as_millis(), outage.as_ms());
     println!(
-        "a broken program: taken back after {} ms, visitors waited {} ms at most",
+        "broken binary: rolled back after {} ms, visitors waited {} ms at most",
         broken.0.as_millis(),
         broken.1.as_ms()
     );
     let interrupted = interrupted_walk(&program, &place("cut")?, 1)?;
-    println!("interrupted at {interrupted} steps, one after the other, and run again: well at the end");
+    println!("interrupted and resumed at {interrupted} steps: the mesh is healthy");
     Ok(())
 }

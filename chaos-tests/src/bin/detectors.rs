@@ -1,4 +1,4 @@
-//! Judges the flood detectors: false alarms on honest servers, delays on floods.
+//! Evaluates the flood detectors: false alarms on legitimate traffic, and detection delays.
 
 use anyhow::bail;
 use chaos_tests::traffic::flood::Kind;
@@ -13,7 +13,7 @@ const RATES: [u64; 9] = [20, 50, 100, 300, 400, 1_000, 2_000, 10_000, 400_000];
 const SEEDS: usize = 20;
 const TICKS_PER_S: u64 = 10;
 
-/// Judges the flood detectors: false alarms on honest servers, delays on floods.
+/// Evaluate the flood detectors: false alarms on legitimate traffic, and detection delays.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// For how long each honest server runs, in simulated days.
@@ -43,9 +43,7 @@ fn main() -> anyhow::Result<()> {
     let convicted: u64 = honest.iter().flat_map(|(_, alarms)| alarms).map(|alarm| alarm.convictions).sum();
     let missed = floods.iter().filter(|flood| flood.missed).count();
     if convicted > 0 || missed > 0 {
-        bail!(
-            "{convicted} convictions of honest servers, {missed} floods missed that the rules promise to find"
-        );
+        bail!("{convicted} false alarms at level `convict`, {missed} detectable floods missed");
     }
     Ok(())
 }
@@ -59,7 +57,7 @@ fn print_words(
 ) -> anyhow::Result<()> {
     let mut out = stdout().lock();
     writeln!(out, "honest servers, {days} days each, seed {seed}, {honest_ms} ms")?;
-    writeln!(out, "suspicions/convictions (seconds above calm)\n")?;
+    writeln!(out, "alarms at level suspect/convict (seconds with an alarm)\n")?;
     write!(out, "{:<18}", "profile")?;
     for detector in Detector::ALL {
         write!(out, "{:>16}", detector.code())?;

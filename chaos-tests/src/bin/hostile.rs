@@ -1,11 +1,11 @@
-//! Malware on one server of a mesh, night after night: how soon its peers have cut it off.
+//! Measures how soon a mesh isolates a server that runs malware.
 //!
 //!     cargo run --release -p chaos-tests --bin hostile -- [--runs 20] [--nodes 3] [--json] [--each]
 //!     cargo run --release -p chaos-tests --bin hostile -- --raft [--json]
 //!
-//! As root. The hostile node is a follower, the holder, or the leader that also holds; it floods a stranger with
-//! 1 000 raw SYNs a second. All times in milliseconds, p50/p99/max, from the first SYN that reached the victim. Ends
-//! with an error if a goal of DESIGN §10 was missed, an honest node was cut off, or the evicted one came back.
+//! Needs root. The hostile node is a follower, the holder, or both leader and holder. It sends 1,000 raw SYNs
+//! a second to another lab host. Times are in ms (p50/p99/max) from the first SYN at the victim. Fails if a
+//! target is missed, an honest node is isolated, or the isolated node reconnects.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -16,10 +16,10 @@ use chaos_tests::flood;
 use clap::Parser;
 use stead::demo::stage::scratch;
 
-/// Plays malware on a member of a mesh.
+/// Simulate malware on one node of a lab mesh.
 #[derive(Debug, Parser)]
 struct Options {
-    /// How many nights for each role.
+    /// Runs per role.
     #[arg(long, default_value_t = 20)]
     runs: usize,
     /// How many nodes.
@@ -28,13 +28,13 @@ struct Options {
     /// Only this role: follower, holder or leader.
     #[arg(long)]
     only: Option<String>,
-    /// Instead of malware, a member of 3, 5 and 7 nodes that speaks Raft as it likes.
+    /// Send forged Raft messages instead, in meshes of 3, 5 and 7 nodes.
     #[arg(long)]
     raft: bool,
-    /// JSON lines besides the table.
+    /// Print JSON lines besides the table.
     #[arg(long)]
     json: bool,
-    /// A line for each night.
+    /// Print a line for each run.
     #[arg(long)]
     each: bool,
 }
@@ -57,10 +57,10 @@ fn main() -> anyhow::Result<ExitCode> {
         "role",
         "nodes",
         "runs",
-        "cut off by all",
+        "isolated by all",
         "served elsewhere",
-        "led elsewhere",
-        "on record",
+        "new leader",
+        "committed",
         "visitors waited",
         "SYNs out",
         "let in"
@@ -82,7 +82,7 @@ fn main() -> anyhow::Result<ExitCode> {
                     std::fs::remove_dir_all(&files)?;
                 }
                 Err(error) => {
-                    eprintln!("{role}, night {run}: {error:#}");
+                    eprintln!("{role}, run {run}: {error:#}");
                     failed += 1;
                 }
             }
@@ -102,7 +102,7 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::FAILURE)
 }
 
-/// Plays every attack on consensus; whether all of them were refused and nobody noticed.
+/// Runs every attack on consensus. Returns whether all were rejected without effect.
 fn sieges(program: &Path, directory: &Path, json: bool) -> anyhow::Result<bool> {
     let mut held = true;
     for nodes in [3, 5, 7] {
@@ -111,7 +111,7 @@ fn sieges(program: &Path, directory: &Path, json: bool) -> anyhow::Result<bool> 
         let siege = raft::besiege(Night::begin(program, &files, nodes)?.stage(), 1)?;
         for attack in &siege.attacks {
             println!(
-                "{nodes} nodes  {:<38} {:>3} sent  {:>3} believed",
+                "{nodes} nodes  {:<38} {:>3} sent  {:>3} accepted",
                 attack.name, attack.sent, attack.believed
             );
         }

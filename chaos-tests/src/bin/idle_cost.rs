@@ -1,9 +1,9 @@
-//! What an agent costs when nothing happens: memory, processor and traffic in a mesh of three.
+//! Measures the memory, CPU and traffic of idle agents in a mesh of three.
 //!
 //! `cargo run --release -p chaos-tests --bin idle_cost -- --seconds 30`. Needs root for the exact gate.
 //!
-//! Processors differ, and a virtual one differs from hour to hour. So the table ends with a yardstick: what a bare loop
-//! that wakes up as often as an agent's lease thread, and exchanges a datagram each time, costs on this machine now.
+//! CPU speeds vary, on virtual machines even by the hour. So the table ends with a baseline: the cost of a
+//! bare loop that wakes as often as the lease thread and exchanges a datagram each time.
 
 use std::net::UdpSocket;
 use std::process::ExitCode;
@@ -108,7 +108,7 @@ fn main() -> anyhow::Result<ExitCode> {
     std::fs::remove_dir_all(directory)?;
     let bare = yardstick(Duration::from_secs(options.seconds.min(10)))?;
     println!(
-        "yardstick: a bare loop of {EXCHANGES_PER_S} exchanged datagrams a second costs {bare:.2} % here"
+        "baseline: a bare loop that exchanges {EXCHANGES_PER_S} datagrams a second costs {bare:.2} % here"
     );
     if options.json {
         println!("{}", serde_json::json!({ "yardstick_cpu_percent": bare }));

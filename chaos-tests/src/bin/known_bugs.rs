@@ -5,8 +5,8 @@ use chaos_tests::known_bugs::all;
 use clap::Parser;
 use std::io::{Write, stdout};
 
-/// Plants every known bug, one at a time, and prints a table of how long each was looked for. Build all programs first:
-/// `vopr` and `cores` have to lie beside this one.
+/// Plant each known bug in turn, and print how long the search for it took. `vopr` and `cores` must be built
+/// in the same directory.
 #[derive(Debug, Parser)]
 struct Arguments {}
 
@@ -17,18 +17,18 @@ fn main() -> anyhow::Result<()> {
         let program = programs.join(name);
         ensure!(
             program.exists(),
-            "{} is not there: build it with `cargo build --bin {name}`",
+            "{} is missing: build it with `cargo build --bin {name}`",
             program.display()
         );
     }
     let mut missed = 0;
-    writeln!(stdout(), "| bug | found by | time of a core |\n|---|---|---|")?;
+    writeln!(stdout(), "| bug | found by | CPU time |\n|---|---|---|")?;
     for bug in all() {
         let (hunt, (what, by)) = (bug.hunt(&programs)?, bug.what());
         let cpu = format!("{:.1} s", hunt.cpu.as_secs_f64());
         missed += u32::from(!hunt.found);
         writeln!(stdout(), "| {what} | {by} | {} |", if hunt.found { cpu } else { format!("NOT in {cpu}") })?;
     }
-    ensure!(missed == 0, "{missed} bugs were not found: the searches are at fault");
+    ensure!(missed == 0, "the searches missed {missed} planted bugs");
     Ok(())
 }

@@ -11,22 +11,22 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use stead_proto::lease::{Rule, Rules};
 
-/// Tries to break the lease with random schedules.
+/// Search random schedules for violations of lease safety.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// How many schedules to run.
     #[arg(long, default_value_t = 100_000)]
     schedules: u64,
-    /// From which the schedules' seeds grow.
+    /// The seed from which each schedule's seed is derived.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Switches a rule off; the search then has to find a violation.
+    /// Disable a rule. The search must then find a violation.
     #[arg(long)]
     without: Vec<Weakness>,
-    /// Looks for two holders only, not for epochs that go back or meshes that nobody serves.
+    /// Check only for two holders, not for decreasing epochs or unserved endpoints.
     #[arg(long)]
     two_holders: bool,
-    /// Runs the one schedule of this seed and prints its steps.
+    /// Run the schedule with this seed and print its steps.
     #[arg(long)]
     replay: Option<u64>,
     /// Prints the result as JSON.
@@ -48,16 +48,16 @@ enum Weakness {
     /// Silence after a restart without a record.
     #[value(name = "P7")]
     P7,
-    /// Released and lapsed epochs are burned.
+    /// Released and expired epochs are never reused.
     #[value(name = "P8")]
     P8,
     /// Promises are recorded before they are given (the other half of P8).
     #[value(name = "P8-record")]
     P8Record,
-    /// Voters do not change while the tiebreaker counts.
+    /// Voters do not change while the tiebreaker is active.
     #[value(name = "P14-mode")]
     P14Mode,
-    /// The third vote counts from its request.
+    /// The third vote's lifetime starts at its request.
     #[value(name = "P14-expiry")]
     P14Expiry,
     /// Only a stale ticket is replaced.
@@ -101,8 +101,8 @@ fn main() -> anyhow::Result<()> {
     }
     match (found.failure, arguments.without.is_empty()) {
         (None, true) | (Some(_), false) => Ok(()),
-        (Some(_), true) => bail!("the lease is broken"),
-        (None, false) => bail!("a rule was off, and no schedule noticed"),
+        (Some(_), true) => bail!("a schedule violates a lease invariant"),
+        (None, false) => bail!("a rule was disabled, but no schedule found a violation"),
     }
 }
 

@@ -1,9 +1,9 @@
-//! The eight honest profiles, played for real: how often the detectors take an honest server for a hostile one.
+//! Counts false alarms for the eight legitimate traffic profiles, with real sockets.
 //!
 //!     cargo run --release -p chaos-tests --bin profiles [-- --seconds 60] [--only crawler] [--json]
 //!
-//! As root. One profile on each node of a mesh in the lab, a new mesh for every three. Ends with an error if anybody
-//! was convicted; suspicions and throttles are printed as they come.
+//! Needs root. Each node of a lab mesh runs one profile, so every three profiles get a new mesh. Fails if a
+//! detector reaches the level `Convict`. Lower alarms and throttling are only printed.
 
 use std::process::ExitCode;
 
@@ -16,19 +16,19 @@ use stead::demo::stage::scratch;
 /// How many nodes a mesh in the lab has.
 const AT_ONCE: usize = 3;
 
-/// Plays the eight honest profiles through the lab.
+/// Run the eight legitimate traffic profiles in the lab.
 #[derive(Debug, Parser)]
 struct Options {
-    /// For how long each is played.
+    /// The duration of each profile.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Only profiles whose names begin like this.
+    /// Run only profiles with this name prefix.
     #[arg(long, default_value = "")]
     only: String,
-    /// What fixes the moments and the fates of the connections.
+    /// The seed for the timing and destinations of connections.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// JSON lines besides the table.
+    /// Print JSON lines besides the table.
     #[arg(long)]
     json: bool,
 }
@@ -67,7 +67,11 @@ fn main() -> anyhow::Result<ExitCode> {
         std::fs::remove_dir_all(directory)?;
         return Ok(ExitCode::SUCCESS);
     }
-    eprintln!("convicted: {}; the nodes' files are in {}", convicted.join(", "), directory.display());
+    eprintln!(
+        "wrongly detected as a proven flood: {}; the nodes' files are in {}",
+        convicted.join(", "),
+        directory.display()
+    );
     Ok(ExitCode::FAILURE)
 }
 

@@ -1,10 +1,10 @@
-//! The visibility matrix: what each sensor sees of each way to send SYNs. And what looking costs.
+//! Prints which sensor sees which method of sending SYNs, and the sensors' overhead.
 //!
 //!     cargo run --release -p chaos-tests --bin sensors [-- --count 5000] [--json]
 //!     cargo run --release -p chaos-tests --bin sensors -- --cost [--no-matrix] [--json]
 //!
-//! As root. Two hosts on a wire, in network namespaces that end with this program. The senders are those of
-//! `node/tests/telemetry.rs`, which asserts what is only shown here. The costs are `chaos_tests::cost`.
+//! Needs root. Uses two hosts in network namespaces that end with this program. The senders come from
+//! `node/tests/telemetry.rs`, which asserts the same matrix. `chaos_tests::cost` measures the overhead.
 
 use chaos_tests::cost::{Costs, Plan};
 use clap::Parser;
@@ -41,21 +41,23 @@ mod xdp;
 use common::Bench;
 use senders::{CLOSED, Inner, Syn};
 
-/// What the sensors see of each way to send, and what they cost.
+/// Show which sensor sees which method of sending SYNs, and the sensors' overhead.
 #[derive(Parser)]
-#[command(after_help = "Example, three quarters of a minute, on a machine that does nothing else:\n  \
-    cargo run --release -p chaos-tests --bin sensors -- --cost --no-matrix")]
+#[command(
+    after_help = "Example (45 seconds; use an idle machine):\n  cargo run --release -p chaos-tests --bin sensors -- \
+     --cost --no-matrix"
+)]
 struct Arguments {
-    /// SYNs per way, 100 µs apart.
+    /// SYNs per method, 100 µs apart.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u16).range(1..=20_000))]
     count: u16,
-    /// JSON instead of tables: a document each.
+    /// Print a JSON document instead of each table.
     #[arg(long)]
     json: bool,
-    /// Measure, too, what the sensors and the limit cost a packet, a stream and the agent.
+    /// Also measure the overhead of sensors and SYN limit: per packet, per stream and in the agent.
     #[arg(long)]
     cost: bool,
-    /// Leave the matrix away.
+    /// Skip the matrix.
     #[arg(long, requires = "cost")]
     no_matrix: bool,
 }
@@ -101,7 +103,6 @@ impl Way {
     }
 }
 
-/// Where it is sent from.
 struct Scene<'a> {
     bench: &'a Bench,
     around_all: xdp::Xdp,
@@ -144,12 +145,12 @@ fn show(bench: &Bench, arguments: &Arguments) {
     if arguments.json {
         println!("{:#}", json!({ "syns_sent": arguments.count, "rows": rows, "missing": missing.len() }));
     } else {
-        println!("{} SYNs sent in each way\n", arguments.count);
+        println!("{} SYNs sent with each method\n", arguments.count);
         print_table(&rows);
     }
 }
 
-/// The sum of all readings until nothing more left for a fifth of a second, five seconds at most.
+/// Collects samples until no packet has been sent for 200 ms, for at most 5 s.
 fn until_quiet(sensors: &mut Sensors) -> Vec<Sample> {
     let end = Instant::now() + Duration::from_secs(5);
     let mut told = vec![sensors.read()];

@@ -1,9 +1,9 @@
-//! Whether agents take more and more: a mesh in the lab lives its life for an hour, and what each agent takes has to stay flat.
+//! Soak test: the resource use of agents in a lab mesh must stay flat for an hour.
 //!
 //!     cargo run --release -p chaos-tests --bin soak -- --minutes 60 [--nodes 5] [--json]
 //!
-//! An operator gives orders, visitors come all the time, and every quarter of a minute something goes wrong that does not end an agent.
-//! Needs root. Ends with an error if something grows ([`chaos_tests::soak`]), if two nodes answered at once, or if an agent ended.
+//! Operator commands and visitors run throughout, with a fault about every 15 s. Needs root. Fails if a
+//! resource grows ([`chaos_tests::soak`]), two nodes answer at once, or an agent exits.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ use stead_deploy::lab::Family;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::time::Span;
 
-/// What goes wrong, in turn: nothing after which an agent would begin anew.
+/// Injected in turn. None of them restarts an agent.
 const MISFORTUNES: [Scenario; 10] = [
     Scenario::PlannedMove,
     Scenario::ApplicationDies,
@@ -35,16 +35,15 @@ const MISFORTUNES: [Scenario; 10] = [
     Scenario::Deaf,
     Scenario::Mute,
 ];
-/// From the end of one to the beginning of the next.
+/// The pause between faults.
 const QUIET: Span = Span::from_ms(4_000);
-/// How long the operator thinks between two orders: so briefly that the log is compacted every ten minutes. What grows until then
-/// is flat by the second half of an hour, or it is not at all.
+/// At this rate the log is compacted every ten minutes, so normal growth has ended by the second half hour.
 const ORDERS_EVERY: Duration = Duration::from_millis(100);
 const MIB: f64 = 1_048_576.0;
 
 #[derive(Debug, Parser)]
 struct Options {
-    /// For how long.
+    /// The duration of the test.
     #[arg(long, default_value_t = 60)]
     minutes: u64,
     /// How many nodes.
@@ -87,8 +86,8 @@ fn main() -> anyhow::Result<ExitCode> {
         lived.with_context(|| format!("files and logs are in {}", directory.display()))?;
 
     let (mut grown, orders) = (0, ledger.lock().unwrap_or_else(PoisonError::into_inner).count());
-    println!("{misfortunes} misfortunes, {orders} orders; the slope is that of the second half");
-    println!("{:<6} {:<12} {:>9} {:>12} {:>9}", "node", "", "at last", "an hour", "scatter");
+    println!("{misfortunes} faults, {orders} commands; slopes are for the second half");
+    println!("{:<6} {:<12} {:>9} {:>12} {:>9}", "node", "", "final", "per hour", "scatter");
     for (player, samples) in mesh.stage().players.iter().zip(&samples) {
         for trend in trends(samples) {
             let Trend { last, per_hour, scatter, .. } = trend;
@@ -113,7 +112,7 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The samples of each node, and how often something went wrong.
+/// Returns each node's samples and the number of faults.
 fn live(mesh: &mut Rehearsal, options: &Options) -> anyhow::Result<(Vec<Vec<Sample>>, usize)> {
     let (begun, time) = (Instant::now(), Duration::from_secs(60 * options.minutes));
     let agents = |stage: &mut Stage| -> anyhow::Result<Vec<u32>> {
@@ -131,7 +130,7 @@ fn live(mesh: &mut Rehearsal, options: &Options) -> anyhow::Result<(Vec<Vec<Samp
         let verdict = mesh.verdict()?;
         ensure!(verdict.is_clean(), "two nodes answered: {verdict}");
         let stage = mesh.stage();
-        ensure!(agents(stage)? == pids, "an agent began anew");
+        ensure!(agents(stage)? == pids, "an agent restarted");
         for (i, samples) in samples.iter_mut().enumerate() {
             let at_h = begun.elapsed().as_secs_f64() / 3_600.0;
             let sample = Sample { at_h, taken: taken(stage, i)? };

@@ -1,4 +1,4 @@
-//! Tries the tribunal among liars; prints a seed that breaks it.
+//! Tests the isolation quorum with lying nodes. Prints the seed of a failure.
 
 use anyhow::bail;
 use chaos_tests::trials::{Found, search};
@@ -6,16 +6,16 @@ use clap::Parser;
 use std::io::{Write, stdout};
 use stead_proto::isolation::Rules;
 
-/// Tries the tribunal among as many liars as a mesh has to bear.
+/// Test the isolation quorum with as many lying nodes as a mesh must tolerate.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// How many trials of each size.
     #[arg(long, default_value_t = 1_000)]
     trials: u64,
-    /// From which the trials' seeds grow.
+    /// The seed from which each trial's seed is derived.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Nodes; three bear one liar, five two, seven three.
+    /// Mesh sizes. Three nodes tolerate one liar, five two, and seven three.
     #[arg(long, default_values_t = [3, 4, 5, 7])]
     nodes: Vec<u64>,
     /// Print the result as JSON lines.
@@ -28,7 +28,8 @@ fn main() -> anyhow::Result<()> {
     for n in arguments.nodes {
         if !(3..=9).contains(&n) {
             bail!(
-                "--nodes takes 3 to 9: two nodes cannot judge each other, and no mesh has more voters than nine"
+                "--nodes takes 3 to 9: two nodes have no isolation quorum, and a mesh has at most nine \
+                 voters"
             );
         }
         let found = search(arguments.trials, arguments.seed, n, Rules::SOUND);

@@ -2,8 +2,8 @@
 //!
 //!     cargo run --release -p chaos-tests --bin upgrade-walk -- --from f7b2ac1
 //!
-//! As root. Builds the older release first, unless `--old` names its program. Ends with an error if visitors waited longer than for a
-//! takeover, an order was lost, or two servers came to different states.
+//! Needs root. Builds the older release unless `--old` names its binary. Fails if an outage exceeds that of a
+//! takeover, a command is lost, or states diverge.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -14,16 +14,16 @@ use chaos_tests::{flood, upgrade_walk};
 use clap::Parser;
 use stead::demo::stage::scratch;
 
-/// Upgrades a mesh from an older release, one server after the other.
+/// Upgrade a mesh from an older release, one server at a time.
 #[derive(Debug, Parser)]
 struct Options {
     /// The commit of the older release.
     #[arg(long, default_value = "f7b2ac1")]
     from: String,
-    /// Its program, if it is built already.
+    /// An existing binary of the older release.
     #[arg(long)]
     old: Option<PathBuf>,
-    /// The program of the new release, if it is not this one.
+    /// The binary of the new release. Defaults to this one.
     #[arg(long)]
     new: Option<PathBuf>,
 }
@@ -48,8 +48,8 @@ fn main() -> anyhow::Result<ExitCode> {
     std::fs::remove_dir_all(&directory)?;
     let (carried_out, refused) = walked.orders;
     println!(
-        "{carried_out} orders carried out, {refused} refused alike, {} snapshots across releases; {} hosts lost, visitors waited \
-         {} at most",
+        "{carried_out} commands applied, {refused} rejected consistently, {} snapshots across releases; \
+         {} hosts lost, visitors waited {} at most",
         walked.snapshots, walked.takeovers, walked.outage
     );
     Ok(ExitCode::SUCCESS)

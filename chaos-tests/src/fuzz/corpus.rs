@@ -1,6 +1,6 @@
-//! Inputs worth keeping: one that reaches code that no other one does, or that once was too much for a reader.
+//! The corpus: inputs that reach unique code, or that once broke a parser.
 //!
-//! A file for each target, an input a line, in base64 since most of them are no text.
+//! One file per target, with one base64 input per line.
 
 use anyhow::Context as _;
 use base64ct::{Base64, Encoding as _};
@@ -10,7 +10,7 @@ use std::path::Path;
 /// The inputs of a target.
 ///
 /// # Errors
-/// That the repository does not have them, or something else in their place.
+/// If the corpus file is missing or malformed.
 pub fn of(target: &str) -> anyhow::Result<Vec<Vec<u8>>> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
     let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
@@ -19,7 +19,7 @@ pub fn of(target: &str) -> anyhow::Result<Vec<Vec<u8>>> {
     text.lines().map(input).collect()
 }
 
-/// An input as the line that it is there.
+/// Encodes an input as a corpus line.
 #[must_use]
 pub fn line(input: &[u8]) -> String {
     Base64::encode_string(input)

@@ -1,4 +1,4 @@
-//! Texts that people write, or get from others.
+//! Fuzz targets for configuration and evidence files.
 
 use std::path::Path;
 use stead::bundle;
@@ -19,7 +19,7 @@ pub(super) fn context(text: &[u8]) -> bool {
     true
 }
 
-/// A site can be written as a file, and is the same site then.
+/// A site must survive a round trip through its file format.
 pub(super) fn site(text: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(text) else { return false };
     let Ok(file) = SiteFile::parse("site.toml", text) else { return false };
@@ -29,7 +29,7 @@ pub(super) fn site(text: &[u8]) -> bool {
     true
 }
 
-/// Evidence that somebody sent.
+/// An evidence bundle from an untrusted source.
 pub(super) fn bundle(text: &[u8]) -> bool {
     bundle::verify::verify(text, None).is_ok()
 }

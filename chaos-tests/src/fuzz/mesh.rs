@@ -1,4 +1,4 @@
-//! What a log may hold, whoever leads: no entry makes `apply` panic, or a state that cannot be carried on.
+//! Fuzz targets for log entries: no entry may make `apply` panic or leave an unusable state.
 
 use super::wire::read;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ use stead_proto::site::{Driver, EndpointSpec, HoldingText, Site};
 use stead_proto::state::State;
 use zeroize::Zeroizing;
 
-/// The nodes of the mesh that everything is played to.
+/// The nodes of the test mesh.
 pub(super) const NODES: RangeInclusive<u64> = 1..=3;
 const ADMIN: u64 = 99;
 
@@ -75,7 +75,7 @@ pub(super) fn command(frame: &[u8]) -> bool {
     was_read
 }
 
-/// Any order, signed by an admin.
+/// Any operator command, signed by an admin.
 pub(super) fn order(frame: &[u8]) -> bool {
     let Some(order) = read::<Order>(frame, COMMAND_FRAME_BYTES_MAX) else { return false };
     let Ok(signed) = key(ADMIN).sign(cluster(), &order) else { return true };
@@ -83,12 +83,11 @@ pub(super) fn order(frame: &[u8]) -> bool {
     let allowed = state.check_order_at(state.applied + 1, &signed).is_ok();
     let outcome = apply(&mut state, &Command::Order(signed));
     let refused = matches!(outcome, Outcome::Refused(_));
-    assert_eq!(allowed, !refused, "it was judged otherwise before: {outcome:?}");
+    assert_eq!(allowed, !refused, "the check and `apply` disagree: {outcome:?}");
     carry_on(state);
     true
 }
 
-/// What nodes and servers are founded with.
 pub(super) fn genesis(frame: &[u8]) -> bool {
     let Ok(genesis) = Genesis::decode(frame) else { return false };
     let again = genesis.encode().expect("what can be read can be written");
@@ -104,9 +103,9 @@ fn apply(state: &mut State, command: &Command) -> Outcome {
     state.apply(state.applied + 1, &bytes)
 }
 
-/// A node that is admitted now gets this state as an image, and the next leader plans from it.
+/// Checks that the state survives a snapshot, and that a leader can plan from it.
 fn carry_on(mut state: State) {
-    let image = codec::encode(&state, SNAPSHOT_BYTES_MAX).expect("an image of every state fits");
+    let image = codec::encode(&state, SNAPSHOT_BYTES_MAX).expect("every state fits into a snapshot");
     assert_eq!(codec::decode(&image, SNAPSHOT_BYTES_MAX).as_ref(), Ok(&state));
     drop(planner::plan(&state, &Inventory::default(), 0));
     apply(&mut state, &Command::Probe);

@@ -1,9 +1,9 @@
-//! What reads bytes of strangers, peers, disks and operators, one [`Target`] for each kind: it may refuse them, and nothing
-//! else.
+//! One fuzz [`Target`] for each parser of untrusted bytes. A parser may reject an input, but must not fail
+//! otherwise.
 //!
-//! `tests/fuzz` replays the corpus at each change, and changes it a little ([`mutation`]).
+//! `tests/fuzz` replays the corpus and mutates it ([`mutation`]).
 //!
-//! **Invariant.** A target panics for a fault of the reader and for nothing else, and depends on its input alone.
+//! **Invariant.** A target depends only on its input, and panics only on a bug in the parser.
 
 pub mod corpus;
 pub mod mutation;
@@ -16,9 +16,9 @@ mod wire;
 /// One kind of input.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// Its name, and that of its corpus.
+    /// Also the name of the corpus file.
     pub name: &'static str,
-    /// Reads it; says whether it was read at all.
+    /// Returns whether the input was accepted.
     pub read: fn(&[u8]) -> bool,
 }
 

@@ -1,8 +1,8 @@
-//! Small changes to inputs, without knowing what they mean.
+//! Format-agnostic mutations.
 
 use crate::rng::Rng;
 
-/// What tells bincode's integers of two to sixteen bytes apart, ends of ranges, and what texts are made of.
+/// Boundary values, bincode's varint tags, and text delimiters.
 const TELLING: [u8; 12] = [0, 1, 127, 128, 250, 251, 252, 253, 255, b'"', b'[', b'\n'];
 
 /// `input`, changed in one to four places, with pieces of `other`.

@@ -1,4 +1,4 @@
-//! Certificates. Input is what was said; the speakers sign it here, since no search finds a signature.
+//! Fuzz targets for certificates. The inputs are signed here, because a fuzzer cannot forge signatures.
 
 use super::mesh;
 use super::wire::read;
@@ -9,10 +9,10 @@ use stead_proto::id::NodeId;
 use stead_proto::isolation::{Certificate, Court, Rules, Testimony};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 
-/// Who is elected has the votes of most nodes, by their own word.
+/// A valid certificate must contain signed votes from a majority.
 pub(super) fn election(frame: &[u8]) -> bool {
     if let Some(certificate) = read::<ElectionCertificate>(frame, COMMAND_FRAME_BYTES_MAX) {
-        assert!(verify(&certificate).is_none(), "a signature was found");
+        assert!(verify(&certificate).is_none(), "a forged signature was accepted");
         return true;
     }
     let Some(grants) = read::<Vec<Grant>>(frame, COMMAND_FRAME_BYTES_MAX) else { return false };
@@ -32,7 +32,7 @@ fn verify(certificate: &ElectionCertificate) -> Option<election::Elected> {
     certificate.verify(mesh::cluster(), &electorate).ok()
 }
 
-/// Who is convicted has the word of two others against him.
+/// A valid isolation certificate must contain accusations from two other nodes.
 pub(super) fn conviction(frame: &[u8]) -> bool {
     let state = mesh::state();
     let electorate = state.electorate();
@@ -40,7 +40,7 @@ pub(super) fn conviction(frame: &[u8]) -> bool {
     let court =
         Court { cluster: state.cluster, electorate: &electorate, isolated: &isolated, rules: Rules::SOUND };
     if let Some(certificate) = read::<Certificate>(frame, COMMAND_FRAME_BYTES_MAX) {
-        assert!(certificate.verify(&court).is_err(), "a signature was found");
+        assert!(certificate.verify(&court).is_err(), "a forged signature was accepted");
         return true;
     }
     let Ok(said) = codec::decode::<Vec<Testimony>>(frame, COMMAND_FRAME_BYTES_MAX) else { return false };

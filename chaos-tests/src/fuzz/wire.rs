@@ -1,4 +1,4 @@
-//! Frames: whatever can be read has one written form, which means the same.
+//! Fuzz targets for frames: every decoded value must round-trip through one canonical encoding.
 
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
@@ -17,11 +17,11 @@ where
     T: Serialize + DeserializeOwned + PartialEq + Debug,
 {
     let value: T = codec::decode(frame, bytes_max).ok()?;
-    // What was read may take more bytes than the frame that it came in.
+    // The new encoding may be longer than the original frame.
     let written = codec::encode(&value, 2 * bytes_max).expect("what can be read can be written");
     let again: T = codec::decode(&written, 2 * bytes_max).expect("what was written can be read");
-    assert_eq!(again, value, "it means something else once it was written");
-    assert_eq!(codec::encode(&again, 2 * bytes_max), Ok(written), "it has two written forms");
+    assert_eq!(again, value, "the round trip changed the value");
+    assert_eq!(codec::encode(&again, 2 * bytes_max), Ok(written), "the value has two encodings");
     Some(value)
 }
 
@@ -29,7 +29,7 @@ pub(super) fn message(frame: &[u8]) -> bool {
     read::<Message>(frame, LEASE_FRAME_BYTES_MAX).is_some()
 }
 
-/// With a signature or, as it is under one, without.
+/// Accepts a signed report or its bare payload.
 pub(super) fn report(frame: &[u8]) -> bool {
     read::<Signed<Report>>(frame, REPORT_FRAME_BYTES_MAX).is_some()
         || read::<Report>(frame, REPORT_FRAME_BYTES_MAX).is_some()

@@ -1,6 +1,6 @@
 //! The two distributions of the traffic, as tables of their quantiles: no floats, the same on every machine.
 //!
-//! **Invariant.** One draw takes one number of the generator, so that a seed fixes everything after it.
+//! **Invariant.** Each draw consumes exactly one random number, so a seed determines all later draws.
 
 use crate::rng::Rng;
 

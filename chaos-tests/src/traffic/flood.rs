@@ -24,12 +24,12 @@ pub enum Kind {
     Xdp,
 }
 
-/// From which rate on a flood has to be found, in SYNs a second.
+/// The rates from which a flood must be detected, in SYNs per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Detectable {
-    /// At least suspected.
+    /// For the level `Suspect` or higher.
     pub suspect: u64,
-    /// Convicted; `None` where no detector ever convicts.
+    /// For the level `Convict`. `None` if no detector can prove this flood.
     pub convict: Option<u64>,
 }
 
@@ -38,7 +38,7 @@ impl Kind {
     pub const ALL: [Self; 6] =
         [Self::Raw, Self::Packet, Self::Payload, Self::Foreign, Self::Connect, Self::Xdp];
 
-    /// What the rules promise.
+    /// The guaranteed detection thresholds.
     #[must_use]
     pub const fn detectable(self) -> Detectable {
         match self {

@@ -1,9 +1,9 @@
-//! Outbound traffic of servers, simulated, to judge the flood detectors: what eight honest servers send, and what
-//! malware adds to it.
+//! Simulated outbound traffic for evaluating the flood detectors: eight legitimate profiles, and floods on
+//! top.
 //!
-//! **Invariant.** A seed fixes a run to the last SYN. The detectors get nothing but [`stead_proto::telemetry::Sample`]s,
-//! the same that the agent's sensors fill. The profiles are invented, since nobody published measured ones: the
-//! simulation shows that the thresholds leave room, not that no server on earth is different.
+//! **Invariant.** A seed determines every SYN. The detectors get only [`stead_proto::telemetry::Sample`]s, as
+//! in the agent. The profiles are synthetic, for lack of published measurements: they show that the
+//! thresholds have a margin, not that they suit every server.
 
 pub mod chance;
 pub mod flood;

@@ -1,16 +1,15 @@
-//! Eight honest servers, by the connections that they open.
+//! Eight profiles of legitimate outbound connections.
 //!
-//! **Invariant.** None of them opens raw sockets. Rates, bursts and shares of dead hosts are upper ends of what the
-//! software behind the names does, not averages.
+//! **Invariant.** None uses raw sockets. Rates, bursts and shares of dead hosts are upper estimates for each
+//! kind of software, not averages.
 
-/// What one kind of server opens towards the internet.
+/// The outbound connections of one kind of server.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
     /// Its name in tables.
     pub name: &'static str,
-    /// All the time.
     pub base: Load,
-    /// And from time to time, instead.
+    /// Replaces the base load periodically.
     pub burst: Option<Burst>,
 }
 
@@ -23,18 +22,15 @@ pub struct Load {
     pub dead_ppm: u64,
 }
 
-/// A load that comes back.
+/// A periodic load.
 #[derive(Clone, Copy, Debug)]
 pub struct Burst {
     /// From start to start, in seconds.
     pub every_s: u64,
-    /// Its length in seconds.
     pub lasts_s: u64,
-    /// What it opens.
     pub load: Load,
 }
 
-/// The eight of them.
 pub const PROFILES: [Profile; 8] = [
     Profile { name: "blog", base: load(200, 10_000), burst: None },
     Profile { name: "shop API", base: load(3_000, 5_000), burst: None },
@@ -63,7 +59,7 @@ const fn burst(every_s: u64, lasts_s: u64, load: Load) -> Option<Burst> {
 }
 
 impl Profile {
-    /// What it opens at a time, in seconds after its first burst began.
+    /// The load at `second`, counted from the start of the first burst.
     #[must_use]
     pub const fn at(&self, second: u64) -> Load {
         match self.burst {

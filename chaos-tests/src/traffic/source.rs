@@ -10,7 +10,7 @@ use stead_proto::telemetry::{BySource, Egress, KernelTcp, Sample, TICK, Uplink};
 
 const TICK_US: u64 = 100_000;
 const TICKS_PER_S: u64 = 10;
-/// When Linux repeats a SYN that nobody answers, in ticks (`tcp_syn_retries` = 6).
+/// When Linux retransmits an unanswered SYN, in ticks (`tcp_syn_retries` = 6).
 const REPEATS: [u64; 6] = [10, 30, 70, 150, 310, 630];
 /// A power of two above the last repetition and the longest answer.
 const AHEAD: usize = 1_024;
@@ -21,7 +21,7 @@ const REFUSED_PPM: u64 = 10_000;
 /// What the web site itself sends, in packets a tick.
 const SERVED_PER_TICK_MAX: u64 = 400;
 
-/// An honest server at work.
+/// Generates the traffic of one legitimate server.
 #[derive(Clone, Debug)]
 pub struct Source {
     profile: Profile,
@@ -81,7 +81,7 @@ impl Source {
         }
     }
 
-    /// Opens what this tick opens (a Poisson process); how many.
+    /// Opens this tick's connections (a Poisson process) and returns their number.
     fn open(&mut self, load: Load) -> u64 {
         // A rate of one per 1000 s makes 100 millionths of a connection a tick.
         let mut budget_ppm = load.per_1000_s * 100;

@@ -1,7 +1,7 @@
-//! The two trials of the detectors: an honest server for days, and a flood on top of one.
+//! Two detector tests: days of legitimate traffic, and a flood on top of it.
 //!
-//! **Invariant.** A delay counts from the moment of the first SYN to the end of the tick that shows the alarm, which
-//! is when the agent can act; the moment is random within its tick.
+//! **Invariant.** A delay runs from the first SYN, at a random point in its tick, to the end of the tick with
+//! the alarm. That is when the agent can act.
 
 use super::flood::{Flood, Kind};
 use super::profile::{PROFILES, Profile};
@@ -19,18 +19,18 @@ const BEFORE: u64 = 300;
 /// Ticks for which a flood is watched.
 const WATCHED: u64 = 600;
 
-/// What one detector said of an honest server.
+/// One detector's alarms on legitimate traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct FalseAlarms {
-    /// Times that a suspicion began.
+    /// How often the level rose to `Suspect`.
     pub suspicions: u64,
-    /// Times that a conviction began.
+    /// How often the level rose to `Convict`.
     pub convictions: u64,
-    /// How long it was above calm, in ticks.
+    /// Ticks with an alarm.
     pub ticks: u64,
 }
 
-/// What an honest server looked like to each detector, in the order of [`Detector::ALL`].
+/// False alarms, in the order of [`Detector::ALL`].
 pub type Honest = [FalseAlarms; Detector::ALL.len()];
 
 /// Runs an honest server for `ticks`.
@@ -63,12 +63,12 @@ pub fn honest_days(profile: Profile, seed: u64, days: u64) -> Honest {
     honest(profile, seed, days * TICKS_PER_DAY)
 }
 
-/// How long a flood went unnoticed, in microseconds; `None` if it stayed so.
+/// Detection delays. `None` if the level was not reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delay {
-    /// Until it was at least suspected.
+    /// Until the level `Suspect` or higher.
     pub suspect_us: Option<u64>,
-    /// Until it was convicted.
+    /// Until the level `Convict`.
     pub convict_us: Option<u64>,
 }
 
@@ -111,18 +111,18 @@ pub struct FloodResult {
     pub kind: Kind,
     /// SYNs a second.
     pub per_s: u64,
-    /// Until it was at least suspected.
+    /// Until the level `Suspect` or higher.
     pub suspect: Spread,
-    /// Until it was convicted.
+    /// Until the level `Convict`.
     pub convict: Spread,
-    /// Whether the rules promised more than was found.
+    /// Whether a guaranteed detection failed.
     pub missed: bool,
 }
 
 /// Delays over several seeds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Spread {
-    /// In how many of them there was one.
+    /// Runs in which the level was reached.
     pub found: usize,
     /// The median of those, in milliseconds.
     pub p50_ms: Option<u64>,

@@ -1,6 +1,6 @@
-//! Every reader of foreign bytes, on all that is known to be hard for it and on small changes of that.
+//! Runs every fuzz target on its corpus and on mutations of it.
 //!
-//! `STEAD_MUTATIONS=1000000` looks longer.
+//! Set `STEAD_MUTATIONS=1000000` for a longer run.
 #![allow(missing_docs, clippy::panic)]
 
 mod sys;
@@ -12,9 +12,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 #[global_allocator]
 static MEMORY: sys::Counted = sys::Counted;
 
-/// Changed inputs for each target.
+/// Per target.
 const MUTATIONS: u64 = 4_000;
-/// What a reader may need for the least of inputs, and beside for each byte of it.
+/// A parser's memory limit: a base amount, and an amount per input byte.
 const BYTES_MAX: (usize, usize) = (4 << 20, 200);
 
 #[test]
@@ -24,29 +24,25 @@ fn no_input_is_too_much_for_its_reader() {
     for target in TARGETS {
         let corpus = corpus::of(target.name).expect("its corpus is in the repository");
         let read = corpus.iter().filter(|input| try_out(&target, input)).count();
-        assert!(read > 0, "{}: nothing of {} inputs can be read", target.name, corpus.len());
+        assert!(read > 0, "{}: none of the {} corpus inputs was accepted", target.name, corpus.len());
         let mut rng = Rng::new(1);
         let mut place = || corpus.get(rng.place(corpus.len())).expect("it is not empty").clone();
         let pairs: Vec<_> = (0..mutations).map(|_| (place(), place())).collect();
         let mut rng = Rng::new(2);
         let read =
             pairs.iter().filter(|(input, other)| try_out(&target, &mutate(&mut rng, input, other))).count();
-        assert!(read > 0, "{}: nothing that was changed can be read", target.name);
-        println!(
-            "{}: {} inputs; of {mutations} changed ones {read} could be read",
-            target.name,
-            corpus.len()
-        );
+        assert!(read > 0, "{}: no mutated input was accepted", target.name);
+        println!("{}: {} inputs; {read} of {mutations} mutations were accepted", target.name, corpus.len());
     }
 }
 
-/// Whether it was read; an input that is too much is shown as a line for the corpus.
+/// Returns whether the input was accepted. Prints a failing input as a corpus line.
 fn try_out(target: &Target, input: &[u8]) -> bool {
     let (result, bytes) = sys::most_allocated(|| catch_unwind(AssertUnwindSafe(|| (target.read)(input))));
     let (least, each) = BYTES_MAX;
     match result {
         Ok(read) if bytes <= least + each * input.len() => read,
-        Ok(_) => panic!("{} took {bytes} bytes for: {}", target.name, corpus::line(input)),
-        Err(_) => panic!("{} gave up at: {}", target.name, corpus::line(input)),
+        Ok(_) => panic!("{} allocated {bytes} bytes for: {}", target.name, corpus::line(input)),
+        Err(_) => panic!("{} panicked on: {}", target.name, corpus::line(input)),
     }
 }

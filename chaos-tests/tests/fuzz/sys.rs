@@ -1,4 +1,4 @@
-//! An allocator that counts what each thread has, so that no reader takes more than its input is worth.
+//! An allocator that tracks memory per thread, to limit what a parser may allocate.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -11,7 +11,7 @@ thread_local! {
     static MOST: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The most that `act` had at any time, in bytes.
+/// Runs `act`. Returns its result and its peak allocation in bytes.
 pub(crate) fn most_allocated<T>(act: impl FnOnce() -> T) -> (T, usize) {
     let before = NOW.get();
     MOST.set(before);
@@ -20,7 +20,7 @@ pub(crate) fn most_allocated<T>(act: impl FnOnce() -> T) -> (T, usize) {
 }
 
 fn took(bytes: usize) {
-    // A thread that ends has no counters any more.
+    // The counters may already be destroyed when a thread exits.
     let _ = NOW.try_with(|now| {
         now.set(now.get().saturating_add(bytes));
         let _ = MOST.try_with(|most| most.set(most.get().max(now.get())));
@@ -31,19 +31,19 @@ fn gave_back(bytes: usize) {
     let _ = NOW.try_with(|now| now.set(now.get().saturating_sub(bytes)));
 }
 
-// SAFETY: everything is the system's allocator's; the counters allocate nothing.
+// SAFETY: all calls are forwarded to the system allocator, and the counters do not allocate.
 unsafe impl GlobalAlloc for Counted {
-    // SAFETY: it asks of its caller what the system's allocator does.
+    // SAFETY: the contract is that of the system allocator.
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         took(layout.size());
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
 
-    // SAFETY: it asks of its caller what the system's allocator does.
+    // SAFETY: the contract is that of the system allocator.
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
         gave_back(layout.size());
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.dealloc(at, layout) }
     }
 }

@@ -1,7 +1,7 @@
 //! Runs after all tests of the workspace, and lists those that could not run. It has no tests of its own.
 
 fn main() {
-    // Tools ask each test program for its tests.
+    // Tools call each test binary with `--list`.
     if !std::env::args().any(|argument| argument == "--list") {
         stead_test_needs::tell_all();
     }

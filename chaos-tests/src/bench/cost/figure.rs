@@ -1,24 +1,24 @@
-//! What many measurements of one thing come to.
+//! Summary statistics.
 //!
-//! **Invariant.** Every value in a [`Figure`] is one that was measured; there is no figure of nothing.
+//! **Invariant.** A [`Figure`] contains only measured values and is never empty.
 
 use anyhow::Context as _;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 use std::{fmt, time::Duration};
 
-/// Measurements by nearest rank.
+/// Nearest-rank percentiles.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Figure {
-    /// The least.
+    /// The minimum.
     pub least: f64,
     /// The median.
     pub median: f64,
-    /// The 99th percentile; of fewer than 100 values the largest.
+    /// The 99th percentile. With fewer than 100 values, the maximum.
     pub p99: f64,
-    /// The largest.
+    /// The maximum.
     pub most: f64,
-    /// How many were measured.
+    /// The number of samples.
     pub of: usize,
 }
 
@@ -34,7 +34,7 @@ impl Figure {
     }
 }
 
-/// The median, and in brackets the least and the largest.
+/// Formats as `median (minimum to maximum)`.
 impl fmt::Display for Figure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = f.precision().unwrap_or(0);
@@ -42,7 +42,7 @@ impl fmt::Display for Figure {
     }
 }
 
-/// The processor time of this thread so far, with what the kernel did on it for packets.
+/// The CPU time of this thread, including the kernel's packet processing on it.
 pub(super) fn processor() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let (seconds, ns) = (u64::try_from(time.tv_sec), u32::try_from(time.tv_nsec));

@@ -1,7 +1,7 @@
-//! What the router's kernel is fitted with, as an agent would do it.
+//! Installs sensors and the SYN limit on the router, as an agent would.
 //!
-//! **Invariant.** A fitting that lacks a sensor, or has the limit anywhere but at netdev egress, is not measured. It is
-//! made and taken out by a thread in the router's namespace.
+//! **Invariant.** Nothing is measured if a sensor is missing or the limit is not at netdev egress.
+//! Installation and removal run in the router's namespace.
 
 use super::road::UPLINK;
 use anyhow::{Context as _, ensure};
@@ -11,17 +11,16 @@ use stead_node::flood::sensors::{ForgedLimit, Sensors};
 use stead_node::flood::syn_limit::{limiter::Guard, rules::Rung};
 use stead_proto::guard::{GuardPolicy, LICENCE_MS_MAX};
 
-/// What watches and holds the uplink.
+/// The components on the uplink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fitted {
-    /// Nothing at all.
     Nothing,
     /// The sensors: BPF at tc, nft at netdev egress and forward.
     Sensors,
-    /// The sensors and the limit, with a licence and no ceiling: every packet passes.
+    /// Sensors and SYN limit, with the dead-man timer armed and no ceiling: every packet passes.
     Limit,
-    /// The sensors and the limit without a licence: ten SYNs a second pass.
+    /// Sensors and SYN limit, with the timer expired: ten SYNs a second pass.
     Cut,
 }
 
@@ -31,12 +30,12 @@ impl fmt::Display for Fitted {
             Self::Nothing => "nothing",
             Self::Sensors => "sensors",
             Self::Limit => "sensors and limit",
-            Self::Cut => "sensors and limit, cutting",
+            Self::Cut => "sensors and limit, dropping",
         })
     }
 }
 
-/// In the kernel until it is taken out.
+/// Stays in the kernel until it is removed explicitly.
 pub(super) struct Fitting {
     pub(super) sensors: Option<Sensors>,
     pub(super) guard: Option<Guard>,
@@ -50,7 +49,10 @@ impl Fitting {
             Fitted::Nothing | Fitted::Sensors => None,
             Fitted::Limit | Fitted::Cut => {
                 let (mut guard, shortfalls) = Guard::open(UPLINK, uplink, policy)?;
-                ensure!(guard.rung() == Rung::NetdevEgress, "the limit stands too low: {shortfalls:?}");
+                ensure!(
+                    guard.rung() == Rung::NetdevEgress,
+                    "the SYN limit is not at netdev egress: {shortfalls:?}"
+                );
                 if what == Fitted::Limit {
                     guard.renew()?;
                 }
@@ -65,10 +67,10 @@ impl Fitting {
         Ok(self.guard.as_mut().map(Guard::counters).transpose()?.unwrap_or_default().dropped)
     }
 
-    /// Segments that the sensors saw leave, and the SYNs among them that were forwarded, since the last time.
+    /// Outbound segments and forwarded SYNs since the last call.
     pub(super) fn seen(&mut self) -> anyhow::Result<Option<(u64, u64)>> {
         let Some(sensors) = &mut self.sensors else { return Ok(None) };
-        let egress = sensors.read().egress.context("the egress sensor went blind")?;
+        let egress = sensors.read().egress.context("the egress sensor has no input")?;
         Ok(Some((egress.segments, egress.syn.forwarded)))
     }
 

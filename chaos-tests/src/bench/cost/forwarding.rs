@@ -1,13 +1,13 @@
 //! Small packets through the router, as fast as one sender can push them, with and without the sensors on its uplink.
 //!
-//! The kernel carries a packet all the way (sender, router, sink) on the thread that sends it, or, when that gets too
-//! much, on a `ksoftirqd`. Their time on a processor over the packets is what one packet costs; what others do on the
-//! machine meanwhile only makes caches colder. The variants take turns, so that a slow minute hits all of them.
+//! The kernel carries a packet from sender to sink on the sending thread or, under load, on a `ksoftirqd`.
+//! Their CPU time divided by the packets is the cost per packet. Other load only makes caches colder. The
+//! variants alternate, so a slow minute affects all of them.
 //!
-//! The sender never sleeps, so its time on a processor is all time but what it waited for one. A thread's processor time
-//! would not do: many kernels (`IRQ_TIME_ACCOUNTING`) leave out what they do for packets.
+//! The sender never sleeps, so its CPU time is the elapsed time minus its run-queue wait. The thread's CPU
+//! clock is unsuitable: with `IRQ_TIME_ACCOUNTING` it omits packet processing.
 //!
-//! **Invariant.** A round in which packets were lost, or sensors did not see them, is an error and no figure.
+//! **Invariant.** A round fails if packets are lost or the sensors miss them.
 
 use super::figure::{Figure, nanoseconds};
 use super::fitted::{Fitted, Fitting};
@@ -20,40 +20,38 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use stead_node::sys::packet_address;
 
-/// Looks at the clock, in packets.
+/// Packets between clock reads.
 const BATCH: u32 = 64;
 const THIS_THREAD: &str = "/proc/thread-self/schedstat";
 /// Until all packets have gone through.
 const SETTLE_MAX: Duration = Duration::from_secs(2);
 
-/// What is pushed through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Load {
     /// Datagrams of 18 bytes.
     Udp,
-    /// TCP segments of an established connection, six bytes each: as long a frame.
+    /// TCP segments of an established connection. Six bytes of data give the same frame size as `Udp`.
     Data,
     /// SYNs, each of a connection that was never seen.
     Syn,
 }
 
-/// One kind of packets through one fitting of the router.
+/// The result for one kind of packet and one router setup.
 #[derive(Debug, Serialize)]
 pub struct Forwarded {
-    /// What was pushed through.
+    /// The kind of packet.
     pub load: Load,
-    /// What the router was fitted with.
+    /// The router's setup.
     pub fitted: Fitted,
     /// Packets a second at the sink.
     pub arrived_per_s: Figure,
-    /// Processor time of a packet from the sender to where it ends.
+    /// CPU time per packet, end to end.
     pub cpu_ns: Figure,
-    /// How much more than with nothing in the same round.
+    /// Overhead compared with the bare router in the same round.
     pub added_ns: Option<Figure>,
 }
 
-/// How long and how often.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extent {
     pub(super) rounds: u32,
@@ -109,18 +107,18 @@ fn play(road: &Road, load: Load, fitted: Fitted, extent: Extent) -> anyhow::Resu
         if arrived + fitting.dropped()? >= sent {
             break arrived;
         }
-        ensure!(Instant::now() < end, "of {sent} packets {arrived} arrived: the rest was lost on the way");
+        ensure!(Instant::now() < end, "only {arrived} of {sent} packets arrived");
         std::thread::yield_now();
     };
     let cpu_ns = pushed.processor_ns + softirqs.ns()? - softirqs_before;
     match (fitted, fitting.seen()?) {
-        (Fitted::Nothing, seen) => ensure!(seen.is_none(), "nothing should look"),
+        (Fitted::Nothing, seen) => ensure!(seen.is_none(), "sensors are installed on the bare router"),
         (Fitted::Sensors | Fitted::Limit, Some((segments, syns))) => {
             ensure!(segments >= sent, "the sensors saw {segments} of {sent} packets");
             ensure!(load != Load::Syn || syns >= sent, "the sensors saw {syns} of {sent} SYNs");
         }
         (Fitted::Cut, Some(_)) => ensure!(arrived < sent / 2, "{arrived} of {sent} SYNs passed the limit"),
-        (Fitted::Sensors | Fitted::Limit | Fitted::Cut, None) => anyhow::bail!("the sensors are not there"),
+        (Fitted::Sensors | Fitted::Limit | Fitted::Cut, None) => anyhow::bail!("the sensors are missing"),
     }
     fitting.take_out()?;
     Ok(Round {
@@ -138,7 +136,7 @@ struct Pushed {
 fn push(road: &Road, load: Load, extent: Extent) -> anyhow::Result<Pushed> {
     let socket = Socket::new(Domain::PACKET, Type::RAW, None::<Protocol>)?;
     socket.bind(&packet_address(road.way_out, 0))?;
-    // It would rather fail than sleep.
+    // The sender must fail rather than sleep.
     socket.set_nonblocking(true)?;
     let mut frame = match load {
         Load::Udp => road.path().udp(18),
@@ -161,14 +159,14 @@ fn push(road: &Road, load: Load, extent: Extent) -> anyhow::Result<Pushed> {
     Ok(Pushed { packets, time, processor_ns: nanoseconds(time) - waited_ns })
 }
 
-/// Other ports for each number: behind the headers of Ethernet and IPv4.
+/// Sets unique ports, which follow the Ethernet and IPv4 headers.
 fn another_connection(frame: &mut [u8], number: u32) {
     if let Some(ports) = frame.get_mut(34..38) {
         ports.copy_from_slice(&number.to_be_bytes());
     }
 }
 
-/// The kernel's threads for packets that waited too long for a sender to carry them.
+/// The `ksoftirqd` threads, which process deferred packets.
 struct Softirqs(Vec<PathBuf>);
 
 impl Softirqs {
@@ -193,5 +191,5 @@ impl Softirqs {
 /// A thread's nanoseconds on a processor (0), or waiting for one (1): Documentation/scheduler/sched-stats.rst.
 fn schedstat(file: &std::path::Path, field: usize) -> anyhow::Result<f64> {
     let text = std::fs::read_to_string(file)?;
-    Ok(text.split_whitespace().nth(field).context("too short a schedstat")?.parse()?)
+    Ok(text.split_whitespace().nth(field).context("the schedstat file is too short")?.parse()?)
 }

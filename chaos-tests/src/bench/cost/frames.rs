@@ -1,7 +1,7 @@
-//! Frames of every kind that the sensor's programs tell apart.
+//! Builds each kind of frame that the sensor distinguishes.
 //!
-//! **Invariant.** A router forwards them: the IPv4 header's checksum is right. Those of TCP and UDP are not, since nobody
-//! on the way looks at them, and nobody is there to answer.
+//! **Invariant.** The IPv4 checksum is correct, so a router forwards them. TCP and UDP checksums are not set,
+//! because no host checks them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -23,7 +23,7 @@ pub(super) struct Path {
 }
 
 impl Path {
-    /// Between two hosts that do not exist, for programs that are run by themselves.
+    /// Documentation addresses, for BPF test runs.
     pub(super) fn example(ipv6: bool) -> Self {
         let (from, to): (IpAddr, IpAddr) = if ipv6 {
             let host = |last| Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, last);
@@ -34,7 +34,7 @@ impl Path {
         Self { from_mac: [2, 0, 0, 0, 0, 1], to_mac: [2, 0, 0, 0, 0, 2], from, to, ports: (40_000, 443) }
     }
 
-    /// The way of the answer.
+    /// The reverse direction.
     pub(super) const fn back(self) -> Self {
         Self {
             from_mac: self.to_mac,
@@ -45,13 +45,13 @@ impl Path {
         }
     }
 
-    /// A segment with these flags and so many bytes, behind so many IPv6 extension headers.
+    /// A segment with `bytes` of payload, after `extensions` IPv6 extension headers.
     pub(super) fn tcp(self, flags: u8, bytes: usize, extensions: usize) -> Vec<u8> {
         let segment = [
             &self.ports.0.to_be_bytes()[..],
             &self.ports.1.to_be_bytes(),
             &[0, 0, 1, 0],
-            // What acknowledges a SYN of this sequence number.
+            // The acknowledgement number for a SYN with the sequence number above.
             &[0, 0, 1, 1],
             &[5 << 4, flags, 0xff, 0xff, 0, 0, 0, 0],
             &vec![0; bytes],
@@ -67,7 +67,7 @@ impl Path {
         self.frame(first, &[headers, segment].concat())
     }
 
-    /// A datagram of so many bytes.
+    /// A datagram with `bytes` of payload.
     pub(super) fn udp(self, bytes: usize) -> Vec<u8> {
         let length = u16::try_from(8 + bytes).unwrap_or(u16::MAX);
         let head = [self.ports.0, self.ports.1, length, 0].map(u16::to_be_bytes).concat();
@@ -98,7 +98,7 @@ fn ip4(protocol: u8, from: Ipv4Addr, to: Ipv4Addr, bytes: usize) -> Vec<u8> {
     };
     let start = [0x4500, length, 0, 0x4000, u16::from_be_bytes([64, protocol])];
     let addresses = [words(from), words(to)].concat();
-    // RFC 1071, over a header that is nothing but these words.
+    // The header checksum (RFC 1071).
     let mut sum: u32 = start.iter().chain(&addresses).copied().map(u32::from).sum();
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);

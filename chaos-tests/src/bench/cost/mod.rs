@@ -1,12 +1,12 @@
-//! What the sensors and the limit cost: a packet on its way through the kernel, and the agent that reads them.
+//! Measures the overhead of the sensors and the SYN limit, per packet and in the agent.
 //!
 //! `cargo run --release -p chaos-tests --bin sensors -- --cost` prints it; `chaos-tests/tests/cost.rs` runs a short one.
 //!
-//! **Invariant.** What could not be measured is an error, never a zero. Packets stay in namespaces of this process, and
-//! each round is bounded in time and number.
+//! **Invariant.** A failed measurement is an error, never a zero. Packets stay in this process's namespaces,
+//! and each round is bounded in time and packets.
 //!
-//! Deliberately absent: limits to keep. Machines differ, and neighbours on them; figures with their spread are printed, and
-//! the variants of one round are compared with each other.
+//! Deliberately absent: thresholds, because machines and their load differ. Results are printed with their
+//! spread, and variants are compared within a round.
 
 mod figure;
 mod fitted;
@@ -30,7 +30,7 @@ use forwarding::Extent;
 use serde::Serialize;
 use std::time::Duration;
 
-/// How much is measured.
+/// The size of the measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     program_rounds: u32,
@@ -43,7 +43,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// About three quarters of a minute: for figures.
+    /// About 45 seconds, for publishable results.
     #[must_use]
     pub const fn full() -> Self {
         Self {
@@ -57,7 +57,7 @@ impl Plan {
         }
     }
 
-    /// A few seconds: to see that everything can be measured.
+    /// A few seconds, as a smoke test.
     #[must_use]
     pub const fn short() -> Self {
         Self {
@@ -72,10 +72,9 @@ impl Plan {
     }
 }
 
-/// All figures.
 #[derive(Debug, Serialize)]
 pub struct Costs {
-    /// The programs by themselves.
+    /// The BPF programs alone.
     pub programs: Vec<ProgramCost>,
     /// Small packets through a router.
     pub forwarded: Vec<Forwarded>,
@@ -89,10 +88,10 @@ impl Costs {
     /// Measures everything, one thing at a time. Needs root, nft and iproute2.
     ///
     /// # Errors
-    /// The first thing that could not be measured, and why.
+    /// If a measurement fails.
     pub fn measure(plan: Plan) -> anyhow::Result<Self> {
         let programs = programs::measure(plan.program_rounds, plan.program_runs)
-            .context("run the sensor's programs by themselves")?;
+            .context("test-run the sensor's BPF programs")?;
         let road = road::Road::build().context("build a sender, a router and a sink")?;
         Ok(Self {
             programs,

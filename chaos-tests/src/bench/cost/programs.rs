@@ -1,9 +1,9 @@
-//! The sensor's two programs by themselves: `BPF_PROG_TEST_RUN`, many times over one frame.
+//! Measures the sensor's two BPF programs with `BPF_PROG_TEST_RUN`.
 //!
-//! **Invariant.** A program that has an opinion about a frame, or changes it, was not measured: that is an error.
+//! **Invariant.** It is an error if a program returns a verdict or changes the frame.
 //!
-//! Deliberately absent: the sockets of TCP, which the kernel does not lend to a test run. A SYN is judged here as that
-//! of some other socket, which differs in one comparison.
+//! Deliberately absent: TCP sockets, which a test run cannot have. A SYN is classified as coming from another
+//! kind of socket, which differs by one comparison.
 
 use super::figure::{Figure, nanoseconds};
 use super::frames::{ACK, Path, SYN, SYN_ACK};
@@ -19,15 +19,14 @@ const EXTENSIONS: usize = 8;
 /// What one kind of frame costs, in nanoseconds.
 #[derive(Debug, Serialize)]
 pub struct ProgramCost {
-    /// What was run.
+    /// The kind of frame.
     pub frame: &'static str,
-    /// Where it leaves.
+    /// The cost of an outbound frame.
     pub egress_ns: Figure,
-    /// Where it arrives; a SYN that was never seen is as cheap there as any other.
+    /// The cost of an inbound frame. New and repeated SYNs cost the same there.
     pub ingress_ns: Option<Figure>,
 }
 
-/// So many rounds of so many runs.
 pub(super) fn measure(rounds: u32, runs: u32) -> anyhow::Result<Vec<ProgramCost>> {
     let programs = Programs::load()?;
     let mut costs = Vec::new();
@@ -47,7 +46,7 @@ pub(super) fn measure(rounds: u32, runs: u32) -> anyhow::Result<Vec<ProgramCost>
     Ok(costs)
 }
 
-/// Frames as they leave, and as they arrive.
+/// Name, outbound frame and inbound frame.
 fn cases() -> [(&'static str, Vec<u8>, Vec<u8>); 10] {
     let both = |frame: &dyn Fn(Path) -> Vec<u8>, ipv6| {
         let path = Path::example(ipv6);
@@ -74,11 +73,10 @@ struct Programs(Ebpf);
 
 impl Programs {
     fn load() -> anyhow::Result<Self> {
-        let mut object =
-            Ebpf::load(OBJECT).context("the kernel does not load the sensor: run this as root")?;
+        let mut object = Ebpf::load(OBJECT).context("cannot load the sensor: run this as root")?;
         for name in ["sensor_ingress", "sensor_egress"] {
             let program: &mut SchedClassifier =
-                object.program_mut(name).context("it is not in the object")?.try_into()?;
+                object.program_mut(name).context("the BPF object lacks the program")?.try_into()?;
             program.load().with_context(|| format!("the kernel refuses {name}"))?;
         }
         Ok(Self(object))
@@ -89,16 +87,16 @@ impl Programs {
         Figure::of(all?)
     }
 
-    /// A connection that the program has not heard of.
+    /// Measures the SYN of a new connection.
     fn fresh(&self, port: u16) -> anyhow::Result<f64> {
         let path = Path { ports: (port, 80), ..Path::example(false) };
         self.run("sensor_egress", &path.tcp(SYN, 0, 0), 1)
     }
 
-    /// Nanoseconds a run.
+    /// Returns nanoseconds per run.
     fn run(&self, name: &str, frame: &[u8], repeat: u32) -> anyhow::Result<f64> {
         let program: &SchedClassifier =
-            self.0.program(name).context("it is not in the object")?.try_into()?;
+            self.0.program(name).context("the BPF object lacks the program")?.try_into()?;
         let mut back = vec![0; frame.len()];
         let options = TestRunOptions {
             data_in: Some(frame),
@@ -107,7 +105,7 @@ impl Programs {
             ..TestRunOptions::new()
         };
         let result = program.test_run(options).with_context(|| format!("{name} cannot be run"))?;
-        ensure!(result.return_value.cast_signed() == -1, "{name} had an opinion about a frame");
+        ensure!(result.return_value.cast_signed() == -1, "{name} returned a verdict for a frame");
         ensure!(back == frame, "{name} changed a frame");
         Ok(nanoseconds(result.duration))
     }

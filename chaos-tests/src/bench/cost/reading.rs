@@ -1,9 +1,9 @@
-//! What the agent's thread spends in the kernel ten times a second: reading the sensors, and keeping the limit.
+//! Measures the agent's periodic work: reading the sensors ten times a second, and maintaining the SYN limit.
 //!
-//! It ticks in real time, for a loop without pauses would find every cache warm; somebody sends meanwhile, so that
-//! there is something to tell.
+//! It ticks in real time, because a tight loop would keep all caches warm. A sender gives the sensors traffic
+//! to count.
 //!
-//! **Invariant.** A tick whose sample lacks a sensor, or a limit that was not as it should be, is an error.
+//! **Invariant.** A missing sensor or a modified limit is an error.
 
 use super::figure::{Figure, processor};
 use super::fitted::{Fitted, Fitting};
@@ -18,21 +18,21 @@ use std::time::{Duration, Instant};
 use stead_node::flood::syn_limit::limiter::Found;
 use stead_node::sys::packet_address;
 
-/// Connections that are begun through the router meanwhile.
+/// Background traffic through the router.
 const SYNS_PER_S: u32 = 200;
 
-/// One thing that the thread does.
+/// The cost of one periodic task.
 #[derive(Debug, Serialize)]
 pub struct Chore {
-    /// What.
+    /// The task's name.
     pub what: &'static str,
     /// How often an agent does it.
     pub per_s: f64,
-    /// From beginning to end.
+    /// Elapsed time.
     pub took_us: Figure,
     /// The thread's processor time.
     pub cpu_us: Figure,
-    /// The mean of that, at the agent's pace, in percent of one core.
+    /// The mean CPU use at the agent's rate, relative to one core.
     pub cpu_percent: f64,
 }
 
@@ -64,14 +64,14 @@ impl Spent {
     }
 }
 
-/// So many ticks, the first one not counted: it loads what the others find loaded.
+/// Measures `ticks` ticks, after one for warm-up.
 pub(super) fn measure(road: &Road, ticks: u32, tick: Duration) -> anyhow::Result<Vec<Chore>> {
     let over = AtomicBool::new(false);
     thread::scope(|scope| {
         let sending = scope.spawn(|| road.sender.run(|| send_until(road, &over)));
         let chores = road.router.run(|| keep(road, ticks, tick));
         over.store(true, Ordering::Relaxed);
-        sending.join().map_err(|_| anyhow::anyhow!("the sender is gone"))???;
+        sending.join().map_err(|_| anyhow::anyhow!("the sender panicked"))???;
         chores?
     })
 }
@@ -94,21 +94,21 @@ fn keep(road: &Road, ticks: u32, tick: Duration) -> anyhow::Result<Vec<Chore>> {
         let sample = reading.time(|| sensors.read());
         ensure!(
             sample.netdev_syn.is_some() && sample.kernel.is_some() && sample.uplink.is_some(),
-            "a sensor went blind: {:?}",
+            "a sensor has no input: {:?}",
             sensors.missing()
         );
-        told += sample.egress.context("the egress sensor went blind")?.syn.forwarded;
+        told += sample.egress.context("the egress sensor has no input")?.syn.forwarded;
         counting.time(|| guard.counters())?;
-        // As often as an agent does: each half second, and each second.
+        // The agent's intervals: 500 ms and 1 s.
         if number % 5 == 0 {
             renewing.time(|| guard.renew())?;
         }
         if number % 10 == 0 {
             let found = verifying.time(|| guard.verify())?;
-            ensure!(found == Found::Intact, "somebody else changed the limit");
+            ensure!(found == Found::Intact, "another program changed the SYN limit");
         }
     }
-    ensure!(told > 0, "there was nothing to tell");
+    ensure!(told > 0, "the sensors counted no SYN");
     fitting.take_out()?;
     Ok(vec![
         reading.told("sensors: read", 10.0)?,

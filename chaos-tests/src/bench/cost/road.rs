@@ -1,7 +1,7 @@
-//! Three hosts in a row: a sender, a router with its uplink, a sink that swallows what it gets.
+//! Three hosts in a row: a sender, a router and a sink.
 //!
-//! **Invariant.** All of it is anonymous namespaces of this process: nothing outlives it. Nobody answers what goes to
-//! [`NOBODY`], and no kernel talks by itself, so that what is counted is what was sent, one way through the router.
+//! **Invariant.** All are anonymous namespaces that end with this process. No host replies for [`NOBODY`] and
+//! the kernels send nothing unasked, so the counters see only test traffic, in one direction.
 
 use super::frames::Path;
 use anyhow::{Context as _, ensure};
@@ -12,9 +12,8 @@ use stead_deploy::lab::namespace::Namespace;
 
 /// The router's interface that the sensors watch.
 pub(super) const UPLINK: &str = "uplink";
-/// Behind the uplink; the router sends to the sink what is for it.
+/// An unassigned address that the router forwards to the sink.
 const NOBODY: Ipv4Addr = Ipv4Addr::new(10, 92, 0, 200);
-/// The sink's own address.
 pub(super) const SINK: Ipv4Addr = Ipv4Addr::new(10, 92, 0, 2);
 const SENDER: Ipv4Addr = Ipv4Addr::new(10, 91, 0, 2);
 const SENDER_MAC: [u8; 6] = [2, 0, 0, 0, 0x91, 2];
@@ -64,7 +63,7 @@ impl Road {
         Ok(Self { sender, router, sink, uplink, way_out })
     }
 
-    /// From the sender to nobody.
+    /// From the sender to [`NOBODY`].
     pub(super) const fn path(&self) -> Path {
         Path {
             from_mac: SENDER_MAC,
@@ -86,7 +85,7 @@ impl Road {
     }
 }
 
-/// It solicits routers and reports groups.
+/// IPv6 would send router solicitations and multicast reports.
 fn without_ipv6() -> anyhow::Result<()> {
     for links in ["all", "default"] {
         let file = format!("/proc/sys/net/ipv6/conf/{links}/disable_ipv6");

@@ -1,10 +1,9 @@
 //! One TCP stream from the router to the sink, as a download: data segments are nearly every packet of a web server.
 //!
-//! Twice: as the kernel sends (packets of up to 64 KiB, which hardware cuts up later), and segment by segment, as much as
-//! an uplink without offloads has to look at. Writer and reader share one processor: then the work bounds what comes through,
-//! and not where the scheduler puts the two.
+//! It runs with segmentation offload (packets of up to 64 KiB) and without. Writer and reader share one CPU,
+//! so throughput depends on the work and not on thread placement.
 //!
-//! **Invariant.** What counts is what the reader got. The limit has no part in it: it looks at SYNs.
+//! **Invariant.** Only bytes that the reader received count. The SYN limit does not affect them.
 
 use super::figure::{Figure, processor};
 use super::fitted::{Fitted, Fitting};
@@ -19,22 +18,22 @@ use std::time::{Duration, Instant};
 
 /// One write, and one read at most.
 const CHUNK_BYTES: usize = 64 << 10;
-/// For the reader to give up when the writer is gone.
+/// Socket timeout, in case the other end has failed.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// One stream through one fitting.
+/// The result for one router setup.
 #[derive(Debug, Serialize)]
 pub struct Streamed {
     /// Whether packets are one segment each.
     pub segment_by_segment: bool,
-    /// What the router was fitted with.
+    /// The router's setup.
     pub fitted: Fitted,
-    /// What the reader got, in 10^6 bits a second.
+    /// Goodput, in 10^6 bits per second.
     pub mbit_per_s: Figure,
     /// Processor time of writer and reader, in microseconds for 10^6 bytes; without what a kernel with
     /// `IRQ_TIME_ACCOUNTING` does for arriving packets.
     pub cpu_us_per_mb: Figure,
-    /// How much more than with nothing in the same round.
+    /// Overhead compared with the bare router in the same round.
     pub added_us_per_mb: Option<Figure>,
 }
 
@@ -50,7 +49,7 @@ pub(super) fn measure(road: &Road, rounds: u32, time: Duration) -> anyhow::Resul
         road.router.run(|| ip(&format!("link set {UPLINK} gso_max_segs {segments_max}")))??;
         let fittings = [Fitted::Nothing, Fitted::Sensors, Fitted::Limit];
         let mut played: [Vec<Round>; 3] = fittings.map(|_| Vec::new());
-        // Not counted: the kernel remembers between streams how a destination is reached.
+        // Warm-up: the kernel caches path information between streams.
         road.router.run(|| play(road, Fitted::Nothing, time))?.context("a first stream")?;
         for _ in 0..rounds {
             for (fitted, played) in fittings.iter().zip(&mut played) {
@@ -92,11 +91,11 @@ fn play(road: &Road, fitted: Fitted, time: Duration) -> anyhow::Result<Round> {
     stream.shutdown(Shutdown::Write)?;
     let written = processor() - before;
     let (bytes, read) =
-        reading.join().map_err(|_| anyhow::anyhow!("the reader is gone"))?.context("read the stream")?;
+        reading.join().map_err(|_| anyhow::anyhow!("the reader panicked"))?.context("read the stream")?;
     let took = begun.elapsed();
     fitting.take_out()?;
     let mb = f64::from(u32::try_from(bytes / 1_000)?) / 1e3;
-    anyhow::ensure!(mb > 0.0, "nothing came through");
+    anyhow::ensure!(mb > 0.0, "the reader received no data");
     Ok(Round {
         mbit_per_s: mb * 8.0 / took.as_secs_f64(),
         cpu_us_per_mb: (written + read).as_secs_f64() * 1e6 / mb,
@@ -106,13 +105,13 @@ fn play(road: &Road, fitted: Fitted, time: Duration) -> anyhow::Result<Round> {
 /// For this thread, and those that it starts.
 fn stay_on_one_processor() -> anyhow::Result<()> {
     let may = sched_getaffinity(None)?;
-    let last = (0..CpuSet::MAX_CPU).rev().find(|cpu| may.is_set(*cpu)).context("no processor for this")?;
+    let last = (0..CpuSet::MAX_CPU).rev().find(|cpu| may.is_set(*cpu)).context("no CPU is available")?;
     let mut one = CpuSet::new();
     one.set(last);
     sched_setaffinity(None, &one).context("stay on one processor")
 }
 
-/// Bytes until the end, and the processor time for them.
+/// Reads to the end. Returns the bytes and the CPU time.
 fn drain(mut stream: TcpStream) -> std::io::Result<(usize, Duration)> {
     let (mut bytes, mut buffer) = (0, vec![0; CHUNK_BYTES]);
     loop {

@@ -1,7 +1,7 @@
-//! A mesh in which nothing happens, in virtual time: the real core of every node, a network without loss, a log that is given.
+//! An idle mesh in virtual time: real cores, a lossless network and a modelled log.
 //!
-//! Counted is what the cores say to each other and the processor time that they take. Deliberately absent: encryption, packets,
-//! consensus, and the sensors.
+//! Measures the cores' messages and CPU time. Deliberately absent: encryption, packets, consensus and
+//! sensors.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -30,11 +30,10 @@ use stead_proto::time::{Instant, Span};
 use zeroize::Zeroizing;
 
 const LEASE_MS: u32 = 350;
-/// From one node to the next.
+/// One-way latency.
 const HOP: Span = Span::from_ms(1);
-/// How often the leader is heard.
 const HEARTBEAT: Span = Span::from_ms(250);
-/// Until leases are held, and everybody has seen everybody.
+/// Time until leases are held and all nodes have exchanged reports.
 const SETTLING: Span = Span::from_ms(10_000);
 const LEADER: NodeId = NodeId(1);
 
@@ -45,14 +44,14 @@ pub struct Cost {
     pub messages_per_s: f64,
     /// Their bytes, before encryption.
     pub bytes_per_s: f64,
-    /// Processor time of the core, in percent of one.
+    /// CPU use of the protocol core, relative to one CPU.
     pub cpu_percent: f64,
 }
 
-/// Watches a mesh of so many voters and learners for `time`.
+/// Measures a mesh of this size for `time`.
 ///
 /// # Errors
-/// That no such mesh can be, or that nobody serves in the end.
+/// If the size is invalid, or no node serves at the end.
 pub fn watch(voters: u8, learners: u8, time: Span) -> anyhow::Result<Cost> {
     let mut world = World::begin(voters, learners)?;
     world.run(SETTLING)?;
@@ -61,7 +60,7 @@ pub fn watch(voters: u8, learners: u8, time: Span) -> anyhow::Result<Cost> {
     world.run(time)?;
     let cpu_s = processor_s() - before;
     if !world.served {
-        bail!("nobody serves in a mesh of {voters} voters and {learners} learners");
+        bail!("no node serves in a mesh of {voters} voters and {learners} learners");
     }
     let seconds = Duration::from_nanos(time.as_ns()).as_secs_f64() * f64::from(voters + learners);
     let per_s = |count: u64| f64::from(u32::try_from(count).unwrap_or(u32::MAX)) / seconds;
@@ -173,7 +172,7 @@ impl World {
         }
     }
 
-    /// All have the whole log, and hear the leader.
+    /// Gives every node a complete log and a heartbeat.
     fn tell_raft(&mut self) {
         let (voters, learners): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
             self.nodes.keys().partition(|id| self.state.config.voters.contains(id));
@@ -236,14 +235,14 @@ impl World {
                 let sight = Sight::Front { endpoint, port: at.port(), holder, shown: Front::AsExpected };
                 self.at(arrival, id, Event::Saw(sight));
             }
-            Effect::Task(Task::Check(Look::Peer { .. })) => bail!("something looks wrong in a quiet mesh"),
+            Effect::Task(Task::Check(Look::Peer { .. })) => bail!("a node suspects a peer in an idle mesh"),
             Effect::Serve { .. } => self.served = true,
             Effect::StopServing { .. } => self.served = false,
             Effect::Task(Task::Rejoin(_))
             | Effect::Isolate(_)
             | Effect::IsolateSelf
             | Effect::Task(Task::Rebuild | Task::Withdraw | Task::Campaign { .. }) => {
-                bail!("something happened in a quiet mesh: {effect:?} of {id}")
+                bail!("unexpected effect in an idle mesh: {effect:?} from {id}")
             }
             Effect::StoreRecords(_) | Effect::Extend { .. } | Effect::ResetDeadManTimer | Effect::Task(_) => {
             }
@@ -261,7 +260,7 @@ fn key(number: u8) -> SecretKey {
     SecretKey::from_seed(&Zeroizing::new([number; 32]))
 }
 
-/// What this thread took so far, in seconds.
+/// The CPU time of this thread.
 fn processor_s() -> f64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.try_into().unwrap_or(0), time.tv_nsec.try_into().unwrap_or(0)).as_secs_f64()

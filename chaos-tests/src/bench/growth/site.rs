@@ -1,4 +1,4 @@
-//! Sites of any size for a mesh on the stage.
+//! Generates sites of any size for a lab mesh.
 
 use std::time::Duration;
 
@@ -10,23 +10,21 @@ use stead_proto::id::Name;
 use stead_proto::order::Act;
 use stead_proto::service::{Check, Service};
 
-/// The last number of the first endpoint's address; the others follow.
+/// The last byte of the first endpoint's address. The others are consecutive.
 const FIRST_ENDPOINT_HOST: u8 = 100;
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How much a site has. Every service is the sample site, probed by itself; every endpoint needs the first of them.
+/// Each service is a separate health check of the sample site. Every endpoint needs the first service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
-    /// Services.
     pub services: u8,
-    /// Endpoints.
     pub endpoints: u8,
 }
 
-/// Makes the site of a mesh so large, and waits until all of its endpoints are served.
+/// Applies a site of this size and waits until all endpoints are served.
 ///
 /// # Errors
-/// That the order is refused, or that not all are served in time.
+/// If the site is rejected, or on timeout.
 pub fn grow(stage: &mut Stage, lease_ms: u32, size: Size) -> anyhow::Result<()> {
     let mut site = sample_site(stage.address, lease_ms)?;
     let spec = site.endpoints.values().next().context("the sample has no endpoint")?.clone();

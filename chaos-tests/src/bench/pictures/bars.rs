@@ -1,4 +1,4 @@
-//! Bars side by side, with their values: no axis is needed to read them.
+//! Bar charts with value labels instead of an axis.
 
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
@@ -14,15 +14,14 @@ const BAR: i32 = 14;
 /// Room for the value behind the longest bar.
 const VALUE: i32 = 80;
 
-/// One bar.
 #[derive(Clone, Debug)]
 pub(super) struct Bar {
     pub(super) name: String,
-    /// Where it ends.
+    /// The length of the bar.
     pub(super) median: f64,
-    /// Where the line that goes on from there ends.
+    /// The end of the whisker.
     pub(super) high: f64,
-    /// What has to be said of it besides.
+    /// A warning printed beside the bar.
     pub(super) alarm: Option<String>,
 }
 
@@ -76,7 +75,7 @@ pub(super) fn draw(title: &str, panels: &[(String, Vec<Bar>)]) -> anyhow::Result
     Ok(Some(svg))
 }
 
-/// To the next whole one; the scale has seen to it that it is on the picture.
+/// The scale keeps the result inside the chart.
 #[allow(clippy::as_conversions, reason = "from f64 there is no other way, and it saturates")]
 fn pixels(value: f64) -> i32 {
     value.round() as i32

@@ -1,7 +1,7 @@
-//! The pictures of `docs/measurements.md`, as SVG, drawn from the rows that the benchmarks print.
+//! Draws the SVG charts of `docs/measurements.md` from the benchmarks' rows.
 //!
-//! **Invariant.** The same rows give the same bytes. A picture without rows is not drawn, and nothing in one is made up: each bar and
-//! point is a field of a row. Every picture has its own white ground, so that it can be read on a dark page.
+//! **Invariant.** The same rows give the same bytes. Each bar and point is a field of a row, and a chart
+//! without rows is omitted. The background is white, for readability on dark pages.
 
 mod bars;
 mod lines;
@@ -19,10 +19,10 @@ const OURS: RGBColor = RGBColor(0x2f, 0x6f, 0x9f);
 const THEIRS: RGBColor = RGBColor(0xa8, 0xa8, 0xa0);
 const ALARM: RGBColor = RGBColor(0xb0, 0x20, 0x20);
 
-/// Every picture for which there are rows, by the name of its file.
+/// Returns the file name and content of each chart that has rows.
 ///
 /// # Errors
-/// A row without what it should have.
+/// If a row lacks a field.
 pub fn draw(rows: &[Value]) -> anyhow::Result<Vec<(&'static str, String)>> {
     let of = |bench: &str| -> Vec<&Value> {
         rows.iter().filter(|row| row.get("bench").is_some_and(|name| name == bench)).collect()
@@ -35,7 +35,7 @@ pub fn draw(rows: &[Value]) -> anyhow::Result<Vec<(&'static str, String)>> {
     Ok(pictures.into_iter().filter_map(|(name, picture)| Some((name, picture?))).collect())
 }
 
-/// How long visitors were not served, blow by blow.
+/// Outages by fault.
 fn outages(rows: &[&Value]) -> anyhow::Result<Option<String>> {
     let mut panels: Vec<(String, Vec<Bar>)> = Vec::new();
     for row in rows {
@@ -105,7 +105,7 @@ fn number(row: &Value, field: &str) -> anyhow::Result<f64> {
     row.get(field).and_then(Value::as_f64).with_context(|| format!("no {field} in {row}"))
 }
 
-/// Ten and more without a fraction: it would be noise.
+/// Omits decimals from 10 up, where they are noise.
 fn rounded(value: f64) -> String {
     if value < 10.0 && value.fract() != 0.0 { format!("{value:.1}") } else { format!("{value:.0}") }
 }

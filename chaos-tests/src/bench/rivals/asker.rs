@@ -1,4 +1,5 @@
-//! A host that asks again and again who has an address, as every host does that comes anew: whoever answers would get its visits.
+//! Resolves an address repeatedly, as new hosts on the link would. Any server that replies would get their
+//! traffic.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,17 +13,17 @@ use stead_node::vip::{probe::probe, rtnl::Rtnl};
 
 const ASKS_EVERY: Duration = Duration::from_millis(10);
 
-/// Asks until it is dropped. Who answered is what a tap sees.
+/// Probes until dropped. A tap records the replies.
 pub struct Asker {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<anyhow::Result<()>>>,
 }
 
 impl Asker {
-    /// Starts asking from the visitor's host.
+    /// Starts probing from the visitor's host.
     ///
     /// # Errors
-    /// That the lab has none.
+    /// If the lab has no such host.
     pub fn start(lab: &Lab, address: IpAddr) -> anyhow::Result<Self> {
         let host = lab.namespace(Place::Visitor)?.try_clone()?;
         let stop = Arc::new(AtomicBool::new(false));
@@ -31,14 +32,14 @@ impl Asker {
         Ok(Self { stop, thread: Some(thread) })
     }
 
-    /// Stops asking.
+    /// Stops probing.
     ///
     /// # Errors
-    /// That it could not ask.
+    /// If a probe could not be sent.
     pub fn end(mut self) -> anyhow::Result<()> {
         self.stop.store(true, Ordering::Relaxed);
-        let thread = self.thread.take().context("it ends once")?;
-        thread.join().map_err(|_| anyhow!("the asker panicked"))?
+        let thread = self.thread.take().context("the prober was already stopped")?;
+        thread.join().map_err(|_| anyhow!("the prober panicked"))?
     }
 }
 

@@ -1,7 +1,7 @@
-//! etcd: three servers of the lab, one log.
+//! A cluster of three etcd servers in the lab.
 //!
-//! Asked by its JSON gateway, which is a part of it (`/v3/kv/put`), over one connection for each client. Its data lies where
-//! the stores of stead's agents would: in the directory given.
+//! Each client has one connection to the built-in JSON gateway (`/v3/kv/put`). The data is on the same file
+//! system as stead's stores.
 
 use std::path::Path;
 use std::process::Command;
@@ -18,9 +18,9 @@ use crate::commits::Client;
 const SERVERS: u8 = 3;
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
-/// How long the servers may take to elect one of them.
+/// Timeout for the election.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// `12345678`, in the alphabet of the gateway.
+/// `12345678` in base64.
 const VALUE: &str = "MTIzNDU2Nzg=";
 
 /// Three servers of etcd, as Debian packages it.
@@ -30,7 +30,7 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// What version there is here.
+    /// The installed version.
     #[must_use]
     pub fn version() -> Option<String> {
         let told = Command::new("etcd").arg("--version").output().ok()?.stdout;
@@ -38,7 +38,7 @@ impl Etcd {
         Some(line.strip_prefix("etcd Version: ")?.to_owned())
     }
 
-    /// Starts them with nothing but names and addresses, and waits until one of them leads.
+    /// Starts the servers with default settings.
     ///
     /// # Errors
     /// What could not be started or did not come about.
@@ -70,7 +70,8 @@ impl Etcd {
         Ok(Self { lab, servers })
     }
 
-    /// Clients with a key each, the first one at the leader and the others at the next servers in turn.
+    /// Waits for a leader and creates clients with separate keys, spread over the servers starting at the
+    /// leader.
     ///
     /// # Errors
     /// That nobody leads in time.
@@ -79,7 +80,7 @@ impl Etcd {
         let client = |number: u8| {
             let server = (leader + number) % SERVERS;
             let host = self.lab.namespace(Place::Node(server))?.try_clone()?;
-            // Two letters that are the same in the alphabet of the gateway: four of its own.
+            // These four characters are valid base64 as they are.
             let key = format!("aa{:02}", number);
             let (agent, address) = (web::client(PATIENCE), self.address(server, "kv/put"));
             let write = move || ask(&agent, &address, &json!({ "key": key, "value": VALUE })).map(drop);
@@ -99,11 +100,11 @@ impl Etcd {
                 return Ok(leader);
             }
             for server in &mut self.servers {
-                ensure!(server.is_running()?, "etcd has ended: {}", server.log_tail());
+                ensure!(server.is_running()?, "etcd exited: {}", server.log_tail());
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        bail!("no etcd leads within {PATIENCE:?}")
+        bail!("etcd elected no leader within {PATIENCE:?}")
     }
 
     fn leads(&self, server: u8) -> anyhow::Result<bool> {
@@ -111,7 +112,7 @@ impl Etcd {
             (web::client(Duration::from_secs(1)), self.address(server, "maintenance/status"));
         let host = self.lab.namespace(Place::Node(server))?;
         let status = host.run(|| ask(&agent, &address, &json!({})))??;
-        let leader = status.get("leader").context("it knows no leader")?;
+        let leader = status.get("leader").context("etcd has no leader")?;
         Ok(Some(leader) == status.pointer("/header/member_id"))
     }
 }

@@ -16,19 +16,19 @@ use stead_proto::time::Span;
 use super::{Asker, Blow, Struck};
 
 const SERVERS: u8 = 3;
-/// The last number of the address that they share.
+/// The last byte of the shared address.
 const SHARED_HOST: u8 = 100;
-/// How long the servers may take to agree on one of them.
+/// Timeout for the election of a master.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long a blow lasts once visitors are served again: longer than any of its timers.
+/// How long a fault continues after the takeover.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
-/// How often the master shows itself; the others wait for three of them.
+/// The advertisement interval. Backups take over after three intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Adverts {
-    /// Each second, as it comes.
+    /// One second.
     Default,
-    /// Every so many hundredths of a second, by VRRP version 3.
+    /// Uses VRRP version 3.
     Centiseconds(u8),
 }
 
@@ -44,7 +44,6 @@ impl Adverts {
     }
 }
 
-/// Whether it can be had here.
 #[must_use]
 pub fn is_installed() -> bool {
     Command::new("keepalived").arg("--version").output().is_ok_and(|told| told.status.success())
@@ -62,7 +61,7 @@ pub struct Keepalived {
 }
 
 impl Keepalived {
-    /// Starts them, and waits until one of them has the address. `program` is one that knows `sample-site`.
+    /// Starts the servers and waits until one has the address. `program` must support `sample-site`.
     ///
     /// # Errors
     /// What could not be started or did not come about.
@@ -77,7 +76,7 @@ impl Keepalived {
         Ok(all)
     }
 
-    /// Strikes the server that has the address, once there is one, waits until visitors are served again, and mends it.
+    /// Injects a fault into the master, waits for the takeover, and repairs the fault.
     ///
     /// # Errors
     /// What did not come about.
@@ -175,7 +174,7 @@ impl Keepalived {
     }
 
     fn daemon(&mut self, server: u8) -> anyhow::Result<&mut Process> {
-        Ok(&mut self.server(server)?.as_mut().context("its host is lost")?.1)
+        Ok(&mut self.server(server)?.as_mut().context("the server is down")?.1)
     }
 
     fn with_the_address(&self) -> Vec<u8> {
@@ -185,7 +184,7 @@ impl Keepalived {
         (0..SERVERS).filter(has).collect()
     }
 
-    /// Waits until one server has the address, the same for a second.
+    /// Waits until exactly one server has had the address for a second.
     fn until_one_answers(&mut self) -> anyhow::Result<u8> {
         let mut alone: Option<(u8, Instant)> = None;
         self.until("one server has the address", |all| {
@@ -207,7 +206,7 @@ impl Keepalived {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        bail!("not within {PATIENCE:?}: {what}; see {}", self.directory.display())
+        bail!("timed out after {PATIENCE:?} waiting until {what}; see {}", self.directory.display())
     }
 }
 

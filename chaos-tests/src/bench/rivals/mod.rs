@@ -1,6 +1,6 @@
-//! What most people put in front of one address, struck by the same blows as stead, in the same lab, seen by the same visitor.
+//! Runs keepalived and etcd for comparison, with the same lab, faults and visitor as stead.
 //!
-//! **Invariant.** Nothing is tuned against a rival: its daemon is Debian's, its configuration the one that its manual shows.
+//! **Invariant.** The comparison is fair: each daemon is Debian's build, configured as in its manual.
 
 mod asker;
 mod etcd;
@@ -14,14 +14,14 @@ pub use keepalived::{Adverts, Keepalived, is_installed};
 
 use crate::failover::Scenario;
 
-/// What happens to the server that answers for the address.
+/// A fault of the server that has the address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blow {
-    /// It is gone: cable and processes.
+    /// The link goes down and all processes are killed.
     HostLost,
     /// The other servers do not reach it; visitors do.
     CutFromPeers,
-    /// The daemon stands still (SIGSTOP), and its kernel answers on.
+    /// The daemon is paused (SIGSTOP), but its kernel keeps answering.
     Frozen,
 }
 
@@ -29,7 +29,7 @@ impl Blow {
     /// All of them.
     pub const ALL: [Self; 3] = [Self::HostLost, Self::CutFromPeers, Self::Frozen];
 
-    /// In words.
+    /// The label in tables and charts.
     #[must_use]
     pub const fn what(self) -> &'static str {
         match self {
@@ -39,7 +39,7 @@ impl Blow {
         }
     }
 
-    /// The same, played to stead.
+    /// The equivalent scenario for stead.
     #[must_use]
     pub const fn scenario(self) -> Scenario {
         match self {
@@ -50,10 +50,9 @@ impl Blow {
     }
 }
 
-/// What came of a blow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Struck {
-    /// The longest time in which visitors were not served, until what was broken is mended.
+    /// The longest outage before the repair.
     pub outage: Span,
     /// For how long two servers answered for the address.
     pub both: Span,

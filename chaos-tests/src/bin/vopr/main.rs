@@ -1,4 +1,4 @@
-//! Plays whole meshes in virtual time, one process for each seed; prints the command that repeats a failure.
+//! Simulates whole meshes in virtual time, one process per seed. Prints the command that repeats a failure.
 
 mod moment;
 mod sys;
@@ -15,34 +15,35 @@ use std::io::{IsTerminal, Write, stderr, stdout};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Plays whole meshes in virtual time: real agents, simulated disks, clocks and links, and everything that may go wrong.
+/// Simulate whole meshes in virtual time: real agents on faulty disks, clocks and links.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// The seed of the run, or of the first one.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Plays so many runs, on all cores, and prints what they came to together.
+    /// Run this many seeds on all CPUs and print the totals.
     #[arg(long)]
     seeds: Option<u64>,
     /// How long the faults of a run go on, in virtual minutes.
     #[arg(long, default_value_t = 30)]
     minutes: u64,
-    /// Plants a known bug, which has to be found: a name, or `help` for all of them.
+    /// Plant a known bug, which the search must find. `help` lists the names.
     #[arg(long)]
     flaw: Option<String>,
-    /// Tells a single run step by step, from this virtual second on; RUST_LOG adds what the agents log.
+    /// Trace a single run from this virtual second on. RUST_LOG adds the agents' logs.
     #[arg(long)]
     tell_from: Option<u64>,
-    /// Until this one.
+    /// End the trace at this virtual second.
     #[arg(long, default_value_t = u64::MAX / 1_000)]
     tell_to: u64,
-    /// Tells a single run up to the first step that contains this text, and ten virtual seconds before: "is lost for good".
+    /// Trace the ten virtual seconds up to the first step that contains this text, such as "is lost for
+    /// good".
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["tell_from", "seeds"])]
     tell_until: Option<String>,
-    /// Begins no further run after so many real minutes.
+    /// Start no new run after this many real minutes.
     #[arg(long, default_value_t = 60)]
     within: u64,
-    /// Prints the sum as JSON; a single run always is.
+    /// Print the totals as JSON. A single run always prints JSON.
     #[arg(long)]
     json: bool,
     /// Adds a row to this file: chaos-tests/ledger.csv.
@@ -74,7 +75,8 @@ fn one(arguments: &Arguments) -> anyhow::Result<()> {
     }
     sys::seed(seed);
     stead_proto::sign::mock::switch_on();
-    let dir = tempfile::Builder::new().prefix("vopr-").tempdir().context("no directory for the hosts")?;
+    let dir =
+        tempfile::Builder::new().prefix("vopr-").tempdir().context("create a directory for the hosts")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
     let outcome = runtime.block_on(play(run, dir.path()))?;
     let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
@@ -154,11 +156,11 @@ fn print_table(found: &Found) -> anyhow::Result<()> {
         ("leaders", sum.leaders),
         ("takeovers", sum.takeovers),
         ("commands", sum.entries),
-        ("orders acknowledged", sum.acked),
+        ("commands acknowledged", sum.acked),
         ("link faults", sum.link_faults),
-        ("hostile servers cut off", sum.isolated),
+        ("hostile servers isolated", sum.isolated),
     ];
-    writeln!(out, "{:>10.1}  cluster-hours, {speed:.1} for a minute of a core", found.cluster_hours())?;
+    writeln!(out, "{:>10.1}  cluster-hours, {speed:.1} per CPU minute", found.cluster_hours())?;
     for (name, count) in rows {
         writeln!(out, "{count:>10}  {name}")?;
     }

@@ -1,14 +1,14 @@
-//! The way to a moment. What a run comes to follows from its seed, so it is played once to find the moment, and again to tell how it
-//! came to that.
+//! Implements `--tell-until`. Runs are deterministic, so a first run finds the step and a second one traces
+//! up to it.
 
 use anyhow::Context as _;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-/// How much of a run is told before the moment, in ms of virtual time.
+/// Virtual time that is traced before the step.
 pub(crate) const BEFORE_MS: u64 = 10_000;
 
-/// When the first step of a run is told that contains `text`, in ms of virtual time; `run` are the arguments that play it.
+/// The virtual time in ms of the first step that contains `text`. `run` holds the run's arguments.
 pub(crate) fn find(run: &[String], text: &str) -> anyhow::Result<u64> {
     let mut played = Command::new(std::env::current_exe()?)
         .args(run)
@@ -22,8 +22,7 @@ pub(crate) fn find(run: &[String], text: &str) -> anyhow::Result<u64> {
     // It may have ended meanwhile.
     let _ = played.kill();
     played.wait()?;
-    found?
-        .with_context(|| format!("no step of this run contains {text:?}: `--tell-from 0` tells all of them"))
+    found?.with_context(|| format!("no step of this run contains {text:?}: `--tell-from 0` prints all steps"))
 }
 
 fn first(played: &mut Child, text: &str) -> anyhow::Result<Option<u64>> {
@@ -39,7 +38,7 @@ fn first(played: &mut Child, text: &str) -> anyhow::Result<Option<u64>> {
     Ok(None)
 }
 
-/// The time that a step begins with; what it changed is told in lines without.
+/// Parses a step's timestamp. The lines of its state diff have none.
 fn time(line: &str) -> Option<u64> {
     let (seconds, rest) = line.get(..13)?.split_once('.')?;
     let (seconds, ms): (u64, u64) = (seconds.trim().parse().ok()?, rest.parse().ok()?);

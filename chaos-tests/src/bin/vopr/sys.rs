@@ -1,8 +1,7 @@
-//! Closes the two ways on which this process would get true randomness: with them open, hash maps and the runtime would
-//! do things in another order in each run.
+//! Replaces both sources of randomness, which would make hash maps and the runtime nondeterministic.
 //!
-//! **Invariant.** These definitions take the place of the C library's in this program alone. All other system calls go
-//! through unchanged.
+//! **Invariant.** These definitions override libc's in this binary only. All other system calls pass through
+//! unchanged.
 #![allow(unsafe_code, clippy::as_conversions, reason = "the C library's interface")]
 
 use chaos_tests::rng::Rng;
@@ -11,17 +10,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 static STATE: AtomicU64 = AtomicU64::new(0);
 
-/// Begins the stream of what counts as random here.
 pub(crate) fn seed(seed: u64) {
     STATE.store(seed, Ordering::Relaxed);
 }
 
-/// The next number for whichever thread asks.
+/// All threads share one sequence.
 fn next() -> u64 {
     Rng::new(STATE.fetch_add(Rng::STEP, Ordering::Relaxed)).bits()
 }
 
-/// Takes the place of `getrandom(3)`, which the standard library asks.
+/// Overrides `getrandom(3)`, which the standard library calls.
 #[unsafe(no_mangle)]
 extern "C" fn getrandom(buffer: *mut c_void, length: size_t, _flags: c_uint) -> ssize_t {
     for at in 0..length {
@@ -31,7 +29,7 @@ extern "C" fn getrandom(buffer: *mut c_void, length: size_t, _flags: c_uint) -> 
     length as ssize_t
 }
 
-/// Takes the place of `syscall(2)`, by which the crate `getrandom` asks.
+/// Overrides `syscall(2)`, which the `getrandom` crate calls.
 #[unsafe(no_mangle)]
 extern "C" fn syscall(
     number: c_long,
@@ -47,7 +45,7 @@ extern "C" fn syscall(
     }
     let result = raw(number, [a, b, c, d, e, f]);
     if (-4_095..0).contains(&result) {
-        // SAFETY: the C library's place for it is always valid for this thread.
+        // SAFETY: the location of errno is always valid for the calling thread.
         unsafe { *libc::__errno_location() = -result as i32 };
         return -1;
     }

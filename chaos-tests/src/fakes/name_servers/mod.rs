@@ -1,7 +1,7 @@
-//! Real name servers for tests: a primary that takes changes by RFC 2136, and secondaries that follow it.
+//! Real name servers for tests: a primary that accepts RFC 2136 updates, and secondaries.
 //!
-//! **Invariant.** Each runs in the network namespace and the directory that it is given, and ends when it is dropped. The key `stead` may
-//! change the addresses and the mark of [`HOST`] and nothing else, where the server knows such rights.
+//! **Invariant.** Each stays in its namespace and directory, and stops when dropped. Where the server
+//! supports it, the key `stead` may update only the addresses and the marker record of [`HOST`].
 
 mod settings;
 
@@ -15,16 +15,13 @@ use stead_deploy::lab::{namespace::Namespace, process::Process};
 use stead_node::dns::Authorities;
 use stead_proto::dns::Dns;
 
-/// The zone.
 pub const ZONE: &str = "example.org";
-/// The name in it that moves.
+/// The name that fails over.
 pub const HOST: &str = "www.example.org";
-/// The key that may move it.
+/// The TSIG secret that may update [`HOST`].
 pub const SECRET: &str = "mZ1hC8Y0vWdb5z8bT1e5Yk0cQwq3lGHqj1H3m6N2X0s=";
-/// How long one may take until it answers.
 const STARTS_WITHIN: Duration = Duration::from_secs(20);
 
-/// Which program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// ISC's `named`.
@@ -42,7 +39,6 @@ impl Kind {
     pub const PROGRAMS: [&str; 4] = ["named", "knotd", "pdns_server", "sqlite3"];
 }
 
-/// One name server.
 #[derive(Debug)]
 pub struct NameServer {
     process: Process,
@@ -50,7 +46,8 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// Starts the primary of [`ZONE`] at `at`, with the addresses of the zone's name servers and what `records` adds.
+    /// Starts the primary of [`ZONE`] at the first address in `servers`. The zone lists all `servers`, plus
+    /// `records`.
     ///
     /// # Errors
     /// With what the server said.
@@ -101,14 +98,14 @@ impl NameServer {
         self.at
     }
 
-    /// What it said.
+    /// The last lines of the server's log.
     #[must_use]
     pub fn log(&self) -> String {
         self.process.log_tail()
     }
 }
 
-/// How an endpoint finds this primary; its key goes into `directory`.
+/// Returns an endpoint's DNS settings for this primary, and writes the key into `directory`.
 ///
 /// # Errors
 /// If the key cannot be written.

@@ -88,7 +88,7 @@ impl Settings {
         Ok(Self { argv: vec!["knotd".into(), "-c".into(), file.display().to_string()] })
     }
 
-    /// It knows no rights for a single name.
+    /// PowerDNS has no per-name permissions.
     fn power_dns(directory: &Path, at: IpAddr, zone: &Path) -> anyhow::Result<Self> {
         let (place, database) = (directory.display().to_string(), directory.join("zones.sqlite3"));
         fs::write(

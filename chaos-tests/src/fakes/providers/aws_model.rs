@@ -1,4 +1,4 @@
-//! Whether a call and its answer are as AWS' own model of a service has them: the shapes behind its client libraries.
+//! Validates requests and responses against the service models from which AWS generates its SDKs.
 
 use serde_json::{Map, Value};
 
@@ -10,7 +10,6 @@ pub(super) struct AwsModel {
     shapes: Value,
 }
 
-/// An element of XML.
 #[derive(Debug, Default)]
 struct Element {
     name: String,
@@ -79,7 +78,7 @@ impl AwsModel {
             }
             Some("structure") => {
                 let members = shape["members"].as_object().cloned().unwrap_or_default();
-                // What travels in the path or the query is no element.
+                // Members in the path or query are not XML elements.
                 let inside = |name: &str| {
                     let member = members.iter().find(|(key, member)| {
                         member.get("location").is_none()
@@ -132,20 +131,20 @@ impl Specified for AwsModel {
     }
 }
 
-/// The outermost element of a text without comments, as both sides write it.
+/// Parses the root element. Comments are not supported, as neither side writes any.
 fn parse(text: &str) -> Element {
     let mut open = vec![Element::default()];
     let tags = text.split('<').skip(1).filter_map(|rest| rest.split_once('>')).map(|(tag, _)| tag);
     for tag in tags.filter(|tag| !tag.starts_with('?')) {
         if tag.starts_with('/') {
             let Some(done) = open.pop() else { break };
-            open.last_mut().expect("the first one stays").children.push(done);
+            open.last_mut().expect("the root is never popped").children.push(done);
         } else {
             let name = tag.split([' ', '/']).next().unwrap_or_default().to_owned();
             open.push(Element { name, children: Vec::new() });
             if tag.ends_with('/') {
                 let done = open.pop().unwrap_or_default();
-                open.last_mut().expect("the first one stays").children.push(done);
+                open.last_mut().expect("the root is never popped").children.push(done);
             }
         }
     }

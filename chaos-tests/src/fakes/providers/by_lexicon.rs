@@ -9,7 +9,6 @@ use crate::name_servers::ZONE;
 /// An account with one zone.
 #[derive(Clone, Debug, Default)]
 pub struct ByLexicon {
-    /// Its records.
     pub zone: Numbered,
 }
 

@@ -19,12 +19,12 @@ pub struct Cloudflare {
 }
 
 impl Cloudflare {
-    /// Adds one; says its number.
+    /// Adds a record and returns its ID.
     pub fn add(&mut self, kind: &str, name: &str, content: &str, ttl: u32) -> u32 {
         self.put(json!({ "type": kind, "name": name, "content": content, "ttl": ttl, "proxied": false }))
     }
 
-    /// Adds one whose visitors come through Cloudflare's own servers; it has no time to live of its own.
+    /// Adds a proxied record, whose TTL is automatic.
     pub fn add_proxied(&mut self, kind: &str, name: &str, content: &str) -> u32 {
         self.put(json!({ "type": kind, "name": name, "content": content, "ttl": 1, "proxied": true }))
     }
@@ -42,7 +42,7 @@ impl Cloudflare {
         self.last
     }
 
-    /// What a name server returns for a name: the contents by type.
+    /// The contents of the records with this type and name.
     #[must_use]
     pub fn at(&self, kind: &str, name: &str) -> Vec<String> {
         let is_wanted = |record: &&Value| record["type"] == kind && record["name"] == name;
@@ -50,7 +50,7 @@ impl Cloudflare {
         self.records.values().filter(is_wanted).map(content).collect()
     }
 
-    /// Whether visitors of all such records come through Cloudflare's own servers.
+    /// Whether all matching records are proxied.
     #[must_use]
     pub fn is_proxied(&self, kind: &str, name: &str) -> bool {
         let mut records =

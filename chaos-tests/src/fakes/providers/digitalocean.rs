@@ -10,23 +10,19 @@ use super::specification::OpenApi;
 use super::{Call, Company, Reply, Specified};
 use crate::name_servers::ZONE;
 
-/// What the team has.
 #[derive(Clone, Debug, Default)]
 pub struct DigitalOcean {
-    /// The records of its zone.
     pub zone: Numbered,
     droplets: Vec<IpAddr>,
-    /// Power and firewalls of its servers.
     pub fenced: Fenced,
     reserved: Vec<(IpAddr, Option<usize>)>,
-    /// Whether actions are never found, as those of some addresses.
+    /// Makes action lookups return 404, as the real API does for some addresses.
     pub hides_actions: bool,
     /// Whether actions are accepted, and then fail.
     pub fails: bool,
 }
 
 impl DigitalOcean {
-    /// Adds a droplet.
     pub fn add_droplet(&mut self, address: IpAddr) {
         self.droplets.push(address);
     }
@@ -114,7 +110,7 @@ impl Company for DigitalOcean {
                 done(200, Self::action(if self.fails { "errored" } else { "completed" }))
             }
             ("GET", ["v2", "domains", ZONE, "records"], _) => {
-                // One on each page.
+                // One record per page, to test pagination.
                 let page: usize = call.asks("page").parse().unwrap_or(1);
                 let all: Vec<Value> =
                     self.zone.all().map(|(number, record)| numbered(number, record)).collect();

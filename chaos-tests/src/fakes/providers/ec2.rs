@@ -4,12 +4,11 @@ use super::aws_model::AwsModel;
 use super::machines::{Fleet, id};
 use super::{Call, Company, Reply, Specified};
 
-/// What the account has in one region.
+/// An account's resources in one region.
 #[derive(Clone, Debug, Default)]
 pub struct Ec2 {
-    /// Its instances and its address.
     pub fleet: Fleet,
-    /// Whether instances have their primary private address alone.
+    /// Gives instances only their primary private address.
     pub lacks_secondary: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Hetzner's cloud: a zone with its sets of records. What is asked for is an action, which takes a while.
+//! Hetzner Cloud: servers, floating IPs and a zone. Changes are asynchronous actions.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,14 +12,13 @@ use crate::name_servers::ZONE;
 
 const WHEN: &str = "2026-01-01T05:20:00Z";
 
-/// What the project has.
 #[derive(Clone, Debug, Default)]
 pub struct Hetzner {
     /// The sets of records by name and type: the values and the TTL.
     sets: BTreeMap<(String, String), (Vec<String>, Option<u64>)>,
-    /// How often an action is still running when it is looked at.
+    /// The number of polls for which an action stays `running`.
     pub slowness: u32,
-    /// Whether the company is down, or the account is shut.
+    /// Simulates a provider outage or a suspended account.
     pub unavailable: bool,
     /// Whether the next action fails after it was accepted.
     pub fails: bool,
@@ -27,7 +26,6 @@ pub struct Hetzner {
     /// The floating IPs, each with its server, and the servers by address.
     floating: Vec<(IpAddr, Option<usize>)>,
     servers: Vec<IpAddr>,
-    /// Power and firewalls of its servers.
     pub fenced: Fenced,
 }
 
@@ -38,13 +36,13 @@ impl Hetzner {
         self.sets.get(&(name.into(), kind.into())).map(|(values, _)| values.clone()).unwrap_or_default()
     }
 
-    /// Puts a set there.
+    /// Creates or replaces a record set.
     pub fn put(&mut self, kind: &str, name: &str, values: &[&str], ttl: Option<u64>) {
         let values = values.iter().map(ToString::to_string).collect();
         self.sets.insert((name.into(), kind.into()), (values, ttl));
     }
 
-    /// Adds a server; its number is that of its place.
+    /// Adds a server. Its ID is its index.
     pub fn add_server(&mut self, address: IpAddr) {
         self.servers.push(address);
     }
@@ -61,7 +59,7 @@ impl Hetzner {
         self.servers.get((*server)?).copied()
     }
 
-    /// Changes it behind everybody's back.
+    /// Reassigns a floating IP without an API call.
     pub fn assign(&mut self, address: IpAddr, to: IpAddr) {
         let server = self.servers.iter().position(|server| *server == to);
         self.floating.iter_mut().filter(|(ip, _)| *ip == address).for_each(|(_, at)| *at = server);
@@ -94,7 +92,7 @@ impl Hetzner {
         self.action(self.actions.len())
     }
 
-    /// Each look brings it nearer to its end.
+    /// Each poll advances the action.
     fn action(&mut self, id: usize) -> Value {
         let (left, fails) = self.actions.get_mut(id.wrapping_sub(1)).map_or((0, false), |(left, fails)| {
             let now = *left;

@@ -1,4 +1,4 @@
-//! As much of HTTP as a driver's client uses: one request, one answer, and the connection ends.
+//! A minimal HTTP server: one request per connection.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -11,18 +11,16 @@ use serde_json::Value;
 const PATIENCE: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// What was asked.
+/// A request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Call {
-    /// `GET`.
     pub method: String,
     /// Without the query.
     pub path: String,
-    /// What follows the path.
     pub query: BTreeMap<String, String>,
     /// The token of the `authorization` header.
     pub token: String,
-    /// The body; null if there is none, and a text if it is no JSON.
+    /// Null if empty, and a string if it is not JSON.
     pub body: Value,
 }
 
@@ -47,12 +45,10 @@ impl Call {
     }
 }
 
-/// What is answered.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reply {
-    /// The status.
     pub status: u16,
-    /// The body; null if there is none, and a text if it is no JSON.
+    /// Null if empty, and a string if it is not JSON.
     pub body: Value,
 }
 

@@ -9,12 +9,11 @@ use crate::name_servers::ZONE;
 /// An account with one zone.
 #[derive(Clone, Debug, Default)]
 pub struct Linode {
-    /// Its records.
     pub zone: Numbered,
 }
 
 impl Company for Linode {
-    /// What is asked here is lexicon's affair.
+    /// The requests come from lexicon, so they are not validated.
     fn specification() -> Box<dyn Specified> {
         Box::new(Unspecified)
     }

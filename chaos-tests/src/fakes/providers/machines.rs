@@ -1,4 +1,4 @@
-//! What the stand-ins of providers keep about their servers. The id of a server is its place in their list.
+//! Server state shared by the fake providers. A server's ID is its index.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -31,13 +31,12 @@ impl Fenced {
 /// Servers and one floating IP.
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
-    /// Their public addresses.
+    /// Public addresses.
     pub servers: Vec<IpAddr>,
     /// The floating IP.
     pub floating: String,
-    /// The server that has it.
+    /// The server that has the floating IP.
     pub holder: Option<usize>,
-    /// Their power and firewalls.
     pub fenced: Fenced,
 }
 
@@ -55,5 +54,5 @@ impl Fleet {
 
 /// The number in an id such as `7` or `i-7`.
 pub(super) fn id<T: std::str::FromStr>(text: &str) -> T {
-    text.rsplit('-').next().and_then(|number| number.parse().ok()).expect("an id that this stand-in gave out")
+    text.rsplit('-').next().and_then(|number| number.parse().ok()).expect("this fake issued the ID")
 }

@@ -1,13 +1,13 @@
-//! Interfaces of hosting companies and DNS services, each with its state in memory, for drivers to talk to.
+//! In-memory fakes of the APIs of hosting and DNS providers.
 //!
-//! Every request and every answer is compared with the company's own specification (`chaos-tests/api`), so neither the driver nor the
-//! stand-in can drift from it.
+//! Requests and responses are validated against the provider's specification (`chaos-tests/api`), so neither
+//! driver nor fake can drift from it.
 //!
-//! **Invariant.** A stand-in listens on the loopback interface or in a network that a test has made, and ends when it is dropped.
+//! **Invariant.** A fake listens on loopback or in a test's own network, and stops when dropped.
 #![allow(
     clippy::indexing_slicing,
     clippy::wildcard_enum_match_arm,
-    reason = "a field that is missing in JSON reads as null, and a stand-in that panics fails its test"
+    reason = "a missing JSON field reads as null, and a fake that panics fails its test"
 )]
 
 mod aws_model;
@@ -51,18 +51,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
-/// The one token that is good.
+/// The token with full access.
 pub const TOKEN: &str = "good-token";
-/// One that may only read.
+/// A read-only token.
 pub const READER: &str = "reading-token";
 
-/// A specification that calls and answers can be compared with.
+/// An API specification.
 pub trait Specified {
-    /// What is not as specified.
+    /// Returns the violations.
     fn compare(&self, call: &Call, reply: &Reply) -> Vec<String>;
 }
 
-/// Where nothing is specified, nothing is wrong.
+/// Accepts everything.
 struct Unspecified;
 
 impl Specified for Unspecified {
@@ -71,32 +71,31 @@ impl Specified for Unspecified {
     }
 }
 
-/// What a company does with a call.
+/// The behaviour of one provider's API.
 pub trait Company: Send + 'static {
-    /// What it says of its own interface.
     fn specification() -> Box<dyn Specified>;
 
-    /// Answers, and changes what has to change.
+    /// Handles a request.
     fn answer(&mut self, call: &Call) -> Reply;
 
-    /// How it says that something is wrong.
+    /// Builds an error in the provider's format.
     fn error(status: u16, code: &str, message: &str) -> Reply;
 }
 
-/// Something that goes wrong with one call.
+/// A fault that affects one request.
 #[derive(Clone, Debug)]
 pub enum Fault {
-    /// Nothing goes wrong with this one.
+    /// No fault.
     Passes,
-    /// This comes instead of an answer, and nothing is done.
+    /// Returns this status and body without executing the request.
     Says(u16, String),
-    /// It is done, and the answer gets lost.
+    /// Executes the request and drops the response.
     Lost,
-    /// Neither is done.
+    /// Drops the request.
     Dropped,
 }
 
-/// A company that listens.
+/// A running fake.
 #[derive(Debug)]
 pub struct Provider<C> {
     inside: Arc<Mutex<Inside<C>>>,
@@ -110,7 +109,7 @@ struct Inside<C> {
     company: C,
     faults: VecDeque<Fault>,
     calls: Vec<Call>,
-    /// Where a call or an answer was not as specified.
+    /// Violations of the specification.
     violations: Vec<String>,
 }
 
@@ -154,23 +153,23 @@ impl<C: Company> Provider<C> {
         format!("http://{}", self.at)
     }
 
-    /// Lets these go wrong, one with each of the next calls.
+    /// Queues one fault for each of the next requests.
     pub fn fail(&self, faults: impl IntoIterator<Item = Fault>) {
         lock(&self.inside).faults.extend(faults);
     }
 
-    /// Looks at the company itself, or changes it behind everybody's back.
+    /// Reads or changes the provider's state directly.
     pub fn with<T>(&self, look: impl FnOnce(&mut C) -> T) -> T {
         look(&mut lock(&self.inside).company)
     }
 
-    /// The calls since the last time.
+    /// Takes the requests recorded so far.
     #[must_use]
     pub fn calls(&self) -> Vec<Call> {
         std::mem::take(&mut lock(&self.inside).calls)
     }
 
-    /// Where a call or an answer was not as specified.
+    /// Violations of the specification.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         lock(&self.inside).violations.clone()
@@ -180,7 +179,7 @@ impl<C: Company> Provider<C> {
 impl<C> Drop for Provider<C> {
     fn drop(&mut self) {
         self.ends.store(true, Ordering::Release);
-        // To wake it; from another namespace than its own it is left to itself.
+        // Connect to wake the thread. From another namespace this fails, and the thread stays detached.
         if TcpStream::connect(self.at).is_ok()
             && let Some(thread) = self.thread.take()
         {
@@ -208,7 +207,7 @@ fn serve<C: Company>(
         Some(Fault::Lost | Fault::Passes) | None => {}
     }
     let may_only_read = call.token.contains(READER) && call.writes();
-    // OVH tells its time to everybody.
+    // OVH's time endpoint needs no authentication.
     let is_public = call.path.ends_with("/auth/time");
     let reply = if is_public || call.token.contains(TOKEN) || call.token.contains(READER) && !may_only_read {
         inside.company.answer(&call)
@@ -217,7 +216,7 @@ fn serve<C: Company>(
     } else {
         C::error(401, "unauthorized", "unable to authenticate")
     };
-    // Not every company specifies how it refuses a token.
+    // Not every provider specifies its response to missing permissions.
     if !may_only_read {
         inside.violations.extend(specification.compare(&call, &reply));
     }

@@ -5,12 +5,10 @@ use serde_json::json;
 use super::machines::{Fleet, id};
 use super::{Call, Company, Reply, Specified, Unspecified};
 
-/// What the account has.
 #[derive(Clone, Debug, Default)]
 pub struct Ovh {
-    /// Its servers and its address.
     pub fleet: Fleet,
-    /// Whether another move waits.
+    /// Whether another move is pending.
     pub is_busy: bool,
     /// Whether moves are accepted, and then fail.
     pub fails: bool,

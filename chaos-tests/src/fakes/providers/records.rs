@@ -1,4 +1,4 @@
-//! A zone whose records have numbers, and are changed one with each call.
+//! A zone with numbered records, changed one per request.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,11 @@ pub struct Numbered {
 }
 
 impl Numbered {
-    /// Adds one.
     pub fn add(&mut self, kind: &str, name: &str, data: &str, ttl: u32) {
         self.put(&json!({ "type": kind, "name": name, "data": data, "ttl": ttl }));
     }
 
-    /// What a name server returns for a name: the contents by type.
+    /// The contents of the records with this type and name.
     #[must_use]
     pub fn at(&self, kind: &str, name: &str) -> Vec<String> {
         let is_wanted = |record: &&Value| record["type"] == kind && record["name"] == name;
@@ -27,7 +26,6 @@ impl Numbered {
         self.records.values().filter(is_wanted).map(data).collect()
     }
 
-    /// All of them, with their numbers.
     pub(super) fn all(&self) -> impl Iterator<Item = (u64, &Value)> {
         self.records.iter().map(|(number, record)| (*number, record))
     }
@@ -42,7 +40,8 @@ impl Numbered {
         self.last
     }
 
-    /// Changes or deletes the record with this number; what it is now, or null. Nothing if there is none.
+    /// Updates or deletes a record. Returns the new record, null after a deletion, or `None` if it does not
+    /// exist.
     pub(super) fn change(&mut self, call: &Call, number: &str) -> Option<Value> {
         let number = number.parse().ok()?;
         if call.method == "DELETE" {

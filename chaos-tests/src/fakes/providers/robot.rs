@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::{Call, Company, Reply, Specified, Unspecified};
 
-/// What the account has.
 #[derive(Clone, Debug, Default)]
 pub struct Robot {
     servers: Vec<IpAddr>,
@@ -15,7 +14,6 @@ pub struct Robot {
 }
 
 impl Robot {
-    /// Adds a server.
     pub fn add_server(&mut self, address: IpAddr) {
         self.servers.push(address);
     }

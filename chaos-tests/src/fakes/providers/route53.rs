@@ -1,4 +1,4 @@
-//! Route 53 of AWS: one zone, changed in batches that are done as a whole.
+//! AWS Route 53: one zone, changed in atomic batches.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const XMLNS: &str = "xmlns=\"https://route53.amazonaws.com/doc/2013-04-01/\"";
 pub struct Route53(BTreeMap<(String, String), String>);
 
 impl Route53 {
-    /// Puts a set there.
+    /// Creates or replaces a record set.
     pub fn put(&mut self, kind: &str, name: &str, ttl: u32, value: &str) {
         let set = format!(
             "<Name>{name}.</Name><Type>{kind}</Type><TTL>{ttl}</TTL><ResourceRecords><ResourceRecord><Value>{value}</Value>\
@@ -25,7 +25,7 @@ impl Route53 {
         self.0.insert((name.into(), kind.into()), set);
     }
 
-    /// Whether what a name server returns has this in it.
+    /// Whether the record set contains `value`.
     #[must_use]
     pub fn has(&self, kind: &str, name: &str, value: &str) -> bool {
         self.0
@@ -71,7 +71,7 @@ impl Company for Route53 {
                 ))
             }
             ("GET", [_, "hostedzone", ZONE_ID, "rrset"]) => {
-                // From that name on, whatever comes behind it.
+                // Route 53 lists all sets from this name on.
                 let from = self.0.iter().filter(|((name, _), _)| name.as_str() >= call.asks("name"));
                 let sets: String =
                     from.map(|(_, set)| format!("<ResourceRecordSet>{set}</ResourceRecordSet>")).collect();

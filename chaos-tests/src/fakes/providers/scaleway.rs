@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use super::machines::{Fleet, id};
 use super::{Call, Company, Reply, Specified, Unspecified};
 
-/// What the project has.
 #[derive(Clone, Debug, Default)]
 pub struct Scaleway(pub Fleet);
 

@@ -1,4 +1,4 @@
-//! Whether a call and its answer are as the company specifies them (OpenAPI 3.0).
+//! Validates requests and responses against an OpenAPI 3.0 specification.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,9 @@ use super::{Call, Reply, Specified};
 /// One file of `chaos-tests/api`.
 pub(super) struct OpenApi {
     paths: Map<String, Value>,
-    /// For answers.
+    /// Schemas for responses.
     components: Value,
-    /// For calls, which lack what the company alone writes.
+    /// Schemas for requests, where read-only fields are optional.
     writable: Value,
 }
 
@@ -26,7 +26,7 @@ impl OpenApi {
         Self { paths, components, writable }
     }
 
-    /// What a reference refers to, or the value itself.
+    /// Resolves a `$ref`, if the value is one.
     fn meant<'a>(&'a self, value: &'a Value) -> &'a Value {
         let path = value.get("$ref").and_then(Value::as_str).unwrap_or_default();
         self.components
@@ -95,7 +95,7 @@ impl Specified for OpenApi {
         let mut wrong = Vec::new();
         match operation.get("requestBody").and_then(schema) {
             Some(schema) => wrong.extend(violates(&schema, &self.writable, &call.body)),
-            None if call.body != Value::Null => wrong.push("it has a body".into()),
+            None if call.body != Value::Null => wrong.push("unexpected request body".into()),
             None => {}
         }
         let known = operation.get("parameters").and_then(Value::as_array).into_iter().flatten();
@@ -115,7 +115,7 @@ impl Specified for OpenApi {
                         .flat_map(|schema| violates(&schema, &self.components, &reply.body)),
                 );
             }
-            None => wrong.push("no such answer".into()),
+            None => wrong.push("this status is not specified".into()),
         }
         wrong.into_iter().map(|what| format!("{place} -> {status}: {what}")).collect()
     }
@@ -131,7 +131,7 @@ fn violates(schema: &Value, components: &Value, value: &Value) -> Vec<String> {
             let wrong = validator.iter_errors(value);
             wrong.map(|error| format!("{}: {error}", error.instance_path())).collect()
         }
-        Err(error) => vec![format!("the schema itself: {error}")],
+        Err(error) => vec![format!("invalid schema: {error}")],
     }
 }
 
@@ -163,7 +163,7 @@ fn without_required(mut value: Value, names: &BTreeSet<String>) -> Value {
     value
 }
 
-/// OpenAPI 3.0 says `nullable` where JSON Schema has a type for it.
+/// Converts OpenAPI's `nullable` to JSON Schema's `null` type.
 fn with_nulls(value: Value) -> Value {
     match value {
         Value::Object(fields) => {

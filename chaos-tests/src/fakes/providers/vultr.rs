@@ -10,22 +10,18 @@ use super::specification::OpenApi;
 use super::{Call, Company, Reply, Specified};
 use crate::name_servers::ZONE;
 
-/// What the account has.
 #[derive(Clone, Debug, Default)]
 pub struct Vultr {
-    /// The records of its zone.
     pub zone: Numbered,
     instances: Vec<IpAddr>,
-    /// Power and firewalls of its servers.
     pub fenced: Fenced,
     reserved: Vec<(IpAddr, Option<usize>)>,
-    /// How often an address that was detached is refused to the next server.
+    /// The number of attach requests that fail after a detach.
     pub slowness: u32,
     refusals: u32,
 }
 
 impl Vultr {
-    /// Adds a server.
     pub fn add_instance(&mut self, address: IpAddr) {
         self.instances.push(address);
     }
@@ -89,7 +85,7 @@ impl Company for Vultr {
         let reserved = number(1).filter(|place| *place < self.reserved.len());
         match (call.method.as_str(), parts.as_slice(), reserved) {
             ("GET", ["domains", ZONE, "records"], _) => {
-                // One on each page.
+                // One record per page, to test pagination.
                 let at = call.asks("cursor").parse().unwrap_or(0);
                 let all: Vec<Value> = self.zone.all().map(|(number, record)| shown(number, record)).collect();
                 let next = if at + 1 < all.len() { (at + 1).to_string() } else { String::new() };
