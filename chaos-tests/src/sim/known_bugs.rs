@@ -1,5 +1,4 @@
-//! Bugs that are known, planted one at a time, and the search that has to find each: a search that does not find them proves
-//! nothing by finding no others.
+//! Planted bugs, and the search that must find each. They show that the searches are able to fail.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,30 +21,25 @@ const CORE_RUNS: u64 = 300;
 /// How long the faults of one run go on, in virtual minutes.
 const RUN_MINUTES: u64 = 10;
 
-/// A bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// A rule of the lease is off; `lease_search` has to find two holders.
     Lease(Rule),
-    /// A rule against abuse is off; a trial has to end badly.
+    /// A rule of the isolation quorum is off; a trial must fail.
     Tribunal(Rule),
-    /// A [`Flaw`], by its name: something that an agent stands on does not keep its word, or the agent does not; `vopr` has to
-    /// notice.
+    /// A [`Flaw`] in the agent or its environment, by name; `vopr` must find it.
     Mesh(&'static str),
-    /// A rule of the core is off that takes more runs than whole agents can play; `cores` has to notice.
+    /// A rule of the core is off, and `vopr` is too slow for the runs needed; `cores` must find it.
     Core(&'static str),
 }
 
-/// What it took to find one.
+/// The result of searching for one bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Hunt {
-    /// Whether it was found.
     pub found: bool,
-    /// Time of a core.
     pub cpu: Duration,
 }
 
-/// All of them.
 #[must_use]
 pub fn all() -> Vec<Bug> {
     use Rule::{Abstain, Conclusive, Group, Look, One, Rebuttal, Spread, Strikes, Threshold, Void};
@@ -63,7 +57,7 @@ pub fn all() -> Vec<Bug> {
 }
 
 impl Bug {
-    /// In words, with the search that has to find it.
+    /// The bug's label, and the name of its search.
     #[must_use]
     pub fn what(self) -> (String, &'static str) {
         match self {
@@ -74,10 +68,10 @@ impl Bug {
         }
     }
 
-    /// Looks for it, with `vopr` and `cores` in the directory `programs`.
+    /// Searches for the bug. `vopr` and `cores` must be in the directory `programs`.
     ///
     /// # Errors
-    /// That the search could not be run.
+    /// If the search could not be run.
     pub fn hunt(self, programs: &Path) -> std::io::Result<Hunt> {
         let begun = cpu();
         match self {
@@ -99,7 +93,7 @@ impl Bug {
     }
 }
 
-/// Plays runs with this flaw, one after the other, up to the first that notices it.
+/// Runs consecutive seeds with this bug until one fails.
 fn play(program: PathBuf, flaw: &str, runs: u64) -> std::io::Result<Hunt> {
     let mut fleet = Fleet {
         program,

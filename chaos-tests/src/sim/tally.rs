@@ -1,7 +1,7 @@
-//! `chaos-tests/ledger.csv`: what was simulated so far, one row for each run of a search, so that `docs/testing.md` can state a sum.
+//! `chaos-tests/ledger.csv` has one row per search, so that `docs/testing.md` can state totals.
 //!
-//! Columns: commit (`+` behind it: with changes that were not committed), lane, how many seeds, cluster-hours (hours that a mesh
-//! lived in virtual time, summed over all meshes), faults by kind, violations.
+//! Columns: commit (`+` marks uncommitted changes), lane (the search), seeds, cluster-hours (virtual time,
+//! summed over all meshes), faults by kind, violations.
 
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -16,23 +16,23 @@ pub const HEADER: &str = "commit,lane,seeds,cluster-hours,faults,violations";
 /// One run of a search.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Row {
-    /// Which search.
+    /// The name of the search.
     pub lane: String,
-    /// How many meshes it played.
+    /// The number of simulated meshes.
     pub seeds: u64,
-    /// Hours of virtual time, of all of them together.
+    /// Total virtual time.
     pub cluster_hours: f64,
-    /// How often each kind of fault struck.
+    /// Counts by kind.
     pub faults: BTreeMap<String, u64>,
-    /// How many ended badly.
+    /// Failed runs.
     pub violations: u64,
 }
 
 impl Row {
-    /// Adds it to the ledger in `file`, under the commit that is checked out.
+    /// Appends the row to `file`, with the current commit.
     ///
     /// # Errors
-    /// That git does not answer, or the file cannot be written.
+    /// If git does not answer, or the file cannot be written.
     pub fn enter(&self, file: &Path) -> io::Result<()> {
         let git = |arguments: &[&str]| {
             let output = Command::new("git").args(arguments).output()?;
@@ -48,7 +48,7 @@ impl Row {
         let Self { lane, seeds, cluster_hours, violations, .. } = self;
         let faults: Vec<String> =
             self.faults.iter().map(|(kind, count)| format!("{kind}: {count}")).collect();
-        // No kind has a comma in its name, but some are lists.
+        // Replace commas in fault names, which would break the CSV.
         let faults = faults.join("; ").replace(',', " and");
         writeln!(ledger, "{commit}{changed},{lane},{seeds},{cluster_hours:.1},{faults},{violations}")
     }
@@ -57,12 +57,12 @@ impl Row {
 /// Seeds, cluster-hours and violations by lane.
 ///
 /// # Errors
-/// That the file cannot be read, or which line is no row.
+/// If the file cannot be read or a row is invalid.
 pub fn sums(file: &Path) -> io::Result<BTreeMap<String, Row>> {
     let text = fs::read_to_string(file)?;
     let mut sums: BTreeMap<String, Row> = BTreeMap::new();
     for line in text.lines().skip(1) {
-        let no_row = || io::Error::new(io::ErrorKind::InvalidData, format!("no row of the ledger: {line}"));
+        let no_row = || io::Error::new(io::ErrorKind::InvalidData, format!("invalid ledger row: {line}"));
         let [_, lane, seeds, hours, _, violations] = *line.split(',').collect::<Vec<_>>().as_slice() else {
             return Err(no_row());
         };

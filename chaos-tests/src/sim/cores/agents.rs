@@ -1,4 +1,4 @@
-//! What agents are told, and what comes of what their cores want.
+//! Delivers events to the cores and executes their effects.
 
 use super::host::Host;
 use super::recovery::shop;
@@ -15,13 +15,13 @@ use stead_proto::state::State;
 use stead_proto::time::Span;
 
 const MS: u64 = 1_000_000;
-/// What whoever has an address now shows there that a server has left.
+/// The host key of the unknown host at a server's former address.
 const STRANGER: HostKey = HostKey([0xee; 32]);
-/// How long a connection outlives silence, and how long a command of the operator's takes, in ns.
+/// The idle timeout of a connection, and the duration of a fence or notification, in ns.
 const SECOND: u64 = 1_000 * MS;
 
 impl World {
-    /// Entries reach the state machine of a node.
+    /// Applies committed entries on a node.
     pub(super) fn apply(&mut self, node: NodeId, state: Arc<State>) {
         let Some(host) = self.hosts.get_mut(&node) else { return };
         if host.agent.is_some() && host.disk.state.applied < state.applied {
@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// An agent starts, unless one runs there.
+    /// Starts an agent, unless one is running.
     pub(super) fn start(&mut self, node: NodeId) {
         let (now, seed) = (self.now, self.rng.bits());
         let timeout = Span::from_ns(self.election_ns());
@@ -49,13 +49,13 @@ impl World {
         }
     }
 
-    /// A probe finds the application well or not.
+    /// Delivers a health check result.
     pub(super) fn probe(&mut self, node: NodeId, healthy: bool) {
         let seen = if healthy { ServiceSeen::Healthy } else { ServiceSeen::Down("it was told to be".into()) };
         self.handle(node, Event::Service { name: web(), seen: Some(seen) });
     }
 
-    /// Tells an agent whether its kernel takes the site's addresses.
+    /// Reports whether the kernel accepts the site's addresses.
     pub(super) fn tell_refused(&mut self, node: NodeId) {
         let refuses = self.hosts.get(&node).is_some_and(|host| host.ails.refuses);
         for endpoint in [www(), shop()] {
@@ -64,13 +64,13 @@ impl World {
         }
     }
 
-    /// Tells an agent whether its disk takes no writes.
+    /// Reports whether the disk is full.
     pub(super) fn tell_full(&mut self, node: NodeId) {
         let on = self.hosts.get(&node).is_some_and(|host| host.disk.full);
         self.handle(node, Event::Unwell { what: Unwell::DiskFull, on });
     }
 
-    /// Tells an agent of something, and does what it wants; one that stands still hears of it later.
+    /// Delivers an event and executes its effects. Events for a paused agent are queued.
     pub(super) fn handle(&mut self, node: NodeId, event: Event) {
         let Some(host) = self.hosts.get_mut(&node) else { return };
         let (now, clock) = (host.now(self.now), host.clock);
@@ -80,7 +80,7 @@ impl World {
         }
         let mut wanted = Vec::new();
         agent.mesh.handle(now, event, &mut wanted);
-        // No timer is exact; and what is due again at once must not stop the world.
+        // Timers fire late. This also keeps a timer that is always due from stalling virtual time.
         let due = clock.truly(agent.mesh.deadline()).max(self.now);
         agent.wakes_ns = due.saturating_add(self.rng.between(50_000, MS));
         for effect in wanted {
@@ -88,7 +88,8 @@ impl World {
         }
     }
 
-    /// An agent stands still, or goes on; by then its connections may be dead, and what they carried is lost.
+    /// Pauses or resumes an agent. After a long pause its connections have timed out, and their messages are
+    /// lost.
     pub(super) fn halt(&mut self, node: NodeId, still: bool) {
         let now = self.now;
         let Some(agent) = self.hosts.get_mut(&node).and_then(|host| host.agent.as_mut()) else { return };
@@ -122,7 +123,7 @@ impl World {
             Effect::StoreRecords(records) => host.tmpfs = Some(records),
             Effect::Send { to, bytes } => self.send(node, to, bytes),
             Effect::Report(bytes) | Effect::ForwardReport(bytes) => {
-                // What the second machine announced before is older from now on.
+                // This report supersedes the second machine's announcement.
                 if let Some(spare) = self.spares.get_mut(&node).filter(|_| !agent.joined) {
                     spare.announced = false;
                 }
@@ -143,7 +144,7 @@ impl World {
                 self.judge.closed(node, serving.spec.address);
             }
             Effect::Task(Task::Rebuild) => {
-                self.judge.fail("equal_states", format!("{node} has another state than the others"))
+                self.judge.fail("equal_states", format!("the state of {node} differs from that of its peers"))
             }
             Effect::Task(Task::Campaign { told }) => self.campaign(node, told),
             Effect::Task(Task::Propose { ticket, command }) => {
@@ -188,7 +189,7 @@ impl World {
                 if let Some(spare) = self.spares.get_mut(&node) {
                     spare.announced = false;
                 }
-                self.judge.tell(|| format!("{node} was set back, and starts again beyond {beyond:?}"));
+                self.judge.tell(|| format!("{node} was rolled back, and restarts beyond {beyond:?}"));
                 self.start(node);
             }
             Effect::Task(Task::HoldingPage { .. } | Task::AppendHistory(_))
@@ -198,7 +199,7 @@ impl World {
         }
     }
 
-    /// What is seen of another server from outside: its kernel answers whatever its agent does.
+    /// The result of an external check. A server's kernel replies regardless of its agent.
     fn look(&self, from: NodeId, look: Look) -> Sight {
         match look {
             Look::Ssh { node, at, .. } => {
@@ -230,5 +231,5 @@ impl World {
 }
 
 fn web() -> Name {
-    "web".parse().expect("it is a name")
+    "web".parse().expect("the name is valid")
 }

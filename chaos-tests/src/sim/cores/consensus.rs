@@ -1,9 +1,9 @@
-//! Consensus as a few rules on who hears whom: the log is one list, an entry is in it once a majority holds it, and only who
-//! holds all of it is elected (Ongaro & Ousterhout 2014, §5.4).
+//! A model of Raft, based on reachability. There is one log, a majority commits an entry, and only a node
+//! with the whole log is elected (Ongaro & Ousterhout 2014, §5.4).
 //!
-//! **Invariant.** Whoever leads with a majority behind it holds everything that is committed.
+//! **Invariant.** A leader with a majority has all committed entries.
 //!
-//! Deliberately absent: the log's entries one by one, snapshots, and whatever an implementation may get wrong.
+//! Deliberately absent: individual entries, snapshots and implementation bugs.
 
 use super::host::{Agent, Host};
 use super::world::{Happening, Reign, World};
@@ -28,7 +28,7 @@ impl World {
         self.after(round, Happening::Count(reign));
     }
 
-    /// The votes are in.
+    /// Counts a candidate's votes.
     pub(super) fn count(&mut self, reign: Reign) {
         let Reign { node, term, .. } = reign;
         if !self.holds(reign) {
@@ -49,15 +49,15 @@ impl World {
         let now = self.now;
         if let Some((disk, agent)) = self.hosts.get_mut(&node).and_then(Host::parts) {
             (agent.leader, agent.heard_ns) = (Some(node), now);
-            // A model that loses what is committed finds nothing but itself.
-            assert_eq!(disk.last.1, self.state.applied, "who leads holds everything");
+            // If the model lost committed entries, the search would find only the model's bugs.
+            assert_eq!(disk.last.1, self.state.applied, "the leader must have all committed entries");
         }
         self.judge.leads(node, term);
         self.after(0, Happening::Applied { node, state: self.state.clone() });
         self.beat(reign);
     }
 
-    /// Whether the candidate or leader is still what it was.
+    /// Whether the node's process and vote are unchanged.
     fn holds(&self, Reign { node, life, term }: Reign) -> bool {
         let host = self.hosts.get(&node);
         host.is_some_and(|host| {
@@ -81,7 +81,7 @@ impl World {
                 && host.disk.known() <= candidate.disk.last
     }
 
-    /// The leader is heard, for as long as it leads.
+    /// Sends a heartbeat and schedules the next, while the node leads.
     pub(super) fn beat(&mut self, reign: Reign) {
         let Reign { node, life, term } = reign;
         let Some(host) = self.hosts.get(&node) else { return };
@@ -104,7 +104,7 @@ impl World {
         self.tell_raft(node);
     }
 
-    /// Everybody who follows the leader now, itself among them; they hear of it, and get what they lack.
+    /// Replicates to all reachable followers. Returns them and the leader.
     fn reach(&mut self, Reign { node, term, .. }: Reign) -> BTreeSet<NodeId> {
         let Some(leader) = self.hosts.get(&node) else { return BTreeSet::new() };
         let (state, last) = (leader.disk.state.clone(), leader.disk.last);
@@ -142,7 +142,7 @@ impl World {
         followers
     }
 
-    /// A command has gone to the others and back, if its leader still leads; says whether it is committed.
+    /// Commits a command if the leader still has a majority. Returns whether it did.
     pub(super) fn commit(&mut self, reign: Reign, command: &[u8]) -> bool {
         let leads = self.holds(reign) && self.follows(reign.node) == Some(reign.node);
         if !leads || self.hosts.get(&reign.node).is_none_or(|host| host.disk.full) {
@@ -168,7 +168,7 @@ impl World {
         true
     }
 
-    /// Consensus has other members from now on, if both the old and the new majority agree.
+    /// Changes the membership if both the old and the new majority agree.
     pub(super) fn follow(&mut self, reign: Reign, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
         if !self.holds(reign) || self.follows(reign.node) != Some(reign.node) {
             return;
@@ -183,7 +183,7 @@ impl World {
         }
     }
 
-    /// A leader lets a higher vote count, and leads no more.
+    /// A leader accepts a higher vote and steps down.
     pub(super) fn admit(&mut self, node: NodeId, vote: (u64, NodeId)) {
         if let Some((disk, agent)) = self.hosts.get_mut(&node).and_then(Host::parts)
             && disk.vote < vote
@@ -193,13 +193,13 @@ impl World {
         self.tell_raft(node);
     }
 
-    /// Whom a node follows.
+    /// The leader that `node` follows.
     #[must_use]
     pub fn follows(&self, node: NodeId) -> Option<NodeId> {
         self.hosts.get(&node)?.agent.as_ref()?.leader
     }
 
-    /// Who leads, with a majority behind it.
+    /// The leader that has a majority.
     #[must_use]
     pub fn leader(&self) -> Option<Reign> {
         self.hosts.values().find_map(|host| {
@@ -208,7 +208,7 @@ impl World {
         })
     }
 
-    /// Tells a core of its consensus, if that has changed.
+    /// Sends a core its Raft status, if that has changed.
     pub(super) fn tell_raft(&mut self, node: NodeId) {
         let (now, lasts) = (self.now, self.election_ns());
         let Some(host) = self.hosts.get_mut(&node) else { return };

@@ -1,4 +1,4 @@
-//! What goes wrong, one fault after another, and how each passes.
+//! Injects and repairs faults.
 
 use super::host::Host;
 use super::world::{Happening, Trouble, World};
@@ -15,20 +15,20 @@ use stead_proto::mesh::Event;
 const MS: u64 = 1_000_000;
 
 impl World {
-    /// Lets everything go wrong that the plan knows, until the true instant `end`.
+    /// Injects the plan's faults until the true instant `end`.
     pub fn go_wrong(&mut self, end: u64) {
         self.begin_misfortune();
         self.run(end);
         self.plan.faults.clear();
     }
 
-    /// From now on things go wrong, and the operator gives orders.
+    /// Starts the faults and the operator commands.
     pub(super) fn begin_misfortune(&mut self) {
         self.after(MS, Happening::Strike);
         self.after(MS, Happening::Order);
     }
 
-    /// Something goes wrong, if it can.
+    /// Injects a random fault, if its preconditions hold.
     pub(super) fn strike(&mut self) {
         let nodes: Vec<NodeId> = self.hosts.keys().copied().collect();
         let (fault, node) = (self.rng.pick(&self.plan.faults), self.rng.pick(&nodes));
@@ -39,7 +39,7 @@ impl World {
         self.after(pause * MS, Happening::Strike);
         let long = self.rng.chance(200_000);
         let lasts = if fault == Fault::Ail(Ailment::HostKey) {
-            // Nobody looks more often than once a minute.
+            // Host keys are checked at most once a minute.
             self.rng.between(60_000, 300_000)
         } else if long {
             self.rng.between(10_000, 60_000)
@@ -73,7 +73,7 @@ impl World {
             }
             Fault::Stop(_) | Fault::Turn(_) => return,
             Fault::Ail(Ailment::Slander) if !self.may_lie(node) => return,
-            // The manual warns of copies in a mesh of two voters: each needs the other one to tell which machine is newer.
+            // A documented limit: with two voters, each needs the other to decide which copy is newer.
             Fault::Ail(Ailment::Copy) if self.state.config.voters.len() < 3 => return,
             Fault::Ail(how) => {
                 self.ail(how, node, true);
@@ -88,7 +88,7 @@ impl World {
         }
     }
 
-    /// Something is over, unless it has struck again meanwhile.
+    /// Repairs a fault, unless it was injected again meanwhile.
     pub(super) fn pass(&mut self, trouble: Trouble) {
         if self.troubles.get(&trouble).is_none_or(|end| *end > self.now) {
             return;
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// Everything is over.
+    /// Repairs all faults.
     pub(super) fn mend(&mut self) {
         for trouble in self.troubles.keys().copied().collect::<Vec<_>>() {
             self.troubles.insert(trouble, self.now);
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    /// Less than a majority runs rarely, but it happens: a power cut hits a whole room.
+    /// Occasionally allows the loss of the majority, as in a power cut in a data centre.
     fn can_stop(&mut self, node: NodeId) -> bool {
         let up = self.hosts.values().filter(|host| host.agent.is_some()).count();
         let runs = self.hosts.get(&node).is_some_and(|host| host.agent.is_some());
@@ -132,9 +132,9 @@ impl World {
         }
     }
 
-    /// The provider sets a server back to the image that he has of it; if there is none, he makes one.
+    /// Restores a server from its disk image, or takes an image if there is none.
     ///
-    /// A server that forgets what it had acknowledged is as much as three can bear: all others know everything when it starts.
+    /// Three nodes tolerate only one that loses acknowledged entries, so all others must be up to date.
     fn set_back(&mut self, node: NodeId) -> bool {
         let knows_all = |host: &Host| {
             let joined = host.awake().is_some_and(|agent| agent.joined);
@@ -158,14 +158,14 @@ impl World {
         true
     }
 
-    /// One server at a time, and never one more than the others can cut off.
+    /// Servers are compromised one at a time, and never more than the rest can isolate.
     fn can_turn(&self, node: NodeId) -> bool {
         let hostile = self.hosts.values().filter(|host| host.ails.crime.is_some()).count();
         let whole = self.voters.len() + hostile == self.hosts.len();
         whole && self.hosts.get(&node).is_some_and(|host| host.ails.crime.is_none()) && self.may_lie(node)
     }
 
-    /// Whether the others can bear another liar, if this is one: a server that was in strange hands stays suspect.
+    /// Whether the mesh tolerates `node` as a liar. A server that was compromised once keeps counting.
     fn may_lie(&self, node: NodeId) -> bool {
         self.liars.contains(&node) || self.liars.len() < (self.hosts.len() - 1) / 2
     }
@@ -182,7 +182,7 @@ impl World {
         }
     }
 
-    /// Something ails a server from now on, or no more.
+    /// Starts or ends a host fault.
     pub(super) fn ail(&mut self, how: Ailment, node: NodeId, on: bool) {
         let off_ms = self.rng.pick(&[-3_600_000, -60_000, 60_000, 3_600_000]);
         let Some(host) = self.hosts.get_mut(&node) else { return };
@@ -216,7 +216,8 @@ impl World {
             }
             Ailment::Copy if on => self.copy(node),
             Ailment::Copy => self.keep_one(node),
-            // It stays there. A mesh of the first version does not follow it: there an operator has to admit it anew.
+            // The move is permanent. Mesh version 1 does not follow it: an operator would have to readmit the
+            // node.
             Ailment::Move if on && self.state.knows_new_addresses() => {
                 let IpAddr::V4(before) = host.home else { return };
                 let [first, second, third, last] = before.octets();

@@ -1,4 +1,4 @@
-//! A server, as far as a mesh core can tell: its clocks, a disk that keeps what it was given, a tmpfs, and an agent.
+//! A server as a core sees it: clocks, a reliable disk, a tmpfs and an agent.
 
 use crate::lease_search::host::Clock;
 use crate::vopr::net::home;
@@ -19,60 +19,53 @@ use stead_proto::time::Span;
 
 use crate::releases::ready_when;
 
-/// When virtual time begins, by all wall clocks, in ms since 1970.
+/// The wall clock time at the start of a run.
 const BEGAN_UNIX_MS: u64 = 1_800_000_000_000;
 
-/// The server.
 #[derive(Debug)]
 pub struct Host {
-    /// Which node lives on it.
     pub id: NodeId,
-    /// Its clock.
     pub clock: Clock,
-    /// What outlives a loss of power.
+    /// Survives a power loss.
     pub disk: Disk,
-    /// What outlives an agent: the records of its leases.
+    /// Lease records, which survive an agent restart.
     pub tmpfs: Option<Records>,
     /// How often it has booted.
     pub boots: u64,
     /// How many agents have run on it.
     pub lives: u64,
-    /// The one that runs.
     pub agent: Option<Agent>,
-    /// What is wrong with it.
     pub ails: Ails,
-    /// Where it is.
+    /// The server's address.
     pub home: IpAddr,
-    /// Whether its disk took part last on another machine.
+    /// Whether the disk last joined from another machine.
     pub moved: bool,
     /// A copy of its disk that the provider keeps.
     pub image: Option<Disk>,
 }
 
-/// What is wrong with a server.
+/// The active faults of a server.
 #[derive(Clone, Copy, Debug)]
 pub struct Ails {
-    /// By how much its wall clock is wrong, in ms.
     pub wall_off_ms: i64,
-    /// Whether its application is well.
     pub healthy: bool,
     /// Whether its agent sends no reports.
     pub mute: bool,
-    /// Whether somebody with its key accuses the others.
+    /// Whether an attacker sends false accusations with its key.
     pub slanders: bool,
     /// Whether its SSH server shows another key than before.
     pub exchanged: bool,
     /// Whether visitors find the site's port closed there.
     pub shut: bool,
-    /// Whether its kernel takes no address.
+    /// Whether its kernel rejects new addresses.
     pub refuses: bool,
-    /// Whether it sits on orders that it should commit as a leader.
+    /// Whether it withholds operator commands as leader.
     pub censors: bool,
-    /// What it does to others, if it is in strange hands.
+    /// The attack that it runs, if it is compromised.
     pub crime: Option<Crime>,
 }
 
-/// What was synced.
+/// Durable state.
 #[derive(Clone, Debug)]
 pub struct Disk {
     /// How often an agent has started from it.
@@ -81,55 +74,51 @@ pub struct Disk {
     pub state: Arc<State>,
     /// The last entry of the log, (term, index).
     pub last: (u64, u64),
-    /// The vote: the term, and for whom.
+    /// Term and candidate.
     pub vote: (u64, NodeId),
-    /// What was seen of the others.
+    /// The last known progress of each peer.
     pub memories: Memories,
-    /// Who was convicted.
     pub convictions: Vec<Conviction>,
-    /// Whether it takes no more.
     pub full: bool,
-    /// The end of the log, (term, index), up to which anything may be forgotten.
+    /// The (term, index) up to which entries may have been lost.
     pub forgotten: (u64, u64),
 }
 
 impl Disk {
-    /// The log that it counts as: no other node without as much of it gets this one's vote.
+    /// The log position that a candidate needs to get this node's vote.
     #[must_use]
     pub fn known(&self) -> (u64, u64) {
         self.last.max(self.forgotten)
     }
 }
 
-/// An agent: the core, and what the rest of it would know.
+/// A core, and the state that the rest of a real agent would keep.
 #[derive(Debug)]
 pub struct Agent {
-    /// Which start of the server's it is.
+    /// The number of this start.
     pub life: u64,
-    /// The core.
     pub mesh: Mesh,
-    /// When it wants to be called, in true time.
+    /// The next timer, in true time.
     pub wakes_ns: u64,
-    /// Since when it stands still, and what waits for it.
+    /// If paused: since when, and the queued events.
     pub still: Option<(u64, Vec<Event>)>,
-    /// Whether it takes part in consensus.
+    /// Whether it has joined consensus.
     pub joined: bool,
-    /// With whom it has no connection.
+    /// Peers that it has isolated.
     pub refused: BTreeSet<NodeId>,
-    /// From whom it takes nothing as a leader.
+    /// Nodes that it rejects as leader.
     pub forsaken: BTreeSet<NodeId>,
-    /// Whom it follows.
     pub leader: Option<NodeId>,
-    /// When it heard the leader last, or had a majority behind it as one.
+    /// The last contact with the leader or, on the leader, with a majority.
     pub heard_ns: u64,
-    /// What it serves: where, and under which epoch.
+    /// The address and epoch of each endpoint that it serves.
     pub serves: BTreeMap<Name, (IpAddr, Epoch)>,
-    /// What its core was told of consensus.
+    /// The last Raft status sent to the core.
     pub told: RaftFacts,
 }
 
 impl Host {
-    /// One that was just installed.
+    /// A freshly installed server.
     #[must_use]
     pub fn new(id: NodeId, clock: Clock, state: Arc<State>) -> Self {
         let disk = Disk {
@@ -168,21 +157,20 @@ impl Host {
         }
     }
 
-    /// Another machine is the node from now on, and what ails a node ails that one.
+    /// Swaps the machines of a node. Active faults stay with the node.
     pub fn change_with(&mut self, other: &mut Self) {
         std::mem::swap(self, other);
         std::mem::swap(&mut self.ails, &mut other.ails);
         std::mem::swap(&mut self.disk.full, &mut other.disk.full);
     }
 
-    /// Its store was older than what the others saw: it goes on beyond that at its next start.
+    /// After a rollback, advances the store beyond what the peers have seen, for the next start.
     pub fn rejoin(&mut self, beyond: Memory) {
         self.disk.vote = (beyond.term, NodeId(0));
         (self.disk.incarnation, self.disk.forgotten) = (beyond.incarnation, beyond.durable);
         (self.agent, self.moved) = (None, true);
     }
 
-    /// What its SSH server shows.
     #[must_use]
     pub fn host_key(&self) -> HostKey {
         let [low, ..] = self.id.0.to_le_bytes();
@@ -196,13 +184,13 @@ impl Host {
         Now { at: self.clock.local(at_ns), unix_ms }
     }
 
-    /// Its agent, if that runs and does not stand still.
+    /// The agent, if it is running and not paused.
     #[must_use]
     pub fn awake(&self) -> Option<&Agent> {
         self.agent.as_ref().filter(|agent| agent.still.is_none())
     }
 
-    /// Its agent, if consensus can count on it.
+    /// The agent, if it can vote.
     #[must_use]
     pub fn elector(&self) -> Option<&Agent> {
         self.awake().filter(|agent| agent.joined)

@@ -1,4 +1,4 @@
-//! What has to hold after every event of a run, and the trace of what happened.
+//! Checks the invariants after every event, and records the trace.
 //!
 //! **Invariant.** The first violation ends the run.
 
@@ -17,16 +17,14 @@ use stead_proto::state::State;
 /// Above every node id of a run.
 const IDS_MAX: usize = 99;
 
-/// All rules.
 #[derive(Debug)]
 pub struct Judge {
-    /// The trace.
     pub trace: Trace,
     /// The first violation.
     pub violation: Option<Violation>,
-    /// Leaders, each in each of its terms.
+    /// Elections won.
     pub leaders: u64,
-    /// Orders of the operator that were committed.
+    /// Committed operator commands.
     pub acked: u64,
     gates: BTreeMap<IpAddr, Oracle>,
     honest_stay: HonestStay,
@@ -36,7 +34,6 @@ pub struct Judge {
 }
 
 impl Judge {
-    /// Nothing has happened yet.
     #[must_use]
     pub fn new(story: Story) -> Self {
         Self {
@@ -52,24 +49,24 @@ impl Judge {
         }
     }
 
-    /// It is that late, in true time.
+    /// Advances true time.
     pub const fn tick(&mut self, now_ns: u64) {
         self.now_ns = now_ns;
     }
 
-    /// Says what happens, if somebody wants to read it.
+    /// Prints a step, if tracing is on.
     pub fn tell(&self, what: impl FnOnce() -> String) {
         self.story.tell(self.now_ns / 1_000_000, what);
     }
 
-    /// Tells what a core wants, beyond what it wants all the time.
+    /// Prints an effect, unless it is routine.
     pub fn wanted(&self, cluster: ClusterId, node: NodeId, effect: &Effect) {
         if !self.story.is_on(self.now_ns / 1_000_000) {
             return;
         }
         if let Effect::Send { to, bytes } = effect {
             match Message::decode(bytes) {
-                // What others said is only passed on, again and again.
+                // Skip forwarded accusations, which repeat.
                 Ok(Message::Testimony(signed)) if signed.verify(cluster).is_ok_and(|it| it.by == node) => {
                     self.tell(|| format!("{node} to {to}: {:?}", signed.verify(cluster)));
                 }
@@ -111,7 +108,7 @@ impl Judge {
     /// The gate of `node` is shut for an address.
     pub fn closed(&mut self, node: NodeId, address: IpAddr) {
         if self.is_open(node, address) {
-            self.tell(|| format!("{node} shuts its gate for {address}"));
+            self.tell(|| format!("{node} closes its gate for {address}"));
         }
         self.trace.numbers(&[self.now_ns, node.0]);
         if let Some(gates) = self.gates.get_mut(&address) {
@@ -126,7 +123,7 @@ impl Judge {
         }
     }
 
-    /// Who serves an address now.
+    /// The node that serves `address` now.
     #[must_use]
     pub fn holder(&self, address: IpAddr) -> Option<NodeId> {
         (1..).map(NodeId).take(IDS_MAX).find(|node| self.is_open(*node, address))
@@ -136,19 +133,18 @@ impl Judge {
         self.gates.get(&address).is_some_and(|gates| gates.is_open(place(node), self.now_ns))
     }
 
-    /// How often an endpoint came to another node.
     #[must_use]
     pub fn takeovers(&self) -> u64 {
         self.gates.values().map(|gates| gates.seen.changes).sum()
     }
 
-    /// How many hostile servers were cut off.
+    /// The number of isolated servers.
     #[must_use]
     pub fn isolated(&self) -> u64 {
         self.honest_stay.isolated()
     }
 
-    /// The server of `node` is in strange hands from now on.
+    /// Marks `node` as compromised.
     pub fn turned(&mut self, node: NodeId) {
         self.honest_stay.turned(node);
     }
@@ -172,7 +168,7 @@ impl Judge {
         }
     }
 
-    /// Something is as it must not be.
+    /// Records a violation.
     pub fn fail(&mut self, rule: &'static str, what: String) {
         self.tell(|| format!("VIOLATION of {rule}: {what}"));
         let at_ms = self.now_ns / 1_000_000;

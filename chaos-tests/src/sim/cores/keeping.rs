@@ -1,7 +1,7 @@
-//! What the cores of one mesh keep over weeks in virtual time: a life with a misfortune now and then, in which no agent ends.
+//! Detects unbounded state in the cores, over weeks of virtual time with faults but no restarts.
 //!
-//! A core prints all that it keeps, so the length of what each of its fields prints stands for their size: a collection that
-//! grows without an end cannot hide from it, and a new one needs no line here.
+//! The length of a field's `Debug` output stands for its size. This covers every collection, including future
+//! ones.
 
 use super::world::World;
 use crate::rng::Rng;
@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What goes wrong. An agent that starts anew would have forgotten what it kept.
+/// No fault restarts an agent, as that would reset its state.
 const MISFORTUNES: [Fault; 12] = [
     Fault::Weather,
     Fault::Cut(Shape::One),
@@ -26,33 +26,33 @@ const MISFORTUNES: [Fault; 12] = [
     Fault::Ail(Ailment::Address),
     Fault::Ail(Ailment::Move),
 ];
-/// The life is told in so many parts of the same length.
+/// A run is divided into this many equal parts.
 const PARTS: u32 = 8;
-/// What a field may gain from one half of a life to the next, in percent: numbers get longer.
+/// Allowed growth between the halves of a run, in percent, because numbers get longer.
 const GAINS_MAX: usize = 10;
-/// What the smallest may gain, in bytes.
+/// Additional allowance, for small fields.
 const BYTES_MAX: usize = 256;
 
-/// One field of the cores: how much the fullest of them printed of it, in bytes, when it was least in each part of the life. What
-/// comes and goes does not raise that; what only comes does.
+/// The size of one field in the largest core, in bytes: the minimum in each part of the run. Temporary
+/// entries do not raise the minimum, but leaks do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Kept(pub Vec<usize>);
 
-/// What a life came to.
+/// The result of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Life {
     /// How often an endpoint went to another server.
     pub takeovers: u64,
-    /// How much went into the log.
+    /// Committed log entries.
     pub entries: u64,
-    /// What the cores kept, by field.
+    /// Sizes by field.
     pub kept: BTreeMap<String, Kept>,
     /// The rule that was broken.
     pub violation: Option<String>,
 }
 
 impl Kept {
-    /// Whether it still grows in the second half of the life.
+    /// Whether the field still grows in the second half.
     #[must_use]
     pub fn grows(&self) -> bool {
         let (first, second) = self.0.split_at(self.0.len() / 2);
@@ -62,14 +62,14 @@ impl Kept {
 }
 
 impl Life {
-    /// The fields that grow without an end, as far as this life tells.
+    /// The fields that appear to be unbounded.
     pub fn growing(&self) -> impl Iterator<Item = (&str, &Kept)> {
         self.kept.iter().filter(|(_, kept)| kept.grows()).map(|(field, kept)| (field.as_str(), kept))
     }
 }
 
-/// Plays the life of a seed, with at most `calm` between two misfortunes and between two orders, and looks as often at what is
-/// kept. Tells when a part of it is over.
+/// Runs one seed. `calm` is the sampling interval, and the longest pause between faults or commands. Calls
+/// `told` after each part.
 #[must_use]
 pub fn live(seed: u64, lasts: Duration, calm: Duration, told: impl Fn(u32)) -> Life {
     let mut world = World::new(&mut Rng::new(seed), Story::default());
@@ -97,7 +97,7 @@ pub fn live(seed: u64, lasts: Duration, calm: Duration, told: impl Fn(u32)) -> L
     Life { takeovers: outcome.takeovers, entries: outcome.entries, kept, violation: outcome.violation }
 }
 
-/// How much the fullest core prints of each field.
+/// The largest size of each field over all cores.
 fn fullest(world: &World) -> BTreeMap<String, usize> {
     let mut found = BTreeMap::new();
     for agent in world.hosts.values().filter_map(|host| host.agent.as_ref()) {
@@ -109,7 +109,7 @@ fn fullest(world: &World) -> BTreeMap<String, usize> {
     found
 }
 
-/// How long each field of a struct is that was printed with a line each.
+/// The length of each field in the `{:#?}` output of a struct.
 fn fields(text: &str) -> BTreeMap<String, usize> {
     let (mut found, mut current) = (BTreeMap::new(), String::new());
     for line in text.lines() {

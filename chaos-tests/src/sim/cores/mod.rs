@@ -1,13 +1,13 @@
-//! The cores of whole meshes in virtual time, with everything going wrong that they can tell: what [`crate::vopr`] plays with
-//! whole agents, at many times the speed.
+//! Simulates the protocol cores of whole meshes in virtual time. It is many times faster than
+//! [`crate::vopr`], which runs whole agents.
 //!
-//! What lies below a core is a model here. Consensus is a few rules on who hears whom ([`consensus`]), a disk keeps what it
-//! was given, the network and the faults are those of `vopr`. So this search finds what cores decide wrongly, and nothing
-//! that goes wrong below them.
+//! Everything below a core is a model: consensus is a few reachability rules ([`consensus`]), disks are
+//! reliable, and network and faults are those of `vopr`. So this search finds only bugs in the cores'
+//! decisions.
 //!
 //! ```text
-//! plan of the seed ─▶ faults and orders ─▶ hostile servers are cut off ─▶ a majority heals ─▶ all heal ─▶ nothing moves
-//!                     └───────────────────────── rules, after each event ──────────────────────────────┘
+//! plan from seed ─▶ faults and commands ─▶ hostile servers are isolated ─▶ a majority heals ─▶ all heal ─▶ stable
+//!                   └─────────────────────────────── invariants, after each event ──────────────────────────────┘
 //! ```
 
 pub mod agents;
@@ -33,30 +33,29 @@ use std::time::Duration;
 use stead_proto::rules::Rule;
 use world::World;
 
-/// Which runs.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
     /// The seed of the first run; the others follow.
     pub seed: u64,
-    /// How many.
+    /// The number of runs.
     pub seeds: u64,
     /// How long the faults of each go on, in virtual time.
     pub lasts: Duration,
-    /// When no further run is begun.
+    /// No new run starts after this much real time.
     pub within: Duration,
 }
 
-/// Rules that no core keeps if they are switched off, by their names: runs have to notice.
+/// Planted bugs by name: rules whose absence the search must detect.
 pub const FLAWS: [(&str, Rule); 3] =
     [("no-charter", Rule::Electorate), ("no-neglect", Rule::StalledLeader), ("no-copy", Rule::Copy)];
 
-/// Plays the run of a seed. Signatures have to be those of simulations ([`stead_proto::sign::mock`]), or they are most of the work.
+/// Runs one seed. Enable [`stead_proto::sign::mock`] first, or signatures dominate the run time.
 #[must_use]
 pub fn play(seed: u64, lasts: Duration, story: Story) -> Printed {
     play_in(World::new(&mut Rng::new(seed), story), seed, lasts)
 }
 
-/// What goes wrong beside servers that are set back.
+/// The fault mix of runs with rollbacks.
 const BESIDE_SET_BACK: [Fault; 10] = [
     Fault::Stop(Stop::Restore),
     Fault::Stop(Stop::Restore),
@@ -70,7 +69,7 @@ const BESIDE_SET_BACK: [Fault; 10] = [
     Fault::Ail(Ailment::Application),
 ];
 
-/// Plays a run in which servers are set back to old images of their disks.
+/// Runs one seed in which servers are restored from old disk images.
 #[must_use]
 pub fn play_set_back(seed: u64, lasts: Duration) -> Printed {
     let mut world = World::new(&mut Rng::new(seed), Story::default());
@@ -86,16 +85,16 @@ fn play_in(mut world: World, seed: u64, lasts: Duration) -> Printed {
     Printed { outcome: world.outcome(seed), cpu_ms: cpu_ms().saturating_sub(begun) }
 }
 
-/// Plays many, on all cores; tells after each what was found so far.
+/// Runs many seeds on all CPUs. Calls `progress` after each.
 ///
 /// # Errors
-/// That the number of cores cannot be told.
+/// If the number of CPUs is unknown.
 pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> io::Result<Found> {
     let run = |seed| Ok(play(seed, search.lasts, Story::default()));
     play_all((search.seed, search.seeds), search.within, run, progress)
 }
 
-/// What this thread has taken of a core.
+/// The CPU time of this thread.
 fn cpu_ms() -> u64 {
     let cpu = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
     u64::try_from(cpu.as_millis()).unwrap_or(u64::MAX)

@@ -1,4 +1,4 @@
-//! What becomes of what cores say to each other. Datagrams get lost; reports go over streams, which send again what was lost.
+//! The simulated network. Datagrams can be lost. Reports use streams, which retransmit.
 
 use super::world::{Happening, World};
 use crate::vopr::fixtures::key;
@@ -10,12 +10,12 @@ use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 
 const MS: u64 = 1_000_000;
-/// How long after a loss a stream sends again, besides a round trip, in ms.
+/// The retransmission delay, in addition to a round trip.
 const AGAIN_MS: u64 = 25;
 
 impl World {
-    /// Whether a packet may get from one agent to another: connections need both directions in the end, but what is on its way
-    /// arrives.
+    /// Whether a packet can travel in this direction. A connection eventually needs both, but packets in
+    /// flight still arrive.
     #[must_use]
     pub fn carries(&self, from: NodeId, to: NodeId) -> bool {
         let refuses = |one: NodeId, other: NodeId| {
@@ -33,7 +33,7 @@ impl World {
 
     /// How long a packet takes now, in ns.
     pub fn delay(&mut self) -> u64 {
-        // Never to the very millisecond, so that two things hardly ever happen at once.
+        // Sub-millisecond jitter makes simultaneous events rare.
         self.weather.delay(&mut self.rng) * MS + self.rng.below(MS)
     }
 
@@ -54,7 +54,7 @@ impl World {
         self.after(delay, Happening::Word { to, event: Event::Datagram { from, bytes } });
     }
 
-    /// A report to everybody: the sender's own, or, exhibited, somebody else's.
+    /// Broadcasts the sender's own report, or a forwarded one.
     pub(super) fn publish(&mut self, from: NodeId, bytes: &[u8]) {
         let peers: Vec<NodeId> = self.hosts.keys().copied().filter(|peer| *peer != from).collect();
         let (mute, crime) =
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// From now on exactly these links carry nothing; says how many changed.
+    /// Replaces the set of cut links. Returns how many changed.
     pub fn cut(&mut self, links: BTreeSet<(NodeId, NodeId)>) -> u64 {
         let changed: Vec<_> = self.cut.symmetric_difference(&links).copied().collect();
         self.cut = links;
@@ -90,7 +90,7 @@ impl World {
         u64::try_from(changed.len()).unwrap_or(u64::MAX)
     }
 
-    /// Two agents that can talk again hear of it.
+    /// Notifies two agents if they can reach each other.
     pub(super) fn connect(&mut self, one: NodeId, other: NodeId) {
         if self.carries(one, other) && self.carries(other, one) {
             for to in [one, other] {

@@ -1,4 +1,4 @@
-//! After all faults: what has to work again, and how soon, and that nothing moves any more once it does.
+//! Liveness checks: after the faults the mesh must recover in time and then stay stable.
 
 use super::host::Host;
 use super::world::{Happening, Trouble, World, encoded};
@@ -15,30 +15,31 @@ use stead_proto::roster::Standing;
 use stead_proto::site::EndpointSpec;
 
 const MS: u64 = 1_000_000;
-/// How long a mesh may take until it works: as in `vopr`.
+/// The recovery timeout, as in `vopr`.
 const RECOVERY: u64 = 120_000 * MS;
-/// How soon the last moves are over once it does: what was demoted or forsaken comes back.
+/// Time for the last moves after recovery, as demoted nodes and rejected leaders return.
 const SETTLES: u64 = 60_000 * MS;
-/// For how long nothing may move then.
+/// The mesh must then be stable for this long.
 const RESTS: u64 = 60_000 * MS;
 const LOOK_EVERY: u64 = 500 * MS;
-/// Where visitors may find the site.
+/// The possible endpoint addresses.
 const ADDRESSES: [Ipv4Addr; 2] = [Ipv4Addr::new(192, 0, 2, 10), Ipv4Addr::new(192, 0, 2, 11)];
-/// Orders that have to be committed.
+/// The number of commands that must commit after recovery.
 const FRESH_ORDERS: u32 = 3;
 
 impl World {
-    /// Everything is over: hostile servers go, a majority has to work by itself, then everybody, and then there is peace.
+    /// Repairs all faults and checks in turn: hostile servers are isolated, a majority works alone, all nodes
+    /// work, and nothing moves.
     pub fn heal(&mut self) {
         self.mend();
         self.until("convicts", |world| match world.hostile() {
             Some(hostile) if !world.is_lost_without(hostile) => {
-                Err(format!("{hostile} is hostile and still there"))
+                Err(format!("hostile node {hostile} is not isolated"))
             }
             _ => Ok(()),
         });
         if self.hostile().is_some() {
-            self.judge.tell(|| "one of two voters was cut off: only `stead recover` helps".into());
+            self.judge.tell(|| "one of two voters is isolated: the mesh needs `stead recover`".into());
             return;
         }
         self.remove_outcasts();
@@ -72,7 +73,7 @@ impl World {
         self.rest();
     }
 
-    /// Servers that the others have cut off are gone for good.
+    /// Removes isolated servers permanently.
     fn remove_outcasts(&mut self) {
         for node in self.state.isolations.keys().copied().collect::<Vec<_>>() {
             self.hosts.remove(&node);
@@ -80,13 +81,14 @@ impl World {
         }
     }
 
-    /// A hostile server that nobody has cut off yet.
+    /// A hostile server that is not isolated yet.
     fn hostile(&self) -> Option<NodeId> {
         let is_there = |id: &NodeId| !self.state.is_isolated(*id);
         self.hosts.values().filter(|host| host.ails.crime.is_some()).map(|host| host.id).find(is_there)
     }
 
-    /// Whether it is cut off, and so few vote besides that no log can say so: while a third voter comes back to two, both are needed.
+    /// Whether the peers have isolated it but lack the majority to commit that. While a third voter rejoins
+    /// two, both are needed.
     fn is_lost_without(&self, hostile: NodeId) -> bool {
         let cut_off = |host: &Host| host.agent.as_ref().is_some_and(|agent| agent.refused.contains(&hostile));
         let others = self.voters.iter().filter(|voter| **voter != hostile);
@@ -94,9 +96,9 @@ impl World {
         2 * others.len() <= self.voters.len() && others.into_iter().all(cut_off)
     }
 
-    /// These nodes have to lead, serve, obey and agree.
+    /// These nodes must elect a leader, serve, commit commands and agree.
     fn recover(&mut self, nodes: &BTreeSet<NodeId>) {
-        self.judge.tell(|| format!("{nodes:?} are well"));
+        self.judge.tell(|| format!("{nodes:?} are healthy"));
         let mut committed = 0;
         self.until("works_again", |world| {
             if committed < FRESH_ORDERS {
@@ -109,38 +111,44 @@ impl World {
             if leader.is_some() && holders.iter().all(Option::is_some) && committed == FRESH_ORDERS && agree {
                 return Ok(());
             }
-            let minds: Vec<_> =
-                hosts.iter().map(|host| (host.id, host.disk.state.applied, host.disk.vote, world.follows(host.id))).collect();
-            Err(format!("{leader:?}, holders {holders:?}, {committed} orders committed, (node, applied, vote, follows): {minds:?}"))
+            let minds: Vec<_> = hosts
+                .iter()
+                .map(|host| (host.id, host.disk.state.applied, host.disk.vote, world.follows(host.id)))
+                .collect();
+            Err(format!(
+                "{leader:?}, holders {holders:?}, {committed} commands committed, (node, applied, vote, \
+                 follows): {minds:?}"
+            ))
         });
     }
 
-    /// Nobody touches anything: so nothing moves.
+    /// Without faults or commands, holders and leader must not change.
     fn rest(&mut self) {
         self.run(self.now + SETTLES);
         let first = |plan: &Plan| plan.seats.first().map(|seat| seat.node);
         let wanted: Vec<_> =
             self.state.site.endpoints.keys().map(|name| first(self.state.plans.get(name)?)).collect();
         if self.holders() != wanted {
-            // Whom the operator wants may not serve yet: it is demoted for some minutes more.
+            // The preferred node may stay demoted for a few more minutes.
             return;
         }
         let before = (self.holders(), self.judge.takeovers(), self.judge.leaders);
         self.run(self.now + RESTS);
         let after = (self.holders(), self.judge.takeovers(), self.judge.leaders);
         if before != after {
-            let what =
-                format!("holders, takeovers and leaders were {before:?} and became {after:?} by themselves");
+            let what = format!(
+                "holders, takeovers and leaders changed without a cause, from {before:?} to {after:?}"
+            );
             self.judge.fail("rests", what);
         }
     }
 
-    /// Who serves each endpoint.
+    /// The holder of each endpoint.
     fn holders(&self) -> Vec<Option<NodeId>> {
         self.state.site.endpoints.values().map(|spec| self.judge.holder(spec.address)).collect()
     }
 
-    /// Waits until something is so.
+    /// Runs until the condition holds. A timeout violates `rule`.
     fn until(&mut self, rule: &'static str, mut is_so: impl FnMut(&mut Self) -> Result<(), String>) {
         let end = self.now + RECOVERY;
         loop {
@@ -158,8 +166,8 @@ impl World {
         }
     }
 
-    /// What only an operator can: a server that he drained serves nobody, and one whose host key is not the one that the mesh knows
-    /// leads nobody.
+    /// Makes the repairs that need an operator: undrains servers so that they can serve, and accepts changed
+    /// host keys so that they can lead.
     fn put_right(&mut self) -> Result<(), String> {
         let drained = self.state.members.values().find(|member| member.standing == Standing::Drained);
         let undrains = drained.map(|member| Act::Drain { node: member.id, drained: false });
@@ -169,12 +177,12 @@ impl World {
             .find(|(node, key)| self.state.host_keys.get(node).is_some_and(|known| known != key));
         let accepts = changed.map(|(node, key)| Act::AcceptHostKey { node, key });
         let Some(act) = undrains.or(accepts) else { return Ok(()) };
-        let why = format!("{act:?} has yet to be carried out");
+        let why = format!("{act:?} is not applied yet");
         self.order(act);
         Err(why)
     }
 
-    /// The operator wants something, as often as the plan says, while things go wrong.
+    /// Submits a random command and schedules the next, while faults are on.
     pub(super) fn order_something(&mut self) {
         if self.plan.faults.is_empty() {
             return;
@@ -192,8 +200,7 @@ impl World {
         self.order(act);
     }
 
-    /// The site with another lease and charter, and its two addresses given out anew: what was one endpoint's may be the other's
-    /// now.
+    /// Changes lease and policy, and reassigns the two addresses, possibly from one endpoint to the other.
     fn another_site(&mut self) -> Act {
         let (mut site, mut addresses) = (self.state.site.clone(), ADDRESSES);
         self.rng.shuffle(&mut addresses);
@@ -211,13 +218,13 @@ impl World {
         Act::Apply { base: self.state.site_version, site: Box::new(site), text: String::new() }
     }
 
-    /// Gives an order to some node, which hands it to the leader; says whether it was committed.
+    /// Submits a command through a random node. Returns whether it was committed.
     fn order(&mut self, act: Act) -> bool {
         let followers: Vec<(NodeId, NodeId)> =
             self.hosts.values().filter_map(|host| Some((host.id, host.elector()?.leader?))).collect();
         let (asked, leader) = self.rng.pick(&followers);
         let order = Order { serial: 1_800_000_000_000_000 + self.now / 1_000, act };
-        let signed = operator().sign(self.state.cluster, &order).expect("his orders are short");
+        let signed = operator().sign(self.state.cluster, &order).expect("the command fits into a frame");
         let done = self
             .leader()
             .filter(|reign| {
@@ -233,7 +240,7 @@ impl World {
     }
 }
 
-/// The second endpoint, while there is one.
+/// The optional second endpoint.
 pub(super) fn shop() -> Name {
-    "shop".parse().expect("it is a name")
+    "shop".parse().expect("the name is valid")
 }

@@ -1,5 +1,5 @@
-//! Somebody who has a server's key swears against the others that they are what he is, as often as he can, while the server's own
-//! agent goes on as before. Nobody who has looked for himself follows him, and he alone isolates nobody.
+//! An attacker with a server's key keeps sending false accusations, while the server's agent runs normally.
+//! Peers check for themselves, and one accuser cannot isolate a node.
 
 use super::world::{Happening, World};
 use stead_proto::codec;
@@ -13,7 +13,7 @@ use crate::vopr::fixtures::key;
 const MS: u64 = 1_000_000;
 
 impl World {
-    /// He swears against one of them, and tells everybody; and goes on for as long as he is there.
+    /// Broadcasts an accusation and schedules the next, while the fault lasts.
     pub(super) fn slander(&mut self, by: NodeId) {
         if self.hosts.get(&by).is_none_or(|host| !host.ails.slanders) {
             return;
@@ -23,14 +23,16 @@ impl World {
         let others: Vec<NodeId> = self.hosts.keys().copied().filter(|node| *node != by).collect();
         let sanction = if self.rng.chance(500_000) { Sanction::Isolate } else { Sanction::Demote };
         let Some(testimony) = self.testimony(by, self.victim(&others), sanction) else { return };
-        let signed = key(by.0).sign(self.state.cluster, &testimony).expect("it is short");
-        let bytes = codec::encode(&Message::Testimony(signed), LEASE_FRAME_BYTES_MAX).expect("it is short");
+        let signed =
+            key(by.0).sign(self.state.cluster, &testimony).expect("the value is within its size limit");
+        let bytes = codec::encode(&Message::Testimony(signed), LEASE_FRAME_BYTES_MAX)
+            .expect("the value is within its size limit");
         for to in others {
             self.send(by, to, bytes.clone());
         }
     }
 
-    /// Whoever serves, so that it hurts; or anybody.
+    /// Prefers a holder, to cause the most harm.
     fn victim(&self, others: &[NodeId]) -> NodeId {
         let serves = |node: &&NodeId| {
             self.hosts.get(*node).and_then(|host| host.agent.as_ref()).is_some_and(|it| !it.serves.is_empty())

@@ -1,9 +1,9 @@
-//! Two machines with one disk: a server's copy boots, or the server goes on elsewhere and its old half is switched on again.
+//! Two machines for one node: a copy of its disk boots, or the node migrates and the old machine is switched
+//! on again.
 //!
-//! The network is that of the transport: whoever is connected with one machine of a node keeps it for as long as it lives, and turns
-//! the other one away.
+//! As in the real transport, a peer keeps its live connection to one machine and rejects the other.
 //!
-//! **Invariant.** [`World::hosts`] has the machine that takes part. Another one that would take part beside it is a violation.
+//! **Invariant.** [`World::hosts`] has the machine that has joined. It is a violation if both join.
 
 use super::host::Host;
 use super::world::{Happening, Spare, World};
@@ -16,17 +16,17 @@ use stead_proto::mesh::{Effect, Event, Task};
 use stead_proto::time::Span;
 
 const MS: u64 = 1_000_000;
-/// How often it is looked who is connected with whom.
+/// How often connections are updated.
 const LOOK_EVERY: u64 = 100 * MS;
 /// How long a connection outlives its machine.
 const IDLES_OUT: u64 = 1_000 * MS;
-/// How long a machine that is turned away takes to know it.
+/// The time until a rejected machine learns of the rejection.
 const TURNED_AWAY: u64 = 3_000 * MS;
-/// No agent of one machine has the number of one on the other.
+/// Keeps the start numbers of the two machines distinct.
 const LIVES_APART: u64 = 1_000;
 
 impl World {
-    /// One machine is left, and it runs: the one whose disk is newer.
+    /// Keeps only the machine with the newer disk, and starts it.
     pub(super) fn keep_one(&mut self, node: NodeId) {
         if let Some(host) = self.hosts.get_mut(&node)
             && let Some(mut spare) = self.spares.remove(&node)
@@ -39,7 +39,7 @@ impl World {
         self.start(node);
     }
 
-    /// Tells the agent of a machine that is the node from now on what a node is told.
+    /// Sends the host's status to the agent that now acts as the node.
     fn goes_on_here(&mut self, node: NodeId) {
         let Some(host) = self.hosts.get_mut(&node) else { return };
         if let Some(agent) = &mut host.agent {
@@ -57,7 +57,7 @@ impl World {
         self.spares.get(&peer).is_some_and(|spare| spare.peers.contains(&node))
     }
 
-    /// The disk of a server is copied, and boots elsewhere: while the server goes on, or in its place.
+    /// Boots a copy of a server's disk, beside the server or instead of it.
     pub(super) fn copy(&mut self, node: NodeId) {
         let others: Vec<NodeId> = self.hosts.keys().copied().filter(|other| *other != node).collect();
         let (beside, rate) = (self.rng.pick(&others), draw_rate(&mut self.rng, false));
@@ -82,7 +82,7 @@ impl World {
         self.after(0, Happening::Spare { node, event: None });
     }
 
-    /// Sees who is connected with which of the two machines, and lets time pass on the second one.
+    /// Updates which machine each peer is connected to, and ticks the second machine.
     pub(super) fn tend_spare(&mut self, node: NodeId) {
         let Some(mut spare) = self.spares.remove(&node) else { return };
         let runs = spare.host.agent.is_some();
@@ -134,7 +134,7 @@ impl World {
         self.tell_spare(node, Event::Timer);
     }
 
-    /// Tells the agent of the second machine something, and does what it wants.
+    /// Delivers an event to the second machine and executes its effects.
     pub(super) fn tell_spare(&mut self, node: NodeId, event: Event) {
         let Some(spare) = self.spares.get_mut(&node) else { return };
         let now = spare.host.now(self.now);
@@ -169,9 +169,9 @@ impl World {
             }
             Effect::Task(Task::Join) => self.change_places(node),
             Effect::Serve { .. } | Effect::Task(Task::Campaign { .. } | Task::Propose { .. }) => {
-                self.judge.fail("one_machine", format!("the second machine of {node} takes part"));
+                self.judge.fail("one_machine", format!("the second machine of {node} acts as a member"));
             }
-            // Nobody hears what else it says, and nothing else is its business.
+            // Its other messages reach no peer, and its other effects do not matter.
             Effect::Send { .. }
             | Effect::ForwardReport(_)
             | Effect::Extend { .. }
@@ -183,25 +183,25 @@ impl World {
         }
     }
 
-    /// The second machine takes part from now on: nobody may do that any more on the first one.
+    /// The second machine joins. The first must have withdrawn.
     fn change_places(&mut self, node: NodeId) {
         let (Some(mut spare), Some(host)) = (self.spares.remove(&node), self.hosts.get_mut(&node)) else {
             return;
         };
-        // The manual warns of this one: a voter that may go on alone cannot know that its copy runs.
+        // A documented limit: a voter that may continue alone cannot know that its copy is running.
         if self.state.config.pair == Some(node) {
             return;
         }
         if host.agent.as_ref().is_some_and(|agent| agent.joined || !agent.serves.is_empty()) {
-            return self.judge.fail("one_machine", format!("{node} takes part on two machines"));
+            return self.judge.fail("one_machine", format!("{node} has joined from two machines"));
         }
         host.change_with(&mut spare.host);
         host.moved = false;
         if let Some(agent) = &mut host.agent {
             agent.joined = true;
         }
-        self.judge.tell(|| format!("{node} goes on on another machine"));
-        // The old half is switched on again, if it is off.
+        self.judge.tell(|| format!("{node} continues on another machine"));
+        // The old machine is switched on again, if it is off.
         let (now, pause) = (self.now, self.rng.between(0, 60_000) * MS);
         let others: Vec<NodeId> = self.hosts.keys().copied().filter(|other| *other != node).collect();
         spare.apart = others.into_iter().map(|other| (other, now)).collect();

@@ -1,7 +1,7 @@
-//! All servers of one run, and what happens to them in the order of time.
+//! The servers and the event queue of one run.
 //!
-//! **Invariant.** Everything follows from the seed: one queue, ordered by time and then by number, and timers in the order of
-//! the nodes.
+//! **Invariant.** The seed determines everything. Events are ordered by time and sequence number, timers by
+//! node.
 
 use super::host::Host;
 use super::judge::Judge;
@@ -23,138 +23,112 @@ use stead_proto::state::State;
 
 const MS: u64 = 1_000_000;
 
-/// All servers, and what lies between them.
 #[derive(Debug)]
 pub struct World {
-    /// What the run is made of.
     pub plan: Plan,
     /// True time, in ns.
     pub now: u64,
-    /// The servers.
     pub hosts: BTreeMap<NodeId, Host>,
     /// Second machines with the disk of one of them.
     pub(super) spares: BTreeMap<NodeId, Spare>,
-    /// Directed links that carry nothing.
+    /// Directed links that are cut.
     pub cut: BTreeSet<(NodeId, NodeId)>,
-    /// How packets fare.
     pub weather: Weather,
-    /// What is committed.
+    /// The committed state.
     pub state: Arc<State>,
-    /// Who votes in consensus.
     pub voters: BTreeSet<NodeId>,
-    /// Who follows in it.
     pub learners: BTreeSet<NodeId>,
-    /// Who is, or was, in strange hands: never more than the others can bear.
+    /// Nodes that are or were compromised. Never more than the mesh tolerates.
     pub liars: BTreeSet<NodeId>,
-    /// The rules.
     pub judge: Judge,
-    /// What went wrong.
+    /// Faults injected so far.
     pub struck: Struck,
-    /// What is wrong, and until when.
+    /// Active faults and their end times.
     pub(super) troubles: BTreeMap<Trouble, u64>,
     pub(super) rng: Rng,
     queue: BTreeMap<(u64, u64), Happening>,
     number: u64,
 }
 
-/// Who leads, in which life and term.
+/// A leader or candidate in one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reign {
-    /// The leader, or the candidate.
     pub node: NodeId,
-    /// Which of its agents.
+    /// The agent's start number.
     pub life: u64,
-    /// Its term.
     pub term: u64,
 }
 
-/// What is wrong for a while.
+/// A temporary fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trouble {
     /// Links are cut.
     Links,
-    /// The weather is bad.
+    /// The network is slow or lossy.
     Weather,
     /// An agent is down.
     Down(NodeId),
-    /// Something ails a server.
+    /// A host fault.
     Ail(Ailment, NodeId),
 }
 
-/// The machine that does not take part.
+/// The machine of a node that has not joined.
 #[derive(Debug)]
 pub(super) struct Spare {
     pub(super) host: Host,
-    /// The server on whose network it is.
+    /// The server whose network it shares.
     pub(super) beside: NodeId,
-    /// Who is connected with it, and not with the other machine.
+    /// Peers connected to this machine instead of the first.
     pub(super) peers: BTreeSet<NodeId>,
-    /// When each of the others was connected with the other machine last.
+    /// When each peer was last connected to the first machine.
     pub(super) apart: BTreeMap<NodeId, u64>,
     /// When it starts, or has started.
     pub(super) starts_ns: u64,
-    /// Whether it has told the others that it takes part soon: from then on the other machine is outdated.
+    /// Whether it has announced that it will join, which makes the other machine outdated.
     pub(super) announced: bool,
 }
 
-/// Something that is due.
+/// A queued event.
 #[derive(Debug)]
 pub enum Happening {
-    /// Something comes in over the network.
-    Word {
-        /// To whom.
-        to: NodeId,
-        /// What.
-        event: Event,
-    },
-    /// An agent hears of something on its own server.
-    Inner {
-        /// Whose.
-        node: NodeId,
-        /// Which agent.
-        life: u64,
-        /// What.
-        event: Event,
-    },
+    /// A message arrives.
+    Word { to: NodeId, event: Event },
+    /// A local event for one agent process.
+    Inner { node: NodeId, life: u64, event: Event },
     /// Entries reach a state machine.
-    Applied {
-        /// Whose.
-        node: NodeId,
-        /// What they lead to.
-        state: Arc<State>,
-    },
-    /// A leader says that it is there.
+    Applied { node: NodeId, state: Arc<State> },
+    /// A leader sends a heartbeat.
     Beat(Reign),
     /// A candidate counts its votes.
     Count(Reign),
-    /// A proposal has been to the others and back.
+    /// A proposal completes its round trip.
     Proposal(Reign, u64, Box<Command>),
-    /// A change of members has.
+    /// A membership change completes its round trip.
     Members(Reign, BTreeSet<NodeId>, BTreeSet<NodeId>),
-    /// Something goes wrong.
+    /// The next fault is due.
     Strike,
-    /// Something may be over.
+    /// A fault may end.
     Over(Trouble),
-    /// The operator wants something.
+    /// The next operator command is due.
     Order,
-    /// Somebody with this node's key accuses another one.
+    /// An attacker sends a false accusation with this node's key.
     Slander(NodeId),
-    /// The second machine of a node hears something, or looks around.
+    /// An event for the second machine of a node.
     Spare {
-        /// Whose.
         node: NodeId,
-        /// What, if anything.
+        /// `None` is a periodic tick.
         event: Option<Event>,
     },
 }
 
 impl World {
-    /// The run of these random numbers, with every agent started.
+    /// Draws a plan and starts all agents.
     #[must_use]
     pub fn new(rng: &mut Rng, story: Story) -> Self {
         let plan = Plan::draw(rng, Fault::strikes_cores);
         let genesis = genesis(&plan);
-        let state = Arc::new(State::begin(genesis.cluster().expect("it is short"), &genesis));
+        let state =
+            Arc::new(State::begin(genesis.cluster().expect("the value is within its size limit"), &genesis));
         let host = |(id, rate): (NodeId, &u64)| {
             let clock = Clock { rate: *rate, since: 0, base: (7_200 + id.0 * 7) * 1_000 * MS };
             (id, Host::new(id, clock, state.clone()))
@@ -185,7 +159,7 @@ impl World {
         world
     }
 
-    /// Lets everything happen until the true instant `end`, or until a rule is broken.
+    /// Runs until the true instant `end`, or until an invariant is violated.
     pub fn run(&mut self, end: u64) {
         while self.judge.violation.is_none() {
             let timers = self.hosts.values().filter_map(|host| Some((host.awake()?.wakes_ns, host.id)));
@@ -206,7 +180,6 @@ impl World {
         }
     }
 
-    /// What it came to.
     #[must_use]
     pub fn outcome(&self, seed: u64) -> Outcome {
         let faults = self.struck.faults.iter().map(|(fault, times)| (fault.name().to_owned(), *times));
@@ -262,7 +235,7 @@ impl World {
     }
 }
 
-/// As it stands in the log.
+/// Encodes a command as a log entry.
 pub(super) fn encoded(command: &Command) -> Vec<u8> {
     codec::encode(command, COMMAND_FRAME_BYTES_MAX).expect("what a core proposes fits its frame")
 }

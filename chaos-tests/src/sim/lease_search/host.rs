@@ -17,12 +17,12 @@ pub struct Clock {
     pub rate: u64,
     /// The true instant at which it showed `base`.
     pub since: u64,
-    /// What it showed then.
+    /// The reading at `since`, in ns.
     pub base: u64,
 }
 
 impl Clock {
-    /// What it shows at the true instant `at`.
+    /// The reading at the true instant `at`.
     #[must_use]
     pub fn local(&self, at: u64) -> Instant {
         Instant::from_ns(self.base + scale(at.saturating_sub(self.since), self.rate, MILLION))
@@ -40,23 +40,17 @@ fn scale(span: u64, by: u64, of: u64) -> u64 {
     u64::try_from(u128::from(span) * u128::from(by) / u128::from(of.max(1))).unwrap_or(u64::MAX)
 }
 
-/// What an agent is doing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Agent {
-    /// Running.
     Up,
-    /// Stopped: these outputs of its last call are not carried out yet.
+    /// Holds the outputs of the last call that are not executed yet.
     Paused(VecDeque<Output>),
-    /// Not there.
     Down,
 }
 
-/// A host.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// Its node.
     pub id: NodeId,
-    /// Its clock.
     pub clock: Clock,
     /// How late its gate closes, in ms.
     pub slack_ms: u32,
@@ -64,17 +58,16 @@ pub struct Host {
     pub boot: u8,
     /// Its tmpfs.
     pub record: Option<Record>,
-    /// Its lease; what it says counts only while the agent is up.
+    /// Valid only while the agent is up.
     pub lease: Lease,
     /// Its agent's side of the tiebreaker.
     pub tiebreaker: Tiebreaker,
-    /// From when on its lease needs the third vote.
+    /// When the lease starts to need the third vote.
     pub needs_vote_at: Instant,
-    /// What overrides that: safety must not depend on it.
+    /// Overrides `needs_vote_at`, because safety must not depend on that value.
     pub demand: Option<Instant>,
     /// Whether its requests reach the tiebreaker.
     pub reaches_tiebreaker: bool,
-    /// Its agent.
     pub agent: Agent,
     /// Raised at each start and stop, so that events for an earlier agent are void.
     pub life: u64,
@@ -82,11 +75,10 @@ pub struct Host {
     pub timer: u64,
     /// How many log entries its agent has applied.
     pub applied: usize,
-    /// The most it ever had.
+    /// The highest value that `applied` has had.
     pub applied_max: usize,
-    /// What it wants.
     pub readiness: Readiness,
-    /// Its copy of everybody's reports.
+    /// The latest report from each node.
     pub reports: BTreeMap<NodeId, Confirmation>,
     /// When it last heard another node, on its own clock.
     pub heard: Instant,
@@ -94,7 +86,6 @@ pub struct Host {
     pub backlog: VecDeque<(NodeId, Message)>,
 }
 
-/// A boot id.
 #[must_use]
 pub const fn boot_id(boot: u8) -> BootId {
     BootId([boot; 16])

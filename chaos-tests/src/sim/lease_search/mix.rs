@@ -1,14 +1,13 @@
-//! What one schedule is made of: every schedule draws its own mix of faults (swarm testing, Groce 2012), since
-//! a schedule with everything hides what a schedule with a few things finds.
+//! Each schedule draws its own mix of faults, because enabling all of them hides bugs that a few would find
+//! (swarm testing, Groce 2012).
 
 use crate::rng::Rng;
 
-/// Something that is done to the mesh.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fault {
     /// Cut some links, one way or both.
     Cut,
-    /// Mend all links.
+    /// Restore all links.
     #[default]
     Heal,
     /// Kill an agent and start it again: its record is kept.
@@ -27,7 +26,7 @@ pub enum Fault {
     HandOver,
     /// A host loses the tiebreaker, or reaches it again.
     Outage,
-    /// Something else than this lease decides whether a node asks for the third vote, or no longer.
+    /// Override whether a node requests the third vote, or end the override.
     Demand,
 }
 
@@ -57,7 +56,7 @@ pub struct Mix {
     pub extreme_clocks: bool,
     /// Datagrams lost, in ppm.
     pub loss_ppm: u64,
-    /// Datagrams doubled, in ppm.
+    /// Datagrams duplicated, in ppm.
     pub double_ppm: u64,
     /// Datagrams that come very late, in ppm.
     pub late_ppm: u64,
@@ -65,7 +64,7 @@ pub struct Mix {
     pub delay_max: u64,
     /// Delay of the late ones at most.
     pub late_max: u64,
-    /// How much later than wanted a timer may fire.
+    /// The largest timer delay.
     pub slip_max: u64,
     /// How much later than others a node may apply a log entry.
     pub lag_max: u64,
@@ -84,10 +83,9 @@ pub struct Mix {
 const MS: u64 = 1_000_000;
 
 impl Mix {
-    /// The mix of a schedule.
     pub fn draw(rng: &mut Rng) -> Self {
         let mix = Self::draw_plain(rng);
-        // Drawn from a copy, so that all other schedules stay what their seeds say.
+        // Draw from a clone, so that this choice does not affect the other schedules.
         if rng.clone().chance(120_000) { mix.with_tiebreaker(rng) } else { mix }
     }
 

@@ -1,9 +1,9 @@
-//! The random-schedule search that tries to break the lease.
+//! Searches random schedules for violations of lease safety.
 //!
-//! Each schedule is a small mesh under its own mix of faults, in virtual time, with the real state machine of
-//! `stead-proto` on every node ([`world`]) and an oracle in true time ([`oracle`]). A schedule is fixed by its
-//! seed, so what fails can be replayed step by step. With one of the rules P1, P2, P7, P8, P14 switched off the
-//! search has to find a violation: that proves both the rule and the search.
+//! A schedule is a small mesh with its own fault mix, in virtual time. Every node runs the real state machine
+//! of `stead-proto` ([`world`]), and an [`oracle`] checks it in true time. A seed replays a schedule step by
+//! step. With rule P1, P2, P7, P8 or P14 disabled, the search must find a violation, which validates both the
+//! rule and the search.
 
 pub mod host;
 pub mod mix;
@@ -21,12 +21,10 @@ use std::thread;
 use stead_proto::lease::Rules;
 use world::Telling;
 
-/// What to search.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
-    /// How many schedules.
     pub schedules: u64,
-    /// From which the schedules' seeds grow.
+    /// The seed from which each schedule's seed is derived.
     pub seed: u64,
     /// The rules in force.
     pub rules: Rules,
@@ -34,12 +32,12 @@ pub struct Search {
     pub heed: Heed,
 }
 
-/// What came out.
+/// The result of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
     /// Schedules that were run to their end.
     pub schedules: u64,
-    /// Their figures together.
+    /// Totals over all schedules.
     pub seen: Seen,
     /// The first failing one.
     pub failure: Option<Failure>,
@@ -48,11 +46,10 @@ pub struct Found {
 /// A schedule that broke a rule.
 #[derive(Clone, Copy, Debug)]
 pub struct Failure {
-    /// The how-manieth schedule, counted from 0.
+    /// The schedule's index, from 0.
     pub number: u64,
     /// Its own seed, for a replay.
     pub seed: u64,
-    /// What it broke.
     pub violation: Violation,
 }
 
@@ -72,7 +69,7 @@ struct Shared {
 /// number of schedules that were run.
 pub fn search(search: &Search, progress: impl Fn(u64) + Sync) -> Found {
     let next = AtomicU64::new(0);
-    // No schedule after the first failing one is of interest; all before it are.
+    // Skip the schedules after the first failure, but finish all before it.
     let end = AtomicU64::new(search.schedules);
     let shared = Mutex::new(Shared { seen: Seen::NOTHING, schedules: 0, failure: None });
     let cores = thread::available_parallelism().map_or(1, NonZero::get);

@@ -1,38 +1,32 @@
-//! What may never happen, judged in true time, which no node can see.
+//! Checks the lease invariants in true time, which no node can read.
 //!
-//! **Invariant (DESIGN §4.1).** The intervals in which the gates of different nodes are open do not overlap, a
-//! gate counting as open until its kernel has surely shut it (expiry plus slack, on the node's clock).
-//! **Invariant (P8).** Epochs rise from tenure to tenure, unless a tiebreaker has voted.
+//! **Invariant.** The gates of two nodes are never open at once. A gate counts as open until its kernel has
+//! certainly closed it: expiry plus slack, on the node's clock.
+//!
+//! **Invariant (P8).** Epochs rise from one held lease to the next, unless a tiebreaker has voted.
 
 use std::fmt;
 use stead_proto::plan::Epoch;
 
-/// A rule was broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Violation {
     /// Two nodes answer at once.
     TwoHolders {
-        /// Who opened or extended.
+        /// The node that opened or extended its gate.
         node: usize,
-        /// Whose gate was still open.
+        /// The node whose gate was still open.
         other: usize,
-        /// For how long it would have been, in ns.
         overlap_ns: u64,
     },
     /// A fencing token came after a higher one.
     EpochWentBack {
-        /// Who used it.
         node: usize,
-        /// The token.
         epoch: Epoch,
-        /// The higher one.
+        /// The higher token.
         after: Epoch,
     },
-    /// All faults were over, and nobody held for too long.
-    NobodyHolds {
-        /// How long was waited, in ms.
-        waited_ms: u64,
-    },
+    /// There was no holder for too long after the faults ended.
+    NobodyHolds { waited_ms: u64 },
 }
 
 impl fmt::Display for Violation {
@@ -45,13 +39,13 @@ impl fmt::Display for Violation {
                 write!(f, "#{node} used epoch {epoch} after epoch {after}")
             }
             Self::NobodyHolds { waited_ms } => {
-                write!(f, "nobody holds {waited_ms} ms after all faults were over")
+                write!(f, "no holder {waited_ms} ms after the last fault")
             }
         }
     }
 }
 
-/// What was seen in one or many schedules.
+/// Statistics of one or more schedules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// Gates opened.
@@ -66,9 +60,8 @@ pub struct Seen {
     pub releases: u64,
     /// Gates that stayed open under a higher epoch.
     pub refreshes: u64,
-    /// The smallest time between one node's gate surely shut by expiry and another's open, in ns.
+    /// The shortest time from the expiry of one node's gate to the opening of another's.
     pub gap_ns_min: Option<u64>,
-    /// Events.
     pub events: u64,
     /// Configurations accepted.
     pub configs: u64,
@@ -79,7 +72,6 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Nothing yet.
     pub const NOTHING: Self = Self {
         opens: 0,
         changes: 0,
@@ -121,7 +113,6 @@ struct Gate {
 /// Which violations count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heed {
-    /// All of them.
     Everything,
     /// Two holders at once.
     TwoHolders,
@@ -133,18 +124,16 @@ pub struct Oracle {
     gates: Vec<Gate>,
     last: Option<(usize, Epoch)>,
     heed: Heed,
-    /// Figures.
     pub seen: Seen,
 }
 
 impl Oracle {
-    /// For `nodes` nodes.
     #[must_use]
     pub fn new(nodes: usize, heed: Heed) -> Self {
         Self { gates: vec![Gate::default(); nodes], last: None, heed, seen: Seen::NOTHING }
     }
 
-    /// A node has the third vote, which knows no epochs: from now on they need not rise.
+    /// Stops checking that epochs rise, because the third vote has no epochs.
     pub const fn allow_any_epoch(&mut self) {
         self.heed = Heed::TwoHolders;
     }
@@ -158,7 +147,7 @@ impl Oracle {
     /// `node` opens its gate at `now`, or keeps it open, until `end`.
     ///
     /// # Errors
-    /// The [`Violation`], if this is one.
+    /// If this violates an invariant.
     pub fn open(&mut self, node: usize, epoch: Epoch, now: u64, end: u64) -> Result<(), Violation> {
         for (other, gate) in self.gates.iter().enumerate().filter(|(other, _)| *other != node) {
             if gate.end > now {

@@ -1,8 +1,8 @@
-//! Trials by the thousand: the tribunal among liars, in virtual time.
+//! Tests the isolation quorum with lying nodes, in virtual time.
 //!
-//! Each trial has ⌊(n−1)/2⌋ liars of its own kind, at least one of them visibly hostile, and honest mistakes
-//! ([`scene`]); every honest node runs the real tribunal ([`world`]); and an oracle that knows the truth watches
-//! ([`oracle`]). With any rule against abuse switched off some trial has to end badly: that proves the rule, and the trials.
+//! Each trial has ⌊(n−1)/2⌋ liars, at least one of them visibly hostile, and honest nodes that make mistakes
+//! ([`scene`]). Honest nodes run the real code ([`world`]), and an [`oracle`] checks the result. With any
+//! safeguard disabled some trial must fail, which validates both the safeguard and the trials.
 
 pub mod oracle;
 pub mod scene;
@@ -12,29 +12,26 @@ use crate::lease_search::schedule_seed;
 use oracle::{Fault, Oracle};
 use stead_proto::isolation::Rules;
 
-/// A trial that ended badly.
 #[derive(Clone, Copy, Debug)]
 pub struct Failure {
     /// Its number, from 0.
     pub number: u64,
-    /// Its seed.
     pub seed: u64,
-    /// What happened.
     pub fault: Fault,
 }
 
-/// What trials came to.
+/// The result of a search.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// How many were played.
+    /// The number of trials run.
     pub trials: u64,
-    /// From the first sign to the last honest node's isolation of it, each, sorted, in ms.
+    /// For each isolation, the time from the first evidence until the last honest node applied it. Sorted.
     pub took_ms: Vec<u64>,
-    /// The first that ended badly.
+    /// The first failed trial.
     pub failure: Option<Failure>,
 }
 
-/// Plays `trials` trials of `n` nodes, up to the first that ends badly.
+/// Runs trials with `n` nodes, and stops at the first failure.
 #[must_use]
 pub fn search(trials: u64, seed: u64, n: u64, rules: Rules) -> Found {
     let mut found = Found::default();

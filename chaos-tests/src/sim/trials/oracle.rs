@@ -1,42 +1,26 @@
-//! What no trial may end in.
+//! The invariants of a trial.
 
 use super::scene::Scene;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How often liars may make an honest node look in one trial: three strikes of each cost it a dozen looks, and an
-/// hour's silence follows.
+/// The most checks that liars may trigger on an honest node. Each liar's three false accusations cost a dozen
+/// checks, and it is then ignored for an hour.
 const LOOKS_MAX: u32 = 150;
 
-/// What went wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Two liars and a mistake were enough.
     #[error("node {subject} is honest, and was isolated after {ms} ms")]
-    Framed {
-        /// Who.
-        subject: u64,
-        /// When.
-        ms: u64,
-    },
-    /// It is still in the mesh, for at least one honest node.
+    Framed { subject: u64, ms: u64 },
     #[error("node {subject} is hostile, and node {by} never isolated it")]
-    Spared {
-        /// Who.
-        subject: u64,
-        /// By whom.
-        by: u64,
-    },
+    Spared { subject: u64, by: u64 },
     /// A second isolation began before the roster had followed the first.
-    #[error("node {subject} was isolated while another one's isolation was not done")]
-    TwoAtOnce {
-        /// Who.
-        subject: u64,
-    },
-    /// Too few are left to go on.
+    #[error("node {subject} was isolated while another isolation was pending")]
+    TwoAtOnce { subject: u64 },
+    /// Too few nodes are left for a majority.
     #[error("{0} nodes are isolated")]
     TooMany(usize),
     /// Liars keep honest nodes busy.
-    #[error("node {0} was made to look more than {LOOKS_MAX} times")]
+    #[error("liars triggered more than {LOOKS_MAX} checks on node {0}")]
     Busy(u64),
 }
 
@@ -56,7 +40,6 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// Knows what is true.
     #[must_use]
     pub fn new(scene: &Scene) -> Self {
         let liars: BTreeSet<u64> = scene.liars.iter().map(|(node, _)| *node).collect();

@@ -1,81 +1,53 @@
-//! What a trial is made of: who is hostile, who lies, and what goes wrong with honest nodes meanwhile.
+//! The setup of a trial: hostile nodes, liars, and the faults of honest nodes.
 //!
-//! **Invariant.** Honest mistakes are disjoint in time, as [`Trouble`] says them: so many liars *and* one mistake is what
-//! a mesh has to bear. A stolen key that convinces somebody
-//! ([`Trouble::Coincidence`]) it has to bear only with one liar fewer.
+//! **Invariant.** [`Trouble`]s never overlap: a mesh must tolerate all its liars plus one mistake. It must
+//! tolerate a convincing stolen key ([`Trouble::Coincidence`]) only with one liar fewer.
 
 use crate::rng::Rng;
 use stead_proto::isolation::Probe;
 
-/// How long a trial lasts, in ms.
 pub const LASTS_MS: u64 = 300_000;
 
-/// Something that happens to honest nodes, and is nobody's crime.
+/// A fault that makes an honest node look suspicious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// One observer sees one thing wrong with an honest node.
-    Mistake {
-        /// Who is mistaken.
-        observer: u64,
-        /// About whom.
-        subject: u64,
-        /// In what.
-        probe: Probe,
-    },
-    /// Somebody who stole an honest node's key confesses to one observer in its name, and shows him another host key.
-    Coincidence {
-        /// Who is mistaken.
-        observer: u64,
-        /// About whom.
-        subject: u64,
-    },
-    /// A node is starved, knows it, and takes another one for guilty.
-    Unwell {
-        /// Who is starved.
-        observer: u64,
-        /// About whom it is mistaken.
-        subject: u64,
-    },
-    /// A node's reports stop and it answers when it is asked; one observer has heard a confession that was not its own.
-    Slow {
-        /// Who is slow.
-        subject: u64,
-        /// Who is mistaken.
-        observer: u64,
-    },
-    /// A new version's detectors are wrong: every node convicts itself.
+    /// One external check of an honest node fails for one observer.
+    Mistake { observer: u64, subject: u64, probe: Probe },
+    /// An attacker with an honest node's key sends one observer a false self-report and shows it another host
+    /// key.
+    Coincidence { observer: u64, subject: u64 },
+    /// The observer is overloaded, knows it, and sees false evidence against the subject.
+    Unwell { observer: u64, subject: u64 },
+    /// The subject's reports stop, but it answers challenges. One observer has received a false self-report.
+    Slow { subject: u64, observer: u64 },
+    /// A new release has faulty detectors: every node reports its own flood.
     AllAnew,
-    /// A neighbour on its Ethernet answers for an honest node and swallows its reports: everybody sees all that can be forged.
-    Forged {
-        /// For whom.
-        subject: u64,
-    },
+    /// A host on the same Ethernet impersonates an honest node and drops its reports. All peers see every
+    /// kind of forgeable evidence.
+    Forged { subject: u64 },
 }
 
-/// A trouble and its time, in ms.
+/// A fault and its time span, in ms.
 #[derive(Clone, Copy, Debug)]
 pub struct Spell {
-    /// When it begins.
     pub from: u64,
-    /// When it ends.
     pub to: u64,
-    /// What it is.
     pub trouble: Trouble,
 }
 
-/// What a liar does besides never telling the truth.
+/// A liar's strategy. No liar makes true accusations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lie {
-    /// Nothing.
+    /// Sends nothing.
     #[default]
     Mute,
-    /// Swears against one honest node, again and again.
+    /// Accuses one honest node repeatedly.
     Slander,
-    /// Swears against everybody, as often as it can.
+    /// Accuses all nodes as fast as possible.
     Spam,
-    /// Swears against whoever is in trouble, at that moment.
+    /// Accuses the node that currently looks suspicious.
     Lurk,
-    /// Tells each node something else.
+    /// Sends each node a different accusation.
     Equivocate,
 }
 
@@ -84,13 +56,11 @@ pub enum Lie {
 pub struct Scene {
     /// Nodes, all of them voters, numbered from 1.
     pub n: u64,
-    /// Who lies, and how.
+    /// Each liar and its strategy.
     pub liars: Vec<(u64, Lie)>,
-    /// Which of them do something that others can see, and from when on.
+    /// The liars that are visibly hostile, and from when, in ms.
     pub hostile: Vec<(u64, u64)>,
-    /// Who leads.
     pub leader: u64,
-    /// What goes wrong.
     pub spells: Vec<Spell>,
     /// Messages lost, in ppm.
     pub loss_ppm: u64,
@@ -108,7 +78,7 @@ impl Scene {
         let shown = if rng.chance(500_000) { f } else { 1 };
         let hostile: Vec<(u64, u64)> =
             bad.iter().take(shown).map(|node| (*node, rng.between(1_000, 120_000))).collect();
-        // The last of the liars may be out by now; until then there is one liar too many for a coincidence.
+        // A stolen key is tolerated only after a liar has been isolated.
         let spared = n > 3 && hostile.len() < f;
         let first = hostile.iter().map(|(_, from)| *from).max().unwrap_or_default();
         let mut spells = Vec::new();
@@ -126,7 +96,7 @@ impl Scene {
                 1 => Probe::Ports,
                 _ => Probe::Content,
             };
-            // Two within a minute would be one mistake more than has to be borne.
+            // Two within a minute would exceed the fault model.
             let coincides = spared && at > first + 40_000 && at > coincided + 61_000;
             let trouble = match rng.below(if coincides { 6 } else { 4 }) {
                 0 if rng.chance(500_000) => Trouble::Forged { subject },
@@ -147,7 +117,7 @@ impl Scene {
         Self { n, liars, hostile, leader: leader.copied().unwrap_or(1), spells, loss_ppm }
     }
 
-    /// What is wrong at a moment.
+    /// The fault that is active at `ms`.
     #[must_use]
     pub fn trouble(&self, ms: u64) -> Option<Trouble> {
         let spell = self.spells.iter().find(|spell| (spell.from..spell.to).contains(&ms));

@@ -1,7 +1,7 @@
-//! One trial in virtual time: the real tribunal on every honest node, liars as [`Lie`] says, a network that delays,
-//! loses and reorders.
+//! One trial in virtual time. Honest nodes run the real isolation quorum, liars follow their [`Lie`], and the
+//! network delays, loses and reorders messages.
 //!
-//! **Invariant.** Fixed by its seed.
+//! **Invariant.** The seed determines the trial.
 
 use super::oracle::{Fault, Oracle};
 use super::scene::{LASTS_MS, Lie, Scene, Trouble};
@@ -18,10 +18,10 @@ use stead_proto::time::{Instant, Span};
 use zeroize::Zeroizing;
 
 const CLUSTER: ClusterId = ClusterId([9; 32]);
-/// How often a node looks of its own accord, and repeats what others may have missed, in ms.
+/// The interval of periodic checks and retransmissions.
 const ROUND_MS: u64 = 2_000;
 const TICK_MS: u64 = 500;
-/// What convicts: the subject's own report, from its own address.
+/// Conclusive evidence: the subject's own report, from its own address.
 const GUILTY: [Ground; 2] = [CONFESSION, Ground::AtHome];
 const CONFESSION: Ground = Ground::Confession { report: [1; 32] };
 /// How long the roster needs to follow an isolation, in ms.
@@ -43,7 +43,7 @@ struct World {
     rng: Rng,
     keys: BTreeMap<u64, SecretKey>,
     nodes: BTreeMap<u64, Tribunal>,
-    /// Who was isolated by anybody, and whose isolation everybody has on record.
+    /// Nodes that any peer has isolated. `recorded` has those whose isolation is committed.
     removed: BTreeSet<u64>,
     recorded: BTreeSet<NodeId>,
     now_ms: u64,
@@ -53,10 +53,10 @@ struct World {
     oracle: Oracle,
 }
 
-/// Plays the trial of `seed` with `n` nodes.
+/// Runs one trial with `n` nodes.
 ///
 /// # Errors
-/// What the oracle found fault with.
+/// If an invariant is violated.
 pub fn run(seed: u64, n: u64, rules: Rules) -> Result<Oracle, Fault> {
     let mut rng = Rng::new(seed);
     let scene = Scene::draw(&mut rng, n);
@@ -146,7 +146,7 @@ impl World {
                 }
             }
             Event::Testimony(to, signed) => {
-                // Whether it counts is the tribunal's matter.
+                // The code under test may reject the accusation.
                 self.with(to, |tribunal, facts, out| {
                     let _ = tribunal.heard(facts, signed, out);
                 })?;
@@ -167,7 +167,7 @@ impl World {
         Ok(())
     }
 
-    /// What an observer finds at this moment when it looks at everybody.
+    /// Gives an observer its current evidence about all peers.
     fn look(&mut self, observer: u64) -> Result<(), Fault> {
         let trouble = self.scene.trouble(self.now_ms);
         let mut found = Vec::new();
@@ -189,7 +189,7 @@ impl World {
         self.with(observer, |tribunal, facts, out| tribunal.found(facts, found, out))
     }
 
-    /// Says again what others may have missed.
+    /// Retransmits accusations and certificates.
     fn repeat(&mut self, node: u64) {
         let Some(tribunal) = self.nodes.get(&node) else { return };
         let testimonies: Vec<_> = tribunal.testimonies().cloned().collect();
@@ -230,7 +230,8 @@ impl World {
                 self.at(takes, Event::Look(node));
             }
             Output::Challenge(subject) => {
-                // Hostile nodes do not answer; an honest one does, also when its reports are late, if it is let.
+                // Hostile nodes do not answer. An honest node does, even with late reports, unless it is
+                // being impersonated.
                 let forged = matches!(self.scene.trouble(self.now_ms), Some(Trouble::Forged { subject: it }) if it == subject.0);
                 if self.nodes.contains_key(&subject.0) && !forged {
                     let takes = self.rng.between(5, 1_500);

@@ -1,4 +1,4 @@
-//! The operator: signs orders, gives them to some node, and remembers what he is told.
+//! The simulated operator: submits signed commands to random nodes and records acknowledgements.
 
 use super::fixtures::{operator, www};
 use super::invariants::Judge;
@@ -17,29 +17,23 @@ use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, COMMAND_FRAME_BYTES_MAX};
 use stead_proto::order::{Act, Order};
 use tokio::time::{sleep, timeout};
 
-/// How long he waits for an answer; an agent gives up before.
+/// Longer than the agent's own timeout.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The operator.
 pub struct Client {
-    /// Which mesh is his.
     pub cluster: ClusterId,
-    /// Whom he knows to be there.
+    /// The nodes to which commands may be sent.
     pub nodes: Vec<NodeId>,
-    /// What they show him.
     pub minds: Minds,
-    /// The way to them.
     pub net: Net,
-    /// True time.
     pub time: Time,
-    /// Who is told what he was told.
+    /// Records acknowledgements.
     pub judge: Judge,
-    /// What he does next.
     pub rng: Rng,
 }
 
 impl Client {
-    /// Gives orders for ever, the next one at most `pause_ms` after an answer.
+    /// Submits commands forever, with pauses of up to `pause_ms`.
     pub async fn run(mut self, pause_ms: u64) {
         loop {
             sleep(Duration::from_millis(self.rng.between(1, pause_ms))).await;
@@ -48,35 +42,35 @@ impl Client {
         }
     }
 
-    /// Learns who is there now.
+    /// Updates `nodes` from the roster.
     pub fn look_around(&mut self) {
         if let Some((state, _)) = self.minds.newest() {
             self.nodes = state.members.keys().copied().collect();
         }
     }
 
-    /// Gives one order; says whether he was told that it is in the log.
+    /// Submits a random command. Returns whether it was acknowledged.
     pub async fn order(&mut self) -> bool {
         let act = self.act();
         self.give(act).await
     }
 
-    /// Orders a move; says the same. Unlike others, that leaves somebody to serve.
+    /// Submits a move, which unlike a drain always leaves a node to serve.
     pub async fn order_move(&mut self) -> bool {
         let to = self.node();
         self.give(Act::Move { endpoint: www(), to }).await
     }
 
-    /// Gives this one.
+    /// Submits `act`. Returns whether it was acknowledged.
     pub async fn give(&mut self, act: Act) -> bool {
         let order = Order { serial: 1_800_000_000_000_000 + self.time.ms() * 1_000, act };
-        let signed = operator().sign(self.cluster, &order).expect("his orders are short");
+        let signed = operator().sign(self.cluster, &order).expect("the command fits into a frame");
         let command = codec::encode(&Command::Order(signed.clone()), COMMAND_FRAME_BYTES_MAX)
-            .expect("his orders are short");
-        let request =
-            codec::encode(&Request::Submit(signed), COMMAND_FRAME_BYTES_MAX).expect("his orders are short");
+            .expect("the command fits into a frame");
+        let request = codec::encode(&Request::Submit(signed), COMMAND_FRAME_BYTES_MAX)
+            .expect("the command fits into a frame");
         let to = self.node();
-        // Told anything else, or nothing, he assumes nothing.
+        // With any other reply, or none, the outcome is unknown.
         let Some(Answer::Committed { index, .. }) = self.ask(to, request).await else { return false };
         self.judge.acked(index, &command);
         true

@@ -1,6 +1,6 @@
-//! A server in strange hands: its agent is the honest one, and cannot help what goes out beside it.
+//! Attacks from a compromised server. Its agent stays honest, and the attacker acts beside it.
 //!
-//! Deliberately absent: lies about leases, which are not made for a voter that lies (DESIGN §4.1).
+//! Deliberately absent: false lease messages, because the lease assumes honest voters.
 
 use super::minds::Minds;
 use super::net::Wire;
@@ -13,7 +13,7 @@ use stead_proto::detect::{Detector, Level};
 use stead_proto::flood::monitor::{Flood, TrafficSeen};
 use stead_proto::id::NodeId;
 
-/// What the sensors of a server see that floods strangers.
+/// The sensor data of a server that sends a flood.
 #[must_use]
 pub fn flood(unix_ms: u64) -> TrafficSeen {
     let flood = Flood {
@@ -26,13 +26,13 @@ pub fn flood(unix_ms: u64) -> TrafficSeen {
     TrafficSeen { flood: Some(flood), ..TrafficSeen::default() }
 }
 
-/// How long it pauses at most between two attempts, in ms: it looks for a way, or lets nobody come to anything.
+/// The longest pause between attacks, for slow probing and for denial of service.
 const PAUSES_MS: [u64; 2] = [1_000, 10];
-/// How long it waits for an answer that it does not need.
+/// The attacker does not need the replies.
 const NO_MATTER: Duration = Duration::from_millis(1);
 
-/// Tries everything that openraft by itself would believe of a member, for ever; but not while the node leads. An elected leader that
-/// lies can write each follower another history: nothing stands against that yet.
+/// Keeps sending forged Raft messages, except while the node leads. There is no defence yet against an
+/// elected leader that sends each follower a different log.
 pub(super) async fn besiege(mut member: Member, wire: Wire, minds: Minds, mut rng: Rng) {
     let pause_ms = rng.pick(&PAUSES_MS);
     loop {

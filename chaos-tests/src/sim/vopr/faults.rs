@@ -1,4 +1,4 @@
-//! What goes wrong in a run, one fault after another; most pass by themselves, some stay until the next of their kind.
+//! Injects faults in sequence. Most end after a while, and some last until the next of their kind.
 
 use super::machine::Machine;
 use super::swarm::{Ailment, Fault, Shape, Stop, Weather};
@@ -9,47 +9,46 @@ use std::time::Duration;
 use stead_node::storage::Space;
 use stead_proto::id::NodeId;
 
-/// By how much a wall clock is wrong at most, in ms: an hour.
+/// The largest wall clock error: one hour.
 const WALL_OFF_MS: i64 = 3_600_000;
 
-/// How long a server with an old or damaged disk has until its operator puts another one in its place, in ms. One that was set back
-/// comes back by itself before that.
+/// The time until the operator replaces a server with an old or damaged disk. A rolled-back server rejoins by
+/// itself before that.
 const NOTICED_MS: u64 = 120_000;
 
-/// How often each kind struck, and how many links changed.
+/// Counts of injected faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Struck {
     /// By kind.
     pub faults: BTreeMap<Fault, u64>,
-    /// Directed links that were cut or healed, or whose weather changed.
+    /// Directed links that were cut, restored or degraded.
     pub links: u64,
 }
 
-/// Everything that is to be undone, and when, in ms.
+/// Active faults and their end times, in ms.
 #[derive(Debug, Default)]
 pub struct Faults {
-    /// What struck so far.
     pub struck: Struck,
-    /// Whose agent comes back when.
+    /// When each stopped agent restarts.
     down: BTreeMap<NodeId, u64>,
     links_heal_ms: Option<u64>,
     weather_clears_ms: Option<u64>,
-    /// Whose disk or application recovers when.
+    /// When each host fault ends.
     ailing: BTreeMap<(Ailment, NodeId), u64>,
 }
 
 impl Faults {
-    /// When something has to be undone next.
+    /// The time of the next repair.
     #[must_use]
     pub fn next_ms(&self) -> Option<u64> {
         let ends = self.down.values().chain(self.ailing.values()).copied();
         ends.chain(self.links_heal_ms).chain(self.weather_clears_ms).min()
     }
 
-    /// Undoes what is over by `now`.
+    /// Repairs the faults that have ended by `now`.
     ///
     /// # Errors
-    /// That a host's tmpfs cannot be emptied.
+    /// If a host's tmpfs cannot be emptied.
     pub fn pass(&mut self, world: &mut World, rng: &mut Rng, now: u64) -> std::io::Result<()> {
         let back: Vec<NodeId> = self.down.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
         for id in back {
@@ -72,7 +71,7 @@ impl Faults {
         for what in well {
             self.ailing.remove(&what);
             match what {
-                // A server that noticed nothing until now is replaced all the same, unless it has written it anew.
+                // Replace the server even if it has not noticed the damage, unless the data was rewritten.
                 (Ailment::Rot, node) if world.is_untrue(node) => world.lose(node, rng)?,
                 (Ailment::Copy, node) => world.keep_one(node, rng)?,
                 _ => recover(world, what),
@@ -81,16 +80,16 @@ impl Faults {
         Ok(())
     }
 
-    /// Something goes wrong, if it can.
+    /// Injects a random fault, if its preconditions hold.
     ///
     /// # Errors
-    /// That a host's tmpfs cannot be emptied.
+    /// If a host's tmpfs cannot be emptied.
     pub fn strike(&mut self, world: &mut World, rng: &mut Rng, now: u64) -> std::io::Result<()> {
         let fault = rng.pick(&world.plan.faults);
         let nodes: Vec<NodeId> = world.machines.keys().copied().collect();
         let node = rng.pick(&nodes);
         let lasts = if rng.chance(200_000) { rng.between(10_000, 60_000) } else { rng.between(100, 10_000) };
-        // Nobody takes a copy for the node before the first machine was silent for long.
+        // Peers accept a copy only after the first machine has been silent for a long time.
         let lasts = if fault == Fault::Ail(Ailment::Copy) { 3 * lasts + 10_000 } else { lasts };
         let end = now + lasts;
         match fault {
@@ -107,7 +106,7 @@ impl Faults {
                 if !self.stop(how, node, world, rng)? {
                     return Ok(());
                 }
-                // Nobody finds out an old image but those who were there meanwhile.
+                // Restart at once: only peers that saw the newer state can detect the rollback.
                 self.down.insert(node, if how == Stop::Restore { now } else { end });
             }
             Fault::Turn(_) | Fault::Ail(Ailment::Rot) if !world.is_whole() => return Ok(()),
@@ -127,16 +126,16 @@ impl Faults {
         Ok(())
     }
 
-    /// Stops an agent, if the mesh can bear it.
+    /// Stops an agent, if the fault model allows it.
     fn stop(&mut self, how: Stop, node: NodeId, world: &mut World, rng: &mut Rng) -> std::io::Result<bool> {
         if matches!(how, Stop::Loss | Stop::Restore) && !world.is_whole() {
             return Ok(false);
         }
         if how == Stop::Restore {
-            // A server that forgets what it had acknowledged is as much as three can bear: all others are well meanwhile.
+            // Three nodes tolerate only one that loses acknowledged entries, so all others must be healthy.
             self.end(world, rng)?;
         }
-        // Less than a majority is rarer, but happens: a power cut hits a whole room.
+        // Occasionally lose the majority, as in a power cut in a data centre.
         let (all, up) = (world.machines.len(), world.machines.len().saturating_sub(self.down.len()));
         if self.down.contains_key(&node) || (up <= all / 2 + 1 && !rng.chance(100_000)) {
             return Ok(false);
@@ -151,7 +150,7 @@ impl Faults {
         Ok(true)
     }
 
-    /// These nodes have something for good, until [`Faults::end`].
+    /// Gives each node a fault that lasts until [`Faults::end`].
     pub fn sicken<'a>(&mut self, world: &mut World, nodes: impl Iterator<Item = &'a NodeId>, rng: &mut Rng) {
         for node in nodes {
             let how = rng.pick(&[
@@ -167,7 +166,7 @@ impl Faults {
         }
     }
 
-    /// All of it is over: every server runs, and every link carries.
+    /// Repairs all faults.
     ///
     /// # Errors
     /// As [`Faults::pass`].
@@ -185,7 +184,7 @@ pub(crate) fn bad_weather(fair: Weather, rng: &mut Rng) -> Weather {
     }
 }
 
-/// Which links are cut.
+/// Chooses the links to cut.
 pub(crate) fn links(
     shape: Shape,
     nodes: &[NodeId],
@@ -266,7 +265,7 @@ fn recover(world: &mut World, (how, node): (Ailment, NodeId)) {
     }
 }
 
-/// Does it to a server that is still there.
+/// Calls `what` if the server still exists.
 fn at(world: &World, node: NodeId, what: impl FnOnce(&Machine)) {
     if let Some(server) = world.machines.get(&node) {
         what(server);

@@ -18,7 +18,7 @@ const OPERATOR: u64 = 99;
 /// The endpoint of every run.
 #[must_use]
 pub fn www() -> Name {
-    "www".parse().expect("it is a name")
+    "www".parse().expect("the name is valid")
 }
 
 /// The operator's key.
@@ -28,12 +28,12 @@ pub fn operator() -> &'static SecretKey {
     &KEY
 }
 
-/// A node as an operator writes it into the roster.
+/// The roster entry of a node.
 #[must_use]
 pub fn member(id: NodeId) -> Member {
     Member {
         id,
-        name: format!("n{}", id.0).parse().expect("it is a name"),
+        name: format!("n{}", id.0).parse().expect("the name is valid"),
         key: key(id.0).public(),
         role: MemberRole::Voter,
         addresses: vec![SocketAddr::new(super::net::home(id), 7832)],
@@ -51,7 +51,7 @@ pub(super) fn key_seed(number: u64) -> [u8; 32] {
 }
 
 pub(crate) fn genesis(plan: &Plan) -> Genesis {
-    let web: Name = "web".parse().expect("it is a name");
+    let web: Name = "web".parse().expect("the name is valid");
     let mut site = Site::default();
     let check = Check::http(80, "/");
     site.services.insert(web.clone(), Service::new(web.clone(), check));
@@ -66,7 +66,8 @@ pub(crate) fn genesis(plan: &Plan) -> Genesis {
         holding: HoldingText::default(),
     };
     site.endpoints.insert(www(), spec);
-    let ann = Operator { name: "ann".parse().expect("it is a name"), role: OperatorRole::Admin, serial: 0 };
+    let ann =
+        Operator { name: "ann".parse().expect("the name is valid"), role: OperatorRole::Admin, serial: 0 };
     Genesis {
         nonce: [0; 16],
         members: (1..=plan.nodes).map(|id| member(NodeId(id))).collect(),

@@ -1,5 +1,4 @@
-//! Known bugs, planted on purpose: each breaks something that the agent has to be able to rely on, as if the agent itself did
-//! it wrong. A simulation that does not find them proves nothing by finding no others.
+//! Planted bugs. Each breaks a guarantee that the agent relies on, to show that the simulation can detect it.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,30 +10,29 @@ use stead_node::storage::{Key, Op, SimStore, Space, Store, StoreError, Tree};
 use stead_proto::rules::Rule;
 use stead_proto::time::{Instant, Span};
 
-/// Of so many syncs, one is done.
+/// Only one in this many syncs is performed.
 const SYNCS_LATE: u64 = 8;
 
-/// What is done wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
     /// Writes are acknowledged before they are synced.
     AckBeforeSync,
     /// A vote is never written.
     VoteNotKept,
-    /// A lease is kept by the wall clock.
+    /// Leases use the wall clock.
     WallClockLease,
     /// A gate stays open for longer than the voters promised.
     GateTooLate,
-    /// A gate is not shut when the endpoint is given up.
+    /// A gate stays open when the endpoint is released.
     GateNotShut,
-    /// A snapshot is told to be on the disk and is not.
+    /// A snapshot is reported as durable but not written.
     SnapshotNotKept,
     /// A rule of the core is off.
     Without(Rule),
 }
 
 impl Flaw {
-    /// All of them, with their names.
+    /// Each bug with its name for `--flaw`.
     pub const ALL: [(Self, &str); 10] = [
         (Self::AckBeforeSync, "ack-before-sync"),
         (Self::VoteNotKept, "vote-not-kept"),
@@ -48,20 +46,19 @@ impl Flaw {
         (Self::Without(Rule::Certificate), "no-certificate"),
     ];
 
-    /// The one of that name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|(_, known)| *known == name).map(|(flaw, _)| flaw)
     }
 }
 
-/// A store that does some of it wrong.
+/// A store with a planted bug.
 #[derive(Debug)]
 pub(super) struct FlawedStore {
     store: SimStore,
     flaw: Flaw,
     syncs: AtomicU64,
-    /// What it told to be on the disk.
+    /// The snapshot that was acknowledged but not written.
     snapshot: Mutex<Option<(String, Vec<u8>)>>,
 }
 
@@ -132,7 +129,7 @@ impl Store for FlawedStore {
     }
 }
 
-/// A gate that does some of it wrong.
+/// A gate with a planted bug.
 #[derive(Debug)]
 pub(super) struct FlawedGate<G> {
     pub(super) gate: G,

@@ -1,4 +1,4 @@
-//! Many runs, each in a process of its own, on all cores; and what they came to together.
+//! Runs many seeds on all CPUs, one process each, and sums the results.
 
 use super::outcome::{Outcome, Printed};
 use super::swarm::Fault;
@@ -10,45 +10,41 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Which runs.
 #[derive(Clone, Debug)]
 pub struct Fleet {
     /// The program `vopr`.
     pub program: PathBuf,
     /// The seed of the first run; the others follow.
     pub seed: u64,
-    /// How many.
+    /// The number of runs.
     pub seeds: u64,
     /// How long the faults of each go on, in virtual minutes.
     pub minutes: u64,
     /// The name of a bug that is planted in each of them.
     pub flaw: Option<String>,
-    /// When no further run is begun.
+    /// No new run starts after this much real time.
     pub within: Duration,
 }
 
-/// What they came to.
+/// The totals of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// How many runs.
     pub runs: u64,
-    /// Their sum.
     pub sum: Outcome,
-    /// What broke, by seed.
+    /// Violations by seed.
     pub failures: Vec<(u64, String)>,
-    /// What it took the cores, in ms.
     pub cpu_ms: u64,
 }
 
 impl Found {
-    /// Kinds of faults that may strike, and did in no run: then the figures say less than they seem to.
+    /// The applicable kinds of faults that no run injected: gaps in coverage.
     #[must_use]
     pub fn never_struck(&self, may_strike: impl Fn(Fault) -> bool) -> Vec<&'static str> {
         let all = Fault::ALL.into_iter().filter(|(fault, _)| may_strike(*fault));
         all.map(|(_, name)| name).filter(|name| !self.sum.faults.contains_key(*name)).collect()
     }
 
-    /// Hours of virtual time that a mesh lived.
+    /// Total virtual time.
     #[must_use]
     pub fn cluster_hours(&self) -> f64 {
         Duration::from_millis(self.sum.simulated_ms).as_secs_f64() / 3_600.0
@@ -68,10 +64,10 @@ impl Found {
 }
 
 impl Fleet {
-    /// Plays them; tells after each what was found so far.
+    /// Runs all seeds. Calls `progress` after each.
     ///
     /// # Errors
-    /// That the number of cores cannot be told.
+    /// If the number of CPUs is unknown.
     pub fn play(&self, progress: impl Fn(&Found) + Sync) -> io::Result<Found> {
         play_all((self.seed, self.seeds), self.within, |seed| self.run(seed), progress)
     }
@@ -85,16 +81,15 @@ impl Fleet {
         let output = command.stdin(Stdio::null()).output().map_err(|error| error.to_string())?;
         serde_json::from_slice(&output.stdout).map_err(|_| {
             let said = String::from_utf8_lossy(&output.stderr);
-            said.lines().next().unwrap_or("it ended without a word").to_owned()
+            said.lines().next().unwrap_or("the run exited without output").to_owned()
         })
     }
 }
 
-/// Plays `run` for so many seeds from the first one on, on all cores, and begins none after `within`; tells after each what was found
-/// so far.
+/// Calls `run` for consecutive seeds on all CPUs, and `progress` after each. Starts no run after `within`.
 ///
 /// # Errors
-/// That the number of cores cannot be told.
+/// If the number of CPUs is unknown.
 pub fn play_all(
     (first, seeds): (u64, u64),
     within: Duration,

@@ -1,4 +1,4 @@
-//! A simulated server: what outlives the agent on it, and what outlives a loss of power.
+//! A simulated server, with the state that survives an agent restart or a power loss.
 
 use super::flaw::{Flaw, FlawedGate, FlawedStore};
 use super::invariants::Judge;
@@ -21,30 +21,26 @@ use stead_proto::seed::Seed;
 use stead_proto::time::{Instant, Span};
 use tokio::sync::watch;
 
-/// The server.
 #[derive(Debug)]
 pub struct Machine {
-    /// Which node lives on it.
     pub id: NodeId,
-    /// Its disk.
     pub disk: SimDisk,
-    /// Its clocks.
     pub clock: HostClock,
-    /// Its kernel's gate.
     pub gate: Gate,
-    /// Whether its applications are well.
+    /// The result of its health checks.
     pub healthy: watch::Sender<bool>,
-    /// What its sensors see.
+    /// Its sensor data.
     pub traffic: watch::Sender<TrafficSeen>,
-    /// What it shows to one of its peers, if it is in strange hands.
+    /// Set if the server is compromised and equivocates.
     pub second_face: Arc<OnceLock<SecondFace>>,
     /// How many agents have run on it.
     pub lives: u64,
-    /// The roster that the operator gave to it, unless it was there from the beginning.
+    /// The initial roster of a server that was added later.
     pub seed: Option<Seed>,
     /// A copy of its disk that the provider keeps.
     pub image: Option<Image>,
-    /// The hardware address of its uplink. It goes with the disk when that moves, as if the other parts had been changed.
+    /// The MAC address of the uplink. It moves with the disk, as if only the other hardware had been
+    /// replaced.
     pub address: [u8; 6],
     boots: u64,
     run_dir: PathBuf,
@@ -52,10 +48,10 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// One that was just installed; `run_dir` is its tmpfs.
+    /// A freshly installed server. `run_dir` is its tmpfs.
     ///
     /// # Errors
-    /// That there is no room for it.
+    /// If `run_dir` cannot be created.
     pub fn new(
         id: NodeId,
         time: Time,
@@ -88,10 +84,10 @@ impl Machine {
         })
     }
 
-    /// Its power goes and comes back: only what was synced, and a part of the rest, is still there.
+    /// Power-cycles the server. Synced writes survive, and a random part of the others.
     ///
     /// # Errors
-    /// That its tmpfs cannot be emptied.
+    /// If its tmpfs cannot be emptied.
     pub fn lose_power(&mut self, rng: &mut Rng) -> std::io::Result<()> {
         let kept = if rng.chance(500_000) { 0 } else { rng.place(self.disk.unsynced() + 1) };
         self.disk.crash(kept);
@@ -102,7 +98,7 @@ impl Machine {
         std::fs::create_dir_all(&self.run_dir)
     }
 
-    /// The disk in the hands of an agent that starts now.
+    /// Opens the disk for a starting agent.
     #[must_use]
     pub fn store(&self) -> Arc<dyn Store> {
         let store = self.disk.open();
@@ -112,13 +108,13 @@ impl Machine {
         }
     }
 
-    /// The network in the hands of whoever speaks with its key during this life.
+    /// A network handle that is valid until the agent restarts.
     #[must_use]
     pub fn wire(&self, net: &Net) -> Wire {
         Wire { me: self.id, life: self.lives, net: net.clone(), second_face: self.second_face.clone() }
     }
 
-    /// The gate in the hands of the agent that starts now.
+    /// A gate handle for a starting agent.
     #[must_use]
     pub fn door(&self) -> Box<dyn PacketGate> {
         let gate = self.gate.of_life(self.lives);
@@ -128,13 +124,12 @@ impl Machine {
         }
     }
 
-    /// Where its tmpfs is.
+    /// The path of the tmpfs.
     #[must_use]
     pub fn run_dir(&self) -> PathBuf {
         self.run_dir.clone()
     }
 
-    /// This boot's number.
     #[must_use]
     pub fn boot_id(&self) -> BootId {
         BootId((u128::from(self.id.0) << 64 | u128::from(self.boots + 1)).to_be_bytes())
@@ -146,18 +141,18 @@ const fn low(id: NodeId) -> u8 {
     low
 }
 
-/// What the clock since boot shows when the agent of this boot starts: some hours, differing from node to node.
+/// The uptime in ns when the agent starts: about two hours, different for each node.
 const fn since_boot(id: NodeId, boot: u64) -> u64 {
     (7_200 + id.0 * 7 + boot % 5) * 1_000_000_000
 }
 
-/// The kernel's gate: it shuts by itself at the time that it was told, whatever becomes of the agent.
+/// The kernel's gate. It closes at its deadline, whatever happens to the agent.
 #[derive(Clone, Debug)]
 pub struct Gate {
     id: NodeId,
     clock: HostClock,
     judge: Judge,
-    /// Whose hand this is.
+    /// The start number of the agent that owns this handle.
     life: u64,
     kernel: Arc<Mutex<Kernel>>,
 }
@@ -165,12 +160,12 @@ pub struct Gate {
 #[derive(Debug, Default)]
 struct Kernel {
     open: BTreeMap<IpAddr, Instant>,
-    /// The agent that runs. What an earlier one still does on its way out never happened.
+    /// The start number of the running agent. Late calls from an earlier one are ignored.
     life: u64,
 }
 
 impl Gate {
-    /// The gate in the hands of an agent that starts now.
+    /// A handle for a starting agent.
     #[must_use]
     pub fn of_life(&self, life: u64) -> Self {
         self.lock().life = life;

@@ -1,4 +1,4 @@
-//! What can be read of the agents that run, as a status or an operator shows it.
+//! Read-only views of the running agents, like those in their status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,6 @@ use stead_proto::report::LogSeen;
 use stead_proto::state::State;
 use tokio::sync::watch;
 
-/// What can be read of the agents that run.
 #[derive(Clone, Default)]
 pub struct Minds(Arc<Mutex<BTreeMap<NodeId, Mind>>>);
 
@@ -19,23 +18,23 @@ struct Mind {
 }
 
 impl Minds {
-    /// An agent runs.
+    /// Registers a running agent.
     pub(super) fn begin(&self, id: NodeId, consensus: Arc<Consensus>, states: watch::Receiver<Arc<State>>) {
         self.lock().insert(id, Mind { consensus, states });
     }
 
-    /// It runs no more.
+    /// Unregisters an agent.
     pub(super) fn end(&self, id: NodeId) {
         self.lock().remove(&id);
     }
 
-    /// The newest state of each.
+    /// The latest state of each agent.
     #[must_use]
     pub fn states(&self) -> Vec<(NodeId, Arc<State>)> {
         self.lock().iter().map(|(id, mind)| (*id, mind.states.borrow().clone())).collect()
     }
 
-    /// The newest state, and the term in which somebody showed it.
+    /// The latest state of all, and the term of the agent that has it.
     #[must_use]
     pub fn newest(&self) -> Option<(Arc<State>, u64)> {
         let minds = self.lock();
@@ -52,17 +51,17 @@ impl Minds {
         Some(LogSeen { term, voted_for, leader, durable, ..LogSeen::default() })
     }
 
-    /// Who else runs.
+    /// The other running nodes.
     pub(super) fn others(&self, node: NodeId) -> Vec<NodeId> {
         self.lock().keys().copied().filter(|other| *other != node).collect()
     }
 
-    /// Whether the mesh has cut this node off.
+    /// Whether the node's isolation is committed.
     pub(super) fn isolate(&self, node: NodeId) -> bool {
         self.newest().is_some_and(|(state, _)| state.is_isolated(node))
     }
 
-    /// Whether exactly these vote, by the state of the mesh and by the word of consensus.
+    /// Whether exactly these nodes vote, both in the replicated state and in Raft.
     pub(super) fn all_vote(&self, all: &BTreeSet<NodeId>) -> bool {
         let minds = self.lock();
         let newest = minds.values().max_by_key(|mind| mind.states.borrow().applied);
@@ -75,7 +74,7 @@ impl Minds {
         })
     }
 
-    /// Who of these is between two sets of voters: whoever of the old ones is lost then takes the mesh with him.
+    /// Those of `nodes` that are in joint consensus, where the loss of an old voter stops the mesh.
     #[must_use]
     pub fn joint(&self, nodes: &BTreeSet<NodeId>) -> Vec<NodeId> {
         let minds = self.lock();
@@ -83,7 +82,7 @@ impl Minds {
         joint.map(|(id, _)| *id).collect()
     }
 
-    /// The one that leads, if a majority has just confirmed it.
+    /// The leader, if a majority has just confirmed it.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let minds = self.lock();

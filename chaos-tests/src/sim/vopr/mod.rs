@@ -1,15 +1,16 @@
-//! A whole mesh in one process and in virtual time, with everything going wrong that may: real agents with real consensus on
-//! simulated disks, clocks, gates and links.
+//! Simulates a whole mesh in one process and in virtual time: real agents and real consensus on faulty disks,
+//! clocks, gates and links.
 //!
-//! Everything above [`stead_node::agent::simulated`] is the code that runs on servers. A run follows from its seed; the
-//! program `vopr` (TigerBeetle's word for it) closes what randomness is left, which takes a process for each run.
+//! Everything above [`stead_node::agent::simulated`] is production code. The seed determines a run. The
+//! `vopr` binary (named after TigerBeetle's simulator) removes the remaining randomness, which needs one
+//! process per run.
 //!
 //! ```text
-//! plan of the seed ─▶ faults, one after another, and orders ─▶ a majority heals ─▶ all heal
-//!                     └─ invariants, after each event ─┘        └─ leader, holder, new orders, equal states?
+//! plan from seed ─▶ faults and operator commands ─────▶ a majority heals ─▶ all heal
+//!                   └─ invariants, after each event     └─ leader, holder, new commits, equal states?
 //! ```
 //!
-//! **Invariant.** No thread but one, no waiting for the machine, no real time: nothing of the machine shows in a run.
+//! **Invariant.** One thread, no waiting for I/O and no real time: a run does not depend on the machine.
 
 pub mod client;
 pub mod crime;
@@ -49,39 +50,37 @@ use swarm::{Fault, Plan};
 use tokio::time::sleep;
 use world::World;
 
-/// How long a mesh may take until it works once all faults are over, in ms: leases, elections, silent voters, forsaken
-/// leaders and slow retries, one after another.
+/// The recovery timeout. It covers leases, elections, silent voters, rejected leaders and slow retries in
+/// sequence.
 const RECOVERY_MS: u64 = 120_000;
-/// How long it may take until a new server votes in the place of a lost one, in ms: a change of voters waits for the one before
-/// it, and each for who comes back.
+/// Timeout until a replacement server votes. Each membership change waits for the previous one and for
+/// returning nodes.
 const REPLACEMENT_MS: u64 = 300_000;
-/// How long it may take until the others have cut off a hostile server, in ms: as [`RECOVERY_MS`], for nothing is recorded
-/// without a leader.
+/// Timeout for isolating a hostile server. It equals [`RECOVERY_MS`], because the commit needs a leader.
 const CONVICTION_MS: u64 = RECOVERY_MS;
-/// How soon an agent that ended by itself is started again, in ms.
+/// The restart delay for an agent that exited.
 const SUPERVISE_MS: u64 = 2_000;
-/// How often it is looked whether a mesh works again.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Orders that have to be carried out then.
+/// The number of commands that must commit after recovery.
 const FRESH_ORDERS: u32 = 3;
 
-/// What to play.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// From which all of it follows.
     pub seed: u64,
     /// How long faults go on.
     pub lasts: Duration,
     /// A known bug, planted to be found.
     pub flaw: Option<Flaw>,
-    /// What is told of it.
+    /// The part of the run to trace.
     pub story: Story,
 }
 
-/// Plays one: faults, then the recovery. Needs a runtime of one thread with paused time, and an empty directory.
+/// Runs the faults, then the recovery. Needs a single-threaded runtime with paused time, and an empty
+/// directory.
 ///
 /// # Errors
-/// That there is no room in `dir`.
+/// If `dir` cannot be written.
 pub async fn play(run: Run, dir: &Path) -> io::Result<Outcome> {
     let Run { seed, lasts, flaw, story } = run;
     let mut rng = Rng::new(seed);
@@ -146,8 +145,8 @@ async fn strike_on(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts_
     Ok(())
 }
 
-/// First only a majority heals, and has to do without the rest, which is gone, or there and sick: what is half dead does more
-/// harm than what is dead (Huang et al., HotOS 2017). Then everybody comes back.
+/// First a majority must work while the other nodes are unreachable or degraded, since gray failures do more
+/// harm than crashes (Huang et al., HotOS 2017). Then all nodes must recover.
 async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &mut Rng) -> io::Result<()> {
     convict(world, rng).await?;
     replace(world, rng).await?;
@@ -164,26 +163,26 @@ async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &
     if rng.chance(500_000) {
         let links = nodes.iter().flat_map(|one| nodes.iter().map(|other| (*one, *other)));
         world.net.cut(links.filter(|(one, other)| apart(one, other)).collect());
-        world.judge.tell(|| format!("only {core:?} are together"));
+        world.judge.tell(|| format!("{core:?} are partitioned from the rest"));
     } else {
         faults.sicken(world, all.difference(&core), rng);
-        world.judge.tell(|| format!("only {core:?} are well"));
+        world.judge.tell(|| format!("only {core:?} are healthy"));
     }
     recover(world, &mut client, &core, rng).await?;
     world.net.cut(BTreeSet::new());
     faults.end(world, rng)?;
-    world.judge.tell(|| "all are well and together".into());
+    world.judge.tell(|| "all nodes are healthy and connected".into());
     recover(world, &mut client, &all, rng).await
 }
 
-/// A hostile server is cut off by now, or soon.
+/// Waits until the hostile server, if any, is isolated.
 async fn convict(world: &mut World, rng: &mut Rng) -> io::Result<()> {
     let begun = world.time.ms();
     while let Some(hostile) = world.hostile() {
         if world.time.ms() - begun > CONVICTION_MS {
             world
                 .judge
-                .fail("convicts", format!("{CONVICTION_MS} ms, and {hostile} is hostile and still there"));
+                .fail("convicts", format!("hostile node {hostile} is not isolated after {CONVICTION_MS} ms"));
             return Ok(());
         }
         sleep(LOOK_EVERY).await;
@@ -192,10 +191,10 @@ async fn convict(world: &mut World, rng: &mut Rng) -> io::Result<()> {
     Ok(())
 }
 
-/// A server that was lost gets its successor now, if it has none yet.
+/// Waits until a lost server has been replaced.
 async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
     let begun = world.time.ms();
-    // Between two sets of voters, both of them are needed: whoever is lost then takes the mesh with him.
+    // Joint consensus needs both majorities, so losing a node now would stop the mesh.
     let is_between =
         |world: &World| !world.minds().joint(&world.machines.keys().copied().collect()).is_empty();
     while world.yard.lost().is_some() || is_between(world) {
@@ -204,7 +203,7 @@ async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
             let state = world.minds().newest().map(|(state, _)| (state.config.clone(), state.node_id_max));
             world
                 .judge
-                .fail("replaces", format!("{REPLACEMENT_MS} ms, and no successor of {lost:?}: {state:?}"));
+                .fail("replaces", format!("{lost:?} is not replaced after {REPLACEMENT_MS} ms: {state:?}"));
             return Ok(());
         }
         sleep(LOOK_EVERY).await;
@@ -213,7 +212,7 @@ async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
     Ok(())
 }
 
-/// A server that an operator has drained serves nobody, even if it is the last one.
+/// A drained server does not serve, even if it is the last one.
 async fn undrain(world: &World, client: &mut Client) {
     let drained = |state: &State| {
         let drained = |member: &&Member| member.standing == Standing::Drained;
@@ -222,7 +221,7 @@ async fn undrain(world: &World, client: &mut Client) {
     let end = world.time.ms() + RECOVERY_MS;
     while let Some(node) = world.minds().newest().and_then(|(state, _)| drained(&state)) {
         if world.time.ms() > end {
-            return world.judge.fail("works_again", format!("nobody undrains {node}"));
+            return world.judge.fail("works_again", format!("cannot undrain {node}"));
         }
         client.look_around();
         client.give(Act::Drain { node, drained: false }).await;
@@ -230,7 +229,7 @@ async fn undrain(world: &World, client: &mut Client) {
     }
 }
 
-/// These nodes have to have a leader, to serve and to obey again, and to agree on everything.
+/// These nodes must elect a leader, serve, commit commands and agree.
 async fn recover(
     world: &mut World,
     client: &mut Client,
@@ -260,8 +259,8 @@ async fn recover(
             world.judge.fail(
                 "works_again",
                 format!(
-                    "{RECOVERY_MS} ms after the last fault: leader {leader:?}, {carried_out} orders carried out, \
-                     served: {served}, applied {applied:?}, half through a change of voters: {joint:?}"
+                    "{RECOVERY_MS} ms after the last fault: leader {leader:?}, {carried_out} commands \
+                     committed, served: {served}, applied {applied:?}, in joint consensus: {joint:?}"
                 ),
             );
             return Ok(());

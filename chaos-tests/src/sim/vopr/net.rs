@@ -1,12 +1,11 @@
-//! The network between simulated hosts: it delays, loses, doubles, reorders and cuts, all in virtual time.
+//! The simulated network, with delay, loss, duplication, reordering and partitions.
 //!
-//! Datagrams get lost. What goes over a stream (reports, calls, answers) is sent again by QUIC, so a loss costs it time; a
-//! cut link costs it the connection once that has been silent for `IDLE_MS`, as in the agent's transport.
+//! Datagrams can be lost. Streams (reports, calls, replies) retransmit, so loss only delays them. A cut link
+//! ends the connection after `IDLE_MS`. A peer that is connected to one machine of a node rejects a second
+//! one. Both match the real transport.
 //!
-//! A node may have a second machine, with its key: who is connected with one of them turns the other one away, as the agent's
-//! transport does.
-//!
-//! **Invariant.** Nothing comes from a process that has ended, and nothing from a key that the receiver does not accept.
+//! **Invariant.** Nothing is delivered from a process that has exited, or from a key that the receiver does
+//! not accept.
 
 use super::invariants::Judge;
 use super::second_face::SecondFace;
@@ -28,22 +27,22 @@ use stead_proto::id::{NodeId, PublicKey};
 use stead_proto::time::Instant;
 use tokio::sync::{Notify, oneshot};
 
-/// After so long without a word a connection is dead.
+/// The idle timeout of a connection.
 const IDLE_MS: u64 = 1_000;
 /// How long it takes to connect again, at most.
 const DIAL_MS: u64 = 300;
-/// How long after a loss a stream sends again, besides a round trip.
+/// The retransmission delay, in addition to a round trip.
 const AGAIN_MS: u64 = 25;
-/// How soon a machine that was turned away tries again.
+/// The retry interval of a rejected machine.
 const TURNED_AWAY_MS: u64 = 1_000;
-/// By how much the number of a second machine is higher than that of its node.
+/// The ID offset of a node's second machine.
 const SECOND: u64 = 100;
-/// When a full inbox is tried again.
+/// The retry interval for a full inbox.
 const BUSY_MS: u64 = 2;
-/// Kind and version of a frame of consensus, and the number of a snapshot: its name holds the real time.
+/// The prefix of a snapshot frame. Its name contains the real time, so the trace omits its bytes.
 const SNAPSHOT: [u8; 3] = [0, 1, 2];
 
-/// The network. Clones are one.
+/// Clones share state.
 #[derive(Clone, Debug)]
 pub struct Net(Arc<Shared>);
 
@@ -52,7 +51,7 @@ struct Shared {
     time: Time,
     judge: Judge,
     wires: Mutex<Wires>,
-    /// Something is due earlier than the postman knew.
+    /// Wakes the delivery task when a packet is due earlier than expected.
     wake: Notify,
 }
 
@@ -61,15 +60,15 @@ struct Wires {
     rng: Rng,
     weather: Weather,
     ports: BTreeMap<NodeId, Port>,
-    /// Directed links that carry nothing.
+    /// Directed links that are cut.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Processes that stand still, since when, and what waits for them or was on its way out.
+    /// Paused processes: since when, and their pending packets in both directions.
     halted: BTreeMap<NodeId, (u64, Vec<Parcel>)>,
-    /// Whose agent sends no reports.
+    /// Nodes whose reports are dropped.
     mute: BTreeSet<NodeId>,
     /// Second machines.
     seconds: BTreeSet<NodeId>,
-    /// Since when two machines cannot talk, by their lower and higher id.
+    /// Since when each pair of machines is disconnected. The lower ID comes first.
     apart: BTreeMap<(NodeId, NodeId), u64>,
     parcels: BTreeMap<(u64, u64), Parcel>,
     calls: BTreeMap<u64, oneshot::Sender<Result<Vec<u8>, CallError>>>,
@@ -79,13 +78,11 @@ struct Wires {
 /// A process that listens.
 #[derive(Clone, Debug)]
 pub struct Port {
-    /// Which start of the node's it is.
+    /// The agent's start number.
     pub life: u64,
-    /// Its key.
     pub key: PublicKey,
-    /// Where it takes things in.
     pub inboxes: Inboxes,
-    /// Whom it accepts.
+    /// The keys that it accepts.
     pub directory: Directory,
 }
 
@@ -106,7 +103,6 @@ enum Content {
 }
 
 impl Net {
-    /// With nobody on it.
     #[must_use]
     pub fn new(time: Time, judge: Judge, rng: Rng, weather: Weather) -> Self {
         let wires = Wires {
@@ -125,7 +121,7 @@ impl Net {
         Self(Arc::new(Shared { time, judge, wires: Mutex::new(wires), wake: Notify::new() }))
     }
 
-    /// A process listens from now on.
+    /// Attaches a process.
     pub fn plug(&self, node: NodeId, port: Port) {
         let mut wires = self.lock();
         let peers: Vec<NodeId> =
@@ -140,7 +136,7 @@ impl Net {
         }
     }
 
-    /// A process has ended.
+    /// Detaches a process that has exited.
     pub fn unplug(&self, node: NodeId) {
         let mut wires = self.lock();
         if wires.ports.remove(&node).is_some() {
@@ -152,7 +148,7 @@ impl Net {
         }
     }
 
-    /// A second machine is gone for good.
+    /// Removes a second machine permanently.
     pub fn forget(&self, second: NodeId) {
         self.unplug(second);
         let mut wires = self.lock();
@@ -160,7 +156,7 @@ impl Net {
         wires.apart.retain(|(one, other), _| *one != second && *other != second);
     }
 
-    /// Cuts exactly these directed links from now on; says how many changed.
+    /// Replaces the set of cut links. Returns how many changed.
     pub fn cut(&self, links: BTreeSet<(NodeId, NodeId)>) -> u64 {
         let mut wires = self.lock();
         let changed: Vec<_> = wires.cut.symmetric_difference(&links).copied().collect();
@@ -176,7 +172,8 @@ impl Net {
         u64::try_from(changed.len()).unwrap_or(u64::MAX)
     }
 
-    /// A process stands still, or goes on. After a while its connections are dead, and what they carried is lost.
+    /// Pauses or resumes a process. After a long pause its connections have timed out, and their packets are
+    /// lost.
     pub fn halt(&self, node: NodeId, still: bool) {
         let (mut wires, now) = (self.lock(), self.0.time.ms());
         let peers: Vec<NodeId> = wires.ports.keys().copied().filter(|peer| *peer != node).collect();
@@ -195,7 +192,7 @@ impl Net {
         }
     }
 
-    /// The reports of a node are lost, or arrive again; everything else does.
+    /// Sets whether a node's reports are dropped. Other messages are unaffected.
     pub fn mute(&self, node: NodeId, is_mute: bool) {
         let mute = &mut self.lock().mute;
         if is_mute {
@@ -205,7 +202,6 @@ impl Net {
         };
     }
 
-    /// The weather changes.
     pub fn set_weather(&self, weather: Weather) {
         self.lock().weather = weather;
     }
@@ -233,14 +229,14 @@ impl Net {
         }
     }
 
-    /// Where a process takes things in, if it runs.
+    /// The inboxes of a running process.
     #[must_use]
     pub fn inboxes(&self, node: NodeId) -> Option<Inboxes> {
         let wires = self.lock();
         wires.ports.get(&node).filter(|_| !wires.halted.contains_key(&node)).map(|port| port.inboxes.clone())
     }
 
-    /// Two nodes that can talk again are connected a little later, if their connection is dead by now.
+    /// Schedules a reconnect if two nodes can reach each other and their connection has timed out.
     fn reunite(&self, wires: &mut Wires, one: NodeId, other: NodeId) {
         if !wires.joins(one, other) {
             return;
@@ -363,7 +359,7 @@ impl Net {
                 Inbound::Raft { from: node, bytes: frame.to_vec(), reply }
             }
         };
-        // There is room, as was seen above, or the process ends.
+        // Capacity was checked above, so this fails only if the process is exiting.
         let _ = port.inboxes.messages.try_send(message);
     }
 
@@ -408,14 +404,14 @@ impl Wires {
             && self.ports.contains_key(&other)
     }
 
-    /// With which machine of a node somebody is connected; with the first one, if with none.
+    /// The machine of `node` to which `from` is connected. Defaults to the first.
     fn machine_of(&self, now: u64, from: NodeId, node: NodeId) -> NodeId {
         let (first, second) = (node_of(node), second(node));
         let is_second = self.seconds.contains(&second) && !self.are_apart(now, from, second);
         if is_second { second } else { first }
     }
 
-    /// What the receiver hears if one of these two is connected with another machine of the other's node.
+    /// The receiver's event if either side is already connected to the other node's other machine.
     fn turned_away(&self, now: u64, from: NodeId, to: NodeId) -> Option<Inbound> {
         let has_another = |one: NodeId, other: NodeId| {
             self.seconds.contains(&second(other)) && !self.are_apart(now, one, twin(other))
@@ -441,7 +437,7 @@ pub const fn second(node: NodeId) -> NodeId {
     NodeId(node.0 % SECOND + SECOND)
 }
 
-/// Whose machine this is.
+/// The node to which a machine belongs.
 const fn node_of(machine: NodeId) -> NodeId {
     NodeId(machine.0 % SECOND)
 }
@@ -451,7 +447,7 @@ fn twin(machine: NodeId) -> NodeId {
     if machine == node_of(machine) { second(machine) } else { node_of(machine) }
 }
 
-/// Where a machine is, by the roster.
+/// A machine's address in the roster.
 #[must_use]
 pub fn home(node: NodeId) -> IpAddr {
     let [low, ..] = node.0.to_le_bytes();
@@ -462,16 +458,14 @@ fn pair(one: NodeId, other: NodeId) -> (NodeId, NodeId) {
     (one.min(other), one.max(other))
 }
 
-/// One process's way onto the network.
+/// The network handle of one process.
 #[derive(Debug)]
 pub struct Wire {
-    /// Whose.
     pub me: NodeId,
-    /// Which start of the node's.
+    /// The agent's start number.
     pub life: u64,
-    /// The network.
     pub net: Net,
-    /// What one of its peers gets in place of reports.
+    /// Alters the reports for one peer.
     pub second_face: Arc<OnceLock<SecondFace>>,
 }
 

@@ -1,4 +1,4 @@
-//! What came of a run, as one line that the parent process reads.
+//! The result of a run, printed as one line for the parent process.
 
 use super::faults::Struck;
 use super::invariants::{Seen, Violation};
@@ -9,44 +9,42 @@ use std::collections::BTreeMap;
 /// What a process prints of its run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Printed {
-    /// What follows from the seed.
+    /// The deterministic part.
     #[serde(flatten)]
     pub outcome: Outcome,
-    /// What does not: the time that it took a core, in ms.
+    /// CPU time, which varies between runs.
     pub cpu_ms: u64,
 }
 
 /// One run, or many.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// Of one run: its seed.
+    /// The seed of a single run.
     pub seed: u64,
-    /// Of one run: its trace; of many, that of the one that ended last.
+    /// The trace hash. In a sum, that of the run that ended last.
     pub trace: String,
     /// Virtual time, in ms.
     pub simulated_ms: u64,
     /// Faults by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Directed links that were cut, healed or got other weather.
+    /// Directed links that were cut, restored or degraded.
     pub link_faults: u64,
-    /// Leaders, each in each of its terms.
+    /// Distinct pairs of term and leader.
     pub leaders: u64,
-    /// Times that the endpoint came to another node.
+    /// Changes of holder.
     pub takeovers: u64,
     /// Commands in the log.
     pub entries: u64,
-    /// Orders that were acknowledged.
+    /// Acknowledged operator commands.
     pub acked: u64,
-    /// Hostile servers that their peers cut off.
+    /// Hostile servers that were isolated.
     pub isolated: u64,
-    /// What was violated, if something was.
+    /// The first violation.
     pub violation: Option<String>,
 }
 
 impl Outcome {
-    /// Adds what another run came to.
     pub fn add(&mut self, run: &Self) {
-        // Of many traces none is left but the last: only a sum of one run has its own.
         self.trace.clone_from(&run.trace);
         self.simulated_ms += run.simulated_ms;
         for (fault, count) in &run.faults {
@@ -60,7 +58,6 @@ impl Outcome {
         self.isolated += run.isolated;
     }
 
-    /// Of a run that has just ended.
     #[must_use]
     pub fn of(seed: u64, world: &World, struck: Struck) -> Self {
         let Seen { leaders, takeovers, entries, acked, isolated } = world.judge.seen();

@@ -1,6 +1,6 @@
-//! A second machine with the disk of a node: its copy boots while the first one goes on, or in its place.
+//! A second machine that boots a copy of a node's disk, beside the first or instead of it.
 //!
-//! **Invariant.** The first machine's disk is out of date from the moment at which the second one takes part.
+//! **Invariant.** The first machine's disk is outdated as soon as the second one joins.
 
 use super::invariants::Judge;
 use super::machine::Machine;
@@ -22,7 +22,7 @@ pub(super) struct Second {
     life: JoinHandle<()>,
 }
 
-/// Sees what its agent does, and outdates the first machine.
+/// Marks the first machine's disk as outdated when the second one joins.
 struct Onlooker {
     machine: NodeId,
     judge: Judge,
@@ -45,7 +45,7 @@ impl Second {
         Self { machine, took_part, life }
     }
 
-    /// Switches it off; whether the node has gone on on it.
+    /// Switches the machine off. Returns whether it had joined.
     pub(super) fn stop(&self, net: &Net) -> bool {
         self.life.abort();
         net.forget(self.machine.id);
@@ -53,7 +53,7 @@ impl Second {
     }
 }
 
-/// Until it is switched off, or finds out that it is outdated.
+/// Runs the agent until it is stopped or detects that it is outdated.
 async fn live(machine: NodeId, life: u64, host: Host, net: Net) {
     let key = super::fixtures::key(host.me.0).public();
     let Ok(mut agent) = Agent::start(host).await else { return };

@@ -1,4 +1,4 @@
-//! Equivocation: a compromised node sends one peer other reports than the rest.
+//! Equivocation: a compromised node sends one peer different reports than the others.
 
 use bytes::Bytes;
 use stead_proto::codec;
@@ -7,19 +7,17 @@ use stead_proto::limits::REPORT_FRAME_BYTES_MAX;
 use stead_proto::report::Report;
 use stead_proto::sign::{SecretKey, Signed};
 
-/// The second face of a server that shows one of its peers another one.
 #[derive(Debug)]
 pub struct SecondFace {
-    /// Who sees it.
+    /// The peer that gets the altered reports.
     pub peer: NodeId,
     /// The server's key.
     pub key: SecretKey,
-    /// Its mesh.
     pub cluster: ClusterId,
 }
 
 impl SecondFace {
-    /// What `to` gets in place of a report.
+    /// The altered report, if `to` is the deceived peer.
     #[must_use]
     pub fn shown(&self, to: NodeId, report: &Bytes) -> Option<Bytes> {
         let signed: Signed<Report> = codec::decode(report, REPORT_FRAME_BYTES_MAX).ok()?;

@@ -1,4 +1,4 @@
-//! A run told step by step, for whoever has to understand a violation.
+//! Prints a run step by step, for debugging a violation.
 
 use std::collections::BTreeSet;
 use std::io::{Write as _, stdout};
@@ -9,42 +9,40 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::state::State;
 
-/// Which part of a run is told; nothing by default. Clones tell the same.
+/// Selects the part of a run to print; nothing by default. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Story {
-    /// From when to when, in ms of true time.
+    /// In true time.
     span_ms: Option<(u64, u64)>,
-    /// The newest state that was told of, line by line.
+    /// The lines of the previous state, for diffs.
     before: Arc<Mutex<Vec<String>>>,
 }
 
 impl Story {
-    /// What happens from `from_ms` to `to_ms`.
     #[must_use]
     pub fn of(from_ms: u64, to_ms: u64) -> Self {
         Self { span_ms: Some((from_ms, to_ms)), ..Self::default() }
     }
 
-    /// Whether anything is told now.
     #[must_use]
     pub fn is_on(&self, now_ms: u64) -> bool {
         self.span_ms.is_some_and(|(from, to)| (from..=to).contains(&now_ms))
     }
 
-    /// Tells something.
+    /// Prints a step if it is in the selected span.
     pub fn tell(&self, now_ms: u64, what: impl FnOnce() -> String) {
         if self.is_on(now_ms) {
-            // Nobody reads any more: so be it.
+            // The reader may have closed the pipe.
             let _ = writeln!(stdout(), "{:>9}.{:03}  {}", now_ms / 1_000, now_ms % 1_000, what());
         }
     }
 
-    /// Tells of an entry that is applied for the first time, and of what it changed.
+    /// Prints an entry on its first application, with the state diff.
     pub fn applied(&self, now_ms: u64, node: NodeId, index: u64, command: &[u8], state: &State) {
         if self.span_ms.is_none() {
             return;
         }
-        // Digests, byte by byte, tell nobody anything.
+        // Omit the bytes of digests.
         let is_byte = |line: &&str| line.trim().trim_end_matches(',').parse::<u8>().is_ok();
         let after = format!("{state:#?}");
         let after: Vec<String> = after.lines().filter(|line| !is_byte(line)).map(str::to_owned).collect();

@@ -1,5 +1,5 @@
-//! What one run is made of. Each draws its own mix of faults, and many draw only a few kinds: a fault that always comes
-//! with ten others hides what it does alone (swarm testing; Groce et al., ISSTA 2012).
+//! The plan of a run. Each run draws its own fault mix, often of only a few kinds, because many faults
+//! together can mask each other (swarm testing; Groce et al., ISSTA 2012).
 
 use super::flaw::Flaw;
 use crate::lease_search::host::draw_rate;
@@ -10,94 +10,93 @@ use stead_node::consensus::{Compaction, Timing};
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// Packets are late, lost and doubled.
+    /// Packets are delayed, lost and duplicated.
     #[default]
     Weather,
-    /// Links carry nothing.
+    /// Links are cut.
     Cut(Shape),
     /// An agent goes down.
     Stop(Stop),
-    /// A server goes on with something wrong.
+    /// A server keeps running with a fault.
     Ail(Ailment),
-    /// A server is in strange hands for good.
+    /// A server is compromised permanently.
     Turn(Crime),
 }
 
 /// Which links are cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shape {
-    /// All of one node.
+    /// All links of one node.
     One,
-    /// All between two parts.
+    /// All links between two groups.
     Halves,
-    /// Some.
+    /// Random links.
     Some,
-    /// Some, in one direction.
+    /// Random links, in one direction.
     OneWay,
 }
 
 /// How an agent goes down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stop {
-    /// Its server loses power: what was not synced is gone, but for some of it.
+    /// The server loses power, and some or all unsynced writes.
     PowerLoss,
-    /// It is killed; its machine, and the kernel's gate, go on.
+    /// The agent is killed. The machine and its gate keep running.
     Kill,
-    /// Its provider sets it back to an earlier image; sooner or later the server is replaced.
+    /// The server is restored from an old image, and replaced unless it rejoins.
     Restore,
-    /// Its server never comes back; the operator puts another one in its place.
+    /// The server is lost permanently, and the operator replaces it.
     Loss,
-    /// It is stopped in good order and started again, as for an upgrade.
+    /// A graceful restart, as in an upgrade.
     Restart,
 }
 
-/// What may be wrong with a server.
+/// A fault of a running server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ailment {
     /// Its application fails.
     Application,
-    /// Its disk takes no more.
     FullDisk,
     /// Its disk takes seconds to sync.
     SlowDisk,
     /// Its wall clock is wrong.
     WallClock,
-    /// Its agent stands still, as after SIGSTOP; the kernel goes on.
+    /// The agent is paused, as by SIGSTOP. The kernel keeps running.
     #[default]
     Halt,
     /// A bit of its disk has flipped, and sooner or later the server has to be replaced.
     Rot,
-    /// Its agent does everything but tell how it is.
+    /// The agent sends no reports.
     Mute,
-    /// Somebody who has its key besieges the others' consensus.
+    /// An attacker sends forged Raft messages with the node's key.
     Siege,
-    /// Somebody who has its key accuses the others of everything.
+    /// An attacker sends false accusations with the node's key.
     Slander,
     /// Its SSH server shows another key.
     HostKey,
-    /// Visitors find the site's port closed on it, while its own check finds everything well.
+    /// The site's port is closed to visitors, while the local health check passes.
     Front,
-    /// Its kernel does not take the site's address.
+    /// The kernel rejects the site's address.
     Address,
-    /// Its agent, where it leads, sits on what operators order.
+    /// As leader, the agent withholds operator commands.
     Censor,
-    /// A copy of its disk boots on another machine; or the server goes on there, and its old half boots again.
+    /// A copy of the disk boots on another machine, or the node migrates and the old machine boots again.
     Copy,
-    /// It has another address, and a stranger has its old one.
+    /// The server gets a new address, and an unknown host takes the old one.
     Move,
 }
 
-/// What a hostile server does, until its peers have cut it off.
+/// What a compromised server does until it is isolated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Crime {
-    /// It floods strangers.
+    /// It sends a SYN flood.
     Flood,
-    /// It tells one of its peers something else than the others.
+    /// It sends one peer different reports than the others.
     TwoFaces,
 }
 
 impl Fault {
-    /// All of them, with their names in tables.
+    /// Each fault with its label. The labels are recorded in ledger.csv and hashed into traces.
     pub const ALL: [(Self, &str); 27] = [
         (Self::Weather, "bad weather"),
         (Self::Cut(Shape::One), "cut off: one node"),
@@ -128,7 +127,7 @@ impl Fault {
         (Self::Ail(Ailment::Move), "server moved"),
     ];
 
-    /// Whether whole agents on simulated machines can have it: nobody looks at those from outside.
+    /// Whether `vopr` supports this fault. It has no external checks.
     #[must_use]
     pub const fn strikes_meshes(self) -> bool {
         !matches!(
@@ -145,8 +144,8 @@ impl Fault {
         )
     }
 
-    /// Whether a core can tell that it has struck: what is wrong with a disk is for whole agents. Servers that are set back have runs of
-    /// their own: [`crate::cores::play_set_back`].
+    /// Whether `cores` supports this fault. Disk faults need whole agents. Rollbacks have separate runs:
+    /// [`crate::cores::play_set_back`].
     #[must_use]
     pub const fn strikes_cores(self) -> bool {
         !matches!(
@@ -166,9 +165,9 @@ impl Fault {
 /// How the network treats packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weather {
-    /// The least time one way, in ms.
+    /// The minimum one-way delay.
     pub delay_ms: u64,
-    /// By how much a packet may take longer, in ms; what is sent later may come earlier.
+    /// The largest extra delay. It can reorder packets.
     pub jitter_ms: u64,
     /// Packets lost, in ppm.
     pub loss_ppm: u64,
@@ -188,19 +187,18 @@ impl Weather {
 pub struct Plan {
     /// How many nodes, all of them voters.
     pub nodes: u64,
-    /// Consensus' clockwork.
     pub timing: Timing,
-    /// The size of the log: small, so that snapshots come.
+    /// A short log, to force snapshots.
     pub compaction: Compaction,
     /// The endpoint's lease, in ms.
     pub lease_ms: u32,
-    /// The weather while nothing is wrong.
+    /// The network conditions without a fault.
     pub fair: Weather,
-    /// What may happen.
+    /// The enabled faults.
     pub faults: Vec<Fault>,
     /// The longest time between two faults, in ms.
     pub calm_ms: u64,
-    /// The longest time between two orders of the operator, in ms.
+    /// The longest time between two operator commands.
     pub orders_ms: u64,
     /// How long a disk takes to sync, in ms.
     pub sync_ms: u64,
@@ -211,17 +209,17 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The run of a seed, with faults of these.
+    /// Draws a plan from the faults that `may_strike` allows.
     pub fn draw(rng: &mut Rng, may_strike: impl Fn(Fault) -> bool) -> Self {
-        // What it costs grows with the cube of the nodes, what it finds hardly does: three are enough for most failures that were
-        // ever looked into (Yuan et al., OSDI 2014).
+        // Cost grows with the cube of the mesh size, while three nodes reproduce most failures (Yuan et al.,
+        // OSDI 2014).
         let nodes = rng.pick(&[3, 3, 3, 3, 3, 3, 4, 5, 5, 7]);
         let heartbeat_ms = rng.pick(&[100, 200, 300, 500]);
         let election_ms = heartbeat_ms * rng.between(4, 8);
         let heartbeat = Duration::from_millis(heartbeat_ms);
         let timing = Timing { heartbeat, election_timeout: Duration::from_millis(election_ms) };
         let lease_ms = rng.pick(&[500_u32, 1_000, 1_500, 3_000]);
-        // A lease has to outlast some round trips, or nobody could ever hold it.
+        // A lease must outlast several round trips, or no node could hold it.
         let delay_ms = rng.between(1, u64::from(lease_ms / 50).min(heartbeat_ms / 10));
         let fair = Weather { delay_ms, jitter_ms: delay_ms, loss_ppm: 0, twice_ppm: 0 };
         let extreme = rng.chance(500_000);

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_node::clock::Clock;
 use stead_proto::time::Instant;
 
-/// What true time begins with, so that a clock may have begun before it, in ns.
+/// True time starts above zero, so that a clock can have started earlier.
 const BEGIN_NS: u64 = 1_000_000_000_000;
-/// What the wall clocks show when a run begins, in ms since 1970.
+/// The wall clock time at the start of a run.
 const BEGIN_UNIX_MS: u64 = 1_800_000_000_000;
 
 /// True time: that of the runtime, which jumps from one timer to the next.
@@ -15,13 +15,11 @@ const BEGIN_UNIX_MS: u64 = 1_800_000_000_000;
 pub struct Time(tokio::time::Instant);
 
 impl Time {
-    /// It begins now.
     #[must_use]
     pub fn begin() -> Self {
         Self(tokio::time::Instant::now())
     }
 
-    /// In ns.
     #[must_use]
     pub fn ns(self) -> u64 {
         BEGIN_NS.saturating_add(u64::try_from(self.0.elapsed().as_nanos()).unwrap_or(u64::MAX))
@@ -34,7 +32,7 @@ impl Time {
     }
 }
 
-/// The clocks of one host. Clones are one.
+/// The clocks of one host. Clones share state.
 #[derive(Clone, Debug)]
 pub struct HostClock {
     time: Time,
@@ -44,47 +42,47 @@ pub struct HostClock {
 #[derive(Clone, Copy, Debug)]
 struct Set {
     boot: Rate,
-    /// How wrong its wall clock is, in ms.
+    /// The wall clock error.
     off_ms: i64,
-    /// Whether the agent takes that one for the other: see [`super::flaw::Flaw::WallClockLease`].
+    /// Whether wall clock errors affect the boot clock: see [`super::flaw::Flaw::WallClockLease`].
     by_wall: bool,
-    /// The true instant at which the process that runs on it came to a halt.
+    /// The true instant at which the process was paused.
     halted: Option<u64>,
 }
 
 impl Set {
-    /// What the time since boot is taken for is wrong by so much.
+    /// The error of the boot clock, in ns.
     fn off(&self) -> i64 {
         if self.by_wall { self.off_ms * 1_000_000 } else { 0 }
     }
 }
 
 impl HostClock {
-    /// One that runs at `rate` local ns per true ms, and shows `base` ns since boot.
+    /// A clock that runs at `rate` local ns per true ms, with an uptime of `base` ns.
     #[must_use]
     pub fn new(time: Time, rate: u64, base: u64, by_wall: bool) -> Self {
         let boot = Rate { rate, since: time.ns(), base };
         Self { time, now: Arc::new(Mutex::new(Set { boot, off_ms: 0, by_wall, halted: None })) }
     }
 
-    /// The host boots: time since boot begins anew.
+    /// Resets the uptime to `base`.
     pub fn boot(&self, base: u64) {
         let since = self.time.ns();
         let mut set = self.lock();
         set.boot = Rate { since, base, ..set.boot };
     }
 
-    /// Somebody sets the wall clock wrong by so much.
+    /// Sets the wall clock error.
     pub fn set_wall(&self, off_ms: i64) {
         self.lock().off_ms = off_ms;
     }
 
-    /// The process on it stands still, and sees no time pass, or goes on.
+    /// Pauses or resumes the clock of the process.
     pub fn halt(&self, still: bool) {
         self.lock().halted = still.then(|| self.time.ns());
     }
 
-    /// The clock in the hands of the process.
+    /// The clock as the process sees it.
     #[must_use]
     pub fn of_process(&self) -> ProcessClock {
         ProcessClock(self.clone())
@@ -97,7 +95,7 @@ impl HostClock {
         set.boot.truly(Instant::from_ns(local.as_ns().saturating_add_signed(-set.off())))
     }
 
-    /// What it shows now: for the kernel, which never stands still.
+    /// The kernel's reading, which never pauses.
     #[must_use]
     pub fn now(&self) -> Instant {
         self.lock().shows(self.time.ns())
@@ -114,7 +112,7 @@ impl Set {
     }
 }
 
-/// What a process reads: while it stands still, no time passes for it.
+/// The clock of a process. It stops while the process is paused.
 #[derive(Clone, Debug)]
 pub struct ProcessClock(HostClock);
 

@@ -1,4 +1,4 @@
-//! What happened, as one number: equal seeds have to come to equal numbers.
+//! A hash of everything that happened in a run. Equal seeds must give equal hashes.
 
 use std::fmt;
 
@@ -13,14 +13,12 @@ impl Default for Trace {
 }
 
 impl Trace {
-    /// Folds numbers in.
     pub fn numbers(&mut self, numbers: &[u64]) {
         for number in numbers {
             self.bytes(&number.to_le_bytes());
         }
     }
 
-    /// Folds bytes in.
     pub fn bytes(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);

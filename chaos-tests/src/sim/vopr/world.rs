@@ -1,4 +1,4 @@
-//! The servers of one run, with the agents that live on them.
+//! The servers and agents of one run.
 
 use super::crime;
 use super::fixtures::{genesis, key, key_seed};
@@ -30,26 +30,18 @@ use stead_proto::report::LogSeen;
 use stead_proto::seed::Seed;
 use tokio::task::JoinHandle;
 
-/// All servers.
 pub struct World {
-    /// What the run is made of.
     pub plan: Plan,
-    /// True time.
     pub time: Time,
-    /// The rules.
     pub judge: Judge,
-    /// The network.
     pub net: Net,
-    /// The mesh.
     pub genesis: Genesis,
-    /// The servers.
     pub machines: BTreeMap<NodeId, Machine>,
-    /// What becomes of those that are lost.
     pub yard: Yard,
-    /// The server in strange hands, if there is one.
+    /// The compromised server, if any.
     hostile: Option<NodeId>,
     lives: BTreeMap<NodeId, JoinHandle<()>>,
-    /// The second machine of a node, if one has any.
+    /// At most one node has a second machine.
     second: Option<(NodeId, Second)>,
     sieges: BTreeMap<NodeId, JoinHandle<()>>,
     minds: Minds,
@@ -60,7 +52,7 @@ impl World {
     /// The servers of `plan`, with nothing running; `dir` is for their tmpfs.
     ///
     /// # Errors
-    /// That there is no room for that.
+    /// If the directories cannot be created.
     pub fn new(plan: Plan, rng: &mut Rng, dir: &Path, story: Story) -> std::io::Result<Self> {
         let time = Time::begin();
         let judge = Judge::new(time, story);
@@ -101,11 +93,11 @@ impl World {
         Machine::new(id, self.time, rate, sync, run_dir, self.judge.clone(), self.plan.flaw)
     }
 
-    /// Whether every node has its server and its vote, so that the mesh can do without one.
+    /// Whether every node is intact and votes, so that the mesh can lose one.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         let all: BTreeSet<NodeId> = self.machines.keys().copied().collect();
-        // A copy that announces itself makes the disk of the first machine old, also if it goes no further.
+        // A copy that announces itself outdates the first machine's disk, even if it never joins.
         let all_there = self.yard.lost().is_none() && self.hostile.is_none() && self.second.is_none();
         let settled = self.minds.all_vote(&all) && self.minds.joint(&all).is_empty();
         all_there && settled && !all.iter().any(|id| self.is_untrue(*id))
@@ -117,7 +109,7 @@ impl World {
         self.machines.get(&id).is_some_and(|machine| machine.disk.is_untrue())
     }
 
-    /// A server is gone for good, with its disk.
+    /// Destroys a server and its disk.
     ///
     /// # Errors
     /// As [`World::lose_power`].
@@ -130,7 +122,7 @@ impl World {
         Ok(())
     }
 
-    /// A server is in strange hands from now on, until its peers have cut it off.
+    /// Compromises a server.
     pub fn turn(&mut self, id: NodeId, crime: Crime, rng: &mut Rng) {
         let peers: Vec<NodeId> = self.machines.keys().copied().filter(|peer| *peer != id).collect();
         let (peer, cluster) = (rng.pick(&peers), self.genesis.cluster());
@@ -142,14 +134,14 @@ impl World {
                 drop(machine.traffic.send_replace(crime::flood(machine.clock.of_process().unix_ms())))
             }
             Crime::TwoFaces => {
-                // It has no other one yet: nobody turns twice.
+                // The cell is empty, because no server is compromised twice.
                 let _ = machine.second_face.set(SecondFace { peer, key: key(id.0), cluster });
             }
         }
     }
 
-    /// Somebody with the key of a node speaks consensus with all others, until [`World::relieve`]. Its agent does not campaign
-    /// meanwhile: it has no disk to write to.
+    /// Sends forged Raft messages with a node's key until [`World::relieve`]. The node's disk is full
+    /// meanwhile, so its agent cannot campaign.
     pub fn besiege(&mut self, id: NodeId, rng: &mut Rng) {
         let Some((machine, cluster)) = self.machines.get(&id).zip(self.genesis.cluster().ok()) else {
             return;
@@ -163,7 +155,7 @@ impl World {
         }
     }
 
-    /// He is gone.
+    /// Ends the Raft attack.
     pub fn relieve(&mut self, id: NodeId) {
         if let Some(siege) = self.sieges.remove(&id) {
             siege.abort();
@@ -171,26 +163,24 @@ impl World {
         }
     }
 
-    /// There is room on a disk again, unless somebody besieges the others from there.
+    /// Frees a full disk, unless the node is used for a Raft attack.
     pub fn empty_disk(&self, id: NodeId) {
         if let Some(machine) = self.machines.get(&id).filter(|_| !self.sieges.contains_key(&id)) {
             machine.disk.set_full(Space::Ok);
         }
     }
 
-    /// The server in strange hands that nobody has cut off yet.
+    /// The compromised server that is not isolated yet.
     #[must_use]
     pub const fn hostile(&self) -> Option<NodeId> {
         self.hostile
     }
 
-    /// Who runs.
     #[must_use]
     pub fn running(&self) -> BTreeSet<NodeId> {
         self.lives.keys().copied().collect()
     }
 
-    /// What can be read of them.
     #[must_use]
     pub fn minds(&self) -> Minds {
         self.minds.clone()
@@ -203,14 +193,14 @@ impl World {
         };
         machine.lives += 1;
         let life = machine.lives;
-        self.judge.tell(|| format!("{id} starts, for the {life}. time"));
+        self.judge.tell(|| format!("{id} starts (start {life})"));
         let Some(machine) = self.machines.get(&id) else { return };
         let (host, disk) = (self.host(id, machine, rng.bits()), machine.disk.clone());
         let (net, judge, minds) = (self.net.clone(), self.judge.clone(), self.minds.clone());
         self.lives.insert(id, tokio::spawn(live((id, life), host, disk, net, judge, minds)));
     }
 
-    /// What the agent of a node stands on, on this machine.
+    /// The environment of a node's agent on this machine.
     fn host(&self, id: NodeId, machine: &Machine, seed: u64) -> Host {
         Host {
             me: id,
@@ -234,10 +224,10 @@ impl World {
         }
     }
 
-    /// The disk of a server is copied, and boots on another machine: beside it, or in its place.
+    /// Boots a copy of a server's disk, beside the server or instead of it.
     ///
     /// # Errors
-    /// That there is no room for that machine.
+    /// If the machine's directory cannot be created.
     pub fn copy(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<bool> {
         if self.second.is_some() || !self.is_whole() {
             return Ok(false);
@@ -255,7 +245,7 @@ impl World {
         Ok(true)
     }
 
-    /// One machine is left of a node with two, and it runs, with the disk of the one that took part last.
+    /// Reduces a node to one running machine, with the disk that joined last.
     ///
     /// # Errors
     /// As [`World::lose_power`].
@@ -276,13 +266,13 @@ impl World {
                 std::mem::swap(&mut first.address, &mut second.machine.address);
             }
         }
-        self.judge.tell(|| format!("{id} is one machine again, the second one: {took_part}"));
+        self.judge.tell(|| format!("{id} has one machine again; kept the second: {took_part}"));
         self.start(id, rng);
         Ok(())
     }
 
-    /// The provider sets a server back to the image that he has of it; if there is none, he makes one. Some images are empty: the data of
-    /// that server was lost, but not its key.
+    /// Restores a server from its disk image, or takes an image if there is none. Some images are empty: the
+    /// server lost its data but not its key.
     ///
     /// # Errors
     /// As [`World::lose_power`].
@@ -296,16 +286,16 @@ impl World {
             return Ok(false);
         };
         self.lose_power(id, rng)?;
-        self.judge.tell(|| format!("{id} is set back to an image, an empty one: {is_lost}"));
+        self.judge.tell(|| format!("{id} is restored from an image; empty: {is_lost}"));
         self.machines.entry(id).and_modify(|machine| machine.disk.restore(image));
         Ok(true)
     }
 
-    /// Starts again whoever ended with an error that a new start may cure, as a service manager does, and the servers that
-    /// have just come; gives up the one that was cut off.
+    /// Restarts agents that exited, as a service manager does. Also starts new servers and destroys an
+    /// isolated one.
     ///
     /// # Errors
-    /// That there is no room for those.
+    /// If a server's directory cannot be created or emptied.
     pub fn supervise(&mut self, rng: &mut Rng) -> std::io::Result<()> {
         if let Some(hostile) = self.hostile.filter(|it| self.minds.isolate(*it)) {
             self.hostile = None;
@@ -323,7 +313,7 @@ impl World {
         Ok(())
     }
 
-    /// The agent of a server stands still, or goes on.
+    /// Pauses or resumes an agent.
     pub fn halt(&mut self, id: NodeId, still: bool) {
         if let Some(machine) = self.machines.get(&id).filter(|_| !still || self.lives.contains_key(&id)) {
             machine.clock.halt(still);
@@ -331,7 +321,7 @@ impl World {
         }
     }
 
-    /// Kills the agent of a server. What it had not synced is gone, but for a part.
+    /// Kills an agent. A random part of its unsynced writes is lost.
     pub fn kill(&mut self, id: NodeId, rng: &mut Rng) {
         let Some(life) = self.lives.remove(&id) else { return };
         self.judge.tell(|| format!("{id} is killed"));
@@ -349,7 +339,7 @@ impl World {
     /// Cuts the power of a server.
     ///
     /// # Errors
-    /// That its tmpfs cannot be emptied.
+    /// If its tmpfs cannot be emptied.
     pub fn lose_power(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<()> {
         let Some(life) = self.lives.remove(&id) else { return Ok(()) };
         self.judge.tell(|| format!("{id} loses power"));
@@ -361,12 +351,12 @@ impl World {
     }
 }
 
-/// One agent, from its start until it is killed. It never ends by itself.
+/// Runs one agent until it is killed. Exiting with an intact disk is a violation.
 async fn live((id, life): (NodeId, u64), host: Host, disk: SimDisk, net: Net, judge: Judge, minds: Minds) {
     let mut agent = match Agent::start(host).await {
         Ok(agent) => agent,
         Err(_) if disk.is_untrue() => return,
-        // A disk that takes nothing when an agent starts is no fault of the agent's.
+        // A disk that rejects writes at startup is not a bug in the agent.
         Err(AgentError::Ended(_)) => return,
         Err(error) => return judge.fail("starts_again", format!("{id}, start {life}: {error}")),
     };
@@ -385,19 +375,19 @@ async fn live((id, life): (NodeId, u64), host: Host, disk: SimDisk, net: Net, ju
             judge.follows((id, life), NodeId(leader), status.term);
         }
         if disk.is_rejoining() && status.durable_log == Some(agent.consensus.known_log()) {
-            judge.tell(|| format!("{id} has copied what it had forgotten"));
+            judge.tell(|| format!("{id} has recovered the entries that it lost"));
             disk.complete();
         }
         tokio::select! {
             beyond = agent.ended() => {
                 if beyond.is_some() && disk.is_copied() {
-                    // Its copy has announced itself, and then did not take part.
+                    // Its copy announced itself but never joined.
                     disk.outdate();
                 }
                 if !disk.is_untrue() {
-                    judge.fail("goes_on", format!("{id} has ended, start {life}, and would go on beyond {beyond:?}"));
+                    judge.fail("goes_on", format!("{id} exited with an intact disk (start {life}), to rejoin beyond {beyond:?}"));
                 } else if beyond.is_some() {
-                    judge.tell(|| format!("{id} was set back, and starts again beyond {beyond:?}"));
+                    judge.tell(|| format!("{id} was rolled back, and restarts beyond {beyond:?}"));
                     disk.rejoin();
                 }
                 return;

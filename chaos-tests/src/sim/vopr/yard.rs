@@ -1,5 +1,4 @@
-//! Servers that are lost for good, and the new ones that take their place: what the operator and the provider have to do with
-//! each other.
+//! Replaces lost servers, as an operator would.
 
 use super::client::Client;
 use super::fixtures::member;
@@ -13,54 +12,52 @@ use stead_proto::seed::Seed;
 use stead_proto::state::State;
 use tokio::time::sleep;
 
-/// How often the operator looks at it.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// One replacement at a time: with two servers lost, a mesh of three could not tell what was decided. Clones are one.
+/// One replacement at a time: a mesh of three that loses two servers may lose committed entries. Clones share
+/// state.
 #[derive(Clone, Debug, Default)]
 pub struct Yard(Arc<Mutex<Option<Replacement>>>);
 
 #[derive(Clone, Debug)]
 struct Replacement {
     lost: NodeId,
-    /// What the operator gave to the new server, until it runs.
+    /// The new server's ID and roster, until it starts.
     bought: Option<(NodeId, Seed)>,
     runs: bool,
 }
 
-/// What an operator does next about a lost server.
+/// The operator's next step in replacing a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// He orders something.
     Order(Act),
-    /// He waits for the mesh.
     Wait,
-    /// The new server gets everything that it needs, and then its vote.
+    /// Set up the new server, which catches up and then becomes a voter.
     Install(NodeId),
     /// The new server votes.
     Done,
 }
 
 impl Yard {
-    /// This server is lost for good.
+    /// Starts the replacement of a server.
     pub fn lose(&self, lost: NodeId) {
         *self.lock() = Some(Replacement { lost, bought: None, runs: false });
     }
 
-    /// Which server has no successor yet that votes.
+    /// The lost server, until its replacement votes.
     #[must_use]
     pub fn lost(&self) -> Option<NodeId> {
         self.lock().as_ref().map(|replacement| replacement.lost)
     }
 
-    /// The operator sets a server up for this node, unless he did before.
+    /// Provisions the new server, once.
     fn buy(&self, node: NodeId, seed: impl FnOnce() -> Seed) {
         if let Some(replacement) = self.lock().as_mut().filter(|replacement| !replacement.runs) {
             (replacement.bought, replacement.runs) = (Some((node, seed())), true);
         }
     }
 
-    /// The server that has just come.
+    /// Takes the newly provisioned server.
     #[must_use]
     pub fn deliver(&self) -> Option<(NodeId, Seed)> {
         self.lock().as_mut()?.bought.take()
@@ -75,7 +72,7 @@ impl Yard {
     }
 }
 
-/// What the operator does about `lost`, by what a mesh of `nodes` shows him.
+/// The next step in replacing `lost` in a mesh of `nodes`.
 #[must_use]
 pub fn next_step(state: &State, lost: NodeId, nodes: usize) -> Step {
     match state.members.get(&lost) {
@@ -90,7 +87,7 @@ pub fn next_step(state: &State, lost: NodeId, nodes: usize) -> Step {
     }
 }
 
-/// The steward of a mesh: sees to it that every lost server gets a successor.
+/// Replaces every lost server.
 pub async fn see_to_it(yard: Yard, minds: Minds, mut client: Client, nodes: usize) {
     loop {
         sleep(LOOK_EVERY).await;

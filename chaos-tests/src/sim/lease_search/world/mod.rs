@@ -1,10 +1,9 @@
-//! One schedule: a mesh of hosts in true time, with the real [`Lease`] on each, a network that does what
-//! datagrams do, a committed log that everybody applies when it pleases, and the oracle.
+//! One schedule: hosts with the real [`Lease`], an unreliable network, a committed log and the oracle.
 //!
 //! **Invariant.** Everything follows from the seed: one queue, ordered by time and then by sequence.
 //!
-//! Deliberately absent: Raft. The log is simply there; that nodes apply it with arbitrary lag, and go back after
-//! a restart, is harsher than Raft would be.
+//! Deliberately absent: Raft. Nodes apply a given log with arbitrary lag and may go back after a restart,
+//! which is harsher than Raft.
 
 mod tiebreaker;
 
@@ -23,29 +22,27 @@ use stead_proto::plan::{Epoch, Plan, Seat};
 use stead_proto::time::Instant;
 
 const MS: u64 = 1_000_000;
-/// How long there may be no holder once all faults are over and the planner is awake.
+/// The longest allowed time without a holder after the faults end.
 const PATIENCE: u64 = 25_000 * MS;
 const REPORTS_EVERY: u64 = 200 * MS;
 const PLANNER_EVERY: u64 = 500 * MS;
 const WWW: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 10));
 
-/// How a schedule went.
+/// The result of a schedule.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Figures.
     pub seen: Seen,
-    /// A digest of every event and output: the same seed has the same.
+    /// A digest of all events and outputs. Equal seeds give equal digests.
     pub digest: u64,
-    /// What was broken, if something was.
     pub violation: Option<Violation>,
     /// One line per step, if asked for.
     pub trace: Vec<String>,
 }
 
-/// Whether a schedule is told step by step.
+/// Whether a schedule is traced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Telling {
-    /// Figures only.
+    /// Statistics only.
     Quiet,
     /// A line per step.
     Steps,
@@ -204,7 +201,7 @@ impl World {
         }
     }
 
-    /// Over once somebody served for a whole lease after the faults; a violation if nobody does for too long.
+    /// A schedule ends when a node has served for a whole lease after the faults. A timeout is a violation.
     fn is_over(&self) -> Result<bool, Violation> {
         let Some(calm) = self.calm_since else { return Ok(false) };
         let longest = self.longest_lease();
@@ -255,7 +252,7 @@ impl World {
         self.carry_out_torn(host, out.into())
     }
 
-    /// Carries out what a call wants, unless the agent is stopped or killed in the middle of it.
+    /// Executes a call's outputs. The agent may be paused or killed between two of them.
     fn carry_out_torn(&mut self, host: usize, mut out: VecDeque<Output>) -> Result<(), Violation> {
         let torn = self.calm_since.is_none() && !out.is_empty() && self.rng.chance(self.mix.torn_ppm);
         if !torn {
@@ -296,7 +293,7 @@ impl World {
                     let by_vote =
                         matches!(output, Output::Open { .. }) && it.tiebreaker.vote(local).is_some();
                     self.oracle.seen.third_votes += u64::from(by_vote);
-                    self.tell(|| format!("#{host} {output:?} until {end} in truth"));
+                    self.tell(|| format!("#{host} {output:?} until {end} in true time"));
                     self.fold(end);
                     if until > local {
                         self.oracle.open(host, epoch, now, end)?;
@@ -361,7 +358,7 @@ impl World {
         self.kill(host);
     }
 
-    /// The agent comes up. Its state machine may have gone back to what its snapshot and log can prove.
+    /// Starts the agent. Its state machine may have gone back to its durable snapshot and log.
     fn start(&mut self, host: usize, life: u64) -> Result<(), Violation> {
         let back = if self.rng.chance(500_000) { self.rng.place(4) } else { 0 };
         let ahead = self.rng.place(4);
@@ -399,7 +396,7 @@ impl World {
         let rest = std::mem::take(rest);
         it.agent = Agent::Up;
         let backlog = std::mem::take(&mut it.backlog);
-        self.tell(|| format!("#{host} goes on"));
+        self.tell(|| format!("#{host} resumes"));
         self.after(lag, Event::Apply { host, upto });
         self.carry_out(host, rest)?;
         self.set_timer(host);
@@ -496,7 +493,7 @@ impl World {
         let mut plan = self.draw_plan(index);
         let holder = self.hosts.iter().find(|host| host.lease.holding().is_some()).map(|host| host.id);
         if let (Some(holder), true) = (holder, self.rng.chance(400_000)) {
-            // A refresh: the plan wants the one who holds.
+            // A refresh: the plan prefers the current holder.
             plan.seats.sort_by_key(|seat| seat.node != holder);
         }
         self.tell(|| format!("commit {plan:?}"));
@@ -641,7 +638,7 @@ impl World {
         Ok(())
     }
 
-    /// The leader: a fresh plan, above everything that is burned, while nobody serves.
+    /// Models the leader: while no node serves, commits a plan above all used epochs.
     fn plan_if_unserved(&mut self) -> Result<(), Violation> {
         self.after(PLANNER_EVERY.max(self.longest_lease() * 2), Event::Planner);
         if !(0..self.hosts.len()).any(|host| self.oracle.is_open(host, self.now)) {

@@ -4,9 +4,9 @@ use super::{Agent, Event, MS, Violation, World};
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::time::Instant;
 
-/// Its fingerprint.
+/// The record's fingerprint.
 pub(super) const RECORD: u64 = 1;
-/// Just before an agent gives a request up.
+/// Just below the agent's request timeout.
 const SLOW: u64 = 9_800 * MS;
 const LATE_MAX: u64 = 60_000 * MS;
 

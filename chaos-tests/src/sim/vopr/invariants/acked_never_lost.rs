@@ -1,11 +1,11 @@
-//! What an operator was told is carried out stays so (DESIGN §4.2). That no node ever has another entry in its place is
-//! `one_history`'s matter; here, that it was applied at all, and that in the end every node has come that far.
+//! An acknowledged command is never lost: it was applied, and every node eventually reaches its index.
+//! `one_history` checks that no node has another entry there.
 
 use super::one_history::OneHistory;
 use stead_proto::id::NodeId;
 use stead_proto::state::State;
 
-/// The last place that somebody was told of.
+/// Tracks the highest acknowledged index.
 #[derive(Debug, Default)]
 pub(super) struct AckedNeverLost {
     count: u64,
@@ -18,7 +18,7 @@ impl AckedNeverLost {
         if history.holds(index, command) {
             Ok(())
         } else {
-            Err(format!("an order was acknowledged as entry {index}, where nobody has applied it"))
+            Err(format!("a command was acknowledged as entry {index}, but no node applied it there"))
         }
     }
 

@@ -1,5 +1,5 @@
-//! No incident ends and begins anew, again and again: two rules that contradict each other would fill the log with it, and wake
-//! people.
+//! Incidents do not flap. Two conflicting rules could reopen one endlessly, which would fill the log and page
+//! the operator.
 
 use std::collections::{BTreeMap, VecDeque};
 use stead_proto::codec;
@@ -8,11 +8,11 @@ use stead_proto::incident::Matter;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::state::State;
 
-/// So many incidents of one matter, which no order made, may begin within [`WITHIN_MS`]: more than faults come to by themselves.
+/// The most automatic incidents per subject within [`WITHIN_MS`]. Faults alone cause fewer.
 const MOST: usize = 10;
 const WITHIN_MS: u64 = 10_000;
 
-/// When incidents began, the last of each matter.
+/// The start times of the latest incidents, by subject.
 #[derive(Debug, Default)]
 pub(crate) struct CalmIncidents {
     began_ms: BTreeMap<Matter, VecDeque<u64>>,
@@ -35,7 +35,7 @@ impl CalmIncidents {
         }
         match began.pop_front() {
             Some(first) if now_ms - first < WITHIN_MS => Err(format!(
-                "\"{}\" began {MOST} times and once more in {} ms",
+                "\"{}\" was opened more than {MOST} times in {} ms",
                 incident.matter,
                 now_ms - first
             )),

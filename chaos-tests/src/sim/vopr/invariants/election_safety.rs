@@ -1,10 +1,10 @@
-//! A node never goes back to an older leader. openraft orders leaders by term and id, so that one term may see several, each
-//! newer than the one before; that all of them share one history is `one_history`'s matter.
+//! A node never returns to an older leader. openraft orders leaders by term and ID, so one term may have
+//! several. `one_history` checks that they share one log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::id::NodeId;
 
-/// Who led, and whom each node followed last, in each of its lives.
+/// All leaders, and the last one that each agent process followed.
 #[derive(Debug, Default)]
 pub(super) struct ElectionSafety {
     leaders: BTreeSet<(u64, NodeId)>,

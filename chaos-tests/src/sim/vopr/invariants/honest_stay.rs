@@ -1,10 +1,9 @@
-//! Nobody is cut off who is not hostile (DESIGN §10), whatever goes wrong at the same time.
+//! No honest node is isolated, under any combination of faults.
 
 use std::collections::BTreeSet;
 use stead_proto::id::NodeId;
 use stead_proto::state::State;
 
-/// Who is hostile, and who was cut off.
 #[derive(Debug, Default)]
 pub(crate) struct HonestStay {
     hostile: BTreeSet<NodeId>,
@@ -22,7 +21,7 @@ impl HonestStay {
         {
             self.isolated.insert(node);
             if !self.hostile.contains(&node) {
-                return Err(format!("{node} was cut off, and is honest"));
+                return Err(format!("honest node {node} was isolated"));
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
-//! What has to hold after every event of a run, one rule in each file.
+//! The invariants that are checked after every event, one per file.
 //!
-//! **Invariant.** Rules are told what happened and look at nothing themselves; each looks only at what is new, so that they
-//! may look at everything. The first violation ends the run.
+//! **Invariant.** Checks receive events and inspect nothing themselves. They are incremental, so they can
+//! afford to see every event. The first violation ends the run.
 
 mod acked_never_lost;
 mod calm_incidents;
@@ -27,12 +27,10 @@ use stead_proto::mesh::Task;
 use stead_proto::state::State;
 use tokio::sync::Notify;
 
-/// A rule was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which one: the name of its file.
+    /// The invariant's name, which is that of its file.
     pub rule: &'static str,
-    /// What happened.
     pub what: String,
     /// When, in ms of true time since the run began.
     pub at_ms: u64,
@@ -44,7 +42,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// All rules, and the trace of what they were told. Clones are one.
+/// Checks all invariants and records the trace. Clones share state.
 #[derive(Clone, Debug)]
 pub struct Judge {
     time: Time,
@@ -65,23 +63,21 @@ struct Bench {
     violation: Option<Violation>,
 }
 
-/// What the rules have seen, to know that they saw enough.
+/// Coverage statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// Leaders, each in each of its terms.
+    /// Distinct pairs of term and leader.
     pub leaders: u64,
-    /// Times that an endpoint came to another node.
     pub takeovers: u64,
     /// Commands of the log.
     pub entries: u64,
-    /// Orders that an operator was told are carried out.
+    /// Acknowledged operator commands.
     pub acked: u64,
-    /// Hostile servers that their peers cut off.
+    /// Hostile servers that were isolated.
     pub isolated: u64,
 }
 
 impl Judge {
-    /// Nothing has happened yet.
     #[must_use]
     pub fn new(time: Time, story: Story) -> Self {
         Self { time, bench: Arc::default(), found: Arc::default(), story }
@@ -92,7 +88,7 @@ impl Judge {
         write(&mut self.lock().trace);
     }
 
-    /// Says what happens, if somebody wants to read it.
+    /// Prints a step, if tracing is on.
     pub fn tell(&self, what: impl FnOnce() -> String) {
         self.story.tell(self.time.ms(), what);
     }
@@ -114,13 +110,13 @@ impl Judge {
         let now = self.time.ns();
         let mut bench = self.lock();
         if bench.single_holder.is_open(node, now) {
-            self.tell(|| format!("{node} shuts its gate"));
+            self.tell(|| format!("{node} closes its gate"));
         }
         bench.trace.numbers(&[now, node.0]);
         bench.single_holder.closed(node, now);
     }
 
-    /// The server of `node` is in strange hands from now on.
+    /// Marks `node` as compromised.
     pub fn turned(&self, node: NodeId) {
         self.lock().honest_stay.turned(node);
     }
@@ -132,7 +128,7 @@ impl Judge {
         self.lock().single_holder.is_served(now)
     }
 
-    /// `node`, in the life of that number, follows `leader` in `term`.
+    /// An agent process, given by node and start number, follows `leader` in `term`.
     pub fn follows(&self, node: (NodeId, u64), leader: NodeId, term: u64) {
         self.check("election_safety", |bench| {
             if bench.election_safety.is_new((term, leader)) {
@@ -142,7 +138,7 @@ impl Judge {
         });
     }
 
-    /// An operator was told that `command` is carried out as entry `index`.
+    /// `command` was acknowledged as entry `index`.
     pub fn acked(&self, index: u64, command: &[u8]) {
         self.check("acked_never_lost", |bench| {
             bench.trace.numbers(&[index]);
@@ -150,14 +146,14 @@ impl Judge {
         });
     }
 
-    /// All faults are over, and this is what every node has.
+    /// Checks the final states against the acknowledged commands.
     pub fn durable(&self, states: &[(NodeId, Arc<State>)]) {
         for (node, state) in states {
             self.check("acked_never_lost", |bench| bench.acked_never_lost.scan(*node, state));
         }
     }
 
-    /// A rule that is about time: `what` did not happen.
+    /// Records a violation that the caller found, such as a timeout.
     pub fn fail(&self, rule: &'static str, what: String) {
         self.check(rule, |_| Err(what));
     }
@@ -179,13 +175,11 @@ impl Judge {
         self.lock().violation.clone()
     }
 
-    /// The trace so far.
     #[must_use]
     pub fn trace(&self) -> Trace {
         self.lock().trace
     }
 
-    /// What was seen so far.
     #[must_use]
     pub fn seen(&self) -> Seen {
         let bench = self.lock();

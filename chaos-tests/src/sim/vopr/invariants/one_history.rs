@@ -1,12 +1,12 @@
-//! All nodes apply the same commands at the same places, and come to the same state there (Raft, Figure 3: State Machine
-//! Safety), in every life and also after a snapshot.
+//! All nodes apply the same command at each index and reach the same state (Raft, Figure 3: State Machine
+//! Safety), also after restarts and snapshots.
 
 use crate::vopr::trace::Trace;
 use std::collections::BTreeMap;
 use stead_proto::id::NodeId;
 use stead_proto::state::State;
 
-/// What was applied at each place, and what it led to.
+/// The command and resulting state at each index.
 #[derive(Debug, Default)]
 pub(super) struct OneHistory(BTreeMap<u64, Entry>);
 
@@ -28,10 +28,10 @@ impl OneHistory {
         let (command, digest) = (hash(command), state.digest);
         let first = self.0.entry(index).or_insert(Entry { by: node, command, digest });
         if first.command != command {
-            return Err(format!("{node} applies another entry {index} than {} did", first.by));
+            return Err(format!("{node} and {} applied different commands as entry {index}", first.by));
         }
         if first.digest != digest {
-            return Err(format!("{node} and {} come to different states after entry {index}", first.by));
+            return Err(format!("{node} and {} have different states after entry {index}", first.by));
         }
         Ok(())
     }

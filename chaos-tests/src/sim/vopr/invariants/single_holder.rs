@@ -1,10 +1,10 @@
-//! No two nodes answer for an endpoint at the same instant (DESIGN §4.1), in true time, by what their gates were told.
+//! The gates of two nodes are never open for an endpoint at the same true instant.
 
 use crate::lease_search::oracle::{Heed, Oracle};
 use stead_proto::id::NodeId;
 use stead_proto::plan::Epoch;
 
-/// Above every machine of a run: the keys of its nodes have room for no more than 99, and each may have a second machine.
+/// Above every machine ID: there are at most 99 node keys, and each node may have a second machine.
 const IDS_MAX: usize = 200;
 
 /// Watches all gates.
@@ -19,7 +19,7 @@ impl Default for SingleHolder {
 
 impl SingleHolder {
     pub(super) fn opened(&mut self, node: NodeId, now: u64, end: u64) -> Result<(), String> {
-        // A gate is told no epoch: whether those rise is the lease search's matter.
+        // Gates have no epochs. `lease_search` checks that epochs rise.
         self.0.open(place(node), Epoch::default(), now, end).map_err(|violation| violation.to_string())
     }
 
