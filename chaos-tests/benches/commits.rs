@@ -30,7 +30,7 @@ struct Options {
     /// Print JSON lines besides the table.
     #[arg(long)]
     json: bool,
-    /// What `cargo bench` passes.
+    /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -47,7 +47,7 @@ struct Row {
 
 pub(crate) fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<std::ffi::OsString> = std::env::args_os().collect();
-    // The nodes of the lab are this very program.
+    // Lab processes run this same binary.
     if let Some(code) = part(&arguments) {
         return Ok(code);
     }

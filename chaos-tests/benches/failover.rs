@@ -66,14 +66,14 @@ struct Options {
     /// Print JSON lines besides the table.
     #[arg(long)]
     json: bool,
-    /// What `cargo bench` passes.
+    /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
 }
 
 pub(crate) fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<std::ffi::OsString> = std::env::args_os().collect();
-    // The nodes of the lab are this very program.
+    // Lab processes run this same binary.
     if let Some(code) = part(&arguments) {
         return Ok(code);
     }
@@ -106,7 +106,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
         std::fs::remove_dir_all(directory)?;
         return Ok(ExitCode::SUCCESS);
     }
-    eprintln!("not everything was reached; the nodes' files and logs are in {}", directory.display());
+    eprintln!("a run failed or missed its target; the nodes' files and logs are in {}", directory.display());
     Ok(ExitCode::FAILURE)
 }
 

@@ -53,14 +53,14 @@ struct Options {
     /// The directory for rows and charts.
     #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/figures"))]
     directory: PathBuf,
-    /// What `cargo bench` passes.
+    /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    // Every process in the lab is this program.
+    // Lab processes run this same binary.
     if let Some(code) = flood::part(&arguments) {
         return Ok(code);
     }

@@ -46,7 +46,7 @@ struct Options {
     /// Print a line for each run.
     #[arg(long)]
     each: bool,
-    /// What `cargo bench` passes.
+    /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -64,7 +64,10 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
         std::fs::remove_dir_all(bench.directory)?;
         return Ok(ExitCode::SUCCESS);
     }
-    eprintln!("not everything was reached; the nodes' files and logs are in {}", bench.directory.display());
+    eprintln!(
+        "a run failed or missed its target; the nodes' files and logs are in {}",
+        bench.directory.display()
+    );
     Ok(ExitCode::FAILURE)
 }
 
@@ -255,7 +258,7 @@ fn head_of_floods() {
         "at all peers",
         "incident",
         "closed",
-        "untold",
+        "missed",
         "visits failed",
         "FastNetMon, ms",
         "SYNs until then",
@@ -292,7 +295,7 @@ fn print_flood(row: &Row) {
 fn head_of_struck() {
     println!(
         "\n{:<26} {:>11} {:>9} {:>18} {:>15} {:>8} {:>8}",
-        "agent", "limited, ms", "SYNs left", "own visits failed", "endpoint outage", "sent", "told"
+        "agent", "limited, ms", "SYNs left", "own visits failed", "endpoint outage", "sent", "reported"
     );
 }
 
@@ -314,7 +317,15 @@ fn print_struck(struck: &Struck) {
 fn head_of_inbound() {
     println!(
         "\n{:<8} {:>8} {:>16} {:>20} {:>8} {:>9} {:>9} {:>16} {:>5}",
-        "served", "SYNs", "visits failed", "latency, us", "gap, ms", "incident", "shielded", "told", "calm"
+        "served",
+        "SYNs",
+        "visits failed",
+        "latency, us",
+        "gap, ms",
+        "incident",
+        "SYN proxy",
+        "reported",
+        "calm"
     );
 }
 

@@ -124,7 +124,7 @@ pub fn keep_ordering(
             Pace::AsFastAsPossible => order_version(director, through, order, ledger),
             Pace::Calm(pause) => {
                 order_version(director, through, order, ledger);
-                std::thread::sleep(pause); // an operator thinks between two orders
+                std::thread::sleep(pause);
             }
         }
     }

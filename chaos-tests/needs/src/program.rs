@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 /// and exec would fail with "Text file busy".
 ///
 /// # Errors
-/// That it cannot be written.
+/// If the file cannot be written.
 pub fn write_program(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut install = Command::new("install")
         .args(["-m", "755", "/dev/stdin"])

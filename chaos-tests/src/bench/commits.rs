@@ -83,7 +83,7 @@ fn keep_writing(write: &mut Write, time: Duration) -> anyhow::Result<Written> {
 /// # Errors
 /// If there is no leader, or an operator cannot be added.
 pub fn operators(stage: &Stage, count: usize) -> anyhow::Result<Vec<Client>> {
-    let leader = stage.leader().context("nobody leads")?;
+    let leader = stage.leader().context("there is no leader")?;
     let director = stage.director();
     let client = |number: usize| -> anyhow::Result<Client> {
         let at = (leader + number) % stage.players.len();

@@ -41,7 +41,7 @@ impl Footprint {
     /// Measures a process.
     ///
     /// # Errors
-    /// That it does not run, or has no `eth0`.
+    /// If the process is not running, or has no `eth0`.
     pub fn of(pid: u32) -> anyhow::Result<Self> {
         let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/{file}"));
         let stat = read("stat")?;
@@ -73,7 +73,7 @@ impl Footprint {
 /// The disk space allocated to a file or directory tree.
 ///
 /// # Errors
-/// That it is not there.
+/// If the path does not exist.
 pub fn disk_bytes(path: &Path) -> anyhow::Result<f64> {
     let found = fs::symlink_metadata(path).with_context(|| path.display().to_string())?;
     let mut bytes = f64::from(u32::try_from(found.blocks())?) * 512.0;

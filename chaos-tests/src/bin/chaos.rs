@@ -35,7 +35,7 @@ struct Options {
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    // Every process in the lab is this program.
+    // Lab processes run this same binary.
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     handicap::suffer(&words)?;
     if let Some(code) = flood::part(&arguments) {

@@ -42,7 +42,7 @@ struct Arguments {
     /// Print the totals as JSON.
     #[arg(long)]
     json: bool,
-    /// Adds a row to this file: chaos-tests/ledger.csv.
+    /// Append the result to this file, usually chaos-tests/ledger.csv.
     #[arg(long)]
     ledger: Option<PathBuf>,
 }

@@ -22,7 +22,7 @@ struct Arguments {
     /// The seed of all traffic.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Prints the result as JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
 }

@@ -98,7 +98,7 @@ fn main() -> anyhow::Result<ExitCode> {
         std::fs::remove_dir_all(&directory)?;
         return Ok(ExitCode::SUCCESS);
     }
-    eprintln!("not everything was reached; the nodes' files and logs are in {}", directory.display());
+    eprintln!("a run failed or missed its target; the nodes' files and logs are in {}", directory.display());
     Ok(ExitCode::FAILURE)
 }
 

@@ -50,7 +50,7 @@ struct Cost {
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<std::ffi::OsString> = std::env::args_os().collect();
-    // The nodes of the lab are this very program.
+    // Lab processes run this same binary.
     if let Some(code) = part(&arguments) {
         return Ok(code);
     }
@@ -68,7 +68,7 @@ fn main() -> anyhow::Result<ExitCode> {
     };
     let mut stage = Stage::raise(&cast)?;
     let holder = stage.until_served()?;
-    let leader = stage.until("somebody leads", Duration::from_secs(10), |stage| stage.leader())?;
+    let leader = stage.until("a node leads", Duration::from_secs(10), |stage| stage.leader())?;
     eprintln!("watching for {} s", options.seconds);
     std::thread::sleep(Duration::from_secs(5));
     let before = Footprint::of_agents(&mut stage)?;

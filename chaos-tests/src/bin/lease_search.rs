@@ -29,10 +29,10 @@ struct Arguments {
     /// Run the schedule with this seed and print its steps.
     #[arg(long)]
     replay: Option<u64>,
-    /// Prints the result as JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
-    /// Adds a row to this file: chaos-tests/ledger.csv.
+    /// Append the result to this file, usually chaos-tests/ledger.csv.
     #[arg(long)]
     ledger: Option<PathBuf>,
 }

@@ -43,7 +43,15 @@ fn main() -> anyhow::Result<ExitCode> {
     let directory = scratch(&std::env::temp_dir())?;
     println!(
         "{:<18} {:>7} {:>7} {:>8} {:>11} {:>6} {:>9} {:>12} {:>9}  alarms",
-        "profile", "seconds", "begun", "living", "unanswered", "late", "throttles", "throttled", "peak SYN/s"
+        "profile",
+        "seconds",
+        "opened",
+        "to live",
+        "unanswered",
+        "late",
+        "throttles",
+        "throttled",
+        "peak SYN/s"
     );
     let names = PROFILES.iter().enumerate().filter(|(_, profile)| profile.name.starts_with(&options.only));
     let wanted: Vec<usize> = names.map(|(number, _)| number).collect();

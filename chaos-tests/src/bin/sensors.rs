@@ -207,7 +207,7 @@ fn print_table(rows: &[Value]) {
     for row in rows {
         let text = |column: &str| {
             row.get(column).map_or_else(String::new, |value| match value {
-                Value::Null => "blind".to_owned(),
+                Value::Null => "no input".to_owned(),
                 Value::String(text) => text.clone(),
                 Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
             })

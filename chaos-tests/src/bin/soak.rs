@@ -56,7 +56,7 @@ struct Options {
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<std::ffi::OsString> = std::env::args_os().collect();
-    // The nodes of the lab are this very program.
+    // Lab processes run this same binary.
     if let Some(code) = part(&arguments) {
         return Ok(code);
     }

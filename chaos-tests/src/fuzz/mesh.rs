@@ -90,7 +90,7 @@ pub(super) fn order(frame: &[u8]) -> bool {
 
 pub(super) fn genesis(frame: &[u8]) -> bool {
     let Ok(genesis) = Genesis::decode(frame) else { return false };
-    let again = genesis.encode().expect("what can be read can be written");
+    let again = genesis.encode().expect("a decoded value can be encoded");
     assert_eq!(Genesis::decode(&again).as_ref(), Ok(&genesis));
     if let Ok(cluster) = genesis.cluster() {
         carry_on(State::begin(cluster, &genesis));
@@ -112,7 +112,7 @@ fn carry_on(mut state: State) {
 }
 
 fn name(text: &str) -> stead_proto::id::Name {
-    text.parse().expect("it is a name")
+    text.parse().expect("the name is valid")
 }
 
 fn member(id: u64) -> Member {

@@ -26,7 +26,6 @@ const fn target(name: &'static str, read: fn(&[u8]) -> bool) -> Target {
     Target { name, read }
 }
 
-/// All of them.
 pub const TARGETS: [Target; 14] = [
     target("agent", files::agent),
     target("answer", wire::answer),

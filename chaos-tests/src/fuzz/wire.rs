@@ -18,8 +18,8 @@ where
 {
     let value: T = codec::decode(frame, bytes_max).ok()?;
     // The new encoding may be longer than the original frame.
-    let written = codec::encode(&value, 2 * bytes_max).expect("what can be read can be written");
-    let again: T = codec::decode(&written, 2 * bytes_max).expect("what was written can be read");
+    let written = codec::encode(&value, 2 * bytes_max).expect("a decoded value can be encoded");
+    let again: T = codec::decode(&written, 2 * bytes_max).expect("an encoded value can be decoded");
     assert_eq!(again, value, "the round trip changed the value");
     assert_eq!(codec::encode(&again, 2 * bytes_max), Ok(written), "the value has two encodings");
     Some(value)

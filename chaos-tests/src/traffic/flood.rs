@@ -34,7 +34,6 @@ pub struct Detectable {
 }
 
 impl Kind {
-    /// All of them.
     pub const ALL: [Self; 6] =
         [Self::Raw, Self::Packet, Self::Payload, Self::Foreign, Self::Connect, Self::Xdp];
 

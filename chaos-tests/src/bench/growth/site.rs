@@ -39,7 +39,7 @@ pub fn grow(stage: &mut Stage, lease_ms: u32, size: Size) -> anyhow::Result<()> 
             stead_proto::site::EndpointSpec { address, ..spec.clone() },
         );
     }
-    let leader = stage.leader().context("nobody leads")?;
+    let leader = stage.leader().context("there is no leader")?;
     let base = stage.status(leader)?.state.site_version;
     let answer = stage.order(leader, Act::Apply { base, site: Box::new(site), text: String::new() })?;
     ensure!(matches!(answer, Answer::Committed { outcome: Outcome::Site(_), .. }), "not applied: {answer:?}");

@@ -41,7 +41,7 @@ impl Etcd {
     /// Starts the servers with default settings.
     ///
     /// # Errors
-    /// What could not be started or did not come about.
+    /// If a server does not start.
     pub fn begin(directory: &Path) -> anyhow::Result<Self> {
         let lab = Lab::start(Shape::of(SERVERS))?;
         let address = |server: u8, port: u16| {
@@ -74,7 +74,7 @@ impl Etcd {
     /// leader.
     ///
     /// # Errors
-    /// That nobody leads in time.
+    /// If no node leads in time.
     pub fn clients(&mut self, count: u8) -> anyhow::Result<Vec<Client>> {
         let leader = self.until_one_leads()?;
         let client = |number: u8| {

@@ -64,7 +64,7 @@ impl Keepalived {
     /// Starts the servers and waits until one has the address. `program` must support `sample-site`.
     ///
     /// # Errors
-    /// What could not be started or did not come about.
+    /// If a server does not start.
     pub fn begin(program: &Path, directory: &Path, adverts: Adverts) -> anyhow::Result<Self> {
         let lab = Lab::start(Shape::of(SERVERS))?;
         let address = lab.shape().address(Family::Ip4, SHARED_HOST);
@@ -79,7 +79,7 @@ impl Keepalived {
     /// Injects a fault into the master, waits for the takeover, and repairs the fault.
     ///
     /// # Errors
-    /// What did not come about.
+    /// If a step fails or times out.
     pub fn play(&mut self, blow: Blow) -> anyhow::Result<Struck> {
         let master = self.until_one_answers()?;
         let tap = Tap::start(&self.lab, &[self.address], RECORDS_MAX)?;

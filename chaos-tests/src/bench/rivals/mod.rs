@@ -26,7 +26,6 @@ pub enum Blow {
 }
 
 impl Blow {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::HostLost, Self::CutFromPeers, Self::Frozen];
 
     /// The label in tables and charts.

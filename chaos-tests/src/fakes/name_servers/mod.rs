@@ -33,7 +33,6 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Bind, Self::Knot, Self::PowerDns];
     /// The programs that they need, for `needs!`.
     pub const PROGRAMS: [&str; 4] = ["named", "knotd", "pdns_server", "sqlite3"];
@@ -50,7 +49,7 @@ impl NameServer {
     /// `records`.
     ///
     /// # Errors
-    /// With what the server said.
+    /// If the server does not start. Includes its log.
     pub fn primary(
         kind: Kind,
         namespace: &Namespace,
@@ -66,7 +65,7 @@ impl NameServer {
     /// Starts a secondary at `at`, which copies the zone from `primary`.
     ///
     /// # Errors
-    /// With what the server said.
+    /// If the server does not start. Includes its log.
     pub fn secondary(
         namespace: &Namespace,
         directory: &Path,

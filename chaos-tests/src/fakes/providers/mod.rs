@@ -117,7 +117,7 @@ impl<C: Company> Provider<C> {
     /// Begins to listen on the loopback interface.
     ///
     /// # Errors
-    /// What the system says.
+    /// If a system call fails.
     pub fn start(company: C) -> io::Result<Self> {
         Self::start_at(company, Ipv4Addr::LOCALHOST.into())
     }
@@ -125,7 +125,7 @@ impl<C: Company> Provider<C> {
     /// Begins to listen at an address of this thread's network namespace.
     ///
     /// # Errors
-    /// What the system says.
+    /// If a system call fails.
     pub fn start_at(company: C, at: IpAddr) -> io::Result<Self> {
         let listener = TcpListener::bind((at, 0))?;
         let (at, ends) = (listener.local_addr()?, Arc::new(AtomicBool::new(false)));

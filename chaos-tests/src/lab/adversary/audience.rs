@@ -32,7 +32,7 @@ impl Audience {
     /// time.
     pub(super) fn dismissed(self) -> anyhow::Result<Span> {
         let diary = self.visitor.stop()?;
-        ensure!(diary.lost == 0, "the visitor's diary was full");
+        ensure!(diary.lost == 0, "the visitor's log overflowed");
         let gaps = outage::outages(&diary.visits);
         let concerned = gaps.iter().filter(|gap| gap.until.is_none_or(|until| until >= self.since));
         let lengths = concerned.map(|gap| gap.length().unwrap_or_else(|| now().since(self.since)));

@@ -56,7 +56,7 @@ impl Servers {
     pub fn start(stage: &mut Stage) -> anyhow::Result<Self> {
         let all = 0..stage.players.len();
         let servers = all.clone().map(|i| sshd(stage, i, "first")).collect::<anyhow::Result<_>>()?;
-        let leader = stage.until("somebody leads", PATIENCE, |stage| stage.leader())?;
+        let leader = stage.until("a node leads", PATIENCE, |stage| stage.leader())?;
         for i in all {
             let (node, key) = (stage.player(i)?.id, fingerprint(stage, i, "first")?);
             stage.order(leader, Act::AcceptHostKey { node, key })?;
@@ -74,7 +74,7 @@ impl Servers {
     /// not evidence against the node.
     ///
     /// # Errors
-    /// What could not be played, or that it was not told or not cut off, with the nodes' logs.
+    /// If setup fails, or the node is not reported and isolated in time.
     pub fn replace(&mut self, stage: &mut Stage, bad: usize) -> anyhow::Result<Found> {
         let audience = Audience::seated(stage)?;
         let begun = now();
@@ -106,20 +106,20 @@ impl Servers {
 /// Makes the holder serve other hosts a different page than its local health check. The site must move.
 ///
 /// # Errors
-/// What could not be played, or that the site was not served elsewhere, with the nodes' logs.
+/// If setup fails, or the site does not move.
 pub fn deface(stage: &mut Stage) -> anyhow::Result<Found> {
-    let bad = stage.holder().context("nobody serves")?;
+    let bad = stage.holder().context("there is no holder")?;
     let id = stage.player(bad)?.id;
     stage.kill_site(bad)?;
     let defaced = Defaced::start(stage, stage.player(bad)?.place)?;
     // Move the endpoint back: only the holder can deface the site.
-    let (endpoint, leader): (Name, _) = ("www".parse()?, stage.leader().context("nobody leads")?);
+    let (endpoint, leader): (Name, _) = ("www".parse()?, stage.leader().context("there is no leader")?);
     stage.until("the compromised node serves", PATIENCE, |stage| {
         if stage.holder() == Some(bad) {
             return Some(());
         }
         let _ = stage.order(leader, Act::Move { endpoint: endpoint.clone(), to: id });
-        std::thread::sleep(Duration::from_millis(300)); // an order takes its time, and one is enough
+        std::thread::sleep(Duration::from_millis(300)); // give the move time, to avoid repeating it
         None
     })?;
     let peers = stage.players.len() - 1;
@@ -131,7 +131,7 @@ pub fn deface(stage: &mut Stage) -> anyhow::Result<Found> {
     })?;
     let after = now().since(begun);
     let audience = Audience::seated(stage)?;
-    std::thread::sleep(ROUND); // as long as everybody takes to look at the new holder: it has to stay there
+    std::thread::sleep(ROUND); // the site must stay while all peers check the new holder
     ensure!(stage.holder() != Some(bad), "the compromised node serves again");
     drop(defaced);
     Ok(Found { after, outage: audience.dismissed()?, wronged: wronged(stage, id) })

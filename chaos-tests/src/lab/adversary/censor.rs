@@ -30,7 +30,6 @@ pub enum Way {
 }
 
 impl Way {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Sits, Self::Lies, Self::Refuses];
 
     const fn word(self) -> &'static str {
@@ -56,7 +55,7 @@ pub struct Overruled {
 /// configuration.
 ///
 /// # Errors
-/// That it cannot be written.
+/// If the file cannot be written.
 pub fn hostile_program(program: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
     let wrapper = directory.join("stead-hostile");
     let program = program.display();
@@ -69,9 +68,9 @@ pub fn hostile_program(program: &Path, directory: &Path) -> anyhow::Result<PathB
 /// Makes the leader hostile and returns its index.
 ///
 /// # Errors
-/// That nobody leads, or the file cannot be written.
+/// If no node leads, or the file cannot be written.
 pub fn turn(stage: &mut Stage, way: Way) -> anyhow::Result<usize> {
-    let leader = stage.until("somebody leads", PATIENCE, |stage| stage.leader())?;
+    let leader = stage.until("a node leads", PATIENCE, |stage| stage.leader())?;
     std::fs::write(file_of(stage, leader)?, way.word())?;
     Ok(leader)
 }
@@ -79,7 +78,7 @@ pub fn turn(stage: &mut Stage, way: Way) -> anyhow::Result<usize> {
 /// Makes the leader hostile, submits a command to the other nodes, and waits until it is applied anyway.
 ///
 /// # Errors
-/// What could not be played, or that it was not carried out, with the nodes' logs.
+/// If setup fails, or the command is not applied in time.
 pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<Overruled> {
     let leader = turn(stage, way)?;
     let holder = stage.until_served()?;

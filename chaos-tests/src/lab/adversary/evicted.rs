@@ -76,7 +76,7 @@ pub struct Comeback {
 /// Runs every attempt from the isolated node.
 ///
 /// # Errors
-/// What could not be played, with the nodes' logs.
+/// If a step fails or times out. Includes the nodes' logs.
 pub fn come_back(stage: &mut Stage, program: &Path) -> anyhow::Result<Comeback> {
     let out = |i: usize| stage.status(i).ok()?.own.isolated.first().copied();
     let id = (0..stage.players.len()).find_map(out).context("no node is isolated")?;
@@ -116,7 +116,7 @@ impl Attempt {
             }
         };
         while now().since(begun) < TRIES_FOR {
-            std::thread::sleep(Duration::from_millis(100)); // while it tries
+            std::thread::sleep(Duration::from_millis(100)); // let the attempt run
         }
         let tried = self.judge(stage, bad, now().since(begun), entered);
         if let Some(mut agent) = agent {

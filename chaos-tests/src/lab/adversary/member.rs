@@ -39,7 +39,6 @@ pub enum Lie {
 }
 
 impl Lie {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Slander, Self::Spam, Self::Impersonate];
 
     const fn pause(self) -> Duration {
@@ -75,13 +74,13 @@ pub struct Heard {
 /// Kills the agents of `liars` and sends false accusations with their keys.
 ///
 /// # Errors
-/// What could not be played, with the nodes' logs.
+/// If a step fails or times out. Includes the nodes' logs.
 pub fn lie(stage: &mut Stage, liars: &[usize], lie: Lie) -> anyhow::Result<Heard> {
     for liar in liars {
         stage.kill_agent(*liar)?;
     }
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| !liars.contains(i)).collect();
-    stage.until("the honest ones serve", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
+    stage.until("an honest node serves", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
     let audience = Audience::seated(stage)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let said = runtime.block_on(async {
@@ -114,7 +113,7 @@ impl Liar {
     pub(super) async fn connect(stage: &Stage, i: usize, honest: &[usize]) -> anyhow::Result<Self> {
         let player = stage.player(i)?;
         let seed = seed_in(&key_file(player.directory()))?;
-        let state = stage.status(*honest.first().context("nobody is honest")?)?.state;
+        let state = stage.status(*honest.first().context("there is no honest node")?)?.state;
         let intruder = Intruder::at(&stage.lab, player.place, seed, state.cluster)?;
         let mut connections = Vec::new();
         for other in honest {

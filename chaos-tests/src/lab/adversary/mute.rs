@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Stops the holder's reports and waits for a takeover. The agent must run under `censor::hostile_program`.
 ///
 /// # Errors
-/// What could not be played, or that it went on serving, with the nodes' logs.
+/// If setup fails, or the node keeps serving.
 pub fn fall_silent(stage: &mut Stage) -> anyhow::Result<Found> {
     let bad = stage.until_served()?;
     let id = stage.player(bad)?.id;

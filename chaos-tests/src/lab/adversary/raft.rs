@@ -89,18 +89,18 @@ pub(crate) struct Member {
 /// Kills the agent of `hostile` and attacks consensus on the other nodes with its key.
 ///
 /// # Errors
-/// What could not be played, with the nodes' logs.
+/// If a step fails or times out. Includes the nodes' logs.
 pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
     stage.kill_agent(hostile)?;
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| *i != hostile).collect();
-    stage.until("the honest ones serve", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
+    stage.until("an honest node serves", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
     let before = stage.until("the honest nodes agree on an honest leader", PATIENCE, |stage| {
         settled(stage, &honest, hostile)
     })?;
     let audience = Audience::seated(stage)?;
     let player = stage.player(hostile)?;
     let seed = seed_in(&key_file(player.directory()))?;
-    let state = stage.status(*honest.first().context("nobody is honest")?)?.state;
+    let state = stage.status(*honest.first().context("there is no honest node")?)?.state;
     let member = Member {
         id: player.id.0,
         key: SecretKey::from_seed(&Zeroizing::new(seed)),
@@ -133,7 +133,7 @@ pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
     let after =
         stage.until("the honest nodes still agree", PATIENCE, |stage| settled(stage, &honest, hostile))?;
     let undisturbed = (after.term, after.leader) == (before.term, before.leader)
-        && stage.status(*honest.first().context("nobody is honest")?)?.state.config.voters
+        && stage.status(*honest.first().context("there is no honest node")?)?.state.config.voters
             == state.config.voters;
     let outage_ms = audience.dismissed()?.as_ms();
     Ok(Siege { nodes: stage.players.len(), heard, attacks, undisturbed, outage_ms })

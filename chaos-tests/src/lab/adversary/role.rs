@@ -10,7 +10,7 @@ use stead_proto::order::Act;
 use stead_proto::time::{Instant, Span};
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long an ordered move may take before it is ordered again.
+/// The move command is repeated after this time.
 const MOVED_WITHIN: Span = Span::from_ms(2_000);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -25,7 +25,6 @@ pub enum Role {
 }
 
 impl Role {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Follower, Self::Holder, Self::Leader];
 
     /// Whether the node is the holder.
@@ -37,7 +36,7 @@ impl Role {
     /// Moves the endpoint until a node has this role, and returns its index.
     ///
     /// # Errors
-    /// That it does not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn cast(self, stage: &mut Stage) -> anyhow::Result<usize> {
         let mut ordered: Option<Instant> = None;
         stage.until("a node has the requested role", PATIENCE, |stage| {

@@ -39,12 +39,12 @@ pub struct Exposed {
 /// Runs the scenario with the key of `bad`, which must end up isolated.
 ///
 /// # Errors
-/// What could not be played, or that it was not cut off, with the nodes' logs.
+/// If setup fails, or the node is not isolated in time.
 pub fn play(stage: &mut Stage, bad: usize) -> anyhow::Result<Exposed> {
     let own = stage.status(bad)?.own;
     stage.kill_agent(bad)?;
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| *i != bad).collect();
-    stage.until("the honest ones serve", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
+    stage.until("an honest node serves", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
     let audience = Audience::seated(stage)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let liar = runtime.block_on(Liar::connect(stage, bad, &honest))?;

@@ -26,7 +26,7 @@ const GOES_ON_FOR: Span = Span::from_ms(80_000);
 /// If setup fails, or the server is isolated or does not rejoin.
 pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
     let holder = stage.until_served()?;
-    let leader = stage.until("somebody leads", PATIENCE, |stage| stage.leader())?;
+    let leader = stage.until("a node leads", PATIENCE, |stage| stage.leader())?;
     let down = (0..stage.players.len()).find(|i| *i != holder && *i != leader);
     let down = down.or_else(|| (0..stage.players.len()).find(|i| *i != holder)).context("another node")?;
     let (id, place) = (stage.player(down)?.id, stage.player(down)?.place);
@@ -46,7 +46,7 @@ pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
             let cut_off = stage.status(*i)?.own.isolated.contains(&id);
             ensure!(!cut_off, "node {i} isolated an honest server after {} ms", now().since(since).as_ms());
         }
-        std::thread::sleep(Duration::from_secs(1)); // while he goes on
+        std::thread::sleep(Duration::from_secs(1)); // poll interval
     }
 
     server.kill_9()?;

@@ -35,7 +35,7 @@ impl Warrant {
             diary = diary.display()
         );
         write_program(&script, text.as_bytes())?;
-        let leader = stage.leader().context("nobody leads")?;
+        let leader = stage.leader().context("there is no leader")?;
         let state = stage.status(leader)?.state;
         let policy = FencePolicy {
             command: vec![script.display().to_string()],

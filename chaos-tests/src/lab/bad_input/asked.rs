@@ -41,7 +41,7 @@ impl Asked {
 /// Starts a `stead` command as the operator `director`.
 ///
 /// # Errors
-/// That it cannot be started.
+/// If the process cannot be started.
 pub fn start(stage: &Stage, program: &str, arguments: &[&str]) -> anyhow::Result<Asked> {
     start_as(stage, program, &director(stage), &[], &[arguments, &["--timeout", "30s"]].concat())
 }
@@ -53,7 +53,7 @@ fn director(stage: &Stage) -> PathBuf {
 /// Like [`start`], with the given `mesh.toml`, extra environment variables and the default timeout.
 ///
 /// # Errors
-/// That it cannot be started.
+/// If the process cannot be started.
 pub fn start_as(
     stage: &Stage,
     program: &str,
@@ -73,7 +73,7 @@ impl Scene {
     /// Starts a `stead` command as the operator `director`.
     ///
     /// # Errors
-    /// That it cannot be started.
+    /// If the process cannot be started.
     pub fn ask(&self, arguments: &[&str]) -> anyhow::Result<Asked> {
         start(&self.stage, &self.program, arguments)
     }
@@ -81,7 +81,7 @@ impl Scene {
     /// Like [`Scene::ask`], with the default timeout, so that an unreachable node does not cost 30 s.
     ///
     /// # Errors
-    /// That it cannot be started.
+    /// If the process cannot be started.
     pub fn ask_as_usual(&self, arguments: &[&str]) -> anyhow::Result<Asked> {
         start_as(&self.stage, &self.program, &director(&self.stage), &[], arguments)
     }

@@ -57,7 +57,7 @@ impl Handicap {
 /// Sets the restrictions for the next starts of node `name`. `scene` is the directory of the mesh.
 ///
 /// # Errors
-/// What the system says.
+/// If a system call fails.
 pub fn write(scene: &Path, name: &str, handicaps: &[Handicap]) -> anyhow::Result<()> {
     let lines: Vec<&str> = handicaps.iter().map(|handicap| handicap.word()).collect();
     Ok(std::fs::write(file(scene, name), lines.join("\n"))?)
@@ -134,7 +134,7 @@ fn use_own_disk(home: &Path) -> anyhow::Result<()> {
 /// Copies a directory recursively.
 ///
 /// # Errors
-/// What the system says.
+/// If a system call fails.
 pub fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from).with_context(|| from.display().to_string())? {

@@ -82,7 +82,7 @@ impl Scene {
     /// Sets the restrictions for the next starts of node `i`.
     ///
     /// # Errors
-    /// That there is no such node.
+    /// If there is no such node.
     pub fn handicap(&self, i: usize, handicaps: &[Handicap]) -> anyhow::Result<()> {
         handicap::write(&self.files.0, self.stage.player(i)?.name.as_str(), handicaps)
     }
@@ -90,7 +90,7 @@ impl Scene {
     /// The directory of node `i`.
     ///
     /// # Errors
-    /// That there is none.
+    /// If it does not exist.
     pub fn home(&self, i: usize) -> anyhow::Result<PathBuf> {
         Ok(self.stage.player(i)?.directory().to_path_buf())
     }
@@ -98,7 +98,7 @@ impl Scene {
     /// Everything that the agent of node `i` has ever logged.
     ///
     /// # Errors
-    /// That there is none.
+    /// If it does not exist.
     pub fn log(&self, i: usize) -> anyhow::Result<String> {
         let path = self.home(i)?.join("agent.log");
         std::fs::read_to_string(&path).with_context(|| path.display().to_string())
@@ -120,7 +120,7 @@ impl Scene {
     /// An operator of the mesh: `director` and `deputy` are admins, `watcher` is a viewer.
     ///
     /// # Errors
-    /// That there is none of this name.
+    /// If there is no such operator.
     pub fn operator(&self, name: &str) -> anyhow::Result<Identity> {
         Ok(Identity::load(&self.operator_files(name).join("operator.key"))?)
     }
@@ -135,7 +135,7 @@ impl Scene {
     /// Signs `act` as `who` and gives it to node `i`.
     ///
     /// # Errors
-    /// That the node does not answer.
+    /// If the node does not answer.
     pub fn order(&self, who: &Identity, i: usize, act: Act) -> anyhow::Result<Answer> {
         let cluster = self.stage.status(i)?.state.cluster;
         let unix = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
@@ -147,7 +147,7 @@ impl Scene {
     /// Waits until all of `nodes` follow a leader and know their services.
     ///
     /// # Errors
-    /// That they do not in time.
+    /// On timeout.
     pub fn until_part(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
         let ready = |status: Status| {
             let ready = status.endpoints.iter().all(|endpoint| endpoint.ready);
@@ -161,7 +161,7 @@ impl Scene {
     /// Waits until `look` finds something in the status of node `i`.
     ///
     /// # Errors
-    /// That it does not in time.
+    /// On timeout.
     pub fn until_status<T>(
         &mut self,
         i: usize,
@@ -203,7 +203,7 @@ impl Scene {
     /// Starts the agent of node `i`, expects it to fail, and returns its log.
     ///
     /// # Errors
-    /// That it starts.
+    /// If the agent starts.
     pub fn refused_start(&mut self, i: usize) -> anyhow::Result<String> {
         let since = self.log(i)?.len();
         self.stage.start_agent(i)?;
@@ -225,7 +225,7 @@ impl Scene {
     /// of its log.
     ///
     /// # Errors
-    /// That it cannot be started.
+    /// If the process cannot be started.
     pub fn first_start(&self, i: usize) -> anyhow::Result<(Process, PathBuf)> {
         let home = self.home(i)?;
         if home.join("data").exists() {
@@ -256,7 +256,7 @@ impl Scene {
 /// A figure of a process in kB, such as `VmRSS` or `VmHWM` (proc(5)).
 ///
 /// # Errors
-/// That the process is gone.
+/// If the process is gone.
 pub fn memory_kb(pid: u32, figure: &str) -> anyhow::Result<u64> {
     let text = std::fs::read_to_string(Path::new("/proc").join(pid.to_string()).join("status"))?;
     let line = text.lines().find_map(|line| line.strip_prefix(figure)?.strip_prefix(':'));

@@ -98,7 +98,7 @@ impl Fault {
     /// The links that this fault cuts.
     ///
     /// # Errors
-    /// That the node is not there.
+    /// If there is no such node.
     pub(super) fn cuts(&self, stage: &Stage) -> anyhow::Result<Cuts> {
         let place = stage.player(self.node)?.place;
         let others: Vec<Place> = stage.players.iter().map(|p| p.place).filter(|p| *p != place).collect();
@@ -136,7 +136,7 @@ impl Fault {
     /// Toggles an intermittent fault when due.
     ///
     /// # Errors
-    /// What the system says.
+    /// If a system call fails.
     pub(super) fn go_on(&mut self, stage: &mut Stage) -> anyhow::Result<()> {
         let since_ms = now().since(self.began).as_ms();
         let (overloaded, flaps) = (self.strike.kind == Kind::Overloaded, self.strike.kind == Kind::LinkFlaps);

@@ -24,7 +24,7 @@ pub struct Taken {
 /// Measures the agent of node `i`.
 ///
 /// # Errors
-/// That it does not run.
+/// If the process is not running.
 pub(super) fn taken(stage: &mut Stage, i: usize) -> anyhow::Result<Taken> {
     let process = format!("/proc/{}", stage.agent(i)?.pid());
     let status = fs::read_to_string(format!("{process}/status"))?;
@@ -37,7 +37,7 @@ pub(super) fn taken(stage: &mut Stage, i: usize) -> anyhow::Result<Taken> {
 /// Returns the errors and panics after the first `read` bytes of a log, and the log's length.
 ///
 /// # Errors
-/// That it cannot be read.
+/// If the file cannot be read.
 pub(super) fn errors(journal: &Path, read: usize) -> anyhow::Result<(Vec<String>, usize)> {
     let bytes = fs::read(journal).with_context(|| journal.display().to_string())?;
     let new = String::from_utf8_lossy(bytes.get(read..).unwrap_or_default()).into_owned();

@@ -36,7 +36,7 @@ impl Jury {
     /// Starts polling.
     ///
     /// # Errors
-    /// That no thread can be started.
+    /// If no thread can be started.
     pub(super) fn start(director: &Director) -> anyhow::Result<Self> {
         let (heard, ends) = (Arc::new(Mutex::new(Heard::default())), Arc::new(AtomicBool::new(false)));
         let mut jury = Self { heard, ends, threads: Vec::new() };

@@ -71,7 +71,6 @@ pub enum Part {
 }
 
 impl Kind {
-    /// All of them.
     pub const ALL: [Self; 23] = [
         Self::AgentKilled,
         Self::AgentStopped,

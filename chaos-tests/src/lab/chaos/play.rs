@@ -78,7 +78,7 @@ impl Chaos {
     /// Starts a mesh in `directory`. `program` must be the `chaos` binary. Call it before starting threads.
     ///
     /// # Errors
-    /// What could not be set up.
+    /// If setup fails.
     pub fn begin(program: &Path, directory: &Path, nodes: u8) -> anyhow::Result<Self> {
         let names: Vec<Name> = (b'a'..)
             .take(nodes.into())
@@ -105,8 +105,8 @@ impl Chaos {
     /// If the round cannot be run. This is not a failure of the mesh.
     pub fn play(&mut self, round: &Round) -> anyhow::Result<Played> {
         let stage = self.rehearsal.stage();
-        let holder = stage.holder().context("nobody serves")?;
-        let leader = stage.leader().context("nobody leads")?;
+        let holder = stage.holder().context("there is no holder")?;
+        let leader = stage.leader().context("there is no leader")?;
         let seats = round.seats(stage.players.len(), holder, leader);
         let operator = Operator::start(stage, &self.ledger)?;
         let struck = strike_all(stage, &self.disks, round, &seats)?;
@@ -135,7 +135,7 @@ impl Chaos {
     /// Returns the number of acknowledged commands, and those that a node has lost.
     ///
     /// # Errors
-    /// That a node does not answer.
+    /// If a node does not answer.
     pub fn settle_accounts(&mut self) -> anyhow::Result<(u64, Vec<String>)> {
         let ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         let mut missing = Vec::new();
@@ -225,7 +225,7 @@ fn strike_all(
         if cuts != *stage.lab.cuts() {
             stage.lab.set_cuts(cuts)?;
         }
-        std::thread::sleep(STEP); // until the next is due
+        std::thread::sleep(STEP); // scheduling interval
     }
     Ok(struck)
 }

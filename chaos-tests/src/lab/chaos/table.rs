@@ -72,7 +72,7 @@ impl Table {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{:<20} {:>5} {:>16} {:>20}", "fault", "dealt", "longest outage", "… beyond tolerance")?;
+        writeln!(f, "{:<20} {:>5} {:>16} {:>20}", "fault", "count", "longest outage", "… beyond tolerance")?;
         for kind in Kind::ALL {
             let Some(row) = self.kinds.get(kind.name()) else { continue };
             let (longest, beyond) =

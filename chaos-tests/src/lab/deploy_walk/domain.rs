@@ -52,7 +52,11 @@ impl Desk<'_> {
                     return Ok(*node);
                 }
             }
-            ensure!(begun.elapsed() < PATIENCE, "the name does not follow\n{}", self.hosts.logs());
+            ensure!(
+                begun.elapsed() < PATIENCE,
+                "the name does not point to the holder\n{}",
+                self.hosts.logs()
+            );
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -62,7 +66,7 @@ impl Desk<'_> {
 /// the holder to the DNS update.
 ///
 /// # Errors
-/// What did not come about, with the hosts' logs.
+/// If a step fails or times out. Includes the hosts' logs.
 pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration> {
     let hosts = Hosts::start_in(Shape::of(4).routed(), program, directory, &NAMES)?;
     let names = directory.join("names");

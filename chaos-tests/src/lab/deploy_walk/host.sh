@@ -7,9 +7,9 @@ for place in etc var usr/local; do
     mkdir -p "$layer" "$layer.work"
     mount -t overlay overlay -o "lowerdir=/$place,upperdir=$layer,workdir=$layer.work" "/$place"
 done
-# What agents keep in the kernel is each server's own.
+# Each server has its own pinned BPF objects.
 mount -t bpf bpf /sys/fs/bpf
-# Nor anything that whoever owns this machine runs at each login.
+# Hide the login scripts of this machine's root user.
 mount -t tmpfs -o mode=700 tmpfs /root
 mkdir -p /run/sshd /run/systemd/system /etc/systemd/system /usr/local/bin
 cp "$1/../systemctl" /usr/local/bin/systemctl

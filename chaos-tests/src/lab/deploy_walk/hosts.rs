@@ -124,7 +124,7 @@ impl Hosts {
                 return Ok(());
             }
             ensure!(Instant::now() < end, "cannot reach {name} by ssh: {said:?}\n{}", self.logs());
-            std::thread::sleep(Duration::from_millis(50)); // between two looks
+            std::thread::sleep(Duration::from_millis(50)); // poll interval
         }
     }
 

@@ -48,7 +48,7 @@ impl<'a> Operator<'a> {
     /// Writes the operator's site.toml.
     ///
     /// # Errors
-    /// What the system says.
+    /// If a system call fails.
     pub fn of(hosts: &'a Hosts) -> anyhow::Result<Self> {
         fs::write(hosts.directory.join("site.toml"), SITE)?;
         Ok(Self { hosts })
@@ -57,7 +57,7 @@ impl<'a> Operator<'a> {
     /// Runs `stead` in the visitor's namespace.
     ///
     /// # Errors
-    /// That it cannot be started.
+    /// If the process cannot be started.
     pub fn stead(&self, arguments: &[&str]) -> anyhow::Result<Output> {
         let mut command = Command::new(&self.hosts.program);
         command.args(arguments).stdin(std::process::Stdio::null());
@@ -67,7 +67,7 @@ impl<'a> Operator<'a> {
     /// Runs `stead deploy` with the common arguments and `more`.
     ///
     /// # Errors
-    /// That it cannot be started.
+    /// If the process cannot be started.
     pub fn deploy(&self, ssh: &str, more: &[&str]) -> anyhow::Result<Output> {
         let at = |file: &str| self.hosts.directory.join(file).display().to_string();
         let (site, out) = (at("site.toml"), at("mesh"));
@@ -109,7 +109,7 @@ impl<'a> Operator<'a> {
 /// Deploys from scratch, then again. Returns both durations.
 ///
 /// # Errors
-/// What did not come about, with the hosts' logs.
+/// If a step fails or times out. Includes the hosts' logs.
 pub fn first_walk(program: &Path, directory: &Path) -> anyhow::Result<(Duration, Duration)> {
     let hosts = Hosts::start(program, directory, &NAMES)?;
     let operator = Operator::of(&hosts)?;
@@ -173,7 +173,7 @@ fn leave(hosts: &Hosts, operator: &Operator<'_>) -> anyhow::Result<()> {
 /// Interrupts a deployment after more and more ssh commands, and resumes it each time, until it finishes.
 ///
 /// # Errors
-/// What did not come about, with the hosts' logs.
+/// If a step fails or times out. Includes the hosts' logs.
 pub fn interrupted_walk(program: &Path, directory: &Path, every: u32) -> anyhow::Result<u32> {
     let hosts = Hosts::start(program, directory, &NAMES)?;
     let operator = Operator::of(&hosts)?;
@@ -206,7 +206,7 @@ pub fn interrupted_walk(program: &Path, directory: &Path, every: u32) -> anyhow:
 /// result.
 ///
 /// # Errors
-/// What did not come about, with the hosts' logs.
+/// If a step fails or times out. Includes the hosts' logs.
 pub fn two_operators(program: &Path, directory: &Path) -> anyhow::Result<()> {
     let hosts = Hosts::start(program, directory, &NAMES)?;
     let operator = Operator::of(&hosts)?;
@@ -256,7 +256,7 @@ pub struct Upgraded {
 /// Upgrades a mesh to a working binary, then to one that exits at once.
 ///
 /// # Errors
-/// What did not come about, with the hosts' logs.
+/// If a step fails or times out. Includes the hosts' logs.
 pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded> {
     let hosts = Hosts::start(program, directory, &NAMES)?;
     let operator = Operator::of(&hosts)?;

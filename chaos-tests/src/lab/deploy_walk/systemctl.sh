@@ -1,6 +1,5 @@
 #!/bin/sh
-# As much of systemctl as a deployment needs, where no systemd runs: one unit, read from its file, started again when it
-# ends, as `Restart=always` says.
+# A minimal systemctl for hosts without systemd. Runs one unit from its file, and restarts it like `Restart=always`.
 for last; do :; done
 [ "$last" = --value ] && last=stead
 unit=/etc/systemd/system/$last.service restarts=/run/$last.restarts wanted=/run/$last.wanted pid=/run/$last.pid
@@ -25,8 +24,8 @@ case $1 in
     is-active) if [ -e "$wanted" ]; then echo active; else echo inactive; exit 3; fi ;;
     start) [ -e "$wanted" ] || start ;;
     stop) stop ;;
-    # The one that ends is started again a second later, and that does not count.
+    # The loop restarts the process a second later. A requested restart is not counted.
     restart) if [ -e "$wanted" ]; then echo -1 > "$restarts"; running && kill "$(cat "$pid")"; ended; else start; fi ;;
     show) cat "$restarts" ;;
-    *) echo "systemctl $1 is not played here" >&2; exit 1 ;;
+    *) echo "systemctl $1 is not supported by this fake" >&2; exit 1 ;;
 esac

@@ -35,7 +35,7 @@ impl NamedMesh {
     /// Starts the mesh and a name server, and waits until the name points to the holder.
     ///
     /// # Errors
-    /// What did not come about, with the logs.
+    /// If a step fails or times out. Includes the logs.
     pub fn begin(cast: &Cast, kind: Kind, more: &str) -> anyhow::Result<Self> {
         let mut stage = raise_beside(cast, true)?;
         let (place, directory) = (Place::Node(cast.nodes), cast.directory.join("names"));
@@ -57,7 +57,7 @@ impl NamedMesh {
     /// Makes the record of the name the tiebreaker of this mesh of two.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn use_tiebreaker(&mut self) -> anyhow::Result<()> {
         self.stage.change_site(|site| site.charter.tiebreaker = site.endpoints.keys().next().cloned())?;
         self.until_the_tiebreaker_is_free()
@@ -66,7 +66,7 @@ impl NamedMesh {
     /// Waits until the tiebreaker is active and neither voter has its vote.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn until_the_tiebreaker_is_free(&mut self) -> anyhow::Result<()> {
         let read = || stead_node::dns::open(&self.records, HOST)?.read();
         self.stage.until("the tiebreaker is free", 3 * PATIENCE, |stage| {
@@ -76,7 +76,7 @@ impl NamedMesh {
         })
     }
 
-    /// The mesh, to interfere with.
+    /// The mesh, for injecting faults.
     pub const fn stage(&mut self) -> &mut Stage {
         &mut self.stage
     }
@@ -84,7 +84,7 @@ impl NamedMesh {
     /// Waits until every name server returns the address of the holder; returns that node.
     ///
     /// # Errors
-    /// What they return instead, with the nodes' logs.
+    /// On timeout. Includes the nodes' logs.
     pub fn until_it_leads_to_the_holder(&mut self) -> anyhow::Result<usize> {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -93,7 +93,11 @@ impl NamedMesh {
             if let Some(holder) = holder.filter(|_| points) {
                 return Ok(holder);
             }
-            ensure!(Instant::now() < end, "the name does not follow {holder:?}\n{}", self.stage.logs());
+            ensure!(
+                Instant::now() < end,
+                "the name does not point to the holder {holder:?}\n{}",
+                self.stage.logs()
+            );
             std::thread::sleep(LOOK_EVERY);
         }
     }
@@ -112,7 +116,7 @@ impl NamedMesh {
     /// Fails the holder's host. Returns the time until every name server returns another node's address.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn lose_holder(&mut self) -> anyhow::Result<Duration> {
         let holder = self.until_it_leads_to_the_holder()?;
         let (others, begun) = ((0..self.stage.players.len()).filter(|i| *i != holder), Instant::now());
@@ -123,11 +127,15 @@ impl NamedMesh {
             if points.any(|points| points.unwrap_or_default()) {
                 break begun.elapsed();
             }
-            ensure!(begun.elapsed() < PATIENCE, "the name does not follow\n{}", self.stage.logs());
+            ensure!(
+                begun.elapsed() < PATIENCE,
+                "the name does not point to the holder\n{}",
+                self.stage.logs()
+            );
             std::thread::sleep(LOOK_EVERY);
         };
         self.stage.return_host(holder)?;
-        self.stage.until("everybody takes part again", PATIENCE, everybody)?;
+        self.stage.until("all nodes have rejoined", PATIENCE, everybody)?;
         Ok(took)
     }
 
@@ -135,7 +143,7 @@ impl NamedMesh {
     /// for that resolver's visitor.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn lose_holder_of_cached_name(&mut self) -> anyhow::Result<Duration> {
         let holder = self.until_it_leads_to_the_holder()?;
         let begun = Instant::now();
@@ -152,7 +160,7 @@ impl NamedMesh {
             std::thread::sleep(LOOK_EVERY);
         };
         self.stage.return_host(holder)?;
-        self.stage.until("everybody takes part again", PATIENCE, everybody)?;
+        self.stage.until("all nodes have rejoined", PATIENCE, everybody)?;
         Ok(took)
     }
 

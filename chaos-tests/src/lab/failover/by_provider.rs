@@ -24,7 +24,7 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 /// A mesh whose servers and address are in a project of Hetzner Cloud.
 #[derive(Debug)]
 pub struct FloatingMesh {
-    /// The mesh, to interfere with.
+    /// The mesh, for injecting faults.
     pub stage: Stage,
     pub provider: Provider<Hetzner>,
     homes: Vec<IpAddr>,
@@ -35,7 +35,7 @@ impl FloatingMesh {
     /// holder.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn begin(mut stage: Stage, directory: &Path, dns: Option<Dns>) -> anyhow::Result<Self> {
         let at: IpAddr = stage.lab.ip4(Place::Visitor).into();
         let provider =
@@ -74,7 +74,7 @@ impl FloatingMesh {
     /// Waits until the provider routes the address to one of these nodes, and returns that node.
     ///
     /// # Errors
-    /// Where it is routed instead, with the nodes' logs.
+    /// On timeout. Includes the nodes' logs.
     pub fn until_routed(&self, among: &[usize], patience: Duration) -> anyhow::Result<usize> {
         let begun = Instant::now();
         loop {
@@ -110,7 +110,7 @@ impl FloatingMesh {
     /// the provider is asked to reroute.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn lose_holder(&mut self, leads: bool) -> anyhow::Result<Duration> {
         let holder = self.until_held(leads)?;
         let others: Vec<usize> = (0..self.homes.len()).filter(|node| *node != holder).collect();
@@ -119,7 +119,7 @@ impl FloatingMesh {
         self.until_routed(&others, PATIENCE)?;
         let took = begun.elapsed();
         self.stage.return_host(holder)?;
-        self.stage.until("everybody takes part again", PATIENCE, everybody)?;
+        self.stage.until("all nodes have rejoined", PATIENCE, everybody)?;
         Ok(took)
     }
 

@@ -31,12 +31,12 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// own subnet.
 ///
 /// # Errors
-/// What did not come about, with the nodes' logs.
+/// If a step fails or times out. Includes the nodes' logs.
 pub fn raise_beside(cast: &Cast, routed: bool) -> anyhow::Result<Stage> {
     let shape = Shape::of(cast.nodes.saturating_add(1));
     let mut stage = Stage::raise_in(if routed { shape.routed() } else { shape }, cast)?;
     stage.until_served()?;
-    stage.until("everybody takes part", PATIENCE, everybody)?;
+    stage.until("all nodes have joined", PATIENCE, everybody)?;
     Ok(stage)
 }
 

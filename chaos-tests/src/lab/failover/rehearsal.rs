@@ -22,9 +22,9 @@ use crate::flood::scene::everybody;
 
 /// Timeout until the site is served again, and until all nodes have rejoined.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long the visitor goes on watching once the site is served again.
+/// How long the visitor keeps measuring after recovery.
 const AFTERMATH: Span = Span::from_ms(1_000);
-/// How long an ordered move may take before it is ordered again.
+/// The move command is repeated after this time.
 const MOVED_WITHIN: Span = Span::from_ms(2_000);
 
 /// One run, as measured by the visitor.
@@ -71,18 +71,18 @@ impl Rehearsal {
     /// Starts the mesh and waits until all nodes have joined and the visitor is served.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn begin(cast: &Cast) -> anyhow::Result<Self> {
         let mut stage = Stage::raise(cast)?;
         stage.until_served()?;
-        stage.until("everybody takes part", PATIENCE, everybody)?;
+        stage.until("all nodes have joined", PATIENCE, everybody)?;
         let (tap, visitor) = watch(&stage)?;
         let mut rehearsal = Self { stage, visitor, tap };
         rehearsal.until_answered()?;
         Ok(rehearsal)
     }
 
-    /// The mesh, to interfere with.
+    /// The mesh, for injecting faults.
     pub const fn stage(&mut self) -> &mut Stage {
         &mut self.stage
     }
@@ -90,7 +90,7 @@ impl Rehearsal {
     /// Runs one scenario.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn play(&mut self, scenario: Scenario) -> anyhow::Result<Run> {
         let (holder, leader) = self.settle(scenario)?;
         let begin = now();
@@ -114,9 +114,9 @@ impl Rehearsal {
     /// and no node is accused.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn until_well(&mut self) -> anyhow::Result<()> {
-        self.stage.until("everybody takes part again", PATIENCE, everybody)?;
+        self.stage.until("all nodes have rejoined", PATIENCE, everybody)?;
         self.until_answered()?;
         self.nobody_is_accused()?;
         self.states_are_one()
@@ -175,7 +175,7 @@ impl Rehearsal {
         let (tap, visitor) = watch(&self.stage)?;
         let capture = std::mem::replace(&mut self.tap, tap).stop()?;
         let diary = std::mem::replace(&mut self.visitor, visitor).stop()?;
-        anyhow::ensure!(diary.lost == 0, "the visitor's diary was full: {} visits are missing", diary.lost);
+        anyhow::ensure!(diary.lost == 0, "the visitor's log overflowed: {} visits are missing", diary.lost);
         Ok(Evidence { capture, visits: diary.visits, claims: self.stage.claims() })
     }
 

@@ -68,7 +68,6 @@ pub(super) enum Expected {
 }
 
 impl Scenario {
-    /// All of them.
     pub const ALL: [Self; 17] = [
         Self::HostLostLeading,
         Self::HostLostFollowing,

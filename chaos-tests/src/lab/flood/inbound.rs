@@ -67,7 +67,7 @@ pub struct InboundRun {
 /// Floods the site at `per_s`.
 ///
 /// # Errors
-/// What could not be played, with the nodes' logs.
+/// If a step fails or times out. Includes the nodes' logs.
 pub fn play_inbound(scene: &mut Scene, served: Served, per_s: u32) -> anyhow::Result<InboundRun> {
     let nodes = u8::try_from(scene.stage.players.len())?;
     for place in (0..nodes).map(Place::Node).chain([BARE]) {

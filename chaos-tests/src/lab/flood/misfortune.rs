@@ -106,7 +106,6 @@ impl fmt::Display for Misfortune {
 }
 
 impl Misfortune {
-    /// All of them.
     pub fn all() -> impl Iterator<Item = Self> {
         let blows = [Blow::Killed, Blow::Stopped, Blow::Restarted];
         let streams = [Stream::Answered, Stream::Silent, Stream::Fresh];
@@ -130,7 +129,7 @@ impl Misfortune {
     /// Runs the scenario and restores the agent.
     ///
     /// # Errors
-    /// What could not be played, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn play(self, scene: &mut Scene) -> anyhow::Result<Struck> {
         let nodes = scene.nodes()?;
         let i = *nodes.get(usize::from(!self.holder)).context("a mesh has several nodes")?;
@@ -229,7 +228,7 @@ impl Misfortune {
             Blow::Stopped => scene.stage.agent(i)?.cont()?,
             Blow::Restarted => {}
         }
-        scene.stage.until("everybody takes part again", PATIENCE, everybody)
+        scene.stage.until("all nodes have rejoined", PATIENCE, everybody)
     }
 }
 

@@ -78,7 +78,7 @@ impl Scene {
     /// Starts the mesh. Every process runs `program`, which must call [`super::part`].
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn begin(program: &Path, directory: &Path) -> anyhow::Result<Self> {
         let cast = Cast {
             nodes: NODES,
@@ -86,21 +86,22 @@ impl Scene {
             program: program.into(),
             directory: directory.into(),
             gate: None,
-            family: Family::Ip4, // A flood is measured to its end here; who is isolated for it sends none to the end.
+            family: Family::Ip4,
+            // Isolation would end the flood before it is fully measured.
             judges: false,
         };
         let mut stage = Stage::raise_with_room(&cast, ROOM)?;
         stage.until_served()?;
         let victim = Victim::start(&stage.lab, VICTIM)?;
         let mut scene = Self { stage, victim, program: program.into(), floods: 0 };
-        scene.stage.until("everybody takes part", PATIENCE, everybody)?;
+        scene.stage.until("all nodes have joined", PATIENCE, everybody)?;
         for i in 0..scene.stage.players.len() {
             scene.until_free(i)?;
         }
         Ok(scene)
     }
 
-    /// The mesh, to interfere with.
+    /// The mesh, for injecting faults.
     pub const fn stage(&mut self) -> &mut Stage {
         &mut self.stage
     }
@@ -114,7 +115,7 @@ impl Scene {
     /// The holder first, then the others.
     ///
     /// # Errors
-    /// That nobody holds.
+    /// If there is no holder.
     pub fn nodes(&mut self) -> anyhow::Result<Vec<usize>> {
         let holder = self.stage.until_served()?;
         let others = (0..self.stage.players.len()).filter(|i| *i != holder);
@@ -168,7 +169,7 @@ impl Scene {
     /// Waits until throttling has ended and the incident is closed, and reads its totals.
     ///
     /// # Errors
-    /// That it did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn settle(&mut self, play: &mut Play) -> anyhow::Result<()> {
         self.until_free(play.node)?;
         let Some(id) = play.incident else { return Ok(()) };
@@ -272,7 +273,7 @@ impl Flooder {
 /// Stops the visitor and returns its log.
 pub(super) fn diary(visitor: Visitor) -> anyhow::Result<Vec<Visit>> {
     let diary = visitor.stop()?;
-    ensure!(diary.lost == 0, "the visitor's diary was full: {} visits are missing", diary.lost);
+    ensure!(diary.lost == 0, "the visitor's log overflowed: {} visits are missing", diary.lost);
     Ok(diary.visits)
 }
 

@@ -1,5 +1,5 @@
-// The wall clock of one process, off by as many seconds as the file CLOCK_FILE says at that moment; no other
-// clock is touched. For LD_PRELOAD.
+// An LD_PRELOAD shim that shifts the wall clock by the seconds currently in the file CLOCK_FILE.
+// Other clocks are unchanged.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdlib.h>

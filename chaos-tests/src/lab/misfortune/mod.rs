@@ -36,7 +36,6 @@ pub enum Misfortune {
 }
 
 impl Misfortune {
-    /// All of them.
     pub const ALL: [Self; 6] =
         [Self::Slow, Self::Overloaded, Self::ClockAhead, Self::ClockBack, Self::Partitioned, Self::Upgraded];
 }
@@ -58,7 +57,7 @@ pub struct Endured {
 /// Injects the fault into node `struck`, and polls all nodes until it is over and all have rejoined.
 ///
 /// # Errors
-/// What could not be played, or that not everybody came back, with the nodes' logs.
+/// If setup fails, or a node does not rejoin.
 pub fn endure(stage: &mut Stage, misfortune: Misfortune, struck: usize) -> anyhow::Result<Endured> {
     let mut endured = Endured { misfortune, cases_max: 0, testimonies_max: 0, convicted: 0, asked: 0 };
     let directory = stage.player(struck)?.directory().to_owned();
@@ -84,7 +83,7 @@ pub fn endure(stage: &mut Stage, misfortune: Misfortune, struck: usize) -> anyho
             Misfortune::ClockAhead
             | Misfortune::ClockBack
             | Misfortune::Partitioned
-            | Misfortune::Upgraded => std::thread::sleep(Duration::from_millis(150)), // between two looks
+            | Misfortune::Upgraded => std::thread::sleep(Duration::from_millis(150)), // poll interval
         }
         if !matches!(misfortune, Misfortune::Overloaded) || turn.is_multiple_of(5) {
             endured.look(stage);
@@ -95,7 +94,7 @@ pub fn endure(stage: &mut Stage, misfortune: Misfortune, struck: usize) -> anyho
         Misfortune::Partitioned => stage.cut_off(struck, false)?,
         Misfortune::Slow | Misfortune::Overloaded | Misfortune::Upgraded => {}
     }
-    stage.until("everybody takes part again", PATIENCE, |stage| {
+    stage.until("all nodes have rejoined", PATIENCE, |stage| {
         endured.look(stage);
         everybody(stage)
     })?;
@@ -115,9 +114,9 @@ fn jump(stage: &mut Stage, struck: usize, agent: &Path, seconds: i64) -> anyhow:
 /// Stops an agent for a while and lets it run for a while.
 fn pause(stage: &mut Stage, struck: usize, stopped_ms: u64, running_ms: u64) -> anyhow::Result<()> {
     stage.agent(struck)?.stop()?;
-    std::thread::sleep(Duration::from_millis(stopped_ms)); // this pause is the misfortune
+    std::thread::sleep(Duration::from_millis(stopped_ms)); // the fault
     stage.agent(struck)?.cont()?;
-    std::thread::sleep(Duration::from_millis(running_ms)); // and this the recovery
+    std::thread::sleep(Duration::from_millis(running_ms)); // the recovery
     Ok(())
 }
 
@@ -148,7 +147,7 @@ impl Endured {
 /// If there is no holder, no leader or no other node.
 pub fn bystander(stage: &Stage) -> anyhow::Result<usize> {
     let (holder, leader) =
-        (stage.holder().context("nobody serves")?, stage.leader().context("nobody leads")?);
+        (stage.holder().context("there is no holder")?, stage.leader().context("there is no leader")?);
     let others = |i: &usize| *i != holder && *i != leader;
     (0..stage.players.len()).find(others).context("every node is holder or leader")
 }

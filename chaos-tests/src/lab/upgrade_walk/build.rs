@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 /// Builds `stead` as of `commit` of the repository in `source`; files go to `target`, where a second build finds them.
 ///
 /// # Errors
-/// That git or cargo failed.
+/// If git or cargo failed.
 pub fn build(source: &Path, commit: &str, target: &Path) -> anyhow::Result<PathBuf> {
     let tree = target.join("source");
     if !tree.exists() {

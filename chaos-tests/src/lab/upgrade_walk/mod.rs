@@ -70,7 +70,7 @@ impl Walk {
     /// Starts a mesh with the old release.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn begin(old: &Path, new: &Path, directory: &Path) -> anyhow::Result<Self> {
         let cast = Cast {
             nodes: NODES,
@@ -93,7 +93,7 @@ impl Walk {
     /// Upgrades all servers, then waits until the mesh version has risen.
     ///
     /// # Errors
-    /// What did not come about, with the nodes' logs.
+    /// If a step fails or times out. Includes the nodes' logs.
     pub fn upgrade(&mut self, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Walked> {
         self.live()?;
         tell("all servers run the old release");
@@ -136,7 +136,7 @@ impl Walk {
         state.site.next = "next".into();
         let act = Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() };
         let stage = self.rehearsal.stage();
-        let leader = stage.leader().context("nobody leads")?;
+        let leader = stage.leader().context("there is no leader")?;
         let answer = stage.order(leader, act)?;
         let was_taken = matches!(answer, Answer::Committed { outcome: Outcome::Site(_), .. });
         ensure!(was_taken == is_taken, "unexpected reply to a site of the next release: {answer:?}");
