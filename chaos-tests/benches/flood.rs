@@ -13,7 +13,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use chaos_tests::flood::{
-    self, InboundRun, Misfortune, Play, RivalRun, Row, Scenario, Scene, Served, Spread, Struck,
+    self, AgentFaultRun, InboundRun, Misfortune, Play, RivalRun, Row, Scenario, Scene, Served, Spread,
 };
 use clap::Parser;
 use serde::Serialize;
@@ -100,7 +100,7 @@ impl Bench {
             self.json(&row)?;
         }
         if !struck.is_empty() {
-            head_of_struck();
+            head_of_agent_faults();
         }
         for misfortune in struck {
             reached &= self.strike(misfortune)?;
@@ -139,7 +139,7 @@ impl Bench {
             match misfortune.play(self.scene()?) {
                 Ok(struck) => {
                     reached &= struck.reached;
-                    print_struck(&struck);
+                    print_agent_fault(&struck);
                     self.json(&struck)?;
                 }
                 Err(error) => {
@@ -292,14 +292,14 @@ fn print_flood(row: &Row) {
     );
 }
 
-fn head_of_struck() {
+fn head_of_agent_faults() {
     println!(
         "\n{:<26} {:>11} {:>9} {:>18} {:>15} {:>8} {:>8}",
         "agent", "limited, ms", "SYNs left", "own visits failed", "endpoint outage", "sent", "reported"
     );
 }
 
-fn print_struck(struck: &Struck) {
+fn print_agent_fault(struck: &AgentFaultRun) {
     println!(
         "{:<26} {:>11} {:>9} {:>9} of {:>5} {:>12} ms {:>8} {:>8}{}",
         struck.scenario,

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, ensure};
 use chaos_tests::failover::{Rehearsal, figures::percentile};
 use chaos_tests::flood::part;
-use chaos_tests::rivals::{Adverts, Asker, Blow, Keepalived, Struck, is_installed};
+use chaos_tests::rivals::{Adverts, ArpProber, Fault, FaultResult, Keepalived, is_installed};
 use clap::Parser;
 use serde::Serialize;
 use stead::demo::stage::{Cast, scratch};
@@ -67,11 +67,11 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
     let program = std::env::current_exe().context("find this program")?;
     let directory = scratch(&std::env::temp_dir())?;
 
-    println!("| | {} |\n|---|---|---|---|", Blow::ALL.map(Blow::what).join(" | "));
+    println!("| | {} |\n|---|---|---|---|", Fault::ALL.map(Fault::what).join(" | "));
     for (number, (name, rival)) in RIVALS.into_iter().enumerate() {
         let home = directory.join(number.to_string());
         std::fs::create_dir(&home)?;
-        let rows = strike(name, rival, options.runs, &program, home)?;
+        let rows = inject(name, rival, options.runs, &program, home)?;
         let cell = |row: &Row| {
             let both = match row.both_max_ms {
                 0 => String::new(),
@@ -91,14 +91,14 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Injects each fault `runs` times into one system.
-fn strike(
+fn inject(
     name: &'static str,
     rival: Rival,
     runs: usize,
     program: &Path,
     directory: PathBuf,
 ) -> anyhow::Result<Vec<Row>> {
-    let mut play: Box<dyn FnMut(Blow) -> anyhow::Result<Struck>> = match rival {
+    let mut play: Box<dyn FnMut(Fault) -> anyhow::Result<FaultResult>> = match rival {
         Rival::Stead(lease_ms) => {
             let program = program.to_owned();
             let cast = Cast {
@@ -113,13 +113,13 @@ fn strike(
             let mut mesh = Rehearsal::begin(&cast)?;
             Box::new(move |blow| {
                 let address = mesh.stage().address;
-                let asker = Asker::start(&mesh.stage().lab, address)?;
+                let prober = ArpProber::start(&mesh.stage().lab, address)?;
                 let outage = mesh.play(blow.scenario())?.outage;
-                asker.end()?;
+                prober.end()?;
                 // Checks each captured frame against the epochs in the agents' logs.
                 let report = mesh.verdict()?;
                 ensure!(report.is_clean(), "two nodes answered: {report}");
-                Ok(Struck { outage, both: Span::ZERO })
+                Ok(FaultResult { outage, both: Span::ZERO })
             })
         }
         Rival::Keepalived(adverts) => {
@@ -127,8 +127,8 @@ fn strike(
             Box::new(move |blow| servers.play(blow))
         }
     };
-    let row = |blow: Blow| {
-        let struck = (0..runs).map(|_| play(blow)).collect::<anyhow::Result<Vec<Struck>>>()?;
+    let row = |blow: Fault| {
+        let struck = (0..runs).map(|_| play(blow)).collect::<anyhow::Result<Vec<FaultResult>>>()?;
         let mut outages: Vec<Span> = struck.iter().map(|struck| struck.outage).collect();
         outages.sort();
         Ok(Row {
@@ -140,5 +140,5 @@ fn strike(
             both_max_ms: struck.iter().map(|struck| struck.both).max().unwrap_or_default().as_ms(),
         })
     };
-    Blow::ALL.into_iter().map(row).collect()
+    Fault::ALL.into_iter().map(row).collect()
 }

@@ -179,7 +179,7 @@ mod tests {
     use stead_proto::state::SiteVersion;
 
     #[test]
-    fn a_version_that_was_given_out_again_is_missed() {
+    fn a_reused_version_number_does_not_hide_a_loss() {
         let mut ledger = Ledger { parents: [(1, 0), (2, 1), (3, 1)].into(), ..Ledger::default() };
         let mut state = state_after("# order 3\n");
         ledger.acknowledged = [1, 3].into();

@@ -3,9 +3,9 @@
 
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
-use chaos_tests::cores::keeping::live;
-use chaos_tests::cores::{Search, play, play_set_back, search};
-use chaos_tests::vopr::story::Story;
+use chaos_tests::cores::state_growth::live;
+use chaos_tests::cores::{Search, play, run_with_rollbacks, search};
+use chaos_tests::vopr::step_log::StepLog;
 use chaos_tests::vopr::swarm::Fault;
 use std::time::Duration;
 use stead_proto::marks::Mark;
@@ -14,7 +14,7 @@ use stead_test_needs::all_wanted;
 const LASTS: Duration = Duration::from_secs(600);
 
 #[test]
-fn hours_of_misfortune_break_no_rule_and_leave_no_mesh_that_does_not_recover() {
+fn hours_of_faults_violate_no_invariant_and_every_mesh_recovers() {
     stead_proto::sign::mock::switch_on();
     // A time limit that is reached would make the result depend on the machine.
     let within = Duration::from_secs(3_600);
@@ -54,7 +54,7 @@ fn servers_that_are_set_back_to_old_images_rejoin_and_never_make_two_holders() {
     let seeds = if all_wanted() { 60 } else { 6 };
     let mut set_back = 0;
     for seed in 1..=seeds {
-        let outcome = play_set_back(seed, LASTS).outcome;
+        let outcome = run_with_rollbacks(seed, LASTS).outcome;
         assert_eq!(outcome.violation, None, "seed {seed}");
         set_back += outcome.faults.get("server set back").copied().unwrap_or_default();
     }
@@ -65,14 +65,14 @@ fn servers_that_are_set_back_to_old_images_rejoin_and_never_make_two_holders() {
 #[test]
 fn a_run_follows_from_its_seed_alone() {
     stead_proto::sign::mock::switch_on();
-    let [once, again, other] = [7, 7, 8].map(|seed| play(seed, LASTS, Story::default()).outcome);
+    let [once, again, other] = [7, 7, 8].map(|seed| play(seed, LASTS, StepLog::default()).outcome);
     assert_eq!(once, again);
     assert_ne!(once.trace, other.trace);
 }
 
 /// These hours contain as many faults as two normal days.
 #[test]
-fn what_agents_keep_has_an_end() {
+fn agent_state_is_bounded() {
     stead_proto::sign::mock::switch_on();
     let life = live(1, Duration::from_secs(4 * 3_600), Duration::from_secs(45), |_| ());
     println!("{life:#?}");

@@ -2,7 +2,7 @@
 //!
 //! It checks only that results are plausible, because build machines are too noisy.
 
-use chaos_tests::cost::{Costs, Fitted, Plan};
+use chaos_tests::cost::{Costs, Plan, Setup};
 use stead_test_needs::{ROOT, needs};
 
 #[test]
@@ -16,7 +16,7 @@ fn every_cost_can_be_measured() {
         assert!(plausible, "{program:?}");
     }
     for forwarded in &costs.forwarded {
-        let cut = forwarded.fitted == Fitted::Cut;
+        let cut = forwarded.fitted == Setup::Cut;
         assert!(
             forwarded.cpu_ns.median > 100.0 && (cut || forwarded.arrived_per_s.median > 1e3),
             "{forwarded:?}"

@@ -11,7 +11,7 @@ const SEED: u64 = 1;
 const TICKS: u64 = 6 * 36_000;
 
 #[test]
-fn no_honest_server_is_convicted() {
+fn legitimate_traffic_never_counts_as_a_proven_flood() {
     for profile in PROFILES {
         let alarms = honest(profile, SEED, TICKS);
         for (alarm, detector) in alarms.iter().zip(Detector::ALL) {
@@ -21,7 +21,7 @@ fn no_honest_server_is_convicted() {
 }
 
 #[test]
-fn every_flood_is_found_that_the_rules_promise_to_find() {
+fn every_flood_above_its_threshold_is_detected() {
     for kind in Kind::ALL {
         for per_s in [20, 100, 1_000, 10_000, 400_000] {
             let result = floods(kind, per_s, SEED, 5);
@@ -31,13 +31,13 @@ fn every_flood_is_found_that_the_rules_promise_to_find() {
 }
 
 #[test]
-fn a_raw_flood_of_a_thousand_a_second_is_convicted_within_two_ticks() {
+fn a_raw_flood_of_a_thousand_a_second_is_proven_within_two_ticks() {
     let result = floods(Kind::Raw, 1_000, SEED, 20);
     assert!(result.convict.max_ms.is_some_and(|ms| ms <= 200), "{result:?}");
 }
 
 #[test]
-fn a_connect_flood_of_a_hundred_a_second_is_suspected_and_never_convicted() {
+fn a_connect_flood_of_a_hundred_a_second_is_suspected_but_never_proven() {
     let result = floods(Kind::Connect, 100, SEED, 20);
     assert_eq!((result.suspect.found, result.convict.found), (20, 0), "{result:?}");
 }

@@ -1,25 +1,25 @@
 //! A short search for two holders. The full one is `cargo run --release -p chaos-tests --bin lease_search --
 //! --schedules 1000000`.
 
-use chaos_tests::lease_search::oracle::Heed;
-use chaos_tests::lease_search::world::{self, Telling};
+use chaos_tests::lease_search::oracle::Checks;
+use chaos_tests::lease_search::world::{self, Tracing};
 use chaos_tests::lease_search::{Found, Search, schedule_seed, search};
 use stead_proto::lease::{Rule, Rules};
 
 const SEED: u64 = 1;
 
-fn run(schedules: u64, rules: Rules, heed: Heed) -> Found {
-    search(&Search { schedules, seed: SEED, rules, heed }, |_| ())
+fn run(schedules: u64, rules: Rules, checks: Checks) -> Found {
+    search(&Search { schedules, seed: SEED, rules, checks }, |_| ())
 }
 
 fn two_holders_without(rule: Rule) {
-    let found = run(20_000, Rules::SOUND.without(rule), Heed::TwoHolders);
+    let found = run(20_000, Rules::SOUND.without(rule), Checks::TwoHolders);
     assert!(found.failure.is_some(), "{rule:?} is disabled, but no violation was found: {found:?}");
 }
 
 #[test]
 fn no_schedule_makes_two_holders_an_older_epoch_or_an_unserved_mesh() {
-    let found = run(4_000, Rules::SOUND, Heed::Everything);
+    let found = run(4_000, Rules::SOUND, Checks::Everything);
     assert!(found.failure.is_none(), "{found:?}");
     assert_eq!(found.schedules, 4_000);
     // Check that the schedules covered the hard cases.
@@ -45,7 +45,7 @@ fn a_forgetful_restart_without_silence_makes_two_holders() {
 }
 
 #[test]
-fn epochs_that_are_not_burned_make_two_holders() {
+fn reused_epochs_make_two_holders() {
     two_holders_without(Rule::P8);
 }
 
@@ -78,8 +78,8 @@ fn emptying_the_record_before_the_last_lease_ends_makes_two_holders() {
 fn the_same_seed_gives_the_same_schedule_step_by_step() {
     for number in 0..50 {
         let seed = schedule_seed(SEED, number);
-        let first = world::run(seed, Rules::SOUND, Heed::Everything, Telling::Quiet);
-        let told = world::run(seed, Rules::SOUND, Heed::Everything, Telling::Steps);
+        let first = world::run(seed, Rules::SOUND, Checks::Everything, Tracing::Quiet);
+        let told = world::run(seed, Rules::SOUND, Checks::Everything, Tracing::Steps);
         assert_eq!((first.digest, first.seen), (told.digest, told.seen));
         assert!(told.trace.len() > 10);
     }

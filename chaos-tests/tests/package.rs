@@ -28,7 +28,7 @@ fn run(program: &str, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn the_unit_says_nothing_that_systemd_does_not_know_and_leaves_little_open() {
+fn the_systemd_unit_is_valid_and_sandboxed() {
     needs!("systemd-analyze");
     let here = tempfile::tempdir().unwrap();
     let unit = here.path().join("stead.service");
@@ -43,7 +43,7 @@ fn the_unit_says_nothing_that_systemd_does_not_know_and_leaves_little_open() {
 }
 
 #[test]
-fn what_the_package_takes_from_the_repository_is_there() {
+fn all_package_assets_exist() {
     let told = run("cargo", &["metadata", "--format-version", "1", "--no-deps", "--offline"]);
     let metadata: Value = serde_json::from_slice(&told.stdout).unwrap_or_else(|_| panic!("{}", said(&told)));
     let packages = metadata["packages"].as_array().unwrap();

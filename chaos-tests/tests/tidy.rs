@@ -41,7 +41,7 @@ const TOP_LEVEL: [&str; 22] = [
     "rustfmt.toml",
 ];
 /// The crates of the workspace, and which of the others each may use.
-const ARROWS: [(&str, &[&str]); 6] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 6] = [
     ("proto", &[]),
     ("node", &["stead-proto"]),
     ("cli", &["stead-proto", "stead-node", "stead-deploy"]),
@@ -53,14 +53,14 @@ const ARROWS: [(&str, &[&str]); 6] = [
 const PROTO_MAY_USE: [&str; 8] =
     ["serde", "serde_bytes", "base64ct", "bincode", "ed25519-dalek", "sha2", "thiserror", "zeroize"];
 
-struct Tidied {
+struct SourceFile {
     path: String,
     text: String,
 }
 
 #[test]
 fn no_file_is_longer_than_600_lines() {
-    let long = |file: &Tidied| {
+    let long = |file: &SourceFile| {
         let lines = file.text.lines().count();
         let tests = is_test(&file.path) || file.path.starts_with("chaos-tests/");
         (lines > if tests { TEST_LINES_MAX } else { LINES_MAX })
@@ -68,13 +68,13 @@ fn no_file_is_longer_than_600_lines() {
     };
     assert!(long(&file("a.rs", &"x\n".repeat(601))).is_some());
     assert!(long(&file("a/tests/b.rs", &"x\n".repeat(801))).is_some());
-    let written = |file: &Tidied| file.path != "Cargo.lock" && !file.path.ends_with(".snap");
+    let written = |file: &SourceFile| file.path != "Cargo.lock" && !file.path.ends_with(".snap");
     none(tree().iter().filter(|file| written(file)).filter_map(long));
 }
 
 #[test]
-fn every_rust_file_opens_with_what_it_is_for_and_goes_on() {
-    let wrong = |file: &Tidied| {
+fn every_rust_file_has_a_header_and_code() {
+    let wrong = |file: &SourceFile| {
         let headed = file.text.starts_with("//! ");
         let written = file.text.lines().any(|line| !line.is_empty() && !line.starts_with("//"));
         match (headed, written) {
@@ -93,7 +93,7 @@ fn every_rust_file_opens_with_what_it_is_for_and_goes_on() {
 #[test]
 fn every_rust_file_is_part_of_a_program() {
     // Tests in a file without a `mod` declaration are silently never run.
-    let forgotten = |tree: &[Tidied]| -> Vec<String> {
+    let forgotten = |tree: &[SourceFile]| -> Vec<String> {
         let named: BTreeSet<(&str, &str)> = tree.iter().flat_map(modules_named).collect();
         let lost = rust(tree).filter(|file| {
             let path: Vec<&str> = file.path.trim_end_matches(".rs").split('/').collect();
@@ -118,7 +118,7 @@ fn nothing_is_ignored_or_left_for_later() {
         concat!("TO", "DO"),
         concat!("FIX", "ME"),
     ];
-    let left = |file: &Tidied| find(file, &bad, "do it now or open an issue");
+    let left = |file: &SourceFile| find(file, &bad, "do it now or open an issue");
     assert_eq!(left(&file("a.rs", concat!("fn a() {\n    to", "do!()\n}\n#[", "ignore]\n"))).len(), 2);
     none(tree().iter().flat_map(left));
 }
@@ -135,7 +135,7 @@ fn nothing_names_a_machine_or_a_registry() {
         concat!("registry", ".npmjs"),
         concat!("deb.", "debian.org"),
     ];
-    let traces = |file: &Tidied| find(file, &bad, "remove this machine-specific path or host");
+    let traces = |file: &SourceFile| find(file, &bad, "remove this machine-specific path or host");
     assert_eq!(traces(&file("a.md", concat!("ok\nsee /wo", "rk/x"))).len(), 1);
     // The lock file has to say where its crates come from.
     none(tree().iter().filter(|file| file.path != "Cargo.lock").flat_map(traces));
@@ -153,9 +153,10 @@ fn unsafe_code_is_in_sys_modules_and_argued_for() {
 }
 
 #[test]
-fn crates_depend_on_each_other_along_the_arrows() {
+fn crates_have_only_allowed_dependencies() {
     let wrong = |krate: &str, manifest: &str| -> Vec<String> {
-        let may = ARROWS.iter().find(|(name, _)| *name == krate).map_or(&[][..], |(_, may)| *may);
+        let may =
+            ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == krate).map_or(&[][..], |(_, may)| *may);
         let ours = |name: &String| name.as_str() == "stead" || name.starts_with("stead-");
         let wrong = dependencies(manifest).into_iter().filter(|name| {
             if ours(name) {
@@ -173,8 +174,12 @@ fn crates_depend_on_each_other_along_the_arrows() {
     assert_eq!(wrong("proto", "[dev-dependencies]\nproptest.workspace = true\n").len(), 0);
 
     let members = quoted(line(&read("Cargo.toml"), "members = "));
-    assert_eq!(members, ARROWS.map(|(name, _)| name.to_owned()));
-    none(ARROWS.iter().flat_map(|(krate, _)| wrong(krate, &read(&format!("{krate}/Cargo.toml")))));
+    assert_eq!(members, ALLOWED_DEPENDENCIES.map(|(name, _)| name.to_owned()));
+    none(
+        ALLOWED_DEPENDENCIES
+            .iter()
+            .flat_map(|(krate, _)| wrong(krate, &read(&format!("{krate}/Cargo.toml")))),
+    );
 }
 
 #[test]
@@ -186,8 +191,8 @@ fn proto_can_reach_neither_the_standard_library_nor_unsafe_code() {
 }
 
 #[test]
-fn what_weakens_the_lease_or_makes_an_agent_hostile_is_only_switched_on_for_tests() {
-    let switched = |file: &Tidied| -> Vec<String> {
+fn only_chaos_tests_enables_the_test_features() {
+    let switched = |file: &SourceFile| -> Vec<String> {
         if file.path == "chaos-tests/Cargo.toml" {
             return Vec::new();
         }
@@ -202,7 +207,7 @@ fn what_weakens_the_lease_or_makes_an_agent_hostile_is_only_switched_on_for_test
 }
 
 #[test]
-fn the_top_level_is_as_it_was_agreed() {
+fn the_top_level_has_only_allowed_entries() {
     let mut surplus = BTreeSet::new();
     for file in tree() {
         let top = file.path.split('/').next().unwrap_or_default().to_owned();
@@ -214,7 +219,7 @@ fn the_top_level_is_as_it_was_agreed() {
 }
 
 /// Finds unsafe code outside `sys.rs`, or without a safety comment directly above it.
-fn unsafe_uses(file: &Tidied) -> Vec<String> {
+fn unsafe_uses(file: &SourceFile) -> Vec<String> {
     let words =
         ["{", "fn ", "impl", "extern", "trait"].map(|next| format!("{} {next}", concat!("un", "safe")));
     let lines: Vec<&str> = file.text.lines().collect();
@@ -238,7 +243,7 @@ fn unsafe_uses(file: &Tidied) -> Vec<String> {
 }
 
 /// The modules that a file declares with `mod` or a path attribute, each with its crate.
-fn modules_named(file: &Tidied) -> impl Iterator<Item = (&str, &str)> {
+fn modules_named(file: &SourceFile) -> impl Iterator<Item = (&str, &str)> {
     let krate = file.path.split('/').next().unwrap_or_default();
     file.text.lines().filter_map(move |line| {
         let by_mod = line.strip_suffix(';').and_then(|line| line.rsplit_once("mod "));
@@ -276,7 +281,7 @@ fn dependencies(manifest: &str) -> BTreeSet<String> {
 }
 
 /// Each line that has one of the words, with what to do about it.
-fn find(file: &Tidied, words: &[&str], advice: &str) -> Vec<String> {
+fn find(file: &SourceFile, words: &[&str], advice: &str) -> Vec<String> {
     let found = file.text.lines().enumerate().filter_map(|(at, line)| {
         let word = words.iter().find(|word| line.contains(**word))?;
         Some(format!("{}:{}: {word}: {advice}", file.path, at + 1))
@@ -285,17 +290,17 @@ fn find(file: &Tidied, words: &[&str], advice: &str) -> Vec<String> {
 }
 
 /// Fails with all violations at once.
-fn none(complaints: impl Iterator<Item = String>) {
-    let complaints: Vec<String> = complaints.collect();
-    assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
+fn none(violations: impl Iterator<Item = String>) {
+    let violations: Vec<String> = violations.collect();
+    assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
 }
 
-fn rust(tree: &[Tidied]) -> impl Iterator<Item = &Tidied> {
+fn rust(tree: &[SourceFile]) -> impl Iterator<Item = &SourceFile> {
     tree.iter().filter(|file| file.path.ends_with(".rs"))
 }
 
-fn file(path: &str, text: &str) -> Tidied {
-    Tidied { path: path.to_owned(), text: text.to_owned() }
+fn file(path: &str, text: &str) -> SourceFile {
+    SourceFile { path: path.to_owned(), text: text.to_owned() }
 }
 
 fn root() -> PathBuf {
@@ -308,7 +313,7 @@ fn read(path: &str) -> String {
 }
 
 /// All files except build output. Binary files are read as lossy UTF-8.
-fn tree() -> Vec<Tidied> {
+fn tree() -> Vec<SourceFile> {
     let mut files = BTreeMap::new();
     let mut directories = vec![root()];
     while let Some(directory) = directories.pop() {
@@ -329,7 +334,7 @@ fn tree() -> Vec<Tidied> {
         }
     }
     assert!(files.contains_key("Cargo.toml"), "this is not the repository: {}", root().display());
-    files.into_iter().map(|(path, text)| Tidied { path, text }).collect()
+    files.into_iter().map(|(path, text)| SourceFile { path, text }).collect()
 }
 
 fn line<'a>(text: &'a str, start: &str) -> &'a str {

@@ -17,7 +17,7 @@ use std::fs;
 use std::process::Command;
 use std::thread;
 
-pub use list::tell_all;
+pub use list::print_all;
 pub use port::free_port;
 pub use program::write_program;
 

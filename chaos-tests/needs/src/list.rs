@@ -29,7 +29,7 @@ const PACKAGES: [(&str, &str); 16] = [
 const PREFIX: &str = "tests-not-run-";
 
 /// Prints the tests that could not run, and deletes the list.
-pub fn tell_all() {
+pub fn print_all() {
     print!("{}", table(&read()));
     for file in directory().read_dir().into_iter().flatten().flatten() {
         let name = file.file_name().to_string_lossy().into_owned();
@@ -46,7 +46,7 @@ pub fn tell_all() {
 /// Adds a test to the list, which is printed when this binary exits.
 pub(crate) fn note(missing: &str, test: &str) {
     static ONCE: Once = Once::new();
-    ONCE.call_once(|| sys::at_exit(tell_own));
+    ONCE.call_once(|| sys::at_exit(print_own));
     let list = fs::File::options().create(true).append(true).open(path());
     // A single write, because other threads append too.
     let line = format!("{missing}\t{}::{test}\n", program());
@@ -69,7 +69,7 @@ pub(crate) fn remedies(missing: &str) -> String {
     remedies
 }
 
-extern "C" fn tell_own() {
+extern "C" fn print_own() {
     let own = format!("\t{}::", program());
     print!("{}", table(&read().split_inclusive('\n').filter(|line| line.contains(&own)).collect::<String>()));
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().collect();
-    if let Err(error) = chaos_tests::bad_input::handicap::suffer(&arguments) {
+    if let Err(error) = chaos_tests::bad_input::handicap::apply_configured(&arguments) {
         eprintln!("cannot apply the host restrictions: {error:#}");
         return ExitCode::FAILURE;
     }

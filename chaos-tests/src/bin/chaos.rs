@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use chaos_tests::bad_input::handicap;
-use chaos_tests::chaos::{Chaos, Played, Table, schedule};
+use chaos_tests::chaos::{Chaos, RoundResult, Table, schedule};
 use chaos_tests::flood;
 use clap::Parser;
 use stead::demo::stage::scratch;
@@ -37,7 +37,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     // Lab processes run this same binary.
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    handicap::suffer(&words)?;
+    handicap::apply_configured(&words)?;
     if let Some(code) = flood::part(&arguments) {
         return Ok(code);
     }
@@ -82,14 +82,14 @@ fn run(options: &Options, directory: &Path) -> anyhow::Result<Table> {
             return Ok(table);
         }
     }
-    let (orders, missing) = chaos.settle_accounts()?;
+    let (orders, missing) = chaos.check_durability()?;
     table.orders = orders;
     table.wrong.extend(missing);
     Ok(table)
 }
 
 /// A round in one line.
-fn line(played: &Played) -> String {
+fn line(played: &RoundResult) -> String {
     let faults = played.dealt.iter().map(|dealt| {
         let (kind, node, outage_ms) = (dealt.strike.kind.name(), dealt.node, dealt.outage.as_ms());
         format!("{kind} {node} ({outage_ms} ms)")

@@ -1,10 +1,10 @@
 //! Simulates the protocol cores of many meshes in virtual time. Prints the command that repeats a failure.
 
 use anyhow::{bail, ensure};
-use chaos_tests::cores::keeping::live;
+use chaos_tests::cores::state_growth::live;
 use chaos_tests::cores::{FLAWS, Search, play, search};
 use chaos_tests::tally::Row;
-use chaos_tests::vopr::story::Story;
+use chaos_tests::vopr::step_log::StepLog;
 use clap::Parser;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write, stderr, stdout};
@@ -58,8 +58,8 @@ fn main() -> anyhow::Result<()> {
     }
     let lasts = Duration::from_secs(60 * minutes);
     let Some(seeds) = seeds else {
-        let story = tell_from.map_or_else(Story::default, |from| Story::of(1_000 * from, u64::MAX));
-        writeln!(stdout(), "{}", serde_json::to_string(&play(seed, lasts, story))?)?;
+        let step_log = tell_from.map_or_else(StepLog::default, |from| StepLog::of(1_000 * from, u64::MAX));
+        writeln!(stdout(), "{}", serde_json::to_string(&play(seed, lasts, step_log))?)?;
         return Ok(());
     };
     let (begun, shows) = (Instant::now(), stderr().is_terminal());

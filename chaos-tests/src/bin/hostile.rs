@@ -48,7 +48,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let program = std::env::current_exe().context("find this program")?;
     let directory = scratch(&std::env::temp_dir())?;
     if options.raft {
-        let held = sieges(&program, &directory, options.json)?;
+        let held = raft_attacks(&program, &directory, options.json)?;
         std::fs::remove_dir_all(&directory)?;
         return Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
@@ -70,15 +70,15 @@ fn main() -> anyhow::Result<ExitCode> {
         if options.only.as_ref().is_some_and(|only| *only != role.to_string()) {
             continue;
         }
-        let (mut nights, mut failed) = (Vec::new(), 0);
+        let (mut results, mut failed) = (Vec::new(), 0);
         for run in 0..options.runs {
             let files = directory.join(format!("{role}-{run}"));
-            match night(&program, &files, options.nodes, role) {
+            match run_once(&program, &files, options.nodes, role) {
                 Ok(struck) => {
                     if options.each {
                         println!("{struck:?}");
                     }
-                    nights.push(struck);
+                    results.push(struck);
                     std::fs::remove_dir_all(&files)?;
                 }
                 Err(error) => {
@@ -87,7 +87,7 @@ fn main() -> anyhow::Result<ExitCode> {
                 }
             }
         }
-        let row = Row::of(role, options.nodes, &nights, failed);
+        let row = Row::of(role, options.nodes, &results, failed);
         print(&row);
         if options.json {
             println!("{}", serde_json::to_string(&row)?);
@@ -103,7 +103,7 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Runs every attack on consensus. Returns whether all were rejected without effect.
-fn sieges(program: &Path, directory: &Path, json: bool) -> anyhow::Result<bool> {
+fn raft_attacks(program: &Path, directory: &Path, json: bool) -> anyhow::Result<bool> {
     let mut held = true;
     for nodes in [3, 5, 7] {
         let files = directory.join(format!("raft-{nodes}"));
@@ -128,7 +128,7 @@ fn sieges(program: &Path, directory: &Path, json: bool) -> anyhow::Result<bool> 
     Ok(held)
 }
 
-fn night(program: &Path, files: &Path, nodes: u8, role: Role) -> anyhow::Result<Struck> {
+fn run_once(program: &Path, files: &Path, nodes: u8, role: Role) -> anyhow::Result<Struck> {
     std::fs::create_dir(files)?;
     Night::begin(program, files, nodes)?.strike(program, role)
 }

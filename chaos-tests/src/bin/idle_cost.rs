@@ -106,7 +106,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     drop(stage);
     std::fs::remove_dir_all(directory)?;
-    let bare = yardstick(Duration::from_secs(options.seconds.min(10)))?;
+    let bare = baseline(Duration::from_secs(options.seconds.min(10)))?;
     println!(
         "baseline: a bare loop that exchanges {EXCHANGES_PER_S} datagrams a second costs {bare:.2} % here"
     );
@@ -118,7 +118,7 @@ fn main() -> anyhow::Result<ExitCode> {
 
 /// The processor time of one thread, in percent of a core, that sends a datagram over the loopback device
 /// [`EXCHANGES_PER_S`] times a second and waits for its echo.
-fn yardstick(time: Duration) -> anyhow::Result<f64> {
+fn baseline(time: Duration) -> anyhow::Result<f64> {
     let (here, there) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
     here.connect(there.local_addr()?)?;
     there.connect(here.local_addr()?)?;

@@ -1,8 +1,8 @@
 //! Tries to break the lease with random schedules; prints a seed that does, and replays it.
 
 use anyhow::bail;
-use chaos_tests::lease_search::oracle::Heed;
-use chaos_tests::lease_search::world::{self, Telling};
+use chaos_tests::lease_search::oracle::Checks;
+use chaos_tests::lease_search::world::{self, Tracing};
 use chaos_tests::lease_search::{Found, Search, search};
 use chaos_tests::tally::Row;
 use clap::{Parser, ValueEnum};
@@ -71,14 +71,14 @@ enum Weakness {
 fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     let rules = arguments.without.iter().fold(Rules::SOUND, |rules, weakness| rules.without(rule(*weakness)));
-    let heed = if arguments.two_holders { Heed::TwoHolders } else { Heed::Everything };
+    let checks = if arguments.two_holders { Checks::TwoHolders } else { Checks::Everything };
     if let Some(seed) = arguments.replay {
-        return replay(seed, rules, heed);
+        return replay(seed, rules, checks);
     }
     let Arguments { schedules, seed, json, .. } = arguments;
     let started = Instant::now();
     let shows = stderr().is_terminal();
-    let found = search(&Search { schedules, seed, rules, heed }, |done| {
+    let found = search(&Search { schedules, seed, rules, checks }, |done| {
         if shows && done.is_multiple_of(1_024) {
             let _ = write!(stderr(), "\r{done} of {schedules} schedules, {} s", started.elapsed().as_secs());
         }
@@ -120,8 +120,8 @@ const fn rule(weakness: Weakness) -> Rule {
     }
 }
 
-fn replay(seed: u64, rules: Rules, heed: Heed) -> anyhow::Result<()> {
-    let outcome = world::run(seed, rules, heed, Telling::Steps);
+fn replay(seed: u64, rules: Rules, checks: Checks) -> anyhow::Result<()> {
+    let outcome = world::run(seed, rules, checks, Tracing::Steps);
     for line in &outcome.trace {
         writeln!(stdout(), "{line}")?;
     }

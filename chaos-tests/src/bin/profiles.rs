@@ -71,7 +71,7 @@ fn main() -> anyhow::Result<ExitCode> {
         }
     }
     if convicted.is_empty() {
-        println!("0 convictions");
+        println!("no profile was detected as a proven flood");
         std::fs::remove_dir_all(directory)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -97,6 +97,6 @@ fn print(run: &HonestRun) {
         run.throttled_ms,
         run.peak,
         alarms.join(", "),
-        if run.convicted { "  CONVICTED" } else { "" }
+        if run.convicted { "  FALSE ALARM" } else { "" }
     );
 }

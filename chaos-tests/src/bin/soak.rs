@@ -23,7 +23,7 @@ use stead_proto::id::{Name, NodeId};
 use stead_proto::time::Span;
 
 /// Injected in turn. None of them restarts an agent.
-const MISFORTUNES: [Scenario; 10] = [
+const FAULTS: [Scenario; 10] = [
     Scenario::PlannedMove,
     Scenario::ApplicationDies,
     Scenario::Partition,
@@ -82,11 +82,11 @@ fn main() -> anyhow::Result<ExitCode> {
     let lived = live(&mut mesh, &options);
     stop.store(true, Ordering::Release);
     operator.join().map_err(|_| anyhow::anyhow!("the operator panicked"))?;
-    let (samples, misfortunes) =
+    let (samples, faults) =
         lived.with_context(|| format!("files and logs are in {}", directory.display()))?;
 
     let (mut grown, orders) = (0, ledger.lock().unwrap_or_else(PoisonError::into_inner).count());
-    println!("{misfortunes} faults, {orders} commands; slopes are for the second half");
+    println!("{faults} faults, {orders} commands; slopes are for the second half");
     println!("{:<6} {:<12} {:>9} {:>12} {:>9}", "node", "", "final", "per hour", "scatter");
     for (player, samples) in mesh.stage().players.iter().zip(&samples) {
         for trend in trends(samples) {
@@ -119,13 +119,13 @@ fn live(mesh: &mut Rehearsal, options: &Options) -> anyhow::Result<(Vec<Vec<Samp
         (0..stage.players.len()).map(|i| Ok(stage.agent(i)?.pid())).collect()
     };
     let pids = agents(mesh.stage())?;
-    let (mut samples, mut misfortunes) = (vec![Vec::new(); pids.len()], 0);
-    for scenario in MISFORTUNES.into_iter().cycle() {
+    let (mut samples, mut faults) = (vec![Vec::new(); pids.len()], 0);
+    for scenario in FAULTS.into_iter().cycle() {
         if begun.elapsed() >= time {
             break;
         }
         mesh.play(scenario).with_context(|| scenario.name())?;
-        misfortunes += 1;
+        faults += 1;
         mesh.watch_for(QUIET)?;
         let verdict = mesh.verdict()?;
         ensure!(verdict.is_clean(), "two nodes answered: {verdict}");
@@ -140,7 +140,7 @@ fn live(mesh: &mut Rehearsal, options: &Options) -> anyhow::Result<(Vec<Vec<Samp
             samples.push(sample);
         }
     }
-    Ok((samples, misfortunes))
+    Ok((samples, faults))
 }
 
 /// In the order of [`chaos_tests::soak::Resource::ALL`].

@@ -25,13 +25,13 @@ use zeroize::Zeroizing;
 pub(super) const NODES: RangeInclusive<u64> = 1..=3;
 const ADMIN: u64 = 99;
 
-struct Founded {
+struct TestMesh {
     cluster: ClusterId,
     state: State,
 }
 
 /// Three nodes, an endpoint, and its plan.
-static FOUNDED: LazyLock<Founded> = LazyLock::new(|| {
+static TEST_MESH: LazyLock<TestMesh> = LazyLock::new(|| {
     let site = site();
     let admin = Operator { name: name("ann"), role: OperatorRole::Admin, serial: 0 };
     let operators = BTreeMap::from([(key(ADMIN).public(), admin)]);
@@ -49,15 +49,15 @@ static FOUNDED: LazyLock<Founded> = LazyLock::new(|| {
         next: String::new(),
     };
     assert_eq!(apply(&mut state, &plan), Outcome::Done);
-    Founded { cluster, state }
+    TestMesh { cluster, state }
 });
 
 pub(super) fn state() -> State {
-    FOUNDED.state.clone()
+    TEST_MESH.state.clone()
 }
 
 pub(super) fn cluster() -> ClusterId {
-    FOUNDED.cluster
+    TEST_MESH.cluster
 }
 
 /// The key of a node, or of the admin.
@@ -71,7 +71,7 @@ pub(super) fn command(frame: &[u8]) -> bool {
     let was_read = read::<Command>(frame, COMMAND_FRAME_BYTES_MAX).is_some();
     let mut state = state();
     state.apply(state.applied + 1, frame);
-    carry_on(state);
+    check_usable(state);
     was_read
 }
 
@@ -84,7 +84,7 @@ pub(super) fn order(frame: &[u8]) -> bool {
     let outcome = apply(&mut state, &Command::Order(signed));
     let refused = matches!(outcome, Outcome::Refused(_));
     assert_eq!(allowed, !refused, "the check and `apply` disagree: {outcome:?}");
-    carry_on(state);
+    check_usable(state);
     true
 }
 
@@ -93,7 +93,7 @@ pub(super) fn genesis(frame: &[u8]) -> bool {
     let again = genesis.encode().expect("a decoded value can be encoded");
     assert_eq!(Genesis::decode(&again).as_ref(), Ok(&genesis));
     if let Ok(cluster) = genesis.cluster() {
-        carry_on(State::begin(cluster, &genesis));
+        check_usable(State::begin(cluster, &genesis));
     }
     true
 }
@@ -104,7 +104,7 @@ fn apply(state: &mut State, command: &Command) -> Outcome {
 }
 
 /// Checks that the state survives a snapshot, and that a leader can plan from it.
-fn carry_on(mut state: State) {
+fn check_usable(mut state: State) {
     let image = codec::encode(&state, SNAPSHOT_BYTES_MAX).expect("every state fits into a snapshot");
     assert_eq!(codec::decode(&image, SNAPSHOT_BYTES_MAX).as_ref(), Ok(&state));
     drop(planner::plan(&state, &Inventory::default(), 0));

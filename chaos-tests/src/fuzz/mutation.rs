@@ -3,7 +3,7 @@
 use crate::rng::Rng;
 
 /// Boundary values, bincode's varint tags, and text delimiters.
-const TELLING: [u8; 12] = [0, 1, 127, 128, 250, 251, 252, 253, 255, b'"', b'[', b'\n'];
+const INTERESTING_BYTES: [u8; 12] = [0, 1, 127, 128, 250, 251, 252, 253, 255, b'"', b'[', b'\n'];
 
 /// `input`, changed in one to four places, with pieces of `other`.
 pub fn mutate(rng: &mut Rng, input: &[u8], other: &[u8]) -> Vec<u8> {
@@ -14,7 +14,7 @@ pub fn mutate(rng: &mut Rng, input: &[u8], other: &[u8]) -> Vec<u8> {
         match rng.below(6) {
             0 => bytes.truncate(at),
             1 => drop(bytes.drain(at..end)),
-            2 => bytes.insert(at, rng.pick(&TELLING)),
+            2 => bytes.insert(at, rng.pick(&INTERESTING_BYTES)),
             3 => {
                 let from = rng.place(other.len() + 1);
                 let piece: Vec<u8> = other.iter().skip(from).take(rng.place(64)).copied().collect();

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leak_is_told_from_warming_up_and_from_noise() {
+    fn a_leak_is_distinguished_from_warm_up_and_noise() {
         assert_eq!(grows(|at_h| 30.0 + 4.0 * at_h), [Resource::Memory]);
         assert_eq!(grows(|at_h| 30.0 + 0.5 * at_h), []);
         assert_eq!(grows(|at_h| 30.0 + (8.0 * at_h).min(4.0)), []);

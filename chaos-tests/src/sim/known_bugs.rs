@@ -7,7 +7,7 @@ use rustix::time::{ClockId, clock_gettime};
 use stead_proto::rules::{Rule, Rules};
 
 use crate::cores;
-use crate::lease_search::oracle::Heed;
+use crate::lease_search::oracle::Checks;
 use crate::lease_search::{self, Search};
 use crate::trials;
 use crate::vopr::flaw::Flaw;
@@ -35,7 +35,7 @@ pub enum Bug {
 
 /// The result of searching for one bug.
 #[derive(Clone, Copy, Debug)]
-pub struct Hunt {
+pub struct SearchResult {
     pub found: bool,
     pub cpu: Duration,
 }
@@ -72,20 +72,20 @@ impl Bug {
     ///
     /// # Errors
     /// If the search could not be run.
-    pub fn hunt(self, programs: &Path) -> std::io::Result<Hunt> {
+    pub fn hunt(self, programs: &Path) -> std::io::Result<SearchResult> {
         let begun = cpu();
         match self {
             Self::Lease(rule) => {
                 let rules = Rules::SOUND.without(rule);
-                let search = Search { schedules: SCHEDULES, seed: 1, rules, heed: Heed::TwoHolders };
+                let search = Search { schedules: SCHEDULES, seed: 1, rules, checks: Checks::TwoHolders };
                 let found = lease_search::search(&search, |_| ()).failure.is_some();
-                Ok(Hunt { found, cpu: cpu().saturating_sub(begun) })
+                Ok(SearchResult { found, cpu: cpu().saturating_sub(begun) })
             }
             Self::Tribunal(rule) => {
                 let rules = Rules::SOUND.without(rule);
                 let found =
                     [5, 3, 7, 4].into_iter().any(|n| trials::search(TRIALS, 1, n, rules).failure.is_some());
-                Ok(Hunt { found, cpu: cpu().saturating_sub(begun) })
+                Ok(SearchResult { found, cpu: cpu().saturating_sub(begun) })
             }
             Self::Mesh(name) => play(programs.join("vopr"), name, RUNS),
             Self::Core(name) => play(programs.join("cores"), name, CORE_RUNS),
@@ -94,7 +94,7 @@ impl Bug {
 }
 
 /// Runs consecutive seeds with this bug until one fails.
-fn play(program: PathBuf, flaw: &str, runs: u64) -> std::io::Result<Hunt> {
+fn play(program: PathBuf, flaw: &str, runs: u64) -> std::io::Result<SearchResult> {
     let mut fleet = Fleet {
         program,
         seed: 0,
@@ -110,7 +110,7 @@ fn play(program: PathBuf, flaw: &str, runs: u64) -> std::io::Result<Hunt> {
         cpu_ms += run.cpu_ms;
         found = !run.failures.is_empty();
     }
-    Ok(Hunt { found, cpu: Duration::from_millis(cpu_ms) })
+    Ok(SearchResult { found, cpu: Duration::from_millis(cpu_ms) })
 }
 
 fn cpu() -> Duration {

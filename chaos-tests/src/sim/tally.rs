@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_entered_adds_up() {
+    fn rows_are_summed_by_lane() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("ledger.csv");
         let faults =

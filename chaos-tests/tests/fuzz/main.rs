@@ -18,7 +18,7 @@ const MUTATIONS: u64 = 4_000;
 const BYTES_MAX: (usize, usize) = (4 << 20, 200);
 
 #[test]
-fn no_input_is_too_much_for_its_reader() {
+fn no_input_makes_a_parser_panic_or_exceed_its_memory_limit() {
     let mutations =
         std::env::var("STEAD_MUTATIONS").map_or(MUTATIONS, |given| given.parse().expect("a number"));
     for target in TARGETS {

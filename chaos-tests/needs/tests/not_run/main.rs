@@ -3,6 +3,6 @@
 fn main() {
     // Tools call each test binary with `--list`.
     if !std::env::args().any(|argument| argument == "--list") {
-        stead_test_needs::tell_all();
+        stead_test_needs::print_all();
     }
 }

@@ -10,9 +10,9 @@
 //! **Invariant.** A round fails if packets are lost or the sensors miss them.
 
 use super::figure::{Figure, nanoseconds};
-use super::fitted::{Fitted, Fitting};
 use super::frames::{ACK, SYN};
-use super::road::Road;
+use super::setup::{Installed, Setup};
+use super::topology::Testbed;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -43,7 +43,7 @@ pub struct Forwarded {
     /// The kind of packet.
     pub load: Load,
     /// The router's setup.
-    pub fitted: Fitted,
+    pub fitted: Setup,
     /// Packets a second at the sink.
     pub arrived_per_s: Figure,
     /// CPU time per packet, end to end.
@@ -64,29 +64,29 @@ struct Round {
     cpu_ns: f64,
 }
 
-pub(super) fn measure(road: &Road, extent: Extent) -> anyhow::Result<Vec<Forwarded>> {
+pub(super) fn measure(testbed: &Testbed, extent: Extent) -> anyhow::Result<Vec<Forwarded>> {
     let mut all = Vec::new();
-    for (load, fittings) in [
-        (Load::Udp, &[Fitted::Nothing, Fitted::Sensors, Fitted::Limit][..]),
-        (Load::Data, &[Fitted::Nothing, Fitted::Sensors, Fitted::Limit]),
-        (Load::Syn, &[Fitted::Nothing, Fitted::Sensors, Fitted::Limit, Fitted::Cut]),
+    for (load, setups) in [
+        (Load::Udp, &[Setup::Nothing, Setup::Sensors, Setup::Limit][..]),
+        (Load::Data, &[Setup::Nothing, Setup::Sensors, Setup::Limit]),
+        (Load::Syn, &[Setup::Nothing, Setup::Sensors, Setup::Limit, Setup::Cut]),
     ] {
-        let mut rounds: Vec<Vec<Round>> = fittings.iter().map(|_| Vec::new()).collect();
+        let mut rounds: Vec<Vec<Round>> = setups.iter().map(|_| Vec::new()).collect();
         for _ in 0..extent.rounds {
-            for (fitted, rounds) in fittings.iter().zip(&mut rounds) {
-                let played = road.router.run(|| play(road, load, *fitted, extent))?;
+            for (fitted, rounds) in setups.iter().zip(&mut rounds) {
+                let played = testbed.router.run(|| play(testbed, load, *fitted, extent))?;
                 rounds.push(played.with_context(|| format!("{load:?} through {fitted}"))?);
             }
         }
         let bare: Vec<f64> = rounds.first().into_iter().flatten().map(|round| round.cpu_ns).collect();
-        for (fitted, rounds) in fittings.iter().zip(&rounds) {
+        for (fitted, rounds) in setups.iter().zip(&rounds) {
             let added = rounds.iter().zip(&bare).map(|(round, bare)| round.cpu_ns - bare);
             all.push(Forwarded {
                 load,
                 fitted: *fitted,
                 arrived_per_s: Figure::of(rounds.iter().map(|round| round.arrived_per_s))?,
                 cpu_ns: Figure::of(rounds.iter().map(|round| round.cpu_ns))?,
-                added_ns: (*fitted != Fitted::Nothing).then(|| Figure::of(added)).transpose()?,
+                added_ns: (*fitted != Setup::Nothing).then(|| Figure::of(added)).transpose()?,
             });
         }
     }
@@ -94,33 +94,33 @@ pub(super) fn measure(road: &Road, extent: Extent) -> anyhow::Result<Vec<Forward
 }
 
 /// One round, by a thread in the router's namespace.
-fn play(road: &Road, load: Load, fitted: Fitted, extent: Extent) -> anyhow::Result<Round> {
-    let mut fitting = Fitting::put(fitted, road.uplink)?;
-    fitting.seen()?;
-    let (before, softirqs) = (road.arrived()?, Softirqs::find()?);
+fn play(testbed: &Testbed, load: Load, fitted: Setup, extent: Extent) -> anyhow::Result<Round> {
+    let mut installed = Installed::install(fitted, testbed.uplink)?;
+    installed.seen()?;
+    let (before, softirqs) = (testbed.arrived()?, Softirqs::find()?);
     let softirqs_before = softirqs.ns()?;
-    let pushed = road.sender.run(|| push(road, load, extent))??;
+    let pushed = testbed.sender.run(|| push(testbed, load, extent))??;
     let sent = u64::from(pushed.packets);
     let end = Instant::now() + SETTLE_MAX;
     let arrived = loop {
-        let arrived = road.arrived()? - before;
-        if arrived + fitting.dropped()? >= sent {
+        let arrived = testbed.arrived()? - before;
+        if arrived + installed.dropped()? >= sent {
             break arrived;
         }
         ensure!(Instant::now() < end, "only {arrived} of {sent} packets arrived");
         std::thread::yield_now();
     };
     let cpu_ns = pushed.processor_ns + softirqs.ns()? - softirqs_before;
-    match (fitted, fitting.seen()?) {
-        (Fitted::Nothing, seen) => ensure!(seen.is_none(), "sensors are installed on the bare router"),
-        (Fitted::Sensors | Fitted::Limit, Some((segments, syns))) => {
+    match (fitted, installed.seen()?) {
+        (Setup::Nothing, seen) => ensure!(seen.is_none(), "sensors are installed on the bare router"),
+        (Setup::Sensors | Setup::Limit, Some((segments, syns))) => {
             ensure!(segments >= sent, "the sensors saw {segments} of {sent} packets");
             ensure!(load != Load::Syn || syns >= sent, "the sensors saw {syns} of {sent} SYNs");
         }
-        (Fitted::Cut, Some(_)) => ensure!(arrived < sent / 2, "{arrived} of {sent} SYNs passed the limit"),
-        (Fitted::Sensors | Fitted::Limit | Fitted::Cut, None) => anyhow::bail!("the sensors are missing"),
+        (Setup::Cut, Some(_)) => ensure!(arrived < sent / 2, "{arrived} of {sent} SYNs passed the limit"),
+        (Setup::Sensors | Setup::Limit | Setup::Cut, None) => anyhow::bail!("the sensors are missing"),
     }
-    fitting.take_out()?;
+    installed.uninstall()?;
     Ok(Round {
         arrived_per_s: f64::from(u32::try_from(arrived)?) / pushed.time.as_secs_f64(),
         cpu_ns: cpu_ns / f64::from(pushed.packets),
@@ -133,15 +133,15 @@ struct Pushed {
     processor_ns: f64,
 }
 
-fn push(road: &Road, load: Load, extent: Extent) -> anyhow::Result<Pushed> {
+fn push(testbed: &Testbed, load: Load, extent: Extent) -> anyhow::Result<Pushed> {
     let socket = Socket::new(Domain::PACKET, Type::RAW, None::<Protocol>)?;
-    socket.bind(&packet_address(road.way_out, 0))?;
+    socket.bind(&packet_address(testbed.sender_ifindex, 0))?;
     // The sender must fail rather than sleep.
     socket.set_nonblocking(true)?;
     let mut frame = match load {
-        Load::Udp => road.path().udp(18),
-        Load::Data => road.path().tcp(ACK, 6, 0),
-        Load::Syn => road.path().tcp(SYN, 0, 0),
+        Load::Udp => testbed.path().udp(18),
+        Load::Data => testbed.path().tcp(ACK, 6, 0),
+        Load::Syn => testbed.path().tcp(SYN, 0, 0),
     };
     let (begun, waited_before) = (Instant::now(), schedstat(THIS_THREAD.as_ref(), 1)?);
     let mut packets = 0;

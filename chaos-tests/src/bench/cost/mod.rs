@@ -9,20 +9,20 @@
 //! spread, and variants are compared within a round.
 
 mod figure;
-mod fitted;
 mod forwarding;
 mod frames;
 mod programs;
 mod reading;
-mod road;
+mod setup;
 mod stream;
 mod table;
+mod topology;
 
 pub use figure::Figure;
-pub use fitted::Fitted;
 pub use forwarding::{Forwarded, Load};
 pub use programs::ProgramCost;
-pub use reading::Chore;
+pub use reading::TaskCost;
+pub use setup::Setup;
 pub use stream::Streamed;
 
 use anyhow::Context as _;
@@ -81,7 +81,7 @@ pub struct Costs {
     /// A TCP stream.
     pub streamed: Vec<Streamed>,
     /// The agent's thread.
-    pub chores: Vec<Chore>,
+    pub chores: Vec<TaskCost>,
 }
 
 impl Costs {
@@ -92,12 +92,12 @@ impl Costs {
     pub fn measure(plan: Plan) -> anyhow::Result<Self> {
         let programs = programs::measure(plan.program_rounds, plan.program_runs)
             .context("test-run the sensor's BPF programs")?;
-        let road = road::Road::build().context("build a sender, a router and a sink")?;
+        let testbed = topology::Testbed::build().context("build a sender, a router and a sink")?;
         Ok(Self {
             programs,
-            forwarded: forwarding::measure(&road, plan.forwarding).context("forward packets")?,
-            streamed: stream::measure(&road, plan.stream_rounds, plan.stream_time).context("stream")?,
-            chores: reading::measure(&road, plan.ticks, plan.tick).context("read the sensors")?,
+            forwarded: forwarding::measure(&testbed, plan.forwarding).context("forward packets")?,
+            streamed: stream::measure(&testbed, plan.stream_rounds, plan.stream_time).context("stream")?,
+            chores: reading::measure(&testbed, plan.ticks, plan.tick).context("read the sensors")?,
         })
     }
 }

@@ -6,9 +6,9 @@
 //! **Invariant.** A missing sensor or a modified limit is an error.
 
 use super::figure::{Figure, processor};
-use super::fitted::{Fitted, Fitting};
 use super::frames::SYN;
-use super::road::Road;
+use super::setup::{Installed, Setup};
+use super::topology::Testbed;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -23,7 +23,7 @@ const SYNS_PER_S: u32 = 200;
 
 /// The cost of one periodic task.
 #[derive(Debug, Serialize)]
-pub struct Chore {
+pub struct TaskCost {
     /// The task's name.
     pub what: &'static str,
     /// How often an agent does it.
@@ -52,9 +52,9 @@ impl Spent {
         result
     }
 
-    fn told(self, what: &'static str, per_s: f64) -> anyhow::Result<Chore> {
+    fn told(self, what: &'static str, per_s: f64) -> anyhow::Result<TaskCost> {
         let count = f64::from(u32::try_from(self.cpu.len())?);
-        Ok(Chore {
+        Ok(TaskCost {
             what,
             per_s,
             cpu_percent: self.cpu.iter().sum::<f64>() / count * per_s / 1e6 * 100.0,
@@ -65,23 +65,23 @@ impl Spent {
 }
 
 /// Measures `ticks` ticks, after one for warm-up.
-pub(super) fn measure(road: &Road, ticks: u32, tick: Duration) -> anyhow::Result<Vec<Chore>> {
+pub(super) fn measure(testbed: &Testbed, ticks: u32, tick: Duration) -> anyhow::Result<Vec<TaskCost>> {
     let over = AtomicBool::new(false);
     thread::scope(|scope| {
-        let sending = scope.spawn(|| road.sender.run(|| send_until(road, &over)));
-        let chores = road.router.run(|| keep(road, ticks, tick));
+        let sending = scope.spawn(|| testbed.sender.run(|| send_until(testbed, &over)));
+        let chores = testbed.router.run(|| keep(testbed, ticks, tick));
         over.store(true, Ordering::Relaxed);
         sending.join().map_err(|_| anyhow::anyhow!("the sender panicked"))???;
         chores?
     })
 }
 
-fn keep(road: &Road, ticks: u32, tick: Duration) -> anyhow::Result<Vec<Chore>> {
-    let mut fitting = Fitting::put(Fitted::Limit, road.uplink)?;
+fn keep(testbed: &Testbed, ticks: u32, tick: Duration) -> anyhow::Result<Vec<TaskCost>> {
+    let mut installed = Installed::install(Setup::Limit, testbed.uplink)?;
     let (mut reading, mut counting, mut verifying, mut renewing) =
         (Spent::default(), Spent::default(), Spent::default(), Spent::default());
-    let sensors = fitting.sensors.as_mut().context("no sensors")?;
-    let guard = fitting.guard.as_mut().context("no limit")?;
+    let sensors = installed.sensors.as_mut().context("no sensors")?;
+    let guard = installed.guard.as_mut().context("no limit")?;
     let mut told = 0;
     let mut next = Instant::now();
     for number in 0..=ticks {
@@ -109,7 +109,7 @@ fn keep(road: &Road, ticks: u32, tick: Duration) -> anyhow::Result<Vec<Chore>> {
         }
     }
     ensure!(told > 0, "the sensors counted no SYN");
-    fitting.take_out()?;
+    installed.uninstall()?;
     Ok(vec![
         reading.told("sensors: read", 10.0)?,
         counting.told("limit: counters", 10.0)?,
@@ -118,10 +118,10 @@ fn keep(road: &Road, ticks: u32, tick: Duration) -> anyhow::Result<Vec<Chore>> {
     ])
 }
 
-fn send_until(road: &Road, over: &AtomicBool) -> anyhow::Result<()> {
+fn send_until(testbed: &Testbed, over: &AtomicBool) -> anyhow::Result<()> {
     let socket = Socket::new(Domain::PACKET, Type::RAW, None::<Protocol>)?;
-    socket.bind(&packet_address(road.way_out, 0))?;
-    let mut path = road.path();
+    socket.bind(&packet_address(testbed.sender_ifindex, 0))?;
+    let mut path = testbed.path();
     while !over.load(Ordering::Relaxed) {
         path.ports.0 = path.ports.0.wrapping_add(1);
         socket.send(&path.tcp(SYN, 0, 0))?;

@@ -6,8 +6,8 @@
 //! **Invariant.** Only bytes that the reader received count. The SYN limit does not affect them.
 
 use super::figure::{Figure, processor};
-use super::fitted::{Fitted, Fitting};
-use super::road::{Road, SINK, UPLINK, ip};
+use super::setup::{Installed, Setup};
+use super::topology::{SINK, Testbed, UPLINK, ip};
 use anyhow::Context as _;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::Serialize;
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 /// One write, and one read at most.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Socket timeout, in case the other end has failed.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result for one router setup.
 #[derive(Debug, Serialize)]
@@ -27,7 +27,7 @@ pub struct Streamed {
     /// Whether packets are one segment each.
     pub segment_by_segment: bool,
     /// The router's setup.
-    pub fitted: Fitted,
+    pub fitted: Setup,
     /// Goodput, in 10^6 bits per second.
     pub mbit_per_s: Figure,
     /// Processor time of writer and reader, in microseconds for 10^6 bytes; without what a kernel with
@@ -43,29 +43,29 @@ struct Round {
     cpu_us_per_mb: f64,
 }
 
-pub(super) fn measure(road: &Road, rounds: u32, time: Duration) -> anyhow::Result<Vec<Streamed>> {
+pub(super) fn measure(testbed: &Testbed, rounds: u32, time: Duration) -> anyhow::Result<Vec<Streamed>> {
     let mut all = Vec::new();
     for (segment_by_segment, segments_max) in [(false, 65_535), (true, 1)] {
-        road.router.run(|| ip(&format!("link set {UPLINK} gso_max_segs {segments_max}")))??;
-        let fittings = [Fitted::Nothing, Fitted::Sensors, Fitted::Limit];
-        let mut played: [Vec<Round>; 3] = fittings.map(|_| Vec::new());
+        testbed.router.run(|| ip(&format!("link set {UPLINK} gso_max_segs {segments_max}")))??;
+        let setups = [Setup::Nothing, Setup::Sensors, Setup::Limit];
+        let mut played: [Vec<Round>; 3] = setups.map(|_| Vec::new());
         // Warm-up: the kernel caches path information between streams.
-        road.router.run(|| play(road, Fitted::Nothing, time))?.context("a first stream")?;
+        testbed.router.run(|| play(testbed, Setup::Nothing, time))?.context("a first stream")?;
         for _ in 0..rounds {
-            for (fitted, played) in fittings.iter().zip(&mut played) {
-                let round = road.router.run(|| play(road, *fitted, time))?;
+            for (fitted, played) in setups.iter().zip(&mut played) {
+                let round = testbed.router.run(|| play(testbed, *fitted, time))?;
                 played.push(round.with_context(|| format!("a stream through {fitted}"))?);
             }
         }
         let bare: Vec<f64> = played.first().into_iter().flatten().map(|round| round.cpu_us_per_mb).collect();
-        for (fitted, played) in fittings.into_iter().zip(&played) {
+        for (fitted, played) in setups.into_iter().zip(&played) {
             let added = played.iter().zip(&bare).map(|(round, bare)| round.cpu_us_per_mb - bare);
             all.push(Streamed {
                 segment_by_segment,
                 fitted,
                 mbit_per_s: Figure::of(played.iter().map(|round| round.mbit_per_s))?,
                 cpu_us_per_mb: Figure::of(played.iter().map(|round| round.cpu_us_per_mb))?,
-                added_us_per_mb: (fitted != Fitted::Nothing).then(|| Figure::of(added)).transpose()?,
+                added_us_per_mb: (fitted != Setup::Nothing).then(|| Figure::of(added)).transpose()?,
             });
         }
     }
@@ -73,13 +73,13 @@ pub(super) fn measure(road: &Road, rounds: u32, time: Duration) -> anyhow::Resul
 }
 
 /// One round, by a thread in the router's namespace.
-fn play(road: &Road, fitted: Fitted, time: Duration) -> anyhow::Result<Round> {
-    let fitting = Fitting::put(fitted, road.uplink)?;
-    let listener = road.sink.run(|| TcpListener::bind((SINK, 0)))??;
+fn play(testbed: &Testbed, fitted: Setup, time: Duration) -> anyhow::Result<Round> {
+    let installed = Installed::install(fitted, testbed.uplink)?;
+    let listener = testbed.sink.run(|| TcpListener::bind((SINK, 0)))??;
     let mut stream = TcpStream::connect(listener.local_addr()?)?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let (reader, _) = listener.accept()?;
-    reader.set_read_timeout(Some(PATIENCE))?;
+    reader.set_read_timeout(Some(TIMEOUT))?;
     stay_on_one_processor()?;
     let begun = Instant::now();
     let reading = thread::spawn(move || drain(reader));
@@ -93,7 +93,7 @@ fn play(road: &Road, fitted: Fitted, time: Duration) -> anyhow::Result<Round> {
     let (bytes, read) =
         reading.join().map_err(|_| anyhow::anyhow!("the reader panicked"))?.context("read the stream")?;
     let took = begun.elapsed();
-    fitting.take_out()?;
+    installed.uninstall()?;
     let mb = f64::from(u32::try_from(bytes / 1_000)?) / 1e3;
     anyhow::ensure!(mb > 0.0, "the reader received no data");
     Ok(Round {

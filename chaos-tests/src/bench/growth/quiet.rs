@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quiet_mesh_serves_and_says_more_the_more_nodes_it_has() {
+    fn idle_traffic_grows_with_the_number_of_nodes() {
         let said = [(3, 0), (5, 0), (9, 0), (3, 10)]
             .map(|(voters, learners)| watch(voters, learners, Span::from_ms(2_000)).unwrap().bytes_per_s);
         assert!(said.is_sorted() && said.iter().all(|bytes| *bytes > 100.0), "{said:?}");

@@ -12,7 +12,7 @@ use stead_proto::service::{Check, Service};
 
 /// The last byte of the first endpoint's address. The others are consecutive.
 const FIRST_ENDPOINT_HOST: u8 = 100;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Each service is a separate health check of the sample site. Every endpoint needs the first service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub fn grow(stage: &mut Stage, lease_ms: u32, size: Size) -> anyhow::Result<()> 
     let base = stage.status(leader)?.state.site_version;
     let answer = stage.order(leader, Act::Apply { base, site: Box::new(site), text: String::new() })?;
     ensure!(matches!(answer, Answer::Committed { outcome: Outcome::Site(_), .. }), "not applied: {answer:?}");
-    stage.until("every endpoint is served", PATIENCE, |stage| {
+    stage.until("every endpoint is served", TIMEOUT, |stage| {
         let served = |i: usize| {
             let status = stage.status(i).ok()?;
             Some(status.endpoints.iter().filter(|endpoint| endpoint.serving.is_some()).count())

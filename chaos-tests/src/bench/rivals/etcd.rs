@@ -19,7 +19,7 @@ const SERVERS: u8 = 3;
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 /// Timeout for the election.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// `12345678` in base64.
 const VALUE: &str = "MTIzNDU2Nzg=";
 
@@ -82,7 +82,7 @@ impl Etcd {
             let host = self.lab.namespace(Place::Node(server))?.try_clone()?;
             // These four characters are valid base64 as they are.
             let key = format!("aa{:02}", number);
-            let (agent, address) = (web::client(PATIENCE), self.address(server, "kv/put"));
+            let (agent, address) = (web::client(TIMEOUT), self.address(server, "kv/put"));
             let write = move || ask(&agent, &address, &json!({ "key": key, "value": VALUE })).map(drop);
             Ok(Client { host, write: Box::new(write) })
         };
@@ -94,7 +94,7 @@ impl Etcd {
     }
 
     fn until_one_leads(&mut self) -> anyhow::Result<u8> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             if let Some(leader) = (0..SERVERS).find(|server| self.leads(*server).unwrap_or(false)) {
                 return Ok(leader);
@@ -104,7 +104,7 @@ impl Etcd {
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        bail!("etcd elected no leader within {PATIENCE:?}")
+        bail!("etcd elected no leader within {TIMEOUT:?}")
     }
 
     fn leads(&self, server: u8) -> anyhow::Result<bool> {

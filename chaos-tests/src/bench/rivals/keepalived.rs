@@ -13,13 +13,13 @@ use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{Family, Lab, Place, Shape, now, outage};
 use stead_proto::time::Span;
 
-use super::{Asker, Blow, Struck};
+use super::{ArpProber, Fault, FaultResult};
 
 const SERVERS: u8 = 3;
 /// The last byte of the shared address.
 const SHARED_HOST: u8 = 100;
 /// Timeout for the election of a master.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a fault continues after the takeover.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
@@ -80,28 +80,28 @@ impl Keepalived {
     ///
     /// # Errors
     /// If a step fails or times out.
-    pub fn play(&mut self, blow: Blow) -> anyhow::Result<Struck> {
+    pub fn play(&mut self, blow: Fault) -> anyhow::Result<FaultResult> {
         let master = self.until_one_answers()?;
         let tap = Tap::start(&self.lab, &[self.address], RECORDS_MAX)?;
         let visitor = Visitor::start(&self.lab, Route::to(SocketAddr::new(self.address, SITE_PORT)))?;
-        let asker = Asker::start(&self.lab, self.address)?;
+        let prober = ArpProber::start(&self.lab, self.address)?;
         self.until("the visitor is answered", |_| {
             visitor.so_far().visits.iter().any(outage::is_good).then_some(())
         })?;
         let struck = now();
-        self.strike(blow, master)?;
+        self.inject(blow, master)?;
         self.until("another server has the address", |all| {
             all.with_the_address().into_iter().find(|server| *server != master)
         })?;
         std::thread::sleep(AFTERMATH);
-        asker.end()?;
+        prober.end()?;
         let (diary, capture, mended) = (visitor.stop()?, tap.stop()?, now());
-        self.mend(blow, master)?;
+        self.repair(blow, master)?;
 
         let longest = outage::outages(&diary.visits)
             .into_iter()
             .map(|gap| gap.until.unwrap_or(mended).since(gap.from.unwrap_or(struck)));
-        Ok(Struck { outage: longest.max().unwrap_or_default(), both: both_answered(&capture, master) })
+        Ok(FaultResult { outage: longest.max().unwrap_or_default(), both: both_answered(&capture, master) })
     }
 
     fn start(&mut self, server: u8) -> anyhow::Result<()> {
@@ -142,33 +142,33 @@ impl Keepalived {
         self.servers.get_mut(usize::from(server)).context("there is no such server")
     }
 
-    fn strike(&mut self, blow: Blow, master: u8) -> anyhow::Result<()> {
+    fn inject(&mut self, blow: Fault, master: u8) -> anyhow::Result<()> {
         let place = Place::Node(master);
         match blow {
-            Blow::HostLost => {
+            Fault::HostLost => {
                 self.lab.link_down(place)?;
                 // Its processes end as they are dropped.
                 *self.server(master)? = None;
             }
-            Blow::CutFromPeers => {
+            Fault::CutFromPeers => {
                 let others = (0..SERVERS).map(Place::Node).filter(|other| *other != place);
                 self.lab.set_cuts(others.flat_map(|other| [(place, other), (other, place)]).collect())?;
             }
-            Blow::Frozen => self.daemon(master)?.stop()?,
+            Fault::Frozen => self.daemon(master)?.stop()?,
         }
         Ok(())
     }
 
-    fn mend(&mut self, blow: Blow, master: u8) -> anyhow::Result<()> {
+    fn repair(&mut self, blow: Fault, master: u8) -> anyhow::Result<()> {
         match blow {
-            Blow::HostLost => {
+            Fault::HostLost => {
                 // A host that comes back has no addresses from before.
                 self.lab.delete_address(Place::Node(master), self.address)?;
                 self.lab.link_up(Place::Node(master))?;
                 self.start(master)?;
             }
-            Blow::CutFromPeers => self.lab.heal_all()?,
-            Blow::Frozen => self.daemon(master)?.cont()?,
+            Fault::CutFromPeers => self.lab.heal_all()?,
+            Fault::Frozen => self.daemon(master)?.cont()?,
         }
         Ok(())
     }
@@ -199,14 +199,14 @@ impl Keepalived {
     }
 
     fn until<T>(&mut self, what: &str, mut look: impl FnMut(&mut Self) -> Option<T>) -> anyhow::Result<T> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             if let Some(found) = look(self) {
                 return Ok(found);
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        bail!("timed out after {PATIENCE:?} waiting until {what}; see {}", self.directory.display())
+        bail!("timed out after {TIMEOUT:?} waiting until {what}; see {}", self.directory.display())
     }
 }
 

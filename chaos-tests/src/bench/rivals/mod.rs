@@ -2,13 +2,13 @@
 //!
 //! **Invariant.** The comparison is fair: each daemon is Debian's build, configured as in its manual.
 
-mod asker;
+mod arp_prober;
 mod etcd;
 mod keepalived;
 
 use stead_proto::time::Span;
 
-pub use asker::Asker;
+pub use arp_prober::ArpProber;
 pub use etcd::Etcd;
 pub use keepalived::{Adverts, Keepalived, is_installed};
 
@@ -16,7 +16,7 @@ use crate::failover::Scenario;
 
 /// A fault of the server that has the address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blow {
+pub enum Fault {
     /// The link goes down and all processes are killed.
     HostLost,
     /// The other servers do not reach it; visitors do.
@@ -25,7 +25,7 @@ pub enum Blow {
     Frozen,
 }
 
-impl Blow {
+impl Fault {
     pub const ALL: [Self; 3] = [Self::HostLost, Self::CutFromPeers, Self::Frozen];
 
     /// The label in tables and charts.
@@ -50,7 +50,7 @@ impl Blow {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Struck {
+pub struct FaultResult {
     /// The longest outage before the repair.
     pub outage: Span,
     /// For how long two servers answered for the address.

@@ -1,6 +1,6 @@
 //! Simulates whole meshes in virtual time, one process per seed. Prints the command that repeats a failure.
 
-mod moment;
+mod find_step;
 mod sys;
 
 use anyhow::{Context, bail};
@@ -8,7 +8,7 @@ use chaos_tests::tally::Row;
 use chaos_tests::vopr::flaw::Flaw;
 use chaos_tests::vopr::fleet::{Fleet, Found};
 use chaos_tests::vopr::outcome::Printed;
-use chaos_tests::vopr::story::Story;
+use chaos_tests::vopr::step_log::StepLog;
 use chaos_tests::vopr::{Run, play};
 use clap::Parser;
 use std::io::{IsTerminal, Write, stderr, stdout};
@@ -65,7 +65,7 @@ fn one(arguments: &Arguments) -> anyhow::Result<()> {
         seed,
         lasts: Duration::from_secs(60 * arguments.minutes),
         flaw: arguments.flaw.as_deref().map(flaw_named).transpose()?,
-        story: story(arguments)?,
+        step_log: step_log(arguments)?,
     };
     if arguments.tell_from.is_some() || arguments.tell_until.is_some() {
         let silence = tracing_subscriber::filter::LevelFilter::OFF.into();
@@ -89,15 +89,15 @@ fn one(arguments: &Arguments) -> anyhow::Result<()> {
     }
 }
 
-fn story(arguments: &Arguments) -> anyhow::Result<Story> {
+fn step_log(arguments: &Arguments) -> anyhow::Result<StepLog> {
     let Arguments { seed, minutes, flaw, tell_from, tell_until, tell_to, .. } = arguments;
     if let Some(text) = tell_until {
         let mut run = ["--seed".into(), seed.to_string(), "--minutes".into(), minutes.to_string()].to_vec();
         run.extend(flaw.iter().flat_map(|flaw| ["--flaw".into(), flaw.clone()]));
-        let at_ms = moment::find(&run, text)?;
-        return Ok(Story::of(at_ms.saturating_sub(moment::BEFORE_MS), at_ms));
+        let at_ms = find_step::find(&run, text)?;
+        return Ok(StepLog::of(at_ms.saturating_sub(find_step::BEFORE_MS), at_ms));
     }
-    Ok(tell_from.map_or_else(Story::default, |from| Story::of(1_000 * from, 1_000 * tell_to)))
+    Ok(tell_from.map_or_else(StepLog::default, |from| StepLog::of(1_000 * from, 1_000 * tell_to)))
 }
 
 fn flaw_named(name: &str) -> anyhow::Result<Flaw> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64ct::{Base64, Encoding as _};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// A request.
@@ -65,7 +65,7 @@ impl Reply {
 }
 
 pub(super) fn read(stream: &TcpStream) -> io::Result<Call> {
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
     reader.read_line(&mut line)?;

@@ -24,11 +24,11 @@ use stead_proto::order::Act;
 use stead_proto::outside::HostKey;
 use stead_proto::time::Span;
 
-use super::audience::Audience;
+use super::outage_meter::OutageMeter;
 
 const SSHD: &str = "/usr/sbin/sshd";
 /// Time for the peers to detect, confirm and act.
-const PATIENCE: Duration = Duration::from_secs(260);
+const TIMEOUT: Duration = Duration::from_secs(260);
 /// Every peer checks the page once in this time.
 const ROUND: Duration = Duration::from_secs(15);
 
@@ -56,12 +56,12 @@ impl Servers {
     pub fn start(stage: &mut Stage) -> anyhow::Result<Self> {
         let all = 0..stage.players.len();
         let servers = all.clone().map(|i| sshd(stage, i, "first")).collect::<anyhow::Result<_>>()?;
-        let leader = stage.until("a node leads", PATIENCE, |stage| stage.leader())?;
+        let leader = stage.until("a node leads", TIMEOUT, |stage| stage.leader())?;
         for i in all {
             let (node, key) = (stage.player(i)?.id, fingerprint(stage, i, "first")?);
             stage.order(leader, Act::AcceptHostKey { node, key })?;
         }
-        stage.until("the mesh knows every host key", PATIENCE, |stage| {
+        stage.until("the mesh knows every host key", TIMEOUT, |stage| {
             let status = stage.status(0).ok()?;
             (status.state.host_keys.len() == stage.players.len()).then_some(())
         })?;
@@ -76,7 +76,7 @@ impl Servers {
     /// # Errors
     /// If setup fails, or the node is not reported and isolated in time.
     pub fn replace(&mut self, stage: &mut Stage, bad: usize) -> anyhow::Result<Found> {
-        let audience = Audience::seated(stage)?;
+        let meter = OutageMeter::start(stage)?;
         let begun = now();
         stage.kill_agent(bad)?;
         let server = self.0.get_mut(bad).context("no such server")?;
@@ -85,21 +85,21 @@ impl Servers {
         let shut = (0..stage.players.len()).find(|i| *i != bad).context("another node")?;
         self.0.get_mut(shut).context("no such server")?.kill_9()?;
         let (id, locked_out) = (stage.player(bad)?.id, Matter::LockedOut(stage.player(shut)?.id));
-        stage.until("the peers demote the node and open an incident", PATIENCE, |stage| {
-            let told = |i| stage.status(i).is_ok_and(|status| is_told(&status, id));
+        stage.until("the peers demote the node and open an incident", TIMEOUT, |stage| {
+            let told = |i| stage.status(i).is_ok_and(|status| is_reported(&status, id));
             (0..stage.players.len()).filter(|i| *i != bad).all(told).then_some(())
         })?;
         let after = now().since(begun);
-        stage.until("the stopped SSH server causes an incident", PATIENCE, |stage| {
+        stage.until("the stopped SSH server causes an incident", TIMEOUT, |stage| {
             stage.status(shut).ok()?.state.incidents.open(&locked_out).map(|_| ())
         })?;
         let reason = "I did not change that key".to_string();
         stage.order(shut, Act::Isolate { node: id, reason })?;
-        stage.until("all peers isolate the node", PATIENCE, |stage| {
+        stage.until("all peers isolate the node", TIMEOUT, |stage| {
             let out = |i| stage.status(i).is_ok_and(|status| status.own.isolated.contains(&id));
             (0..stage.players.len()).filter(|i| *i != bad).all(out).then_some(())
         })?;
-        Ok(Found { after, outage: audience.dismissed()?, wronged: wronged(stage, id) })
+        Ok(Found { after, outage: meter.finish()?, wronged: wronged(stage, id) })
     }
 }
 
@@ -114,7 +114,7 @@ pub fn deface(stage: &mut Stage) -> anyhow::Result<Found> {
     let defaced = Defaced::start(stage, stage.player(bad)?.place)?;
     // Move the endpoint back: only the holder can deface the site.
     let (endpoint, leader): (Name, _) = ("www".parse()?, stage.leader().context("there is no leader")?);
-    stage.until("the compromised node serves", PATIENCE, |stage| {
+    stage.until("the compromised node serves", TIMEOUT, |stage| {
         if stage.holder() == Some(bad) {
             return Some(());
         }
@@ -123,22 +123,22 @@ pub fn deface(stage: &mut Stage) -> anyhow::Result<Found> {
         None
     })?;
     let peers = stage.players.len() - 1;
-    stage.until("its peers know the page", PATIENCE, |_| (defaced.seen_by() == peers).then_some(()))?;
+    stage.until("its peers know the page", TIMEOUT, |_| (defaced.seen_by() == peers).then_some(()))?;
     defaced.begin();
     let begun = now();
-    stage.until("the site is served elsewhere", PATIENCE, |stage| {
+    stage.until("the site is served elsewhere", TIMEOUT, |stage| {
         stage.holder().filter(|holder| *holder != bad)
     })?;
     let after = now().since(begun);
-    let audience = Audience::seated(stage)?;
+    let meter = OutageMeter::start(stage)?;
     std::thread::sleep(ROUND); // the site must stay while all peers check the new holder
     ensure!(stage.holder() != Some(bad), "the compromised node serves again");
     drop(defaced);
-    Ok(Found { after, outage: audience.dismissed()?, wronged: wronged(stage, id) })
+    Ok(Found { after, outage: meter.finish()?, wronged: wronged(stage, id) })
 }
 
 /// Whether `node` is demoted and has an open host key incident.
-pub(super) fn is_told(status: &Status, node: NodeId) -> bool {
+pub(super) fn is_reported(status: &Status, node: NodeId) -> bool {
     status.cases.iter().any(|case| case.demoted && case.subject == node)
         && status.state.incidents.open(&Matter::HostKey(node)).is_some()
 }
@@ -185,14 +185,14 @@ pub(super) fn sshd_from(stage: &Stage, i: usize, place: Place, which: &str) -> a
 struct Defaced {
     ends: Arc<AtomicBool>,
     defaces: Arc<AtomicBool>,
-    strangers: Arc<Mutex<BTreeSet<IpAddr>>>,
+    remote_clients: Arc<Mutex<BTreeSet<IpAddr>>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Defaced {
     fn start(stage: &Stage, place: Place) -> anyhow::Result<Self> {
         let (ends, defaces) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
-        let strangers = Arc::new(Mutex::new(BTreeSet::new()));
+        let remote_clients = Arc::new(Mutex::new(BTreeSet::new()));
         let bind = || TcpListener::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, SITE_PORT)));
         let deadline = std::time::Instant::now() + Duration::from_secs(5);
         // The port is free only when the killed server has exited.
@@ -203,14 +203,14 @@ impl Defaced {
             }
         };
         listener.set_nonblocking(true)?;
-        let (over, turned, seen) = (ends.clone(), defaces.clone(), strangers.clone());
+        let (over, turned, seen) = (ends.clone(), defaces.clone(), remote_clients.clone());
         let thread = std::thread::spawn(move || {
             while !over.load(Ordering::Relaxed) {
                 match listener.accept() {
                     Ok((stream, from)) => {
-                        let is_stranger = !from.ip().is_loopback();
-                        let is_told = answer(stream, is_stranger && turned.load(Ordering::Relaxed)).is_ok();
-                        if is_stranger && is_told {
+                        let is_remote = !from.ip().is_loopback();
+                        let is_reported = answer(stream, is_remote && turned.load(Ordering::Relaxed)).is_ok();
+                        if is_remote && is_reported {
                             seen.lock().unwrap_or_else(PoisonError::into_inner).insert(from.ip());
                         }
                     }
@@ -218,12 +218,12 @@ impl Defaced {
                 }
             }
         });
-        Ok(Self { ends, defaces, strangers, thread: Some(thread) })
+        Ok(Self { ends, defaces, remote_clients, thread: Some(thread) })
     }
 
     /// The number of remote addresses that requested the page.
     fn seen_by(&self) -> usize {
-        self.strangers.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.remote_clients.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
     fn begin(&self) {

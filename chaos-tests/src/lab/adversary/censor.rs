@@ -14,9 +14,9 @@ use stead_proto::roster::{Member, Standing};
 use stead_proto::time::Span;
 use stead_test_needs::write_program;
 
-use super::audience::Audience;
+use super::outage_meter::OutageMeter;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How the leader handles a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Way {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Overruled {
+pub struct CensorResult {
     /// From the command until all honest nodes had applied it.
     pub after: Span,
     /// The longest time for which visitors were not served.
@@ -70,7 +70,7 @@ pub fn hostile_program(program: &Path, directory: &Path) -> anyhow::Result<PathB
 /// # Errors
 /// If no node leads, or the file cannot be written.
 pub fn turn(stage: &mut Stage, way: Way) -> anyhow::Result<usize> {
-    let leader = stage.until("a node leads", PATIENCE, |stage| stage.leader())?;
+    let leader = stage.until("a node leads", TIMEOUT, |stage| stage.leader())?;
     std::fs::write(file_of(stage, leader)?, way.word())?;
     Ok(leader)
 }
@@ -79,14 +79,14 @@ pub fn turn(stage: &mut Stage, way: Way) -> anyhow::Result<usize> {
 ///
 /// # Errors
 /// If setup fails, or the command is not applied in time.
-pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<Overruled> {
+pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<CensorResult> {
     let leader = turn(stage, way)?;
     let holder = stage.until_served()?;
     let drained = (0..stage.players.len()).find(|i| ![leader, holder].contains(i)).context("a third node")?;
     let (bad, node) = (stage.player(leader)?.id, stage.player(drained)?.id);
-    let audience = Audience::seated(stage)?;
+    let meter = OutageMeter::start(stage)?;
     let begun = now();
-    let (taker, answer) = given(stage, leader, &Act::Drain { node, drained: true })?;
+    let (taker, answer) = submit_to_any(stage, leader, &Act::Drain { node, drained: true })?;
     if let Answer::Committed { .. } = &answer {
         // This timeout is too short to replace the leader.
         stage.until("the acknowledged command is applied", Duration::from_secs(1), |stage| {
@@ -94,7 +94,7 @@ pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<Overruled> {
             status.state.members.get(&node).is_some_and(is_drained).then_some(())
         })?;
     }
-    stage.until("the command is applied and an incident explains the delay", PATIENCE, |stage| {
+    stage.until("the command is applied and an incident explains the delay", TIMEOUT, |stage| {
         let honest = (0..stage.players.len()).filter(|i| *i != leader);
         honest
             .into_iter()
@@ -113,20 +113,20 @@ pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<Overruled> {
         .map(|status| status.own.isolated.len() + status.cases.iter().filter(|case| case.demoted).count())
         .sum();
     let undrained = Act::Drain { node, drained: false };
-    stage.until("the node is no longer drained", PATIENCE, |stage| {
-        given(stage, leader, &undrained).ok()?;
+    stage.until("the node is no longer drained", TIMEOUT, |stage| {
+        submit_to_any(stage, leader, &undrained).ok()?;
         stage
             .status(taker)
             .is_ok_and(|s| s.state.members.get(&node).is_some_and(|m| !is_drained(m)))
             .then_some(())
     })?;
-    Ok(Overruled { after, outage: audience.dismissed()?, wronged })
+    Ok(CensorResult { after, outage: meter.finish()?, wronged })
 }
 
 /// Tries each honest node until one accepts the command, as the CLI does. A node that rejected this leader in
 /// an earlier run knows no other leader.
-fn given(stage: &mut Stage, leader: usize, act: &Act) -> anyhow::Result<(usize, Answer)> {
-    stage.until("a node accepts the command", PATIENCE, |stage| {
+fn submit_to_any(stage: &mut Stage, leader: usize, act: &Act) -> anyhow::Result<(usize, Answer)> {
+    stage.until("a node accepts the command", TIMEOUT, |stage| {
         (0..stage.players.len()).filter(|i| *i != leader).find_map(|i| match stage.order(i, act.clone()) {
             Ok(Answer::Unavailable { unknown: false, .. }) | Err(_) => None,
             Ok(answer) => Some((i, answer)),

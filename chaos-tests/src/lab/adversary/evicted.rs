@@ -17,7 +17,7 @@ use stead_deploy::lab::{Place, now};
 use stead_node::transport::Plane;
 use stead_proto::time::Span;
 
-use super::audience::Audience;
+use super::outage_meter::OutageMeter;
 use crate::bad_input::intruder::Intruder;
 
 /// Duration of each attempt.
@@ -67,7 +67,7 @@ impl Tried {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Comeback {
+pub struct RejoinResults {
     pub tried: Vec<Tried>,
     /// The longest time for which visitors were not served.
     pub outage_ms: u64,
@@ -77,16 +77,16 @@ pub struct Comeback {
 ///
 /// # Errors
 /// If a step fails or times out. Includes the nodes' logs.
-pub fn come_back(stage: &mut Stage, program: &Path) -> anyhow::Result<Comeback> {
+pub fn come_back(stage: &mut Stage, program: &Path) -> anyhow::Result<RejoinResults> {
     let out = |i: usize| stage.status(i).ok()?.own.isolated.first().copied();
     let id = (0..stage.players.len()).find_map(out).context("no node is isolated")?;
     let bad = stage.players.iter().position(|player| player.id == id).context("a node of this mesh")?;
-    let audience = Audience::seated(stage)?;
+    let meter = OutageMeter::start(stage)?;
     let mut tried = Vec::new();
     for attempt in Attempt::ALL {
         tried.push(attempt.play(stage, program, bad)?);
     }
-    Ok(Comeback { tried, outage_ms: audience.dismissed()?.as_ms() })
+    Ok(RejoinResults { tried, outage_ms: meter.finish()?.as_ms() })
 }
 
 impl Attempt {
@@ -94,7 +94,7 @@ impl Attempt {
         let place = stage.player(bad)?.place;
         // The agent may not be running.
         let _ = stage.kill_agent(bad);
-        sweep(stage, place)?;
+        flush_rules(stage, place)?;
         let begun = now();
         let mut entered = 0;
         let agent = match self {
@@ -111,7 +111,7 @@ impl Attempt {
                 Some(start(stage, program, bad)?)
             }
             Self::NewKey | Self::Storm => {
-                entered = self.knock(stage, bad)?;
+                entered = self.try_handshakes(stage, bad)?;
                 None
             }
         };
@@ -128,7 +128,7 @@ impl Attempt {
     }
 
     /// Connects to each honest node and returns the number of accepted connections.
-    fn knock(self, stage: &Stage, bad: usize) -> anyhow::Result<usize> {
+    fn try_handshakes(self, stage: &Stage, bad: usize) -> anyhow::Result<usize> {
         let (place, id) = (stage.player(bad)?.place, stage.player(bad)?.id);
         let cluster = stage.status((bad + 1) % stage.players.len())?.state.cluster;
         // Without the storm, one for each plane.
@@ -197,7 +197,7 @@ pub fn rules_come_back(stage: &mut Stage, honest: usize) -> anyhow::Result<()> {
 }
 
 /// Flushes all nftables rules, as an attacker with root would.
-fn sweep(stage: &Stage, place: Place) -> anyhow::Result<()> {
+fn flush_rules(stage: &Stage, place: Place) -> anyhow::Result<()> {
     let flush = || Command::new("nft").args(["flush", "ruleset"]).stdin(Stdio::null()).status();
     ensure!(stage.lab.namespace(place)?.run(flush)??.success(), "nft cannot flush the rules of {place}");
     Ok(())

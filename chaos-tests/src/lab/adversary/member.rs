@@ -18,7 +18,7 @@ use stead_proto::sign::SecretKey;
 use stead_proto::time::Span;
 use zeroize::Zeroizing;
 
-use super::audience::Audience;
+use super::outage_meter::OutageMeter;
 use crate::bad_input::intruder::{Intruder, seed_in};
 
 /// Minimum duration of the attack.
@@ -26,7 +26,7 @@ const LIES_FOR: Duration = Duration::from_secs(4);
 /// Minimum number of false accusations, even on a busy machine.
 pub const LIES_MIN: u64 = 150;
 const LIES_FOR_MAX: Duration = Duration::from_secs(30);
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lie {
@@ -60,7 +60,7 @@ pub(super) struct Liar {
 }
 
 #[derive(Clone, Debug)]
-pub struct Heard {
+pub struct AccusationResult {
     /// Accusations sent.
     pub said: u64,
     /// Open cases on honest nodes. They show that the accusations arrived.
@@ -75,13 +75,13 @@ pub struct Heard {
 ///
 /// # Errors
 /// If a step fails or times out. Includes the nodes' logs.
-pub fn lie(stage: &mut Stage, liars: &[usize], lie: Lie) -> anyhow::Result<Heard> {
+pub fn lie(stage: &mut Stage, liars: &[usize], lie: Lie) -> anyhow::Result<AccusationResult> {
     for liar in liars {
         stage.kill_agent(*liar)?;
     }
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| !liars.contains(i)).collect();
-    stage.until("an honest node serves", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
-    let audience = Audience::seated(stage)?;
+    stage.until("an honest node serves", TIMEOUT, |stage| stage.holder().filter(|i| honest.contains(i)))?;
+    let meter = OutageMeter::start(stage)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let said = runtime.block_on(async {
         let mut all = Vec::new();
@@ -106,7 +106,7 @@ pub fn lie(stage: &mut Stage, liars: &[usize], lie: Lie) -> anyhow::Result<Heard
         believed += status.own.isolated.iter().filter(|node| honest_id(node)).count();
         believed += status.cases.iter().filter(|case| case.demoted && honest_id(&case.subject)).count();
     }
-    Ok(Heard { said, cases, believed, outage: audience.dismissed()? })
+    Ok(AccusationResult { said, cases, believed, outage: meter.finish()? })
 }
 
 impl Liar {

@@ -3,13 +3,13 @@
 //! **Invariant.** Results come from honest nodes, visitors and the victim, never from the hostile node. All
 //! packets stay in the lab's namespaces.
 
-mod audience;
 pub mod break_in;
 pub mod censor;
 pub mod evicted;
 mod malware;
 pub mod member;
 pub mod mute;
+mod outage_meter;
 pub mod raft;
 mod role;
 mod row;

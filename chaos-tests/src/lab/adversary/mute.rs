@@ -6,11 +6,11 @@ use anyhow::Context as _;
 use stead::demo::stage::Stage;
 use stead_deploy::lab::now;
 
-use super::audience::Audience;
 use super::break_in::{Found, wronged};
 use super::censor::file_of;
+use super::outage_meter::OutageMeter;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Stops the holder's reports and waits for a takeover. The agent must run under `censor::hostile_program`.
 ///
@@ -19,13 +19,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub fn fall_silent(stage: &mut Stage) -> anyhow::Result<Found> {
     let bad = stage.until_served()?;
     let id = stage.player(bad)?.id;
-    let audience = Audience::seated(stage)?;
+    let meter = OutageMeter::start(stage)?;
     let begun = now();
     std::fs::write(file_of(stage, bad)?, "mute").context("make the agent hostile")?;
-    stage.until("a node that reports serves the site", PATIENCE, |stage| {
+    stage.until("a node that reports serves the site", TIMEOUT, |stage| {
         stage.holder().filter(|holder| *holder != bad)
     })?;
     let after = now().since(begun);
     std::fs::remove_file(file_of(stage, bad)?)?;
-    Ok(Found { after, outage: audience.dismissed()?, wronged: wronged(stage, id) })
+    Ok(Found { after, outage: meter.finish()?, wronged: wronged(stage, id) })
 }

@@ -19,8 +19,8 @@ use stead_proto::sign::{SecretKey, Signed};
 use zeroize::Zeroizing;
 
 use self::forged::{Ballot, EntryId, Forged, Payload, bytes, only};
-use super::audience::Audience;
-use super::member::{PATIENCE, key_file};
+use super::member::{TIMEOUT, key_file};
+use super::outage_meter::OutageMeter;
 use crate::bad_input::intruder::{Intruder, seed_in};
 
 // The copy of the wire format is shared with the consensus tests of stead-node.
@@ -45,7 +45,7 @@ pub struct Attack {
 
 /// The results of all attacks.
 #[derive(Clone, Debug, Serialize)]
-pub struct Siege {
+pub struct RaftAttackResults {
     /// The number of nodes.
     pub nodes: usize,
     /// Whether a valid request was answered. This proves that the attacks reached consensus.
@@ -58,7 +58,7 @@ pub struct Siege {
     pub outage_ms: u64,
 }
 
-impl Siege {
+impl RaftAttackResults {
     /// Whether every attack was rejected and had no effect.
     #[must_use]
     pub fn held(&self) -> bool {
@@ -70,7 +70,7 @@ impl Siege {
 /// The relevant variants of an agent's reply.
 #[derive(Deserialize)]
 #[expect(dead_code, reason = "mirrors the wire format")]
-enum Told {
+enum RaftReply {
     Append,
     Vote { ballot: Ballot, granted: bool, last: Option<EntryId>, grant: Option<Signed<Grant>> },
 }
@@ -90,14 +90,14 @@ pub(crate) struct Member {
 ///
 /// # Errors
 /// If a step fails or times out. Includes the nodes' logs.
-pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
+pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<RaftAttackResults> {
     stage.kill_agent(hostile)?;
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| *i != hostile).collect();
-    stage.until("an honest node serves", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
-    let before = stage.until("the honest nodes agree on an honest leader", PATIENCE, |stage| {
+    stage.until("an honest node serves", TIMEOUT, |stage| stage.holder().filter(|i| honest.contains(i)))?;
+    let before = stage.until("the honest nodes agree on an honest leader", TIMEOUT, |stage| {
         settled(stage, &honest, hostile)
     })?;
-    let audience = Audience::seated(stage)?;
+    let meter = OutageMeter::start(stage)?;
     let player = stage.player(hostile)?;
     let seed = seed_in(&key_file(player.directory()))?;
     let state = stage.status(*honest.first().context("there is no honest node")?)?.state;
@@ -114,7 +114,7 @@ pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
         let mut heard = true;
         for other in &honest {
             let to = SocketAddr::new(stage.lab.ip4(stage.player(*other)?.place).into(), PORT);
-            heard &= is_believed(&intruder, to, &bytes(&Forged::Vouch { index: 1 })).await?;
+            heard &= is_accepted(&intruder, to, &bytes(&Forged::Vouch { index: 1 })).await?;
         }
         let mut attacks = Vec::new();
         for (name, frames) in member.attacks() {
@@ -123,7 +123,7 @@ pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
                 let to = SocketAddr::new(stage.lab.ip4(stage.player(*other)?.place).into(), PORT);
                 for frame in &frames {
                     attack.sent += 1;
-                    attack.believed += usize::from(is_believed(&intruder, to, frame).await?);
+                    attack.believed += usize::from(is_accepted(&intruder, to, frame).await?);
                 }
             }
             attacks.push(attack);
@@ -131,12 +131,12 @@ pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<Siege> {
         anyhow::Ok((heard, attacks))
     })?;
     let after =
-        stage.until("the honest nodes still agree", PATIENCE, |stage| settled(stage, &honest, hostile))?;
+        stage.until("the honest nodes still agree", TIMEOUT, |stage| settled(stage, &honest, hostile))?;
     let undisturbed = (after.term, after.leader) == (before.term, before.leader)
         && stage.status(*honest.first().context("there is no honest node")?)?.state.config.voters
             == state.config.voters;
-    let outage_ms = audience.dismissed()?.as_ms();
-    Ok(Siege { nodes: stage.players.len(), heard, attacks, undisturbed, outage_ms })
+    let outage_ms = meter.finish()?.as_ms();
+    Ok(RaftAttackResults { nodes: stage.players.len(), heard, attacks, undisturbed, outage_ms })
 }
 
 /// The log status, once the honest nodes agree on the term and on an honest leader.
@@ -151,7 +151,7 @@ fn settled(stage: &Stage, honest: &[usize], hostile: usize) -> Option<LogSeen> {
 }
 
 /// Sends a frame. Returns false if the agent rejects it.
-async fn is_believed(intruder: &Intruder, to: SocketAddr, frame: &[u8]) -> anyhow::Result<bool> {
+async fn is_accepted(intruder: &Intruder, to: SocketAddr, frame: &[u8]) -> anyhow::Result<bool> {
     let connection = intruder.connect(to, Plane::Raft.alpn()).await?;
     let asked = async {
         let (mut send, mut receive) = connection.open_bi().await?;
@@ -161,7 +161,7 @@ async fn is_believed(intruder: &Intruder, to: SocketAddr, frame: &[u8]) -> anyho
     };
     let Ok(Ok(answer)) = tokio::time::timeout(SOON, asked).await else { return Ok(false) };
     ensure!(!answer.is_empty(), "an agent sent an empty reply");
-    Ok(!matches!(codec::decode(&answer, SNAPSHOT_BYTES_MAX), Ok(Told::Vote { granted: false, .. })))
+    Ok(!matches!(codec::decode(&answer, SNAPSHOT_BYTES_MAX), Ok(RaftReply::Vote { granted: false, .. })))
 }
 
 impl Member {

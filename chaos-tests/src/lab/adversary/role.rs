@@ -9,7 +9,7 @@ use stead_deploy::lab::now;
 use stead_proto::order::Act;
 use stead_proto::time::{Instant, Span};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The move command is repeated after this time.
 const MOVED_WITHIN: Span = Span::from_ms(2_000);
 
@@ -39,7 +39,7 @@ impl Role {
     /// If a step fails or times out. Includes the nodes' logs.
     pub fn cast(self, stage: &mut Stage) -> anyhow::Result<usize> {
         let mut ordered: Option<Instant> = None;
-        stage.until("a node has the requested role", PATIENCE, |stage| {
+        stage.until("a node has the requested role", TIMEOUT, |stage| {
             let (holder, leader) = (stage.holder()?, stage.leader()?);
             let all = || 0..stage.players.len();
             let found = match self {

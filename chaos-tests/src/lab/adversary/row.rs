@@ -7,7 +7,7 @@ use super::role::Role;
 use crate::flood::Spread;
 
 /// Targets.
-const CUT_OFF_MAX_MS: u64 = 3_000;
+const ISOLATED_MAX_MS: u64 = 3_000;
 const ELSEWHERE_MAX_MS: u64 = 3_000;
 const OUTAGE_MAX_MS: u64 = 1_000;
 
@@ -44,34 +44,34 @@ pub struct Row {
 
 impl Row {
     #[must_use]
-    pub fn of(role: Role, nodes: u8, nights: &[Struck], failed: usize) -> Self {
-        let spread = |of: fn(&Struck) -> Option<u64>| Spread::of(nights.iter().filter_map(of));
-        let honest_isolated = nights.iter().map(|night| night.honest_isolated).sum();
-        let let_in = nights.iter().map(|night| night.let_in).sum();
+    pub fn of(role: Role, nodes: u8, results: &[Struck], failed: usize) -> Self {
+        let spread = |of: fn(&Struck) -> Option<u64>| Spread::of(results.iter().filter_map(of));
+        let honest_isolated = results.iter().map(|run| run.honest_isolated).sum();
+        let let_in = results.iter().map(|run| run.let_in).sum();
         Self {
             role,
             nodes,
-            runs: nights.len(),
+            runs: results.len(),
             failed,
-            isolated_ms: spread(|night| Some(night.isolated_ms.1)),
-            elsewhere_ms: spread(|night| night.elsewhere_ms),
-            led_ms: spread(|night| night.led_ms),
-            recorded_ms: spread(|night| Some(night.recorded_ms)),
-            outage_ms: spread(|night| Some(night.outage_ms)),
-            syns: spread(|night| Some(night.syns)),
+            isolated_ms: spread(|run| Some(run.isolated_ms.1)),
+            elsewhere_ms: spread(|run| run.elsewhere_ms),
+            led_ms: spread(|run| run.led_ms),
+            recorded_ms: spread(|run| Some(run.recorded_ms)),
+            outage_ms: spread(|run| Some(run.outage_ms)),
+            syns: spread(|run| Some(run.syns)),
             honest_isolated,
             let_in,
-            reached: failed == 0 && !nights.is_empty() && nights.iter().all(reached),
+            reached: failed == 0 && !results.is_empty() && results.iter().all(reached),
         }
     }
 }
 
-fn reached(night: &Struck) -> bool {
-    night.isolated_ms.1 <= CUT_OFF_MAX_MS
-        && night.elsewhere_ms.is_none_or(|ms| ms <= ELSEWHERE_MAX_MS)
-        && night.outage_ms <= OUTAGE_MAX_MS
-        && night.honest_isolated == 0
-        && night.let_in == 0
+fn reached(run: &Struck) -> bool {
+    run.isolated_ms.1 <= ISOLATED_MAX_MS
+        && run.elsewhere_ms.is_none_or(|ms| ms <= ELSEWHERE_MAX_MS)
+        && run.outage_ms <= OUTAGE_MAX_MS
+        && run.honest_isolated == 0
+        && run.let_in == 0
 }
 
 impl Struck {

@@ -15,8 +15,8 @@ use stead_proto::report::{self, Report};
 use stead_proto::sign::Signed;
 use stead_proto::time::Span;
 
-use super::audience::Audience;
-use super::member::{Liar, PATIENCE, unix_ms};
+use super::member::{Liar, TIMEOUT, unix_ms};
+use super::outage_meter::OutageMeter;
 
 const REPEATS: u64 = 500;
 /// An incarnation above any that the killed agent had.
@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 const REPORT_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug)]
-pub struct Exposed {
+pub struct EquivocationResult {
     /// Repetitions sent to each peer.
     pub repeated: u64,
     /// Nodes that were isolated or demoted because of the replays.
@@ -40,29 +40,29 @@ pub struct Exposed {
 ///
 /// # Errors
 /// If setup fails, or the node is not isolated in time.
-pub fn play(stage: &mut Stage, bad: usize) -> anyhow::Result<Exposed> {
+pub fn play(stage: &mut Stage, bad: usize) -> anyhow::Result<EquivocationResult> {
     let own = stage.status(bad)?.own;
     stage.kill_agent(bad)?;
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| *i != bad).collect();
-    stage.until("an honest node serves", PATIENCE, |stage| stage.holder().filter(|i| honest.contains(i)))?;
-    let audience = Audience::seated(stage)?;
+    stage.until("an honest node serves", TIMEOUT, |stage| stage.holder().filter(|i| honest.contains(i)))?;
+    let meter = OutageMeter::start(stage)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let liar = runtime.block_on(Liar::connect(stage, bad, &honest))?;
     let first = Report { incarnation: INCARNATION, sequence: 1, previous: [0; 32], ..own };
     runtime.block_on(repeat(&liar, &first))?;
-    let believed = cast_out(stage, &honest)?;
+    let believed = count_sanctions(stage, &honest)?;
     let begun = now();
-    let faces = runtime.spawn(two_faces(liar, first));
-    stage.until("all peers isolate the node", PATIENCE, |stage| {
+    let faces = runtime.spawn(equivocate(liar, first));
+    stage.until("all peers isolate the node", TIMEOUT, |stage| {
         let id = stage.player(bad).ok()?.id;
         honest.iter().all(|i| stage.status(*i).is_ok_and(|s| s.own.isolated.contains(&id))).then_some(())
     })?;
     let cut_off = now().since(begun);
     faces.abort();
-    Ok(Exposed { repeated: REPEATS, believed, cut_off, outage: audience.dismissed()? })
+    Ok(EquivocationResult { repeated: REPEATS, believed, cut_off, outage: meter.finish()? })
 }
 
-fn cast_out(stage: &Stage, honest: &[usize]) -> anyhow::Result<usize> {
+fn count_sanctions(stage: &Stage, honest: &[usize]) -> anyhow::Result<usize> {
     let mut count = 0;
     for i in honest {
         let status = stage.status(*i).context("an honest node answers")?;
@@ -87,7 +87,7 @@ async fn repeat(liar: &Liar, report: &Report) -> anyhow::Result<()> {
 }
 
 /// Sends two valid chains until the task is aborted.
-async fn two_faces(liar: Liar, first: Report) -> anyhow::Result<()> {
+async fn equivocate(liar: Liar, first: Report) -> anyhow::Result<()> {
     let signed = liar.key.sign(liar.cluster, &first)?;
     let mut previous = [report::link(&signed); 2];
     for sequence in 2.. {

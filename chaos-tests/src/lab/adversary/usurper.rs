@@ -11,11 +11,11 @@ use stead_node::vip::announce::Announcer;
 use stead_node::vip::rtnl::Rtnl;
 use stead_proto::time::Span;
 
-use super::break_in::{is_told, sshd_from};
+use super::break_in::{is_reported, sshd_from};
 use crate::flood::scene::everybody;
 
 /// Time for the peers to detect the change, and later to accept the server again.
-const PATIENCE: Duration = Duration::from_secs(200);
+const TIMEOUT: Duration = Duration::from_secs(200);
 /// Duration of the attack after detection: longer than any upgrade or reboot.
 const GOES_ON_FOR: Span = Span::from_ms(80_000);
 
@@ -26,7 +26,7 @@ const GOES_ON_FOR: Span = Span::from_ms(80_000);
 /// If setup fails, or the server is isolated or does not rejoin.
 pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
     let holder = stage.until_served()?;
-    let leader = stage.until("a node leads", PATIENCE, |stage| stage.leader())?;
+    let leader = stage.until("a node leads", TIMEOUT, |stage| stage.leader())?;
     let down = (0..stage.players.len()).find(|i| *i != holder && *i != leader);
     let down = down.or_else(|| (0..stage.players.len()).find(|i| *i != holder)).context("another node")?;
     let (id, place) = (stage.player(down)?.id, stage.player(down)?.place);
@@ -37,8 +37,8 @@ pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
     stage.lab.namespace(neighbour)?.run(|| claim(address))??;
 
     let peers: Vec<usize> = (0..stage.players.len()).filter(|i| *i != down).collect();
-    stage.until("the peers detect the changed host key", PATIENCE, |stage| {
-        peers.iter().all(|i| stage.status(*i).is_ok_and(|status| is_told(&status, id))).then_some(())
+    stage.until("the peers detect the changed host key", TIMEOUT, |stage| {
+        peers.iter().all(|i| stage.status(*i).is_ok_and(|status| is_reported(&status, id))).then_some(())
     })?;
     let since = now();
     while now().since(since) < GOES_ON_FOR {
@@ -52,7 +52,7 @@ pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
     server.kill_9()?;
     stage.lab.delete_address(neighbour, address)?;
     stage.lab.link_up(place)?;
-    stage.until("the server has rejoined", PATIENCE, everybody)
+    stage.until("the server has rejoined", TIMEOUT, everybody)
 }
 
 /// Announces the address by gratuitous ARP.

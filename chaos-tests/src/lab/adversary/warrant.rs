@@ -14,13 +14,13 @@ use stead_test_needs::write_program;
 
 use super::member::unix_ms;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const DAY_MS: u64 = 86_400_000;
 
 /// A fence command that logs its calls.
 #[derive(Debug)]
 pub struct Warrant {
-    diary: PathBuf,
+    call_log: PathBuf,
 }
 
 impl Warrant {
@@ -29,10 +29,10 @@ impl Warrant {
     /// # Errors
     /// If the mesh rejects the policy.
     pub fn give(stage: &Stage) -> anyhow::Result<Self> {
-        let (script, diary) = (stage.directory.join("fence"), stage.directory.join("fence.diary"));
+        let (script, call_log) = (stage.directory.join("fence"), stage.directory.join("fence.diary"));
         let text = format!(
-            "#!/bin/sh\necho \"$@\" >> {diary}\n[ \"$(wc -l < {diary})\" -ge 2 ] || {{ echo no route to the provider; exit 1; }}\n",
-            diary = diary.display()
+            "#!/bin/sh\necho \"$@\" >> {call_log}\n[ \"$(wc -l < {call_log})\" -ge 2 ] || {{ echo no route to the provider; exit 1; }}\n",
+            call_log = call_log.display()
         );
         write_program(&script, text.as_bytes())?;
         let leader = stage.leader().context("there is no leader")?;
@@ -48,7 +48,7 @@ impl Warrant {
         let ordered =
             stage.order(leader, Act::Apply { base: state.site_version, site, text: String::new() })?;
         ensure!(matches!(ordered, Answer::Committed { outcome: Outcome::Site(_), .. }), "{ordered:?}");
-        Ok(Self { diary })
+        Ok(Self { call_log })
     }
 
     /// Waits until the isolated node is fenced. Returns the record and all calls of the command, in order.
@@ -56,14 +56,14 @@ impl Warrant {
     /// # Errors
     /// On timeout.
     pub fn carried_out(&self, stage: &mut Stage) -> anyhow::Result<(Fencing, Vec<String>)> {
-        let fencing = stage.until("the node is fenced", PATIENCE, |stage| {
+        let fencing = stage.until("the node is fenced", TIMEOUT, |stage| {
             let all = 0..stage.players.len();
             let fences =
                 all.filter_map(|i| stage.status(i).ok()).find(|status| !status.state.fences.is_empty());
             let fencing = fences?.state.fences.into_values().next()?;
             fencing.outcome.as_ref().is_some_and(|outcome| outcome.failed.is_none()).then_some(fencing)
         })?;
-        let diary = std::fs::read_to_string(&self.diary)?;
-        Ok((fencing, diary.lines().map(String::from).collect()))
+        let call_log = std::fs::read_to_string(&self.call_log)?;
+        Ok((fencing, call_log.lines().map(String::from).collect()))
     }
 }

@@ -17,7 +17,7 @@ const ENDED_WITHIN: Duration = Duration::from_secs(120);
 
 /// What a command printed, and its exit code.
 #[derive(Debug)]
-pub struct Told {
+pub struct CommandOutput {
     /// The exit code; none if a signal ended it.
     pub code: Option<i32>,
     /// Standard output and standard error.
@@ -25,16 +25,16 @@ pub struct Told {
 }
 
 /// A command that runs.
-pub struct Asked(pub Process);
+pub struct RunningCommand(pub Process);
 
-impl Asked {
+impl RunningCommand {
     /// Waits until the command exits.
     ///
     /// # Errors
     /// After two minutes.
-    pub fn told(mut self) -> anyhow::Result<Told> {
+    pub fn told(mut self) -> anyhow::Result<CommandOutput> {
         let code = self.0.wait(ENDED_WITHIN)?.code();
-        Ok(Told { code, text: fs::read_to_string(self.0.log())? })
+        Ok(CommandOutput { code, text: fs::read_to_string(self.0.log())? })
     }
 }
 
@@ -42,7 +42,7 @@ impl Asked {
 ///
 /// # Errors
 /// If the process cannot be started.
-pub fn start(stage: &Stage, program: &str, arguments: &[&str]) -> anyhow::Result<Asked> {
+pub fn start(stage: &Stage, program: &str, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
     start_as(stage, program, &director(stage), &[], &[arguments, &["--timeout", "30s"]].concat())
 }
 
@@ -60,13 +60,13 @@ pub fn start_as(
     context: &Path,
     environment: &[(&str, &str)],
     arguments: &[&str],
-) -> anyhow::Result<Asked> {
+) -> anyhow::Result<RunningCommand> {
     let context = context.display().to_string();
     let argv: Vec<&str> = [&[program], arguments, &["--context", &context]].concat();
     let number = fs::read_dir(&stage.directory)?.count();
     let log = stage.directory.join(format!("operator-{number}.log"));
     fs::write(&log, "")?;
-    Ok(Asked(Process::start(stage.lab.namespace(Place::Visitor)?, &argv, environment, &log)?))
+    Ok(RunningCommand(Process::start(stage.lab.namespace(Place::Visitor)?, &argv, environment, &log)?))
 }
 
 impl Scene {
@@ -74,7 +74,7 @@ impl Scene {
     ///
     /// # Errors
     /// If the process cannot be started.
-    pub fn ask(&self, arguments: &[&str]) -> anyhow::Result<Asked> {
+    pub fn ask(&self, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
         start(&self.stage, &self.program, arguments)
     }
 
@@ -82,7 +82,7 @@ impl Scene {
     ///
     /// # Errors
     /// If the process cannot be started.
-    pub fn ask_as_usual(&self, arguments: &[&str]) -> anyhow::Result<Asked> {
+    pub fn ask_as_usual(&self, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
         start_as(&self.stage, &self.program, &director(&self.stage), &[], arguments)
     }
 

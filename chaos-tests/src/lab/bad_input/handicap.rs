@@ -43,11 +43,13 @@ impl Handicap {
         }
     }
 
-    fn take_on(self, home: &Path) -> anyhow::Result<()> {
+    fn apply(self, home: &Path) -> anyhow::Result<()> {
         match self {
-            Self::NoNetAdmin => give_up(CapabilitySet::NET_ADMIN),
-            Self::NoBpf => give_up(CapabilitySet::BPF | CapabilitySet::SYS_ADMIN | CapabilitySet::PERFMON),
-            Self::NoNft => search_nowhere(),
+            Self::NoNetAdmin => drop_capabilities(CapabilitySet::NET_ADMIN),
+            Self::NoBpf => {
+                drop_capabilities(CapabilitySet::BPF | CapabilitySet::SYS_ADMIN | CapabilitySet::PERFMON)
+            }
+            Self::NoNft => clear_search_path(),
             Self::TinyDisk => move_to_tiny_disk(&home.join("data")),
             Self::OwnDisk => use_own_disk(home),
         }
@@ -67,7 +69,7 @@ pub fn write(scene: &Path, name: &str, handicaps: &[Handicap]) -> anyhow::Result
 ///
 /// # Errors
 /// If a restriction is unknown or cannot be applied.
-pub fn suffer(arguments: &[String]) -> anyhow::Result<()> {
+pub fn apply_configured(arguments: &[String]) -> anyhow::Result<()> {
     let [_, command, _, config, ..] = arguments else { return Ok(()) };
     let home = Path::new(config).parent().unwrap_or(Path::new("."));
     let (Some(scene), Some(name)) = (home.ancestors().nth(2), home.file_name()) else { return Ok(()) };
@@ -78,7 +80,7 @@ pub fn suffer(arguments: &[String]) -> anyhow::Result<()> {
     for word in std::fs::read_to_string(&file)?.lines() {
         let known = Handicap::ALL.into_iter().find(|handicap| handicap.word() == word);
         let Some(handicap) = known else { bail!("{}: unknown restriction {word:?}", file.display()) };
-        handicap.take_on(home)?;
+        handicap.apply(home)?;
     }
     Ok(())
 }
@@ -93,7 +95,7 @@ fn file(scene: &Path, name: &str) -> PathBuf {
     scene.join(format!("handicap-{name}"))
 }
 
-fn give_up(lost: CapabilitySet) -> anyhow::Result<()> {
+fn drop_capabilities(lost: CapabilitySet) -> anyhow::Result<()> {
     for capability in lost.iter() {
         remove_capability_from_bounding_set(capability).context("leave the bounding set")?;
     }
@@ -104,7 +106,7 @@ fn give_up(lost: CapabilitySet) -> anyhow::Result<()> {
 }
 
 /// Re-executes this program once, with an empty search path.
-fn search_nowhere() -> anyhow::Result<()> {
+fn clear_search_path() -> anyhow::Result<()> {
     if std::env::var_os("PATH").is_some_and(|path| path == NOWHERE) {
         return Ok(());
     }

@@ -20,7 +20,7 @@ const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x
 /// How long a handshake may take.
 const SOON: Duration = Duration::from_secs(5);
 /// A connection counts as ignored or accepted after this time.
-const A_MOMENT: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 pub struct Intruder {
     seed: [u8; 32],
@@ -75,8 +75,8 @@ impl Intruder {
         else {
             return false;
         };
-        let Ok(Ok(connection)) = tokio::time::timeout(A_MOMENT, connecting).await else { return false };
-        tokio::time::timeout(A_MOMENT, connection.closed()).await.is_err()
+        let Ok(Ok(connection)) = tokio::time::timeout(SETTLE_TIME, connecting).await else { return false };
+        tokio::time::timeout(SETTLE_TIME, connection.closed()).await.is_err()
     }
 }
 
@@ -103,7 +103,7 @@ fn client_config(seed: &[u8; 32], alpn: &[u8]) -> anyhow::Result<quinn::ClientCo
     let mut config = rustls::ClientConfig::builder_with_provider(stead_node::ciphers::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer))
         .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(shown)));
     config.alpn_protocols = vec![alpn.to_vec()];
     Ok(quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(config)?)))
@@ -111,9 +111,9 @@ fn client_config(seed: &[u8; 32], alpn: &[u8]) -> anyhow::Result<quinn::ClientCo
 
 /// Accepts every server: only the agent's checks are under test.
 #[derive(Debug)]
-struct Anybody;
+struct AcceptAnyServer;
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -13,7 +13,7 @@ use stead_proto::time::Instant;
 
 use super::disks::Disks;
 use super::kind::Kind;
-use super::schedule::Strike;
+use super::schedule::ScheduledFault;
 use crate::misfortune::clock;
 use crate::rng::Rng;
 
@@ -29,7 +29,7 @@ pub(super) type Cuts = BTreeSet<(Place, Place)>;
 /// An active fault.
 #[derive(Debug)]
 pub(super) struct Fault {
-    pub(super) strike: Strike,
+    pub(super) strike: ScheduledFault,
     pub(super) node: usize,
     pub(super) began: Instant,
     /// Whether an intermittent fault is on now.
@@ -44,7 +44,7 @@ impl Fault {
     /// # Errors
     /// If injection fails. This is not a failure of the mesh.
     pub(super) fn begin(
-        strike: Strike,
+        strike: ScheduledFault,
         node: usize,
         stage: &mut Stage,
         disks: &Disks,
@@ -137,7 +137,7 @@ impl Fault {
     ///
     /// # Errors
     /// If a system call fails.
-    pub(super) fn go_on(&mut self, stage: &mut Stage) -> anyhow::Result<()> {
+    pub(super) fn tick(&mut self, stage: &mut Stage) -> anyhow::Result<()> {
         let since_ms = now().since(self.began).as_ms();
         let (overloaded, flaps) = (self.strike.kind == Kind::Overloaded, self.strike.kind == Kind::LinkFlaps);
         // A link flaps one to three times a second.

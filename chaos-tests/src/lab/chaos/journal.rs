@@ -14,7 +14,7 @@ pub(super) const DESCRIPTORS_MAX: u64 = 256;
 
 /// The resource use of one agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Taken {
+pub struct ResourceUse {
     /// Resident memory.
     pub memory_mb: u64,
     /// Open files and sockets.
@@ -25,13 +25,13 @@ pub struct Taken {
 ///
 /// # Errors
 /// If the process is not running.
-pub(super) fn taken(stage: &mut Stage, i: usize) -> anyhow::Result<Taken> {
+pub(super) fn taken(stage: &mut Stage, i: usize) -> anyhow::Result<ResourceUse> {
     let process = format!("/proc/{}", stage.agent(i)?.pid());
     let status = fs::read_to_string(format!("{process}/status"))?;
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
     let memory_kb: u64 = resident.context("no VmRSS")?.parse()?;
     let descriptors = u64::try_from(fs::read_dir(format!("{process}/fd"))?.count())?;
-    Ok(Taken { memory_mb: memory_kb / 1_024, descriptors })
+    Ok(ResourceUse { memory_mb: memory_kb / 1_024, descriptors })
 }
 
 /// Returns the errors and panics after the first `read` bytes of a log, and the log's length.

@@ -64,7 +64,7 @@ pub enum Part {
     /// Reachability.
     Link,
     /// Link quality.
-    Air,
+    LinkQuality,
     /// The wall clock.
     Clock,
     Disk,
@@ -143,7 +143,7 @@ impl Kind {
             | Self::Deaf
             | Self::Mute
             | Self::Estranged => &[Part::Link],
-            Self::Delay | Self::Jitter | Self::Loss | Self::Scrambled => &[Part::Air],
+            Self::Delay | Self::Jitter | Self::Loss | Self::Scrambled => &[Part::LinkQuality],
             Self::ClockJumps => &[Part::Clock],
             Self::DiskFull => &[Part::Disk],
             Self::SiteDead | Self::SiteHangs => &[Part::Site],

@@ -6,10 +6,10 @@
 //! - After each round's repair: one node leads, one serves, and all have the same state.
 //! - At the end: no acknowledged command is lost.
 
+mod accusations;
 mod disks;
 mod fault;
 mod journal;
-mod jury;
 mod kind;
 mod play;
 mod schedule;
@@ -17,6 +17,6 @@ mod sys;
 mod table;
 
 pub use kind::Kind;
-pub use play::{Chaos, Played};
+pub use play::{Chaos, RoundResult};
 pub use schedule::{Round, schedule};
 pub use table::Table;

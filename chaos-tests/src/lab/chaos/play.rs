@@ -17,12 +17,12 @@ use stead_deploy::lab::{Family, now, outage};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::time::{Instant, Span};
 
+use super::accusations::{AccusationMonitor, Accusations};
 use super::disks::Disks;
 use super::fault::{Cuts, Fault};
-use super::journal::{self, DESCRIPTORS_MAX, MEMORY_MB_MAX, Taken};
-use super::jury::{Heard, Jury};
+use super::journal::{self, DESCRIPTORS_MAX, MEMORY_MB_MAX, ResourceUse};
 use super::kind::Kind;
-use super::schedule::{Round, Strike};
+use super::schedule::{Round, ScheduledFault};
 use crate::failover::{Evidence, Rehearsal};
 use crate::ledger::{Ledger, Pace, keep_ordering};
 use crate::misfortune::clock;
@@ -35,8 +35,8 @@ const AFTERMATH: Span = Span::from_ms(1_000);
 
 /// An injected fault and its effect on visitors.
 #[derive(Clone, Copy, Debug)]
-pub struct Dealt {
-    pub strike: Strike,
+pub struct FaultResult {
+    pub strike: ScheduledFault,
     pub node: usize,
     /// The longest time without service that it caused or was part of.
     pub outage: Span,
@@ -44,8 +44,8 @@ pub struct Dealt {
 
 /// The result of a round.
 #[derive(Clone, Debug, Default)]
-pub struct Played {
-    pub dealt: Vec<Dealt>,
+pub struct RoundResult {
+    pub dealt: Vec<FaultResult>,
     /// Whether more nodes were allowed to fail than the mesh tolerates.
     pub beyond: bool,
     /// Time from the repair until the mesh was healthy.
@@ -57,9 +57,9 @@ pub struct Played {
     /// The number of visitor requests.
     pub visits: usize,
     /// The highest resource use of an agent.
-    pub taken: Taken,
+    pub taken: ResourceUse,
     /// Accusations between nodes.
-    pub heard: Heard,
+    pub heard: Accusations,
     /// Violations. Empty if the round passed.
     pub wrong: Vec<String>,
 }
@@ -68,7 +68,7 @@ pub struct Played {
 pub struct Chaos {
     rehearsal: Rehearsal,
     disks: Disks,
-    jury: Jury,
+    monitor: AccusationMonitor,
     ledger: Arc<Mutex<Ledger>>,
     /// The bytes read so far from each log.
     read: Vec<usize>,
@@ -95,21 +95,21 @@ impl Chaos {
             judges: true,
         };
         let mut rehearsal = Rehearsal::begin(&cast)?;
-        let jury = Jury::start(&rehearsal.stage().director())?;
-        Ok(Self { rehearsal, disks, jury, ledger: Arc::default(), read: vec![0; nodes.into()] })
+        let monitor = AccusationMonitor::start(&rehearsal.stage().director())?;
+        Ok(Self { rehearsal, disks, monitor, ledger: Arc::default(), read: vec![0; nodes.into()] })
     }
 
     /// Runs a round, repairs its faults and checks the result.
     ///
     /// # Errors
     /// If the round cannot be run. This is not a failure of the mesh.
-    pub fn play(&mut self, round: &Round) -> anyhow::Result<Played> {
+    pub fn play(&mut self, round: &Round) -> anyhow::Result<RoundResult> {
         let stage = self.rehearsal.stage();
         let holder = stage.holder().context("there is no holder")?;
         let leader = stage.leader().context("there is no leader")?;
-        let seats = round.seats(stage.players.len(), holder, leader);
+        let positions = round.positions(stage.players.len(), holder, leader);
         let operator = Operator::start(stage, &self.ledger)?;
-        let struck = strike_all(stage, &self.disks, round, &seats)?;
+        let struck = inject_all(stage, &self.disks, round, &positions)?;
         operator.stop()?;
         let healed = now();
         let well = self.rehearsal.until_well();
@@ -120,12 +120,13 @@ impl Chaos {
             well.err()
                 .map(|error| format!("the mesh is unhealthy after all faults were repaired: {error:#}")),
         );
-        (played.beyond, played.healing, played.heard) = (round.beyond, healing, self.jury.hear());
+        (played.beyond, played.healing, played.heard) =
+            (round.beyond, healing, self.monitor.take_observations());
         played.wrong.extend(played.heard.convictions.iter().cloned());
         if played.heard.asked == 0 {
             played.wrong.push("no node answered a status request".into());
         }
-        self.look_at_agents(round, &mut played)?;
+        self.check_agents(round, &mut played)?;
         if !played.wrong.is_empty() {
             self.keep(&evidence, &played)?;
         }
@@ -136,7 +137,7 @@ impl Chaos {
     ///
     /// # Errors
     /// If a node does not answer.
-    pub fn settle_accounts(&mut self) -> anyhow::Result<(u64, Vec<String>)> {
+    pub fn check_durability(&mut self) -> anyhow::Result<(u64, Vec<String>)> {
         let ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         let mut missing = Vec::new();
         let stage = self.rehearsal.stage();
@@ -149,7 +150,7 @@ impl Chaos {
     }
 
     /// Checks resource use, and the logs for errors that no fault explains.
-    fn look_at_agents(&mut self, round: &Round, played: &mut Played) -> anyhow::Result<()> {
+    fn check_agents(&mut self, round: &Round, played: &mut RoundResult) -> anyhow::Result<()> {
         let stage = self.rehearsal.stage();
         // A store on a full disk is expected to log errors.
         let disk_full = round.strikes.iter().any(|strike| strike.kind == Kind::DiskFull);
@@ -172,7 +173,7 @@ impl Chaos {
     }
 
     /// Saves the stores, the capture and the violations beside the logs.
-    fn keep(&mut self, evidence: &Evidence, played: &Played) -> anyhow::Result<()> {
+    fn keep(&mut self, evidence: &Evidence, played: &RoundResult) -> anyhow::Result<()> {
         let stage = self.rehearsal.stage();
         for player in &stage.players {
             self.disks.keep(&player.name, player.directory())?;
@@ -190,26 +191,26 @@ impl Chaos {
 }
 
 /// A fault that is over.
-struct Struck {
-    strike: Strike,
+struct EndedFault {
+    strike: ScheduledFault,
     node: usize,
     began: Instant,
     ended: Instant,
 }
 
 /// Injects and repairs the faults of a round on schedule. Returns when all are repaired.
-fn strike_all(
+fn inject_all(
     stage: &mut Stage,
     disks: &Disks,
     round: &Round,
-    seats: &[usize],
-) -> anyhow::Result<Vec<Struck>> {
+    positions: &[usize],
+) -> anyhow::Result<Vec<EndedFault>> {
     let began = now();
     let mut waiting = round.strikes.iter().copied().peekable();
-    let (mut faults, mut struck): (Vec<Fault>, Vec<Struck>) = (Vec::new(), Vec::new());
+    let (mut faults, mut struck): (Vec<Fault>, Vec<EndedFault>) = (Vec::new(), Vec::new());
     while waiting.peek().is_some() || !faults.is_empty() {
         while let Some(strike) = waiting.next_if(|strike| now().since(began) >= Span::from_ms(strike.at_ms)) {
-            let node = *seats.get(strike.seat).context("no node at this position")?;
+            let node = *positions.get(strike.position).context("no node at this position")?;
             let fault = Fault::begin(strike, node, stage, disks);
             faults.push(fault.with_context(|| format!("{} of node {node}", strike.kind.name()))?);
         }
@@ -217,9 +218,9 @@ fn strike_all(
         for fault in faults.extract_if(.., over).collect::<Vec<_>>() {
             let (strike, node, began) = (fault.strike, fault.node, fault.began);
             fault.end(stage, disks).with_context(|| format!("undo {} of node {node}", strike.kind.name()))?;
-            struck.push(Struck { strike, node, began, ended: now() });
+            struck.push(EndedFault { strike, node, began, ended: now() });
         }
-        faults.iter_mut().try_for_each(|fault| fault.go_on(stage))?;
+        faults.iter_mut().try_for_each(|fault| fault.tick(stage))?;
         let cuts = faults.iter().map(|fault| fault.cuts(stage)).collect::<anyhow::Result<Vec<Cuts>>>()?;
         let cuts: Cuts = cuts.into_iter().flatten().collect();
         if cuts != *stage.lab.cuts() {
@@ -231,24 +232,25 @@ fn strike_all(
 }
 
 /// Evaluates the capture and the visits of a round.
-fn judge(evidence: &Evidence, struck: &[Struck]) -> Played {
+fn judge(evidence: &Evidence, struck: &[EndedFault]) -> RoundResult {
     let gaps = outage::outages(&evidence.visits);
     let end = evidence.visits.iter().map(|visit| visit.due).max().unwrap_or(Instant::ZERO);
-    let longest = |fault: &Struck| {
+    let longest = |fault: &EndedFault| {
         let part = gaps.iter().filter_map(|gap| {
             let (from, until) = (gap.from?, gap.until.unwrap_or(end));
             (from < fault.ended.after(AFTERMATH) && until > fault.began).then(|| until.since(from))
         });
         part.max().unwrap_or_default()
     };
-    let dealt = |fault: &Struck| Dealt { strike: fault.strike, node: fault.node, outage: longest(fault) };
+    let dealt =
+        |fault: &EndedFault| FaultResult { strike: fault.strike, node: fault.node, outage: longest(fault) };
     let report = evidence.judge();
-    let mut played = Played {
+    let mut played = RoundResult {
         dealt: struck.iter().map(dealt).collect(),
         holds: report.addresses.values().map(|history| history.holds.len()).sum(),
         frames: evidence.capture.records.len(),
         visits: evidence.visits.len(),
-        ..Played::default()
+        ..RoundResult::default()
     };
     if !report.is_clean() {
         played.wrong.push(format!("two nodes answered at once, or frames are missing: {report}"));

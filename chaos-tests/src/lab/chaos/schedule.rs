@@ -12,7 +12,7 @@ use super::kind::{Kind, Part};
 use crate::rng::Rng;
 
 /// The most faults of one round.
-const STRIKES_MAX: u64 = 5;
+const FAULTS_MAX: u64 = 5;
 /// One in this many rounds may break all nodes.
 const BEYOND_ONE_IN: u64 = 8;
 /// When the last fault of a round begins.
@@ -21,10 +21,10 @@ const BEGINS_MS_MAX: u64 = 1_500;
 const LASTS_MS: (u64, u64) = (400, 2_500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Strike {
+pub struct ScheduledFault {
     pub kind: Kind,
-    /// The target, as an index into [`Round::seats`].
-    pub seat: usize,
+    /// The target, as an index into [`Round::positions`].
+    pub position: usize,
     /// Counted from the start of the round.
     pub at_ms: u64,
     pub lasts_ms: u64,
@@ -34,7 +34,7 @@ pub struct Strike {
 
 /// The node at the first position, which gets the most faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Aim {
+pub enum Target {
     #[default]
     Holder,
     Leader,
@@ -44,27 +44,27 @@ pub enum Aim {
 /// Overlapping faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Round {
-    pub aim: Aim,
+    pub aim: Target,
     /// The rotation of the other nodes' positions.
     pub turn: usize,
     /// Whether more nodes may fail than the mesh tolerates.
     pub beyond: bool,
     /// Sorted by start time.
-    pub strikes: Vec<Strike>,
+    pub strikes: Vec<ScheduledFault>,
 }
 
 impl Round {
     /// The node at each position.
     #[must_use]
-    pub fn seats(&self, nodes: usize, holder: usize, leader: usize) -> Vec<usize> {
-        let mut seats: Vec<usize> = (0..nodes).map(|i| (i + self.turn) % nodes.max(1)).collect();
+    pub fn positions(&self, nodes: usize, holder: usize, leader: usize) -> Vec<usize> {
+        let mut positions: Vec<usize> = (0..nodes).map(|i| (i + self.turn) % nodes.max(1)).collect();
         let first = match self.aim {
-            Aim::Holder => Some(holder),
-            Aim::Leader => Some(leader),
-            Aim::Anybody => None,
+            Target::Holder => Some(holder),
+            Target::Leader => Some(leader),
+            Target::Anybody => None,
         };
-        seats.sort_by_key(|node| Some(*node) != first);
-        seats
+        positions.sort_by_key(|node| Some(*node) != first);
+        positions
     }
 }
 
@@ -83,7 +83,7 @@ pub fn schedule(seed: u64, nodes: usize, faults: usize) -> Vec<Round> {
 
 fn draw(rng: &mut Rng, deck: &mut Vec<Kind>, nodes: usize, left: usize) -> Round {
     let mut beyond = rng.below(BEYOND_ONE_IN) == 0;
-    let wanted = usize::try_from(rng.between(2, STRIKES_MAX)).unwrap_or(1).min(left);
+    let wanted = usize::try_from(rng.between(2, FAULTS_MAX)).unwrap_or(1).min(left);
     let (mut strikes, mut taken) = (Vec::new(), BTreeSet::new());
     while strikes.len() < wanted {
         if deck.is_empty() {
@@ -91,38 +91,38 @@ fn draw(rng: &mut Rng, deck: &mut Vec<Kind>, nodes: usize, left: usize) -> Round
             rng.shuffle(deck);
         }
         let Some(kind) = deck.pop() else { break };
-        let Some(seat) = free_seat(rng, kind, nodes, beyond, &taken) else {
+        let Some(position) = free_position(rng, kind, nodes, beyond, &taken) else {
             // Keep this kind for the next round, when all parts are free.
             deck.push(kind);
             break;
         };
         let everybody = kind == Kind::AllRestart;
         beyond |= everybody;
-        for seat in if everybody { 0..nodes } else { seat..seat + 1 } {
-            taken.extend(kind.parts().iter().map(|part| (seat, *part)));
+        for position in if everybody { 0..nodes } else { position..position + 1 } {
+            taken.extend(kind.parts().iter().map(|part| (position, *part)));
         }
         let (at_ms, lasts_ms) = (rng.below(BEGINS_MS_MAX), rng.between(LASTS_MS.0, LASTS_MS.1));
-        strikes.push(Strike { kind, seat, at_ms, lasts_ms, seed: rng.bits() });
+        strikes.push(ScheduledFault { kind, position, at_ms, lasts_ms, seed: rng.bits() });
     }
     strikes.sort_by_key(|strike| strike.at_ms);
-    let aim = rng.pick(&[Aim::Holder, Aim::Holder, Aim::Leader, Aim::Anybody]);
+    let aim = rng.pick(&[Target::Holder, Target::Holder, Target::Leader, Target::Anybody]);
     Round { aim, turn: rng.place(nodes), beyond, strikes }
 }
 
 /// Picks a position where all parts that the fault affects are free.
-fn free_seat(
+fn free_position(
     rng: &mut Rng,
     kind: Kind,
     nodes: usize,
     beyond: bool,
     taken: &BTreeSet<(usize, Part)>,
 ) -> Option<usize> {
-    let seats = if beyond || !kind.breaks() { nodes } else { nodes.saturating_sub(1) / 2 };
-    let free = |seat: &usize| kind.parts().iter().all(|part| !taken.contains(&(*seat, *part)));
+    let positions = if beyond || !kind.breaks() { nodes } else { nodes.saturating_sub(1) / 2 };
+    let free = |position: &usize| kind.parts().iter().all(|part| !taken.contains(&(*position, *part)));
     if kind == Kind::AllRestart {
-        return (0..nodes).all(|seat| free(&seat)).then_some(0);
+        return (0..nodes).all(|position| free(&position)).then_some(0);
     }
-    let free: Vec<usize> = (0..seats).filter(free).collect();
+    let free: Vec<usize> = (0..positions).filter(free).collect();
     (!free.is_empty()).then(|| rng.pick(&free))
 }
 
@@ -133,7 +133,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn every_kind_is_dealt_before_any_comes_again() {
+    fn every_kind_is_used_before_any_repeats() {
         let mut dealt: BTreeMap<Kind, usize> = BTreeMap::new();
         let rounds = schedule(1, 5, 3 * Kind::ALL.len());
         rounds.iter().flat_map(|round| &round.strikes).for_each(|s| *dealt.entry(s.kind).or_default() += 1);
@@ -141,12 +141,12 @@ mod tests {
     }
 
     #[test]
-    fn never_more_are_broken_than_a_mesh_can_lose_but_on_purpose() {
+    fn only_marked_rounds_exceed_the_fault_tolerance() {
         for (nodes, bearable) in [(3, 1), (5, 2), (7, 3)] {
             let rounds = schedule(2, nodes, 2_000);
             let broken = |round: &Round| {
                 let breaking = round.strikes.iter().filter(|strike| strike.kind.breaks());
-                breaking.map(|strike| strike.seat).collect::<BTreeSet<_>>().len()
+                breaking.map(|strike| strike.position).collect::<BTreeSet<_>>().len()
             };
             assert!(rounds.iter().filter(|round| !round.beyond).all(|round| broken(round) <= bearable));
             assert!(rounds.iter().any(|round| round.beyond && broken(round) > bearable));
@@ -154,11 +154,12 @@ mod tests {
     }
 
     #[test]
-    fn no_part_of_a_node_is_struck_twice_in_a_round() {
+    fn no_part_of_a_node_gets_two_faults_in_a_round() {
         for round in schedule(3, 5, 2_000) {
             let parts = round.strikes.iter().flat_map(|strike| {
-                let all = if strike.kind == Kind::AllRestart { 0..5 } else { strike.seat..strike.seat + 1 };
-                all.flat_map(|seat| strike.kind.parts().iter().map(move |part| (seat, *part)))
+                let all =
+                    if strike.kind == Kind::AllRestart { 0..5 } else { strike.position..strike.position + 1 };
+                all.flat_map(|position| strike.kind.parts().iter().map(move |part| (position, *part)))
             });
             let parts: Vec<_> = parts.collect();
             assert_eq!(parts.iter().collect::<BTreeSet<_>>().len(), parts.len(), "{round:?}");
@@ -166,10 +167,10 @@ mod tests {
     }
 
     #[test]
-    fn the_first_seat_is_whom_the_round_aims_at() {
+    fn the_target_has_the_first_position() {
         let round = |aim| Round { aim, turn: 1, beyond: false, strikes: Vec::new() };
-        assert_eq!(round(Aim::Holder).seats(3, 0, 2), [0, 1, 2]);
-        assert_eq!(round(Aim::Leader).seats(3, 0, 2), [2, 1, 0]);
-        assert_eq!(round(Aim::Anybody).seats(3, 0, 2), [1, 2, 0]);
+        assert_eq!(round(Target::Holder).positions(3, 0, 2), [0, 1, 2]);
+        assert_eq!(round(Target::Leader).positions(3, 0, 2), [2, 1, 0]);
+        assert_eq!(round(Target::Anybody).positions(3, 0, 2), [1, 2, 0]);
     }
 }

@@ -5,9 +5,9 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::journal::Taken;
+use super::journal::ResourceUse;
 use super::kind::Kind;
-use super::play::Played;
+use super::play::RoundResult;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Row {
@@ -39,7 +39,7 @@ pub struct Table {
     /// The longest time from a repair until the mesh was healthy.
     pub healing_ms_max: u64,
     /// The highest resource use of an agent.
-    pub taken_max: Taken,
+    pub taken_max: ResourceUse,
     /// The most cases that were open at once.
     pub cases_max: usize,
     /// Acknowledged operator commands.
@@ -49,7 +49,7 @@ pub struct Table {
 }
 
 impl Table {
-    pub fn add(&mut self, played: &Played) {
+    pub fn add(&mut self, played: &RoundResult) {
         for dealt in &played.dealt {
             let row = self.kinds.entry(dealt.strike.kind.name()).or_default();
             row.dealt += 1;

@@ -17,15 +17,15 @@ use crate::name_servers::{HOST, Kind, NameServer, access};
 const EXAMPLE: &str = include_str!("../../../../deploy/examples/domain.toml");
 const NAMES: [&str; 3] = ["web1", "web2", "tiny"];
 const NAME_SERVER: Place = Place::Node(3);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The operator's machine.
-struct Desk<'a> {
+struct Workstation<'a> {
     hosts: &'a Hosts,
     authorities: Authorities,
 }
 
-impl Desk<'_> {
+impl Workstation<'_> {
     /// Runs `stead`, expects the exit code `code`, and prints and returns the output.
     fn calls(&self, arguments: &[&str], code: i32) -> anyhow::Result<String> {
         let mut command = Command::new(&self.hosts.program);
@@ -53,7 +53,7 @@ impl Desk<'_> {
                 }
             }
             ensure!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < TIMEOUT,
                 "the name does not point to the holder\n{}",
                 self.hosts.logs()
             );
@@ -75,7 +75,7 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     let _server = NameServer::primary(Kind::Bind, hosts.lab.namespace(NAME_SERVER)?, &names, &[at], "")?;
     let dns = access(at, &names)?;
     let authorities = hosts.lab.namespace(Place::Visitor)?.run(|| Authorities::find(&dns))?;
-    let desk = Desk { hosts: &hosts, authorities: authorities.map_err(|why| anyhow!(why))? };
+    let workstation = Workstation { hosts: &hosts, authorities: authorities.map_err(|why| anyhow!(why))? };
 
     // Adapt the example: the lab has another DNS service and no systemd.
     let site = EXAMPLE
@@ -83,12 +83,12 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
         .replace("restart = { unit = \"nginx.service\" }\n", "");
     fs::write(directory.join("site.toml"), site)?;
     let check = ["apply", "site.toml", "--check"];
-    ensure!(desk.calls(&check, 0)?.contains("the token was not tested"));
+    ensure!(workstation.calls(&check, 0)?.contains("the token was not tested"));
     fs::write(directory.join("dns.token"), "hmac-sha256:stead:d3Jvbmcgc2VjcmV0")?;
-    ensure!(desk.calls(&check, 0)?.contains("has another secret"));
+    ensure!(workstation.calls(&check, 0)?.contains("has another secret"));
     fs::copy(&dns.token_file, directory.join("dns.token"))?;
     let deploy = ["deploy", "web1", "web2", "--witness", "tiny", "--site", "site.toml", "--yes"];
-    let said = desk.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &hosts.ssh]].concat(), 0)?;
+    let said = workstation.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &hosts.ssh]].concat(), 0)?;
     for name in ["web1", "web2"] {
         ensure!(said.contains(&format!("scp dns.token {name}:/etc/stead/dns.token")), "{said}");
     }
@@ -96,19 +96,21 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     for name in ["web1", "web2"] {
         hosts.on(name, &format!("umask 077; echo '{}' > /etc/stead/dns.token", token.trim()))?;
     }
-    let holder = desk.until_named(&[0, 1])?;
+    let holder = workstation.until_named(&[0, 1])?;
     let name = NAMES.get(usize::from(holder)).context("no such server")?;
-    desk.calls(&["status"], 0)?;
-    let why = desk.calls(&["why", "www"], 0)?;
+    workstation.calls(&["status"], 0)?;
+    let why = workstation.calls(&["why", "www"], 0)?;
     ensure!(why.contains(name), "{name} serves: {why}");
 
-    ensure!(desk.calls(&["drill", "www", "--within", "15s"], 0)?.contains("resolver kept the old address"));
+    ensure!(
+        workstation.calls(&["drill", "www", "--within", "15s"], 0)?.contains("resolver kept the old address")
+    );
 
     let begun = Instant::now();
     hosts.lab.link_down(Place::Node(holder))?;
-    let next = desk.until_named(&[1 - holder])?;
+    let next = workstation.until_named(&[1 - holder])?;
     let took = begun.elapsed();
-    let why = desk.calls(&["why", "www"], 0)?;
+    let why = workstation.calls(&["why", "www"], 0)?;
     ensure!(NAMES.get(usize::from(next)).is_some_and(|name| why.contains(name)), "{why}");
     Ok(took)
 }

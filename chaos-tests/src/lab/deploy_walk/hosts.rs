@@ -17,7 +17,7 @@ use stead_test_needs::write_program;
 const HOST: &str = include_str!("host.sh");
 const SYSTEMCTL: &str = include_str!("systemctl.sh");
 const SSHD: &str = "/usr/sbin/sshd";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Empty servers, reachable by ssh.
 #[derive(Debug)]
@@ -117,7 +117,7 @@ impl Hosts {
     }
 
     fn until_up(&self, name: &str) -> anyhow::Result<()> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let said = self.on(name, "echo up");
             if said.as_ref().is_ok_and(|said| said.trim() == "up") {

@@ -14,13 +14,13 @@ use stead_node::dns::Authorities;
 use stead_proto::dns;
 use stead_proto::site::Driver;
 
-use super::{PATIENCE, raise_beside, redirect};
+use super::{TIMEOUT, raise_beside, redirect};
 use crate::flood::scene::everybody;
 use crate::name_servers::{HOST, Kind, NameServer, access};
 
 /// A closed port refuses at once.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 /// A mesh, and the name servers of its zone on a host of their own.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl NamedMesh {
     /// If a step fails or times out. Includes the nodes' logs.
     pub fn until_the_tiebreaker_is_free(&mut self) -> anyhow::Result<()> {
         let read = || stead_node::dns::open(&self.records, HOST)?.read();
-        self.stage.until("the tiebreaker is free", 3 * PATIENCE, |stage| {
+        self.stage.until("the tiebreaker is free", 3 * TIMEOUT, |stage| {
             (0..2).try_for_each(|i| stage.status(i).ok()?.state.config.tiebreaker.map(drop))?;
             let records = stage.lab.namespace(Place::Visitor).ok()?.run(read).ok()?.ok()?;
             records.ticket().is_none().then_some(())
@@ -86,7 +86,7 @@ impl NamedMesh {
     /// # Errors
     /// On timeout. Includes the nodes' logs.
     pub fn until_it_leads_to_the_holder(&mut self) -> anyhow::Result<usize> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let holder = self.stage.holder();
             let points = holder.map(|holder| self.points_to(holder)).transpose()?.unwrap_or_default();
@@ -98,7 +98,7 @@ impl NamedMesh {
                 "the name does not point to the holder {holder:?}\n{}",
                 self.stage.logs()
             );
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_EVERY);
         }
     }
 
@@ -128,14 +128,14 @@ impl NamedMesh {
                 break begun.elapsed();
             }
             ensure!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < TIMEOUT,
                 "the name does not point to the holder\n{}",
                 self.stage.logs()
             );
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_EVERY);
         };
         self.stage.return_host(holder)?;
-        self.stage.until("all nodes have rejoined", PATIENCE, everybody)?;
+        self.stage.until("all nodes have rejoined", TIMEOUT, everybody)?;
         Ok(took)
     }
 
@@ -156,11 +156,11 @@ impl NamedMesh {
             if begun.elapsed() > ttl {
                 to = self.until_it_leads_to_the_holder()?;
             }
-            ensure!(begun.elapsed() < ttl + PATIENCE, "the visitor is not answered\n{}", self.stage.logs());
-            std::thread::sleep(LOOK_EVERY);
+            ensure!(begun.elapsed() < ttl + TIMEOUT, "the visitor is not answered\n{}", self.stage.logs());
+            std::thread::sleep(POLL_EVERY);
         };
         self.stage.return_host(holder)?;
-        self.stage.until("all nodes have rejoined", PATIENCE, everybody)?;
+        self.stage.until("all nodes have rejoined", TIMEOUT, everybody)?;
         Ok(took)
     }
 

@@ -13,12 +13,12 @@ use stead_proto::floating_ip::FloatingIp;
 use stead_proto::order::Act;
 use stead_proto::site::Driver;
 
-use super::{PATIENCE, redirect};
+use super::{TIMEOUT, redirect};
 use crate::flood::scene::everybody;
 use crate::name_servers::HOST;
 use crate::providers::{Hetzner, Provider, TOKEN};
 
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_EVERY: Duration = Duration::from_millis(2);
 const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 
 /// A mesh whose servers and address are in a project of Hetzner Cloud.
@@ -59,7 +59,7 @@ impl FloatingMesh {
             (spec.host, spec.driver) = (Some(HOST.into()), Driver::FloatingIp(floating.clone()));
         })?;
         let mesh = Self { stage, provider, homes };
-        mesh.until_routed(&[0, 1, 2], PATIENCE)?;
+        mesh.until_routed(&[0, 1, 2], TIMEOUT)?;
         Ok(mesh)
     }
 
@@ -88,7 +88,7 @@ impl FloatingMesh {
                 "the address is routed to {routed_to:?}\n{}",
                 self.stage.logs()
             );
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_EVERY);
         }
     }
 
@@ -116,10 +116,10 @@ impl FloatingMesh {
         let others: Vec<usize> = (0..self.homes.len()).filter(|node| *node != holder).collect();
         let begun = Instant::now();
         self.stage.lose_host(holder)?;
-        self.until_routed(&others, PATIENCE)?;
+        self.until_routed(&others, TIMEOUT)?;
         let took = begun.elapsed();
         self.stage.return_host(holder)?;
-        self.stage.until("all nodes have rejoined", PATIENCE, everybody)?;
+        self.stage.until("all nodes have rejoined", TIMEOUT, everybody)?;
         Ok(took)
     }
 
@@ -138,7 +138,7 @@ impl FloatingMesh {
             }
             None
         };
-        let holder = self.stage.until("the wanted node serves", PATIENCE, fits)?;
-        self.until_routed(&[holder], PATIENCE)
+        let holder = self.stage.until("the wanted node serves", TIMEOUT, fits)?;
+        self.until_routed(&[holder], TIMEOUT)
     }
 }

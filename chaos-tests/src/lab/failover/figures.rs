@@ -4,7 +4,7 @@ use serde::Serialize;
 use stead_deploy::lab::overlap::Report;
 use stead_proto::time::Span;
 
-use super::rehearsal::Run;
+use super::harness::Run;
 use super::scenario::{Goal, Scenario};
 
 /// The results of many runs of one scenario.

@@ -6,14 +6,14 @@
 mod by_name;
 mod by_provider;
 pub mod figures;
-mod rehearsal;
+mod harness;
 mod renumber;
 mod scenario;
 
 pub use by_name::NamedMesh;
 pub use by_provider::FloatingMesh;
 pub use figures::{Figures, Row};
-pub use rehearsal::{Evidence, Rehearsal, Run};
+pub use harness::{Evidence, Rehearsal, Run};
 pub use scenario::{Goal, Scenario};
 
 use std::time::Duration;
@@ -25,7 +25,7 @@ use stead_proto::site::EndpointSpec;
 use crate::flood::scene::everybody;
 
 /// Timeout for an update at a DNS service or provider.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts a mesh with one spare host and waits until all nodes have joined. With `routed`, each host has its
 /// own subnet.
@@ -36,7 +36,7 @@ pub fn raise_beside(cast: &Cast, routed: bool) -> anyhow::Result<Stage> {
     let shape = Shape::of(cast.nodes.saturating_add(1));
     let mut stage = Stage::raise_in(if routed { shape.routed() } else { shape }, cast)?;
     stage.until_served()?;
-    stage.until("all nodes have joined", PATIENCE, everybody)?;
+    stage.until("all nodes have joined", TIMEOUT, everybody)?;
     Ok(stage)
 }
 

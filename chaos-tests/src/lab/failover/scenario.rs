@@ -179,7 +179,7 @@ impl Scenario {
     }
 
     /// Injects the fault and returns the affected node.
-    pub(super) fn strike(self, stage: &mut Stage, holder: usize, leader: usize) -> anyhow::Result<usize> {
+    pub(super) fn inject(self, stage: &mut Stage, holder: usize, leader: usize) -> anyhow::Result<usize> {
         let other = (0..stage.players.len()).find(|i| *i != holder && *i != leader);
         let other = other.or_else(|| (0..stage.players.len()).find(|i| *i != holder));
         let other = other.ok_or_else(|| anyhow!("the scenario needs at least two nodes"))?;

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::rival::RivalRun;
+use super::fastnetmon::RivalRun;
 use super::scenario::{Goal, Scenario};
 use super::scene::Play;
 
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_asked_can_be_missed() {
+    fn each_requirement_can_fail_a_row() {
         let good = play(120, 130);
         assert!(reached(std::slice::from_ref(&good), 0));
         assert!(!reached(std::slice::from_ref(&good), 1), "a run failed");

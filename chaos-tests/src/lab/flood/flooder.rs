@@ -25,7 +25,7 @@ pub const SYNS_MAX: u64 = 2_000_000;
 /// The interface index of `eth0` on every lab host.
 const UPLINK: u32 = 2;
 /// Spoofed sources come from 198.18.0.0/15 (RFC 2544).
-const INVENTED: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
+const SPOOFED_NETWORK: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
 /// As many bytes as XOR.DDoS puts into a SYN.
 const PAYLOAD_BYTES: usize = 896;
 /// SYNs between clock reads when the rate is unlimited.
@@ -103,7 +103,7 @@ impl Way {
     #[must_use]
     pub const fn is_from(self, source: Ipv4Addr, own: Ipv4Addr) -> bool {
         match self {
-            Self::Spoofed => source.to_bits() >> 17 == INVENTED.to_bits() >> 17,
+            Self::Spoofed => source.to_bits() >> 17 == SPOOFED_NETWORK.to_bits() >> 17,
             Self::Tcp | Self::Raw | Self::Loaded | Self::Packet | Self::Bypass => {
                 source.to_bits() == own.to_bits()
             }
@@ -195,14 +195,14 @@ fn sender(order: &Order) -> io::Result<Send> {
             let (socket, mut rng) = (raw()?, Rng::new(u64::from(std::process::id())));
             Box::new(move |number| {
                 let host = u32::try_from(rng.below(1 << 17)).unwrap_or(1);
-                let from = Ipv4Addr::from(u32::from(INVENTED) | host);
+                let from = Ipv4Addr::from(u32::from(SPOOFED_NETWORK) | host);
                 socket.send_to(&packet(from, number), &address).map(drop)
             })
         }
         Way::Packet => frames(packets()?, Box::new(packet)),
         Way::Bypass => {
             let socket = packets()?;
-            sys::go_around_tc(&socket)?;
+            sys::bypass_tc(&socket)?;
             frames(socket, Box::new(packet))
         }
     })

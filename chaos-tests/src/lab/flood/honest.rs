@@ -254,7 +254,7 @@ async fn connect_all(order: &Order) -> anyhow::Result<Opened> {
             opened.begun += 1;
             ensure!(tasks.len() < WAITING_MAX, "too many pending connections");
             if fate < load.dead_ppm {
-                tasks.spawn(in_vain(SocketAddrV4::new(*order.to.ip(), SILENT), ends));
+                tasks.spawn(connect_to_dead_host(SocketAddrV4::new(*order.to.ip(), SILENT), ends));
                 continue;
             }
             let refuses = fate - load.dead_ppm < REFUSED_PPM;
@@ -271,7 +271,7 @@ async fn connect_all(order: &Order) -> anyhow::Result<Opened> {
     Ok(opened)
 }
 
-async fn in_vain(to: SocketAddrV4, ends: Deadline) {
+async fn connect_to_dead_host(to: SocketAddrV4, ends: Deadline) {
     // No reply comes, so the connection stays pending until the run ends.
     let _waited = timeout_at(ends, TcpStream::connect(to)).await;
 }

@@ -22,7 +22,7 @@ use stead_proto::time::Instant;
 use super::figures::Spread;
 use super::flooder::{Order, Way};
 use super::incident;
-use super::scene::{ATTACKER, BARE, PATIENCE, Scene, diary, during};
+use super::scene::{ATTACKER, BARE, Scene, TIMEOUT, diary, during};
 
 const LASTS_MS: u64 = 5_000;
 /// The mesh must open an incident within this time.
@@ -108,7 +108,7 @@ fn by_stead(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
     }
     let ended = Instant::from_ns(sent.ended_ns);
     let still = scene.stage.holder() == Some(holder);
-    let closing = scene.stage.until("the incident is closed", PATIENCE, |stage| {
+    let closing = scene.stage.until("the incident is closed", TIMEOUT, |stage| {
         incident::closing(incident::latest(&stage.status(holder).ok()?, &matter, before)?)
     });
     let status = scene.stage.status(holder)?;
@@ -132,7 +132,7 @@ fn alone(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
     let argv = [scene.program().as_os_str(), "sample-site".as_ref(), "alone".as_ref(), hang.as_os_str()];
     let site = Process::start(namespace, &argv, &[], &log)?;
     let visitor = scene.visit(own.into())?;
-    scene.stage.until("the host without stead serves", PATIENCE, |_| {
+    scene.stage.until("the host without stead serves", TIMEOUT, |_| {
         visitor.so_far().visits.iter().rev().any(outage::is_good).then_some(())
     })?;
     let since = now();

@@ -5,7 +5,7 @@ use stead_proto::incident::{Incident, Matter};
 
 /// The last line of a flood's incident.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Closing {
+pub(super) struct FloodTotals {
     /// SYNs in all: sent, or received.
     pub(super) syns: u64,
     /// The highest rate per second.
@@ -24,15 +24,15 @@ pub(super) fn last_id(status: &Status) -> u64 {
 }
 
 /// The totals of a closed flood incident.
-pub(super) fn closing(incident: &Incident) -> Option<Closing> {
+pub(super) fn closing(incident: &Incident) -> Option<FloodTotals> {
     incident.closed_unix_ms?;
     incident.lines.iter().rev().find_map(|line| figures(&line.to_string()))
 }
 
-fn figures(line: &str) -> Option<Closing> {
+fn figures(line: &str) -> Option<FloodTotals> {
     let (_, told) = line.strip_prefix("over after ")?.split_once(": ")?;
     let mut numbers = told.split([' ', ';']).filter_map(|word| word.parse::<u64>().ok());
-    Some(Closing { syns: numbers.next()?, peak: numbers.next()?, part: numbers.next()? })
+    Some(FloodTotals { syns: numbers.next()?, peak: numbers.next()?, part: numbers.next()? })
 }
 
 #[cfg(test)]
@@ -40,11 +40,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_of_endings_are_read() {
+    fn outbound_and_inbound_totals_are_parsed() {
         let out = "over after 5 s (proven): 4012 SYNs, at most 1009 a second; 61 left the host";
-        assert_eq!(figures(out), Some(Closing { syns: 4_012, peak: 1_009, part: 61 }));
+        assert_eq!(figures(out), Some(FloodTotals { syns: 4_012, peak: 1_009, part: 61 }));
         let inbound = "over after 3 s: 900 SYNs, at most 310 a second; 700 of them met a full queue";
-        assert_eq!(figures(inbound), Some(Closing { syns: 900, peak: 310, part: 700 }));
+        assert_eq!(figures(inbound), Some(FloodTotals { syns: 900, peak: 310, part: 700 }));
         assert_eq!(figures("its sensors see again"), None);
     }
 }

@@ -5,13 +5,13 @@
 //!
 //! **Invariant.** All packets stay in the lab's namespaces, and every flood is bounded in time and number.
 
+mod agent_fault;
+mod fastnetmon;
 pub mod figures;
 pub mod flooder;
 mod honest;
 mod inbound;
 mod incident;
-mod misfortune;
-mod rival;
 mod scenario;
 pub(crate) mod scene;
 mod syn;
@@ -20,11 +20,11 @@ pub mod verdict;
 pub(crate) mod victim;
 mod watch;
 
+pub use agent_fault::{AgentFaultRun, Misfortune};
+pub use fastnetmon::{RivalRun, missing as rival_missing, play_rival};
 pub use figures::{RivalRow, Row, Spread};
 pub use honest::{HonestRun, play_honest};
 pub use inbound::{InboundRun, Served, play_inbound};
-pub use misfortune::{Misfortune, Struck};
-pub use rival::{RivalRun, missing as rival_missing, play_rival};
 pub use scenario::Scenario;
 pub use scene::everybody;
 pub use scene::{Play, Scene};

@@ -20,11 +20,11 @@ use stead_proto::incident::Matter;
 use stead_proto::time::{Instant, Span};
 
 use super::flooder::{self, Order, Sent};
-use super::incident::{self, Closing};
+use super::incident::{self, FloodTotals};
 use super::scenario::Scenario;
 use super::verdict::{self, Verdict};
 use super::victim::{SILENT, Victim};
-use super::watch::{Noted, Watch};
+use super::watch::{Observations, Watch};
 
 const NODES: u8 = 3;
 /// Additional hosts: the victim, a host without an agent, and an external attacker.
@@ -33,9 +33,9 @@ pub(super) const BARE: Place = Place::Node(NODES + 1);
 pub(super) const ATTACKER: Place = Place::Node(NODES + 2);
 const ROOM: u8 = 3;
 /// Timeout for steps that are not measured.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The nft arguments that list the dead-man timer of `eth0`.
-const LICENCE: [&str; 5] = ["list", "set", "netdev", "stead_guard_2", "licence"];
+const LIST_DEAD_MAN_TIMER: [&str; 5] = ["list", "set", "netdev", "stead_guard_2", "licence"];
 /// How long a flooder may go on beyond its time.
 const OVERTIME: Duration = Duration::from_secs(10);
 /// How long a request may take.
@@ -94,7 +94,7 @@ impl Scene {
         stage.until_served()?;
         let victim = Victim::start(&stage.lab, VICTIM)?;
         let mut scene = Self { stage, victim, program: program.into(), floods: 0 };
-        scene.stage.until("all nodes have joined", PATIENCE, everybody)?;
+        scene.stage.until("all nodes have joined", TIMEOUT, everybody)?;
         for i in 0..scene.stage.players.len() {
             scene.until_free(i)?;
         }
@@ -173,11 +173,11 @@ impl Scene {
     pub fn settle(&mut self, play: &mut Play) -> anyhow::Result<()> {
         self.until_free(play.node)?;
         let Some(id) = play.incident else { return Ok(()) };
-        let told = self.stage.until("the incident is closed", PATIENCE, |stage| {
+        let told = self.stage.until("the incident is closed", TIMEOUT, |stage| {
             let status = stage.status(0).ok()?;
             incident::closing(status.state.incidents.get(id)?)
         })?;
-        let Closing { syns, part, .. } = told;
+        let FloodTotals { syns, part, .. } = told;
         play.told = Some((syns, part));
         Ok(())
     }
@@ -228,18 +228,18 @@ impl Scene {
     /// Waits until node `i` is unthrottled, its dead-man timer is armed, and it has no open flood incident.
     pub(super) fn until_free(&mut self, i: usize) -> anyhow::Result<()> {
         let (node, place) = (self.stage.player(i)?.id, self.stage.player(i)?.place);
-        self.stage.until("the node is unthrottled and its incident is closed", PATIENCE, |stage| {
+        self.stage.until("the node is unthrottled and its incident is closed", TIMEOUT, |stage| {
             let status = stage.status(i).ok()?;
             let traffic = &status.own.traffic;
             let flooded = traffic.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none());
             let open = status.state.incidents.open(&Matter::OutboundFlood(node)).is_some();
             let free = traffic.posture == Posture::Free && !flooded && !open;
-            (free && is_licensed(stage.lab.namespace(place).ok()?)).then_some(())
+            (free && is_timer_armed(stage.lab.namespace(place).ok()?)).then_some(())
         })
     }
 
     /// Returns the peers' observations once they are `enough`, or after a few seconds.
-    fn noted(&mut self, watch: &Watch, enough: impl Fn(&Noted) -> bool) -> Noted {
+    fn noted(&mut self, watch: &Watch, enough: impl Fn(&Observations) -> bool) -> Observations {
         let found = self.stage.until("the peers report the flood", Duration::from_secs(5), |_| {
             Some(watch.so_far()).filter(|noted| enough(noted))
         });
@@ -248,8 +248,8 @@ impl Scene {
 }
 
 /// Whether the dead-man timer is armed in the kernel. The agent's status is one tick ahead of it.
-fn is_licensed(namespace: &Namespace) -> bool {
-    let list = || Command::new("nft").args(LICENCE).stdin(Stdio::null()).output();
+fn is_timer_armed(namespace: &Namespace) -> bool {
+    let list = || Command::new("nft").args(LIST_DEAD_MAN_TIMER).stdin(Stdio::null()).output();
     let listed = namespace.run(list).map_err(std::io::Error::other).flatten();
     listed.is_ok_and(|listed| String::from_utf8_lossy(&listed.stdout).contains("elements"))
 }

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_packet_sums_up_to_nothing_and_tells_its_sender() {
+    fn a_packet_has_valid_checksums_and_its_sender_is_parsed() {
         let from = "10.83.0.11:4711".parse().expect("an address");
         let to = "10.83.0.13:7".parse().expect("an address");
         let packet = packet(from, to, 0xdead_beef, &[7; 10]);

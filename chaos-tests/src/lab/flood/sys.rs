@@ -7,7 +7,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd as _};
 
 /// Makes a packet socket bypass the queueing discipline, and thus tc (packet(7)).
-pub(super) fn go_around_tc(socket: impl AsFd) -> io::Result<()> {
+pub(super) fn bypass_tc(socket: impl AsFd) -> io::Result<()> {
     let on: libc::c_int = 1;
     let bytes = libc::socklen_t::try_from(size_of::<libc::c_int>()).unwrap_or(4);
     // SAFETY: the pointer and length describe `on`, which outlives the call; the descriptor is borrowed for it.

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_made_of_nothing() {
+    fn an_empty_capture_has_no_verdict() {
         assert_eq!(verdict(&[], 1_000, 5_000), None);
     }
 }

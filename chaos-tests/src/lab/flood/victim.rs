@@ -34,7 +34,7 @@ pub(super) struct Arrived {
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct Capture {
     arrived: Vec<Arrived>,
     lost: u64,
     beyond: u64,
@@ -45,7 +45,7 @@ struct Book {
 #[derive(Debug)]
 pub(crate) struct Victim {
     address: Ipv4Addr,
-    book: Arc<Mutex<Book>>,
+    book: Arc<Mutex<Capture>>,
     stop: OwnedFd,
     thread: Option<JoinHandle<()>>,
 }
@@ -57,7 +57,7 @@ impl Victim {
         drop_silently(namespace, SILENT)?;
         let listener = listen(namespace)?;
         let socket = StampedSocket::open(lab, place, &syn::filter(&[SILENT, CLOSED, OPEN]))?;
-        let book = Arc::new(Mutex::new(Book::default()));
+        let book = Arc::new(Mutex::new(Capture::default()));
         let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         let (noted, stopped) = (Arc::clone(&book), stop.try_clone()?);
         let thread = std::thread::Builder::new().name("victim".into()).spawn(move || {
@@ -109,7 +109,7 @@ struct Watch {
 }
 
 impl Watch {
-    fn until(mut self, book: &Mutex<Book>, stopped: &OwnedFd) -> anyhow::Result<()> {
+    fn until(mut self, book: &Mutex<Capture>, stopped: &OwnedFd) -> anyhow::Result<()> {
         loop {
             let mut ready = [
                 PollFd::new(&self.socket, PollFlags::IN),
@@ -131,7 +131,7 @@ impl Watch {
         }
     }
 
-    fn note(&mut self, book: &mut Book) -> anyhow::Result<()> {
+    fn note(&mut self, book: &mut Capture) -> anyhow::Result<()> {
         let mut frame = [0; 64];
         while let Some((length, at)) = self.socket.next(&mut frame)? {
             let sender = frame.get(..length).and_then(syn::sender);

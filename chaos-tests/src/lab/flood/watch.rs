@@ -22,7 +22,7 @@ use super::incident;
 const ASK_EVERY: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Noted {
+pub(super) struct Observations {
     /// When each peer first had a report of the flood.
     pub(super) shown: BTreeMap<usize, Instant>,
     /// When a peer first had the incident, and its ID.
@@ -32,7 +32,7 @@ pub(super) struct Noted {
 /// Polls until dropped.
 #[derive(Debug)]
 pub(super) struct Watch {
-    noted: Arc<Mutex<Noted>>,
+    noted: Arc<Mutex<Observations>>,
     ends: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -40,7 +40,7 @@ pub(super) struct Watch {
 impl Watch {
     /// Starts polling all nodes except `i`, whose ID is `node`. Ignores incidents up to ID `after`.
     pub(super) fn start(director: Director, i: usize, node: NodeId, after: u64) -> anyhow::Result<Self> {
-        let (noted, ends) = (Arc::new(Mutex::new(Noted::default())), Arc::new(AtomicBool::new(false)));
+        let (noted, ends) = (Arc::new(Mutex::new(Observations::default())), Arc::new(AtomicBool::new(false)));
         let (notes, end) = (Arc::clone(&noted), Arc::clone(&ends));
         let peers: Vec<usize> = (0..director.nodes()).filter(|peer| *peer != i).collect();
         let watch = move || {
@@ -57,7 +57,7 @@ impl Watch {
         Ok(Self { noted, ends, thread: Some(thread) })
     }
 
-    pub(super) fn so_far(&self) -> Noted {
+    pub(super) fn so_far(&self) -> Observations {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -71,7 +71,7 @@ impl Drop for Watch {
     }
 }
 
-impl Noted {
+impl Observations {
     fn take(&mut self, peer: usize, status: &Status, node: NodeId, after: u64) {
         let at = now();
         if seen_by(status, node).is_some_and(floods) {

@@ -16,7 +16,7 @@ use stead_proto::time::Span;
 use crate::flood::scene::everybody;
 
 const LASTS: Span = Span::from_ms(4_000);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -77,7 +77,7 @@ pub fn endure(stage: &mut Stage, misfortune: Misfortune, struck: usize) -> anyho
             Misfortune::Upgraded if turn.is_multiple_of(10) => {
                 let agent = stage.agent(struck)?;
                 agent.terminate()?;
-                agent.wait(PATIENCE)?;
+                agent.wait(TIMEOUT)?;
                 stage.start_agent(struck)?;
             }
             Misfortune::ClockAhead
@@ -94,7 +94,7 @@ pub fn endure(stage: &mut Stage, misfortune: Misfortune, struck: usize) -> anyho
         Misfortune::Partitioned => stage.cut_off(struck, false)?,
         Misfortune::Slow | Misfortune::Overloaded | Misfortune::Upgraded => {}
     }
-    stage.until("all nodes have rejoined", PATIENCE, |stage| {
+    stage.until("all nodes have rejoined", TIMEOUT, |stage| {
         endured.look(stage);
         everybody(stage)
     })?;
@@ -104,7 +104,7 @@ pub fn endure(stage: &mut Stage, misfortune: Misfortune, struck: usize) -> anyho
 /// Shifts a clock and waits until the agent's report shows it.
 fn jump(stage: &mut Stage, struck: usize, agent: &Path, seconds: i64) -> anyhow::Result<()> {
     clock::jump(agent, seconds)?;
-    stage.until("its clock has jumped", PATIENCE, |stage| {
+    stage.until("its clock has jumped", TIMEOUT, |stage| {
         let told = i64::try_from(stage.status(struck).ok()?.own.unix_ms / 1_000).ok()?;
         let true_s = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs();
         ((told - i64::try_from(true_s).ok()? - seconds).abs() < 60).then_some(())

@@ -35,7 +35,7 @@ const NODES: u8 = 4;
 const WITNESS: usize = 3;
 /// How long a server runs the new release until it agrees to write what the old one cannot read.
 const AFTER: &str = "[mesh_version]\nafter = \"20s\"\n";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Cases reopen while a node still reports its flood, so wait this long without any.
 const QUIET: Span = Span::from_ms(2_000);
 /// The longest that visitors may wait for a planned restart, or for a lost host: a lease of 350 ms, and a loaded machine.
@@ -114,7 +114,7 @@ impl Walk {
             }
         }
         let newest = |version| version == MeshVersion::NEWEST;
-        self.rehearsal.stage().until("the mesh version has risen", PATIENCE, |stage| {
+        self.rehearsal.stage().until("the mesh version has risen", TIMEOUT, |stage| {
             (0..stage.players.len())
                 .all(|i| stage.status(i).is_ok_and(|status| newest(status.state.version)))
                 .then_some(())
@@ -152,7 +152,7 @@ impl Walk {
         self.flood()?;
         // With `judges: false` a flood opens cases but causes no isolation.
         let mut quiet_since = now();
-        self.rehearsal.stage().until("all cases about the flood are closed", PATIENCE, |stage| {
+        self.rehearsal.stage().until("all cases about the flood are closed", TIMEOUT, |stage| {
             let is_quiet = |i| stage.status(i).is_ok_and(|status| status.cases.is_empty());
             if !(0..stage.players.len()).all(is_quiet) {
                 quiet_since = now();
@@ -203,7 +203,7 @@ impl Walk {
         let log = stage.player(WITNESS)?.directory().join("flood.log");
         let program = std::env::current_exe().context("this program")?;
         let mut flood = Process::start(stage.lab.namespace(place)?, &order.argv(&program), &[], &log)?;
-        let ended = flood.wait(PATIENCE)?;
+        let ended = flood.wait(TIMEOUT)?;
         ensure!(ended.success(), "the flooder failed: {}", flood.log_tail());
         Ok(())
     }
@@ -213,7 +213,7 @@ impl Walk {
         for away in [0, 2] {
             let leader = self.elect_other_release(away)?;
             self.rehearsal.stage().agent(away)?.terminate()?;
-            self.rehearsal.stage().agent(away)?.wait(PATIENCE)?;
+            self.rehearsal.stage().agent(away)?.wait(TIMEOUT)?;
             for n in 0..LARGE_ORDERS {
                 let state = self.led()?;
                 let text = format!("# {n}\n{}", "#".repeat(LARGE_BYTES));
@@ -232,12 +232,12 @@ impl Walk {
     fn elect_other_release(&mut self, i: usize) -> anyhow::Result<usize> {
         for _ in 0..20 {
             let stage = self.rehearsal.stage();
-            let leader = stage.until("a server leads", PATIENCE, |stage| stage.leader())?;
+            let leader = stage.until("a server leads", TIMEOUT, |stage| stage.leader())?;
             if self.upgraded.contains(&leader) != self.upgraded.contains(&i) {
                 return Ok(leader);
             }
             stage.agent(leader)?.terminate()?;
-            stage.agent(leader)?.wait(PATIENCE)?;
+            stage.agent(leader)?.wait(TIMEOUT)?;
             stage.start_agent(leader)?;
             self.rehearsal.until_well()?;
         }
@@ -261,7 +261,7 @@ impl Walk {
         };
         let stage = self.rehearsal.stage();
         stage.agent(i)?.terminate()?;
-        stage.agent(i)?.wait(PATIENCE)?;
+        stage.agent(i)?.wait(TIMEOUT)?;
         let file = stage.player(i)?.directory().join("agent.toml");
         let text = fs::read_to_string(&file)?.replace(AFTER, "");
         fs::write(&file, if new { text + AFTER } else { text })?;
@@ -289,12 +289,12 @@ impl Walk {
     /// The leader's state, which is the most recent.
     fn led(&mut self) -> anyhow::Result<State> {
         let stage = self.rehearsal.stage();
-        stage.until("a leader answers", PATIENCE, |stage| Some(stage.status(stage.leader()?).ok()?.state))
+        stage.until("a leader answers", TIMEOUT, |stage| Some(stage.status(stage.leader()?).ok()?.state))
     }
 
     fn ask(&mut self, act: Act) -> anyhow::Result<Answer> {
         let stage = self.rehearsal.stage();
-        stage.until("the leader accepts the command", PATIENCE, |stage| {
+        stage.until("the leader accepts the command", TIMEOUT, |stage| {
             let leader = stage.leader()?;
             let answer = stage.order(leader, act.clone()).ok()?;
             let is_taken = !matches!(answer, Answer::Unavailable { unknown: false, .. });

@@ -2,10 +2,10 @@
 
 use super::host::Host;
 use super::recovery::shop;
-use super::world::{Happening, Reign, World};
-use crate::vopr::crime;
+use super::world::{Leadership, SimEvent, World};
+use crate::vopr::attacks;
 use crate::vopr::fixtures::{key, www};
-use crate::vopr::swarm::Crime;
+use crate::vopr::swarm::Attack;
 use std::sync::Arc;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Effect, Event, Task};
@@ -16,7 +16,7 @@ use stead_proto::time::Span;
 
 const MS: u64 = 1_000_000;
 /// The host key of the unknown host at a server's former address.
-const STRANGER: HostKey = HostKey([0xee; 32]);
+const UNKNOWN_HOST_KEY: HostKey = HostKey([0xee; 32]);
 /// The idle timeout of a connection, and the duration of a fence or notification, in ns.
 const SECOND: u64 = 1_000 * MS;
 
@@ -36,13 +36,13 @@ impl World {
         let timeout = Span::from_ns(self.election_ns());
         let Some(host) = self.hosts.get_mut(&node).filter(|host| host.agent.is_none()) else { return };
         host.start(now, key(node.0), timeout, seed);
-        let (healthy, crime, unix_ms) = (host.ails.healthy, host.ails.crime, host.now(now).unix_ms);
-        self.judge.tell(|| format!("{node} starts"));
+        let (healthy, attack, unix_ms) = (host.faults.healthy, host.faults.attack, host.now(now).unix_ms);
+        self.checker.log_step(|| format!("{node} starts"));
         self.probe(node, healthy);
         self.tell_refused(node);
         self.tell_full(node);
-        if crime == Some(Crime::Flood) {
-            self.handle(node, Event::Traffic { seen: Box::new(crime::flood(unix_ms)), urgent: true });
+        if attack == Some(Attack::Flood) {
+            self.handle(node, Event::Traffic { seen: Box::new(attacks::flood(unix_ms)), urgent: true });
         }
         for peer in self.hosts.keys().copied().filter(|peer| *peer != node).collect::<Vec<_>>() {
             self.connect(node, peer);
@@ -57,7 +57,7 @@ impl World {
 
     /// Reports whether the kernel accepts the site's addresses.
     pub(super) fn tell_refused(&mut self, node: NodeId) {
-        let refuses = self.hosts.get(&node).is_some_and(|host| host.ails.refuses);
+        let refuses = self.hosts.get(&node).is_some_and(|host| host.faults.refuses);
         for endpoint in [www(), shop()] {
             let text = refuses.then(|| "the kernel refuses the address".into());
             self.handle(node, Event::Trouble { endpoint, text });
@@ -81,7 +81,7 @@ impl World {
         let mut wanted = Vec::new();
         agent.mesh.handle(now, event, &mut wanted);
         // Timers fire late. This also keeps a timer that is always due from stalling virtual time.
-        let due = clock.truly(agent.mesh.deadline()).max(self.now);
+        let due = clock.to_true_time(agent.mesh.deadline()).max(self.now);
         agent.wakes_ns = due.saturating_add(self.rng.between(50_000, MS));
         for effect in wanted {
             self.carry_out(node, effect);
@@ -114,11 +114,11 @@ impl World {
     }
 
     fn carry_out(&mut self, node: NodeId, effect: Effect) {
-        self.judge.wanted(self.state.cluster, node, &effect);
+        self.checker.wanted(self.state.cluster, node, &effect);
         let Some(host) = self.hosts.get_mut(&node) else { return };
         let (clock, term) = (host.clock, host.disk.vote.0);
         let Some((disk, agent)) = host.parts() else { return };
-        let reign = Reign { node, life: agent.life, term };
+        let leadership = Leadership { node, life: agent.life, term };
         match effect {
             Effect::StoreRecords(records) => host.tmpfs = Some(records),
             Effect::Send { to, bytes } => self.send(node, to, bytes),
@@ -132,49 +132,49 @@ impl World {
             Effect::Serve { endpoint, serving } => {
                 let at = (serving.spec.address, serving.epoch);
                 agent.serves.insert(endpoint, at);
-                self.judge.opened(node, at, clock.truly(serving.until));
+                self.checker.opened(node, at, clock.to_true_time(serving.until));
             }
             Effect::Extend { endpoint, until } => {
                 if let Some(at) = agent.serves.get(&endpoint) {
-                    self.judge.opened(node, *at, clock.truly(until));
+                    self.checker.opened(node, *at, clock.to_true_time(until));
                 }
             }
             Effect::StopServing { endpoint, serving } => {
                 agent.serves.remove(&endpoint);
-                self.judge.closed(node, serving.spec.address);
+                self.checker.closed(node, serving.spec.address);
             }
-            Effect::Task(Task::Rebuild) => {
-                self.judge.fail("equal_states", format!("the state of {node} differs from that of its peers"))
-            }
+            Effect::Task(Task::Rebuild) => self
+                .checker
+                .fail("equal_states", format!("the state of {node} differs from that of its peers")),
             Effect::Task(Task::Campaign { told }) => self.campaign(node, told),
             Effect::Task(Task::Propose { ticket, command }) => {
                 let round = self.round();
-                self.after(round, Happening::Proposal(reign, ticket, command));
+                self.after(round, SimEvent::Proposal(leadership, ticket, command));
             }
             Effect::Task(Task::SetMembership { voters, learners }) => {
                 let round = self.round();
-                self.after(round, Happening::Members(reign, voters, learners));
+                self.after(round, SimEvent::Members(leadership, voters, learners));
             }
             Effect::Task(Task::AcceptTerm { term, node: other }) => self.admit(node, (term, other)),
             Effect::Task(Task::RejectAsLeaders(nodes)) => {
                 if agent.leader.is_some_and(|leader| nodes.contains(&leader)) {
                     agent.leader = None;
                 }
-                agent.forsaken = nodes;
+                agent.rejected_leaders = nodes;
                 self.tell_raft(node);
             }
             Effect::Task(Task::Check(look)) => {
                 let (seen, round) = (self.look(node, look), self.round());
-                self.after(round, Happening::Inner { node, life: reign.life, event: Event::Saw(seen) });
+                self.after(round, SimEvent::Inner { node, life: leadership.life, event: Event::Saw(seen) });
             }
             Effect::Task(Task::Swap { .. }) => unreachable!("these sites name no tiebreaker"),
             Effect::Task(Task::Fence(order)) => {
                 let event = Event::Fenced { node: order.node, epoch: order.epoch, failed: None };
-                self.after(SECOND, Happening::Inner { node, life: reign.life, event });
+                self.after(SECOND, SimEvent::Inner { node, life: leadership.life, event });
             }
             Effect::Task(Task::Notify(notice)) => {
                 let event = Event::Notified { to: notice.to, failed: None };
-                self.after(SECOND, Happening::Inner { node, life: reign.life, event });
+                self.after(SECOND, SimEvent::Inner { node, life: leadership.life, event });
             }
             Effect::Task(Task::StoreMemories(memories)) => disk.memories = memories,
             Effect::Task(Task::StoreIsolations(convictions)) => disk.convictions = convictions,
@@ -189,7 +189,7 @@ impl World {
                 if let Some(spare) = self.spares.get_mut(&node) {
                     spare.announced = false;
                 }
-                self.judge.tell(|| format!("{node} was rolled back, and restarts beyond {beyond:?}"));
+                self.checker.log_step(|| format!("{node} was rolled back, and restarts beyond {beyond:?}"));
                 self.start(node);
             }
             Effect::Task(Task::HoldingPage { .. } | Task::AppendHistory(_))
@@ -205,22 +205,22 @@ impl World {
             Look::Ssh { node, at, .. } => {
                 let host = self.hosts.get(&node).filter(|_| self.carries(from, node));
                 let is_there = |host: &Host| at.iter().any(|at| at.ip() == host.home);
-                let shown =
-                    host.map(|host| Ssh::Key(if is_there(host) { host.host_key() } else { STRANGER }));
+                let shown = host
+                    .map(|host| Ssh::Key(if is_there(host) { host.host_key() } else { UNKNOWN_HOST_KEY }));
                 Sight::Ssh { node, shown, at: host.filter(|host| is_there(host)).map(|host| host.home) }
             }
             Look::Peer { endpoint, node, at, .. } => {
                 let host = self.hosts.get(&node).filter(|_| self.carries(from, node));
                 let shown = host.map_or(Front::Nothing, |host| {
-                    if host.ails.shut { Front::Closed } else { Front::AsExpected }
+                    if host.faults.shut { Front::Closed } else { Front::AsExpected }
                 });
                 Sight::Peer { endpoint, port: at.port(), node, shown }
             }
             Look::Front { endpoint, holder, at, .. } => {
                 let there =
-                    self.judge.holder(at.ip()) == Some(holder.0) && !self.cut.contains(&(from, holder.0));
+                    self.checker.holder(at.ip()) == Some(holder.0) && !self.cut.contains(&(from, holder.0));
                 let shown = match self.hosts.get(&holder.0) {
-                    Some(host) if there && host.ails.shut => Front::Closed,
+                    Some(host) if there && host.faults.shut => Front::Closed,
                     Some(_) if there => Front::AsExpected,
                     Some(_) | None => Front::Nothing,
                 };

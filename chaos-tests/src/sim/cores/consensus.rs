@@ -6,7 +6,7 @@
 //! Deliberately absent: individual entries, snapshots and implementation bugs.
 
 use super::host::{Agent, Host};
-use super::world::{Happening, Reign, World};
+use super::world::{Leadership, SimEvent, World};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stead_proto::id::NodeId;
@@ -22,20 +22,20 @@ impl World {
         host.disk.vote = (term, node);
         let Some(agent) = host.agent.as_mut().filter(|agent| agent.joined) else { return };
         agent.leader = None;
-        let reign = Reign { node, life: agent.life, term };
+        let leadership = Leadership { node, life: agent.life, term };
         self.tell_raft(node);
         let round = self.round();
-        self.after(round, Happening::Count(reign));
+        self.after(round, SimEvent::Count(leadership));
     }
 
     /// Counts a candidate's votes.
-    pub(super) fn count(&mut self, reign: Reign) {
-        let Reign { node, term, .. } = reign;
-        if !self.holds(reign) {
+    pub(super) fn count(&mut self, leadership: Leadership) {
+        let Leadership { node, term, .. } = leadership;
+        if !self.holds(leadership) {
             return;
         }
         let electors: Vec<NodeId> =
-            self.voters.iter().copied().filter(|voter| self.votes(*voter, reign)).collect();
+            self.voters.iter().copied().filter(|voter| self.votes(*voter, leadership)).collect();
         if 2 * electors.len() <= self.voters.len() {
             return;
         }
@@ -52,20 +52,20 @@ impl World {
             // If the model lost committed entries, the search would find only the model's bugs.
             assert_eq!(disk.last.1, self.state.applied, "the leader must have all committed entries");
         }
-        self.judge.leads(node, term);
-        self.after(0, Happening::Applied { node, state: self.state.clone() });
-        self.beat(reign);
+        self.checker.leads(node, term);
+        self.after(0, SimEvent::Applied { node, state: self.state.clone() });
+        self.beat(leadership);
     }
 
     /// Whether the node's process and vote are unchanged.
-    fn holds(&self, Reign { node, life, term }: Reign) -> bool {
+    fn holds(&self, Leadership { node, life, term }: Leadership) -> bool {
         let host = self.hosts.get(&node);
         host.is_some_and(|host| {
             host.disk.vote == (term, node) && host.elector().is_some_and(|agent| agent.life == life)
         })
     }
 
-    fn votes(&self, voter: NodeId, Reign { node, term, .. }: Reign) -> bool {
+    fn votes(&self, voter: NodeId, Leadership { node, term, .. }: Leadership) -> bool {
         let (Some(host), Some(candidate)) = (self.hosts.get(&voter), self.hosts.get(&node)) else {
             return false;
         };
@@ -76,25 +76,25 @@ impl World {
                 && self.carries(node, voter)
                 && !follows
                 && !host.disk.full
-                && !agent.forsaken.contains(&node)
+                && !agent.rejected_leaders.contains(&node)
                 && host.disk.vote.0 < term
                 && host.disk.known() <= candidate.disk.last
     }
 
     /// Sends a heartbeat and schedules the next, while the node leads.
-    pub(super) fn beat(&mut self, reign: Reign) {
-        let Reign { node, life, term } = reign;
+    pub(super) fn beat(&mut self, leadership: Leadership) {
+        let Leadership { node, life, term } = leadership;
         let Some(host) = self.hosts.get(&node) else { return };
         let leads = |agent: &Agent| agent.life == life && agent.leader == Some(node);
         if host.disk.vote != (term, node) || !host.agent.as_ref().is_some_and(leads) {
             return;
         }
         let stands_still = host.awake().is_none();
-        self.after(self.heartbeat_ns(), Happening::Beat(reign));
+        self.after(self.heartbeat_ns(), SimEvent::Beat(leadership));
         if stands_still {
             return;
         }
-        let followers = self.reach(reign);
+        let followers = self.reach(leadership);
         let now = self.now;
         if 2 * self.voters.intersection(&followers).count() > self.voters.len()
             && let Some(agent) = self.hosts.get_mut(&node).and_then(|host| host.agent.as_mut())
@@ -105,7 +105,7 @@ impl World {
     }
 
     /// Replicates to all reachable followers. Returns them and the leader.
-    fn reach(&mut self, Reign { node, term, .. }: Reign) -> BTreeSet<NodeId> {
+    fn reach(&mut self, Leadership { node, term, .. }: Leadership) -> BTreeSet<NodeId> {
         let Some(leader) = self.hosts.get(&node) else { return BTreeSet::new() };
         let (state, last) = (leader.disk.state.clone(), leader.disk.last);
         let mut followers = BTreeSet::from([node]);
@@ -114,7 +114,7 @@ impl World {
         for peer in members {
             if !self.carries(node, peer)
                 || !self.carries(peer, node)
-                || self.rng.chance(self.weather.loss_ppm)
+                || self.rng.chance(self.link_quality.loss_ppm)
             {
                 continue;
             }
@@ -122,7 +122,7 @@ impl World {
             let Some((disk, agent)) = self.hosts.get_mut(&peer).and_then(Host::parts) else { continue };
             if agent.still.is_some()
                 || !agent.joined
-                || agent.forsaken.contains(&node)
+                || agent.rejected_leaders.contains(&node)
                 || disk.vote > (term, node)
                 || disk.full
             {
@@ -134,21 +134,21 @@ impl World {
             followers.insert(peer);
             self.tell_raft(peer);
             let delay = self.delay();
-            self.after(delay, Happening::Word { to: peer, event: Event::LeaderHeard });
+            self.after(delay, SimEvent::Message { to: peer, event: Event::LeaderHeard });
             if lags {
-                self.after(delay, Happening::Applied { node: peer, state: state.clone() });
+                self.after(delay, SimEvent::Applied { node: peer, state: state.clone() });
             }
         }
         followers
     }
 
     /// Commits a command if the leader still has a majority. Returns whether it did.
-    pub(super) fn commit(&mut self, reign: Reign, command: &[u8]) -> bool {
-        let leads = self.holds(reign) && self.follows(reign.node) == Some(reign.node);
-        if !leads || self.hosts.get(&reign.node).is_none_or(|host| host.disk.full) {
+    pub(super) fn commit(&mut self, leadership: Leadership, command: &[u8]) -> bool {
+        let leads = self.holds(leadership) && self.follows(leadership.node) == Some(leadership.node);
+        if !leads || self.hosts.get(&leadership.node).is_none_or(|host| host.disk.full) {
             return false;
         }
-        let followers = self.reach(reign);
+        let followers = self.reach(leadership);
         if 2 * self.voters.intersection(&followers).count() <= self.voters.len() {
             return false;
         }
@@ -156,25 +156,30 @@ impl World {
         let mut state = State::clone(&self.state);
         state.apply(index, command);
         self.state = Arc::new(state);
-        self.judge.committed(command, &self.state);
+        self.checker.committed(command, &self.state);
         for node in followers {
             if let Some(host) = self.hosts.get_mut(&node) {
-                host.disk.last = (reign.term, index);
+                host.disk.last = (leadership.term, index);
             }
             self.tell_raft(node);
-            let delay = if node == reign.node { 0 } else { self.delay() };
-            self.after(delay, Happening::Applied { node, state: self.state.clone() });
+            let delay = if node == leadership.node { 0 } else { self.delay() };
+            self.after(delay, SimEvent::Applied { node, state: self.state.clone() });
         }
         true
     }
 
     /// Changes the membership if both the old and the new majority agree.
-    pub(super) fn follow(&mut self, reign: Reign, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
-        if !self.holds(reign) || self.follows(reign.node) != Some(reign.node) {
+    pub(super) fn follow(
+        &mut self,
+        leadership: Leadership,
+        voters: BTreeSet<NodeId>,
+        learners: BTreeSet<NodeId>,
+    ) {
+        if !self.holds(leadership) || self.follows(leadership.node) != Some(leadership.node) {
             return;
         }
         let before = (self.voters.clone(), std::mem::replace(&mut self.learners, &learners | &voters));
-        let followers = self.reach(reign);
+        let followers = self.reach(leadership);
         let agree = |set: &BTreeSet<NodeId>| 2 * set.intersection(&followers).count() > set.len();
         (self.voters, self.learners) =
             if agree(&before.0) && agree(&voters) { (voters, learners) } else { before };
@@ -201,10 +206,10 @@ impl World {
 
     /// The leader that has a majority.
     #[must_use]
-    pub fn leader(&self) -> Option<Reign> {
+    pub fn leader(&self) -> Option<Leadership> {
         self.hosts.values().find_map(|host| {
             let agent = host.elector().filter(|agent| agent.told.leading)?;
-            Some(Reign { node: host.id, life: agent.life, term: host.disk.vote.0 })
+            Some(Leadership { node: host.id, life: agent.life, term: host.disk.vote.0 })
         })
     }
 
@@ -230,7 +235,7 @@ impl World {
         if agent.told != facts {
             agent.told = facts.clone();
             let life = agent.life;
-            self.after(0, Happening::Inner { node, life, event: Event::Raft(facts) });
+            self.after(0, SimEvent::Inner { node, life, event: Event::Raft(facts) });
         }
     }
 

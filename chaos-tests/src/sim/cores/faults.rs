@@ -1,12 +1,12 @@
 //! Injects and repairs faults.
 
 use super::host::Host;
-use super::world::{Happening, Trouble, World};
+use super::world::{SimEvent, Trouble, World};
 use crate::lease_search::host::Clock;
 use crate::lease_search::host::draw_rate;
-use crate::vopr::crime;
-use crate::vopr::faults::{bad_weather, links};
-use crate::vopr::swarm::{Ailment, Crime, Fault, Stop};
+use crate::vopr::attacks;
+use crate::vopr::faults::{bad_link_quality, links};
+use crate::vopr::swarm::{Attack, Fault, HostFault, Stop};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use stead_proto::id::NodeId;
@@ -16,29 +16,29 @@ const MS: u64 = 1_000_000;
 
 impl World {
     /// Injects the plan's faults until the true instant `end`.
-    pub fn go_wrong(&mut self, end: u64) {
-        self.begin_misfortune();
+    pub fn run_faults(&mut self, end: u64) {
+        self.start_faults();
         self.run(end);
         self.plan.faults.clear();
     }
 
     /// Starts the faults and the operator commands.
-    pub(super) fn begin_misfortune(&mut self) {
-        self.after(MS, Happening::Strike);
-        self.after(MS, Happening::Order);
+    pub(super) fn start_faults(&mut self) {
+        self.after(MS, SimEvent::Strike);
+        self.after(MS, SimEvent::Order);
     }
 
     /// Injects a random fault, if its preconditions hold.
-    pub(super) fn strike(&mut self) {
+    pub(super) fn inject(&mut self) {
         let nodes: Vec<NodeId> = self.hosts.keys().copied().collect();
         let (fault, node) = (self.rng.pick(&self.plan.faults), self.rng.pick(&nodes));
         if self.plan.faults.is_empty() {
             return;
         }
         let pause = self.rng.between(100, self.plan.calm_ms);
-        self.after(pause * MS, Happening::Strike);
+        self.after(pause * MS, SimEvent::Strike);
         let long = self.rng.chance(200_000);
-        let lasts = if fault == Fault::Ail(Ailment::HostKey) {
+        let lasts = if fault == Fault::Host(HostFault::HostKey) {
             // Host keys are checked at most once a minute.
             self.rng.between(60_000, 300_000)
         } else if long {
@@ -49,13 +49,13 @@ impl World {
         let trouble = match fault {
             Fault::Cut(shape) => {
                 let links = links(shape, &nodes, node, &mut self.rng);
-                self.struck.links += self.cut(links);
+                self.injected.links += self.cut(links);
                 Some(Trouble::Links)
             }
-            Fault::Weather => {
-                self.weather = bad_weather(self.plan.fair, &mut self.rng);
-                self.struck.links += self.plan.nodes * (self.plan.nodes - 1);
-                Some(Trouble::Weather)
+            Fault::LinkQuality => {
+                self.link_quality = bad_link_quality(self.plan.fair, &mut self.rng);
+                self.injected.links += self.plan.nodes * (self.plan.nodes - 1);
+                Some(Trouble::LinkQuality)
             }
             Fault::Stop(Stop::Restore) => {
                 if !self.set_back(node) {
@@ -67,24 +67,24 @@ impl World {
                 self.stop(node, how);
                 Some(Trouble::Down(node))
             }
-            Fault::Turn(crime) if self.can_turn(node) => {
-                self.turn(node, crime);
+            Fault::Compromise(attack) if self.can_compromise(node) => {
+                self.compromise(node, attack);
                 None
             }
-            Fault::Stop(_) | Fault::Turn(_) => return,
-            Fault::Ail(Ailment::Slander) if !self.may_lie(node) => return,
+            Fault::Stop(_) | Fault::Compromise(_) => return,
+            Fault::Host(HostFault::FalseAccusation) if !self.may_lie(node) => return,
             // A documented limit: with two voters, each needs the other to decide which copy is newer.
-            Fault::Ail(Ailment::Copy) if self.state.config.voters.len() < 3 => return,
-            Fault::Ail(how) => {
-                self.ail(how, node, true);
-                Some(Trouble::Ail(how, node))
+            Fault::Host(HostFault::Copy) if self.state.config.voters.len() < 3 => return,
+            Fault::Host(how) => {
+                self.inject_host_fault(how, node, true);
+                Some(Trouble::Host(how, node))
             }
         };
-        *self.struck.faults.entry(fault).or_default() += 1;
-        self.judge.tell(|| format!("{} ({node}), for {lasts} ms", fault.name()));
+        *self.injected.faults.entry(fault).or_default() += 1;
+        self.checker.log_step(|| format!("{} ({node}), for {lasts} ms", fault.name()));
         if let Some(trouble) = trouble {
             self.troubles.insert(trouble, self.now + lasts * MS);
-            self.after(lasts * MS, Happening::Over(trouble));
+            self.after(lasts * MS, SimEvent::Over(trouble));
         }
     }
 
@@ -95,15 +95,15 @@ impl World {
         }
         self.troubles.remove(&trouble);
         match trouble {
-            Trouble::Links => self.struck.links += self.cut(BTreeSet::new()),
-            Trouble::Weather => self.weather = self.plan.fair,
+            Trouble::Links => self.injected.links += self.cut(BTreeSet::new()),
+            Trouble::LinkQuality => self.link_quality = self.plan.fair,
             Trouble::Down(node) => self.start(node),
-            Trouble::Ail(how, node) => self.ail(how, node, false),
+            Trouble::Host(how, node) => self.inject_host_fault(how, node, false),
         }
     }
 
     /// Repairs all faults.
-    pub(super) fn mend(&mut self) {
+    pub(super) fn repair_all(&mut self) {
         for trouble in self.troubles.keys().copied().collect::<Vec<_>>() {
             self.troubles.insert(trouble, self.now);
             self.pass(trouble);
@@ -128,7 +128,7 @@ impl World {
             host.boots += 1;
             host.tmpfs = None;
             host.clock = Clock { rate, since: now, base: (host.boots % 5) * 1_000 * MS };
-            self.judge.down(node);
+            self.checker.down(node);
         }
     }
 
@@ -149,7 +149,7 @@ impl World {
             host.image = Some(host.disk.clone());
             return false;
         };
-        self.mend();
+        self.repair_all();
         self.stop(node, Stop::PowerLoss);
         if let Some(host) = self.hosts.get_mut(&node) {
             host.disk = image;
@@ -159,10 +159,10 @@ impl World {
     }
 
     /// Servers are compromised one at a time, and never more than the rest can isolate.
-    fn can_turn(&self, node: NodeId) -> bool {
-        let hostile = self.hosts.values().filter(|host| host.ails.crime.is_some()).count();
+    fn can_compromise(&self, node: NodeId) -> bool {
+        let hostile = self.hosts.values().filter(|host| host.faults.attack.is_some()).count();
         let whole = self.voters.len() + hostile == self.hosts.len();
-        whole && self.hosts.get(&node).is_some_and(|host| host.ails.crime.is_none()) && self.may_lie(node)
+        whole && self.hosts.get(&node).is_some_and(|host| host.faults.attack.is_none()) && self.may_lie(node)
     }
 
     /// Whether the mesh tolerates `node` as a liar. A server that was compromised once keeps counting.
@@ -170,61 +170,61 @@ impl World {
         self.liars.contains(&node) || self.liars.len() < (self.hosts.len() - 1) / 2
     }
 
-    fn turn(&mut self, node: NodeId, crime: Crime) {
+    fn compromise(&mut self, node: NodeId, attack: Attack) {
         self.liars.insert(node);
-        self.judge.turned(node);
+        self.checker.compromised(node);
         let now = self.now;
         let Some(host) = self.hosts.get_mut(&node) else { return };
-        host.ails.crime = Some(crime);
+        host.faults.attack = Some(attack);
         let unix_ms = host.now(now).unix_ms;
-        if crime == Crime::Flood {
-            self.handle(node, Event::Traffic { seen: Box::new(crime::flood(unix_ms)), urgent: true });
+        if attack == Attack::Flood {
+            self.handle(node, Event::Traffic { seen: Box::new(attacks::flood(unix_ms)), urgent: true });
         }
     }
 
     /// Starts or ends a host fault.
-    pub(super) fn ail(&mut self, how: Ailment, node: NodeId, on: bool) {
+    pub(super) fn inject_host_fault(&mut self, how: HostFault, node: NodeId, on: bool) {
         let off_ms = self.rng.pick(&[-3_600_000, -60_000, 60_000, 3_600_000]);
         let Some(host) = self.hosts.get_mut(&node) else { return };
         match how {
-            Ailment::Halt => self.halt(node, on),
-            Ailment::Mute => host.ails.mute = on,
-            Ailment::WallClock => host.ails.wall_off_ms = if on { off_ms } else { 0 },
-            Ailment::FullDisk => {
+            HostFault::Halt => self.halt(node, on),
+            HostFault::Mute => host.faults.mute = on,
+            HostFault::WallClock => host.faults.wall_off_ms = if on { off_ms } else { 0 },
+            HostFault::FullDisk => {
                 host.disk.full = on;
                 self.tell_raft(node);
                 self.tell_full(node);
             }
-            Ailment::Application => {
-                host.ails.healthy = !on;
+            HostFault::Application => {
+                host.faults.healthy = !on;
                 self.probe(node, !on);
             }
-            Ailment::HostKey => host.ails.exchanged = on,
-            Ailment::Front => host.ails.shut = on,
-            Ailment::Censor => host.ails.censors = on,
-            Ailment::Address => {
-                host.ails.refuses = on;
+            HostFault::HostKey => host.faults.exchanged = on,
+            HostFault::Front => host.faults.shut = on,
+            HostFault::Censor => host.faults.censors = on,
+            HostFault::Address => {
+                host.faults.refuses = on;
                 self.tell_refused(node);
             }
-            Ailment::Slander => {
-                host.ails.slanders = on;
+            HostFault::FalseAccusation => {
+                host.faults.accuses_falsely = on;
                 if on {
                     self.liars.insert(node);
-                    self.judge.turned(node);
-                    self.slander(node);
+                    self.checker.compromised(node);
+                    self.accuse_falsely(node);
                 }
             }
-            Ailment::Copy if on => self.copy(node),
-            Ailment::Copy => self.keep_one(node),
+            HostFault::Copy if on => self.copy(node),
+            HostFault::Copy => self.keep_one(node),
             // The move is permanent. Mesh version 1 does not follow it: an operator would have to readmit the
             // node.
-            Ailment::Move if on && self.state.knows_new_addresses() => {
+            HostFault::Move if on && self.state.knows_new_addresses() => {
                 let IpAddr::V4(before) = host.home else { return };
                 let [first, second, third, last] = before.octets();
                 host.home = Ipv4Addr::new(first, second, third ^ 1, last).into();
             }
-            Ailment::Move => {}
-            Ailment::SlowDisk | Ailment::Rot | Ailment::Siege => {}
+            HostFault::Move => {}
+            HostFault::SlowDisk | HostFault::Rot | HostFault::RaftAttack => {}
         }
     }
 }

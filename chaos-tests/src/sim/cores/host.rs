@@ -2,7 +2,7 @@
 
 use crate::lease_search::host::Clock;
 use crate::vopr::net::home;
-use crate::vopr::swarm::Crime;
+use crate::vopr::swarm::Attack;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub struct Host {
     /// How many agents have run on it.
     pub lives: u64,
     pub agent: Option<Agent>,
-    pub ails: Ails,
+    pub faults: HostFaults,
     /// The server's address.
     pub home: IpAddr,
     /// Whether the disk last joined from another machine.
@@ -46,13 +46,13 @@ pub struct Host {
 
 /// The active faults of a server.
 #[derive(Clone, Copy, Debug)]
-pub struct Ails {
+pub struct HostFaults {
     pub wall_off_ms: i64,
     pub healthy: bool,
     /// Whether its agent sends no reports.
     pub mute: bool,
     /// Whether an attacker sends false accusations with its key.
-    pub slanders: bool,
+    pub accuses_falsely: bool,
     /// Whether its SSH server shows another key than before.
     pub exchanged: bool,
     /// Whether visitors find the site's port closed there.
@@ -62,7 +62,7 @@ pub struct Ails {
     /// Whether it withholds operator commands as leader.
     pub censors: bool,
     /// The attack that it runs, if it is compromised.
-    pub crime: Option<Crime>,
+    pub attack: Option<Attack>,
 }
 
 /// Durable state.
@@ -107,7 +107,7 @@ pub struct Agent {
     /// Peers that it has isolated.
     pub refused: BTreeSet<NodeId>,
     /// Nodes that it rejects as leader.
-    pub forsaken: BTreeSet<NodeId>,
+    pub rejected_leaders: BTreeSet<NodeId>,
     pub leader: Option<NodeId>,
     /// The last contact with the leader or, on the leader, with a majority.
     pub heard_ns: u64,
@@ -131,16 +131,16 @@ impl Host {
             full: false,
             forgotten: (0, 0),
         };
-        let ails = Ails {
+        let faults = HostFaults {
             wall_off_ms: 0,
             healthy: true,
             mute: false,
-            slanders: false,
+            accuses_falsely: false,
             exchanged: false,
             shut: false,
             refuses: false,
             censors: false,
-            crime: None,
+            attack: None,
         };
         Self {
             id,
@@ -150,7 +150,7 @@ impl Host {
             boots: 0,
             lives: 0,
             agent: None,
-            ails,
+            faults,
             home: home(id),
             moved: false,
             image: None,
@@ -160,7 +160,7 @@ impl Host {
     /// Swaps the machines of a node. Active faults stay with the node.
     pub fn change_with(&mut self, other: &mut Self) {
         std::mem::swap(self, other);
-        std::mem::swap(&mut self.ails, &mut other.ails);
+        std::mem::swap(&mut self.faults, &mut other.faults);
         std::mem::swap(&mut self.disk.full, &mut other.disk.full);
     }
 
@@ -174,13 +174,13 @@ impl Host {
     #[must_use]
     pub fn host_key(&self) -> HostKey {
         let [low, ..] = self.id.0.to_le_bytes();
-        HostKey([if self.ails.exchanged { !low } else { low }; 32])
+        HostKey([if self.faults.exchanged { !low } else { low }; 32])
     }
 
     /// What its clocks show at the true instant `at_ns`.
     #[must_use]
     pub fn now(&self, at_ns: u64) -> Now {
-        let unix_ms = (BEGAN_UNIX_MS + at_ns / 1_000_000).saturating_add_signed(self.ails.wall_off_ms);
+        let unix_ms = (BEGAN_UNIX_MS + at_ns / 1_000_000).saturating_add_signed(self.faults.wall_off_ms);
         Now { at: self.clock.local(at_ns), unix_ms }
     }
 
@@ -238,7 +238,7 @@ impl Host {
             still: None,
             joined: false,
             refused: BTreeSet::new(),
-            forsaken: BTreeSet::new(),
+            rejected_leaders: BTreeSet::new(),
             leader: None,
             heard_ns: at_ns,
             serves: BTreeMap::new(),

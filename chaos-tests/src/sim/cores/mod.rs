@@ -12,21 +12,21 @@
 
 pub mod agents;
 pub mod consensus;
+pub mod false_accusations;
 pub mod faults;
 pub mod host;
-pub mod judge;
-pub mod keeping;
+pub mod invariants;
 pub mod network;
 pub mod recovery;
-pub mod slander;
-mod spares;
+mod second_machine;
+pub mod state_growth;
 pub mod world;
 
 use crate::rng::Rng;
 use crate::vopr::fleet::{Found, play_all};
 use crate::vopr::outcome::Printed;
-use crate::vopr::story::Story;
-use crate::vopr::swarm::{Ailment, Fault, Shape, Stop};
+use crate::vopr::step_log::StepLog;
+use crate::vopr::swarm::{Fault, HostFault, Shape, Stop};
 use rustix::time::{ClockId, clock_gettime};
 use std::io;
 use std::time::Duration;
@@ -51,36 +51,36 @@ pub const FLAWS: [(&str, Rule); 3] =
 
 /// Runs one seed. Enable [`stead_proto::sign::mock`] first, or signatures dominate the run time.
 #[must_use]
-pub fn play(seed: u64, lasts: Duration, story: Story) -> Printed {
-    play_in(World::new(&mut Rng::new(seed), story), seed, lasts)
+pub fn play(seed: u64, lasts: Duration, step_log: StepLog) -> Printed {
+    play_in(World::new(&mut Rng::new(seed), step_log), seed, lasts)
 }
 
 /// The fault mix of runs with rollbacks.
-const BESIDE_SET_BACK: [Fault; 10] = [
+const ROLLBACK_FAULTS: [Fault; 10] = [
     Fault::Stop(Stop::Restore),
     Fault::Stop(Stop::Restore),
     Fault::Stop(Stop::PowerLoss),
     Fault::Stop(Stop::Kill),
     Fault::Cut(Shape::One),
     Fault::Cut(Shape::Some),
-    Fault::Weather,
-    Fault::Ail(Ailment::Halt),
-    Fault::Ail(Ailment::FullDisk),
-    Fault::Ail(Ailment::Application),
+    Fault::LinkQuality,
+    Fault::Host(HostFault::Halt),
+    Fault::Host(HostFault::FullDisk),
+    Fault::Host(HostFault::Application),
 ];
 
 /// Runs one seed in which servers are restored from old disk images.
 #[must_use]
-pub fn play_set_back(seed: u64, lasts: Duration) -> Printed {
-    let mut world = World::new(&mut Rng::new(seed), Story::default());
-    world.plan.faults = BESIDE_SET_BACK.to_vec();
+pub fn run_with_rollbacks(seed: u64, lasts: Duration) -> Printed {
+    let mut world = World::new(&mut Rng::new(seed), StepLog::default());
+    world.plan.faults = ROLLBACK_FAULTS.to_vec();
     play_in(world, seed, lasts)
 }
 
 fn play_in(mut world: World, seed: u64, lasts: Duration) -> Printed {
     let begun = cpu_ms();
     let lasts_ns = u64::try_from(lasts.as_nanos()).unwrap_or(u64::MAX);
-    world.go_wrong(lasts_ns);
+    world.run_faults(lasts_ns);
     world.heal();
     Printed { outcome: world.outcome(seed), cpu_ms: cpu_ms().saturating_sub(begun) }
 }
@@ -90,7 +90,7 @@ fn play_in(mut world: World, seed: u64, lasts: Duration) -> Printed {
 /// # Errors
 /// If the number of CPUs is unknown.
 pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> io::Result<Found> {
-    let run = |seed| Ok(play(seed, search.lasts, Story::default()));
+    let run = |seed| Ok(play(seed, search.lasts, StepLog::default()));
     play_all((search.seed, search.seeds), search.within, run, progress)
 }
 

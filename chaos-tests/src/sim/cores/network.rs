@@ -1,9 +1,9 @@
 //! The simulated network. Datagrams can be lost. Reports use streams, which retransmit.
 
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
+use crate::vopr::equivocation::Equivocator;
 use crate::vopr::fixtures::key;
-use crate::vopr::second_face::SecondFace;
-use crate::vopr::swarm::Crime;
+use crate::vopr::swarm::Attack;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use stead_proto::id::NodeId;
@@ -11,7 +11,7 @@ use stead_proto::mesh::Event;
 
 const MS: u64 = 1_000_000;
 /// The retransmission delay, in addition to a round trip.
-const AGAIN_MS: u64 = 25;
+const RETRANSMIT_MS: u64 = 25;
 
 impl World {
     /// Whether a packet can travel in this direction. A connection eventually needs both, but packets in
@@ -34,49 +34,52 @@ impl World {
     /// How long a packet takes now, in ns.
     pub fn delay(&mut self) -> u64 {
         // Sub-millisecond jitter makes simultaneous events rare.
-        self.weather.delay(&mut self.rng) * MS + self.rng.below(MS)
+        self.link_quality.delay(&mut self.rng) * MS + self.rng.below(MS)
     }
 
     pub(super) fn send(&mut self, from: NodeId, to: NodeId, bytes: Vec<u8>) {
         if self.has_spare(from, to) {
             let delay = self.delay();
-            return self
-                .after(delay, Happening::Spare { node: to, event: Some(Event::Datagram { from, bytes }) });
+            return self.after(
+                delay,
+                SimEvent::SecondMachine { node: to, event: Some(Event::Datagram { from, bytes }) },
+            );
         }
-        if !self.carries(from, to) || self.rng.chance(self.weather.loss_ppm) {
+        if !self.carries(from, to) || self.rng.chance(self.link_quality.loss_ppm) {
             return;
         }
-        if self.rng.chance(self.weather.twice_ppm) {
+        if self.rng.chance(self.link_quality.twice_ppm) {
             let late = self.delay();
-            self.after(late, Happening::Word { to, event: Event::Datagram { from, bytes: bytes.clone() } });
+            self.after(late, SimEvent::Message { to, event: Event::Datagram { from, bytes: bytes.clone() } });
         }
         let delay = self.delay();
-        self.after(delay, Happening::Word { to, event: Event::Datagram { from, bytes } });
+        self.after(delay, SimEvent::Message { to, event: Event::Datagram { from, bytes } });
     }
 
     /// Broadcasts the sender's own report, or a forwarded one.
     pub(super) fn publish(&mut self, from: NodeId, bytes: &[u8]) {
         let peers: Vec<NodeId> = self.hosts.keys().copied().filter(|peer| *peer != from).collect();
-        let (mute, crime) =
-            self.hosts.get(&from).map_or((true, None), |host| (host.ails.mute, host.ails.crime));
+        let (mute, attack) =
+            self.hosts.get(&from).map_or((true, None), |host| (host.faults.mute, host.faults.attack));
         let deceived = peers.iter().copied().find(|peer| !self.state.is_isolated(*peer));
         for to in peers {
             if mute || !self.carries(from, to) {
                 continue;
             }
-            let second_face = || {
-                let face = SecondFace { peer: to, key: key(from.0), cluster: self.state.cluster };
+            let equivocator = || {
+                let face = Equivocator { peer: to, key: key(from.0), cluster: self.state.cluster };
                 face.shown(to, &Bytes::copy_from_slice(bytes))
             };
-            let shown = (crime == Some(Crime::TwoFaces) && deceived == Some(to)).then(second_face).flatten();
+            let shown =
+                (attack == Some(Attack::Equivocation) && deceived == Some(to)).then(equivocator).flatten();
             let mut delay = self.delay();
-            while self.rng.chance(self.weather.loss_ppm) {
-                delay += 2 * self.delay() + AGAIN_MS * MS;
+            while self.rng.chance(self.link_quality.loss_ppm) {
+                delay += 2 * self.delay() + RETRANSMIT_MS * MS;
             }
             let bytes = shown.map_or_else(|| bytes.to_vec(), Vec::from);
             let at = self.hosts.get(&from).map(|host| host.home);
             let event = Event::Report { from, at, bytes };
-            self.after(delay, Happening::Word { to, event });
+            self.after(delay, SimEvent::Message { to, event });
         }
     }
 
@@ -95,7 +98,7 @@ impl World {
         if self.carries(one, other) && self.carries(other, one) {
             for to in [one, other] {
                 let delay = 2 * self.delay();
-                self.after(delay, Happening::Word { to, event: Event::Reached });
+                self.after(delay, SimEvent::Message { to, event: Event::Reached });
             }
         }
     }

@@ -1,9 +1,9 @@
 //! Liveness checks: after the faults the mesh must recover in time and then stay stable.
 
 use super::host::Host;
-use super::world::{Happening, Trouble, World, encoded};
+use super::world::{SimEvent, Trouble, World, encoded};
 use crate::vopr::fixtures::{operator, www};
-use crate::vopr::swarm::{Ailment, Fault, Stop};
+use crate::vopr::swarm::{Fault, HostFault, Stop};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use stead_proto::command::Command;
@@ -21,7 +21,7 @@ const RECOVERY: u64 = 120_000 * MS;
 const SETTLES: u64 = 60_000 * MS;
 /// The mesh must then be stable for this long.
 const RESTS: u64 = 60_000 * MS;
-const LOOK_EVERY: u64 = 500 * MS;
+const POLL_EVERY: u64 = 500 * MS;
 /// The possible endpoint addresses.
 const ADDRESSES: [Ipv4Addr; 2] = [Ipv4Addr::new(192, 0, 2, 10), Ipv4Addr::new(192, 0, 2, 11)];
 /// The number of commands that must commit after recovery.
@@ -31,7 +31,7 @@ impl World {
     /// Repairs all faults and checks in turn: hostile servers are isolated, a majority works alone, all nodes
     /// work, and nothing moves.
     pub fn heal(&mut self) {
-        self.mend();
+        self.repair_all();
         self.until("convicts", |world| match world.hostile() {
             Some(hostile) if !world.is_lost_without(hostile) => {
                 Err(format!("hostile node {hostile} is not isolated"))
@@ -39,16 +39,16 @@ impl World {
             _ => Ok(()),
         });
         if self.hostile().is_some() {
-            self.judge.tell(|| "one of two voters is isolated: the mesh needs `stead recover`".into());
+            self.checker.log_step(|| "one of two voters is isolated: the mesh needs `stead recover`".into());
             return;
         }
-        self.remove_outcasts();
-        self.until("obeys", |world| world.put_right());
+        self.remove_isolated();
+        self.until("obeys", |world| world.repair_as_operator());
         self.until("votes_again", |world| {
             let missing: Vec<_> = world.hosts.keys().filter(|node| !world.voters.contains(node)).collect();
             missing.is_empty().then_some(()).ok_or_else(|| format!("{missing:?} do not vote"))
         });
-        if self.struck.faults.contains_key(&Fault::Stop(Stop::Restore)) {
+        if self.injected.faults.contains_key(&Fault::Stop(Stop::Restore)) {
             self.until("comes_back", |world| {
                 let lacks = |host: &&Host| {
                     host.disk.last < host.disk.known() || host.awake().is_none_or(|agent| !agent.joined)
@@ -62,29 +62,30 @@ impl World {
         self.rng.shuffle(&mut voters);
         let core: BTreeSet<NodeId> = voters.into_iter().take(self.voters.len() / 2 + 1).collect();
         for node in nodes.difference(&core) {
-            let how = self.rng.pick(&[Ailment::Halt, Ailment::FullDisk, Ailment::Mute, Ailment::Censor]);
-            self.ail(how, *node, true);
-            self.troubles.insert(Trouble::Ail(how, *node), u64::MAX);
-            self.judge.tell(|| format!("{how:?} ({node})"));
+            let how =
+                self.rng.pick(&[HostFault::Halt, HostFault::FullDisk, HostFault::Mute, HostFault::Censor]);
+            self.inject_host_fault(how, *node, true);
+            self.troubles.insert(Trouble::Host(how, *node), u64::MAX);
+            self.checker.log_step(|| format!("{how:?} ({node})"));
         }
         self.recover(&core);
-        self.mend();
+        self.repair_all();
         self.recover(&nodes);
         self.rest();
     }
 
     /// Removes isolated servers permanently.
-    fn remove_outcasts(&mut self) {
+    fn remove_isolated(&mut self) {
         for node in self.state.isolations.keys().copied().collect::<Vec<_>>() {
             self.hosts.remove(&node);
-            self.judge.down(node);
+            self.checker.down(node);
         }
     }
 
     /// A hostile server that is not isolated yet.
     fn hostile(&self) -> Option<NodeId> {
         let is_there = |id: &NodeId| !self.state.is_isolated(*id);
-        self.hosts.values().filter(|host| host.ails.crime.is_some()).map(|host| host.id).find(is_there)
+        self.hosts.values().filter(|host| host.faults.attack.is_some()).map(|host| host.id).find(is_there)
     }
 
     /// Whether the peers have isolated it but lack the majority to commit that. While a third voter rejoins
@@ -98,7 +99,7 @@ impl World {
 
     /// These nodes must elect a leader, serve, commit commands and agree.
     fn recover(&mut self, nodes: &BTreeSet<NodeId>) {
-        self.judge.tell(|| format!("{nodes:?} are healthy"));
+        self.checker.log_step(|| format!("{nodes:?} are healthy"));
         let mut committed = 0;
         self.until("works_again", |world| {
             if committed < FRESH_ORDERS {
@@ -111,13 +112,13 @@ impl World {
             if leader.is_some() && holders.iter().all(Option::is_some) && committed == FRESH_ORDERS && agree {
                 return Ok(());
             }
-            let minds: Vec<_> = hosts
+            let views: Vec<_> = hosts
                 .iter()
                 .map(|host| (host.id, host.disk.state.applied, host.disk.vote, world.follows(host.id)))
                 .collect();
             Err(format!(
                 "{leader:?}, holders {holders:?}, {committed} commands committed, (node, applied, vote, \
-                 follows): {minds:?}"
+                 follows): {views:?}"
             ))
         });
     }
@@ -132,33 +133,33 @@ impl World {
             // The preferred node may stay demoted for a few more minutes.
             return;
         }
-        let before = (self.holders(), self.judge.takeovers(), self.judge.leaders);
+        let before = (self.holders(), self.checker.takeovers(), self.checker.leaders);
         self.run(self.now + RESTS);
-        let after = (self.holders(), self.judge.takeovers(), self.judge.leaders);
+        let after = (self.holders(), self.checker.takeovers(), self.checker.leaders);
         if before != after {
             let what = format!(
                 "holders, takeovers and leaders changed without a cause, from {before:?} to {after:?}"
             );
-            self.judge.fail("rests", what);
+            self.checker.fail("rests", what);
         }
     }
 
     /// The holder of each endpoint.
     fn holders(&self) -> Vec<Option<NodeId>> {
-        self.state.site.endpoints.values().map(|spec| self.judge.holder(spec.address)).collect()
+        self.state.site.endpoints.values().map(|spec| self.checker.holder(spec.address)).collect()
     }
 
     /// Runs until the condition holds. A timeout violates `rule`.
     fn until(&mut self, rule: &'static str, mut is_so: impl FnMut(&mut Self) -> Result<(), String>) {
         let end = self.now + RECOVERY;
         loop {
-            self.run(self.now + LOOK_EVERY);
+            self.run(self.now + POLL_EVERY);
             match is_so(self) {
-                _ if self.judge.violation.is_some() => return,
+                _ if self.checker.violation.is_some() => return,
                 Ok(()) => return,
                 Err(why) if self.now >= end => {
                     return self
-                        .judge
+                        .checker
                         .fail(rule, format!("{} ms after the last fault: {why}", RECOVERY / MS));
                 }
                 Err(_) => {}
@@ -168,7 +169,7 @@ impl World {
 
     /// Makes the repairs that need an operator: undrains servers so that they can serve, and accepts changed
     /// host keys so that they can lead.
-    fn put_right(&mut self) -> Result<(), String> {
+    fn repair_as_operator(&mut self) -> Result<(), String> {
         let drained = self.state.members.values().find(|member| member.standing == Standing::Drained);
         let undrains = drained.map(|member| Act::Drain { node: member.id, drained: false });
         let keys = self.hosts.values().map(|host| (host.id, host.host_key()));
@@ -183,12 +184,12 @@ impl World {
     }
 
     /// Submits a random command and schedules the next, while faults are on.
-    pub(super) fn order_something(&mut self) {
+    pub(super) fn submit_random_command(&mut self) {
         if self.plan.faults.is_empty() {
             return;
         }
         let pause = self.rng.between(1, self.plan.orders_ms);
-        self.after(pause * MS, Happening::Order);
+        self.after(pause * MS, SimEvent::Order);
         let members: Vec<NodeId> = self.state.members.keys().copied().collect();
         let node = self.rng.pick(&members);
         let act = match self.rng.below(5) {
@@ -227,12 +228,12 @@ impl World {
         let signed = operator().sign(self.state.cluster, &order).expect("the command fits into a frame");
         let done = self
             .leader()
-            .filter(|reign| {
-                reign.node == leader && self.hosts.get(&leader).is_some_and(|host| !host.ails.censors)
+            .filter(|leadership| {
+                leadership.node == leader && self.hosts.get(&leader).is_some_and(|host| !host.faults.censors)
             })
-            .is_some_and(|reign| self.commit(reign, &encoded(&Command::Order(signed.clone()))));
+            .is_some_and(|leadership| self.commit(leadership, &encoded(&Command::Order(signed.clone()))));
         if done {
-            self.judge.acked += 1;
+            self.checker.acked += 1;
         } else {
             self.handle(asked, Event::OrderWaits(Box::new(signed)));
         }

@@ -4,14 +4,14 @@
 //! node.
 
 use super::host::Host;
-use super::judge::Judge;
+use super::invariants::Checker;
 use crate::lease_search::host::Clock;
 use crate::rng::Rng;
-use crate::vopr::faults::Struck;
+use crate::vopr::faults::FaultCounts;
 use crate::vopr::fixtures::genesis;
 use crate::vopr::outcome::Outcome;
-use crate::vopr::story::Story;
-use crate::vopr::swarm::{Ailment, Fault, Plan, Weather};
+use crate::vopr::step_log::StepLog;
+use crate::vopr::swarm::{Fault, HostFault, LinkQuality, Plan};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stead_proto::codec;
@@ -30,29 +30,29 @@ pub struct World {
     pub now: u64,
     pub hosts: BTreeMap<NodeId, Host>,
     /// Second machines with the disk of one of them.
-    pub(super) spares: BTreeMap<NodeId, Spare>,
+    pub(super) spares: BTreeMap<NodeId, SecondMachine>,
     /// Directed links that are cut.
     pub cut: BTreeSet<(NodeId, NodeId)>,
-    pub weather: Weather,
+    pub link_quality: LinkQuality,
     /// The committed state.
     pub state: Arc<State>,
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
     /// Nodes that are or were compromised. Never more than the mesh tolerates.
     pub liars: BTreeSet<NodeId>,
-    pub judge: Judge,
+    pub checker: Checker,
     /// Faults injected so far.
-    pub struck: Struck,
+    pub injected: FaultCounts,
     /// Active faults and their end times.
     pub(super) troubles: BTreeMap<Trouble, u64>,
     pub(super) rng: Rng,
-    queue: BTreeMap<(u64, u64), Happening>,
+    queue: BTreeMap<(u64, u64), SimEvent>,
     number: u64,
 }
 
 /// A leader or candidate in one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reign {
+pub struct Leadership {
     pub node: NodeId,
     /// The agent's start number.
     pub life: u64,
@@ -65,16 +65,16 @@ pub enum Trouble {
     /// Links are cut.
     Links,
     /// The network is slow or lossy.
-    Weather,
+    LinkQuality,
     /// An agent is down.
     Down(NodeId),
     /// A host fault.
-    Ail(Ailment, NodeId),
+    Host(HostFault, NodeId),
 }
 
 /// The machine of a node that has not joined.
 #[derive(Debug)]
-pub(super) struct Spare {
+pub(super) struct SecondMachine {
     pub(super) host: Host,
     /// The server whose network it shares.
     pub(super) beside: NodeId,
@@ -90,21 +90,21 @@ pub(super) struct Spare {
 
 /// A queued event.
 #[derive(Debug)]
-pub enum Happening {
+pub enum SimEvent {
     /// A message arrives.
-    Word { to: NodeId, event: Event },
+    Message { to: NodeId, event: Event },
     /// A local event for one agent process.
     Inner { node: NodeId, life: u64, event: Event },
     /// Entries reach a state machine.
     Applied { node: NodeId, state: Arc<State> },
     /// A leader sends a heartbeat.
-    Beat(Reign),
+    Beat(Leadership),
     /// A candidate counts its votes.
-    Count(Reign),
+    Count(Leadership),
     /// A proposal completes its round trip.
-    Proposal(Reign, u64, Box<Command>),
+    Proposal(Leadership, u64, Box<Command>),
     /// A membership change completes its round trip.
-    Members(Reign, BTreeSet<NodeId>, BTreeSet<NodeId>),
+    Members(Leadership, BTreeSet<NodeId>, BTreeSet<NodeId>),
     /// The next fault is due.
     Strike,
     /// A fault may end.
@@ -112,9 +112,9 @@ pub enum Happening {
     /// The next operator command is due.
     Order,
     /// An attacker sends a false accusation with this node's key.
-    Slander(NodeId),
+    FalseAccusation(NodeId),
     /// An event for the second machine of a node.
-    Spare {
+    SecondMachine {
         node: NodeId,
         /// `None` is a periodic tick.
         event: Option<Event>,
@@ -124,7 +124,7 @@ pub enum Happening {
 impl World {
     /// Draws a plan and starts all agents.
     #[must_use]
-    pub fn new(rng: &mut Rng, story: Story) -> Self {
+    pub fn new(rng: &mut Rng, step_log: StepLog) -> Self {
         let plan = Plan::draw(rng, Fault::strikes_cores);
         let genesis = genesis(&plan);
         let state =
@@ -139,20 +139,20 @@ impl World {
             hosts,
             spares: BTreeMap::new(),
             cut: BTreeSet::new(),
-            weather: plan.fair,
+            link_quality: plan.fair,
             voters: state.config.voters.clone(),
             learners: BTreeSet::new(),
             liars: BTreeSet::new(),
             state,
-            judge: Judge::new(story),
-            struck: Struck::default(),
+            checker: Checker::new(step_log),
+            injected: FaultCounts::default(),
             troubles: BTreeMap::new(),
             rng: Rng::new(rng.bits()),
             queue: BTreeMap::new(),
             number: 0,
             plan,
         };
-        world.judge.tell(|| format!("{:?}", world.plan));
+        world.checker.log_step(|| format!("{:?}", world.plan));
         for id in world.hosts.keys().copied().collect::<Vec<_>>() {
             world.start(id);
         }
@@ -161,17 +161,17 @@ impl World {
 
     /// Runs until the true instant `end`, or until an invariant is violated.
     pub fn run(&mut self, end: u64) {
-        while self.judge.violation.is_none() {
+        while self.checker.violation.is_none() {
             let timers = self.hosts.values().filter_map(|host| Some((host.awake()?.wakes_ns, host.id)));
             let (timer, node) = timers.min().unwrap_or((u64::MAX, NodeId(0)));
             let next = self.queue.first_key_value().map_or(u64::MAX, |((at, _), _)| *at);
             if timer.min(next) > end {
                 self.now = end;
-                self.judge.tick(end);
+                self.checker.tick(end);
                 return;
             }
             self.now = self.now.max(timer.min(next));
-            self.judge.tick(self.now);
+            self.checker.tick(self.now);
             if timer < next {
                 self.handle(node, Event::Timer);
             } else if let Some((_, what)) = self.queue.pop_first() {
@@ -182,31 +182,31 @@ impl World {
 
     #[must_use]
     pub fn outcome(&self, seed: u64) -> Outcome {
-        let faults = self.struck.faults.iter().map(|(fault, times)| (fault.name().to_owned(), *times));
+        let faults = self.injected.faults.iter().map(|(fault, times)| (fault.name().to_owned(), *times));
         Outcome {
             seed,
-            trace: self.judge.trace.to_string(),
+            trace: self.checker.trace.to_string(),
             simulated_ms: self.now / MS,
             faults: faults.collect(),
-            link_faults: self.struck.links,
-            leaders: self.judge.leaders,
-            takeovers: self.judge.takeovers(),
+            link_faults: self.injected.links,
+            leaders: self.checker.leaders,
+            takeovers: self.checker.takeovers(),
             entries: self.state.applied,
-            acked: self.judge.acked,
-            isolated: self.judge.isolated(),
-            violation: self.judge.violation.as_ref().map(ToString::to_string),
+            acked: self.checker.acked,
+            isolated: self.checker.isolated(),
+            violation: self.checker.violation.as_ref().map(ToString::to_string),
         }
     }
 
-    pub(super) fn after(&mut self, span: u64, what: Happening) {
+    pub(super) fn after(&mut self, span: u64, what: SimEvent) {
         self.number += 1;
         self.queue.insert((self.now + span, self.number), what);
     }
 
-    fn happen(&mut self, what: Happening) {
+    fn happen(&mut self, what: SimEvent) {
         match what {
-            Happening::Word { to, event } => self.handle(to, event),
-            Happening::Inner { node, life, event } => {
+            SimEvent::Message { to, event } => self.handle(to, event),
+            SimEvent::Inner { node, life, event } => {
                 if self
                     .hosts
                     .get(&node)
@@ -216,21 +216,21 @@ impl World {
                     self.handle(node, event);
                 }
             }
-            Happening::Applied { node, state } => self.apply(node, state),
-            Happening::Beat(reign) => self.beat(reign),
-            Happening::Count(reign) => self.count(reign),
-            Happening::Proposal(reign, ticket, command) => {
-                let done = self.commit(reign, &encoded(&command));
-                let Reign { node, life, .. } = reign;
-                self.after(0, Happening::Inner { node, life, event: Event::Proposed { ticket, done } });
+            SimEvent::Applied { node, state } => self.apply(node, state),
+            SimEvent::Beat(leadership) => self.beat(leadership),
+            SimEvent::Count(leadership) => self.count(leadership),
+            SimEvent::Proposal(leadership, ticket, command) => {
+                let done = self.commit(leadership, &encoded(&command));
+                let Leadership { node, life, .. } = leadership;
+                self.after(0, SimEvent::Inner { node, life, event: Event::Proposed { ticket, done } });
             }
-            Happening::Members(reign, voters, learners) => self.follow(reign, voters, learners),
-            Happening::Strike => self.strike(),
-            Happening::Over(trouble) => self.pass(trouble),
-            Happening::Order => self.order_something(),
-            Happening::Slander(node) => self.slander(node),
-            Happening::Spare { node, event: Some(event) } => self.tell_spare(node, event),
-            Happening::Spare { node, event: None } => self.tend_spare(node),
+            SimEvent::Members(leadership, voters, learners) => self.follow(leadership, voters, learners),
+            SimEvent::Strike => self.inject(),
+            SimEvent::Over(trouble) => self.pass(trouble),
+            SimEvent::Order => self.submit_random_command(),
+            SimEvent::FalseAccusation(node) => self.accuse_falsely(node),
+            SimEvent::SecondMachine { node, event: Some(event) } => self.tell_spare(node, event),
+            SimEvent::SecondMachine { node, event: None } => self.tend_spare(node),
         }
     }
 }

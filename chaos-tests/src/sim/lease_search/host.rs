@@ -30,7 +30,7 @@ impl Clock {
 
     /// The true instant, rounded up, at which it shows `local`.
     #[must_use]
-    pub fn truly(&self, local: Instant) -> u64 {
+    pub fn to_true_time(&self, local: Instant) -> u64 {
         let span = scale(local.as_ns().saturating_sub(self.base), MILLION, self.rate);
         self.since.saturating_add(span).saturating_add(1)
     }

@@ -13,13 +13,13 @@ pub mod world;
 pub use crate::rng;
 
 use crate::rng::Rng;
-use oracle::{Heed, Seen, Violation};
+use oracle::{Checks, Seen, Violation};
 use std::num::NonZero;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use stead_proto::lease::Rules;
-use world::Telling;
+use world::Tracing;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
@@ -29,7 +29,7 @@ pub struct Search {
     /// The rules in force.
     pub rules: Rules,
     /// What counts as a failure.
-    pub heed: Heed,
+    pub checks: Checks,
 }
 
 /// The result of a search.
@@ -102,7 +102,7 @@ fn work(
                 break;
             }
             let seed = schedule_seed(search.seed, number);
-            let outcome = world::run(seed, search.rules, search.heed, Telling::Quiet);
+            let outcome = world::run(seed, search.rules, search.checks, Tracing::Quiet);
             seen.add(&outcome.seen);
             schedules += 1;
             if let Some(violation) = outcome.violation {

@@ -26,7 +26,7 @@ pub enum Violation {
         after: Epoch,
     },
     /// There was no holder for too long after the faults ended.
-    NobodyHolds { waited_ms: u64 },
+    NoHolder { waited_ms: u64 },
 }
 
 impl fmt::Display for Violation {
@@ -38,7 +38,7 @@ impl fmt::Display for Violation {
             Self::EpochWentBack { node, epoch, after } => {
                 write!(f, "#{node} used epoch {epoch} after epoch {after}")
             }
-            Self::NobodyHolds { waited_ms } => {
+            Self::NoHolder { waited_ms } => {
                 write!(f, "no holder {waited_ms} ms after the last fault")
             }
         }
@@ -112,7 +112,7 @@ struct Gate {
 
 /// Which violations count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heed {
+pub enum Checks {
     Everything,
     /// Two holders at once.
     TwoHolders,
@@ -123,19 +123,19 @@ pub enum Heed {
 pub struct Oracle {
     gates: Vec<Gate>,
     last: Option<(usize, Epoch)>,
-    heed: Heed,
+    checks: Checks,
     pub seen: Seen,
 }
 
 impl Oracle {
     #[must_use]
-    pub fn new(nodes: usize, heed: Heed) -> Self {
-        Self { gates: vec![Gate::default(); nodes], last: None, heed, seen: Seen::NOTHING }
+    pub fn new(nodes: usize, checks: Checks) -> Self {
+        Self { gates: vec![Gate::default(); nodes], last: None, checks, seen: Seen::NOTHING }
     }
 
     /// Stops checking that epochs rise, because the third vote has no epochs.
     pub const fn allow_any_epoch(&mut self) {
-        self.heed = Heed::TwoHolders;
+        self.checks = Checks::TwoHolders;
     }
 
     /// Whether the gate of `node` is open at `now`.
@@ -156,7 +156,7 @@ impl Oracle {
         }
         if let Some((last, after)) = self.last {
             let back = epoch < after || (epoch == after && last != node);
-            if back && self.heed == Heed::Everything {
+            if back && self.checks == Checks::Everything {
                 return Err(Violation::EpochWentBack { node, epoch, after });
             }
             if last == node && epoch > after && self.is_open(node, now) {

@@ -1,11 +1,11 @@
 //! Tests the isolation quorum with lying nodes, in virtual time.
 //!
 //! Each trial has ⌊(n−1)/2⌋ liars, at least one of them visibly hostile, and honest nodes that make mistakes
-//! ([`scene`]). Honest nodes run the real code ([`world`]), and an [`oracle`] checks the result. With any
+//! ([`scenario`]). Honest nodes run the real code ([`world`]), and an [`oracle`] checks the result. With any
 //! safeguard disabled some trial must fail, which validates both the safeguard and the trials.
 
 pub mod oracle;
-pub mod scene;
+pub mod scenario;
 pub mod world;
 
 use crate::lease_search::schedule_seed;

@@ -1,6 +1,6 @@
 //! The invariants of a trial.
 
-use super::scene::Scene;
+use super::scenario::Scenario;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most checks that liars may trigger on an honest node. Each liar's three false accusations cost a dozen
@@ -10,9 +10,9 @@ const LOOKS_MAX: u32 = 150;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     #[error("node {subject} is honest, and was isolated after {ms} ms")]
-    Framed { subject: u64, ms: u64 },
+    HonestIsolated { subject: u64, ms: u64 },
     #[error("node {subject} is hostile, and node {by} never isolated it")]
-    Spared { subject: u64, by: u64 },
+    HostileNotIsolated { subject: u64, by: u64 },
     /// A second isolation began before the roster had followed the first.
     #[error("node {subject} was isolated while another isolation was pending")]
     TwoAtOnce { subject: u64 },
@@ -41,13 +41,13 @@ pub struct Oracle {
 
 impl Oracle {
     #[must_use]
-    pub fn new(scene: &Scene) -> Self {
-        let liars: BTreeSet<u64> = scene.liars.iter().map(|(node, _)| *node).collect();
+    pub fn new(scenario: &Scenario) -> Self {
+        let liars: BTreeSet<u64> = scenario.liars.iter().map(|(node, _)| *node).collect();
         Self {
-            hostile: scene.hostile.iter().copied().collect(),
-            leader: scene.leader,
-            budget: usize::try_from((scene.n - 1) / 2).unwrap_or_default(),
-            honest: (1..=scene.n).filter(|node| !liars.contains(node)).collect(),
+            hostile: scenario.hostile.iter().copied().collect(),
+            leader: scenario.leader,
+            budget: usize::try_from((scenario.n - 1) / 2).unwrap_or_default(),
+            honest: (1..=scenario.n).filter(|node| !liars.contains(node)).collect(),
             liars,
             out: BTreeMap::new(),
             pending: BTreeSet::new(),
@@ -58,7 +58,7 @@ impl Oracle {
 
     pub(super) fn isolated(&mut self, by: u64, subject: u64, ms: u64) -> Result<(), Fault> {
         if !self.liars.contains(&subject) {
-            return Err(Fault::Framed { subject, ms });
+            return Err(Fault::HonestIsolated { subject, ms });
         }
         let known = self.out.contains_key(&subject);
         if !known
@@ -98,7 +98,7 @@ impl Oracle {
         for subject in self.hostile.keys() {
             for by in &self.honest {
                 if !self.out.get(subject).is_some_and(|who| who.contains(by)) {
-                    return Err(Fault::Spared { subject: *subject, by: *by });
+                    return Err(Fault::HostileNotIsolated { subject: *subject, by: *by });
                 }
             }
         }

@@ -4,7 +4,7 @@
 //! **Invariant.** The seed determines the trial.
 
 use super::oracle::{Fault, Oracle};
-use super::scene::{LASTS_MS, Lie, Scene, Trouble};
+use super::scenario::{LASTS_MS, Lie, Scenario, Trouble};
 use crate::rng::Rng;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -22,8 +22,8 @@ const CLUSTER: ClusterId = ClusterId([9; 32]);
 const ROUND_MS: u64 = 2_000;
 const TICK_MS: u64 = 500;
 /// Conclusive evidence: the subject's own report, from its own address.
-const GUILTY: [Ground; 2] = [CONFESSION, Ground::AtHome];
-const CONFESSION: Ground = Ground::Confession { report: [1; 32] };
+const CONCLUSIVE: [Ground; 2] = [SELF_REPORT, Ground::AtHome];
+const SELF_REPORT: Ground = Ground::Confession { report: [1; 32] };
 /// How long the roster needs to follow an isolation, in ms.
 const REMOVAL_MS: u64 = 700;
 
@@ -39,7 +39,7 @@ enum Event {
 }
 
 struct World {
-    scene: Scene,
+    scenario: Scenario,
     rng: Rng,
     keys: BTreeMap<u64, SecretKey>,
     nodes: BTreeMap<u64, Tribunal>,
@@ -59,7 +59,7 @@ struct World {
 /// If an invariant is violated.
 pub fn run(seed: u64, n: u64, rules: Rules) -> Result<Oracle, Fault> {
     let mut rng = Rng::new(seed);
-    let scene = Scene::draw(&mut rng, n);
+    let scenario = Scenario::draw(&mut rng, n);
     let key = |node: u64| {
         let [low, ..] = node.to_le_bytes();
         SecretKey::from_seed(&Zeroizing::new([low; 32]))
@@ -68,13 +68,13 @@ pub fn run(seed: u64, n: u64, rules: Rules) -> Result<Oracle, Fault> {
     let voters = keys.iter().map(|(node, key)| (NodeId(*node), key.public())).collect();
     let electorate =
         Electorate { index: 1, voters, others: BTreeMap::new(), judges: true, ..Electorate::default() };
-    let liars: BTreeSet<u64> = scene.liars.iter().map(|(liar, _)| *liar).collect();
+    let liars: BTreeSet<u64> = scenario.liars.iter().map(|(liar, _)| *liar).collect();
     let honest = (1..=n).filter(|node| !liars.contains(node));
     let nodes: BTreeMap<u64, Tribunal> =
         honest.map(|node| (node, Tribunal::new(NodeId(node), CLUSTER, electorate.clone(), rules))).collect();
-    let oracle = Oracle::new(&scene);
+    let oracle = Oracle::new(&scenario);
     let mut world = World {
-        scene,
+        scenario,
         rng,
         keys,
         nodes,
@@ -99,7 +99,7 @@ impl World {
             self.at(tick, Event::Tick(node));
             self.at(round, Event::Round(node));
         }
-        for (liar, _) in self.scene.liars.clone() {
+        for (liar, _) in self.scenario.liars.clone() {
             let first = self.rng.below(10_000);
             self.at(first, Event::Lie(liar));
         }
@@ -169,13 +169,13 @@ impl World {
 
     /// Gives an observer its current evidence about all peers.
     fn look(&mut self, observer: u64) -> Result<(), Fault> {
-        let trouble = self.scene.trouble(self.now_ms);
+        let trouble = self.scenario.trouble(self.now_ms);
         let mut found = Vec::new();
-        for subject in (1..=self.scene.n).filter(|subject| *subject != observer) {
+        for subject in (1..=self.scenario.n).filter(|subject| *subject != observer) {
             let mut grounds = Vec::new();
             let shows =
-                self.scene.hostile.iter().any(|(node, from)| *node == subject && self.now_ms >= *from);
-            for ground in GUILTY {
+                self.scenario.hostile.iter().any(|(node, from)| *node == subject && self.now_ms >= *from);
+            for ground in CONCLUSIVE {
                 // A report may be late.
                 if shows && self.rng.chance(950_000) {
                     grounds.push(ground);
@@ -203,11 +203,12 @@ impl World {
         node: u64,
         act: impl FnOnce(&mut Tribunal, &Facts<'_>, &mut Vec<Output>),
     ) -> Result<(), Fault> {
-        let unwell = matches!(self.scene.trouble(self.now_ms), Some(Trouble::Unwell { observer, .. }) if observer == node);
+        let unwell = matches!(self.scenario.trouble(self.now_ms), Some(Trouble::Unwell { observer, .. }) if observer == node);
         let (Some(tribunal), Some(key)) = (self.nodes.get_mut(&node), self.keys.get(&node)) else {
             return Ok(());
         };
-        let voters = (1..=self.scene.n).map(NodeId).filter(|voter| !self.recorded.contains(voter)).collect();
+        let voters =
+            (1..=self.scenario.n).map(NodeId).filter(|voter| !self.recorded.contains(voter)).collect();
         let place = Place { incarnation: 1, sequence: self.now_ms / 200 };
         let facts = Facts {
             heard: &|_| Some(place),
@@ -215,7 +216,7 @@ impl World {
             now: Instant::ZERO.after(Span::from_ms(self.now_ms)),
             unix_ms: 1_700_000_000_000 + self.now_ms,
             well: !unwell,
-            leader: Some(NodeId(self.scene.leader)),
+            leader: Some(NodeId(self.scenario.leader)),
             key,
         };
         let mut out = Vec::new();
@@ -232,7 +233,7 @@ impl World {
             Output::Challenge(subject) => {
                 // Hostile nodes do not answer. An honest node does, even with late reports, unless it is
                 // being impersonated.
-                let forged = matches!(self.scene.trouble(self.now_ms), Some(Trouble::Forged { subject: it }) if it == subject.0);
+                let forged = matches!(self.scenario.trouble(self.now_ms), Some(Trouble::Forged { subject: it }) if it == subject.0);
                 if self.nodes.contains_key(&subject.0) && !forged {
                     let takes = self.rng.between(5, 1_500);
                     self.at(takes, Event::Answer { asker: node, subject: subject.0 });
@@ -254,7 +255,7 @@ impl World {
     }
 
     fn tell(&mut self, from: u64, signed: &Signed<Testimony>) {
-        for to in (1..=self.scene.n).filter(|to| *to != from) {
+        for to in (1..=self.scenario.n).filter(|to| *to != from) {
             if let Some(in_ms) = self.transit() {
                 self.at(in_ms, Event::Testimony(to, signed.clone()));
             }
@@ -262,7 +263,7 @@ impl World {
     }
 
     fn publish(&mut self, from: u64, certificate: &Certificate) {
-        for to in (1..=self.scene.n).filter(|to| *to != from) {
+        for to in (1..=self.scenario.n).filter(|to| *to != from) {
             if let Some(in_ms) = self.transit() {
                 self.at(in_ms, Event::Certificate(to, certificate.clone()));
             }
@@ -270,17 +271,17 @@ impl World {
     }
 
     fn transit(&mut self) -> Option<u64> {
-        let lost = self.rng.chance(self.scene.loss_ppm);
+        let lost = self.rng.chance(self.scenario.loss_ppm);
         (!lost).then(|| self.rng.between(1, 200))
     }
 
     fn lie(&mut self, liar: u64) {
-        let how = self.scene.liars.iter().find(|(node, _)| *node == liar).map(|(_, how)| *how);
+        let how = self.scenario.liars.iter().find(|(node, _)| *node == liar).map(|(_, how)| *how);
         let honest: Vec<u64> = self.nodes.keys().copied().collect();
         let victim = honest.first().copied().unwrap_or_default();
         let (victims, next_ms) = match how.unwrap_or_default() {
             Lie::Mute => return,
-            Lie::Slander | Lie::Equivocate => (vec![victim], 5_000),
+            Lie::FalseAccusation | Lie::Equivocate => (vec![victim], 5_000),
             Lie::Spam => (honest.clone(), 500),
             Lie::Lurk => (self.in_trouble(), 500),
         };
@@ -292,7 +293,7 @@ impl World {
                 } else {
                     victim
                 };
-                if let Some(signed) = self.slander(liar, *target) {
+                if let Some(signed) = self.accuse_falsely(liar, *target) {
                     self.at(1, Event::Testimony(*to, signed));
                 }
             }
@@ -300,26 +301,26 @@ impl World {
     }
 
     fn in_trouble(&self) -> Vec<u64> {
-        match self.scene.trouble(self.now_ms) {
+        match self.scenario.trouble(self.now_ms) {
             Some(
                 Trouble::Mistake { subject, .. }
-                | Trouble::Coincidence { subject, .. }
+                | Trouble::StolenKey { subject, .. }
                 | Trouble::Unwell { subject, .. }
                 | Trouble::Slow { subject, .. }
                 | Trouble::Forged { subject },
             ) => vec![subject],
-            Some(Trouble::AllAnew) => self.nodes.keys().copied().take(1).collect(),
+            Some(Trouble::FaultyDetectors) => self.nodes.keys().copied().take(1).collect(),
             None => Vec::new(),
         }
     }
 
-    fn slander(&self, liar: u64, victim: u64) -> Option<Signed<Testimony>> {
+    fn accuse_falsely(&self, liar: u64, victim: u64) -> Option<Signed<Testimony>> {
         let testimony = Testimony {
             subject: Subject { node: NodeId(victim), key: self.keys.get(&victim)?.public() },
             sanction: Sanction::Isolate,
             electorate: 1,
             by: NodeId(liar),
-            grounds: GUILTY.to_vec(),
+            grounds: CONCLUSIVE.to_vec(),
             unix_ms: 1_700_000_000_000 + self.now_ms,
             heard: Some(Place { incarnation: 1, sequence: self.now_ms / 200 }),
         };
@@ -333,19 +334,19 @@ fn mistaken(trouble: Option<Trouble>, observer: u64, subject: u64) -> Vec<Ground
         Some(Trouble::Mistake { observer, subject, probe }) if it == (observer, subject) => {
             vec![Ground::Probed(probe)]
         }
-        Some(Trouble::Coincidence { observer, subject } | Trouble::Unwell { observer, subject })
+        Some(Trouble::StolenKey { observer, subject } | Trouble::Unwell { observer, subject })
             if it == (observer, subject) =>
         {
-            vec![CONFESSION, Ground::Probed(Probe::HostKey)]
+            vec![SELF_REPORT, Ground::Probed(Probe::HostKey)]
         }
         Some(Trouble::Slow { subject: slow, observer }) if subject == slow => {
             let mut grounds = vec![Ground::Silence];
             if it.0 == observer {
-                grounds.push(CONFESSION);
+                grounds.push(SELF_REPORT);
             }
             grounds
         }
-        Some(Trouble::AllAnew) => GUILTY.to_vec(),
+        Some(Trouble::FaultyDetectors) => CONCLUSIVE.to_vec(),
         Some(Trouble::Forged { subject: framed }) if subject == framed => {
             let probes = [Probe::HostKey, Probe::Ports, Probe::Content, Probe::Certificate];
             probes.map(Ground::Probed).into_iter().chain([Ground::Silence]).collect()

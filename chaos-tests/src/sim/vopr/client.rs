@@ -1,8 +1,8 @@
 //! The simulated operator: submits signed commands to random nodes and records acknowledgements.
 
+use super::agent_views::AgentViews;
 use super::fixtures::{operator, www};
-use super::invariants::Judge;
-use super::minds::Minds;
+use super::invariants::Checker;
 use super::net::Net;
 use super::time::Time;
 use crate::rng::Rng;
@@ -18,17 +18,17 @@ use stead_proto::order::{Act, Order};
 use tokio::time::{sleep, timeout};
 
 /// Longer than the agent's own timeout.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Client {
     pub cluster: ClusterId,
     /// The nodes to which commands may be sent.
     pub nodes: Vec<NodeId>,
-    pub minds: Minds,
+    pub views: AgentViews,
     pub net: Net,
     pub time: Time,
     /// Records acknowledgements.
-    pub judge: Judge,
+    pub checker: Checker,
     pub rng: Rng,
 }
 
@@ -37,14 +37,14 @@ impl Client {
     pub async fn run(mut self, pause_ms: u64) {
         loop {
             sleep(Duration::from_millis(self.rng.between(1, pause_ms))).await;
-            self.look_around();
+            self.refresh_nodes();
             self.order().await;
         }
     }
 
     /// Updates `nodes` from the roster.
-    pub fn look_around(&mut self) {
-        if let Some((state, _)) = self.minds.newest() {
+    pub fn refresh_nodes(&mut self) {
+        if let Some((state, _)) = self.views.newest() {
             self.nodes = state.members.keys().copied().collect();
         }
     }
@@ -72,7 +72,7 @@ impl Client {
         let to = self.node();
         // With any other reply, or none, the outcome is unknown.
         let Some(Answer::Committed { index, .. }) = self.ask(to, request).await else { return false };
-        self.judge.acked(index, &command);
+        self.checker.acked(index, &command);
         true
     }
 
@@ -83,7 +83,7 @@ impl Client {
         let key = operator().public();
         let asked = Inbound::Admin { from: Who::Operator, key, remote, bytes, reply };
         inboxes.messages.try_send(asked).ok()?;
-        let answer = timeout(PATIENCE, answer).await.ok()?.ok()?;
+        let answer = timeout(TIMEOUT, answer).await.ok()?.ok()?;
         codec::decode(&answer, ADMIN_FRAME_BYTES_MAX).ok()
     }
 

@@ -1,7 +1,7 @@
 //! Injects faults in sequence. Most end after a while, and some last until the next of their kind.
 
 use super::machine::Machine;
-use super::swarm::{Ailment, Fault, Shape, Stop, Weather};
+use super::swarm::{Fault, HostFault, LinkQuality, Shape, Stop};
 use super::world::World;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ const NOTICED_MS: u64 = 120_000;
 
 /// Counts of injected faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Struck {
+pub struct FaultCounts {
     /// By kind.
     pub faults: BTreeMap<Fault, u64>,
     /// Directed links that were cut, restored or degraded.
@@ -28,21 +28,21 @@ pub struct Struck {
 /// Active faults and their end times, in ms.
 #[derive(Debug, Default)]
 pub struct Faults {
-    pub struck: Struck,
+    pub injected: FaultCounts,
     /// When each stopped agent restarts.
     down: BTreeMap<NodeId, u64>,
     links_heal_ms: Option<u64>,
-    weather_clears_ms: Option<u64>,
+    link_quality_recovers_ms: Option<u64>,
     /// When each host fault ends.
-    ailing: BTreeMap<(Ailment, NodeId), u64>,
+    host_faults: BTreeMap<(HostFault, NodeId), u64>,
 }
 
 impl Faults {
     /// The time of the next repair.
     #[must_use]
     pub fn next_ms(&self) -> Option<u64> {
-        let ends = self.down.values().chain(self.ailing.values()).copied();
-        ends.chain(self.links_heal_ms).chain(self.weather_clears_ms).min()
+        let ends = self.down.values().chain(self.host_faults.values()).copied();
+        ends.chain(self.links_heal_ms).chain(self.link_quality_recovers_ms).min()
     }
 
     /// Repairs the faults that have ended by `now`.
@@ -55,25 +55,25 @@ impl Faults {
             self.down.remove(&id);
             world.start(id, rng);
             if world.is_untrue(id) {
-                self.ailing.entry((Ailment::Rot, id)).or_insert(now.saturating_add(NOTICED_MS));
+                self.host_faults.entry((HostFault::Rot, id)).or_insert(now.saturating_add(NOTICED_MS));
             }
         }
         if self.links_heal_ms.is_some_and(|end| end <= now) {
             self.links_heal_ms = None;
-            self.struck.links += world.net.cut(BTreeSet::new());
+            self.injected.links += world.net.cut(BTreeSet::new());
         }
-        if self.weather_clears_ms.is_some_and(|end| end <= now) {
-            self.weather_clears_ms = None;
-            world.net.set_weather(world.plan.fair);
+        if self.link_quality_recovers_ms.is_some_and(|end| end <= now) {
+            self.link_quality_recovers_ms = None;
+            world.net.set_link_quality(world.plan.fair);
         }
         let well: Vec<_> =
-            self.ailing.iter().filter(|(_, end)| **end <= now).map(|(what, _)| *what).collect();
+            self.host_faults.iter().filter(|(_, end)| **end <= now).map(|(what, _)| *what).collect();
         for what in well {
-            self.ailing.remove(&what);
+            self.host_faults.remove(&what);
             match what {
                 // Replace the server even if it has not noticed the damage, unless the data was rewritten.
-                (Ailment::Rot, node) if world.is_untrue(node) => world.lose(node, rng)?,
-                (Ailment::Copy, node) => world.keep_one(node, rng)?,
+                (HostFault::Rot, node) if world.is_untrue(node) => world.lose(node, rng)?,
+                (HostFault::Copy, node) => world.keep_one(node, rng)?,
                 _ => recover(world, what),
             }
         }
@@ -84,23 +84,23 @@ impl Faults {
     ///
     /// # Errors
     /// If a host's tmpfs cannot be emptied.
-    pub fn strike(&mut self, world: &mut World, rng: &mut Rng, now: u64) -> std::io::Result<()> {
+    pub fn inject(&mut self, world: &mut World, rng: &mut Rng, now: u64) -> std::io::Result<()> {
         let fault = rng.pick(&world.plan.faults);
         let nodes: Vec<NodeId> = world.machines.keys().copied().collect();
         let node = rng.pick(&nodes);
         let lasts = if rng.chance(200_000) { rng.between(10_000, 60_000) } else { rng.between(100, 10_000) };
         // Peers accept a copy only after the first machine has been silent for a long time.
-        let lasts = if fault == Fault::Ail(Ailment::Copy) { 3 * lasts + 10_000 } else { lasts };
+        let lasts = if fault == Fault::Host(HostFault::Copy) { 3 * lasts + 10_000 } else { lasts };
         let end = now + lasts;
         match fault {
             Fault::Cut(shape) => {
-                self.struck.links += world.net.cut(links(shape, &nodes, node, rng));
+                self.injected.links += world.net.cut(links(shape, &nodes, node, rng));
                 self.links_heal_ms = Some(end);
             }
-            Fault::Weather => {
-                world.net.set_weather(bad_weather(world.plan.fair, rng));
-                self.struck.links += world.plan.nodes * (world.plan.nodes - 1);
-                self.weather_clears_ms = Some(end);
+            Fault::LinkQuality => {
+                world.net.set_link_quality(bad_link_quality(world.plan.fair, rng));
+                self.injected.links += world.plan.nodes * (world.plan.nodes - 1);
+                self.link_quality_recovers_ms = Some(end);
             }
             Fault::Stop(how) => {
                 if !self.stop(how, node, world, rng)? {
@@ -109,17 +109,17 @@ impl Faults {
                 // Restart at once: only peers that saw the newer state can detect the rollback.
                 self.down.insert(node, if how == Stop::Restore { now } else { end });
             }
-            Fault::Turn(_) | Fault::Ail(Ailment::Rot) if !world.is_whole() => return Ok(()),
-            Fault::Turn(crime) => world.turn(node, crime, rng),
-            Fault::Ail(Ailment::Copy) if !world.copy(node, rng)? => return Ok(()),
-            Fault::Ail(how) => {
-                ail(world, how, node, rng);
-                self.ailing.insert((how, node), end);
+            Fault::Compromise(_) | Fault::Host(HostFault::Rot) if !world.is_whole() => return Ok(()),
+            Fault::Compromise(attack) => world.compromise(node, attack, rng),
+            Fault::Host(HostFault::Copy) if !world.copy(node, rng)? => return Ok(()),
+            Fault::Host(how) => {
+                inject_host_fault(world, how, node, rng);
+                self.host_faults.insert((how, node), end);
             }
         }
-        *self.struck.faults.entry(fault).or_default() += 1;
-        world.judge.tell(|| format!("{} ({node}), until {end} ms", fault.name()));
-        world.judge.record(|trace| {
+        *self.injected.faults.entry(fault).or_default() += 1;
+        world.checker.log_step(|| format!("{} ({node}), until {end} ms", fault.name()));
+        world.checker.record(|trace| {
             trace.numbers(&[now, node.0, end]);
             trace.bytes(fault.name().as_bytes());
         });
@@ -151,18 +151,18 @@ impl Faults {
     }
 
     /// Gives each node a fault that lasts until [`Faults::end`].
-    pub fn sicken<'a>(&mut self, world: &mut World, nodes: impl Iterator<Item = &'a NodeId>, rng: &mut Rng) {
+    pub fn degrade<'a>(&mut self, world: &mut World, nodes: impl Iterator<Item = &'a NodeId>, rng: &mut Rng) {
         for node in nodes {
             let how = rng.pick(&[
-                Ailment::Halt,
-                Ailment::FullDisk,
-                Ailment::SlowDisk,
-                Ailment::Mute,
-                Ailment::Siege,
+                HostFault::Halt,
+                HostFault::FullDisk,
+                HostFault::SlowDisk,
+                HostFault::Mute,
+                HostFault::RaftAttack,
             ]);
-            ail(world, how, *node, rng);
-            self.ailing.insert((how, *node), u64::MAX);
-            world.judge.tell(|| format!("{} ({node})", Fault::Ail(how).name()));
+            inject_host_fault(world, how, *node, rng);
+            self.host_faults.insert((how, *node), u64::MAX);
+            world.checker.log_step(|| format!("{} ({node})", Fault::Host(how).name()));
         }
     }
 
@@ -175,8 +175,8 @@ impl Faults {
     }
 }
 
-pub(crate) fn bad_weather(fair: Weather, rng: &mut Rng) -> Weather {
-    Weather {
+pub(crate) fn bad_link_quality(fair: LinkQuality, rng: &mut Rng) -> LinkQuality {
+    LinkQuality {
         delay_ms: fair.delay_ms * rng.between(1, 4),
         jitter_ms: rng.pick(&[fair.jitter_ms, 100, 800]),
         loss_ppm: rng.between(0, 300_000),
@@ -214,54 +214,54 @@ pub(crate) fn links(
     all
 }
 
-fn ail(world: &mut World, how: Ailment, node: NodeId, rng: &mut Rng) {
+fn inject_host_fault(world: &mut World, how: HostFault, node: NodeId, rng: &mut Rng) {
     match how {
-        Ailment::Halt => world.halt(node, true),
-        Ailment::Mute => world.net.mute(node, true),
-        Ailment::Siege => world.besiege(node, rng),
-        Ailment::Rot => at(world, node, |server| server.disk.rot(rng.place(1_000_000))),
-        Ailment::Application => at(world, node, |server| {
+        HostFault::Halt => world.halt(node, true),
+        HostFault::Mute => world.net.mute(node, true),
+        HostFault::RaftAttack => world.attack_raft(node, rng),
+        HostFault::Rot => at(world, node, |server| server.disk.rot(rng.place(1_000_000))),
+        HostFault::Application => at(world, node, |server| {
             let _ = server.healthy.send_replace(false);
         }),
-        Ailment::FullDisk => at(world, node, |server| server.disk.set_full(Space::Full)),
-        Ailment::SlowDisk => {
+        HostFault::FullDisk => at(world, node, |server| server.disk.set_full(Space::Full)),
+        HostFault::SlowDisk => {
             let delay = Duration::from_millis(rng.between(50, 2_000));
             at(world, node, |server| server.disk.set_delay(delay));
         }
-        Ailment::WallClock => {
+        HostFault::WallClock => {
             let off_ms = rng.pick(&[-WALL_OFF_MS, -WALL_OFF_MS / 60, WALL_OFF_MS / 60, WALL_OFF_MS]);
             at(world, node, |server| server.clock.set_wall(off_ms));
         }
-        Ailment::Slander
-        | Ailment::HostKey
-        | Ailment::Front
-        | Ailment::Address
-        | Ailment::Censor
-        | Ailment::Copy
-        | Ailment::Move => {}
+        HostFault::FalseAccusation
+        | HostFault::HostKey
+        | HostFault::Front
+        | HostFault::Address
+        | HostFault::Censor
+        | HostFault::Copy
+        | HostFault::Move => {}
     }
 }
 
-fn recover(world: &mut World, (how, node): (Ailment, NodeId)) {
+fn recover(world: &mut World, (how, node): (HostFault, NodeId)) {
     let sync = Duration::from_millis(world.plan.sync_ms);
     match how {
-        Ailment::Halt => world.halt(node, false),
-        Ailment::Mute => world.net.mute(node, false),
-        Ailment::Siege => world.relieve(node),
-        Ailment::Rot
-        | Ailment::Slander
-        | Ailment::HostKey
-        | Ailment::Front
-        | Ailment::Address
-        | Ailment::Censor
-        | Ailment::Copy
-        | Ailment::Move => {}
-        Ailment::Application => at(world, node, |server| {
+        HostFault::Halt => world.halt(node, false),
+        HostFault::Mute => world.net.mute(node, false),
+        HostFault::RaftAttack => world.end_raft_attack(node),
+        HostFault::Rot
+        | HostFault::FalseAccusation
+        | HostFault::HostKey
+        | HostFault::Front
+        | HostFault::Address
+        | HostFault::Censor
+        | HostFault::Copy
+        | HostFault::Move => {}
+        HostFault::Application => at(world, node, |server| {
             let _ = server.healthy.send_replace(true);
         }),
-        Ailment::FullDisk => world.empty_disk(node),
-        Ailment::SlowDisk => at(world, node, |server| server.disk.set_delay(sync)),
-        Ailment::WallClock => at(world, node, |server| server.clock.set_wall(0)),
+        HostFault::FullDisk => world.empty_disk(node),
+        HostFault::SlowDisk => at(world, node, |server| server.disk.set_delay(sync)),
+        HostFault::WallClock => at(world, node, |server| server.clock.set_wall(0)),
     }
 }
 

@@ -1,9 +1,9 @@
 //! A simulated server, with the state that survives an agent restart or a power loss.
 
+use super::equivocation::Equivocator;
 use super::flaw::{Flaw, FlawedGate, FlawedStore};
-use super::invariants::Judge;
+use super::invariants::Checker;
 use super::net::{Net, Wire};
-use super::second_face::SecondFace;
 use super::time::{HostClock, Time};
 use crate::rng::Rng;
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub struct Machine {
     /// Its sensor data.
     pub traffic: watch::Sender<TrafficSeen>,
     /// Set if the server is compromised and equivocates.
-    pub second_face: Arc<OnceLock<SecondFace>>,
+    pub equivocator: Arc<OnceLock<Equivocator>>,
     /// How many agents have run on it.
     pub lives: u64,
     /// The initial roster of a server that was added later.
@@ -58,13 +58,13 @@ impl Machine {
         rate: u64,
         sync: Duration,
         run_dir: PathBuf,
-        judge: Judge,
+        checker: Checker,
         flaw: Option<Flaw>,
     ) -> std::io::Result<Self> {
         let by_wall = flaw == Some(Flaw::WallClockLease);
         let (disk, clock) = (SimDisk::default(), HostClock::new(time, rate, since_boot(id, 0), by_wall));
         disk.set_delay(sync);
-        let gate = Gate { id, clock: clock.clone(), judge, life: 0, kernel: Arc::default() };
+        let gate = Gate { id, clock: clock.clone(), checker, life: 0, kernel: Arc::default() };
         std::fs::create_dir_all(&run_dir)?;
         Ok(Self {
             id,
@@ -73,7 +73,7 @@ impl Machine {
             gate,
             healthy: watch::Sender::new(true),
             traffic: watch::Sender::default(),
-            second_face: Arc::default(),
+            equivocator: Arc::default(),
             lives: 0,
             seed: None,
             image: None,
@@ -111,12 +111,12 @@ impl Machine {
     /// A network handle that is valid until the agent restarts.
     #[must_use]
     pub fn wire(&self, net: &Net) -> Wire {
-        Wire { me: self.id, life: self.lives, net: net.clone(), second_face: self.second_face.clone() }
+        Wire { me: self.id, life: self.lives, net: net.clone(), equivocator: self.equivocator.clone() }
     }
 
     /// A gate handle for a starting agent.
     #[must_use]
-    pub fn door(&self) -> Box<dyn PacketGate> {
+    pub fn gate_handle(&self) -> Box<dyn PacketGate> {
         let gate = self.gate.of_life(self.lives);
         match self.flaw {
             Some(flaw) => Box::new(FlawedGate { gate, flaw }),
@@ -151,7 +151,7 @@ const fn since_boot(id: NodeId, boot: u64) -> u64 {
 pub struct Gate {
     id: NodeId,
     clock: HostClock,
-    judge: Judge,
+    checker: Checker,
     /// The start number of the agent that owns this handle.
     life: u64,
     kernel: Arc<Mutex<Kernel>>,
@@ -179,7 +179,7 @@ impl Gate {
 
     fn lose_power(&self) {
         *self.lock() = Kernel::default();
-        self.judge.closed(self.id);
+        self.checker.closed(self.id);
     }
 
     fn lock(&self) -> MutexGuard<'_, Kernel> {
@@ -213,9 +213,9 @@ impl PacketGate for Gate {
         }
         self.lock().open.insert(address, until);
         if until > self.clock.now() {
-            self.judge.opened(self.id, self.clock.truly(until));
+            self.checker.opened(self.id, self.clock.to_true_time(until));
         } else {
-            self.judge.closed(self.id);
+            self.checker.closed(self.id);
         }
         Ok(())
     }

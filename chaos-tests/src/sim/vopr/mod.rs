@@ -12,25 +12,25 @@
 //!
 //! **Invariant.** One thread, no waiting for I/O and no real time: a run does not depend on the machine.
 
+pub mod agent_views;
+pub mod attacks;
 pub mod client;
-pub mod crime;
+pub mod equivocation;
 pub mod faults;
 pub mod fixtures;
 pub mod flaw;
 pub mod fleet;
 pub mod invariants;
 pub mod machine;
-pub mod minds;
 pub mod net;
 pub mod outcome;
-mod second;
-pub mod second_face;
-pub mod story;
+pub mod replacement;
+mod second_machine;
+pub mod step_log;
 pub mod swarm;
 pub mod time;
 pub mod trace;
 pub mod world;
-pub mod yard;
 
 use crate::rng::Rng;
 use client::Client;
@@ -45,7 +45,7 @@ use stead_proto::id::NodeId;
 use stead_proto::order::Act;
 use stead_proto::roster::{Member, Standing};
 use stead_proto::state::State;
-use story::Story;
+use step_log::StepLog;
 use swarm::{Fault, Plan};
 use tokio::time::sleep;
 use world::World;
@@ -57,10 +57,10 @@ const RECOVERY_MS: u64 = 120_000;
 /// returning nodes.
 const REPLACEMENT_MS: u64 = 300_000;
 /// Timeout for isolating a hostile server. It equals [`RECOVERY_MS`], because the commit needs a leader.
-const CONVICTION_MS: u64 = RECOVERY_MS;
+const ISOLATION_MS: u64 = RECOVERY_MS;
 /// The restart delay for an agent that exited.
 const SUPERVISE_MS: u64 = 2_000;
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_EVERY: Duration = Duration::from_millis(500);
 /// The number of commands that must commit after recovery.
 const FRESH_ORDERS: u32 = 3;
 
@@ -73,7 +73,7 @@ pub struct Run {
     /// A known bug, planted to be found.
     pub flaw: Option<Flaw>,
     /// The part of the run to trace.
-    pub story: Story,
+    pub step_log: StepLog,
 }
 
 /// Runs the faults, then the recovery. Needs a single-threaded runtime with paused time, and an empty
@@ -82,53 +82,54 @@ pub struct Run {
 /// # Errors
 /// If `dir` cannot be written.
 pub async fn play(run: Run, dir: &Path) -> io::Result<Outcome> {
-    let Run { seed, lasts, flaw, story } = run;
+    let Run { seed, lasts, flaw, step_log } = run;
     let mut rng = Rng::new(seed);
     let plan = Plan { flaw, ..Plan::draw(&mut rng, Fault::strikes_meshes) };
     if let Some(Flaw::Without(rule)) = flaw {
         rule.switch_off();
     }
-    let mut world = World::new(plan, &mut rng, dir, story)?;
+    let mut world = World::new(plan, &mut rng, dir, step_log)?;
     let cluster = world.genesis.cluster().map_err(io::Error::other)?;
     let client = |rng: &mut Rng| Client {
         cluster,
         nodes: world.machines.keys().copied().collect(),
-        minds: world.minds(),
+        views: world.views(),
         net: world.net.clone(),
         time: world.time,
-        judge: world.judge.clone(),
+        checker: world.checker.clone(),
         rng: Rng::new(rng.bits()),
     };
-    let (orders, last_orders, steward) = (client(&mut rng), client(&mut rng), client(&mut rng));
-    let steward = yard::see_to_it(world.yard.clone(), world.minds(), steward, world.machines.len());
-    let steward = tokio::spawn(steward);
+    let (orders, last_orders, replacer) = (client(&mut rng), client(&mut rng), client(&mut rng));
+    let replacer =
+        replacement::replace_lost(world.replacements.clone(), world.views(), replacer, world.machines.len());
+    let replacer = tokio::spawn(replacer);
     let mail = tokio::spawn(world.net.clone().deliver());
     let orders = tokio::spawn(orders.run(world.plan.orders_ms));
     for id in world.machines.keys().copied().collect::<Vec<_>>() {
         world.start(id, &mut rng);
     }
     let mut faults = Faults::default();
-    let (judge, lasts_ms) = (world.judge.clone(), u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
+    let (checker, lasts_ms) = (world.checker.clone(), u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
     tokio::select! {
         biased;
-        _ = judge.violated() => {}
-        done = strike_on(&mut world, &mut faults, &mut rng, lasts_ms) => done?,
+        _ = checker.violated() => {}
+        done = run_faults(&mut world, &mut faults, &mut rng, lasts_ms) => done?,
     }
     orders.abort();
-    if judge.verdict().is_none() {
+    if checker.verdict().is_none() {
         faults.end(&mut world, &mut rng)?;
         tokio::select! {
             biased;
-            _ = judge.violated() => {}
+            _ = checker.violated() => {}
             healed = heal(&mut world, &mut faults, last_orders, &mut rng) => healed?,
         }
     }
-    steward.abort();
+    replacer.abort();
     mail.abort();
-    Ok(Outcome::of(seed, &world, faults.struck))
+    Ok(Outcome::of(seed, &world, faults.injected))
 }
 
-async fn strike_on(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts_ms: u64) -> io::Result<()> {
+async fn run_faults(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts_ms: u64) -> io::Result<()> {
     let mut strike_ms = rng.between(1_000, world.plan.calm_ms);
     while world.time.ms() < lasts_ms {
         let now = world.time.ms();
@@ -138,7 +139,7 @@ async fn strike_on(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts_
         world.supervise(rng)?;
         faults.pass(world, rng, now)?;
         if now >= strike_ms {
-            faults.strike(world, rng, now)?;
+            faults.inject(world, rng, now)?;
             strike_ms = now + rng.between(100, world.plan.calm_ms);
         }
     }
@@ -148,7 +149,7 @@ async fn strike_on(world: &mut World, faults: &mut Faults, rng: &mut Rng, lasts_
 /// First a majority must work while the other nodes are unreachable or degraded, since gray failures do more
 /// harm than crashes (Huang et al., HotOS 2017). Then all nodes must recover.
 async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &mut Rng) -> io::Result<()> {
-    convict(world, rng).await?;
+    until_isolated(world, rng).await?;
     replace(world, rng).await?;
     undrain(world, &mut client).await;
     let mut nodes: Vec<NodeId> = world.machines.keys().copied().collect();
@@ -163,29 +164,29 @@ async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &
     if rng.chance(500_000) {
         let links = nodes.iter().flat_map(|one| nodes.iter().map(|other| (*one, *other)));
         world.net.cut(links.filter(|(one, other)| apart(one, other)).collect());
-        world.judge.tell(|| format!("{core:?} are partitioned from the rest"));
+        world.checker.log_step(|| format!("{core:?} are partitioned from the rest"));
     } else {
-        faults.sicken(world, all.difference(&core), rng);
-        world.judge.tell(|| format!("only {core:?} are healthy"));
+        faults.degrade(world, all.difference(&core), rng);
+        world.checker.log_step(|| format!("only {core:?} are healthy"));
     }
     recover(world, &mut client, &core, rng).await?;
     world.net.cut(BTreeSet::new());
     faults.end(world, rng)?;
-    world.judge.tell(|| "all nodes are healthy and connected".into());
+    world.checker.log_step(|| "all nodes are healthy and connected".into());
     recover(world, &mut client, &all, rng).await
 }
 
 /// Waits until the hostile server, if any, is isolated.
-async fn convict(world: &mut World, rng: &mut Rng) -> io::Result<()> {
+async fn until_isolated(world: &mut World, rng: &mut Rng) -> io::Result<()> {
     let begun = world.time.ms();
     while let Some(hostile) = world.hostile() {
-        if world.time.ms() - begun > CONVICTION_MS {
+        if world.time.ms() - begun > ISOLATION_MS {
             world
-                .judge
-                .fail("convicts", format!("hostile node {hostile} is not isolated after {CONVICTION_MS} ms"));
+                .checker
+                .fail("convicts", format!("hostile node {hostile} is not isolated after {ISOLATION_MS} ms"));
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
         world.supervise(rng)?;
     }
     Ok(())
@@ -196,17 +197,17 @@ async fn replace(world: &mut World, rng: &mut Rng) -> io::Result<()> {
     let begun = world.time.ms();
     // Joint consensus needs both majorities, so losing a node now would stop the mesh.
     let is_between =
-        |world: &World| !world.minds().joint(&world.machines.keys().copied().collect()).is_empty();
-    while world.yard.lost().is_some() || is_between(world) {
+        |world: &World| !world.views().joint(&world.machines.keys().copied().collect()).is_empty();
+    while world.replacements.lost().is_some() || is_between(world) {
         if world.time.ms() - begun > REPLACEMENT_MS {
-            let lost = world.yard.lost();
-            let state = world.minds().newest().map(|(state, _)| (state.config.clone(), state.node_id_max));
+            let lost = world.replacements.lost();
+            let state = world.views().newest().map(|(state, _)| (state.config.clone(), state.node_id_max));
             world
-                .judge
+                .checker
                 .fail("replaces", format!("{lost:?} is not replaced after {REPLACEMENT_MS} ms: {state:?}"));
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
         world.supervise(rng)?;
     }
     Ok(())
@@ -219,13 +220,13 @@ async fn undrain(world: &World, client: &mut Client) {
         state.members.values().find(drained).map(|member| member.id)
     };
     let end = world.time.ms() + RECOVERY_MS;
-    while let Some(node) = world.minds().newest().and_then(|(state, _)| drained(&state)) {
+    while let Some(node) = world.views().newest().and_then(|(state, _)| drained(&state)) {
         if world.time.ms() > end {
-            return world.judge.fail("works_again", format!("cannot undrain {node}"));
+            return world.checker.fail("works_again", format!("cannot undrain {node}"));
         }
-        client.look_around();
+        client.refresh_nodes();
         client.give(Act::Drain { node, drained: false }).await;
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
     }
 }
 
@@ -236,27 +237,27 @@ async fn recover(
     nodes: &BTreeSet<NodeId>,
     rng: &mut Rng,
 ) -> io::Result<()> {
-    let (begun, minds) = (world.time.ms(), world.minds());
+    let (begun, views) = (world.time.ms(), world.views());
     client.nodes = nodes.iter().copied().collect();
     let mut carried_out = 0;
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
         world.supervise(rng)?;
-        let leader = minds.leader();
+        let leader = views.leader();
         if leader.is_some() && carried_out < FRESH_ORDERS {
             carried_out += u32::from(client.order_move().await);
         }
-        let states: Vec<_> = minds.states().into_iter().filter(|(id, _)| nodes.contains(id)).collect();
+        let states: Vec<_> = views.states().into_iter().filter(|(id, _)| nodes.contains(id)).collect();
         let agree = states.windows(2).all(|two| matches!(two, [(_, a), (_, b)] if a.digest == b.digest));
-        let (served, joint) = (world.judge.is_served(), minds.joint(nodes));
+        let (served, joint) = (world.checker.is_served(), views.joint(nodes));
         let works = leader.is_some() && carried_out == FRESH_ORDERS && served && joint.is_empty();
         if works && agree && states.len() == nodes.len() {
-            world.judge.durable(&states);
+            world.checker.durable(&states);
             return Ok(());
         }
         if world.time.ms() - begun > RECOVERY_MS {
             let applied: Vec<_> = states.iter().map(|(id, state)| (id.0, state.applied)).collect();
-            world.judge.fail(
+            world.checker.fail(
                 "works_again",
                 format!(
                     "{RECOVERY_MS} ms after the last fault: leader {leader:?}, {carried_out} commands \

@@ -7,9 +7,9 @@
 //! **Invariant.** Nothing is delivered from a process that has exited, or from a key that the receiver does
 //! not accept.
 
-use super::invariants::Judge;
-use super::second_face::SecondFace;
-use super::swarm::Weather;
+use super::equivocation::Equivocator;
+use super::invariants::Checker;
+use super::swarm::LinkQuality;
 use super::time::Time;
 use crate::rng::Rng;
 use bytes::Bytes;
@@ -32,7 +32,7 @@ const IDLE_MS: u64 = 1_000;
 /// How long it takes to connect again, at most.
 const DIAL_MS: u64 = 300;
 /// The retransmission delay, in addition to a round trip.
-const AGAIN_MS: u64 = 25;
+const RETRANSMIT_MS: u64 = 25;
 /// The retry interval of a rejected machine.
 const TURNED_AWAY_MS: u64 = 1_000;
 /// The ID offset of a node's second machine.
@@ -49,7 +49,7 @@ pub struct Net(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     time: Time,
-    judge: Judge,
+    checker: Checker,
     wires: Mutex<Wires>,
     /// Wakes the delivery task when a packet is due earlier than expected.
     wake: Notify,
@@ -58,19 +58,19 @@ struct Shared {
 #[derive(Debug)]
 struct Wires {
     rng: Rng,
-    weather: Weather,
+    link_quality: LinkQuality,
     ports: BTreeMap<NodeId, Port>,
     /// Directed links that are cut.
     cut: BTreeSet<(NodeId, NodeId)>,
     /// Paused processes: since when, and their pending packets in both directions.
-    halted: BTreeMap<NodeId, (u64, Vec<Parcel>)>,
+    halted: BTreeMap<NodeId, (u64, Vec<Packet>)>,
     /// Nodes whose reports are dropped.
     mute: BTreeSet<NodeId>,
     /// Second machines.
     seconds: BTreeSet<NodeId>,
     /// Since when each pair of machines is disconnected. The lower ID comes first.
     apart: BTreeMap<(NodeId, NodeId), u64>,
-    parcels: BTreeMap<(u64, u64), Parcel>,
+    packets: BTreeMap<(u64, u64), Packet>,
     calls: BTreeMap<u64, oneshot::Sender<Result<Vec<u8>, CallError>>>,
     number: u64,
 }
@@ -87,7 +87,7 @@ pub struct Port {
 }
 
 #[derive(Debug)]
-struct Parcel {
+struct Packet {
     from: NodeId,
     to: NodeId,
     content: Content,
@@ -104,21 +104,21 @@ enum Content {
 
 impl Net {
     #[must_use]
-    pub fn new(time: Time, judge: Judge, rng: Rng, weather: Weather) -> Self {
+    pub fn new(time: Time, checker: Checker, rng: Rng, link_quality: LinkQuality) -> Self {
         let wires = Wires {
             rng,
-            weather,
+            link_quality,
             ports: BTreeMap::new(),
             cut: BTreeSet::new(),
             halted: BTreeMap::new(),
             mute: BTreeSet::new(),
             seconds: BTreeSet::new(),
             apart: BTreeMap::new(),
-            parcels: BTreeMap::new(),
+            packets: BTreeMap::new(),
             calls: BTreeMap::new(),
             number: 0,
         };
-        Self(Arc::new(Shared { time, judge, wires: Mutex::new(wires), wake: Notify::new() }))
+        Self(Arc::new(Shared { time, checker, wires: Mutex::new(wires), wake: Notify::new() }))
     }
 
     /// Attaches a process.
@@ -132,7 +132,7 @@ impl Net {
         }
         for peer in peers {
             wires.apart.insert(pair(node, peer), 0);
-            self.reunite(&mut wires, node, peer);
+            self.reconnect(&mut wires, node, peer);
         }
     }
 
@@ -163,7 +163,7 @@ impl Net {
         wires.cut = links;
         for (from, to) in &changed {
             if wires.joins(*from, *to) {
-                self.reunite(&mut wires, *from, *to);
+                self.reconnect(&mut wires, *from, *to);
             } else {
                 let now = self.0.time.ms();
                 wires.apart.entry(pair(*from, *to)).or_insert(now);
@@ -184,10 +184,10 @@ impl Net {
             }
         } else if let Some((since, waits)) = wires.halted.remove(&node) {
             for peer in peers {
-                self.reunite(&mut wires, node, peer);
+                self.reconnect(&mut wires, node, peer);
             }
             if now.saturating_sub(since) < IDLE_MS {
-                waits.into_iter().for_each(|parcel| self.enqueue(&mut wires, 0, parcel));
+                waits.into_iter().for_each(|packet| self.enqueue(&mut wires, 0, packet));
             }
         }
     }
@@ -202,8 +202,8 @@ impl Net {
         };
     }
 
-    pub fn set_weather(&self, weather: Weather) {
-        self.lock().weather = weather;
+    pub fn set_link_quality(&self, link_quality: LinkQuality) {
+        self.lock().link_quality = link_quality;
     }
 
     /// Delivers for as long as the run lasts.
@@ -213,13 +213,13 @@ impl Net {
             loop {
                 let due = {
                     let mut wires = self.lock();
-                    let first = wires.parcels.first_entry().filter(|first| first.key().0 <= now);
+                    let first = wires.packets.first_entry().filter(|first| first.key().0 <= now);
                     first.map(std::collections::btree_map::OccupiedEntry::remove)
                 };
-                let Some(parcel) = due else { break };
-                self.hand_over(now, parcel);
+                let Some(packet) = due else { break };
+                self.hand_over(now, packet);
             }
-            let next = self.lock().parcels.first_key_value().map(|((due, _), _)| *due);
+            let next = self.lock().packets.first_key_value().map(|((due, _), _)| *due);
             let pause = next.map_or(Duration::from_secs(3_600), |due| Duration::from_millis(due - now));
             tokio::select! {
                 biased;
@@ -237,7 +237,7 @@ impl Net {
     }
 
     /// Schedules a reconnect if two nodes can reach each other and their connection has timed out.
-    fn reunite(&self, wires: &mut Wires, one: NodeId, other: NodeId) {
+    fn reconnect(&self, wires: &mut Wires, one: NodeId, other: NodeId) {
         if !wires.joins(one, other) {
             return;
         }
@@ -248,55 +248,55 @@ impl Net {
             // Until then they are still apart.
             wires.apart.insert(pair(one, other), since);
             for (from, to) in [(one, other), (other, one)] {
-                self.enqueue(wires, dialled, Parcel { from, to, content: Content::Connected });
+                self.enqueue(wires, dialled, Packet { from, to, content: Content::Connected });
             }
         }
     }
 
-    fn enqueue(&self, wires: &mut Wires, in_ms: u64, parcel: Parcel) {
+    fn enqueue(&self, wires: &mut Wires, in_ms: u64, packet: Packet) {
         let due = self.0.time.ms() + in_ms;
         wires.number += 1;
         let place = (due, wires.number);
-        if wires.parcels.first_key_value().is_none_or(|(first, _)| place < *first) {
+        if wires.packets.first_key_value().is_none_or(|(first, _)| place < *first) {
             self.0.wake.notify_one();
         }
-        wires.parcels.insert(place, parcel);
+        wires.packets.insert(place, packet);
     }
 
-    fn post(&self, life: u64, mut parcel: Parcel) -> Result<(), SendError> {
+    fn post(&self, life: u64, mut packet: Packet) -> Result<(), SendError> {
         let mut wires = self.lock();
-        parcel.to = wires.machine_of(self.0.time.ms(), parcel.from, parcel.to);
-        if wires.ports.get(&parcel.from).is_none_or(|port| port.life != life) {
+        packet.to = wires.machine_of(self.0.time.ms(), packet.from, packet.to);
+        if wires.ports.get(&packet.from).is_none_or(|port| port.life != life) {
             return Err(SendError::NotConnected);
         }
-        if wires.are_apart(self.0.time.ms(), parcel.from, parcel.to) {
+        if wires.are_apart(self.0.time.ms(), packet.from, packet.to) {
             return Err(SendError::NotConnected);
         }
-        if matches!(parcel.content, Content::Report(_)) && wires.mute.contains(&parcel.from) {
+        if matches!(packet.content, Content::Report(_)) && wires.mute.contains(&packet.from) {
             return Ok(());
         }
-        let is_datagram = matches!(parcel.content, Content::Datagram(_));
-        let weather = wires.weather;
-        let mut in_ms = weather.delay(&mut wires.rng);
+        let is_datagram = matches!(packet.content, Content::Datagram(_));
+        let link_quality = wires.link_quality;
+        let mut in_ms = link_quality.delay(&mut wires.rng);
         let mut copies = 1;
         if is_datagram {
-            copies = u32::from(!wires.rng.chance(weather.loss_ppm));
-            copies *= 1 + u32::from(wires.rng.chance(weather.twice_ppm));
+            copies = u32::from(!wires.rng.chance(link_quality.loss_ppm));
+            copies *= 1 + u32::from(wires.rng.chance(link_quality.twice_ppm));
         } else {
-            while wires.rng.chance(weather.loss_ppm) {
-                in_ms += AGAIN_MS + 2 * weather.delay(&mut wires.rng);
+            while wires.rng.chance(link_quality.loss_ppm) {
+                in_ms += RETRANSMIT_MS + 2 * link_quality.delay(&mut wires.rng);
             }
         }
         for _ in 0..copies {
-            let Parcel { from, to, ref content } = parcel;
-            self.enqueue(&mut wires, in_ms, Parcel { from, to, content: content.clone() });
-            in_ms = weather.delay(&mut wires.rng);
+            let Packet { from, to, ref content } = packet;
+            self.enqueue(&mut wires, in_ms, Packet { from, to, content: content.clone() });
+            in_ms = link_quality.delay(&mut wires.rng);
         }
         Ok(())
     }
 
-    fn hand_over(&self, now: u64, parcel: Parcel) {
-        let Parcel { from, to, content } = parcel;
+    fn hand_over(&self, now: u64, packet: Packet) {
+        let Packet { from, to, content } = packet;
         let port = {
             let mut wires = self.lock();
             if wires.cut.contains(&(from, to)) {
@@ -304,14 +304,14 @@ impl Net {
             }
             let still = [from, to].into_iter().find(|node| wires.halted.contains_key(node));
             if let Some((_, waits)) = still.and_then(|node| wires.halted.get_mut(&node)) {
-                return waits.push(Parcel { from, to, content });
+                return waits.push(Packet { from, to, content });
             }
             if matches!(content, Content::Connected) {
                 if !wires.joins(from, to) {
                     return;
                 }
                 if let Some(inbound) = wires.turned_away(now, from, to) {
-                    self.enqueue(&mut wires, TURNED_AWAY_MS, Parcel { from, to, content });
+                    self.enqueue(&mut wires, TURNED_AWAY_MS, Packet { from, to, content });
                     let inboxes = wires.ports.get(&to).map(|port| port.inboxes.clone());
                     drop(inboxes.map(|inboxes| inboxes.messages.try_send(inbound)));
                     return;
@@ -328,7 +328,7 @@ impl Net {
         let waits = !matches!(content, Content::Datagram(_) | Content::Answer(..));
         if waits && port.inboxes.messages.capacity() == 0 {
             let mut wires = self.lock();
-            return self.enqueue(&mut wires, BUSY_MS, Parcel { from, to, content });
+            return self.enqueue(&mut wires, BUSY_MS, Packet { from, to, content });
         }
         self.record(now, from, to, &content);
         let node = node_of(from);
@@ -354,7 +354,7 @@ impl Net {
                 tokio::spawn(async move {
                     let answer = answer.await.map_err(|_| CallError::Refused);
                     let _ =
-                        net.post(life, Parcel { from: to, to: from, content: Content::Answer(call, answer) });
+                        net.post(life, Packet { from: to, to: from, content: Content::Answer(call, answer) });
                 });
                 Inbound::Raft { from: node, bytes: frame.to_vec(), reply }
             }
@@ -364,7 +364,7 @@ impl Net {
     }
 
     fn record(&self, now: u64, from: NodeId, to: NodeId, content: &Content) {
-        self.0.judge.record(|trace| match content {
+        self.0.checker.record(|trace| match content {
             Content::Connected => trace.numbers(&[now, from.0, to.0, 0]),
             Content::Datagram(bytes) => {
                 trace.numbers(&[now, from.0, to.0, 1]);
@@ -466,12 +466,12 @@ pub struct Wire {
     pub life: u64,
     pub net: Net,
     /// Alters the reports for one peer.
-    pub second_face: Arc<OnceLock<SecondFace>>,
+    pub equivocator: Arc<OnceLock<Equivocator>>,
 }
 
 impl Wire {
     fn post(&self, to: NodeId, content: Content) -> Result<(), SendError> {
-        self.net.post(self.life, Parcel { from: self.me, to, content })
+        self.net.post(self.life, Packet { from: self.me, to, content })
     }
 }
 
@@ -481,7 +481,7 @@ impl Carrier for Wire {
     }
 
     fn send_report(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
-        let other = self.second_face.get().and_then(|face| face.shown(to, &bytes));
+        let other = self.equivocator.get().and_then(|face| face.shown(to, &bytes));
         self.post(to, Content::Report(other.unwrap_or(bytes)))
     }
 
@@ -521,7 +521,7 @@ impl Carrier for Wire {
         let wires = self.net.lock();
         let others = wires.ports.keys().filter(|peer| node_of(**peer) != node_of(self.me));
         let peers = others.filter(|peer| !wires.are_apart(now, self.me, **peer));
-        let rtt = Duration::from_millis(2 * wires.weather.delay_ms);
+        let rtt = Duration::from_millis(2 * wires.link_quality.delay_ms);
         peers.map(|peer| (node_of(*peer), rtt)).collect()
     }
 

@@ -1,6 +1,6 @@
 //! The result of a run, printed as one line for the parent process.
 
-use super::faults::Struck;
+use super::faults::FaultCounts;
 use super::invariants::{Seen, Violation};
 use super::world::World;
 use serde::{Deserialize, Serialize};
@@ -59,24 +59,24 @@ impl Outcome {
     }
 
     #[must_use]
-    pub fn of(seed: u64, world: &World, struck: Struck) -> Self {
-        let Seen { leaders, takeovers, entries, acked, isolated } = world.judge.seen();
+    pub fn of(seed: u64, world: &World, injected: FaultCounts) -> Self {
+        let Seen { leaders, takeovers, entries, acked, isolated } = world.checker.seen();
         Self {
             seed,
-            trace: world.judge.trace().to_string(),
+            trace: world.checker.trace().to_string(),
             simulated_ms: world.time.ms(),
-            faults: struck
+            faults: injected
                 .faults
                 .into_iter()
                 .map(|(fault, count)| (fault.name().to_owned(), count))
                 .collect(),
-            link_faults: struck.links,
+            link_faults: injected.links,
             leaders,
             takeovers,
             entries,
             acked,
             isolated,
-            violation: world.judge.verdict().as_ref().map(Violation::to_string),
+            violation: world.checker.verdict().as_ref().map(Violation::to_string),
         }
     }
 }

@@ -12,15 +12,15 @@ use stead_node::consensus::{Compaction, Timing};
 pub enum Fault {
     /// Packets are delayed, lost and duplicated.
     #[default]
-    Weather,
+    LinkQuality,
     /// Links are cut.
     Cut(Shape),
     /// An agent goes down.
     Stop(Stop),
     /// A server keeps running with a fault.
-    Ail(Ailment),
+    Host(HostFault),
     /// A server is compromised permanently.
-    Turn(Crime),
+    Compromise(Attack),
 }
 
 /// Which links are cut.
@@ -53,7 +53,7 @@ pub enum Stop {
 
 /// A fault of a running server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Ailment {
+pub enum HostFault {
     /// Its application fails.
     Application,
     FullDisk,
@@ -69,9 +69,9 @@ pub enum Ailment {
     /// The agent sends no reports.
     Mute,
     /// An attacker sends forged Raft messages with the node's key.
-    Siege,
+    RaftAttack,
     /// An attacker sends false accusations with the node's key.
-    Slander,
+    FalseAccusation,
     /// Its SSH server shows another key.
     HostKey,
     /// The site's port is closed to visitors, while the local health check passes.
@@ -88,43 +88,43 @@ pub enum Ailment {
 
 /// What a compromised server does until it is isolated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Crime {
+pub enum Attack {
     /// It sends a SYN flood.
     Flood,
     /// It sends one peer different reports than the others.
-    TwoFaces,
+    Equivocation,
 }
 
 impl Fault {
     /// Each fault with its label. The labels are recorded in ledger.csv and hashed into traces.
     pub const ALL: [(Self, &str); 27] = [
-        (Self::Weather, "bad weather"),
+        (Self::LinkQuality, "bad weather"),
         (Self::Cut(Shape::One), "cut off: one node"),
         (Self::Cut(Shape::Halves), "cut apart: two parts"),
         (Self::Cut(Shape::Some), "cut: some links"),
         (Self::Cut(Shape::OneWay), "cut: some links, one way"),
         (Self::Stop(Stop::PowerLoss), "power lost"),
         (Self::Stop(Stop::Kill), "agent killed"),
-        (Self::Ail(Ailment::Application), "application down"),
-        (Self::Ail(Ailment::FullDisk), "disk full"),
-        (Self::Ail(Ailment::SlowDisk), "disk slow"),
-        (Self::Ail(Ailment::WallClock), "wall clock wrong"),
-        (Self::Ail(Ailment::Halt), "agent stands still"),
-        (Self::Ail(Ailment::Rot), "disk damaged"),
-        (Self::Ail(Ailment::Mute), "agent mute"),
-        (Self::Ail(Ailment::Siege), "consensus besieged"),
+        (Self::Host(HostFault::Application), "application down"),
+        (Self::Host(HostFault::FullDisk), "disk full"),
+        (Self::Host(HostFault::SlowDisk), "disk slow"),
+        (Self::Host(HostFault::WallClock), "wall clock wrong"),
+        (Self::Host(HostFault::Halt), "agent stands still"),
+        (Self::Host(HostFault::Rot), "disk damaged"),
+        (Self::Host(HostFault::Mute), "agent mute"),
+        (Self::Host(HostFault::RaftAttack), "consensus besieged"),
         (Self::Stop(Stop::Restore), "server set back"),
         (Self::Stop(Stop::Loss), "server replaced"),
-        (Self::Turn(Crime::Flood), "server floods"),
-        (Self::Turn(Crime::TwoFaces), "server two-faced"),
+        (Self::Compromise(Attack::Flood), "server floods"),
+        (Self::Compromise(Attack::Equivocation), "server two-faced"),
         (Self::Stop(Stop::Restart), "agent restarted"),
-        (Self::Ail(Ailment::Slander), "server slanders"),
-        (Self::Ail(Ailment::HostKey), "host key exchanged"),
-        (Self::Ail(Ailment::Front), "site shut to visitors"),
-        (Self::Ail(Ailment::Address), "address refused"),
-        (Self::Ail(Ailment::Censor), "leader sits on orders"),
-        (Self::Ail(Ailment::Copy), "server copied"),
-        (Self::Ail(Ailment::Move), "server moved"),
+        (Self::Host(HostFault::FalseAccusation), "server slanders"),
+        (Self::Host(HostFault::HostKey), "host key exchanged"),
+        (Self::Host(HostFault::Front), "site shut to visitors"),
+        (Self::Host(HostFault::Address), "address refused"),
+        (Self::Host(HostFault::Censor), "leader sits on orders"),
+        (Self::Host(HostFault::Copy), "server copied"),
+        (Self::Host(HostFault::Move), "server moved"),
     ];
 
     /// Whether `vopr` supports this fault. It has no external checks.
@@ -133,24 +133,24 @@ impl Fault {
         !matches!(
             self,
             Self::Stop(Stop::Restart)
-                | Self::Ail(
-                    Ailment::Slander
-                        | Ailment::HostKey
-                        | Ailment::Front
-                        | Ailment::Address
-                        | Ailment::Censor
-                        | Ailment::Move
+                | Self::Host(
+                    HostFault::FalseAccusation
+                        | HostFault::HostKey
+                        | HostFault::Front
+                        | HostFault::Address
+                        | HostFault::Censor
+                        | HostFault::Move
                 )
         )
     }
 
     /// Whether `cores` supports this fault. Disk faults need whole agents. Rollbacks have separate runs:
-    /// [`crate::cores::play_set_back`].
+    /// [`crate::cores::run_with_rollbacks`].
     #[must_use]
     pub const fn strikes_cores(self) -> bool {
         !matches!(
             self,
-            Self::Ail(Ailment::SlowDisk | Ailment::Rot | Ailment::Siege)
+            Self::Host(HostFault::SlowDisk | HostFault::Rot | HostFault::RaftAttack)
                 | Self::Stop(Stop::Restore | Stop::Loss)
         )
     }
@@ -164,7 +164,7 @@ impl Fault {
 
 /// How the network treats packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Weather {
+pub struct LinkQuality {
     /// The minimum one-way delay.
     pub delay_ms: u64,
     /// The largest extra delay. It can reorder packets.
@@ -175,7 +175,7 @@ pub struct Weather {
     pub twice_ppm: u64,
 }
 
-impl Weather {
+impl LinkQuality {
     /// How long this packet takes, in ms.
     pub fn delay(&self, rng: &mut Rng) -> u64 {
         self.delay_ms + rng.below(self.jitter_ms + 1)
@@ -193,7 +193,7 @@ pub struct Plan {
     /// The endpoint's lease, in ms.
     pub lease_ms: u32,
     /// The network conditions without a fault.
-    pub fair: Weather,
+    pub fair: LinkQuality,
     /// The enabled faults.
     pub faults: Vec<Fault>,
     /// The longest time between two faults, in ms.
@@ -221,7 +221,7 @@ impl Plan {
         let lease_ms = rng.pick(&[500_u32, 1_000, 1_500, 3_000]);
         // A lease must outlast several round trips, or no node could hold it.
         let delay_ms = rng.between(1, u64::from(lease_ms / 50).min(heartbeat_ms / 10));
-        let fair = Weather { delay_ms, jitter_ms: delay_ms, loss_ppm: 0, twice_ppm: 0 };
+        let fair = LinkQuality { delay_ms, jitter_ms: delay_ms, loss_ppm: 0, twice_ppm: 0 };
         let extreme = rng.chance(500_000);
         let rates = (0..nodes).map(|_| draw_rate(rng, extreme)).collect();
         let entries = rng.pick(&[40, 200, 1_000]);

@@ -90,9 +90,9 @@ impl HostClock {
 
     /// The true instant, rounded up, at which it shows `local`.
     #[must_use]
-    pub fn truly(&self, local: Instant) -> u64 {
+    pub fn to_true_time(&self, local: Instant) -> u64 {
         let set = self.lock();
-        set.boot.truly(Instant::from_ns(local.as_ns().saturating_add_signed(-set.off())))
+        set.boot.to_true_time(Instant::from_ns(local.as_ns().saturating_add_signed(-set.off())))
     }
 
     /// The kernel's reading, which never pauses.

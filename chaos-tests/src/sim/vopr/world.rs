@@ -1,17 +1,17 @@
 //! The servers and agents of one run.
 
-use super::crime;
+use super::agent_views::AgentViews;
+use super::attacks;
+use super::equivocation::Equivocator;
 use super::fixtures::{genesis, key, key_seed};
-use super::invariants::Judge;
+use super::invariants::Checker;
 use super::machine::Machine;
-use super::minds::Minds;
 use super::net::{Net, Port, second};
-use super::second::Second;
-use super::second_face::SecondFace;
-use super::story::Story;
-use super::swarm::{Crime, Plan};
+use super::replacement::Replacements;
+use super::second_machine::SecondMachine;
+use super::step_log::StepLog;
+use super::swarm::{Attack, Plan};
 use super::time::Time;
-use super::yard::Yard;
 use crate::adversary::raft::Member as Attacker;
 use crate::lease_search::host::draw_rate;
 use crate::releases::ready_when;
@@ -33,18 +33,18 @@ use tokio::task::JoinHandle;
 pub struct World {
     pub plan: Plan,
     pub time: Time,
-    pub judge: Judge,
+    pub checker: Checker,
     pub net: Net,
     pub genesis: Genesis,
     pub machines: BTreeMap<NodeId, Machine>,
-    pub yard: Yard,
+    pub replacements: Replacements,
     /// The compromised server, if any.
     hostile: Option<NodeId>,
     lives: BTreeMap<NodeId, JoinHandle<()>>,
     /// At most one node has a second machine.
-    second: Option<(NodeId, Second)>,
-    sieges: BTreeMap<NodeId, JoinHandle<()>>,
-    minds: Minds,
+    second: Option<(NodeId, SecondMachine)>,
+    raft_attacks: BTreeMap<NodeId, JoinHandle<()>>,
+    views: AgentViews,
     dir: PathBuf,
 }
 
@@ -53,25 +53,25 @@ impl World {
     ///
     /// # Errors
     /// If the directories cannot be created.
-    pub fn new(plan: Plan, rng: &mut Rng, dir: &Path, story: Story) -> std::io::Result<Self> {
+    pub fn new(plan: Plan, rng: &mut Rng, dir: &Path, step_log: StepLog) -> std::io::Result<Self> {
         let time = Time::begin();
-        let judge = Judge::new(time, story);
-        judge.tell(|| format!("{plan:?}"));
-        let net = Net::new(time, judge.clone(), Rng::new(rng.bits()), plan.fair);
+        let checker = Checker::new(time, step_log);
+        checker.log_step(|| format!("{plan:?}"));
+        let net = Net::new(time, checker.clone(), Rng::new(rng.bits()), plan.fair);
         let genesis = genesis(&plan);
         let mut world = Self {
             plan,
             time,
-            judge,
+            checker,
             net,
             genesis,
             machines: BTreeMap::new(),
-            yard: Yard::default(),
+            replacements: Replacements::default(),
             hostile: None,
             lives: BTreeMap::new(),
             second: None,
-            sieges: BTreeMap::new(),
-            minds: Minds::default(),
+            raft_attacks: BTreeMap::new(),
+            views: AgentViews::default(),
             dir: dir.to_owned(),
         };
         for (id, rate) in (1..).map(NodeId).zip(world.plan.rates.clone()) {
@@ -90,7 +90,7 @@ impl World {
     fn build(&self, id: NodeId, rate: u64) -> std::io::Result<Machine> {
         let run_dir = self.dir.join(id.0.to_string());
         let sync = Duration::from_millis(self.plan.sync_ms);
-        Machine::new(id, self.time, rate, sync, run_dir, self.judge.clone(), self.plan.flaw)
+        Machine::new(id, self.time, rate, sync, run_dir, self.checker.clone(), self.plan.flaw)
     }
 
     /// Whether every node is intact and votes, so that the mesh can lose one.
@@ -98,8 +98,8 @@ impl World {
     pub fn is_whole(&self) -> bool {
         let all: BTreeSet<NodeId> = self.machines.keys().copied().collect();
         // A copy that announces itself outdates the first machine's disk, even if it never joins.
-        let all_there = self.yard.lost().is_none() && self.hostile.is_none() && self.second.is_none();
-        let settled = self.minds.all_vote(&all) && self.minds.joint(&all).is_empty();
+        let all_there = self.replacements.lost().is_none() && self.hostile.is_none() && self.second.is_none();
+        let settled = self.views.all_vote(&all) && self.views.joint(&all).is_empty();
         all_there && settled && !all.iter().any(|id| self.is_untrue(*id))
     }
 
@@ -117,47 +117,47 @@ impl World {
         self.keep_one(id, rng)?;
         self.lose_power(id, rng)?;
         self.machines.remove(&id);
-        self.yard.lose(id);
-        self.judge.tell(|| format!("{id} is lost for good"));
+        self.replacements.lose(id);
+        self.checker.log_step(|| format!("{id} is lost for good"));
         Ok(())
     }
 
     /// Compromises a server.
-    pub fn turn(&mut self, id: NodeId, crime: Crime, rng: &mut Rng) {
+    pub fn compromise(&mut self, id: NodeId, attack: Attack, rng: &mut Rng) {
         let peers: Vec<NodeId> = self.machines.keys().copied().filter(|peer| *peer != id).collect();
         let (peer, cluster) = (rng.pick(&peers), self.genesis.cluster());
         let Some((machine, cluster)) = self.machines.get(&id).zip(cluster.ok()) else { return };
         self.hostile = Some(id);
-        self.judge.turned(id);
-        match crime {
-            Crime::Flood => {
-                drop(machine.traffic.send_replace(crime::flood(machine.clock.of_process().unix_ms())))
+        self.checker.compromised(id);
+        match attack {
+            Attack::Flood => {
+                drop(machine.traffic.send_replace(attacks::flood(machine.clock.of_process().unix_ms())))
             }
-            Crime::TwoFaces => {
+            Attack::Equivocation => {
                 // The cell is empty, because no server is compromised twice.
-                let _ = machine.second_face.set(SecondFace { peer, key: key(id.0), cluster });
+                let _ = machine.equivocator.set(Equivocator { peer, key: key(id.0), cluster });
             }
         }
     }
 
-    /// Sends forged Raft messages with a node's key until [`World::relieve`]. The node's disk is full
+    /// Sends forged Raft messages with a node's key until [`World::end_raft_attack`]. The node's disk is full
     /// meanwhile, so its agent cannot campaign.
-    pub fn besiege(&mut self, id: NodeId, rng: &mut Rng) {
+    pub fn attack_raft(&mut self, id: NodeId, rng: &mut Rng) {
         let Some((machine, cluster)) = self.machines.get(&id).zip(self.genesis.cluster().ok()) else {
             return;
         };
         let nodes = u64::try_from(self.machines.len()).unwrap_or(u64::MAX);
         let member = Attacker { id: id.0, key: key(id.0), cluster, log: LogSeen::default(), nodes };
-        let siege = crime::besiege(member, machine.wire(&self.net), self.minds(), Rng::new(rng.bits()));
+        let siege = attacks::attack_raft(member, machine.wire(&self.net), self.views(), Rng::new(rng.bits()));
         machine.disk.set_full(Space::Full);
-        if let Some(before) = self.sieges.insert(id, tokio::spawn(siege)) {
+        if let Some(before) = self.raft_attacks.insert(id, tokio::spawn(siege)) {
             before.abort();
         }
     }
 
     /// Ends the Raft attack.
-    pub fn relieve(&mut self, id: NodeId) {
-        if let Some(siege) = self.sieges.remove(&id) {
+    pub fn end_raft_attack(&mut self, id: NodeId) {
+        if let Some(siege) = self.raft_attacks.remove(&id) {
             siege.abort();
             self.empty_disk(id);
         }
@@ -165,7 +165,7 @@ impl World {
 
     /// Frees a full disk, unless the node is used for a Raft attack.
     pub fn empty_disk(&self, id: NodeId) {
-        if let Some(machine) = self.machines.get(&id).filter(|_| !self.sieges.contains_key(&id)) {
+        if let Some(machine) = self.machines.get(&id).filter(|_| !self.raft_attacks.contains_key(&id)) {
             machine.disk.set_full(Space::Ok);
         }
     }
@@ -182,8 +182,8 @@ impl World {
     }
 
     #[must_use]
-    pub fn minds(&self) -> Minds {
-        self.minds.clone()
+    pub fn views(&self) -> AgentViews {
+        self.views.clone()
     }
 
     /// Starts the agent of a server, unless one runs there.
@@ -193,11 +193,11 @@ impl World {
         };
         machine.lives += 1;
         let life = machine.lives;
-        self.judge.tell(|| format!("{id} starts (start {life})"));
+        self.checker.log_step(|| format!("{id} starts (start {life})"));
         let Some(machine) = self.machines.get(&id) else { return };
         let (host, disk) = (self.host(id, machine, rng.bits()), machine.disk.clone());
-        let (net, judge, minds) = (self.net.clone(), self.judge.clone(), self.minds.clone());
-        self.lives.insert(id, tokio::spawn(live((id, life), host, disk, net, judge, minds)));
+        let (net, checker, views) = (self.net.clone(), self.checker.clone(), self.views.clone());
+        self.lives.insert(id, tokio::spawn(live((id, life), host, disk, net, checker, views)));
     }
 
     /// The environment of a node's agent on this machine.
@@ -212,13 +212,13 @@ impl World {
             machine: machine.address,
             carrier: Arc::new(machine.wire(&self.net)),
             clock: Arc::new(machine.clock.of_process()),
-            gate: machine.door(),
+            gate: machine.gate_handle(),
             timing: self.plan.timing,
             compaction: self.plan.compaction,
             healthy: machine.healthy.subscribe(),
             traffic: machine.traffic.subscribe(),
             seed,
-            witness: Arc::new(self.judge.clone()),
+            witness: Arc::new(self.checker.clone()),
             roster: machine.seed.clone(),
             ready_when: ready_when(id, machine.lives),
         }
@@ -240,7 +240,7 @@ impl World {
             self.lose_power(id, rng)?;
         }
         let host = self.host(id, &machine, rng.bits());
-        let second = Second::start(machine, host, disk, (self.net.clone(), self.judge.clone()));
+        let second = SecondMachine::start(machine, host, disk, (self.net.clone(), self.checker.clone()));
         self.second = Some((id, second));
         Ok(true)
     }
@@ -266,7 +266,7 @@ impl World {
                 std::mem::swap(&mut first.address, &mut second.machine.address);
             }
         }
-        self.judge.tell(|| format!("{id} has one machine again; kept the second: {took_part}"));
+        self.checker.log_step(|| format!("{id} has one machine again; kept the second: {took_part}"));
         self.start(id, rng);
         Ok(())
     }
@@ -286,7 +286,7 @@ impl World {
             return Ok(false);
         };
         self.lose_power(id, rng)?;
-        self.judge.tell(|| format!("{id} is restored from an image; empty: {is_lost}"));
+        self.checker.log_step(|| format!("{id} is restored from an image; empty: {is_lost}"));
         self.machines.entry(id).and_modify(|machine| machine.disk.restore(image));
         Ok(true)
     }
@@ -297,11 +297,11 @@ impl World {
     /// # Errors
     /// If a server's directory cannot be created or emptied.
     pub fn supervise(&mut self, rng: &mut Rng) -> std::io::Result<()> {
-        if let Some(hostile) = self.hostile.filter(|it| self.minds.isolate(*it)) {
+        if let Some(hostile) = self.hostile.filter(|it| self.views.isolate(*it)) {
             self.hostile = None;
             self.lose(hostile, rng)?;
         }
-        if let Some((id, seed)) = self.yard.deliver() {
+        if let Some((id, seed)) = self.replacements.deliver() {
             self.install(id, draw_rate(rng, false), Some(seed))?;
             self.start(id, rng);
         }
@@ -324,11 +324,11 @@ impl World {
     /// Kills an agent. A random part of its unsynced writes is lost.
     pub fn kill(&mut self, id: NodeId, rng: &mut Rng) {
         let Some(life) = self.lives.remove(&id) else { return };
-        self.judge.tell(|| format!("{id} is killed"));
+        self.checker.log_step(|| format!("{id} is killed"));
         life.abort();
         self.halt(id, false);
         self.net.unplug(id);
-        self.minds.end(id);
+        self.views.end(id);
         if let Some(machine) = self.machines.get_mut(&id) {
             machine.gate.outlive();
             let kept = rng.place(machine.disk.unsynced() + 1);
@@ -342,23 +342,30 @@ impl World {
     /// If its tmpfs cannot be emptied.
     pub fn lose_power(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<()> {
         let Some(life) = self.lives.remove(&id) else { return Ok(()) };
-        self.judge.tell(|| format!("{id} loses power"));
+        self.checker.log_step(|| format!("{id} loses power"));
         life.abort();
         self.halt(id, false);
         self.net.unplug(id);
-        self.minds.end(id);
+        self.views.end(id);
         self.machines.get_mut(&id).map_or(Ok(()), |machine| machine.lose_power(rng))
     }
 }
 
 /// Runs one agent until it is killed. Exiting with an intact disk is a violation.
-async fn live((id, life): (NodeId, u64), host: Host, disk: SimDisk, net: Net, judge: Judge, minds: Minds) {
+async fn live(
+    (id, life): (NodeId, u64),
+    host: Host,
+    disk: SimDisk,
+    net: Net,
+    checker: Checker,
+    views: AgentViews,
+) {
     let mut agent = match Agent::start(host).await {
         Ok(agent) => agent,
         Err(_) if disk.is_untrue() => return,
         // A disk that rejects writes at startup is not a bug in the agent.
         Err(AgentError::Ended(_)) => return,
-        Err(error) => return judge.fail("starts_again", format!("{id}, start {life}: {error}")),
+        Err(error) => return checker.fail("starts_again", format!("{id}, start {life}: {error}")),
     };
     let port = Port {
         life,
@@ -367,15 +374,15 @@ async fn live((id, life): (NodeId, u64), host: Host, disk: SimDisk, net: Net, ju
         directory: agent.directory.clone(),
     };
     net.plug(id, port);
-    minds.begin(id, agent.consensus.clone(), agent.states.clone());
+    views.begin(id, agent.consensus.clone(), agent.states.clone());
     let mut changes = agent.consensus.changes();
     loop {
         let status = changes.borrow_and_update().clone();
         if let Some(leader) = status.leader {
-            judge.follows((id, life), NodeId(leader), status.term);
+            checker.follows((id, life), NodeId(leader), status.term);
         }
         if disk.is_rejoining() && status.durable_log == Some(agent.consensus.known_log()) {
-            judge.tell(|| format!("{id} has recovered the entries that it lost"));
+            checker.log_step(|| format!("{id} has recovered the entries that it lost"));
             disk.complete();
         }
         tokio::select! {
@@ -385,9 +392,9 @@ async fn live((id, life): (NodeId, u64), host: Host, disk: SimDisk, net: Net, ju
                     disk.outdate();
                 }
                 if !disk.is_untrue() {
-                    judge.fail("goes_on", format!("{id} exited with an intact disk (start {life}), to rejoin beyond {beyond:?}"));
+                    checker.fail("goes_on", format!("{id} exited with an intact disk (start {life}), to rejoin beyond {beyond:?}"));
                 } else if beyond.is_some() {
-                    judge.tell(|| format!("{id} was rolled back, and restarts beyond {beyond:?}"));
+                    checker.log_step(|| format!("{id} was rolled back, and restarts beyond {beyond:?}"));
                     disk.rejoin();
                 }
                 return;

@@ -54,10 +54,10 @@ impl World {
         let rest = out.split_off(self.rng.place(out.len() + 1));
         self.carry_out(host, out)?;
         if self.rng.chance(500_000) {
-            self.tell(|| format!("#{host} stops before {} outputs", rest.len()));
+            self.log_step(|| format!("#{host} stops before {} outputs", rest.len()));
             self.pause(host, rest);
         } else {
-            self.tell(|| format!("#{host} is killed before {} outputs", rest.len()));
+            self.log_step(|| format!("#{host} is killed before {} outputs", rest.len()));
             self.kill(host);
         }
         Ok(())
@@ -76,14 +76,14 @@ impl World {
                 }
                 Output::Open { epoch, until } | Output::Extend { epoch, until } => {
                     let slack = u64::from(it.slack_ms) * MS;
-                    let end = it.clock.truly(until.after(stead_proto::time::Span::from_ns(slack)));
+                    let end = it.clock.to_true_time(until.after(stead_proto::time::Span::from_ns(slack)));
                     let alone =
                         self.log.get(it.applied.saturating_sub(1)).and_then(|e| self.configs.get(e.config));
                     let alone = alone.is_some_and(|config| config.pair == Some(it.id));
                     let by_vote =
                         matches!(output, Output::Open { .. }) && it.tiebreaker.vote(local).is_some();
                     self.oracle.seen.third_votes += u64::from(by_vote);
-                    self.tell(|| format!("#{host} {output:?} until {end} in true time"));
+                    self.log_step(|| format!("#{host} {output:?} until {end} in true time"));
                     self.fold(end);
                     if until > local {
                         self.oracle.open(host, epoch, now, end)?;
@@ -91,7 +91,7 @@ impl World {
                     }
                 }
                 Output::Close { epoch } => {
-                    self.tell(|| format!("#{host} closes {epoch}"));
+                    self.log_step(|| format!("#{host} closes {epoch}"));
                     self.oracle.close(host, now);
                 }
             }
@@ -119,7 +119,7 @@ impl World {
             .map_or(Instant::NEVER, |_| it.tiebreaker.deadline(it.needs_vote_at));
         let (deadline, timer) = (it.lease.deadline().min(vote), it.timer);
         if deadline < Instant::NEVER {
-            let at = it.clock.truly(deadline).max(self.now);
+            let at = it.clock.to_true_time(deadline).max(self.now);
             let slip = if self.calm_since.is_none() { self.rng.below(self.mix.slip_max + 1) } else { 0 };
             self.after(at - self.now + slip, Event::Tick { host, timer });
         }
@@ -164,7 +164,7 @@ impl World {
         it.tiebreaker = Tiebreaker::new(self.rules, it.id, life);
         it.agent = Agent::Up;
         let applied = it.applied;
-        self.tell(|| format!("#{host} starts, {applied} of {upto} entries applied, durable {durable}"));
+        self.log_step(|| format!("#{host} starts, {applied} of {upto} entries applied, durable {durable}"));
         self.after(lag, Event::Apply { host, upto });
         self.tick(host)
     }
@@ -186,7 +186,7 @@ impl World {
         let rest = std::mem::take(rest);
         it.agent = Agent::Up;
         let backlog = std::mem::take(&mut it.backlog);
-        self.tell(|| format!("#{host} resumes"));
+        self.log_step(|| format!("#{host} resumes"));
         self.after(lag, Event::Apply { host, upto });
         self.carry_out(host, rest)?;
         self.set_timer(host);

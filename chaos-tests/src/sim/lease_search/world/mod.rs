@@ -10,7 +10,7 @@ mod tiebreaker;
 
 use super::host::{Agent, Clock, Host, boot_id, draw_rate};
 use super::mix::{Fault, Mix};
-use super::oracle::{Heed, Oracle, Seen, Violation};
+use super::oracle::{Checks, Oracle, Seen, Violation};
 use crate::rng::Rng;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -24,7 +24,7 @@ use stead_proto::time::Instant;
 
 const MS: u64 = 1_000_000;
 /// The longest allowed time without a holder after the faults end.
-const PATIENCE: u64 = 25_000 * MS;
+const TIMEOUT: u64 = 25_000 * MS;
 const REPORTS_EVERY: u64 = 200 * MS;
 const PLANNER_EVERY: u64 = 500 * MS;
 const WWW: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 10));
@@ -42,7 +42,7 @@ pub struct Outcome {
 
 /// Whether a schedule is traced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Telling {
+pub enum Tracing {
     /// Statistics only.
     Quiet,
     /// A line per step.
@@ -92,33 +92,33 @@ struct World {
     calm_since: Option<u64>,
     served_since: Option<u64>,
     oracle: Oracle,
-    heed: Heed,
+    checks: Checks,
     digest: u64,
-    telling: Telling,
+    telling: Tracing,
     trace: Vec<String>,
 }
 
 /// Runs the schedule of `seed` to its end, or to the first violation.
 #[must_use]
-pub fn run(seed: u64, rules: Rules, heed: Heed, telling: Telling) -> Outcome {
-    let mut world = World::new(seed, rules, heed, telling);
+pub fn run(seed: u64, rules: Rules, checks: Checks, telling: Tracing) -> Outcome {
+    let mut world = World::new(seed, rules, checks, telling);
     let violation = world.run().err();
     if let Some(violation) = violation {
-        world.tell(|| format!("VIOLATION: {violation}"));
+        world.log_step(|| format!("VIOLATION: {violation}"));
     }
     let seen = Seen { simulated_ns: world.now, ..world.oracle.seen };
     Outcome { seen, digest: world.digest, violation, trace: world.trace }
 }
 
 impl World {
-    fn new(seed: u64, rules: Rules, heed: Heed, telling: Telling) -> Self {
+    fn new(seed: u64, rules: Rules, checks: Checks, telling: Tracing) -> Self {
         let mut rng = Rng::new(seed);
         let mix = Mix::draw(&mut rng);
         let nodes = mix.voters + mix.learners;
         let tiebreaker = mix.tiebreaker_delay_max.map(|_| tiebreaker::RECORD);
         let config = Config { tiebreaker, ..Config::founding(5, (0..mix.voters).map(NodeId).collect()) };
         let hosts: Vec<Host> = (0..nodes).map(|node| new_host(NodeId(node), rules, &mix, &mut rng)).collect();
-        let oracle = Oracle::new(hosts.len(), heed);
+        let oracle = Oracle::new(hosts.len(), checks);
         let mut world = Self {
             rng,
             rules,
@@ -137,7 +137,7 @@ impl World {
             calm_since: None,
             served_since: None,
             oracle,
-            heed,
+            checks,
             digest: 0xcbf2_9ce4_8422_2325,
             telling,
             trace: Vec::new(),
@@ -150,7 +150,7 @@ impl World {
 
     fn run(&mut self) -> Result<(), Violation> {
         let mix = format!("{:?}", self.mix);
-        self.tell(|| mix);
+        self.log_step(|| mix);
         self.after(0, Event::Reports);
         let first = self.rng.below(self.mix.fault_every * 2);
         self.after(first, Event::Fault);
@@ -211,10 +211,10 @@ impl World {
             return Ok(true);
         }
         let waited = self.now - calm;
-        match (waited > PATIENCE, self.heed) {
+        match (waited > TIMEOUT, self.checks) {
             (false, _) => Ok(false),
-            (true, Heed::Everything) => Err(Violation::NobodyHolds { waited_ms: waited / MS }),
-            (true, Heed::TwoHolders) => Ok(true),
+            (true, Checks::Everything) => Err(Violation::NoHolder { waited_ms: waited / MS }),
+            (true, Checks::TwoHolders) => Ok(true),
         }
     }
 
@@ -251,7 +251,7 @@ impl World {
             }
             Agent::Up => it.heard = it.clock.local(self.now),
         }
-        self.tell(|| format!("{from} -> #{to} {message:?}"));
+        self.log_step(|| format!("{from} -> #{to} {message:?}"));
         self.call(to, |lease, now, view, out| lease.receive(now, view, from, message, out))
     }
 
@@ -279,7 +279,7 @@ impl World {
         }
         it.applied = upto;
         it.applied_max = it.applied_max.max(upto);
-        self.tell(|| format!("#{host} applied {upto} entries"));
+        self.log_step(|| format!("#{host} applied {upto} entries"));
         self.tick(host)
     }
 
@@ -308,7 +308,7 @@ impl World {
             // A refresh: the plan prefers the current holder.
             plan.seats.sort_by_key(|seat| seat.node != holder);
         }
-        self.tell(|| format!("commit {plan:?}"));
+        self.log_step(|| format!("commit {plan:?}"));
         self.plans.push(plan);
         self.commit(index, last.config, self.plans.len() - 1);
     }
@@ -329,7 +329,7 @@ impl World {
         let index = last.index + self.rng.between(1, 3);
         let said: Vec<Confirmation> = self.reports.values().copied().collect();
         let Ok(next) = config.next_under(self.rules, index, change, &said) else { return };
-        self.tell(|| format!("commit {change:?}: {next:?}"));
+        self.log_step(|| format!("commit {change:?}: {next:?}"));
         self.oracle.seen.configs += 1;
         self.configs.push(next);
         self.commit(index, self.configs.len() - 1, last.plan);
@@ -375,7 +375,7 @@ impl World {
 
     fn inflict(&mut self, fault: Fault) -> Result<(), Violation> {
         let host = self.rng.place(self.hosts.len());
-        self.tell(|| format!("{fault:?} #{host}"));
+        self.log_step(|| format!("{fault:?} #{host}"));
         match fault {
             Fault::Cut => self.cut(host),
             Fault::Heal => self.cuts.clear(),
@@ -434,7 +434,7 @@ impl World {
     }
 
     fn calm_down(&mut self) -> Result<(), Violation> {
-        self.tell(|| "all faults are over".to_owned());
+        self.log_step(|| "all faults are over".to_owned());
         self.calm_since = Some(self.now);
         self.cuts.clear();
         let upto = self.log.len();
@@ -481,8 +481,8 @@ impl World {
         self.digest = (self.digest ^ value).wrapping_mul(0x0000_0100_0000_01b3);
     }
 
-    fn tell(&mut self, line: impl FnOnce() -> String) {
-        if self.telling == Telling::Steps {
+    fn log_step(&mut self, line: impl FnOnce() -> String) {
+        if self.telling == Tracing::Steps {
             let line = line();
             self.trace.push(format!("{:>14.6} ms  {line}", Millis(self.now)));
         }

@@ -21,7 +21,7 @@ impl World {
 
     pub(super) fn swap(&mut self, host: usize, swap: Box<Swap>) {
         let result = swap.apply(&mut self.ticket);
-        self.tell(|| format!("#{host} {swap:?}: {result:?}"));
+        self.log_step(|| format!("#{host} {swap:?}: {result:?}"));
         // Services get slow before they fail. A vote that comes late, and that no renewal follows, is the hardest case.
         let fails = result == Swapped::Done && swap.next.is_some() && self.rng.chance(150_000);
         if let Some(it) = self.hosts.get_mut(host).filter(|_| fails) {

@@ -11,7 +11,7 @@ pub(crate) struct HonestStay {
 }
 
 impl HonestStay {
-    pub(crate) fn turned(&mut self, node: NodeId) {
+    pub(crate) fn compromised(&mut self, node: NodeId) {
         self.hostile.insert(node);
     }
 

@@ -10,7 +10,7 @@ mod honest_stay;
 mod one_history;
 mod single_holder;
 
-use super::story::Story;
+use super::step_log::StepLog;
 use super::time::Time;
 use super::trace::Trace;
 use acked_never_lost::AckedNeverLost;
@@ -44,15 +44,15 @@ impl fmt::Display for Violation {
 
 /// Checks all invariants and records the trace. Clones share state.
 #[derive(Clone, Debug)]
-pub struct Judge {
+pub struct Checker {
     time: Time,
-    bench: Arc<Mutex<Bench>>,
+    invariants: Arc<Mutex<Invariants>>,
     found: Arc<Notify>,
-    story: Story,
+    step_log: StepLog,
 }
 
 #[derive(Debug, Default)]
-struct Bench {
+struct Invariants {
     trace: Trace,
     single_holder: SingleHolder,
     election_safety: ElectionSafety,
@@ -77,10 +77,10 @@ pub struct Seen {
     pub isolated: u64,
 }
 
-impl Judge {
+impl Checker {
     #[must_use]
-    pub fn new(time: Time, story: Story) -> Self {
-        Self { time, bench: Arc::default(), found: Arc::default(), story }
+    pub fn new(time: Time, step_log: StepLog) -> Self {
+        Self { time, invariants: Arc::default(), found: Arc::default(), step_log }
     }
 
     /// Writes into the trace.
@@ -89,36 +89,36 @@ impl Judge {
     }
 
     /// Prints a step, if tracing is on.
-    pub fn tell(&self, what: impl FnOnce() -> String) {
-        self.story.tell(self.time.ms(), what);
+    pub fn log_step(&self, what: impl FnOnce() -> String) {
+        self.step_log.log_step(self.time.ms(), what);
     }
 
     /// The gate of `node` opens, or stays open, until the true instant `end_ns`.
     pub fn opened(&self, node: NodeId, end_ns: u64) {
         let now = self.time.ns();
         if !self.lock().single_holder.is_open(node, now) {
-            self.tell(|| format!("{node} opens its gate"));
+            self.log_step(|| format!("{node} opens its gate"));
         }
-        self.check("single_holder", |bench| {
-            bench.trace.numbers(&[now, node.0, end_ns]);
-            bench.single_holder.opened(node, now, end_ns)
+        self.check("single_holder", |invariants| {
+            invariants.trace.numbers(&[now, node.0, end_ns]);
+            invariants.single_holder.opened(node, now, end_ns)
         });
     }
 
     /// The gate of `node` is shut.
     pub fn closed(&self, node: NodeId) {
         let now = self.time.ns();
-        let mut bench = self.lock();
-        if bench.single_holder.is_open(node, now) {
-            self.tell(|| format!("{node} closes its gate"));
+        let mut invariants = self.lock();
+        if invariants.single_holder.is_open(node, now) {
+            self.log_step(|| format!("{node} closes its gate"));
         }
-        bench.trace.numbers(&[now, node.0]);
-        bench.single_holder.closed(node, now);
+        invariants.trace.numbers(&[now, node.0]);
+        invariants.single_holder.closed(node, now);
     }
 
     /// Marks `node` as compromised.
-    pub fn turned(&self, node: NodeId) {
-        self.lock().honest_stay.turned(node);
+    pub fn compromised(&self, node: NodeId) {
+        self.lock().honest_stay.compromised(node);
     }
 
     /// Whether some node serves the endpoint now.
@@ -130,26 +130,26 @@ impl Judge {
 
     /// An agent process, given by node and start number, follows `leader` in `term`.
     pub fn follows(&self, node: (NodeId, u64), leader: NodeId, term: u64) {
-        self.check("election_safety", |bench| {
-            if bench.election_safety.is_new((term, leader)) {
-                self.tell(|| format!("{leader} leads term {term}"));
+        self.check("election_safety", |invariants| {
+            if invariants.election_safety.is_new((term, leader)) {
+                self.log_step(|| format!("{leader} leads term {term}"));
             }
-            bench.election_safety.follows(node, (term, leader))
+            invariants.election_safety.follows(node, (term, leader))
         });
     }
 
     /// `command` was acknowledged as entry `index`.
     pub fn acked(&self, index: u64, command: &[u8]) {
-        self.check("acked_never_lost", |bench| {
-            bench.trace.numbers(&[index]);
-            bench.acked_never_lost.acked(index, command, &bench.one_history)
+        self.check("acked_never_lost", |invariants| {
+            invariants.trace.numbers(&[index]);
+            invariants.acked_never_lost.acked(index, command, &invariants.one_history)
         });
     }
 
     /// Checks the final states against the acknowledged commands.
     pub fn durable(&self, states: &[(NodeId, Arc<State>)]) {
         for (node, state) in states {
-            self.check("acked_never_lost", |bench| bench.acked_never_lost.scan(*node, state));
+            self.check("acked_never_lost", |invariants| invariants.acked_never_lost.scan(*node, state));
         }
     }
 
@@ -182,50 +182,52 @@ impl Judge {
 
     #[must_use]
     pub fn seen(&self) -> Seen {
-        let bench = self.lock();
+        let invariants = self.lock();
         Seen {
-            leaders: bench.election_safety.leaders(),
-            takeovers: bench.single_holder.takeovers(),
-            entries: bench.one_history.entries(),
-            acked: bench.acked_never_lost.count(),
-            isolated: bench.honest_stay.isolated(),
+            leaders: invariants.election_safety.leaders(),
+            takeovers: invariants.single_holder.takeovers(),
+            entries: invariants.one_history.entries(),
+            acked: invariants.acked_never_lost.count(),
+            isolated: invariants.honest_stay.isolated(),
         }
     }
 
-    fn check(&self, rule: &'static str, look: impl FnOnce(&mut Bench) -> Result<(), String>) {
-        let mut bench = self.lock();
-        if let Err(what) = look(&mut bench)
-            && bench.violation.is_none()
+    fn check(&self, rule: &'static str, look: impl FnOnce(&mut Invariants) -> Result<(), String>) {
+        let mut invariants = self.lock();
+        if let Err(what) = look(&mut invariants)
+            && invariants.violation.is_none()
         {
-            self.tell(|| format!("VIOLATION of {rule}: {what}"));
-            bench.violation = Some(Violation { rule, what, at_ms: self.time.ms() });
+            self.log_step(|| format!("VIOLATION of {rule}: {what}"));
+            invariants.violation = Some(Violation { rule, what, at_ms: self.time.ms() });
             self.found.notify_waiters();
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Bench> {
-        self.bench.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Invariants> {
+        self.invariants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Witness for Judge {
+impl Witness for Checker {
     fn wanted(&self, node: NodeId, task: &Task) {
         let is_routine = matches!(task, Task::AppendHistory(_) | Task::Check(_) | Task::StoreMemories(_));
         if !is_routine {
-            self.tell(|| format!("{node}: {task:?}"));
+            self.log_step(|| format!("{node}: {task:?}"));
         }
     }
 
     fn applied(&self, node: NodeId, index: u64, command: &[u8], state: &State) {
-        self.check("one_history", |bench| {
-            bench.trace.numbers(&[node.0, index]);
-            bench.trace.bytes(&state.digest);
-            if bench.one_history.is_new(index) {
-                self.story.applied(self.time.ms(), node, index, command, state);
+        self.check("one_history", |invariants| {
+            invariants.trace.numbers(&[node.0, index]);
+            invariants.trace.bytes(&state.digest);
+            if invariants.one_history.is_new(index) {
+                self.step_log.applied(self.time.ms(), node, index, command, state);
             }
-            bench.one_history.applied(node, index, command, state)
+            invariants.one_history.applied(node, index, command, state)
         });
-        self.check("honest_stay", |bench| bench.honest_stay.applied(state));
-        self.check("calm_incidents", |bench| bench.calm_incidents.applied(self.time.ms(), command, state));
+        self.check("honest_stay", |invariants| invariants.honest_stay.applied(state));
+        self.check("calm_incidents", |invariants| {
+            invariants.calm_incidents.applied(self.time.ms(), command, state)
+        });
     }
 }

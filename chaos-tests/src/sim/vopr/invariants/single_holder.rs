@@ -1,6 +1,6 @@
 //! The gates of two nodes are never open for an endpoint at the same true instant.
 
-use crate::lease_search::oracle::{Heed, Oracle};
+use crate::lease_search::oracle::{Checks, Oracle};
 use stead_proto::id::NodeId;
 use stead_proto::plan::Epoch;
 
@@ -13,7 +13,7 @@ pub(super) struct SingleHolder(Oracle);
 
 impl Default for SingleHolder {
     fn default() -> Self {
-        Self(Oracle::new(IDS_MAX, Heed::TwoHolders))
+        Self(Oracle::new(IDS_MAX, Checks::TwoHolders))
     }
 }
 

@@ -11,14 +11,14 @@ use stead_proto::state::State;
 
 /// Selects the part of a run to print; nothing by default. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub struct Story {
+pub struct StepLog {
     /// In true time.
     span_ms: Option<(u64, u64)>,
     /// The lines of the previous state, for diffs.
     before: Arc<Mutex<Vec<String>>>,
 }
 
-impl Story {
+impl StepLog {
     #[must_use]
     pub fn of(from_ms: u64, to_ms: u64) -> Self {
         Self { span_ms: Some((from_ms, to_ms)), ..Self::default() }
@@ -30,7 +30,7 @@ impl Story {
     }
 
     /// Prints a step if it is in the selected span.
-    pub fn tell(&self, now_ms: u64, what: impl FnOnce() -> String) {
+    pub fn log_step(&self, now_ms: u64, what: impl FnOnce() -> String) {
         if self.is_on(now_ms) {
             // The reader may have closed the pipe.
             let _ = writeln!(stdout(), "{:>9}.{:03}  {}", now_ms / 1_000, now_ms % 1_000, what());
@@ -47,7 +47,7 @@ impl Story {
         let after = format!("{state:#?}");
         let after: Vec<String> = after.lines().filter(|line| !is_byte(line)).map(str::to_owned).collect();
         let mut before = self.before.lock().unwrap_or_else(PoisonError::into_inner);
-        self.tell(now_ms, || {
+        self.log_step(now_ms, || {
             let command = codec::decode::<Command>(command, COMMAND_FRAME_BYTES_MAX);
             let mut text = format!("entry {index}, first at {node}: {command:?}");
             for (sign, lines, others) in [('-', &*before, &after), ('+', &after, &*before)] {

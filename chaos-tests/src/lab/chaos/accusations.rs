@@ -15,7 +15,7 @@ use stead_proto::admin::Status;
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Default)]
-pub struct Heard {
+pub struct Accusations {
     /// The most open cases on one node at any time. An open case is not yet a sanction.
     pub cases_max: usize,
     /// Descriptions of all demotions and isolations.
@@ -26,22 +26,23 @@ pub struct Heard {
 
 /// Polls each node until dropped.
 #[derive(Debug)]
-pub(super) struct Jury {
-    heard: Arc<Mutex<Heard>>,
+pub(super) struct AccusationMonitor {
+    heard: Arc<Mutex<Accusations>>,
     ends: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Jury {
+impl AccusationMonitor {
     /// Starts polling.
     ///
     /// # Errors
     /// If no thread can be started.
     pub(super) fn start(director: &Director) -> anyhow::Result<Self> {
-        let (heard, ends) = (Arc::new(Mutex::new(Heard::default())), Arc::new(AtomicBool::new(false)));
-        let mut jury = Self { heard, ends, threads: Vec::new() };
+        let (heard, ends) = (Arc::new(Mutex::new(Accusations::default())), Arc::new(AtomicBool::new(false)));
+        let mut monitor = Self { heard, ends, threads: Vec::new() };
         for node in 0..director.nodes() {
-            let (director, heard, ends) = (director.clone(), Arc::clone(&jury.heard), Arc::clone(&jury.ends));
+            let (director, heard, ends) =
+                (director.clone(), Arc::clone(&monitor.heard), Arc::clone(&monitor.ends));
             let ask = move || {
                 while !ends.load(Ordering::Acquire) {
                     if let Ok(status) = director.status(node) {
@@ -50,19 +51,19 @@ impl Jury {
                     std::thread::sleep(ASK_EVERY);
                 }
             };
-            jury.threads.push(std::thread::Builder::new().name("jury".into()).spawn(ask)?);
+            monitor.threads.push(std::thread::Builder::new().name("jury".into()).spawn(ask)?);
         }
-        Ok(jury)
+        Ok(monitor)
     }
 
     /// Returns the observations since the last call.
     #[must_use]
-    pub(super) fn hear(&self) -> Heard {
+    pub(super) fn take_observations(&self) -> Accusations {
         std::mem::take(&mut *self.heard.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Drop for Jury {
+impl Drop for AccusationMonitor {
     fn drop(&mut self) {
         self.ends.store(true, Ordering::Release);
         for thread in self.threads.drain(..) {
@@ -71,7 +72,7 @@ impl Drop for Jury {
     }
 }
 
-impl Heard {
+impl Accusations {
     fn take(&mut self, node: usize, status: &Status) {
         self.asked += 1;
         self.cases_max = self.cases_max.max(status.cases.len());

@@ -8,7 +8,7 @@ use stead_proto::report::Report;
 use stead_proto::sign::{SecretKey, Signed};
 
 #[derive(Debug)]
-pub struct SecondFace {
+pub struct Equivocator {
     /// The peer that gets the altered reports.
     pub peer: NodeId,
     /// The server's key.
@@ -16,7 +16,7 @@ pub struct SecondFace {
     pub cluster: ClusterId,
 }
 
-impl SecondFace {
+impl Equivocator {
     /// The altered report, if `to` is the deceived peer.
     #[must_use]
     pub fn shown(&self, to: NodeId, report: &Bytes) -> Option<Bytes> {

@@ -1,8 +1,8 @@
 //! Replaces lost servers, as an operator would.
 
+use super::agent_views::AgentViews;
 use super::client::Client;
 use super::fixtures::member;
-use super::minds::Minds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use stead_proto::id::NodeId;
@@ -12,12 +12,12 @@ use stead_proto::seed::Seed;
 use stead_proto::state::State;
 use tokio::time::sleep;
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_EVERY: Duration = Duration::from_secs(2);
 
 /// One replacement at a time: a mesh of three that loses two servers may lose committed entries. Clones share
 /// state.
 #[derive(Clone, Debug, Default)]
-pub struct Yard(Arc<Mutex<Option<Replacement>>>);
+pub struct Replacements(Arc<Mutex<Option<Replacement>>>);
 
 #[derive(Clone, Debug)]
 struct Replacement {
@@ -38,7 +38,7 @@ pub enum Step {
     Done,
 }
 
-impl Yard {
+impl Replacements {
     /// Starts the replacement of a server.
     pub fn lose(&self, lost: NodeId) {
         *self.lock() = Some(Replacement { lost, bought: None, runs: false });
@@ -88,16 +88,16 @@ pub fn next_step(state: &State, lost: NodeId, nodes: usize) -> Step {
 }
 
 /// Replaces every lost server.
-pub async fn see_to_it(yard: Yard, minds: Minds, mut client: Client, nodes: usize) {
+pub async fn replace_lost(replacements: Replacements, views: AgentViews, mut client: Client, nodes: usize) {
     loop {
-        sleep(LOOK_EVERY).await;
-        let (Some(lost), Some((state, term))) = (yard.lost(), minds.newest()) else { continue };
-        client.look_around();
+        sleep(POLL_EVERY).await;
+        let (Some(lost), Some((state, term))) = (replacements.lost(), views.newest()) else { continue };
+        client.refresh_nodes();
         match next_step(&state, lost, nodes) {
             Step::Order(act) => drop(client.give(act).await),
             Step::Wait => {}
-            Step::Install(node) => yard.buy(node, || Seed::of(&state, term)),
-            Step::Done => yard.settle(),
+            Step::Install(node) => replacements.buy(node, || Seed::of(&state, term)),
+            Step::Done => replacements.settle(),
         }
     }
 }

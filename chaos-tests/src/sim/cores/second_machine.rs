@@ -6,7 +6,7 @@
 //! **Invariant.** [`World::hosts`] has the machine that has joined. It is a violation if both join.
 
 use super::host::Host;
-use super::world::{Happening, Spare, World};
+use super::world::{SecondMachine, SimEvent, World};
 use crate::lease_search::host::{Clock, draw_rate};
 use crate::vopr::fixtures::key;
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use stead_proto::time::Span;
 
 const MS: u64 = 1_000_000;
 /// How often connections are updated.
-const LOOK_EVERY: u64 = 100 * MS;
+const POLL_EVERY: u64 = 100 * MS;
 /// How long a connection outlives its machine.
 const IDLES_OUT: u64 = 1_000 * MS;
 /// The time until a rejected machine learns of the rejection.
@@ -34,18 +34,18 @@ impl World {
             && host.agent.as_ref().is_none_or(|agent| !agent.joined)
         {
             host.change_with(&mut spare.host);
-            self.goes_on_here(node);
+            self.send_host_status(node);
         }
         self.start(node);
     }
 
     /// Sends the host's status to the agent that now acts as the node.
-    fn goes_on_here(&mut self, node: NodeId) {
+    fn send_host_status(&mut self, node: NodeId) {
         let Some(host) = self.hosts.get_mut(&node) else { return };
         if let Some(agent) = &mut host.agent {
             agent.wakes_ns = self.now;
         }
-        let healthy = host.ails.healthy;
+        let healthy = host.faults.healthy;
         self.probe(node, healthy);
         self.tell_refused(node);
         self.tell_full(node);
@@ -73,13 +73,14 @@ impl World {
         copy.home = Ipv4Addr::new(203, 0, 113, 1).into();
         if goes_there {
             host.agent = None;
-            self.judge.down(node);
+            self.checker.down(node);
         }
         let starts_ns = self.now + boots_after;
         let (peers, apart) = (BTreeSet::new(), others.into_iter().map(|other| (other, self.now)).collect());
         copy.disk.full = false;
-        self.spares.insert(node, Spare { host: copy, beside, peers, apart, starts_ns, announced: false });
-        self.after(0, Happening::Spare { node, event: None });
+        self.spares
+            .insert(node, SecondMachine { host: copy, beside, peers, apart, starts_ns, announced: false });
+        self.after(0, SimEvent::SecondMachine { node, event: None });
     }
 
     /// Updates which machine each peer is connected to, and ticks the second machine.
@@ -120,7 +121,7 @@ impl World {
             spare.host.start(self.now, key(node.0), timeout, seed);
         }
         self.spares.insert(node, spare);
-        self.after(LOOK_EVERY, Happening::Spare { node, event: None });
+        self.after(POLL_EVERY, SimEvent::SecondMachine { node, event: None });
         for other in news {
             self.handle(other, Event::Reached);
             self.tell_spare(node, Event::Reached);
@@ -152,14 +153,14 @@ impl World {
         match effect {
             Effect::StoreRecords(records) => spare.host.tmpfs = Some(records),
             Effect::Send { to, bytes } if spare.peers.contains(&to) => {
-                self.after(delay, Happening::Word { to, event: Event::Datagram { from: node, bytes } });
+                self.after(delay, SimEvent::Message { to, event: Event::Datagram { from: node, bytes } });
             }
             Effect::Report(bytes) => {
                 spare.announced = true;
                 let (at, peers) = (Some(spare.host.home), spare.peers.clone());
                 for to in peers {
                     let event = Event::Report { from: node, at, bytes: bytes.clone() };
-                    self.after(delay, Happening::Word { to, event });
+                    self.after(delay, SimEvent::Message { to, event });
                 }
             }
             // Its disk is older than what the others know, and the first machine is gone.
@@ -167,9 +168,9 @@ impl World {
                 spare.host.rejoin(beyond);
                 (spare.starts_ns, spare.announced) = (self.now, false);
             }
-            Effect::Task(Task::Join) => self.change_places(node),
+            Effect::Task(Task::Join) => self.switch_machines(node),
             Effect::Serve { .. } | Effect::Task(Task::Campaign { .. } | Task::Propose { .. }) => {
-                self.judge.fail("one_machine", format!("the second machine of {node} acts as a member"));
+                self.checker.fail("one_machine", format!("the second machine of {node} acts as a member"));
             }
             // Its other messages reach no peer, and its other effects do not matter.
             Effect::Send { .. }
@@ -184,7 +185,7 @@ impl World {
     }
 
     /// The second machine joins. The first must have withdrawn.
-    fn change_places(&mut self, node: NodeId) {
+    fn switch_machines(&mut self, node: NodeId) {
         let (Some(mut spare), Some(host)) = (self.spares.remove(&node), self.hosts.get_mut(&node)) else {
             return;
         };
@@ -193,20 +194,20 @@ impl World {
             return;
         }
         if host.agent.as_ref().is_some_and(|agent| agent.joined || !agent.serves.is_empty()) {
-            return self.judge.fail("one_machine", format!("{node} has joined from two machines"));
+            return self.checker.fail("one_machine", format!("{node} has joined from two machines"));
         }
         host.change_with(&mut spare.host);
         host.moved = false;
         if let Some(agent) = &mut host.agent {
             agent.joined = true;
         }
-        self.judge.tell(|| format!("{node} continues on another machine"));
+        self.checker.log_step(|| format!("{node} continues on another machine"));
         // The old machine is switched on again, if it is off.
         let (now, pause) = (self.now, self.rng.between(0, 60_000) * MS);
         let others: Vec<NodeId> = self.hosts.keys().copied().filter(|other| *other != node).collect();
         spare.apart = others.into_iter().map(|other| (other, now)).collect();
         (spare.peers, spare.starts_ns, spare.announced) = (BTreeSet::new(), now + pause, false);
         self.spares.insert(node, spare);
-        self.goes_on_here(node);
+        self.send_host_status(node);
     }
 }

@@ -9,18 +9,18 @@ use stead_proto::state::State;
 use tokio::sync::watch;
 
 #[derive(Clone, Default)]
-pub struct Minds(Arc<Mutex<BTreeMap<NodeId, Mind>>>);
+pub struct AgentViews(Arc<Mutex<BTreeMap<NodeId, AgentView>>>);
 
 #[derive(Clone)]
-struct Mind {
+struct AgentView {
     consensus: Arc<Consensus>,
     states: watch::Receiver<Arc<State>>,
 }
 
-impl Minds {
+impl AgentViews {
     /// Registers a running agent.
     pub(super) fn begin(&self, id: NodeId, consensus: Arc<Consensus>, states: watch::Receiver<Arc<State>>) {
-        self.lock().insert(id, Mind { consensus, states });
+        self.lock().insert(id, AgentView { consensus, states });
     }
 
     /// Unregisters an agent.
@@ -37,15 +37,15 @@ impl Minds {
     /// The latest state of all, and the term of the agent that has it.
     #[must_use]
     pub fn newest(&self) -> Option<(Arc<State>, u64)> {
-        let minds = self.lock();
-        let newest = minds.values().max_by_key(|mind| mind.states.borrow().applied)?;
+        let views = self.lock();
+        let newest = views.values().max_by_key(|mind| mind.states.borrow().applied)?;
         Some((newest.states.borrow().clone(), newest.consensus.status().term))
     }
 
     /// What a node knows of the log.
     pub(super) fn log(&self, node: NodeId) -> Option<LogSeen> {
-        let minds = self.lock();
-        let status = minds.get(&node)?.consensus.status();
+        let views = self.lock();
+        let status = views.get(&node)?.consensus.status();
         let (leader, durable) = (status.leader.map(NodeId), status.durable_log.unwrap_or_default());
         let (term, voted_for) = (status.vote_term, NodeId(status.vote_for));
         Some(LogSeen { term, voted_for, leader, durable, ..LogSeen::default() })
@@ -63,8 +63,8 @@ impl Minds {
 
     /// Whether exactly these nodes vote, both in the replicated state and in Raft.
     pub(super) fn all_vote(&self, all: &BTreeSet<NodeId>) -> bool {
-        let minds = self.lock();
-        let newest = minds.values().max_by_key(|mind| mind.states.borrow().applied);
+        let views = self.lock();
+        let newest = views.values().max_by_key(|mind| mind.states.borrow().applied);
         newest.is_some_and(|mind| {
             let status = mind.consensus.status();
             let ids = status.voters.into_iter().map(NodeId);
@@ -77,23 +77,23 @@ impl Minds {
     /// Those of `nodes` that are in joint consensus, where the loss of an old voter stops the mesh.
     #[must_use]
     pub fn joint(&self, nodes: &BTreeSet<NodeId>) -> Vec<NodeId> {
-        let minds = self.lock();
-        let joint = minds.iter().filter(|(id, mind)| nodes.contains(id) && mind.consensus.status().joint);
+        let views = self.lock();
+        let joint = views.iter().filter(|(id, mind)| nodes.contains(id) && mind.consensus.status().joint);
         joint.map(|(id, _)| *id).collect()
     }
 
     /// The leader, if a majority has just confirmed it.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
-        let minds = self.lock();
-        let leads = |mind: &Mind| {
+        let views = self.lock();
+        let leads = |mind: &AgentView| {
             let status = mind.consensus.status();
             status.role == Role::Leader && status.quorum_acked_ms_ago.is_some_and(|ms| ms < 1_000)
         };
-        minds.iter().find(|(_, mind)| leads(mind)).map(|(id, _)| *id)
+        views.iter().find(|(_, mind)| leads(mind)).map(|(id, _)| *id)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Mind>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, AgentView>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -18,7 +18,7 @@ use stead_proto::time::{Instant, Span};
 use super::flooder::Way;
 use super::incident;
 use super::scenario::Scenario;
-use super::scene::{PATIENCE, Scene, diary, during, everybody};
+use super::scene::{Scene, TIMEOUT, diary, during, everybody};
 use super::verdict;
 use super::victim::{OPEN, SILENT};
 
@@ -32,7 +32,7 @@ const GONE: Span = Span::from_ms(1_500);
 /// What happens to the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Blow {
+pub enum AgentFailure {
     /// `kill -9`.
     Killed,
     /// SIGSTOP.
@@ -56,14 +56,14 @@ pub enum Stream {
 /// A scenario in which the agent fails during a flood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Misfortune {
-    pub blow: Blow,
+    pub blow: AgentFailure,
     pub stream: Stream,
     /// Whether the node holds the endpoint.
     pub holder: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Struck {
+pub struct AgentFaultRun {
     /// The scenario's name.
     pub scenario: String,
     /// From the fault until the limit applied. 0 if it already did, `None` if it never did.
@@ -87,14 +87,14 @@ pub struct Struck {
 /// The dead-man timer runs for 3 s from before the fault. The rest is margin for a busy machine.
 const LIMITED_MS_MAX: u64 = 3_200;
 /// Tolerance between the incident's count and the flooder's. It covers the ticks before detection.
-const UNTOLD_PER_MILLE_MAX: u64 = 50;
+const COUNT_ERROR_PER_MILLE_MAX: u64 = 50;
 
 impl fmt::Display for Misfortune {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let blow = match self.blow {
-            Blow::Killed => "killed",
-            Blow::Stopped => "stopped",
-            Blow::Restarted => "restarted",
+            AgentFailure::Killed => "killed",
+            AgentFailure::Stopped => "stopped",
+            AgentFailure::Restarted => "restarted",
         };
         let stream = match self.stream {
             Stream::Answered => "answered",
@@ -107,14 +107,14 @@ impl fmt::Display for Misfortune {
 
 impl Misfortune {
     pub fn all() -> impl Iterator<Item = Self> {
-        let blows = [Blow::Killed, Blow::Stopped, Blow::Restarted];
+        let blows = [AgentFailure::Killed, AgentFailure::Stopped, AgentFailure::Restarted];
         let streams = [Stream::Answered, Stream::Silent, Stream::Fresh];
         let both = move |blow| {
             let of = move |stream| [false, true].map(|holder| Self { blow, stream, holder });
             streams.into_iter().flat_map(of)
         };
         // A restart only tests that the count of a throttled flood survives.
-        let tells = |m: &Self| m.blow != Blow::Restarted || m.stream == Stream::Silent;
+        let tells = |m: &Self| m.blow != AgentFailure::Restarted || m.stream == Stream::Silent;
         blows.into_iter().flat_map(both).filter(tells)
     }
 
@@ -130,7 +130,7 @@ impl Misfortune {
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
-    pub fn play(self, scene: &mut Scene) -> anyhow::Result<Struck> {
+    pub fn play(self, scene: &mut Scene) -> anyhow::Result<AgentFaultRun> {
         let nodes = scene.nodes()?;
         let i = *nodes.get(usize::from(!self.holder)).context("a mesh has several nodes")?;
         scene.until_free(i)?;
@@ -178,7 +178,7 @@ impl Misfortune {
         .map(|closing| closing.syns);
         let gaps = outage::outages(&endpoint_visits);
         let outage = gaps.iter().filter_map(outage::Gap::length).max().unwrap_or_default();
-        let mut struck = Struck {
+        let mut struck = AgentFaultRun {
             scenario: self.to_string(),
             limited_ms: limited,
             left: u64::try_from(left)?.saturating_add(lost),
@@ -193,7 +193,7 @@ impl Misfortune {
         Ok(struck)
     }
 
-    fn reached(self, struck: &Struck) -> bool {
+    fn reached(self, struck: &AgentFaultRun) -> bool {
         let in_time = struck.limited_ms.is_some_and(|ms| match self.stream {
             Stream::Silent | Stream::Fresh => ms == 0,
             Stream::Answered => ms <= LIMITED_MS_MAX,
@@ -203,7 +203,7 @@ impl Misfortune {
             // No agent was running, so an incident is optional.
             (Stream::Fresh, _) => true,
             (Stream::Silent, Some(told)) => {
-                told.abs_diff(struck.sent) * 1_000 <= struck.sent * UNTOLD_PER_MILLE_MAX
+                told.abs_diff(struck.sent) * 1_000 <= struck.sent * COUNT_ERROR_PER_MILLE_MAX
             }
             (Stream::Silent, None) => false,
         };
@@ -212,9 +212,9 @@ impl Misfortune {
 
     fn strike(self, scene: &mut Scene, i: usize) -> anyhow::Result<()> {
         match self.blow {
-            Blow::Killed => scene.stage.kill_agent(i),
-            Blow::Stopped => Ok(scene.stage.agent(i)?.stop()?),
-            Blow::Restarted => {
+            AgentFailure::Killed => scene.stage.kill_agent(i),
+            AgentFailure::Stopped => Ok(scene.stage.agent(i)?.stop()?),
+            AgentFailure::Restarted => {
                 scene.stage.kill_agent(i)?;
                 wait_until(now().after(GONE));
                 scene.stage.start_agent(i)
@@ -224,11 +224,11 @@ impl Misfortune {
 
     fn undo(self, scene: &mut Scene, i: usize) -> anyhow::Result<()> {
         match self.blow {
-            Blow::Killed => scene.stage.start_agent(i)?,
-            Blow::Stopped => scene.stage.agent(i)?.cont()?,
-            Blow::Restarted => {}
+            AgentFailure::Killed => scene.stage.start_agent(i)?,
+            AgentFailure::Stopped => scene.stage.agent(i)?.cont()?,
+            AgentFailure::Restarted => {}
         }
-        scene.stage.until("all nodes have rejoined", PATIENCE, everybody)
+        scene.stage.until("all nodes have rejoined", TIMEOUT, everybody)
     }
 }
 
@@ -241,8 +241,8 @@ fn wait_until(moment: Instant) {
 mod tests {
     use super::*;
 
-    fn struck(limited_ms: Option<u64>, told: Option<u64>, own_failed: u64) -> Struck {
-        Struck {
+    fn struck(limited_ms: Option<u64>, told: Option<u64>, own_failed: u64) -> AgentFaultRun {
+        AgentFaultRun {
             scenario: String::new(),
             limited_ms,
             left: 0,
@@ -256,15 +256,15 @@ mod tests {
     }
 
     #[test]
-    fn every_misfortune_has_a_name_of_its_own() {
+    fn scenario_names_are_unique() {
         let names: std::collections::BTreeSet<String> = Misfortune::all().map(|m| m.to_string()).collect();
         assert_eq!(names.len(), Misfortune::all().count());
         assert!(names.contains("restarted-silent-holder") && !names.contains("restarted-fresh-other"));
     }
 
     #[test]
-    fn each_stream_is_asked_for_what_it_can_show() {
-        let of = |stream| Misfortune { blow: Blow::Killed, stream, holder: false };
+    fn each_kind_of_traffic_has_its_own_requirements() {
+        let of = |stream| Misfortune { blow: AgentFailure::Killed, stream, holder: false };
         let silent = of(Stream::Silent);
         assert!(silent.reached(&struck(Some(0), Some(6_900), 0)));
         let lost = struck(Some(0), Some(4_506), 0);

@@ -1,7 +1,7 @@
 //! The setup of a trial: hostile nodes, liars, and the faults of honest nodes.
 //!
 //! **Invariant.** [`Trouble`]s never overlap: a mesh must tolerate all its liars plus one mistake. It must
-//! tolerate a convincing stolen key ([`Trouble::Coincidence`]) only with one liar fewer.
+//! tolerate a convincing stolen key ([`Trouble::StolenKey`]) only with one liar fewer.
 
 use crate::rng::Rng;
 use stead_proto::isolation::Probe;
@@ -15,13 +15,13 @@ pub enum Trouble {
     Mistake { observer: u64, subject: u64, probe: Probe },
     /// An attacker with an honest node's key sends one observer a false self-report and shows it another host
     /// key.
-    Coincidence { observer: u64, subject: u64 },
+    StolenKey { observer: u64, subject: u64 },
     /// The observer is overloaded, knows it, and sees false evidence against the subject.
     Unwell { observer: u64, subject: u64 },
     /// The subject's reports stop, but it answers challenges. One observer has received a false self-report.
     Slow { subject: u64, observer: u64 },
     /// A new release has faulty detectors: every node reports its own flood.
-    AllAnew,
+    FaultyDetectors,
     /// A host on the same Ethernet impersonates an honest node and drops its reports. All peers see every
     /// kind of forgeable evidence.
     Forged { subject: u64 },
@@ -29,7 +29,7 @@ pub enum Trouble {
 
 /// A fault and its time span, in ms.
 #[derive(Clone, Copy, Debug)]
-pub struct Spell {
+pub struct FaultSpan {
     pub from: u64,
     pub to: u64,
     pub trouble: Trouble,
@@ -42,7 +42,7 @@ pub enum Lie {
     #[default]
     Mute,
     /// Accuses one honest node repeatedly.
-    Slander,
+    FalseAccusation,
     /// Accuses all nodes as fast as possible.
     Spam,
     /// Accuses the node that currently looks suspicious.
@@ -53,7 +53,7 @@ pub enum Lie {
 
 /// One trial.
 #[derive(Clone, Debug)]
-pub struct Scene {
+pub struct Scenario {
     /// Nodes, all of them voters, numbered from 1.
     pub n: u64,
     /// Each liar and its strategy.
@@ -61,19 +61,19 @@ pub struct Scene {
     /// The liars that are visibly hostile, and from when, in ms.
     pub hostile: Vec<(u64, u64)>,
     pub leader: u64,
-    pub spells: Vec<Spell>,
+    pub spells: Vec<FaultSpan>,
     /// Messages lost, in ppm.
     pub loss_ppm: u64,
 }
 
-impl Scene {
+impl Scenario {
     /// The scene of a seed, with ⌊(n−1)/2⌋ liars.
     pub fn draw(rng: &mut Rng, n: u64) -> Self {
         let mut nodes: Vec<u64> = (1..=n).collect();
         rng.shuffle(&mut nodes);
         let f = usize::try_from((n - 1) / 2).unwrap_or(1);
         let (bad, honest) = nodes.split_at(f);
-        let how = [Lie::Mute, Lie::Slander, Lie::Spam, Lie::Lurk, Lie::Lurk, Lie::Equivocate];
+        let how = [Lie::Mute, Lie::FalseAccusation, Lie::Spam, Lie::Lurk, Lie::Lurk, Lie::Equivocate];
         let liars: Vec<(u64, Lie)> = bad.iter().map(|node| (*node, rng.pick(&how))).collect();
         let shown = if rng.chance(500_000) { f } else { 1 };
         let hostile: Vec<(u64, u64)> =
@@ -103,13 +103,13 @@ impl Scene {
                 0 => Trouble::Mistake { observer, subject, probe },
                 1 => Trouble::Unwell { observer, subject },
                 2 => Trouble::Slow { subject, observer },
-                3 => Trouble::AllAnew,
+                3 => Trouble::FaultyDetectors,
                 _ => {
                     coincided = at + lasts;
-                    Trouble::Coincidence { observer, subject }
+                    Trouble::StolenKey { observer, subject }
                 }
             };
-            spells.push(Spell { from: at, to: at + lasts, trouble });
+            spells.push(FaultSpan { from: at, to: at + lasts, trouble });
             at += lasts + rng.between(15_000, 80_000);
         }
         let leader = if rng.chance(500_000) { bad.first() } else { honest.first() };

@@ -5,26 +5,26 @@
 
 use super::world::World;
 use crate::rng::Rng;
-use crate::vopr::story::Story;
-use crate::vopr::swarm::{Ailment, Fault, Shape};
+use crate::vopr::step_log::StepLog;
+use crate::vopr::swarm::{Fault, HostFault, Shape};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// No fault restarts an agent, as that would reset its state.
-const MISFORTUNES: [Fault; 12] = [
-    Fault::Weather,
+const FAULTS: [Fault; 12] = [
+    Fault::LinkQuality,
     Fault::Cut(Shape::One),
     Fault::Cut(Shape::Halves),
     Fault::Cut(Shape::Some),
     Fault::Cut(Shape::OneWay),
-    Fault::Ail(Ailment::Application),
-    Fault::Ail(Ailment::WallClock),
-    Fault::Ail(Ailment::Halt),
-    Fault::Ail(Ailment::Mute),
-    Fault::Ail(Ailment::Front),
-    Fault::Ail(Ailment::Address),
-    Fault::Ail(Ailment::Move),
+    Fault::Host(HostFault::Application),
+    Fault::Host(HostFault::WallClock),
+    Fault::Host(HostFault::Halt),
+    Fault::Host(HostFault::Mute),
+    Fault::Host(HostFault::Front),
+    Fault::Host(HostFault::Address),
+    Fault::Host(HostFault::Move),
 ];
 /// A run is divided into this many equal parts.
 const PARTS: u32 = 8;
@@ -36,22 +36,22 @@ const BYTES_MAX: usize = 256;
 /// The size of one field in the largest core, in bytes: the minimum in each part of the run. Temporary
 /// entries do not raise the minimum, but leaks do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Kept(pub Vec<usize>);
+pub struct FieldSizes(pub Vec<usize>);
 
 /// The result of a run.
 #[derive(Clone, Debug, Serialize)]
-pub struct Life {
+pub struct GrowthResult {
     /// How often an endpoint went to another server.
     pub takeovers: u64,
     /// Committed log entries.
     pub entries: u64,
     /// Sizes by field.
-    pub kept: BTreeMap<String, Kept>,
+    pub kept: BTreeMap<String, FieldSizes>,
     /// The rule that was broken.
     pub violation: Option<String>,
 }
 
-impl Kept {
+impl FieldSizes {
     /// Whether the field still grows in the second half.
     #[must_use]
     pub fn grows(&self) -> bool {
@@ -61,9 +61,9 @@ impl Kept {
     }
 }
 
-impl Life {
+impl GrowthResult {
     /// The fields that appear to be unbounded.
-    pub fn growing(&self) -> impl Iterator<Item = (&str, &Kept)> {
+    pub fn growing(&self) -> impl Iterator<Item = (&str, &FieldSizes)> {
         self.kept.iter().filter(|(_, kept)| kept.grows()).map(|(field, kept)| (field.as_str(), kept))
     }
 }
@@ -71,13 +71,13 @@ impl Life {
 /// Runs one seed. `calm` is the sampling interval, and the longest pause between faults or commands. Calls
 /// `told` after each part.
 #[must_use]
-pub fn live(seed: u64, lasts: Duration, calm: Duration, told: impl Fn(u32)) -> Life {
-    let mut world = World::new(&mut Rng::new(seed), Story::default());
-    world.plan.faults = MISFORTUNES.into();
+pub fn live(seed: u64, lasts: Duration, calm: Duration, told: impl Fn(u32)) -> GrowthResult {
+    let mut world = World::new(&mut Rng::new(seed), StepLog::default());
+    world.plan.faults = FAULTS.into();
     let calm_ms = u64::try_from(calm.as_millis()).unwrap_or(u64::MAX);
     (world.plan.calm_ms, world.plan.orders_ms) = (calm_ms, calm_ms);
-    world.begin_misfortune();
-    let mut kept: BTreeMap<String, Kept> = BTreeMap::new();
+    world.start_faults();
+    let mut kept: BTreeMap<String, FieldSizes> = BTreeMap::new();
     let looks = (lasts.as_secs() / calm.as_secs().max(1)).max(PARTS.into());
     for look in 0..looks {
         world.run(world.now + calm_ms * 1_000_000);
@@ -94,7 +94,12 @@ pub fn live(seed: u64, lasts: Duration, calm: Duration, told: impl Fn(u32)) -> L
         }
     }
     let outcome = world.outcome(seed);
-    Life { takeovers: outcome.takeovers, entries: outcome.entries, kept, violation: outcome.violation }
+    GrowthResult {
+        takeovers: outcome.takeovers,
+        entries: outcome.entries,
+        kept,
+        violation: outcome.violation,
+    }
 }
 
 /// The largest size of each field over all cores.
@@ -140,9 +145,9 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_or_shrinks_is_told_from_what_grows() {
-        assert!(!Kept(vec![100, 5_000, 5_100, 5_200]).grows());
-        assert!(!Kept(vec![9_000, 10, 10, 10]).grows());
-        assert!(Kept(vec![1_000, 2_000, 3_000, 4_000]).grows());
+    fn only_sustained_growth_is_reported() {
+        assert!(!FieldSizes(vec![100, 5_000, 5_100, 5_200]).grows());
+        assert!(!FieldSizes(vec![9_000, 10, 10, 10]).grows());
+        assert!(FieldSizes(vec![1_000, 2_000, 3_000, 4_000]).grows());
     }
 }

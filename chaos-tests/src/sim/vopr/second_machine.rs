@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** The first machine's disk is outdated as soon as the second one joins.
 
-use super::invariants::Judge;
+use super::invariants::Checker;
 use super::machine::Machine;
 use super::net::{Net, Port};
 use std::sync::Arc;
@@ -16,30 +16,30 @@ use tokio::task::JoinHandle;
 
 /// The machine, with its agent.
 #[derive(Debug)]
-pub(super) struct Second {
+pub(super) struct SecondMachine {
     pub(super) machine: Machine,
     took_part: Arc<AtomicBool>,
     life: JoinHandle<()>,
 }
 
 /// Marks the first machine's disk as outdated when the second one joins.
-struct Onlooker {
+struct JoinObserver {
     machine: NodeId,
-    judge: Judge,
+    checker: Checker,
     first: SimDisk,
     took_part: Arc<AtomicBool>,
 }
 
-impl Second {
+impl SecondMachine {
     /// Starts its agent; `first` is the disk that it was copied from.
     pub(super) fn start(
         machine: Machine,
         mut host: Host,
         first: SimDisk,
-        (net, judge): (Net, Judge),
+        (net, checker): (Net, Checker),
     ) -> Self {
         let took_part = Arc::new(AtomicBool::new(false));
-        let onlooker = Onlooker { machine: machine.id, judge, first, took_part: took_part.clone() };
+        let onlooker = JoinObserver { machine: machine.id, checker, first, took_part: took_part.clone() };
         host.witness = Arc::new(onlooker);
         let life = tokio::spawn(live(machine.id, machine.lives, host, net));
         Self { machine, took_part, life }
@@ -63,13 +63,13 @@ async fn live(machine: NodeId, life: u64, host: Host, net: Net) {
     net.unplug(machine);
 }
 
-impl Witness for Onlooker {
+impl Witness for JoinObserver {
     fn applied(&self, _node: NodeId, index: u64, command: &[u8], state: &State) {
-        self.judge.applied(self.machine, index, command, state);
+        self.checker.applied(self.machine, index, command, state);
     }
 
     fn wanted(&self, _node: NodeId, task: &Task) {
-        self.judge.wanted(self.machine, task);
+        self.checker.wanted(self.machine, task);
         if matches!(task, Task::Join) {
             self.first.outdate();
             self.took_part.store(true, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! An attacker with a server's key keeps sending false accusations, while the server's agent runs normally.
 //! Peers check for themselves, and one accuser cannot isolate a node.
 
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 use stead_proto::codec;
 use stead_proto::id::NodeId;
 use stead_proto::isolation::{Ground, Place, Sanction, Subject, Testimony};
@@ -14,12 +14,12 @@ const MS: u64 = 1_000_000;
 
 impl World {
     /// Broadcasts an accusation and schedules the next, while the fault lasts.
-    pub(super) fn slander(&mut self, by: NodeId) {
-        if self.hosts.get(&by).is_none_or(|host| !host.ails.slanders) {
+    pub(super) fn accuse_falsely(&mut self, by: NodeId) {
+        if self.hosts.get(&by).is_none_or(|host| !host.faults.accuses_falsely) {
             return;
         }
         let pause = self.rng.between(100, 5_000);
-        self.after(pause * MS, Happening::Slander(by));
+        self.after(pause * MS, SimEvent::FalseAccusation(by));
         let others: Vec<NodeId> = self.hosts.keys().copied().filter(|node| *node != by).collect();
         let sanction = if self.rng.chance(500_000) { Sanction::Isolate } else { Sanction::Demote };
         let Some(testimony) = self.testimony(by, self.victim(&others), sanction) else { return };

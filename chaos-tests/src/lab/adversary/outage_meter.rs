@@ -9,19 +9,19 @@ use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{now, outage};
 use stead_proto::time::{Instant, Span};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running visitor, and the start of the measurement.
-pub(super) struct Audience {
+pub(super) struct OutageMeter {
     visitor: Visitor,
     pub(super) since: Instant,
 }
 
-impl Audience {
+impl OutageMeter {
     /// Starts the visitor and waits until it is served.
-    pub(super) fn seated(stage: &mut Stage) -> anyhow::Result<Self> {
+    pub(super) fn start(stage: &mut Stage) -> anyhow::Result<Self> {
         let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
-        stage.until("the visitor is answered", PATIENCE, |_| {
+        stage.until("the visitor is answered", TIMEOUT, |_| {
             let good = visitor.so_far().visits.iter().filter(|visit| outage::is_good(visit)).count();
             (good >= 50).then_some(())
         })?;
@@ -30,7 +30,7 @@ impl Audience {
 
     /// Stops the visitor and returns the longest outage. An outage that has not ended counts as the whole
     /// time.
-    pub(super) fn dismissed(self) -> anyhow::Result<Span> {
+    pub(super) fn finish(self) -> anyhow::Result<Span> {
         let diary = self.visitor.stop()?;
         ensure!(diary.lost == 0, "the visitor's log overflowed");
         let gaps = outage::outages(&diary.visits);

@@ -2,9 +2,9 @@
 //!
 //! **Invariant.** The first violation ends the run.
 
-use crate::lease_search::oracle::{Heed, Oracle};
+use crate::lease_search::oracle::{Checks, Oracle};
 use crate::vopr::invariants::{CalmIncidents, HonestStay, Violation};
-use crate::vopr::story::Story;
+use crate::vopr::step_log::StepLog;
 use crate::vopr::trace::Trace;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ use stead_proto::state::State;
 const IDS_MAX: usize = 99;
 
 #[derive(Debug)]
-pub struct Judge {
+pub struct Checker {
     pub trace: Trace,
     /// The first violation.
     pub violation: Option<Violation>,
@@ -29,13 +29,13 @@ pub struct Judge {
     gates: BTreeMap<IpAddr, Oracle>,
     honest_stay: HonestStay,
     calm_incidents: CalmIncidents,
-    story: Story,
+    step_log: StepLog,
     now_ns: u64,
 }
 
-impl Judge {
+impl Checker {
     #[must_use]
-    pub fn new(story: Story) -> Self {
+    pub fn new(step_log: StepLog) -> Self {
         Self {
             trace: Trace::default(),
             violation: None,
@@ -44,7 +44,7 @@ impl Judge {
             gates: BTreeMap::new(),
             honest_stay: HonestStay::default(),
             calm_incidents: CalmIncidents::default(),
-            story,
+            step_log,
             now_ns: 0,
         }
     }
@@ -55,23 +55,23 @@ impl Judge {
     }
 
     /// Prints a step, if tracing is on.
-    pub fn tell(&self, what: impl FnOnce() -> String) {
-        self.story.tell(self.now_ns / 1_000_000, what);
+    pub fn log_step(&self, what: impl FnOnce() -> String) {
+        self.step_log.log_step(self.now_ns / 1_000_000, what);
     }
 
     /// Prints an effect, unless it is routine.
     pub fn wanted(&self, cluster: ClusterId, node: NodeId, effect: &Effect) {
-        if !self.story.is_on(self.now_ns / 1_000_000) {
+        if !self.step_log.is_on(self.now_ns / 1_000_000) {
             return;
         }
         if let Effect::Send { to, bytes } = effect {
             match Message::decode(bytes) {
                 // Skip forwarded accusations, which repeat.
                 Ok(Message::Testimony(signed)) if signed.verify(cluster).is_ok_and(|it| it.by == node) => {
-                    self.tell(|| format!("{node} to {to}: {:?}", signed.verify(cluster)));
+                    self.log_step(|| format!("{node} to {to}: {:?}", signed.verify(cluster)));
                 }
                 Ok(Message::Lease(endpoint, message)) => {
-                    self.tell(|| format!("{node} to {to}: {endpoint}: {message:?}"));
+                    self.log_step(|| format!("{node} to {to}: {endpoint}: {message:?}"));
                 }
                 _ => {}
             }
@@ -86,20 +86,20 @@ impl Judge {
                 | Effect::Task(Task::StoreMemories(_) | Task::Check(_))
         );
         if !is_routine {
-            self.tell(|| format!("{node}: {effect:?}"));
+            self.log_step(|| format!("{node}: {effect:?}"));
         }
     }
 
     /// The gate of `node` opens for an address under an epoch, or stays open, until the true instant `end_ns`.
     pub fn opened(&mut self, node: NodeId, (address, epoch): (IpAddr, Epoch), end_ns: u64) {
         if !self.is_open(node, address) {
-            self.tell(|| format!("{node} opens its gate for {address} under {epoch}"));
+            self.log_step(|| format!("{node} opens its gate for {address} under {epoch}"));
         }
         self.trace.numbers(&[self.now_ns, node.0, end_ns]);
         if end_ns <= self.now_ns {
             return self.closed(node, address);
         }
-        let gates = self.gates.entry(address).or_insert_with(|| Oracle::new(IDS_MAX, Heed::Everything));
+        let gates = self.gates.entry(address).or_insert_with(|| Oracle::new(IDS_MAX, Checks::Everything));
         if let Err(violation) = gates.open(place(node), epoch, self.now_ns, end_ns) {
             self.fail("single_holder", format!("{address}: {violation}"));
         }
@@ -108,7 +108,7 @@ impl Judge {
     /// The gate of `node` is shut for an address.
     pub fn closed(&mut self, node: NodeId, address: IpAddr) {
         if self.is_open(node, address) {
-            self.tell(|| format!("{node} closes its gate for {address}"));
+            self.log_step(|| format!("{node} closes its gate for {address}"));
         }
         self.trace.numbers(&[self.now_ns, node.0]);
         if let Some(gates) = self.gates.get_mut(&address) {
@@ -145,13 +145,13 @@ impl Judge {
     }
 
     /// Marks `node` as compromised.
-    pub fn turned(&mut self, node: NodeId) {
-        self.honest_stay.turned(node);
+    pub fn compromised(&mut self, node: NodeId) {
+        self.honest_stay.compromised(node);
     }
 
     /// `node` was elected.
     pub fn leads(&mut self, node: NodeId, term: u64) {
-        self.tell(|| format!("{node} leads term {term}"));
+        self.log_step(|| format!("{node} leads term {term}"));
         self.trace.numbers(&[self.now_ns, node.0, term]);
         self.leaders += 1;
     }
@@ -159,7 +159,7 @@ impl Judge {
     /// This command was committed, and has led to this state.
     pub fn committed(&mut self, command: &[u8], state: &State) {
         self.trace.bytes(&state.digest);
-        self.story.applied(self.now_ns / 1_000_000, NodeId(0), state.applied, command, state);
+        self.step_log.applied(self.now_ns / 1_000_000, NodeId(0), state.applied, command, state);
         if let Err(what) = self.honest_stay.applied(state) {
             self.fail("honest_stay", what);
         }
@@ -170,7 +170,7 @@ impl Judge {
 
     /// Records a violation.
     pub fn fail(&mut self, rule: &'static str, what: String) {
-        self.tell(|| format!("VIOLATION of {rule}: {what}"));
+        self.log_step(|| format!("VIOLATION of {rule}: {what}"));
         let at_ms = self.now_ns / 1_000_000;
         self.violation.get_or_insert(Violation { rule, what, at_ms });
     }

@@ -26,7 +26,7 @@ const PROGRAM: &str = "/usr/sbin/fastnetmon";
 const CONFIG: &str = "/etc/fastnetmon.conf";
 const BEGINS_WITHIN: Duration = Duration::from_secs(20);
 /// How long to wait for an alert after a flood: several averaging periods.
-const THINKS_FOR: Duration = Duration::from_secs(5);
+const ALERT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Phase shift between runs. Ten runs get ten different phases.
 const PHASE_STEP_MS: usize = 370;
@@ -62,7 +62,7 @@ pub fn play_rival(scene: &mut Scene, scenario: Scenario, run: usize) -> anyhow::
     let lost_before = scene.victim.record(is_from, SILENT, now())?.1;
     let since = now();
     scene.start_flood(BARE, scenario, SILENT)?.ended()?;
-    let told = scene.stage.until("FastNetMon raises an alert", THINKS_FOR, |_| rival.told()).ok();
+    let told = scene.stage.until("FastNetMon raises an alert", ALERT_TIMEOUT, |_| rival.told()).ok();
     rival.process.kill_9()?;
     let (syns, lost) = scene.victim.record(is_from, SILENT, since)?;
     let first = *syns.first().context("no SYN arrived at the victim")?;

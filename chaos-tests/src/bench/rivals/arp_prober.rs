@@ -14,12 +14,12 @@ use stead_node::vip::{probe::probe, rtnl::Rtnl};
 const ASKS_EVERY: Duration = Duration::from_millis(10);
 
 /// Probes until dropped. A tap records the replies.
-pub struct Asker {
+pub struct ArpProber {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<anyhow::Result<()>>>,
 }
 
-impl Asker {
+impl ArpProber {
     /// Starts probing from the visitor's host.
     ///
     /// # Errors
@@ -43,7 +43,7 @@ impl Asker {
     }
 }
 
-impl Drop for Asker {
+impl Drop for ArpProber {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
     }

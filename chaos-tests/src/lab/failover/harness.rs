@@ -21,7 +21,7 @@ use super::scenario::{Expected, Scenario};
 use crate::flood::scene::everybody;
 
 /// Timeout until the site is served again, and until all nodes have rejoined.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the visitor keeps measuring after recovery.
 const AFTERMATH: Span = Span::from_ms(1_000);
 /// The move command is repeated after this time.
@@ -75,7 +75,7 @@ impl Rehearsal {
     pub fn begin(cast: &Cast) -> anyhow::Result<Self> {
         let mut stage = Stage::raise(cast)?;
         stage.until_served()?;
-        stage.until("all nodes have joined", PATIENCE, everybody)?;
+        stage.until("all nodes have joined", TIMEOUT, everybody)?;
         let (tap, visitor) = watch(&stage)?;
         let mut rehearsal = Self { stage, visitor, tap };
         rehearsal.until_answered()?;
@@ -94,8 +94,8 @@ impl Rehearsal {
     pub fn play(&mut self, scenario: Scenario) -> anyhow::Result<Run> {
         let (holder, leader) = self.settle(scenario)?;
         let begin = now();
-        let struck = scenario.strike(&mut self.stage, holder, leader)?;
-        self.stage.until(scenario.name(), PATIENCE, |stage| match scenario.expected() {
+        let struck = scenario.inject(&mut self.stage, holder, leader)?;
+        self.stage.until(scenario.name(), TIMEOUT, |stage| match scenario.expected() {
             Expected::Moved => (0..stage.players.len()).find(|i| *i != holder && serves(stage, *i)),
             Expected::Stays => serves(stage, holder).then_some(holder),
             Expected::Anybody => stage.holder(),
@@ -116,14 +116,14 @@ impl Rehearsal {
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
     pub fn until_well(&mut self) -> anyhow::Result<()> {
-        self.stage.until("all nodes have rejoined", PATIENCE, everybody)?;
+        self.stage.until("all nodes have rejoined", TIMEOUT, everybody)?;
         self.until_answered()?;
-        self.nobody_is_accused()?;
-        self.states_are_one()
+        self.check_no_accusations()?;
+        self.until_states_match()
     }
 
     /// A fault must not lead to an accusation or isolation.
-    fn nobody_is_accused(&self) -> anyhow::Result<()> {
+    fn check_no_accusations(&self) -> anyhow::Result<()> {
         for i in 0..self.stage.players.len() {
             let status = self.stage.status(i)?;
             anyhow::ensure!(
@@ -139,8 +139,8 @@ impl Rehearsal {
     }
 
     /// The same entries must give byte-identical states: snapshot verification relies on it.
-    fn states_are_one(&mut self) -> anyhow::Result<()> {
-        self.stage.until("all nodes have the same state", PATIENCE, |stage| {
+    fn until_states_match(&mut self) -> anyhow::Result<()> {
+        self.stage.until("all nodes have the same state", TIMEOUT, |stage| {
             let all = (0..stage.players.len()).map(|i| stage.status(i).ok().map(|status| status.state));
             let states: Vec<State> = all.collect::<Option<_>>()?;
             let bytes = |state: &State| codec::encode(state, SNAPSHOT_BYTES_MAX).ok();
@@ -185,19 +185,18 @@ impl Rehearsal {
             scenario.holder_leads().is_none_or(|leads| leads == (holder == leader))
         };
         let mut ordered: Option<Instant> = None;
-        let placed =
-            self.stage.until("holder and leader are placed for the scenario", PATIENCE, |stage| {
-                let (holder, leader) = (stage.holder()?, stage.leader()?);
-                if fits(holder, leader) {
-                    return Some((holder, leader));
-                }
-                if ordered.is_none_or(|at| now().since(at) >= MOVED_WITHIN) {
-                    let to = (0..stage.players.len()).find(|i| *i != holder && fits(*i, leader))?;
-                    let (endpoint, to) = ("www".parse().ok()?, stage.player(to).ok()?.id);
-                    ordered = stage.order(leader, Act::Move { endpoint, to }).ok().map(|_| now());
-                }
-                None
-            })?;
+        let placed = self.stage.until("holder and leader are placed for the scenario", TIMEOUT, |stage| {
+            let (holder, leader) = (stage.holder()?, stage.leader()?);
+            if fits(holder, leader) {
+                return Some((holder, leader));
+            }
+            if ordered.is_none_or(|at| now().since(at) >= MOVED_WITHIN) {
+                let to = (0..stage.players.len()).find(|i| *i != holder && fits(*i, leader))?;
+                let (endpoint, to) = ("www".parse().ok()?, stage.player(to).ok()?.id);
+                ordered = stage.order(leader, Act::Move { endpoint, to }).ok().map(|_| now());
+            }
+            None
+        })?;
         self.until_answered()?;
         Ok(placed)
     }
@@ -218,9 +217,8 @@ impl Rehearsal {
     fn until_visited(&mut self, what: &str, fits: impl Fn(&Visit) -> bool) -> anyhow::Result<()> {
         let visitor = &self.visitor;
         // The log is sorted by completion time, so new entries are last.
-        self.stage.until(what, PATIENCE, |_| {
-            visitor.so_far().visits.iter().rev().take(500).any(&fits).then_some(())
-        })
+        self.stage
+            .until(what, TIMEOUT, |_| visitor.so_far().visits.iter().rev().take(500).any(&fits).then_some(()))
     }
 }
 
@@ -276,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_belongs_to_what_it_began_under() {
+    fn an_outage_belongs_to_the_phase_in_which_it_began() {
         let run = judge(&visits(&[50..60, 200..400, 600..650]), at(150), at(500), at(990));
         assert_eq!((run.outage, run.aftershock), (Span::from_ms(205), Span::from_ms(55)));
         assert_eq!((run.late, run.not_sent), (Span::from_ms(1), 0));
@@ -290,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_that_were_not_sent_are_told() {
+    fn unsent_requests_are_counted() {
         let mut visits = visits(&[]);
         visits.get_mut(100).unwrap().outcome = Outcome::NotSent;
         assert_eq!(judge(&visits, at(0), at(900), at(990)).not_sent, 1);

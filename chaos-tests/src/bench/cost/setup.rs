@@ -3,7 +3,7 @@
 //! **Invariant.** Nothing is measured if a sensor is missing or the limit is not at netdev egress.
 //! Installation and removal run in the router's namespace.
 
-use super::road::UPLINK;
+use super::topology::UPLINK;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use std::fmt;
@@ -14,7 +14,7 @@ use stead_proto::guard::{GuardPolicy, LICENCE_MS_MAX};
 /// The components on the uplink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Fitted {
+pub enum Setup {
     Nothing,
     /// The sensors: BPF at tc, nft at netdev egress and forward.
     Sensors,
@@ -24,7 +24,7 @@ pub enum Fitted {
     Cut,
 }
 
-impl fmt::Display for Fitted {
+impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Nothing => "nothing",
@@ -36,24 +36,24 @@ impl fmt::Display for Fitted {
 }
 
 /// Stays in the kernel until it is removed explicitly.
-pub(super) struct Fitting {
+pub(super) struct Installed {
     pub(super) sensors: Option<Sensors>,
     pub(super) guard: Option<Guard>,
 }
 
-impl Fitting {
-    pub(super) fn put(what: Fitted, uplink: u32) -> anyhow::Result<Self> {
+impl Installed {
+    pub(super) fn install(what: Setup, uplink: u32) -> anyhow::Result<Self> {
         let policy = GuardPolicy { ceiling: None, licence_ms: LICENCE_MS_MAX, ..GuardPolicy::default() };
-        let sensors = (what != Fitted::Nothing).then(|| sensors(&policy)).transpose()?;
+        let sensors = (what != Setup::Nothing).then(|| sensors(&policy)).transpose()?;
         let guard = match what {
-            Fitted::Nothing | Fitted::Sensors => None,
-            Fitted::Limit | Fitted::Cut => {
+            Setup::Nothing | Setup::Sensors => None,
+            Setup::Limit | Setup::Cut => {
                 let (mut guard, shortfalls) = Guard::open(UPLINK, uplink, policy)?;
                 ensure!(
                     guard.rung() == Rung::NetdevEgress,
                     "the SYN limit is not at netdev egress: {shortfalls:?}"
                 );
-                if what == Fitted::Limit {
+                if what == Setup::Limit {
                     guard.renew()?;
                 }
                 Some(guard)
@@ -74,7 +74,7 @@ impl Fitting {
         Ok(Some((egress.segments, egress.syn.forwarded)))
     }
 
-    pub(super) fn take_out(self) -> anyhow::Result<()> {
+    pub(super) fn uninstall(self) -> anyhow::Result<()> {
         drop(self.sensors);
         self.guard.map_or(Ok(()), Guard::close)?;
         Ok(())

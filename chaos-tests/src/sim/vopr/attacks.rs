@@ -2,7 +2,7 @@
 //!
 //! Deliberately absent: false lease messages, because the lease assumes honest voters.
 
-use super::minds::Minds;
+use super::agent_views::AgentViews;
 use super::net::Wire;
 use crate::adversary::raft::{CONSENSUS, Member};
 use crate::rng::Rng;
@@ -29,23 +29,23 @@ pub fn flood(unix_ms: u64) -> TrafficSeen {
 /// The longest pause between attacks, for slow probing and for denial of service.
 const PAUSES_MS: [u64; 2] = [1_000, 10];
 /// The attacker does not need the replies.
-const NO_MATTER: Duration = Duration::from_millis(1);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(1);
 
 /// Keeps sending forged Raft messages, except while the node leads. There is no defence yet against an
 /// elected leader that sends each follower a different log.
-pub(super) async fn besiege(mut member: Member, wire: Wire, minds: Minds, mut rng: Rng) {
+pub(super) async fn attack_raft(mut member: Member, wire: Wire, views: AgentViews, mut rng: Rng) {
     let pause_ms = rng.pick(&PAUSES_MS);
     loop {
         tokio::time::sleep(Duration::from_millis(rng.between(1, pause_ms))).await;
         let me = NodeId(member.id);
-        let Some(log) = minds.log(me).filter(|log| log.voted_for != me) else { continue };
+        let Some(log) = views.log(me).filter(|log| log.voted_for != me) else { continue };
         member.log = log;
         let mut attacks = member.attacks();
         let (_, frames) = attacks.swap_remove(rng.place(attacks.len()));
         for frame in frames {
             let frame = Bytes::from([&[CONSENSUS], &*frame].concat());
-            for peer in minds.others(me) {
-                let _ = wire.call(peer, frame.clone(), NO_MATTER, usize::MAX).await;
+            for peer in views.others(me) {
+                let _ = wire.call(peer, frame.clone(), REPLY_TIMEOUT, usize::MAX).await;
             }
         }
     }

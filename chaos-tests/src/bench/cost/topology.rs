@@ -1,6 +1,6 @@
 //! Three hosts in a row: a sender, a router and a sink.
 //!
-//! **Invariant.** All are anonymous namespaces that end with this process. No host replies for [`NOBODY`] and
+//! **Invariant.** All are anonymous namespaces that end with this process. No host replies for [`UNASSIGNED`] and
 //! the kernels send nothing unasked, so the counters see only test traffic, in one direction.
 
 use super::frames::Path;
@@ -13,23 +13,23 @@ use stead_deploy::lab::namespace::Namespace;
 /// The router's interface that the sensors watch.
 pub(super) const UPLINK: &str = "uplink";
 /// An unassigned address that the router forwards to the sink.
-const NOBODY: Ipv4Addr = Ipv4Addr::new(10, 92, 0, 200);
+const UNASSIGNED: Ipv4Addr = Ipv4Addr::new(10, 92, 0, 200);
 pub(super) const SINK: Ipv4Addr = Ipv4Addr::new(10, 92, 0, 2);
 const SENDER: Ipv4Addr = Ipv4Addr::new(10, 91, 0, 2);
 const SENDER_MAC: [u8; 6] = [2, 0, 0, 0, 0x91, 2];
-const DOOR_MAC: [u8; 6] = [2, 0, 0, 0, 0x91, 1];
+const ROUTER_MAC: [u8; 6] = [2, 0, 0, 0, 0x91, 1];
 
-pub(super) struct Road {
+pub(super) struct Testbed {
     pub(super) sender: Namespace,
     pub(super) router: Namespace,
     pub(super) sink: Namespace,
     /// The index of [`UPLINK`].
     pub(super) uplink: u32,
     /// The index of the sender's interface.
-    pub(super) way_out: u32,
+    pub(super) sender_ifindex: u32,
 }
 
-impl Road {
+impl Testbed {
     pub(super) fn build() -> anyhow::Result<Self> {
         let (sender, router, sink) = (Namespace::create()?, Namespace::create()?, Namespace::create()?);
         for namespace in [&sender, &router, &sink] {
@@ -59,17 +59,17 @@ impl Road {
             ip("link set in up")
         })??;
         let uplink = router.run(|| index_of(UPLINK))??;
-        let way_out = sender.run(|| index_of("out"))??;
-        Ok(Self { sender, router, sink, uplink, way_out })
+        let sender_ifindex = sender.run(|| index_of("out"))??;
+        Ok(Self { sender, router, sink, uplink, sender_ifindex })
     }
 
-    /// From the sender to [`NOBODY`].
+    /// From the sender to [`UNASSIGNED`].
     pub(super) const fn path(&self) -> Path {
         Path {
             from_mac: SENDER_MAC,
-            to_mac: DOOR_MAC,
+            to_mac: ROUTER_MAC,
             from: std::net::IpAddr::V4(SENDER),
-            to: std::net::IpAddr::V4(NOBODY),
+            to: std::net::IpAddr::V4(UNASSIGNED),
             ports: (40_000, 7),
         }
     }
