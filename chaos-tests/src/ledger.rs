@@ -89,7 +89,7 @@ fn number(state: &State) -> u64 {
 }
 
 fn recorded(state: &State, moved: &Moved) -> bool {
-    let text = format!("director ordered it to {}", moved.to);
+    let text = format!("director requested a move to {}", moved.to);
     let (from, until) = moved.between;
     let about_moves = state.incidents.iter().filter(|incident| matches!(incident.matter, Matter::Move(_)));
     let lines = about_moves.flat_map(|incident| &incident.lines).filter(|line| line.unix_ms <= until);
