@@ -1,4 +1,5 @@
-//! SYN floods in the kernel: sensors count, the limit holds what goes out, the proxy filters what comes in.
+//! The kernel side of flood protection. [`sensors`] count SYNs, [`syn_limit`] limits outbound SYNs, and
+//! [`syn_proxy`] filters inbound SYNs.
 
 pub mod sensors;
 pub mod syn_limit;

@@ -1,17 +1,16 @@
-//! What was counted between two readings of counters that somebody may have reset.
+//! The difference between two readings of counters that can be reset.
 //!
-//! **Invariant.** A counter that was reset or that wrapped tells no more than happened, and one that went back for
-//! whatever reason no more than [`SINCE_RESET_MAX`].
+//! **Invariant.** A reset or wrapped counter never overcounts. A counter that decreased for any reason yields
+//! at most [`SINCE_RESET_MAX`].
 
 /// Packets between two readings: ten million a second.
 const SINCE_RESET_MAX: u64 = 1 << 20;
 
-/// What was counted between two readings, counter by counter.
+/// The increase of each counter between two readings.
 ///
-/// A counter that went back was reset, or wrapped at a width that nobody knows, and counts from zero: what was
-/// before is lost. Unless it stands where it cannot have come to since:
-/// then it lost a part of what it sums up (the queues of a card that was given fewer), the rest is old, and
-/// nothing is told of this once.
+/// A counter that decreased was reset, or wrapped at an unknown width, and counts from zero. If its value is
+/// too high for that, it lost part of its sum (a NIC now has fewer queues). The remainder is old, so this
+/// reading yields zero.
 pub(super) fn difference<const N: usize>(now: &[u64; N], then: &[u64; N]) -> [u64; N] {
     let mut told = *now;
     for (told, then) in told.iter_mut().zip(then) {

@@ -1,9 +1,9 @@
-//! What SYNs made by hand are held to, for the program in the kernel: it cuts them off before user space knows.
+//! Configures the BPF program's limit on raw-socket SYNs, which drops them before user space sees a flood.
 //!
-//! No program that serves a site makes SYNs by hand, so raw and packet sockets have the limit alone, licence or
-//! not, from the first SYN on. Destinations that the site allows are spared: the guard knows their rates.
+//! No web application sends SYNs from raw or packet sockets, so the limit always applies to them, regardless
+//! of the dead-man timer. Allowed destinations are exempt: the SYN limit enforces their rates.
 //!
-//! Deliberately absent: everything that a TCP socket sends, which is the guard's.
+//! Deliberately absent: SYNs from TCP sockets, which `syn_limit` handles.
 
 use aya::maps::{
     Array, MapData, MapError,
@@ -13,15 +13,14 @@ use std::net::IpAddr;
 use stead_proto::guard::{GuardPolicy, Prefix, Rate};
 
 const NANOSECONDS: u64 = 1_000_000_000;
-/// The bits before an IPv4 address that is written as an IPv6 one (RFC 4291, 2.5.5.2).
+/// The prefix length of IPv4-mapped IPv6 addresses (RFC 4291, 2.5.5.2).
 const MAPPED_BITS: u32 = 96;
 
-/// How many SYNs raw and packet sockets may send, and where that does not hold.
+/// The limit on SYNs from raw and packet sockets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForgedLimit {
-    /// How many.
     pub rate: Rate,
-    /// Destinations that are not held to it.
+    /// Exempt destinations.
     pub spared: Vec<Prefix>,
 }
 
@@ -32,7 +31,7 @@ impl From<&GuardPolicy> for ForgedLimit {
     }
 }
 
-/// The kernel's copy.
+/// The BPF maps that hold the limit.
 pub(super) struct Cut {
     limit: Array<MapData, [u64; 2]>,
     spared: LpmTrie<MapData, [u8; 16], u8>,
@@ -44,7 +43,7 @@ impl Cut {
         Self { limit, spared, written: None }
     }
 
-    /// Writes the destinations before the limit, so that none of them is cut off meanwhile.
+    /// Writes the exemptions before the limit, so that no exempt SYN is dropped in between.
     pub(super) fn write(&mut self, wanted: &ForgedLimit) -> Result<(), MapError> {
         let written: Result<Vec<_>, _> = self.spared.keys().collect();
         let written = written?;
@@ -55,7 +54,7 @@ impl Cut {
             }
         }
         for key in wanted.spared.iter().map(|prefix| key(*prefix)) {
-            // Older kernels refuse to write what a full trie has already.
+            // Older kernels refuse to overwrite an entry of a full trie.
             if written.iter().all(|known| !is_same(known, &key)) {
                 self.spared.insert(&key, 0, 0)?;
             }
@@ -65,7 +64,7 @@ impl Cut {
         Ok(())
     }
 
-    /// Whether the kernel has what was written, and nobody spared one more destination.
+    /// Whether the kernel still has the written limit, with no added exemption.
     pub(super) fn stands(&self) -> bool {
         let Some(written) = &self.written else { return true };
         let found: Result<Vec<_>, _> = self.spared.keys().collect();
@@ -82,7 +81,7 @@ fn is_same(one: &Key<[u8; 16]>, other: &Key<[u8; 16]>) -> bool {
     (one.prefix_len(), one.data()) == (other.prefix_len(), other.data())
 }
 
-/// `struct limit` of the program: nanoseconds from one to the next, and those that a burst takes.
+/// The program's `struct limit`: nanoseconds per SYN, and nanoseconds per burst.
 fn interval_and_slack(rate: Rate) -> [u64; 2] {
     let interval = NANOSECONDS / u64::from(rate.per_second.max(1));
     [interval, interval.saturating_mul(rate.burst.into())]

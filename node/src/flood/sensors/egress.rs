@@ -1,11 +1,11 @@
-//! The sensor in the kernel: loads and attaches `bpf/sensor.bpf.c`, reads it, sums over the processors.
+//! Counts SYNs with BPF: loads and attaches `bpf/sensor.bpf.c`, and sums its per-CPU counters.
 //!
-//! It stands first at tc, so that it counts what is tried, also what it or another program drops later. A
-//! tcx link dies with its process unless it is [kept](EgressSensor::outlive); a clsact filter outlives it anyhow and
-//! is replaced by the next run's.
+//! The program runs first at tc, so it also counts packets that are dropped later. A tcx link ends with its
+//! process unless it is [pinned](EgressSensor::outlive). A clsact filter always survives, and the next run
+//! replaces it.
 //!
-//! **Invariant.** Dropping it detaches it. What it tells are differences; a counter that went back counts from
-//! zero.
+//! **Invariant.** Dropping the sensor detaches it. Readings are differences; a counter that decreased counts
+//! from zero.
 
 use super::{
     Hook,
@@ -35,7 +35,7 @@ use stead_proto::{
 /// The compiled `bpf/sensor.bpf.c`.
 static OBJECT: &[u8] = aya::include_bytes_aligned!("bpf/sensor.bpf.o");
 
-/// The clsact filter's place: right behind the gate's, under a handle of our own.
+/// The clsact filter runs directly after the gate's, under its own handle.
 const PRIORITY: u16 = 2;
 const HANDLE: TcHandle = TcHandle::new(0, 0x5ea5);
 const SIDES: [(TcAttachType, &str); 2] =
@@ -67,9 +67,7 @@ pub(super) struct EgressSensor {
 }
 
 impl EgressSensor {
-    /// Loads, says which addresses are ours, then attaches.
-    ///
-    /// With a limit from the first packet on, if it is given.
+    /// Loads the program, writes the local addresses and the limit, and only then attaches it.
     pub(super) fn open(
         uplink: &Link,
         rtnl: &mut Rtnl,
@@ -82,7 +80,7 @@ impl EgressSensor {
         }
         let mut object = EbpfLoader::new()
             .load(OBJECT)
-            .map_err(|error| format!("the kernel does not load the sensor ({})", chain(&error)))?;
+            .map_err(|error| format!("cannot load the sensor ({})", chain(&error)))?;
         let mut take = |name: &str| object.take_map(name).ok_or(format!("no map {name} in the object"));
         let mut own = Own::new(
             take("sensor_own")?.try_into().map_err(|error| chain(&error))?,
@@ -118,7 +116,7 @@ impl EgressSensor {
         for (side, program) in SIDES {
             let link = attach(&mut sensor.object, &uplink.name, hook, side, program);
             sensor.links.push(
-                link.map_err(|why| format!("the sensor cannot be attached to {} ({why})", uplink.name))?,
+                link.map_err(|why| format!("cannot attach the sensor to {} ({why})", uplink.name))?,
             );
         }
         sensor.last = sensor.totals().map_err(|error| chain(&error))?;
@@ -133,7 +131,7 @@ impl EgressSensor {
         self.top
     }
 
-    /// Lets the egress program outlive this process, if the process is killed. After an error the sensor is detached.
+    /// Pins the egress program so that it survives a kill of this process. An error may leave it detached.
     pub(super) fn outlive(&mut self, instance: &str, ifindex: u32) -> Result<(), String> {
         if self.hook == Hook::Clsact || self.kept.is_some() {
             return Ok(());
@@ -145,7 +143,7 @@ impl EgressSensor {
         Ok(())
     }
 
-    /// Leaves the egress program in the kernel, if it was told to outlive this process.
+    /// Leaves the egress program in the kernel if it is pinned.
     pub(super) fn leave(mut self) {
         if let Some(kept) = self.kept.take() {
             kept.leave();
@@ -156,27 +154,26 @@ impl EgressSensor {
         }
     }
 
-    /// Holds SYNs made by hand to this from now on; see [`ForgedLimit`].
     pub(super) fn limit_forged(&mut self, limit: &ForgedLimit) -> Result<(), String> {
         self.cut.write(limit).map_err(|error| chain(&error))
     }
 
-    /// Whether the kernel still has that limit.
+    /// Whether the kernel still has the raw-socket limit.
     pub(super) fn holds_forged(&self) -> bool {
         self.cut.stands()
     }
 
-    /// Counts the SYNs that come from these addresses one by one.
+    /// Counts inbound SYNs separately for each of these addresses.
     pub(super) fn follow_members(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<(), String> {
         self.knocks.follow(addresses).map_err(|error| chain(&error))
     }
 
-    /// Which of them sent most since the last call, and how many a second.
+    /// The peer that sent the most SYNs since the last call, and its rate per second.
     pub(super) fn loudest_member(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, String> {
         self.knocks.most(now).map_err(|error| chain(&error))
     }
 
-    /// What was counted since the last call: what went out, and the SYNs that came in.
+    /// The outbound counts and the number of inbound SYNs since the last call.
     pub(super) fn read(&mut self, rtnl: &mut Rtnl, now: Instant) -> Result<(Egress, u64), String> {
         let totals = self.totals().map_err(|error| chain(&error))?;
         let [
@@ -197,7 +194,7 @@ impl EgressSensor {
         self.last = totals;
         let syn = BySource { tcp, raw, packet, forwarded };
         let explained = self.own.explain(rtnl, now, syn_foreign).unwrap_or_else(|error| {
-            tracing::warn!(%error, "a SYN from an address that is new here may be called foreign");
+            tracing::warn!(%error, "SYNs from a new local address may be counted as spoofed");
             0
         });
         if syn.sum() > 0 {
@@ -222,8 +219,8 @@ impl EgressSensor {
         Ok((egress, inbound))
     }
 
-    /// Whether the programs are still attached. Somebody may have flushed the filters, or detached the links; what
-    /// would be counted then is zero, which is not what it means.
+    /// Whether the programs are still attached. If another program detached them, the counters would wrongly
+    /// read zero.
     pub(super) fn is_attached(&mut self, uplink: &str, ifindex: u32) -> bool {
         let hook = self.hook;
         SIDES.into_iter().all(|(side, name)| {
@@ -246,8 +243,8 @@ impl EgressSensor {
         Ok(sum)
     }
 
-    /// Lets the kernel write the other window, and takes what is in this one. A packet that is being counted
-    /// on another processor at this moment may be lost to the sketches; the counters are exact.
+    /// Switches the kernel to the other window and drains this one. The sketches may lose a packet that
+    /// another CPU is counting at that moment; the counters are exact.
     fn take_window(&mut self) -> Result<Window, MapError> {
         let full = self.window;
         self.window ^= 1;
@@ -279,7 +276,7 @@ impl fmt::Debug for EgressSensor {
     }
 }
 
-/// Nobody outside shall be able to choose destinations that look like one.
+/// A random hash seed, so that an attacker cannot choose destinations that collide.
 fn seed() -> Result<u64, String> {
     let mut bytes = [0; 8];
     rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())
@@ -303,7 +300,7 @@ fn attach(
             program.attach_with_options(uplink, side, first)
         }
         Hook::Clsact => {
-            // It may be there already; if it is not and cannot be added, attaching says why.
+            // The qdisc may already exist. Any other failure also makes attaching fail.
             let _ = tc::qdisc_add_clsact(uplink);
             // The filter of an earlier run that could not clean up is replaced.
             SchedClassifierLink::attached(uplink, side, PRIORITY, HANDLE, None)
@@ -328,10 +325,10 @@ fn is_in_tcx(program: &SchedClassifier, ifindex: u32, side: TcAttachType) -> boo
     sys::attached_programs(ifindex, side).is_ok_and(|ids| ids.contains(&ours.id()))
 }
 
-/// The kernel refuses a second filter in the same place; if it takes one, ours was gone.
+/// The kernel refuses a second filter with the same handle, so success means that ours was gone.
 fn is_filter(program: &mut SchedClassifier, uplink: &str, side: TcAttachType) -> bool {
     match program.attach_with_options(uplink, side, filter()) {
-        // Taken out of the program and dropped, it is detached: the sensor is opened anew.
+        // Dropping the link detaches it; the caller then reopens the sensor.
         Ok(id) => program.take_link(id).is_err(),
         Err(ProgramError::TcError(TcError::NetlinkError(error))) => {
             error.raw_os_error() == Some(rustix::io::Errno::EXIST.raw_os_error())
@@ -340,8 +337,8 @@ fn is_filter(program: &mut SchedClassifier, uplink: &str, side: TcAttachType) ->
     }
 }
 
-/// An error with all its causes, for aya's outer messages alone say too little; without the log of the
-/// kernel's verifier, which only a developer can read.
+/// An error with all its causes, since aya's outer messages lack detail. Omits the verifier log, which only
+/// helps developers.
 pub(super) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     if let Some(ProgramError::LoadError { io_error, verifier_log }) = error.downcast_ref() {
         tracing::debug!(%verifier_log, "the kernel's verifier refused the sensor");

@@ -1,8 +1,8 @@
-//! The kernel's own TCP counters of one network namespace, from `/proc/net/snmp` and `/proc/net/netstat`.
+//! The kernel's TCP counters for one network namespace, from `/proc/net/snmp` and `/proc/net/netstat`.
 //!
-//! **Invariant.** The files are opened once, by a thread that is inside the namespace, and show that namespace
-//! whoever reads them later. Counters are found by name; a kernel that does not know one makes the whole
-//! sensor blind, because a missing counter must not look like zero.
+//! **Invariant.** The files are opened once, inside the namespace, and show that namespace to any later
+//! reader. Counters are found by name. If one is missing the whole sensor fails, because it must not read as
+//! zero.
 
 use super::difference;
 use std::{fs::File, io, os::unix::fs::FileExt as _};
@@ -50,7 +50,6 @@ impl KernelCounters {
     }
 }
 
-/// What was counted between two readings.
 pub(super) fn since(now: &Totals, then: &Totals, forwarded_syn: u64) -> KernelTcp {
     let [
         active_opens,
@@ -75,13 +74,13 @@ pub(super) fn since(now: &Totals, then: &Totals, forwarded_syn: u64) -> KernelTc
     }
 }
 
-/// The whole of a file of procfs, from its beginning.
+/// Appends the whole of a procfs file.
 pub(super) fn append(file: &File, to: &mut Vec<u8>) -> io::Result<()> {
     let start = to.len();
     loop {
         let end = to.len();
         if end - start > FILE_BYTES_MAX {
-            return Err(io::Error::other("a file of /proc/net is larger than it can be"));
+            return Err(io::Error::other("a file in /proc/net is unexpectedly large"));
         }
         to.resize(end + 8_192, 0);
         let offset = u64::try_from(end - start).map_err(io::Error::other)?;
@@ -93,7 +92,7 @@ pub(super) fn append(file: &File, to: &mut Vec<u8>) -> io::Result<()> {
     }
 }
 
-/// Finds every counter, or says which one is missing. Lines come in pairs: names, then values.
+/// Finds every counter, or returns the name of a missing one. Lines come in pairs: names, then values.
 fn parse(text: &str) -> Result<Totals, &'static str> {
     let mut found = [None; NAMES.len()];
     let mut lines = text.lines();
@@ -146,7 +145,7 @@ IpExt: 0
     fn a_counter_that_the_kernel_does_not_know_is_named_and_not_taken_for_zero() {
         assert_eq!(parse(&TEXT.replace("TCPSynRetrans", "Other")), Err("TCPSynRetrans"));
         assert_eq!(parse(""), Err("ActiveOpens"));
-        // A line of values that is not there.
+        // The line of values is missing.
         assert_eq!(parse("Tcp: ActiveOpens\n"), Err("ActiveOpens"));
     }
 }

@@ -1,6 +1,6 @@
-//! How many SYNs came from each address of the roster, as the sensor in the kernel counts them.
+//! Inbound SYNs per roster address, as counted by the BPF program.
 //!
-//! **Invariant.** Only addresses that were asked for are counted, so a flood from anywhere fills no memory.
+//! **Invariant.** Only registered addresses are counted, so a flood from elsewhere uses no memory.
 
 use super::own::{Key, key};
 use aya::maps::{HashMap, MapData, MapError};
@@ -21,7 +21,7 @@ impl Knocks {
         Self { counts, last: BTreeMap::new(), read_last: now }
     }
 
-    /// Counts those from these addresses from now on.
+    /// Replaces the set of counted addresses.
     pub(super) fn follow(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<(), MapError> {
         let gone: Vec<IpAddr> =
             self.last.keys().filter(|address| !addresses.contains(address)).copied().collect();
@@ -38,7 +38,7 @@ impl Knocks {
         Ok(())
     }
 
-    /// The address that sent most since the last call, and how many a second.
+    /// The address that sent the most SYNs since the last call, and its rate per second.
     pub(super) fn most(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, MapError> {
         let elapsed_ms = now.since(self.read_last).max(Span::from_ms(1)).as_ms();
         self.read_last = now;

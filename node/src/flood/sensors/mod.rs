@@ -1,27 +1,28 @@
-//! The sensors of one node: what leaves its uplink, by every way that there is to send.
+//! Counts the SYNs that leave a node's uplink, however they are sent.
 //!
-//! The obvious counters are blind to forged packets, so the sensors form a ladder, and the differences between
-//! its rungs name the trick:
+//! The kernel's usual counters miss forged packets, so there are sensors at four layers. The differences
+//! between them show how a packet was sent:
 //!
 //! | sensor | sees | misses |
 //! |---|---|---|
-//! | `kernel_tcp`: the kernel's TCP | `connect` | everything made by hand |
-//! | `egress`: BPF at tc | the socket behind each SYN, answers, destinations | `PACKET_QDISC_BYPASS`, AF_XDP |
-//! | `netdev`: nft at netdev egress | every SYN but those of AF_XDP | who sent it |
-//! | `uplink`: the interface's counters | every packet | what is in it |
+//! | `syn_counter_tcp`: the kernel's TCP | `connect` | raw and packet sockets |
+//! | `syn_counter_bpf`: BPF at tc | each SYN's socket, replies, destinations | `PACKET_QDISC_BYPASS`, AF_XDP |
+//! | `syn_counter_nft`: nft at netdev egress | every SYN except from AF_XDP | the sender |
+//! | `packet_counter`: the interface's counters | every packet | packet contents |
 //!
-//! [`Sensors::read`] is meant for ten times a second: a dozen system calls, no process, no waiting but for the
-//! kernel's own answers. [`sockets`] is for once a second, or for when something was found.
+//! [`Sensors::read`] is cheap enough for ten calls a second: a dozen system calls and no child process. Use
+//! [`sockets`] once a second, or after a detection.
 //!
-//! **Invariant.** A sensor that cannot see says so, in a [`Missing`] and as `None` in the sample; it never
-//! tells zero instead. Everything is read of the network namespace in which [`Sensors::open`] was called; the
-//! thread that calls [`Sensors::read`] has to be in it, too, for a sensor that was lost to be opened again, and
-//! so has the one that drops it, for the nft tables and clsact filters to be removed.
+//! **Invariant.** A sensor without input is reported as [`Missing`] and as `None` in the sample, never as
+//! zero. Readings come from the network namespace in which [`Sensors::open`] was called. Call
+//! [`Sensors::read`] (which reopens lost sensors) and drop the sensors (which removes nft tables and clsact
+//! filters) in that namespace too.
 //!
-//! Two agents on one uplink count side by side: each has its own programs at tcx, and they share the nft table, which the
-//! one that stays makes again. Only the clsact filter has one place; who comes second says so and waits for it.
+//! Two agents can count on one uplink. Each has its own tcx programs. They share the nft table, which the
+//! remaining agent recreates when one stops. There is only one clsact filter: the second agent reports that
+//! and waits.
 //!
-//! Deliberately absent: any judgement about what was counted; that is `stead_proto`'s.
+//! Deliberately absent: flood detection, which is in `stead_proto`.
 
 mod counted;
 mod cut;
@@ -56,28 +57,28 @@ use uplink::UplinkCounters;
 /// The open sensors of one uplink. Dropping them takes everything out of the kernel.
 #[derive(Debug)]
 pub struct Sensors {
-    /// The uplink by the name that it had last.
+    /// The uplink's last known name.
     name: String,
     /// Its index; `None` while it is gone.
     ifindex: Option<u32>,
     best: Hook,
     forged: Option<ForgedLimit>,
-    /// Addresses whose SYNs are counted one by one.
+    /// Peer addresses whose SYNs are counted separately.
     members: BTreeSet<IpAddr>,
-    /// Under which name the egress program outlives this process.
+    /// The instance name under which the egress program is pinned.
     instance: Option<String>,
     rtnl: Option<Rtnl>,
     egress: Option<EgressSensor>,
-    /// The right to the clsact filter's place, which is one for all agents; given back after the filter is gone.
+    /// The lock on the clsact filter, which all agents share. Released after the filter is removed.
     seat: Option<Seat>,
-    /// Whether another agent has that.
+    /// Whether another agent holds that lock.
     waiting: bool,
     netdev: Option<(NetdevCounters, netdev::Totals)>,
     kernel: Option<(KernelCounters, kernel_tcp::Totals)>,
     uplink: Option<(UplinkCounters, uplink::Totals)>,
     missing: Vec<Missing>,
-    /// Whether the egress sensor has worked on this uplink, or would have but for another agent, so that it is worth
-    /// another try.
+    /// Whether a retry is worthwhile: the egress sensor has worked on this uplink, or only another agent
+    /// blocked it.
     egress_worked: bool,
     read_last: Instant,
     tried_last: Instant,
@@ -85,9 +86,9 @@ pub struct Sensors {
 }
 
 impl Sensors {
-    /// Opens every sensor that works here, and says which do not and what therefore cannot be seen.
+    /// Opens every sensor that works on this host, and lists the others.
     ///
-    /// An uplink that is not there yet is waited for: see [`Self::read`].
+    /// The uplink may appear later: see [`Self::read`].
     #[must_use]
     pub fn open(uplink: &str) -> (Self, Vec<Missing>) {
         Self::open_at(uplink, Hook::Tcx)
@@ -99,7 +100,7 @@ impl Sensors {
         Self::open_limiting(uplink, best, None)
     }
 
-    /// As [`Self::open_at`], with SYNs made by hand held to `forged` from the first packet on.
+    /// As [`Self::open_at`], with raw-socket SYNs limited to `forged` from the first packet.
     #[must_use]
     pub fn open_limiting(uplink: &str, best: Hook, forged: Option<ForgedLimit>) -> (Self, Vec<Missing>) {
         let now = now();
@@ -129,7 +130,6 @@ impl Sensors {
         (sensors, missing)
     }
 
-    /// What is missing now.
     #[must_use]
     pub fn missing(&self) -> &[Missing] {
         &self.missing
@@ -147,7 +147,7 @@ impl Sensors {
         self.egress.as_ref().and_then(EgressSensor::top)
     }
 
-    /// Holds SYNs made by hand to `limit` from now on, where there is BPF; without a call nothing is cut off.
+    /// Sets the limit on raw-socket SYNs. Needs BPF. There is no limit by default.
     ///
     /// It ends when the sensors are dropped, or with the process; see [`Self::outlive`].
     pub fn limit_forged(&mut self, limit: ForgedLimit) {
@@ -155,13 +155,13 @@ impl Sensors {
         self.write_forged();
     }
 
-    /// Counts SYNs from these addresses, the other servers of the mesh, one by one; for [`Self::loudest_member`].
+    /// Sets the peer addresses for [`Self::loudest_member`].
     pub fn follow_members(&mut self, addresses: BTreeSet<IpAddr>) {
         self.members = addresses;
         self.write_members();
     }
 
-    /// Which of them has sent most since the last call, and how many SYNs a second; nothing without BPF.
+    /// The peer that sent the most SYNs since the last call, and its rate per second. `None` without BPF.
     pub fn loudest_member(&mut self) -> Option<(IpAddr, u32)> {
         match self.egress.as_mut()?.loudest_member(now()) {
             Ok(most) => most,
@@ -172,28 +172,27 @@ impl Sensors {
         }
     }
 
-    /// Leaves the program that counts and cuts at egress in the kernel if this process is killed, until sensors of the
-    /// same `instance` on the same uplink take over.
+    /// Pins the egress program, so that it keeps counting and limiting if this process is killed. Sensors of
+    /// the same `instance` on the same uplink replace it.
     ///
-    /// Needs a BPF file system that outlives the process, else it is said and the program ends with it.
+    /// Needs a BPF file system that outlives the process; otherwise this only logs a warning.
     pub fn outlive(&mut self, instance: &str) {
         self.instance = Some(instance.to_owned());
         self.keep_egress();
     }
 
-    /// As dropping, but what was told to [outlive](Self::outlive) the process stays: for an agent that ends, and whose
-    /// limits shall not.
+    /// Like dropping, but the [pinned](Self::outlive) program stays, so that its limit survives the agent.
     pub fn leave(mut self) {
         if let Some(egress) = self.egress.take() {
             egress.leave();
         }
     }
 
-    /// What was counted since the last reading, or since opening.
+    /// The counts since the last reading, or since opening.
     ///
-    /// When the uplink is gone its sensors are `None`, [`Self::missing`] says so, and from then on it is looked
-    /// for once a second. A program that somebody detached, or an nft table that somebody removed, is put back with
-    /// the reading after the one that misses it. Such a reading takes tens of milliseconds.
+    /// While the uplink is gone, its sensors are `None` and listed in [`Self::missing`], and it is looked up
+    /// once a second. A detached program or removed nft table is restored by the reading after the one that
+    /// detects it. That reading takes tens of milliseconds.
     pub fn read(&mut self) -> Sample {
         let now = now();
         self.follow_uplink(now);

@@ -1,16 +1,16 @@
-//! SYNs at the nft netdev egress hook: the counter that raw and packet sockets do not get around.
+//! Counts SYNs at the nft netdev egress hook, which raw and packet sockets cannot bypass.
 //!
-//! A table of our own with a chain on the uplink's egress hook counts every SYN that leaves, and apart those that
-//! leave without a socket of this namespace: the forwarded ones. It is made with the `nft` program and read over
-//! netlink (nfnetlink), which takes microseconds instead of a process. It only counts; nothing is dropped or changed.
+//! One counter covers all outbound SYNs. A second covers forwarded SYNs: those without a socket in this
+//! namespace. The table is created with `nft` and read over netlink, which takes microseconds. It drops and
+//! changes nothing.
 //!
-//! The forward hook would tell the same of a routed packet, but with `br_netfilter` it is also shown what a bridge
-//! hands from one of its ports to another. That never leaves by the uplink, and subtracting it would hide as much of
-//! this host's own. A socket of the kernel itself (NFS) has no owner and is taken for forwarded.
+//! The forward hook is unsuitable: with `br_netfilter` it also sees bridged packets that never reach the
+//! uplink, and subtracting those would hide local SYNs. Kernel sockets (NFS) have no owner and count as
+//! forwarded.
 //!
-//! **Invariant.** Both counters exist or neither is used: without the one for forwarded SYNs, those of a
-//! container would be taken for forged ones. Only the table of this name is touched. SYNs inside VLAN tags that
-//! a packet socket wrote by hand are not counted: nft does not look behind them, [`super::egress`] does.
+//! **Invariant.** Both counters exist or neither is used: otherwise a container's SYNs would look forged. No
+//! other table is touched. nft misses SYNs behind VLAN tags written by a packet socket; [`super::egress`]
+//! counts them.
 
 use crate::{
     nfnetlink::{Family, Nfnetlink},
@@ -33,12 +33,12 @@ pub(super) struct NetdevCounters {
 }
 
 impl NetdevCounters {
-    /// Makes the table, or adopts that of an earlier run with what it has counted.
+    /// Creates the table, or adopts an earlier run's table with its counts.
     pub(super) fn open(uplink: &str, ifindex: u32) -> Result<Self, String> {
         let table = format!("stead_sensor_{ifindex}");
         let script = ruleset(&table, uplink);
         if run(&script).is_err() {
-            // An earlier table that cannot be updated (its interface was renamed or replaced): a new one.
+            // Replace an old table that cannot be updated because its interface was renamed or replaced.
             run(&format!("{}{script}", removal(&table)))?;
         }
         let mut counters = Self { table, kernel: Nfnetlink::open().map_err(|error| error.to_string())? };
@@ -51,8 +51,8 @@ impl NetdevCounters {
         Ok([read(ALL)?, read(FORWARDED)?])
     }
 
-    /// Whether the rules still stand at the hook. Somebody may have flushed them, or the uplink may have taken them
-    /// along; the counters stay, and what they would tell is zero, which is not what it means.
+    /// Whether the rules are still hooked. If they were flushed or vanished with the uplink, the counters
+    /// would wrongly read zero.
     pub(super) fn is_attached(&mut self) -> bool {
         self.kernel.hooked_rules(Family::Netdev, &self.table, CHAIN).is_ok_and(|rules| rules == RULES)
     }
@@ -66,7 +66,7 @@ impl Drop for NetdevCounters {
     }
 }
 
-/// A SYN of a socket ends at the second rule, whoever owns it: who has no socket has no owner to compare.
+/// The second rule matches every SYN that has a socket, so only forwarded SYNs reach the third.
 fn ruleset(table: &str, uplink: &str) -> String {
     let syn = "tcp flags & (syn | ack) == syn";
     format!(

@@ -1,6 +1,6 @@
-//! How the sensors are opened on an uplink, and opened again when it went, was renamed, or somebody meddled.
+//! Opens the sensors, and reopens them after tampering or after the uplink was removed or renamed.
 //!
-//! **Invariant.** What is lost is said before it is put back: the reading that misses something tells so.
+//! **Invariant.** One reading reports a lost sensor before it is restored.
 
 use super::{
     Hook, Sensor, Sensors, egress::EgressSensor, kernel_tcp::KernelCounters, netdev::NetdevCounters,
@@ -15,11 +15,11 @@ use stead_proto::time::{Instant, Span};
 
 /// How often a lost uplink is looked for, and a sensor's attachment is checked.
 const PERIOD: Span = Span::from_ms(1_000);
-/// How long a sensor that could not be opened on an uplink is left alone: each try costs a process or a load.
+/// The delay before retrying a sensor that failed to open. Each attempt runs `nft` or loads a BPF program.
 pub(super) const RETRY: Span = Span::from_ms(60_000);
 
 impl Sensors {
-    /// Notices that the uplink went, was renamed or came back, and opens again what was lost.
+    /// Detects that the uplink was removed, renamed or recreated, and reopens lost sensors.
     pub(super) fn follow_uplink(&mut self, now: Instant) {
         if let (Some(rtnl), Some(ifindex)) = (&mut self.rtnl, self.ifindex) {
             match rtnl.link(ifindex) {
@@ -56,7 +56,7 @@ impl Sensors {
                 }
             }
             if self.meddled() {
-                // It is put back with the next reading: this one has to say that something was missed.
+                // This reading must report the gap; the next one restores the sensor.
                 self.tried_last = now.before(RETRY);
                 return;
             }
@@ -73,14 +73,14 @@ impl Sensors {
         }
     }
 
-    /// Whether somebody detached or changed a sensor since it was asked last; it is lost then.
+    /// Marks sensors that were detached or changed as lost. Returns whether there were any.
     fn meddled(&mut self) -> bool {
         let ifindex = self.ifindex.unwrap_or_default();
         let egress = self.egress.as_mut().and_then(|egress| {
             if !egress.is_attached(&self.name, ifindex) {
-                Some("somebody detached its program")
+                Some("another process detached its program")
             } else if !egress.holds_forged() {
-                Some("somebody changed its limit on SYNs made by hand")
+                Some("another process changed its limit on raw-socket SYNs")
             } else {
                 None
             }
@@ -92,7 +92,7 @@ impl Sensors {
         let netdev = self.netdev.as_mut().is_some_and(|(counters, _)| !counters.is_attached());
         if netdev {
             self.netdev = None;
-            self.lost(Sensor::Netdev, "somebody removed its rules".to_owned());
+            self.lost(Sensor::Netdev, "another process removed its rules".to_owned());
         }
         egress.is_some() || netdev
     }
@@ -105,7 +105,7 @@ impl Sensors {
         }
     }
 
-    /// Opens what belongs to the uplink and is not open.
+    /// Opens the uplink's sensors that are not open yet.
     pub(super) fn open_uplink(&mut self, now: Instant) {
         self.tried_last = now;
         let link = match self.find_uplink() {
@@ -162,7 +162,7 @@ impl Sensors {
             self.instance = None;
             if !egress.is_attached(&self.name, ifindex) {
                 self.egress = None;
-                // Opened anew with the next reading.
+                // The next reading reopens it.
                 self.tried_last = now().before(RETRY);
             }
         }
@@ -183,7 +183,7 @@ impl Sensors {
         if let Some(egress) = &mut self.egress
             && let Err(why) = egress.follow_members(&self.members)
         {
-            tracing::warn!(why, "a flood from another server of the mesh will look like any other");
+            tracing::warn!(why, "cannot count SYNs per peer: a flood from a node of the mesh will not be attributed to it");
         }
     }
 
@@ -207,7 +207,7 @@ impl Sensors {
                     Ok(seat) => self.seat = Some(seat),
                     Err(taken) => {
                         self.waiting = true;
-                        why = format!("{taken} has the place of its filter until that ends");
+                        why = format!("{taken} holds the clsact filter until it stops");
                         break;
                     }
                 }
@@ -221,7 +221,7 @@ impl Sensors {
                     self.found(Sensor::Egress);
                     return;
                 }
-                // The first failure mostly is the reason of the second, too.
+                // The first error usually explains the second too.
                 Err(error) if why.is_empty() => why = error,
                 Err(error) => tracing::debug!(error, ?hook, "the egress sensor was not attached"),
             }
@@ -231,7 +231,7 @@ impl Sensors {
     }
 }
 
-/// The name of the right to the clsact filter of an uplink.
+/// The name of the lock on an uplink's clsact filter.
 fn seat_of(ifindex: u32) -> String {
     format!("stead_sensor_{ifindex}")
 }

@@ -1,15 +1,15 @@
-//! The sensor's egress link in the BPF file system: it outlives an agent that is killed, and with it the cut of SYNs
-//! made by hand. Malware kills the guard first and floods then.
+//! Pins the sensor's egress link in the BPF file system, so that the raw-socket limit survives malware that
+//! kills the agent before it floods.
 //!
-//! **Invariant.** One link per instance: a successor attaches its own before its predecessor's goes, so at no moment is
-//! there none, and what was left on another interface goes with it. Dropping it removes it, unless it is [left](Outliving::leave).
+//! **Invariant.** One link per instance. A new agent attaches its link before it removes older ones, on any
+//! interface, so there is no gap. Dropping the link removes it, unless it is [left](Outliving::leave).
 
 use crate::kernel::bpffs;
 use crate::kernel::bpffs::SENSOR_LINK;
 use aya::programs::links::{FdLink, PinnedLink};
 use std::path::PathBuf;
 
-/// A place in the BPF file system, made ready.
+/// An existing directory in the BPF file system.
 pub(super) struct Place {
     instance: String,
     directory: PathBuf,
@@ -24,7 +24,7 @@ impl Place {
         Ok(Self { instance, directory })
     }
 
-    /// Keeps `link`, which is attached already, in place of what an earlier agent left here.
+    /// Pins the attached `link`, replacing an earlier agent's.
     pub(super) fn keep(self, link: FdLink) -> Result<Outliving, String> {
         let path = self.directory.join(SENSOR_LINK);
         bpffs::unpin(&path).map_err(|error| error.to_string())?;
@@ -41,20 +41,20 @@ impl Place {
                 && let Err(error) =
                     bpffs::unpin(&other.join(SENSOR_LINK)).and_then(|()| std::fs::remove_dir(&other))
             {
-                tracing::debug!(%error, "an earlier sensor's link stays");
+                tracing::debug!(%error, "cannot remove an earlier sensor's link");
             }
         }
     }
 }
 
-/// The kept link; dropping it takes it out of the kernel.
+/// The pinned link. Dropping it detaches the program.
 pub(super) struct Outliving {
     place: Place,
     link: Option<PinnedLink>,
 }
 
 impl Outliving {
-    /// Leaves the link in the kernel, for whoever comes next.
+    /// Leaves the link pinned for the next agent.
     pub(super) fn leave(mut self) {
         self.link = None;
     }
@@ -64,7 +64,7 @@ impl Drop for Outliving {
     fn drop(&mut self) {
         let Some(link) = self.link.take() else { return };
         if let Err(error) = link.unpin() {
-            tracing::debug!(%error, "the sensor's link was removed by somebody else");
+            tracing::debug!(%error, "another process removed the sensor's link");
         }
         let _ = std::fs::remove_dir(&self.place.directory);
         bpffs::sweep(&self.place.instance);

@@ -1,11 +1,10 @@
-//! Which source addresses are this host's, for the sensor in the kernel.
+//! Maintains the BPF map of local addresses, which the sensor uses to recognise foreign (spoofed) sources.
 //!
-//! The kernel's program looks a SYN's source up in a map that is kept here. An address that has just become
-//! ours may send before the map knows it; so the program counts foreign SYNs by source, too, and those of an
-//! address that turns out to be ours are taken back before anybody is told of them.
+//! A new local address may send before it is in the map. So the program also counts foreign SYNs per source,
+//! and those from an address that turns out to be local are subtracted before they are reported.
 //!
-//! **Invariant.** An address is in the map from the moment that it is seen until a minute after it was seen
-//! last: what it sent while it was ours is never called foreign.
+//! **Invariant.** An address stays in the map until a minute after it was last seen, so SYNs that it sent
+//! while it was local are never reported as foreign.
 
 use crate::vip::rtnl::{Rtnl, RtnlError};
 use aya::maps::{HashMap, MapData, MapError};
@@ -15,7 +14,7 @@ use stead_proto::time::{Instant, Span};
 
 /// Addresses that the map holds, as in `bpf/sensor.bpf.c`.
 const OWN_MAX: usize = 1_024;
-/// How long an address is called ours after it was taken away.
+/// How long a removed address still counts as local.
 const KEPT: Span = Span::from_ms(60_000);
 /// How often the addresses are read when nothing foreign was sent.
 const PERIOD: Span = Span::from_ms(1_000);
@@ -31,12 +30,11 @@ pub(super) struct Own {
     read_last: Option<Instant>,
 }
 
-/// Why the addresses could not be kept.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OwnError {
-    #[error("the addresses of this host cannot be read ({0})")]
+    #[error("cannot read the local addresses ({0})")]
     Read(#[from] RtnlError),
-    #[error("the kernel does not take the addresses of this host ({0})")]
+    #[error("cannot write the local addresses to the BPF map ({0})")]
     Map(#[from] MapError),
 }
 
@@ -48,8 +46,8 @@ impl Own {
         Self { addresses, foreign, known: BTreeMap::new(), read_last: None }
     }
 
-    /// Brings the map up to date if that is due, or if `foreign` SYNs wait for an explanation. Returns how many
-    /// of them had a source that is ours.
+    /// Updates the map if that is due or `foreign` is not zero. Returns how many of these SYNs had a local
+    /// source.
     pub(super) fn explain(&mut self, rtnl: &mut Rtnl, now: Instant, foreign: u64) -> Result<u64, OwnError> {
         let due = self.read_last.is_none_or(|last| now.since(last) >= PERIOD);
         if !due && foreign == 0 {
@@ -61,7 +59,7 @@ impl Own {
             let key = key(address);
             if !self.known.contains_key(&key) {
                 if self.known.len() >= OWN_MAX {
-                    // Not all of them can be told from foreign ones, so nothing is called foreign.
+                    // The map is full, so any of these SYNs may be local.
                     return Ok(foreign);
                 }
                 self.addresses.insert(key, 1, 0)?;
@@ -87,7 +85,7 @@ impl Own {
 #[expect(clippy::wildcard_enum_match_arm, reason = "netlink's enum is foreign and open-ended")]
 fn addresses(rtnl: &mut Rtnl) -> Result<Vec<IpAddr>, RtnlError> {
     let messages = rtnl.addresses(AddressFamily::Unspec)?;
-    // On a link between two hosts `Address` is the other one's, and `Local` ours.
+    // On a point-to-point link, `Address` is the remote end and `Local` is ours.
     let attributes = messages.iter().flat_map(|message| &message.attributes);
     Ok(attributes
         .filter_map(|attribute| match attribute {

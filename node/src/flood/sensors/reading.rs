@@ -8,9 +8,8 @@ use stead_proto::{
     time::{Instant, Span},
 };
 
-/// The counters of nft and of the kernel's TCP are compared, so they must be of one moment …
+/// The nft and TCP counters are compared, so they must be read within this time of each other.
 const PAIR_GAP_MAX: Span = Span::from_ms(1);
-/// … which is tried so often.
 const PAIR_TRIES: u32 = 3;
 
 impl Sensors {
@@ -41,7 +40,7 @@ impl Sensors {
             difference
         });
         if let Some(error) = failed {
-            // The next try, which makes the table anew, may come at once.
+            // Recreate the table with the next reading.
             self.netdev = None;
             self.tried_last = now.before(RETRY);
             self.lost(Sensor::Netdev, format!("its table was removed or cannot be read ({error})"));
@@ -77,8 +76,8 @@ impl Sensors {
         }
     }
 
-    /// Packets that passed the uplink since the last [`Self::read`], either way: one system call that tells whether another reading
-    /// would find anything. `None` if that cannot be told.
+    /// Packets in both directions since the last [`Self::read`], or `None` if unknown. This one system call
+    /// shows whether a full reading is worthwhile.
     pub fn passed(&mut self) -> Option<u64> {
         let (counters, last) = self.uplink.as_mut()?;
         let totals = counters.read(&self.name).ok()??;
@@ -94,7 +93,7 @@ impl Sensors {
                 self.found(Sensor::Uplink);
                 Some(Uplink { sent, received })
             }
-            // Gone in this moment: the next reading says so.
+            // The uplink has just vanished; the next reading reports that.
             Ok(None) => None,
             Err(error) => {
                 self.lost(Sensor::Uplink, error.to_string());

@@ -1,12 +1,11 @@
-//! On which rungs the sensors stand, and what a node therefore cannot see: what `stead doctor` tells.
+//! The fallback level of each sensor and what it misses, for `stead doctor`.
 //!
-//! **Invariant.** Every sensor is told, whether it works or not.
+//! **Invariant.** Every sensor is listed, whether it works or not.
 
 use super::{Hook, Sensor, Sensors};
 use stead_proto::{admin::RungSeen, roster::bounded_text};
 
 impl Sensors {
-    /// Each sensor with its rung.
     #[must_use]
     pub fn rungs(&self) -> Vec<RungSeen> {
         [Sensor::Egress, Sensor::Netdev, Sensor::Kernel, Sensor::Uplink]
@@ -26,7 +25,7 @@ impl Sensors {
         let flushable = rung == "clsact filter";
         let cost = match missing {
             Some(_) => sensor.blind(),
-            None if flushable => "somebody else may flush it; it is put back within a second or two",
+            None if flushable => "another program can flush the filter; it is restored within two seconds",
             None => sensor.misses(),
         };
         let remedy = match missing {

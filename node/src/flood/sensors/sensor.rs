@@ -1,8 +1,8 @@
-//! What the sensors are called, and what an operator is told when one of them is not there.
+//! The kinds of sensor, and the message for each when it is unavailable.
 
 use std::fmt;
 
-/// Letters of a reason, so that a [`Missing`] fits a report.
+/// Keeps a [`Missing`] short enough for a report.
 pub(super) const WHY_CHARS_MAX: usize = 120;
 
 /// Where the BPF program is attached, best first.
@@ -10,11 +10,10 @@ pub(super) const WHY_CHARS_MAX: usize = 120;
 pub enum Hook {
     /// A tcx link (Linux 6.6).
     Tcx,
-    /// A clsact filter (Linux 5.8), which somebody else may flush.
+    /// A clsact filter (Linux 5.8), which another program can flush.
     Clsact,
 }
 
-/// One of the sensors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Sensor {
     /// BPF at tc: `Sample::egress`.
@@ -28,32 +27,33 @@ pub enum Sensor {
 }
 
 impl Sensor {
-    /// What cannot be seen without it, and what to do about that.
+    /// The consequence of losing this sensor, and the remedy.
     pub(super) const fn blind(self) -> &'static str {
         match self {
             Self::Egress => {
-                "which sockets send SYNs, and their destinations, are not seen; forged ones pass until the limit is on; \
+                "senders and destinations of SYNs are not seen; forged SYNs pass until the limit is on; \
                  needs BPF (Linux 5.8), CAP_BPF, Ethernet"
             }
-            Self::Netdev => "SYNs that go around tc are not seen; that takes nftables and Linux 5.16",
+            Self::Netdev => "SYNs that bypass tc are not seen; needs nftables and Linux 5.16",
             Self::Kernel => "SYNs of ordinary programs, and an inbound flood, are not seen",
             Self::Uplink => {
-                "packets that go around every hook (AF_XDP) are not seen; check the node's uplink setting"
+                "packets that bypass all hooks (AF_XDP) are not seen; check the node's uplink setting"
             }
         }
     }
 }
 
 impl Sensor {
-    /// What it does not see where it works.
+    /// What this sensor misses even when it works.
     pub(super) const fn misses(self) -> &'static str {
         match self {
             Self::Egress => {
-                "packets that go around tc (PACKET_QDISC_BYPASS, AF_XDP): the netdev sensor and the uplink see them"
+                "misses packets that bypass tc (PACKET_QDISC_BYPASS, AF_XDP); the netdev sensor and the \
+                 uplink counters see them"
             }
-            Self::Netdev => "who sends; AF_XDP; SYNs behind VLAN tags that a packet socket wrote by hand",
-            Self::Kernel => "whatever is made by hand",
-            Self::Uplink => "what is in a packet",
+            Self::Netdev => "misses the sender, AF_XDP, and SYNs behind VLAN tags written by a packet socket",
+            Self::Kernel => "misses SYNs from raw and packet sockets",
+            Self::Uplink => "misses packet contents",
         }
     }
 }
@@ -69,12 +69,10 @@ impl fmt::Display for Sensor {
     }
 }
 
-/// A sensor that is not there: a sentence for the operator.
+/// An unavailable sensor. Displays as a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Missing {
-    /// Which one.
     pub sensor: Sensor,
-    /// Why it does not work.
     pub why: String,
 }
 

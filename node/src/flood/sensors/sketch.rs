@@ -1,11 +1,12 @@
-//! What `bpf/sensor.bpf.c` remembers about destinations: how many there were, and which came most often.
+//! Estimates the number of SYN destinations and the most frequent one, from the sketches of
+//! `bpf/sensor.bpf.c`.
 //!
-//! Two sketches of fixed size, both mergeable, so that processors and spans of time can be put together:
-//! - HyperLogLog (Flajolet and others 2007) with 1024 registers: the number of distinct destinations, with a
-//!   standard error of 3.3 %; up to some 2 500 by counting empty registers, which is nearly exact for few.
-//! - MV-Sketch (Tang, Huang, Lee 2019) with 128 buckets: each destination falls into one bucket, each bucket
-//!   holds a majority vote. **Guarantee:** the count that is told is never below that of the most frequent
-//!   destination, and above it by at most half of what else fell into its bucket (1/256 of the rest, expected).
+//! Both sketches have a fixed size and can be merged across CPUs and time windows:
+//! - HyperLogLog (Flajolet et al. 2007), 1024 registers: distinct destinations, with a standard error of 3.3
+//!   %. Up to about 2,500 it counts empty registers, which is nearly exact for small numbers.
+//! - MV-Sketch (Tang, Huang, Lee 2019), 128 buckets with a majority vote in each. **Guarantee:** the estimate
+//!   is never below the top destination's true count, and exceeds it by at most half of the bucket's other
+//!   traffic (on average 1/256 of all other traffic).
 //!
 //! **Invariant.** Integers only, and a merge never loses the guarantee.
 
@@ -29,19 +30,16 @@ const REACH: Span = Span::from_ms(1_000);
 const ALPHA_M_SQUARED: u128 = 755_542;
 /// The highest value of a register: 32 bits are looked at.
 const RANK_MAX: u32 = 33;
-/// Below this estimate empty registers tell more: 2.5 m, as in the paper.
+/// Below this estimate, counting empty registers is more accurate: 2.5 m, as in the paper.
 const SMALL_MAX: u128 = 2_560;
 
 /// The destination that most SYNs of the last second went to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopDestination {
-    /// Where they went.
     pub address: IpAddr,
-    /// So many at least.
     pub at_least: u64,
-    /// So many at most.
     pub at_most: u64,
-    /// Of so many in all.
+    /// SYNs to all destinations.
     pub of: u64,
 }
 
@@ -144,7 +142,7 @@ impl Window {
     }
 }
 
-/// How many balls leave so many of the registers empty, on average: `m (H(m) - H(empty))`.
+/// The expected number of distinct items that leaves `empty` registers empty: `m (H(m) - H(empty))`.
 fn thrown_until(empty: usize) -> u32 {
     const UNIT: usize = 1 << 20;
     let sum: usize = (empty + 1..=REGISTERS).map(|k| REGISTERS * UNIT / k).sum();
@@ -159,7 +157,7 @@ pub(super) struct LastSecond {
 }
 
 impl LastSecond {
-    /// Adds what was counted up to `now`. More than one a tick share a window, so there are at most 11.
+    /// Adds the counts up to `now`. Readings within one tick share a window, so there are at most 11.
     pub(super) fn add(&mut self, now: Instant, window: Window) {
         self.forget(now);
         match self.windows.back_mut() {
@@ -218,7 +216,7 @@ mod tests {
         for count in [1u64, 2, 10, 50, 300, 1_000, 2_000, 3_000, 10_000, 100_000, 1_000_000] {
             let estimate = u64::from(noted(0..count).destinations());
             let allowed = (count / 10).max(1);
-            assert!(estimate.abs_diff(count) <= allowed, "{count} destinations were taken for {estimate}");
+            assert!(estimate.abs_diff(count) <= allowed, "{count} destinations were estimated as {estimate}");
         }
         assert_eq!(Window::empty().destinations(), 0);
     }

@@ -1,13 +1,13 @@
-//! Raw and packet sockets and who holds them: which program forges packets.
+//! Lists raw and packet sockets with their processes, to find the program that forges packets.
 //!
-//! `/proc/net/raw`, `raw6` and `packet` list the sockets by inode, `/proc/<pid>/fd` tells who has one open.
+//! `/proc/net/raw`, `raw6` and `packet` list the sockets by inode; `/proc/<pid>/fd` maps inodes to processes.
 //!
-//! **Invariant.** Bounded: so many sockets, so many descriptors looked at. A process that hides from procfs, or
-//! lives in another process namespace, leaves its socket without an owner; the socket is listed all the same.
+//! **Invariant.** The numbers of sockets and descriptors examined are bounded. A socket whose process is
+//! hidden from procfs, or is in another PID namespace, is listed without an owner.
 
 use std::{fs, io, path::Path};
 
-/// Sockets that are listed; whoever opens more is conspicuous enough.
+/// More sockets than this are suspicious enough without a full list.
 const SOCKETS_MAX: usize = 64;
 /// Descriptors that are looked at before the search ends.
 const DESCRIPTORS_MAX: usize = 200_000;
@@ -26,32 +26,28 @@ pub enum SocketKind {
 /// A raw or packet socket of this network namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenSocket {
-    /// Its kind.
     pub kind: SocketKind,
     /// The IP protocol of a raw socket (255 is any, with headers of its own), the ethertype of a packet socket
     /// (3 is all, 0 is none: it only sends).
     pub protocol: u16,
-    /// Its inode.
     pub inode: u64,
-    /// Who has it open, if that can be seen.
+    /// `None` if the process is not visible.
     pub owner: Option<Owner>,
 }
 
-/// A process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// Its number.
     pub pid: u32,
-    /// The name that it gave itself (`comm`), at most 15 bytes. Malware lies here.
+    /// The process name (`comm`), at most 15 bytes. Malware can fake it.
     pub command: String,
-    /// Its program file, as far as this process may see it.
+    /// The executable, if this process may read the link.
     pub program: Option<String>,
 }
 
-/// The raw and packet sockets of the calling thread's network namespace, at most 64 of them.
+/// The raw and packet sockets of the calling thread's network namespace, at most 64.
 ///
 /// # Errors
-/// What procfs said. A kernel without one of the kinds has no such file, which is fine.
+/// If procfs cannot be read. A missing file is no error: the kernel lacks that kind of socket.
 pub fn open_sockets() -> io::Result<Vec<OpenSocket>> {
     let mut found = Vec::new();
     for (kind, file) in
@@ -87,7 +83,7 @@ fn find_owners(sockets: &mut [OpenSocket]) -> io::Result<()> {
         let Some(pid) = process.file_name().to_str().and_then(|name| name.parse::<u32>().ok()) else {
             continue;
         };
-        // It may have ended meanwhile, or not be ours to look at.
+        // The process may have exited, or access may be denied.
         let Ok(descriptors) = fs::read_dir(process.path().join("fd")) else { continue };
         for descriptor in descriptors.flatten() {
             if missing == 0 || descriptors_left == 0 {
@@ -105,7 +101,7 @@ fn find_owners(sockets: &mut [OpenSocket]) -> io::Result<()> {
     Ok(())
 }
 
-/// The inode of a socket, from the text of the link: to follow the link of a file may wait for a dead server.
+/// Parses the inode from the link's text. Following the link could block on a dead file server.
 pub(crate) fn socket_inode(descriptor: &Path) -> Option<u64> {
     let target = fs::read_link(descriptor).ok()?;
     target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()

@@ -1,6 +1,6 @@
-//! The uplink's own packet counters, the last rung: nothing that leaves a host escapes them.
+//! The uplink's packet counters, which no way of sending bypasses.
 //!
-//! From `/proc/net/dev`, because what `/sys/class/net` shows depends on who mounted it.
+//! Read from `/proc/net/dev`, because `/sys/class/net` shows the namespace that mounted it.
 //!
 //! **Invariant.** As for [`super::kernel_tcp`]: opened once, inside the namespace.
 

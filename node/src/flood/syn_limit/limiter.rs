@@ -1,9 +1,10 @@
-//! The driver of the limit: opens or takes over the table, renews its licence, withdraws it, repairs it.
+//! Manages the SYN limit's nft table: creates or adopts it, renews the dead-man timer, throttles, and repairs
+//! it.
 //!
-//! **Invariant.** Nothing here removes the limit but [`Guard::close`]: dropping a guard, or dying, leaves the
-//! table to the kernel, whose licence runs out. Tables of other names are never touched. One agent at a time has the
-//! limit of an uplink: two would take each other's licence and throttle for a stranger's meddling, and undo them.
-//! Another one waits, says so, and takes over when the first has ended.
+//! **Invariant.** Only [`Guard::close`] removes the limit. After a drop or a crash the table stays and the
+//! timer expires. Other tables are never touched. One agent at a time manages an uplink's limit, since two
+//! would undo each other's changes as tampering. A second agent reports that it is waiting, and takes over
+//! when the first stops.
 
 use super::rules::{self, COUNTERS, Rung, Table};
 use crate::instance_lock::Seat;
@@ -15,10 +16,10 @@ use stead_proto::{
     site::Complaint,
 };
 
-/// What has gone through the limit since the table was made.
+/// Totals since the table was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// SYNs that passed by licence.
+    /// SYNs that passed while the dead-man timer was running.
     pub licensed: u64,
     /// SYNs that passed by the allow-list.
     pub allowed: u64,
@@ -33,46 +34,41 @@ pub struct Counters {
 /// What [`Guard::verify`] found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// The rules are as we wrote them, or another agent's to look after.
+    /// The rules are unchanged, or another agent manages them.
     Intact,
-    /// Somebody removed or changed them; they are written anew.
+    /// The rules were removed or changed, and have been rewritten.
     Restored,
 }
 
-/// What a guard could not do.
 #[derive(Debug, thiserror::Error)]
 pub enum GuardError {
-    /// The policy cannot be enforced.
-    #[error("the guard policy cannot be enforced: {0:?}")]
+    #[error("invalid guard policy: {0:?}")]
     Policy(Vec<Complaint>),
-    /// The name cannot stand in a rule.
-    #[error("{0:?} is no name of an interface")]
+    /// The name is not safe to put into a rule.
+    #[error("{0:?} is not a valid interface name")]
     Uplink(String),
-    /// The kernel refused a change.
-    #[error("nftables: {0}; the kernel keeps what it had")]
+    #[error("nftables: {0}; the SYN limit is unchanged")]
     Kernel(#[source] std::io::Error),
-    /// Another agent has the limit.
-    #[error("another agent has the limit on {0}")]
+    #[error("another agent manages the SYN limit on {0}")]
     Waiting(String),
-    /// nft failed.
-    #[error("nft: {0}; the kernel keeps the rules it had, check `nft list ruleset`")]
+    #[error("nft: {0}; the rules are unchanged, check `nft list ruleset`")]
     Nft(String),
 }
 
-/// The limit on one uplink.
+/// The SYN limit on one uplink.
 #[derive(Debug)]
 pub struct Guard {
     table: Table,
     uplink: String,
     ifindex: u32,
     policy: GuardPolicy,
-    /// The best rung to try.
+    /// The best fallback level to try.
     best: Rung,
-    /// The right to this uplink's table; `None` while another agent has it.
+    /// The lock on this uplink's table; `None` while another agent holds it.
     seat: Option<Seat>,
     rtnl: Option<Rtnl>,
     kernel: Option<Nfnetlink>,
-    /// Our table as the kernel lists it, without counts and what comes and goes by itself.
+    /// The expected listing of the table, without counts and state elements.
     written: String,
     /// The generation of the rules after our own last change.
     generation: u32,
@@ -81,17 +77,18 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Puts the limit in place, or takes over the one that is there with its counts, and says what each
-    /// better rung lacks. It starts as the kernel has it: a throttle and a quarantine go on, a licence is not given.
-    /// While another agent has the limit there is no rung, and [`Self::verify`] looks whether it has ended.
+    /// Installs the limit, or adopts an existing one with its counts, throttle and quarantine. Does not start
+    /// the dead-man timer. Also returns why each better fallback level is unavailable.
+    ///
+    /// While another agent manages the limit, the level is `None` until [`Self::verify`] takes over.
     ///
     /// # Errors
-    /// [`GuardError`] if the policy or the name is bad. Missing kernel features are rungs, not errors.
+    /// [`GuardError`] if the policy or the name is invalid. Missing kernel features only lower the level.
     pub fn open(uplink: &str, ifindex: u32, policy: GuardPolicy) -> Result<(Self, Vec<String>), GuardError> {
         Self::open_at(uplink, ifindex, policy, Rung::NetdevEgress)
     }
 
-    /// As [`Self::open`], with `best` as the best rung to try.
+    /// As [`Self::open`], with `best` as the best fallback level to try.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -129,34 +126,33 @@ impl Guard {
                 guard.stand()
             }
             Err(taken) => vec![format!(
-                "{taken} limits {uplink} already; this one waits until that has ended, stop one of them"
+                "{taken} already limits {uplink}, so this agent waits: stop one of them"
             )],
         };
         Ok((guard, shortfalls))
     }
 
-    /// Where the limit stands.
     #[must_use]
     pub const fn rung(&self) -> Rung {
         self.table.rung
     }
 
-    /// Whether only the limit and the allow-list leave, licence or not.
+    /// Whether the limit applies regardless of the dead-man timer.
     #[must_use]
     pub const fn is_throttled(&self) -> bool {
         self.throttled
     }
 
-    /// Whether only friends can be reached.
+    /// Whether new connections are restricted to the `friends` prefixes.
     #[must_use]
     pub const fn is_quarantined(&self) -> bool {
         self.quarantined
     }
 
-    /// Renews the licence.
+    /// Renews the dead-man timer.
     ///
     /// # Errors
-    /// [`GuardError::Kernel`]; the licence then runs out by itself.
+    /// [`GuardError::Kernel`]; the timer then expires.
     pub fn renew(&mut self) -> Result<(), GuardError> {
         if self.seat.is_none() {
             // The other agent renews its own.
@@ -165,7 +161,7 @@ impl Guard {
         self.change(&[("licence", Change::Put(self.policy.licence_ms.into()))])
     }
 
-    /// Lets only the limit and the allow-list leave from now on. It outlives the agent.
+    /// Applies the limit to everything outside the allow-list. This survives the agent.
     ///
     /// # Errors
     /// [`GuardError::Kernel`]; then nothing has changed.
@@ -175,7 +171,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Ends the throttle, and gives a licence.
+    /// Ends the throttle and starts the dead-man timer.
     ///
     /// # Errors
     /// [`GuardError::Kernel`]; then nothing has changed.
@@ -186,7 +182,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Lets new connections reach only these and the policy's friends. It outlives the agent.
+    /// Restricts new connections to `friends` and the policy's `friends`. This survives the agent.
     ///
     /// # Errors
     /// [`GuardError`]; then nothing has changed.
@@ -213,7 +209,7 @@ impl Guard {
         self.load(&rules::friends(&self.table, &self.policy.friends)).map_err(GuardError::Nft)
     }
 
-    /// Another policy from now on; counts, licence, throttle and quarantine stay.
+    /// Replaces the policy. Counts, dead-man timer, throttle and quarantine stay.
     ///
     /// # Errors
     /// [`GuardError`]; then the old one stays.
@@ -250,8 +246,8 @@ impl Guard {
         })
     }
 
-    /// Compares the kernel's rules with ours, if anybody has changed any since; writes them anew if ours differ. Goes
-    /// with an uplink that was renamed or made anew, and takes over from an agent that has ended.
+    /// Restores the rules if they were changed. Also follows a renamed or recreated uplink, and takes over
+    /// from an agent that has stopped.
     ///
     /// # Errors
     /// [`GuardError`] if they cannot be restored.
@@ -288,7 +284,7 @@ impl Guard {
         nft::run(&rules::removal(&self.table)).map_err(GuardError::Nft)
     }
 
-    /// Stands on the best rung that there is; says what each better one lacks.
+    /// Installs the limit at the best available fallback level. Returns why each better one failed.
     fn stand(&mut self) -> Vec<String> {
         self.remove_orphans();
         let (best, mut shortfalls) = (self.best, Vec::new());
@@ -296,7 +292,7 @@ impl Guard {
             self.table = Table::of(rung, self.ifindex);
             match self.begin() {
                 Ok(()) => return shortfalls,
-                // Then the next rung lacks the same.
+                // Every level needs nft, so report this only once.
                 Err(why) if why == nft::MISSING => shortfalls = vec![why],
                 Err(why) => shortfalls.push(format!("no {rung}: {why}")),
             }
@@ -306,15 +302,15 @@ impl Guard {
         shortfalls
     }
 
-    /// Removes our tables of interfaces that are no more: nft hooks by name, so that they would limit whoever has the
-    /// name now, who has no licence there and cannot get one.
+    /// Removes our tables for deleted interfaces. nft hooks by name, so they would limit a new interface of
+    /// that name, with no way to renew their timer.
     fn remove_orphans(&mut self) {
         let links = self.rtnl.as_mut().and_then(|rtnl| rtnl.links().ok());
         let (Some(links), Ok(listed)) = (links, nft::list(&["list", "tables"])) else { return };
         for orphan in rules::orphans(&listed, &links.iter().map(|link| link.ifindex).collect()) {
             match nft::run(&rules::removal(&orphan)) {
                 Ok(()) => {
-                    tracing::info!(table = %orphan, "the limit of an interface that is no more is removed")
+                    tracing::info!(table = %orphan, "removed the SYN limit of a deleted network interface")
                 }
                 Err(why) => {
                     tracing::warn!(table = %orphan, why, "cannot remove the SYN limit of a network interface that no longer exists")
@@ -323,8 +319,7 @@ impl Guard {
         }
     }
 
-    /// Takes the limit over with its throttle and quarantine, if the agent that had it has ended. The counts are
-    /// that agent's, and begin anew.
+    /// If the other agent has stopped, adopts its limit, throttle and quarantine, and resets the counts.
     fn take_over(&mut self) -> Result<(), GuardError> {
         let Some(seat) = Seat::take_over(&self.table.name) else { return Ok(()) };
         self.seat = Some(seat);
@@ -336,8 +331,8 @@ impl Guard {
         nft::run(&format!("reset counters table {}\n", self.table)).map_err(GuardError::Nft)
     }
 
-    /// Goes with an uplink that was renamed, or made anew with another index. nft hooks interfaces by their names,
-    /// and our marks are by their indices.
+    /// Follows an uplink that was renamed or recreated. nft hooks interfaces by name, and the state sets use
+    /// the index.
     fn follow_uplink(&mut self) -> Result<(), GuardError> {
         let Some(link) = self.moved() else { return Ok(()) };
         let (marks, earlier) = (self.kept_marks(), self.table.clone());
@@ -347,7 +342,7 @@ impl Guard {
             "the network interface was renamed or created again; the SYN limit was moved to it"
         );
         if earlier.rung != Rung::None {
-            // Rules of the old name would limit whoever gets that name next.
+            // The old rules would limit the next interface with that name.
             nft::run(&rules::removal(&earlier)).map_err(GuardError::Nft)?;
         }
         if link.ifindex != self.ifindex {
@@ -371,7 +366,7 @@ impl Guard {
         self.mark(marks)
     }
 
-    /// The uplink, if it is not where and what it was.
+    /// The uplink, if its name or index changed.
     fn moved(&mut self) -> Option<Link> {
         let rtnl = self.rtnl.as_mut()?;
         match rtnl.link(self.ifindex) {
@@ -384,20 +379,20 @@ impl Guard {
         }
     }
 
-    /// Throttles and quarantines, or not, whatever the kernel has.
+    /// Overwrites the kernel's throttle and quarantine flags.
     fn mark(&mut self, marks: (bool, bool)) -> Result<(), GuardError> {
         (self.throttled, self.quarantined) = marks;
         let put = |on| if on { Change::Put(0) } else { Change::Take };
         self.change(&[("throttle", put(self.throttled)), ("quarantine", put(self.quarantined))])
     }
 
-    /// Writes the rules, keeps what an earlier table counted and held, and learns how the kernel lists them.
+    /// Writes the rules, keeping an earlier table's counts and state, and records the kernel's listing.
     fn begin(&mut self) -> Result<(), String> {
         let mut kernel = Nfnetlink::open().map_err(|error| error.to_string())?;
         let script = rules::ruleset(&self.table, &self.uplink, &self.policy);
         if let Err(first) = nft::run(&script) {
-            // A table that cannot be updated (changed sets, an uplink of another name): replaced in one transaction,
-            // with what it held.
+            // The table cannot be updated (changed sets, renamed uplink). Replace it in one transaction and
+            // keep its state.
             let (throttled, quarantined) = self.marks();
             let mut script = rules::removal(&self.table) + &script;
             for (name, on) in [("throttle", throttled), ("quarantine", quarantined)] {
@@ -414,7 +409,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Loads rules of ours with the program nft.
+    /// Runs an nft script and records the new listing.
     fn load(&mut self, script: &str) -> Result<(), String> {
         if self.rung() == Rung::None {
             return Ok(());
@@ -434,7 +429,7 @@ impl Guard {
         let Some(kernel) = &mut self.kernel else { return Ok(()) };
         let set = |name| Set { family: self.table.rung.family(), table: &self.table.name, name };
         let changes: Vec<_> = changes.iter().map(|(name, change)| (set(name), *change)).collect();
-        // interface indices are keys in the order of the machine's bytes.
+        // Interface index keys use native byte order.
         kernel.change(&self.ifindex.to_ne_bytes(), &changes).map_err(GuardError::Kernel)?;
         self.generation = self.generation.wrapping_add(1);
         Ok(())
@@ -453,7 +448,7 @@ impl Guard {
                 in_licence = name.starts_with("licence");
                 in_mark = ["licence", "throttle", "quarantine"].iter().any(|mark| name.starts_with(mark));
             }
-            // Nobody has a licence for ever, unless somebody else gave it.
+            // A timer element without a timeout was added by another program.
             let ours = |word: &str| word.matches(',').count() + 1 == word.matches("timeout").count();
             let mark = in_mark && word.starts_with("elements");
             if !mark || (in_licence && !ours(word)) {

@@ -1,13 +1,14 @@
-//! The guard: what this host may send to strangers, limited in its kernel.
+//! The SYN limit (`[guard]` in site.toml): an nftables limit on this host's new outbound connections.
 //!
 //! - [`rules`]: the ruleset, as text.
-//! - [`limiter`]: opening, licence, throttle, quarantine, repair.
+//! - [`limiter`]: installation, dead-man timer (the nft set `licence`), throttle, quarantine, repair.
 //!
-//! **Invariant.** The limit is in the kernel before it is needed and stays when the agent dies: without a
-//! living licence only the default rate and the allow-list leave the host.
+//! **Invariant.** The limit is installed before it is needed and stays if the agent dies. Once the dead-man
+//! timer expires, only the default rate and the allow-list leave the host.
 //!
-//! Deliberately absent: when to throttle, and any inbound rule. Root on this host can remove the table; that
-//! is noticed ([`limiter::Guard::verify`]) and is what the peers' layers are for. AF_XDP passes no hook at all.
+//! Deliberately absent: when to throttle, and inbound rules. Root can remove the table:
+//! [`limiter::Guard::verify`] detects that, and the peers are the next line of defence. AF_XDP bypasses all
+//! hooks.
 
 pub mod limiter;
 pub mod rules;

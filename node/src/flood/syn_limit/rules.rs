@@ -1,18 +1,18 @@
-//! The ruleset as text, a pure function of rung, uplink and policy.
+//! The SYN limit's nft ruleset: a pure function of fallback level, uplink and policy.
 //!
-//! **Invariant.** Each script is one nft transaction that adds what is missing and rewrites the chains: named
-//! counters and the licence survive it, and at no moment are the old rules gone and the new ones not there.
+//! **Invariant.** Each script is one atomic transaction that adds missing objects and rewrites the chains.
+//! Named counters and the dead-man timer survive it.
 //!
-//! Only a SYN without ACK is looked at, so answers (the web site) pass untouched. The netdev hook also judges
-//! frames whose kernel protocol is not what their header says, and tags in the frame (IPv4 without options):
-//! AF_PACKET lets a sender choose both. Not judged: fragments that split the TCP header, and double tags.
+//! Only SYNs without ACK are limited, so the site's replies pass. The netdev hook also matches frames whose
+//! kernel protocol differs from their header, and in-frame VLAN tags (IPv4 without options): AF_PACKET lets a
+//! sender choose both. Not matched: fragments that split the TCP header, and double tags.
 
 use crate::nfnetlink::Family;
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use stead_proto::guard::{GuardPolicy, Prefix, Rate};
 
-/// Where in the kernel the limit stands, best first.
+/// The fallback level: the hook that enforces the limit, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rung {
     /// The netdev egress hook (Linux 5.16): each path but AF_XDP.
@@ -34,7 +34,7 @@ impl fmt::Display for Rung {
 }
 
 impl Rung {
-    /// What it costs to stand here.
+    /// What this level fails to limit.
     #[must_use]
     pub const fn cost(self) -> &'static str {
         match self {
@@ -78,7 +78,7 @@ impl fmt::Display for Table {
 
 const PREFIX: &str = "stead_guard_";
 
-/// The tables of ours in `nft list tables` whose interfaces are no more.
+/// Our tables in `nft list tables` whose interfaces no longer exist.
 pub(super) fn orphans(listed: &str, living: &BTreeSet<u32>) -> Vec<Table> {
     let table = |line: &str| {
         let (family, name) = line.trim().strip_prefix("table ")?.split_once(' ')?;
@@ -160,7 +160,7 @@ pub(super) fn ruleset(table: &Table, uplink: &str, policy: &GuardPolicy) -> Stri
     rule("contained", &format!("udp sport {MESH_PORT} accept"));
     rule("contained", "ip daddr @friends4 accept");
     rule("contained", "ip6 daddr @friends6 accept");
-    // What the site answers (HTTP/3) comes from a port that only a service has.
+    // The site's UDP replies (HTTP/3) come from a privileged port.
     rule("contained", "udp sport < 1024 accept");
     rule("contained", "counter name refused drop");
     text

@@ -1,33 +1,30 @@
-//! SYN cookies: `net.ipv4.tcp_syncookies`, which governs IPv6 as well.
+//! SYN cookies: `net.ipv4.tcp_syncookies`, which also applies to IPv6.
 //!
-//! | value | means | we |
+//! | value | meaning | the agent |
 //! |---|---|---|
-//! | 0 | a full queue drops every visitor's SYN | set 1, say so, set back at the end |
-//! | 1 | a full queue answers with cookies | leave it |
-//! | 2 | every SYN is answered with a cookie | leave it |
+//! | 0 | a full queue drops every SYN | sets 1, warns, restores 0 on exit |
+//! | 1 | a full queue answers with cookies | leaves it |
+//! | 2 | every SYN is answered with a cookie | leaves it |
 //!
-//! **Invariant.** Only a 0 is changed, and set back only by [`Cookies::close`], while our 1 still stands. A killed agent
-//! leaves cookies on: that harms nobody.
+//! **Invariant.** Only a 0 is changed. Only [`Cookies::close`] restores it, and only if the value is still 1.
+//! A killed agent leaves cookies on, which is harmless.
 
 use std::{fmt, fs, io};
 
-/// Of the network namespace of the thread that reads or writes it.
+/// Refers to the calling thread's network namespace.
 const FILE: &str = "/proc/sys/net/ipv4/tcp_syncookies";
 const COST: &str = "without SYN cookies a flood of a few hundred SYNs a second locks every visitor out";
 
-/// What the operator should know about the cookies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CookieNotice {
     /// They were off; the agent switched them on.
     SwitchedOn,
     /// They are off, and the agent may not switch them on.
     Off {
-        /// Why not.
         why: String,
     },
-    /// Nobody can tell.
+    /// The setting cannot be read.
     Unknown {
-        /// Why not.
         why: String,
     },
 }
@@ -37,9 +34,9 @@ impl fmt::Display for CookieNotice {
         match self {
             Self::SwitchedOn => write!(
                 f,
-                "net.ipv4.tcp_syncookies was 0 and is 1 while the agent runs: {COST}; to make it last: \
-                 echo net.ipv4.tcp_syncookies=1 > /etc/sysctl.d/90-syncookies.conf, and look for who sets 0 \
-                 (ufw: /etc/ufw/sysctl.conf)"
+                "changed net.ipv4.tcp_syncookies from 0 to 1 while the agent runs: {COST}. Make it \
+                 permanent: echo net.ipv4.tcp_syncookies=1 > /etc/sysctl.d/90-syncookies.conf, and find \
+                 what sets 0 (ufw: /etc/ufw/sysctl.conf)"
             ),
             Self::Off { why } => write!(
                 f,
@@ -55,15 +52,15 @@ impl fmt::Display for CookieNotice {
     }
 }
 
-/// The cookies as this run of the agent found them.
+/// Remembers whether to restore the setting.
 #[derive(Debug)]
 pub struct Cookies {
-    /// Whether the 1 that stands there is ours.
+    /// Whether this agent enabled SYN cookies.
     ours: bool,
 }
 
 impl Cookies {
-    /// Switches them on where they are off.
+    /// Enables SYN cookies if they are off.
     #[must_use]
     pub fn open() -> (Self, Option<CookieNotice>) {
         let (ours, notice) = match read() {
@@ -77,19 +74,19 @@ impl Cookies {
         (Self { ours }, notice)
     }
 
-    /// Sets them back if they were switched on here and nobody changed them since.
+    /// Disables SYN cookies if this agent enabled them and the value is unchanged.
     ///
     /// # Errors
-    /// The kernel's, if it refuses; the cookies stay on then.
+    /// If the kernel refuses; cookies then stay on.
     pub fn close(self) -> io::Result<()> {
         if self.ours && read()? == 1 { fs::write(FILE, "0") } else { Ok(()) }
     }
 }
 
-/// The value that stands there now.
+/// The current value.
 ///
 /// # Errors
-/// The kernel's, if it has no such setting, or shows something that is no number.
+/// If the setting is missing or not a number.
 pub fn read() -> io::Result<u8> {
     fs::read_to_string(FILE)?.trim().parse().map_err(io::Error::other)
 }

@@ -1,29 +1,29 @@
-//! What the kernel's proxy tells of itself: its statistics, and listings of our table.
+//! Parses the kernel's SYN proxy statistics and the listings of our table.
 //!
-//! **Invariant.** Text that is not as expected gives nothing, never a wrong number.
+//! **Invariant.** Unexpected text yields nothing, never a wrong number.
 
 use std::{fs, net::SocketAddr};
 
-/// What the proxy has done lies here, in the network namespace of the thread that reads it.
+/// Refers to the calling thread's network namespace.
 const COUNTS: &str = "/proc/thread-self/net/stat/synproxy";
 
-/// What the proxy has done since the network namespace exists.
+/// The proxy's totals since the network namespace was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// SYNs that it answered with a cookie.
     pub syns: u64,
-    /// Right cookies that came back: handshakes.
+    /// ACKs with a valid cookie.
     pub handshakes: u64,
-    /// ACKs without a right cookie, which it dropped.
+    /// ACKs dropped for an invalid cookie.
     pub refused: u64,
 }
 
-/// What the proxy has done; `None` where the kernel has none.
+/// `None` if the kernel has no SYN proxy.
 #[must_use]
 pub fn counts() -> Option<Counts> {
     let text = fs::read_to_string(COUNTS).ok()?;
     let mut counts = Counts::default();
-    // A line for each processor, in hexadecimal: entries, SYNs, wrong cookies, right ones, …
+    // One line per CPU, in hexadecimal: entries, SYNs, invalid cookies, valid cookies, …
     for line in text.lines().skip(1) {
         let mut words = line.split_ascii_whitespace().skip(1);
         let mut next = || u64::from_str_radix(words.next()?, 16).ok();

@@ -1,20 +1,20 @@
-//! The shield: the defence against an inbound SYN flood.
+//! The defence against an inbound SYN flood (`shield` in configuration and nft names).
 //!
-//! - [`cookies`]: SYN cookies, the defence that is always on.
+//! - [`cookies`]: SYN cookies, which are always on.
 //! - [`queues`]: how full the listeners' accept queues are.
-//! - [`proxy`]: an nft SYNPROXY before the endpoint's ports, while somebody floods them.
+//! - [`proxy`]: an nft SYNPROXY in front of the endpoint's ports during a flood.
 //! - [`rules`]: its ruleset, as text.
 //!
-//! Cookies alone survive a flood, as long as the listener has the time to answer it. The proxy answers earlier, and
-//! only who answered back reaches the listener. In exchange every connection that it let in needs its sequence
-//! numbers translated for as long as it lives (see [`proxy`]), and a visitor whose handshake loses its last packet
-//! may hang (see [`rules`]): it is for floods that cookies do not carry.
+//! Cookies are enough as long as the listener has time to answer the flood. The proxy answers earlier, and
+//! only completed handshakes reach the listener. But a proxied connection needs sequence number translation
+//! for its whole life (see [`proxy`]), and a visitor whose final ACK is lost may hang (see [`rules`]). So the
+//! proxy is only for floods that cookies cannot handle.
 //!
-//! **Invariant.** Nothing that was there before is cut off: neither a connection by raising or lowering, nor a
-//! foreign rule by ours, nor a sysctl but `tcp_syncookies`, which is set back.
+//! **Invariant.** Turning the proxy on or off breaks no existing connection or firewall rule. The only sysctl
+//! changed is `tcp_syncookies`, which is restored.
 //!
-//! Deliberately absent: when to raise (`stead_proto::detect`'s inbound alarm), rate limits by source (sources
-//! of a flood are invented), and ports that this host only forwards to a container.
+//! Deliberately absent: when to turn it on (`stead_proto::detect`'s inbound alarm), rate limits by source
+//! (floods spoof it), and ports that this host only forwards to a container.
 
 pub mod cookies;
 mod counts;

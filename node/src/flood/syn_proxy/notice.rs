@@ -1,6 +1,6 @@
-//! What the shield has to tell the operator: sentences about this host, and errors.
+//! Warnings and errors of the SYN proxy.
 //!
-//! **Invariant.** Each says what is lost, and what to do about it.
+//! **Invariant.** Each message states the consequence and the remedy.
 
 use super::{
     cookies::CookieNotice,
@@ -10,21 +10,19 @@ use crate::nft::MISSING;
 use crate::sock_diag::DiagError;
 use std::{fmt, io};
 
-/// What remains, and what that costs, where the proxy cannot be had.
-const ALONE: &str = "a flood meets SYN cookies alone: visitors get in, but each SYN of the flood takes the \
-                     listener's time, and those without TCP timestamps lose window scaling and SACK";
+/// The consequence of running without the proxy.
+const ALONE: &str = "SYN cookies alone handle a flood: visitors get in, but every SYN loads the listener, and visitors \
+     without TCP timestamps lose window scaling and SACK";
 
-/// Something about this host that the operator should know.
+/// A warning about this host for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// About the SYN cookies.
     Cookies(CookieNotice),
-    /// The shield cannot be raised here.
+    /// The SYN proxy is unavailable.
     NoProxy {
-        /// Why not.
         why: String,
     },
-    /// An earlier run of the agent ended while its shield stood; it is lowered now.
+    /// An earlier agent exited with the proxy on. It is now off.
     Abandoned {
         /// How many addresses and ports it guarded.
         guarded: usize,
@@ -38,15 +36,15 @@ impl fmt::Display for Notice {
             Self::NoProxy { why } => write!(f, "{}; {ALONE}", no_proxy(why)),
             Self::Abandoned { guarded } => write!(
                 f,
-                "an earlier run of the agent left its shield before {guarded} addresses and ports; it is lowered, \
-                 and raised again if the flood goes on"
+                "an earlier agent left the SYN proxy on for {guarded} addresses and ports; it is now \
+                 off, and turns on again if the flood continues"
             ),
         }
     }
 }
 
 impl Notice {
-    /// What this host lacks: what that costs, and what would help.
+    /// The consequence of a missing feature, and the remedy.
     pub(crate) fn shortfall(&self) -> Option<(&'static str, String)> {
         match self {
             Self::NoProxy { why } => Some((ALONE, no_proxy(why))),
@@ -60,50 +58,43 @@ fn no_proxy(why: &str) -> String {
     if why == MISSING {
         return why.into();
     }
-    format!("no synproxy ({why}): it takes a kernel with CONFIG_NFT_SYNPROXY (`modprobe nft_synproxy`)")
+    format!("no synproxy ({why}): needs a kernel with CONFIG_NFT_SYNPROXY (`modprobe nft_synproxy`)")
 }
 
-/// The shield was not raised, lowered or looked after.
 #[derive(Debug, thiserror::Error)]
 pub enum ShieldError {
-    /// There is nothing to guard.
-    #[error("no address and port to put the shield before; give the endpoint's services ports")]
+    #[error("the SYN proxy has no address and port to protect; set ports for the endpoint's services")]
     Nothing,
-    /// Too many places.
-    #[error("{0} addresses and ports are more than one shield guards; {ALONE}")]
+    #[error("{0} addresses and ports are too many for the SYN proxy; {ALONE}")]
     TooMany(usize),
-    /// More connections than can be led past the proxy.
     #[error(
-        "{0} connections are open, and the shield can spare {BYPASS_MAX}: it stays down rather than cut any off; {ALONE}"
+        "the SYN proxy stays off: {0} connections are open and it can preserve only {BYPASS_MAX}; {ALONE}"
     )]
     Crowded(usize),
     /// The kernel or nft has no synproxy.
     #[error("{why}; {ALONE}", why = no_proxy(.0))]
     NoProxy(String),
-    /// Somebody drops the visitors' answers before they reach the proxy.
+    /// A firewall drops the visitors' ACKs before they reach the proxy.
     #[error(
-        "no visitor's answer reached the raised shield, so it was lowered: a foreign rule drops unknown ACKs before \
-         the input hook (look in `nft list ruleset` for `ct state invalid drop` or `new` without SYN at prerouting, \
-         and except the endpoint's ports); {ALONE}"
+        "the SYN proxy was turned off because no ACK reached it: a firewall rule drops unknown ACKs \
+         before the input hook. In `nft list ruleset`, find `ct state invalid drop` or `new` without SYN \
+         at prerouting, and exempt the endpoint's ports; {ALONE}"
     )]
     Starved,
-    /// The proxy answers nobody of one family.
+    /// The proxy answers no SYN of one address family.
     #[error(
-        "the kernel's synproxy answers no SYN over {family}: it drops those whose checksum the network card did not verify (IPv6, \
-         up to Linux 6.18 at least), so the shield leaves {family} alone until the agent starts again; see `ethtool -k` for rx-\
-         checksumming; {ALONE}"
+        "the SYN proxy answers no SYN over {family}, so it is off for {family} until the agent restarts. \
+         The kernel drops SYNs whose checksum the network card did not verify (IPv6, up to at least \
+         Linux 6.18): check rx-checksumming in `ethtool -k`; {ALONE}"
     )]
     Mute {
         /// `IPv4` or `IPv6`.
         family: &'static str,
     },
-    /// The kernel does not list connections.
-    #[error("the shield cannot see which connections to spare: {0}")]
+    #[error("cannot list the open connections for the SYN proxy: {0}")]
     Connections(#[from] DiagError),
-    /// nft refused something.
-    #[error("nft did not change the shield ({0}); its last state stands: see nft list table {TABLE}")]
+    #[error("nft failed ({0}), so the SYN proxy is unchanged: see `nft list table {TABLE}`")]
     Nft(String),
-    /// The cookies were not set back.
-    #[error("net.ipv4.tcp_syncookies could not be set back to 0 ({0}); it stays 1, which harms nobody")]
+    #[error("cannot restore net.ipv4.tcp_syncookies to 0 ({0}); it stays 1, which is harmless")]
     Cookies(io::Error),
 }

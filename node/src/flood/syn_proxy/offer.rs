@@ -1,16 +1,15 @@
-//! What the listener itself would offer in its SYN-ACK, so that the proxy offers the same.
+//! Finds the TCP options of the listener's SYN-ACK, so that the proxy offers the same.
 //!
-//! | option | from |
+//! | option | source |
 //! |---|---|
-//! | MSS | the uplink's MTU, without the headers (a listener's own `TCP_MAXSEG` is not seen) |
-//! | timestamps, SACK | `net.ipv4.tcp_timestamps`, `net.ipv4.tcp_sack`, which are all that the kernel goes by |
-//! | window scaling | what a connection of that port was given; if none tells, what a connection over loopback is given; else the kernel's formula |
+//! | MSS | the uplink's MTU minus headers (a listener's `TCP_MAXSEG` is not visible) |
+//! | timestamps, SACK | `net.ipv4.tcp_timestamps` and `net.ipv4.tcp_sack`, as for the kernel |
+//! | window scaling | an existing connection; else a loopback connection; else the kernel's formula |
 //!
-//! Scaling is the one that must be right: the listener chooses its own shift when the proxy dials it, but
-//! the visitor goes by the proxy's. A shift too large would make the visitor send beyond the window, one
-//! too small would slow its uploads.
+//! Scaling must be exact: the listener chooses its own shift, but the visitor uses the proxy's. Too large a
+//! shift lets the visitor overrun the window; too small a shift slows uploads.
 //!
-//! **Invariant.** It is never asked of anybody but this host, and asking is over after [`ASK_WAIT`] for each port.
+//! **Invariant.** Only local addresses are probed, for at most [`ASK_WAIT`] per port.
 
 use super::rules::Offer;
 use crate::sock_diag::{Diag, Entry};
@@ -20,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-/// For a connection over loopback; a listener whose queue is full of a flood may not answer at all.
+/// A flooded listener may never answer the loopback connection.
 const ASK_WAIT: Duration = Duration::from_millis(100);
 const MTU: u16 = 1_500;
 const MTU_MIN: u16 = 576;
@@ -29,7 +28,7 @@ const HEADERS6: u16 = 60;
 /// `TCP_MAX_WSCALE` of `net/tcp.h`.
 const WSCALE_MAX: u32 = 14;
 
-/// For one guarded address and port, of which these connections are known.
+/// The options for `to`, given its existing connections.
 pub(super) fn offer(uplink: &str, to: SocketAddr, known: &[Entry], diag: &mut Diag) -> Offer {
     let timestamps = setting("ipv4/tcp_timestamps") != Some(0);
     // Without timestamps a cookie has no room for it.
@@ -50,13 +49,13 @@ fn mss(uplink: &str, address: IpAddr) -> u16 {
     mtu.unwrap_or(MTU).max(MTU_MIN).saturating_sub(headers)
 }
 
-/// The shift that a connection to this place was given.
+/// The shift of an existing connection to `to`.
 fn given(to: SocketAddr, known: &[Entry]) -> Option<u8> {
     known.iter().filter(|entry| entry.flow.local == to).find_map(|entry| entry.offered?.wscale)
 }
 
 fn ask(to: SocketAddr, diag: &mut Diag) -> Option<u8> {
-    // Whoever cannot bind to an address does not have it, and would ask a stranger.
+    // Binding fails unless the address is local, so no other host is probed.
     UdpSocket::bind((to.ip(), 0)).ok()?;
     let stream = TcpStream::connect_timeout(&to, ASK_WAIT).ok()?;
     let asked = stream.local_addr().ok()?;

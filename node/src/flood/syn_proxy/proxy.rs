@@ -1,27 +1,26 @@
-//! The proxy before the endpoint's ports: raised while somebody floods them, lowered after it.
+//! Turns the SYN proxy on during a flood and off afterwards.
 //!
-//! | stage | what stands in the kernel | ends with |
+//! | stage | in the kernel | ends with |
 //! |---|---|---|
-//! | lowered | nothing | [`Shield::raise`] |
-//! | raised | the proxy, around all connections that were there before | [`Shield::lower`] |
-//! | draining | the proxy's chain, which no SYN reaches: it translates for connections that it let in | the last of them |
+//! | lowered (off) | nothing | [`Shield::raise`] |
+//! | raised (on) | the proxy, bypassed by older connections | [`Shield::lower`] |
+//! | draining | the proxy's chain, which only translates for proxied connections | the last such connection |
 //!
-//! What happens to whom:
-//! - Connections from before the raising are read from the kernel (`sock_diag`) and pass the proxy by. They are
-//!   read a second time when the rules stand, for those that came about in between.
-//! - Handshakes that straddle the raising hold a cookie of the kernel's. The proxy would understand it, but not its
-//!   timestamp, so for a few seconds such ACKs go to the listener, told apart by that timestamp. Draining waits for
-//!   those connections, too: only the kernel knows that they could do without.
-//! - Handshakes that straddle the lowering hold the proxy's cookie, and are ended by the proxy.
-//! - Connections that the proxy let in live on while it drains, for days if need be. What that costs: conntrack
-//!   is on for the host, as with any stateful firewall.
+//! - Existing connections are listed with `sock_diag` and bypass the proxy. They are listed again once the
+//!   rules are in place, to catch those opened in between.
+//! - A handshake in progress when the proxy starts has a kernel cookie. The proxy would accept the cookie but
+//!   misread its timestamp, so for a few seconds such ACKs, recognised by the timestamp, go to the listener.
+//!   Draining waits for these connections too: only the kernel knows that they are not proxied.
+//! - A handshake in progress when the proxy stops has the proxy's cookie, and the proxy completes it.
+//! - Proxied connections continue during draining, for days if necessary. Conntrack stays on for that time,
+//!   as with any stateful firewall.
 //!
-//! A killed agent leaves the shield as it was. The next [`Shield::open`] lowers it, since nobody knows whether the
-//! flood goes on; the alarm raises it again within a second or two. All connections of that moment are then
-//! taken for the proxy's, so draining may take longer, but cuts nobody off.
+//! A killed agent leaves the proxy unchanged. The next [`Shield::open`] turns it off; if the flood continues,
+//! the alarm turns it on again within two seconds. All open connections then count as proxied, so draining
+//! may take longer but breaks none.
 //!
-//! **Invariant.** The table is only deleted when no connection is left that needs it, or by [`remove`]. Foreign
-//! tables and sysctls are never touched (see [`super::cookies`] for the one exception).
+//! **Invariant.** The table is deleted only when no connection needs it, or by [`remove`]. Other tables and
+//! sysctls are never touched (see [`super::cookies`] for the one exception).
 
 use super::cookies::Cookies;
 use super::counts::{Counts, counts, packets, places};
@@ -37,31 +36,29 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Addresses and ports that one shield guards.
+/// The limit on protected pairs of address and port.
 pub const GUARDED_MAX: usize = 64;
-/// After this long without a single answer, somebody else drops them …
+/// After this long without any ACK, a firewall is assumed to drop them …
 const STARVED_AFTER: Duration = Duration::from_secs(5);
-/// … if so many SYNs were answered, and there were visitors before.
+/// … if this many SYNs were answered and there were visitors before.
 const STARVED_SYNS: u64 = 100;
-/// After that it is not tried again for a while.
+/// How long the proxy then stays off.
 const STARVED_PAUSE: Duration = Duration::from_secs(600);
-/// A family of which so many SYNs came to the proxy without one answer is left alone.
+/// The proxy is turned off for an address family after this many SYNs without any answer.
 const MUTE_SYNS: u64 = 5;
-/// Where the shield is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Nothing of it is in the kernel.
+    /// Off: no rules are installed.
     Lowered,
     /// The proxy answers every SYN.
     Raised,
     /// SYNs go to the listeners again; connections that the proxy let in are still translated.
     Draining {
-        /// How many are left.
         connections: usize,
     },
 }
 
-/// The shield of one host. For one thread of ordinary priority, inside the endpoint's network namespace.
+/// The SYN proxy of one host. Use it from one thread of normal priority, in the endpoint's network namespace.
 #[derive(Debug)]
 pub struct Shield {
     uplink: String,
@@ -70,11 +67,11 @@ pub struct Shield {
     guarded: BTreeSet<SocketAddr>,
     /// Families that the kernel's proxy does not answer.
     mute: BTreeSet<Family>,
-    /// Connections that pass the proxy by.
+    /// Connections that bypass the proxy.
     bypass: BTreeSet<Flow>,
-    /// Connections that may need the proxy although they pass it by, or although they are not guarded any more.
+    /// Connections that may need the proxy although they bypass it or their port is no longer protected.
     owed: BTreeSet<Flow>,
-    /// How many needed the proxy when that was looked at last.
+    /// How many connections needed the proxy at the last check.
     needing: usize,
     starved_last: Option<Instant>,
 }
@@ -115,9 +112,9 @@ enum Stage {
 }
 
 impl Shield {
-    /// Switches SYN cookies on, tries whether the proxy can be had, and lowers what an earlier run left.
+    /// Enables SYN cookies, checks that the proxy is available, and turns off one left by an earlier run.
     ///
-    /// Nothing is raised. Takes some tens of milliseconds.
+    /// Takes tens of milliseconds.
     #[must_use]
     pub fn open(uplink: &str) -> (Self, Vec<Notice>) {
         let (cookies, notice) = Cookies::open();
@@ -140,13 +137,13 @@ impl Shield {
         (shield, notices)
     }
 
-    /// Puts the proxy before exactly these addresses and ports; what it guarded else it guards no more.
+    /// Turns the proxy on for exactly these addresses and ports.
     ///
-    /// Takes some tens of milliseconds, a second with ten thousands of connections, and never more than the
-    /// deadlines of nft and of the kernel (about 25 s in all).
+    /// Takes tens of milliseconds, or a second with tens of thousands of connections. The nft and kernel
+    /// deadlines bound it to about 25 s.
     ///
     /// # Errors
-    /// [`ShieldError`]. The shield then is what it was before: lowered, or before the former places.
+    /// [`ShieldError`]; the proxy is then unchanged.
     pub fn raise(&mut self, endpoints: &[(IpAddr, Vec<u16>)]) -> Result<(), ShieldError> {
         let places = endpoints.iter().flat_map(|(address, ports)| {
             ports.iter().map(|port| SocketAddr::new(address.to_canonical(), *port))
@@ -183,7 +180,7 @@ impl Shield {
             .iter()
             .map(|to| Guarded { to: *to, offer: offer::offer(&self.uplink, *to, &known, &mut diag) })
             .collect();
-        // Asking the listeners took a moment: what came about meanwhile is bypassed, too.
+        // More connections may have opened while the listeners were probed.
         let known = connections(&mut diag, &guarded)?;
         let mut bypass: BTreeSet<_> = known.iter().map(|entry| entry.flow).collect();
         let before = counts().unwrap_or_default();
@@ -203,10 +200,10 @@ impl Shield {
         Ok(())
     }
 
-    /// Sends SYNs to the listeners again. [`Self::tend`] takes the rest away when nobody needs it any more.
+    /// Sends SYNs to the listeners again. [`Self::tend`] removes the table once it has drained.
     ///
     /// # Errors
-    /// [`ShieldError::Nft`]; the shield then is still raised, and the call may be repeated.
+    /// [`ShieldError::Nft`]; the proxy then stays on, and the call can be retried.
     pub fn lower(&mut self) -> Result<(), ShieldError> {
         if !self.is_raised() {
             return Ok(());
@@ -216,11 +213,11 @@ impl Shield {
         Ok(())
     }
 
-    /// To be called about once a second: ends the draining, and lowers a shield that keeps visitors out.
+    /// Finishes draining, and turns off a proxy that blocks visitors. Call about once a second.
     ///
     /// # Errors
-    /// [`ShieldError::Starved`] when the shield was lowered for that, [`ShieldError::Mute`] when it was for one
-    /// family; else what went wrong with looking, which is tried again with the next call.
+    /// [`ShieldError::Starved`] if the proxy was turned off, [`ShieldError::Mute`] if only for one address
+    /// family. Any other error is a failed check, which the next call retries.
     pub fn tend(&mut self) -> Result<State, ShieldError> {
         match self.stage {
             Stage::Lowered => {}
@@ -237,7 +234,6 @@ impl Shield {
         Ok(self.state())
     }
 
-    /// Where it is, as of the last call.
     #[must_use]
     pub fn state(&self) -> State {
         match self.stage {
@@ -253,8 +249,8 @@ impl Shield {
         matches!(self.stage, Stage::Raised { .. })
     }
 
-    /// Lowers it, and sets the cookies back. Tells [`State::Draining`] if connections need what then stays in the
-    /// kernel; the next [`Self::open`] takes it away in time, and so does [`remove`], which cuts them off.
+    /// Turns the proxy off and restores the cookie setting. Returns [`State::Draining`] if connections still
+    /// need the table. The next [`Self::open`] continues draining; [`remove`] breaks these connections.
     ///
     /// # Errors
     /// [`ShieldError`]. Everything that could be done was done.
@@ -275,7 +271,7 @@ impl Shield {
         self.guarded.iter().map(SocketAddr::port).collect()
     }
 
-    /// Lowers what an earlier run left, whatever stage it was in.
+    /// Turns off a proxy left by an earlier run, in any stage.
     fn adopt(&mut self) -> Option<Notice> {
         let table = format!("table {TABLE}");
         if !nft::list(&["list", "tables"]).is_ok_and(|tables| tables.lines().any(|line| line == table)) {
@@ -285,7 +281,7 @@ impl Shield {
             .map(|set| nft::list(&["-n", "list", "set", "inet", "stead_shield", set]));
         self.guarded = listed.iter().flatten().flat_map(|text| places(text)).collect();
         let guarded = self.guarded.len();
-        // Whatever is left of it, an unknown table of our name must not go on dropping.
+        // A leftover table must not keep dropping packets, even if it is damaged.
         if let Err(why) = nft::run(&rules::lowered(&self.ports())) {
             tracing::warn!(why, "cannot end the SYN proxy of an earlier agent gracefully; it was deleted");
             if let Err(why) = nft::run(&rules::removal()) {
@@ -297,7 +293,7 @@ impl Shield {
         Some(Notice::Abandoned { guarded })
     }
 
-    /// Guards no more what the kernel's proxy does not answer for.
+    /// Stops proxying an address family that the kernel's proxy does not answer.
     fn leave_the_mute(&mut self) -> Result<(), ShieldError> {
         let listed =
             nft::list(&["list", "counters", "table", "inet", "stead_shield"]).map_err(ShieldError::Nft)?;
@@ -321,7 +317,7 @@ impl Shield {
         let now = self.owed_now(&mut Diag::open()?)?;
         self.needing = now.len();
         if !complete && since.elapsed() <= GRACE {
-            // The proxy may still end a handshake that it began.
+            // The proxy may still complete a handshake that it began.
             return Ok(());
         }
         self.owed = now;
@@ -364,7 +360,7 @@ fn is_starved(before: Counts) -> bool {
     silent && now.syns.saturating_sub(before.syns) >= STARVED_SYNS
 }
 
-/// Takes everything out of the kernel at once: for who uninstalls the agent. Connections that the proxy let in break.
+/// Deletes the table at once, for uninstalling. Proxied connections break.
 ///
 /// # Errors
 /// [`ShieldError::Nft`] if the table could not be deleted.
@@ -381,7 +377,7 @@ fn connections(diag: &mut Diag, guarded: &BTreeSet<SocketAddr>) -> Result<Vec<En
     Ok(found)
 }
 
-/// Leads past the proxy what came about between the list and the rules.
+/// Adds to the bypass the connections opened between listing them and installing the rules.
 fn spare_latecomers(
     diag: &mut Diag,
     guarded: &BTreeSet<SocketAddr>,
@@ -395,12 +391,12 @@ fn spare_latecomers(
     Ok(late)
 }
 
-/// Somebody from outside who completed a handshake.
+/// Whether this is a completed handshake from another host.
 fn is_visitor(entry: &Entry) -> bool {
     entry.offered.is_some() && entry.flow.remote.ip() != entry.flow.local.ip()
 }
 
-/// Something harmless that uses everything that the shield needs.
+/// A harmless ruleset that uses every kernel feature that the proxy needs.
 fn sample_ruleset() -> String {
     let offer = Offer { mss: 1_460, wscale: Some(7), timestamps: true, sack: true };
     let of = |address: IpAddr| Guarded { to: SocketAddr::new(address, 9), offer };

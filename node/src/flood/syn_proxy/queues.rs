@@ -1,7 +1,6 @@
-//! How full the accept queues of the endpoint's ports are: the connections that wait for the application.
+//! The accept queues of the endpoint's ports: connections that wait for the application.
 //!
-//! A full queue of a calm network is a slow application; a flood does not fill it, because what floods never
-//! completes a handshake.
+//! A full queue means a slow application. A SYN flood cannot fill it, because it completes no handshake.
 //!
 //! **Invariant.** Reading changes nothing and walks listeners only, so that it may be done every second.
 
@@ -14,14 +13,14 @@ pub struct Queue {
     pub port: u16,
     /// Connections that wait to be accepted.
     pub used: u32,
-    /// How many may: `listen`'s backlog, cut to `net.core.somaxconn`. The kernel takes one more.
+    /// The `listen` backlog, capped at `net.core.somaxconn`. The kernel accepts one more.
     pub max: u32,
 }
 
-/// The queues of these ports, in the order of the ports; a port without a listener has none.
+/// The queues of `ports`, in order. A port without a listener has none.
 ///
 /// # Errors
-/// [`DiagError`] if the kernel does not tell.
+/// [`DiagError`] if the listeners cannot be listed.
 pub fn queues(ports: &[u16]) -> Result<Vec<Queue>, DiagError> {
     let mut diag = Diag::open()?;
     let mut queues = Vec::new();

@@ -1,40 +1,41 @@
-//! The ruleset as text, a pure function of what is guarded and of the connections that are there already.
+//! The SYN proxy's nft ruleset: a pure function of the protected ports and the existing connections.
 //!
-//! | packet to a guarded address and port | chain | then |
+//! | packet to a protected port | chain | result |
 //! |---|---|---|
-//! | SYN of a new connection | `syn`, *after* everybody's filters | the proxy answers with a cookie; it goes no further |
-//! | ACK of no known connection | `ack`, *before* everybody's filters | right cookie: the proxy dials the listener; else dropped |
-//! | of a connection that conntrack knows | – | goes its way |
-//! | of a connection that was there before (`bypass`) | – | goes its way |
+//! | SYN of a new connection | `syn`, *after* all filters | the proxy consumes it and answers with a cookie |
+//! | ACK of no known connection | `ack`, *before* all filters | valid cookie: the proxy dials the listener; else dropped |
+//! | known to conntrack | – | passes |
+//! | of an older connection (`bypass`) | – | passes |
 //!
-//! Who may not come in by the host's own firewall gets no cookie, because its filters see the SYN first; and who has
-//! a cookie passed them, so that `ct state invalid drop` and "new but not SYN" rules need not see the ACK.
+//! The host's firewall sees the SYN first, so a blocked client gets no cookie. A client with a cookie has
+//! passed the firewall, so `ct state invalid drop` and "new but not SYN" rules need not see its ACK.
 //!
-//! SYNs are *not* marked `notrack`, as manuals for routers say: an untracked SYN dies in every firewall that
-//! says `ct state new accept`. A packet that the proxy takes is never confirmed, so it has no entry in the
-//! table either way. For the same reason `nf_conntrack_tcp_loose` stays as it is: both states of an unknown ACK
-//! (`new` and `invalid`) go to the proxy.
+//! Contrary to the usual advice for routers, SYNs are *not* marked `notrack`: a firewall based on `ct state
+//! new accept` would drop them. A packet that the proxy consumes is never confirmed, so it uses no conntrack
+//! entry anyway. `nf_conntrack_tcp_loose` also stays unchanged: an unknown ACK goes to the proxy whether it
+//! is `new` or `invalid`.
 //!
-//! When a cookie came back, the kernel's proxy dials the listener from the visitor's address, over loopback. Two of
-//! these packets need help, in `dialled` and `tracked`:
-//! - Its ACK carries a timestamp that is already the listener's, and then has it translated once more. Since
-//!   Linux 6.15 listeners refuse that (`TcpExt:TSEcrRejected`), and handshakes stall for seconds: 1 of 250, of those
-//!   that meet a full queue most. What conntrack does not see is not translated.
-//! - Conntrack then has no ACK of the visitor's until the first data, and would forget a quiet visitor after a minute.
-//!   With a timeout of its own it is `QUIET_S` seconds.
+//! After a valid cookie, the proxy dials the listener over loopback, from the visitor's address. That needs
+//! two workarounds:
+//! - `dialled`: the proxy's ACK already has the listener's timestamp, which is then translated again. Since
+//!   Linux 6.15 listeners reject that (`TcpExt:TSEcrRejected`), and handshakes stall for seconds: 1 in 250,
+//!   or most of them if the queue is full. An untracked ACK is not translated.
+//! - `tracked`: conntrack then sees no ACK until the first data, and would forget an idle visitor after a
+//!   minute. A custom timeout extends that to `QUIET_S` seconds.
 //!
-//! The proxy opens no window before the listener answered, so a visitor whose ACK was lost, or whose dial was, can
-//! only probe; Linux does so with an ACK one short of the right number. A probe is known by its having come before
-//! (`again`) or by the dial that conntrack knows, and gets the number it should have (`probe`). What remains is the
-//! kernel's: if the ACK was lost and the visitor's MSS is not the largest that a cookie knows (1460; 8940 over IPv6),
-//! its first probe fits the cookie of the next larger MSS, and the connection hangs, one byte short.
+//! The proxy advertises a zero window until the listener answers. If the visitor's ACK or the dial is lost,
+//! the visitor can only send window probes, which on Linux have a sequence number that is one too low. A
+//! probe is recognised by a repeated flow (`again`) or by the dial's conntrack entry, and `probe` corrects
+//! its number. One kernel limitation remains: if the ACK was lost and the visitor's MSS is not the largest
+//! that a cookie encodes (1460; 8940 for IPv6), the first probe matches the cookie of the next larger MSS,
+//! and the connection hangs, one byte short.
 //!
-//! What the proxy is asked and what it answers is counted for each family, because the kernel's proxy drops IPv6 SYNs
-//! whose checksum the NIC did not verify (it takes them for IPv4), without counting them anywhere.
+//! SYNs and answers are counted per address family, because the kernel's proxy silently drops IPv6 SYNs whose
+//! checksum the NIC did not verify (it checks them as IPv4).
 //!
-//! **Invariant.** Each script is one transaction, and only ever about the table `TABLE`. While a connection lives
-//! that the proxy let in, the chain `proxy` stands, reachable or not: with it go the kernel's hooks that
-//! translate sequence numbers and timestamps.
+//! **Invariant.** Each script is one transaction and touches only `TABLE`. The chain `proxy` stays, even if
+//! unreachable, while any proxied connection lives: deleting it removes the kernel hooks that translate
+//! sequence numbers and timestamps.
 
 use crate::sock_diag::Flow;
 use std::{
@@ -44,25 +45,25 @@ use std::{
     time::Duration,
 };
 
-/// Our table.
 pub(super) const TABLE: &str = "inet stead_shield";
-/// Connections that may be there when the shield is raised: about 10 MB of kernel memory.
+/// The limit on open connections when the proxy starts: about 10 MB of kernel memory.
 pub const BYPASS_MAX: usize = 1 << 16;
-/// Those that the kernel may add by itself while handshakes straddle the raising.
+/// Room for the entries that the kernel adds for handshakes in progress.
 const BYPASS_SPARE: usize = 1 << 12;
-/// How long a handshake may straddle the raising or lowering.
+/// How long a handshake in progress may take after the proxy starts or stops.
 pub(super) const GRACE: Duration = Duration::from_secs(4);
-/// The timestamps that the proxy may have given to who answers within the grace, around the moment of raising.
+/// The range of timestamps, around its start, that the proxy can issue during the grace period.
 const CLOCK_BEFORE_MS: u32 = 1_000;
 const CLOCK_AFTER_MS: u32 = 20_000;
-/// A visitor who is let in and neither says nor hears anything for so long is forgotten.
+/// Conntrack forgets a new proxied connection that stays idle for this long.
 const QUIET_S: u32 = 300;
-/// How long a flow is remembered whose ACK came and did not make it known, and how many of them.
+/// Lifetime and size of the set of flows whose ACK created no connection.
 const AGAIN_S: u32 = 15;
 const AGAIN_MAX: usize = 1 << 16;
-/// Bits over which a probe's number may carry; one of 2^16 carries further and waits for the next.
+/// How far the increment of a probe's sequence number can carry. One in 2^16 carries further and waits for
+/// the next probe.
 const CARRY_BITS: u32 = 16;
-/// Before conntrack (-200), and before whoever marks packets in its place (-300).
+/// Before conntrack (-200) and raw (-300).
 const DIALLED_PRIORITY: i32 = -310;
 /// Before mangle (-150) and all filters, after conntrack.
 const ACK_PRIORITY: i32 = -180;
@@ -73,7 +74,7 @@ const SYN_PRIORITY: i32 = 200;
 pub(super) const COUNTERS: [&str; 4] = ["asked4", "asked6", "answered4", "answered6"];
 const FLAGS: &str = "tcp flags & (fin | syn | rst | ack)";
 
-/// What the proxy offers in the listener's place.
+/// The TCP options that the proxy offers on behalf of the listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Offer {
     /// Largest segment that we take, in bytes.
@@ -86,19 +87,18 @@ pub struct Offer {
     pub sack: bool,
 }
 
-/// An address and port before which the proxy stands.
+/// A protected address and port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Guarded {
-    /// The endpoint's address and a port of it.
     pub to: SocketAddr,
-    /// What to offer there.
     pub offer: Offer,
 }
 
-/// Replaces whatever was there: the proxy before `guarded`, around `bypass`.
+/// Replaces the table with a proxy for `guarded` that exempts the connections in `bypass`.
 ///
-/// `clock_ms` is `CLOCK_MONOTONIC` in milliseconds, modulo 2³²: the proxy's timestamps. The kernel's own have a
-/// random offset (but with `tcp_timestamps=2`, where the proxy reads them right), which tells whose cookie an ACK brings.
+/// `clock_ms` is `CLOCK_MONOTONIC` modulo 2³², the clock of the proxy's timestamps. The kernel's own
+/// timestamps have a random offset, which shows which of the two issued a cookie. With `tcp_timestamps=2`
+/// there is no offset, and the proxy reads both correctly.
 #[must_use]
 pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> String {
     let mut text = removal();
@@ -182,11 +182,11 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
     text += &rules("probe", &probe());
     text += &rules("syn", &syn);
     for (word, set) in [("ip", "4"), ("ip6", "6")] {
-        // Whose source is somebody else's address is the proxy's; others are this host's own visits.
+        // Loopback packets with a remote source come from the proxy; the others come from local clients.
         let to = format!("{word} daddr . tcp dport @guarded{set} fib saddr type != local");
         let dialled = format!("oif lo {FLAGS} == ack {to} notrack");
         let tracked = format!("oif lo {FLAGS} == syn ct state new {to} ct timeout set \"quiet{set}\"");
-        // Of what conntrack knows only the proxy's answers are, and those of listeners that it dialled.
+        // Conntrack knows only the SYN-ACKs of the proxy and of listeners that it dialled.
         let from = format!("{word} saddr . tcp sport @guarded{set}");
         let answered = format!("{FLAGS} == syn | ack ct state established {from} counter name answered{set}");
         text += &rules("dialled", &[dialled]);
@@ -195,8 +195,8 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
     text
 }
 
-/// SYNs go to the listeners again. The proxy only ends the handshakes that it began, for `GRACE`; then nothing
-/// is dropped any more, and the table waits for [`removal`].
+/// Sends SYNs to the listeners again. For `GRACE` the proxy still completes its handshakes. After that
+/// nothing is dropped, and the table waits for [`removal`].
 #[must_use]
 pub fn lowered(ports: &BTreeSet<u16>) -> String {
     let mut ack = ack_of_nobody();
@@ -208,7 +208,7 @@ pub fn lowered(ports: &BTreeSet<u16>) -> String {
     )
 }
 
-/// Lets more connections pass the proxy by.
+/// Adds connections to the bypass.
 #[must_use]
 pub fn more_bypass(flows: &BTreeSet<Flow>) -> String {
     let mut text = String::new();
@@ -232,7 +232,7 @@ pub fn removal() -> String {
     format!("add table {TABLE}\ndelete table {TABLE}\n")
 }
 
-/// What of the ACKs is none of the proxy's business.
+/// Rules that skip everything except ACKs of unknown connections.
 fn ack_of_nobody() -> Vec<String> {
     vec![
         "iif lo return".into(),
@@ -243,10 +243,11 @@ fn ack_of_nobody() -> Vec<String> {
     ]
 }
 
-/// What an ACK of no known connection is: a handshake's end, or a probe after that was lost.
+/// Classifies an unknown ACK: the end of a handshake, or a window probe after that ACK was lost.
 fn answer() -> Vec<String> {
     let mut rules = vec!["ct state new ct status confirmed goto probe".into()];
-    // Without payload, with and without timestamps: others than Linux probe with a byte and the right number.
+    // Lengths of an empty segment without and with timestamps. Other systems than Linux probe with one byte
+    // and the correct number.
     for (word, set, lengths) in [("ip", "4", "40, 52"), ("ip6", "6", "20, 32")] {
         let flow = flow_words(word);
         rules.push(format!("{word} length {{ {lengths} }} {flow} @again{set} goto probe"));
