@@ -1,10 +1,10 @@
-//! Keeps visitors on this server where a container runtime would forward them.
+//! Stops a container runtime from forwarding visitors past the holding page.
 //!
-//! Docker and Podman publish a port by another destination (DNAT), before the kernel looks for a socket. Whoever gives a connection its
-//! destination first is not overruled: so a rule before theirs gives it the one that it has.
+//! Docker and Podman publish ports with DNAT, which runs before the socket lookup. The first DNAT of a
+//! connection wins, so an earlier rule maps the destination to itself.
 //!
-//! **Invariant.** The rule is gone as soon as the page or the agent is: its table belongs to a running `nft` (`flags owner`, Linux 5.12),
-//! which ends with its input.
+//! **Invariant.** The rule ends with the page or the agent: its table is owned by a running `nft` (`flags
+//! owner`, Linux 5.12), which exits when its input closes.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,16 +21,15 @@ use crate::nft;
 
 /// How long `nft` may take for an answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// What stands in the rules of whoever gives connections another destination. Without any, the kernel need not keep track of connections
-/// for our sake.
+/// Identifies a DNAT chain. If there is none, our rule would only turn on conntrack needlessly.
 const FORWARDS: &str = "type nat hook prerouting";
 
-/// The rule, for as long as this lives.
+/// The `nft` process that owns the rule.
 #[derive(Debug)]
 pub(super) struct Kept(Child);
 
 impl Kept {
-    /// Keeps new connections to `ports` of `address` here; does nothing if nobody would forward any.
+    /// Keeps new connections to `ports` of `address` local. Does nothing if the host has no DNAT chain.
     pub(super) async fn start(address: IpAddr, ports: &BTreeSet<u16>) -> io::Result<Option<Self>> {
         let chains = spawn_blocking(|| nft::list(&["list", "chains"]));
         if !timeout(ANSWER_MAX, chains).await??.map_err(io::Error::other)?.contains(FORWARDS) {
@@ -38,7 +37,7 @@ impl Kept {
         }
         let (reader, writer) = io::pipe()?;
         let mut nft = Command::new("nft");
-        // It keeps a history of what is typed at home.
+        // Interactive nft writes a history file to `HOME`.
         nft.arg("--interactive").env("HOME", "/nonexistent").kill_on_drop(true);
         nft.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer);
         let mut kept = Self(nft.spawn()?);
@@ -77,10 +76,10 @@ impl Kept {
         Err(io::ErrorKind::UnexpectedEof.into())
     }
 
-    /// Lets the runtime forward them again; it does by the time when this returns.
+    /// Removes the rule. Forwarding works again when this returns.
     pub(super) async fn end(mut self) {
         if let Err(error) = self.0.kill().await {
-            tracing::warn!(%error, "nft does not end: visitors cannot reach published ports of containers");
+            tracing::warn!(%error, "cannot stop nft: visitors cannot reach published ports of containers");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! The holding page: what visitors get when nothing healthy is left behind an endpoint.
+//! The holding page: the error page that visitors get when an endpoint has no healthy node.
 //!
-//! Every HTTP request to the endpoint's address is answered `503 Service Unavailable` with `Retry-After`:
-//! for a search engine that means "come back later", where a refused connection or a 404 means "forget it".
+//! Every HTTP request gets `503 Service Unavailable` with `Retry-After`. Search engines then retry later,
+//! whereas a refused connection or a 404 makes them drop the site.
 //!
 //! | the application | with BPF | without |
 //! |---|---|---|
@@ -9,18 +9,17 @@
 //! | hangs and holds its port | steered | [`HoldingError::PortTaken`] |
 //! | wants its port again | takes it | cannot, until [`Holding::stop`] |
 //!
-//! *Steered*: a program in the kernel's socket lookup hands the connections to a socket of ours on the loopback
-//! address; the port itself is never touched. It is tried first, always, since a restarted application that
-//! finds its port taken would never come back. *Bound*: we listen on the address and port ourselves; stop it
-//! before the application is restarted. Either way, visitors whom a container runtime would forward are kept here (`keep.rs`).
+//! *Steered*: a BPF socket lookup program redirects connections to our loopback socket and leaves the port
+//! free. This is always tried first, since an application cannot restart while its port is taken. *Bound*: we
+//! listen on the port itself, so stop the page before restarting the application. In both cases
+//! `dnat_override.rs` prevents forwarding to containers.
 //!
-//! **TLS.** There is no certificate here, so there is no page on ports that speak TLS
-//! ([`TLS_PORTS`]): they are closed (refused when steered, left alone when bound) while the page stands, and a TLS
-//! handshake on any other port is hung up on. A site that is only reached through `https://` shows its visitors
-//! their browser's own message until its certificate can be used here.
+//! **TLS.** The agent has no certificate, so there is no page on [`TLS_PORTS`]: they are refused when steered
+//! and untouched when bound. A TLS handshake on another port is closed. HTTPS visitors see their browser's
+//! error message.
 //!
-//! **Invariant.** The page can be prepared on a node that does not have the address: it is answered from the
-//! moment on that the address is there, and kept from the application not a moment after `stop`.
+//! **Invariant.** The page can start before the node has the address, and answers as soon as the address
+//! arrives. After `stop`, all connections reach the application.
 
 mod keep;
 mod page;
@@ -50,7 +49,6 @@ use tokio::time::timeout;
 /// Ports of one address that may be held.
 pub const PORTS_MAX: usize = 16;
 
-/// Connections that wait for being accepted.
 const BACKLOG: i32 = 1_024;
 /// Loading a program takes milliseconds; a kernel that takes longer is not waited for.
 const STEER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -64,40 +62,33 @@ pub enum Means {
     Bound,
 }
 
-/// Why the page cannot be shown.
 #[derive(Debug, thiserror::Error)]
 pub enum HoldingError {
-    /// No port that the page could be shown on.
-    #[error("no port for the holding page: give the endpoint a port other than {TLS_PORTS:?}, such as 80")]
+    #[error("no port for the error page: give the endpoint a port other than {TLS_PORTS:?}, such as 80")]
     NoPort,
-    /// More than [`PORTS_MAX`].
-    #[error("{0} ports, where at most {PORTS_MAX} can be held: leave some out")]
+    #[error("the error page supports at most {PORTS_MAX} ports, got {0}: remove some")]
     TooManyPorts(usize),
     /// The application holds the port, and the connections cannot be steered around it.
     #[error(
-        "port {port} is taken by another program, and connections cannot be steered past it because BPF is not \
-         available ({why}): run the agent with CAP_BPF and CAP_NET_ADMIN on Linux 5.9 or newer, or stop that program"
+        "port {port} is taken by another program, and its connections cannot be redirected because BPF \
+         is not available ({why}): run the agent with CAP_BPF and CAP_NET_ADMIN on Linux 5.9 or newer, \
+         or stop that program"
     )]
     PortTaken {
-        /// Which port.
         port: u16,
-        /// What the kernel said to the BPF program.
+        /// Why the BPF program failed to load.
         why: String,
     },
-    /// Something else about sockets.
     #[error("cannot listen on {at}: {source}")]
     Listen {
-        /// The address and port.
         at: SocketAddr,
-        /// What the system said.
         source: io::Error,
     },
-    /// The network namespace cannot be named.
     #[error("cannot open /proc/thread-self/ns/net: {0}: mount /proc for the agent")]
     Namespace(io::Error),
 }
 
-/// A holding page that stands. Dropping it takes it away soon, [`Holding::stop`] at once.
+/// A running holding page. Dropping it stops it soon; [`Holding::stop`] waits for that.
 #[derive(Debug)]
 pub struct Holding {
     steering: Option<Steering>,
@@ -133,7 +124,7 @@ pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<Holdin
         let (answer, served) = (answer.clone(), holding.served.clone());
         holding.servers.spawn(server::serve(listener, answer, served));
     }
-    // Whoever comes by now is served already: this takes a moment.
+    // This takes a moment, so the servers start first.
     holding.kept = Kept::start(address, &ports).await.unwrap_or_else(|error| {
         tracing::debug!(%address, %error, "visitors may be forwarded to containers, past the holding page");
         None
@@ -146,7 +137,6 @@ pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<Holdin
 }
 
 impl Holding {
-    /// How the connections come to the page.
     #[must_use]
     pub const fn means(&self) -> Means {
         if self.steering.is_some() { Means::Steered } else { Means::Bound }
@@ -170,7 +160,7 @@ impl Holding {
 
 type Steered = Result<(Steering, Listener), String>;
 
-/// The outer error ends the attempt to hold, the inner one only this way of doing it.
+/// The outer error is fatal. After the inner error the caller falls back to binding.
 async fn steer(address: IpAddr, ports: &BTreeSet<u16>) -> Result<Steered, HoldingError> {
     let loopback: IpAddr = match address {
         IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),

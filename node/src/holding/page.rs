@@ -1,15 +1,13 @@
-//! What a visitor reads when nothing healthy is left: one calm page, and the headers that make search
-//! engines wait instead of forgetting the site.
+//! The holding page's HTML and HTTP headers.
 //!
-//! **Invariant.** The page needs nothing but itself: no script, no font, no picture, no other host. What the
-//! operator writes is text and can never become markup.
+//! **Invariant.** The page is self-contained: no scripts, fonts, images or other hosts. The operator's text
+//! is always escaped.
 
 use stead_proto::limits::TEXT_BYTES_MAX;
 
-/// How long visitors and search engines are asked to wait, if nothing else is said, in seconds.
+/// The default for `Retry-After`.
 pub const RETRY_AFTER_S: u32 = 120;
 
-/// What the page says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
     /// The heading and the window's title; cut after [`TEXT_BYTES_MAX`] bytes.

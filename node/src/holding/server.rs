@@ -1,8 +1,8 @@
 //! Answers every HTTP request on one listening socket with the same bytes.
 //!
-//! **Invariant.** A client costs one task, one kibibyte and [`CLIENT_TIME_MAX`]. When [`CLIENTS_MAX`] are
-//! connected, the one that is there longest gives way to the next: somebody who wants the page sends a
-//! request at once, so the longest is the least honest.
+//! **Invariant.** A client costs at most one task, 1 KiB and [`CLIENT_TIME_MAX`]. At [`CLIENTS_MAX`] the
+//! oldest client is evicted: real visitors send their request at once, so the oldest is the most likely
+//! attacker.
 //!
 //! Deliberately absent: keep-alive, parsing of the request beyond its method, and TLS.
 
@@ -26,11 +26,11 @@ pub const HEAD_BYTES_MAX: usize = 8 * 1024;
 /// How long one client may take altogether.
 pub const CLIENT_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// How long and how much is read after the answer, so that closing does not reset the connection and take
-/// the answer back while it is under way.
+/// Limits on reading after the response. Closing with unread input would reset the connection and could
+/// discard the response.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);
 const DRAIN_BYTES_MAX: usize = 64 * 1024;
-/// Wait after accepting failed (no descriptors are left), or it would be tried in a busy loop.
+/// Avoids a busy loop when `accept` fails for lack of descriptors.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 const CHUNK_BYTES: usize = 1_024;
 
@@ -109,7 +109,7 @@ async fn drain(stream: &mut TcpStream, chunk: &mut [u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// What must be known of a request: its method, and whether its head has ended.
+/// Tracks a request's method and the end of its headers.
 #[derive(Debug, Default)]
 struct Head {
     start: Vec<u8>,

@@ -1,9 +1,8 @@
-//! Takes an address's ports away from whoever listens on them, by the kernel's socket lookup
-//! (`steer.bpf.c`, Linux 5.9).
+//! Redirects an address's ports to the holding page with a BPF socket lookup (`steer.bpf.c`, Linux 5.9).
 //!
-//! **Invariant.** Dropping a [`Steering`] gives the ports back at once, by forgetting them in the map: the
-//! attachment lives until the last copy of its descriptor is closed, and a process that is just being started
-//! has one for a moment. The death of the agent ends the attachment.
+//! **Invariant.** Dropping a [`Steering`] releases the ports at once by clearing the map. Closing the link is
+//! not enough, since a child process briefly holds a copy of its descriptor while it starts. If the agent
+//! dies, the program is detached.
 
 use aya::EbpfLoader;
 use aya::maps::{HashMap, SockMap};
@@ -36,15 +35,15 @@ impl Drop for Steering {
         };
         for port in &self.ports {
             if let Err(error) = fates.remove(&u32::from(*port)) {
-                tracing::warn!(port, %error, "the kernel steers a port for as long as the agent runs");
+                tracing::warn!(port, %error, "cannot stop redirecting a port to the error page; this may last until the agent stops");
             }
         }
     }
 }
 
 impl Steering {
-    /// Steers new connections to `address` in `namespace` to `listener`, of the same family, or refuses them.
-    /// What could not be done comes back as text: the caller has another way.
+    /// Redirects new connections to `address` in `namespace` to `listener` (same family), or refuses them.
+    /// Errors are plain text because the caller has a fallback.
     pub(super) fn attach(
         address: IpAddr,
         ports: &[(u16, Fate)],
@@ -85,7 +84,7 @@ fn load(
     Ok(object)
 }
 
-/// An error with its causes: the last one is often the one that tells.
+/// An error with its causes; the innermost is often the most useful.
 fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
