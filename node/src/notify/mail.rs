@@ -1,4 +1,4 @@
-//! A notice as a message by SMTP.
+//! Sends a notification by SMTP.
 
 use lettre::address::Envelope;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
@@ -11,7 +11,6 @@ use stead_proto::notify::{Notice, Secret, Security};
 
 use super::{DELIVER_WITHIN, secret};
 
-/// How a message goes.
 #[derive(Debug)]
 pub(super) struct Way<'a> {
     pub(super) server: &'a str,
@@ -23,8 +22,8 @@ pub(super) struct Way<'a> {
 
 pub(super) fn send(way: &Way<'_>, notice: &Notice) -> Result<(), String> {
     let message = message(way, notice)?;
-    let (host, port) = way.server.rsplit_once(':').ok_or("the server has no port")?;
-    let port: u16 = port.parse().map_err(|_| "the server's port is no number")?;
+    let (host, port) = way.server.rsplit_once(':').ok_or("the mail server's address has no port")?;
+    let port: u16 = port.parse().map_err(|_| "the mail server's port is not a number")?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let tls = || TlsParameters::new_rustls(host.into()).map_err(|error| error.to_string());
     let tls = match way.security {
@@ -42,8 +41,8 @@ pub(super) fn send(way: &Way<'_>, notice: &Notice) -> Result<(), String> {
     send_to_each(message.envelope(), |envelope| transport.send_raw(envelope, &message.formatted()).map(drop))
 }
 
-/// One after the other: a server that refuses one mailbox takes nothing for the others in the same go. One that is refused for good
-/// keeps nobody from being told, and delays nothing once somebody was.
+/// Sends to each recipient separately, since one rejected mailbox would fail a shared transaction. A
+/// permanent rejection is an error only if no recipient got the message.
 fn send_to_each(
     all: &Envelope,
     mut send: impl FnMut(&Envelope) -> Result<(), lettre::transport::smtp::Error>,
@@ -67,17 +66,17 @@ fn send_to_each(
     }
 }
 
-/// As whom this machine introduces itself. Relays refuse names without a domain, and addresses of a private network.
+/// The EHLO name. Relays reject unqualified names and private addresses.
 fn own_name(from: &str) -> String {
     let own = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let domain = from.trim_end_matches('>').rsplit_once('@').map_or("localhost", |(_, domain)| domain);
     if own.trim().contains('.') { own.trim().into() } else { domain.into() }
 }
 
-/// What went wrong, as far as the server's words go.
+/// The error text, including the server's reply.
 fn told(error: &lettre::transport::smtp::Error) -> String {
     let all = causes(error);
-    // The library's name for the kind of it, where it says more.
+    // The library's prefix adds no information.
     all.strip_prefix("internal client error: ").unwrap_or(&all).to_owned()
 }
 
@@ -91,10 +90,10 @@ fn causes(error: &dyn std::error::Error) -> String {
 
 fn message(way: &Way<'_>, notice: &Notice) -> Result<Message, String> {
     let mailbox = |address: &str| {
-        address.parse::<Mailbox>().map_err(|error| format!("{address:?} is no address: {error}"))
+        address.parse::<Mailbox>().map_err(|error| format!("{address:?} is not a valid email address: {error}"))
     };
     let domain = way.from.rsplit_once('@').map_or("stead", |(_, domain)| domain);
-    // Whoever gets the same notice twice sees one message: most mail programs know a message by its id.
+    // Most mail clients merge duplicates that have the same ID.
     let id = format!("<{}.{}@{domain}>", notice.key, notice.to);
     let start: MessageBuilder = Message::builder().message_id(Some(id)).from(mailbox(way.from)?);
     let mut builder = start.subject(format!("stead: {}", one_line(&notice.title)));
@@ -102,10 +101,10 @@ fn message(way: &Way<'_>, notice: &Notice) -> Result<Message, String> {
         builder = builder.to(mailbox(to)?);
     }
     let builder = builder.header(ContentType::TEXT_PLAIN);
-    let signature = "\n-- \nstead keeps your site standing in your stead.\n";
+    let signature = "\n-- \nSent by stead, the automatic failover for your site.\n";
     let message = builder.body(format!("{}{signature}", notice.text));
     let mut message = message.map_err(|error| error.to_string())?;
-    // So that no holiday reply comes back.
+    // Suppresses out-of-office replies.
     let name = HeaderName::new_from_ascii_str("Auto-Submitted");
     message.headers_mut().insert_raw(HeaderValue::new(name, "auto-generated".into()));
     Ok(message)

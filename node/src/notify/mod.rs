@@ -1,7 +1,7 @@
-//! Tells people: notices by HTTP and by SMTP.
+//! Sends notifications by HTTP and SMTP.
 //!
-//! **Invariant.** A notice counts as delivered when the other side has said that it took it (2xx, 250), never before. No
-//! address and no password is logged or told on: whoever may read why a notice failed must not learn where it went.
+//! **Invariant.** A notification counts as delivered only once the server accepts it (2xx, 250). Logs and
+//! errors contain no address or password: their readers must not learn the destination.
 
 mod mail;
 mod secret;
@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use stead_proto::notify::{Means, Notice, Undelivered};
 
-/// How long one delivery may take, names and handshakes included.
+/// The deadline for one delivery, including DNS and handshakes.
 const DELIVER_WITHIN: Duration = Duration::from_secs(20);
 
-/// Delivers a notice.
+/// Delivers a notification.
 ///
 /// # Errors
-/// Why it was not, as a sentence that says nothing secret.
+/// The reason for the failure, free of secrets.
 pub async fn deliver(notice: Notice) -> Result<(), Undelivered> {
-    // Both clients block; names are looked up without a deadline by the system, so that the wait has one of its own.
+    // Both clients block, and the system resolver has no deadline, so the wait needs its own.
     let delivery = tokio::task::spawn_blocking(move || match &notice.means {
         Means::Webhook { url, style } => webhook::post(url, style, &notice),
         Means::Mail { server, security, login, from, to } => {
@@ -29,7 +29,7 @@ pub async fn deliver(notice: Notice) -> Result<(), Undelivered> {
     });
     match tokio::time::timeout(DELIVER_WITHIN + Duration::from_secs(10), delivery).await {
         Ok(Ok(ended)) => ended,
-        Ok(Err(_)) => Err("the delivery broke down: see the agent's log".to_string().into()),
+        Ok(Err(_)) => Err("internal error during delivery: see the agent's log".to_string().into()),
         Err(_) => Err("no answer in time".to_string().into()),
     }
 }

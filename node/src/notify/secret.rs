@@ -1,4 +1,4 @@
-//! Addresses and passwords that not everybody should read.
+//! Reads secret URLs and passwords.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -7,10 +7,10 @@ use stead_proto::limits::NOTIFY_TEXT_BYTES_MAX;
 use stead_proto::notify::Secret;
 use zeroize::Zeroizing;
 
-/// The text; of a file its first line.
+/// The inline secret, or the first line of its file.
 ///
 /// # Errors
-/// Why it cannot be had; never what it is.
+/// Why it cannot be read. The message never contains the secret.
 pub(super) fn read(secret: &Secret) -> Result<Zeroizing<String>, String> {
     let path = match secret {
         Secret::Here(text) => return Ok(Zeroizing::new(text.clone())),

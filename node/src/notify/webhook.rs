@@ -1,4 +1,5 @@
-//! A notice as an HTTP request: `POST`, as ntfy, Slack, Discord and Telegram document it, or in JSON of stead's own.
+//! Sends a notification as an HTTP `POST`, in the format of ntfy, Slack, Discord or Telegram, or as stead's
+//! own JSON.
 
 use serde_json::{Value, json};
 use stead_proto::notify::{Notice, Secret, Style, Undelivered};
@@ -9,12 +10,11 @@ use crate::web;
 
 /// Characters of a text; Discord takes 2,000, Telegram 4,096.
 const TEXT_MAX: usize = 1_800;
-/// Bytes that are read of why a server refused.
+/// How much of an error response is read.
 const WHY_BYTES_MAX: u64 = 4_096;
-/// Characters that are told of it.
+/// How many characters of an error response are reported.
 const WHY_MAX: usize = 200;
 
-/// What is sent.
 #[derive(Debug, PartialEq)]
 struct Request {
     headers: Vec<(&'static str, String)>,
@@ -39,12 +39,12 @@ pub(super) fn post(url: &Secret, style: &Style, notice: &Notice) -> Result<(), U
     Err(Undelivered { why: refusal(&answer.status().to_string(), &why, url.as_str()), wait })
 }
 
-/// The seconds of a `Retry-After`; a date (RFC 9110 §10.2.3) is answered by the usual pause.
+/// Parses `Retry-After` in seconds. A date (RFC 9110 §10.2.3) yields zero, so the usual backoff applies.
 fn wait(retry_after: &str) -> Span {
     Span::from_ms(retry_after.trim().parse::<u64>().unwrap_or_default().saturating_mul(1_000))
 }
 
-/// With the server's own words, on one line; the address may be a secret.
+/// The server's error on one line, with the secret URL removed.
 fn refusal(status: &str, why: &str, url: &str) -> String {
     let why = why.replace(url, "…");
     let why: String = why.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(WHY_MAX).collect();
@@ -74,7 +74,7 @@ fn request(style: &Style, notice: &Notice) -> Request {
         }
         Style::Discord => as_json(json!({
             "content": format!("{sign}**stead: {title}**\n{text}"),
-            // Nobody is called by a name that a server chose.
+            // Text supplied by a node must not trigger mentions.
             "allowed_mentions": { "parse": [] },
         })),
         Style::Telegram(chat) => as_json(json!({
