@@ -1,9 +1,9 @@
-//! The certificate that visitors get: one TLS handshake, as a browser begins it, and good-bye.
+//! Checks the certificate that visitors get, with one TLS handshake.
 //!
-//! Good is what a browser would accept for that name at this moment: a chain to one of Mozilla's roots, not expired. A site
-//! whose certificate no stranger accepts (its own authority, self-signed) was never good, and is never found wrong.
+//! A certificate is valid if a browser would accept it for the name: unexpired, with a chain to a Mozilla
+//! root. A private or self-signed certificate was never valid, so it never raises an alarm.
 //!
-//! Deliberately absent: revocation, and everything behind the handshake.
+//! Deliberately absent: revocation, and anything after the handshake.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::ciphers;
 
-/// What a server shows for `name`. Takes as long as the server likes: the caller sets the deadline.
+/// Checks the server's certificate for `name`. The caller sets the deadline.
 pub(super) async fn of(stream: impl AsyncRead + AsyncWrite + Unpin, name: &str) -> Front {
     let roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
     judged_by(roots, stream, name).await
@@ -49,7 +49,7 @@ mod tests {
     const GOOD: &[u8] = include_bytes!("certificates/good.der");
     const EXPIRED: &[u8] = include_bytes!("certificates/expired.der");
 
-    /// What a visitor who trusts `roots` meets at a server with `certificate`.
+    /// The result for a client that trusts `roots` and a server with `certificate`.
     async fn met(certificate: &'static [u8], roots: &[&'static [u8]], name: &str) -> Front {
         let provider = ciphers::provider();
         let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
@@ -64,7 +64,7 @@ mod tests {
                 while server.wants_write() {
                     server.write_tls(&mut out).unwrap();
                 }
-                // A visitor who has seen enough is gone.
+                // The client closes as soon as it has a result.
                 if there.write_all(&out).await.is_err() {
                     return;
                 }

@@ -1,8 +1,9 @@
-//! Looks at other nodes from outside, as the core wants it: one connection, one answer, within a deadline.
+//! Runs the external checks of other nodes that the core requests: one connection and one answer each.
 //!
-//! **Invariant.** What is looked at cannot make a look last longer than five seconds or cost more than a few kilobytes.
+//! **Invariant.** The target cannot make a check last more than five seconds or use more than a few
+//! kilobytes.
 //!
-//! Deliberately absent: what to look at, how often, and what it means (`proto/src/mesh/{outside,fronts}.rs`).
+//! Deliberately absent: scheduling the checks and interpreting the results (`stead_proto::mesh`).
 
 mod certificate;
 mod packet;
@@ -20,10 +21,9 @@ use tokio::time::timeout;
 
 use crate::service::{dial, http};
 
-/// How long a look may take.
 const LOOK_MAX: Duration = Duration::from_secs(5);
 
-/// Looks once.
+/// Runs one external check.
 pub async fn look(look: Look) -> Sight {
     match look {
         Look::Ssh { node, at, known } => {
@@ -41,8 +41,8 @@ pub async fn look(look: Look) -> Sight {
     }
 }
 
-/// The first that shows the known key, or else the last one that shows any, and where. Closed is what refuses or swallows connections
-/// at all of its addresses; what cannot be reached from here says nothing.
+/// Returns the first address that shows the known key, or else the last that shows any key. `Closed` means
+/// that connections were refused or timed out, and none succeeded. Unroutable addresses are ignored.
 async fn ssh_server(at: &[SocketAddr], known: Option<HostKey>) -> (Option<Ssh>, Option<IpAddr>) {
     let (mut closed, mut open, mut shown) = (false, false, None);
     for at in at {
@@ -88,7 +88,7 @@ async fn front(at: SocketAddr, question: &Question) -> Front {
     seen.unwrap_or_else(|error| if is_closed(error) { Front::Closed } else { Front::Nothing })
 }
 
-/// An answer that stops before the end of its first line says nothing.
+/// An incomplete status line is inconclusive.
 async fn page(stream: TcpStream, path: &str, host: Option<&str>, expect: StatusRange) -> Front {
     let Ok(answer) = http::status_line(stream, &http::request(path, host)).await else {
         return Front::Nothing;

@@ -28,17 +28,16 @@ pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), payload: &[u8])
 pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let length = stream.read_u32().await?;
     if !(12..=PACKET_MAX).contains(&length) {
-        return Err(malformed("a packet of an impossible length"));
+        return Err(malformed("invalid SSH packet length"));
     }
     let mut packet = vec![0; usize::try_from(length).map_err(io::Error::other)?];
     stream.read_exact(&mut packet).await?;
     let padding = packet.first().copied().map_or(0, usize::from);
     let end = packet.len().checked_sub(padding).filter(|end| padding >= PADDING_MIN && *end > 1);
     let payload = end.and_then(|end| packet.get(1..end));
-    payload.map(<[u8]>::to_vec).ok_or_else(|| malformed("a packet of padding"))
+    payload.map(<[u8]>::to_vec).ok_or_else(|| malformed("invalid SSH packet padding"))
 }
 
-/// Something that no SSH server says.
 pub(super) fn malformed(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }

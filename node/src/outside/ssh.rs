@@ -1,10 +1,10 @@
-//! The host key of an SSH server, as any client gets to know it: one key exchange.
+//! Fetches an SSH server's host key with one key exchange.
 //!
-//! curve25519-sha256 (RFC 8731) over RFC 4253, for Ed25519 host keys (RFC 8709), which every OpenSSH since 6.5 makes at
-//! installation. The server has to sign the exchange, so it cannot show a key whose private half it does not have.
+//! Uses curve25519-sha256 (RFC 8731) over RFC 4253, for Ed25519 host keys (RFC 8709), which OpenSSH has
+//! generated since 6.5. The server must sign the exchange, which proves that it has the private key.
 //!
-//! Deliberately absent: everything after that. No cipher, no user, no channel; a whole SSH client would bring a second
-//! set of ciphers and a hundred crates to a program that never logs in anywhere.
+//! Deliberately absent: ciphers, users and channels. stead never logs in, and a full SSH client would add a
+//! second set of ciphers and a hundred crates.
 
 use std::io;
 
@@ -21,13 +21,13 @@ use tokio::net::TcpStream;
 
 use super::packet::{Fields, malformed, put, put_number, read, send};
 
-/// How this client introduces itself.
+/// The client's identification string.
 const CLIENT: &str = concat!("SSH-2.0-stead_", env!("CARGO_PKG_VERSION"));
-/// The longest line before the first packet (RFC 4253 §4.2), with its end.
+/// The longest line before the first packet, including CRLF (RFC 4253 §4.2).
 const LINE_MAX: u64 = 255;
-/// Lines that a server may say before it introduces itself.
+/// The limit on banner lines before the server's identification string.
 const LINES_MAX: usize = 32;
-/// Messages that say nothing, before the one that is waited for.
+/// The limit on `IGNORE` and `DEBUG` messages before the reply.
 const CHATTER_MAX: usize = 8;
 
 const DISCONNECT: u8 = 1;
@@ -39,18 +39,18 @@ const ECDH_REPLY: u8 = 31;
 
 const HOST_KEY: &str = "ssh-ed25519";
 const EXCHANGES: [&str; 2] = ["curve25519-sha256", "curve25519-sha256@libssh.org"];
-/// Named because a server refuses who has none in common with it; none is ever used.
+/// Never used, but a server rejects a client with no cipher in common.
 const CIPHERS: &str =
     "chacha20-poly1305@openssh.com,aes256-gcm@openssh.com,aes128-gcm@openssh.com,aes256-ctr,aes128-ctr";
 const MACS: &str = "hmac-sha2-256-etm@openssh.com,hmac-sha2-512-etm@openssh.com,hmac-sha2-256,hmac-sha2-512";
 
-/// The host key of the server behind `stream`. Takes as long as the server likes: the caller sets the deadline.
+/// The server's host key. The caller sets the deadline.
 ///
 /// # Errors
-/// That nothing answers which has an Ed25519 host key and proves it.
+/// If the server does not prove that it has an Ed25519 host key.
 pub(super) async fn host_key(stream: TcpStream) -> io::Result<HostKey> {
     let mut stream = BufReader::new(stream);
-    // Then the connection is closed without a word: what guards an SSH server takes a DISCONNECT for an attack.
+    // Close without DISCONNECT, which intrusion blockers count as an attack.
     exchange(&mut stream).await
 }
 
@@ -62,11 +62,11 @@ async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::
     send(stream, &ours).await?;
     let theirs = read(stream).await?;
     let guesses =
-        accepts(&theirs).ok_or_else(|| malformed("no Ed25519 host key and curve25519-sha256 there"))?;
+        accepts(&theirs).ok_or_else(|| malformed("the server does not offer an Ed25519 host key with curve25519-sha256"))?;
 
     let secret =
-        EphemeralPrivateKey::generate(&X25519, &random).map_err(|_| io::Error::other("no randomness"))?;
-    let public = secret.compute_public_key().map_err(|_| io::Error::other("no key"))?;
+        EphemeralPrivateKey::generate(&X25519, &random).map_err(|_| io::Error::other("cannot generate an ephemeral key"))?;
+    let public = secret.compute_public_key().map_err(|_| io::Error::other("cannot compute the public key"))?;
     let mut first = vec![ECDH_INIT];
     put(&mut first, public.as_ref());
     send(stream, &first).await?;
@@ -75,7 +75,7 @@ async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::
     }
     let reply = reply(stream).await?;
     let Reply { key, public: their_public, signature } =
-        Reply::read(&reply).ok_or_else(|| malformed("a key exchange that cannot be read"))?;
+        Reply::read(&reply).ok_or_else(|| malformed("malformed key exchange reply"))?;
 
     let mut covered = Vec::new();
     for part in [CLIENT.as_bytes(), &server, &ours, &theirs, key, public.as_ref(), their_public] {
@@ -84,37 +84,37 @@ async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::
     let agreed = agree_ephemeral(secret, &UnparsedPublicKey::new(&X25519, their_public), |agreed| {
         put_number(&mut covered, agreed);
     });
-    agreed.map_err(|_| malformed("a key that agrees with none"))?;
+    agreed.map_err(|_| malformed("key agreement failed"))?;
     let exchange = digest(&SHA256, &covered);
     let verified = ed25519(key, 32).zip(ed25519(signature, 64)).is_some_and(|(key, signature)| {
         signature::UnparsedPublicKey::new(&ED25519, key).verify(exchange.as_ref(), signature).is_ok()
     });
     if !verified {
-        return Err(malformed("a host key that it does not have"));
+        return Err(malformed("the server does not have the private key for its host key"));
     }
     let mut fingerprint = [0; 32];
     fingerprint.copy_from_slice(digest(&SHA256, key).as_ref());
     Ok(HostKey(fingerprint))
 }
 
-/// The server's own line, without its end; it may say others before.
+/// Skips banner lines and returns the server's identification string, without CRLF.
 async fn introduction(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Vec<u8>> {
     for _ in 0..LINES_MAX {
         let mut line = Vec::new();
         (&mut *stream).take(LINE_MAX).read_until(b'\n', &mut line).await?;
-        let text = line.strip_suffix(b"\n").ok_or_else(|| malformed("a line without an end"))?;
+        let text = line.strip_suffix(b"\n").ok_or_else(|| malformed("unterminated line"))?;
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         if text.starts_with(b"SSH-2.0-") || text.starts_with(b"SSH-1.99-") {
             return Ok(text.to_vec());
         }
     }
-    Err(malformed("no SSH server"))
+    Err(malformed("not an SSH server"))
 }
 
-/// What this client can do (RFC 4253 §7.1).
+/// The client's `KEXINIT` message (RFC 4253 §7.1).
 fn offer(random: &SystemRandom) -> io::Result<Vec<u8>> {
     let mut cookie = [0; 16];
-    random.fill(&mut cookie).map_err(|_| io::Error::other("no randomness"))?;
+    random.fill(&mut cookie).map_err(|_| io::Error::other("cannot get random bytes"))?;
     let mut offer = vec![KEXINIT];
     offer.extend(cookie);
     for names in [&EXCHANGES.join(","), HOST_KEY, CIPHERS, CIPHERS, MACS, MACS, "none", "none", "", ""] {
@@ -124,7 +124,8 @@ fn offer(random: &SystemRandom) -> io::Result<Vec<u8>> {
     Ok(offer)
 }
 
-/// Whether the server has sent a wrong guess of the next message behind its offer; nothing if there is nothing in common.
+/// Whether a wrongly guessed packet follows the server's `KEXINIT`. `None` if there are no algorithms in
+/// common.
 fn accepts(offer: &[u8]) -> Option<bool> {
     let mut fields = Fields(offer);
     if fields.byte()? != KEXINIT {
@@ -148,10 +149,10 @@ async fn reply(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
             Some(&ECDH_REPLY) => return Ok(payload),
             Some(&(IGNORE | DEBUG)) => {}
             Some(&DISCONNECT) => return Err(malformed("the server ended the exchange")),
-            _ => return Err(malformed("a message out of order")),
+            _ => return Err(malformed("unexpected SSH message")),
         }
     }
-    Err(malformed("nothing but chatter"))
+    Err(malformed("too many IGNORE or DEBUG messages"))
 }
 
 /// Host key, ephemeral key, signature (RFC 5656 §4).
@@ -170,7 +171,7 @@ impl<'a> Reply<'a> {
     }
 }
 
-/// What an Ed25519 key or signature holds, of so many bytes.
+/// Extracts the raw Ed25519 key or signature, which must be `bytes` long.
 fn ed25519(blob: &[u8], bytes: usize) -> Option<&[u8]> {
     let mut fields = Fields(blob);
     let named = fields.string()? == HOST_KEY.as_bytes();
@@ -185,7 +186,7 @@ mod tests {
     use ring::signature::{Ed25519KeyPair, KeyPair as _};
     use tokio::io::DuplexStream;
 
-    /// A server in 30 lines, with the same words as the client; `sign` is what it does with the exchange hash.
+    /// A minimal server that presents the key `shown` and signs with `signer`.
     async fn serve(wire: DuplexStream, shown: &Ed25519KeyPair, signer: &Ed25519KeyPair) -> io::Result<()> {
         let mut wire = BufReader::new(wire);
         let random = SystemRandom::new();
