@@ -1,7 +1,7 @@
-//! Calls to the interfaces of hosting companies and DNS services: JSON over HTTPS, with a token from a file.
+//! The HTTP client for provider and DNS APIs: JSON over HTTPS, with a token from a file.
 //!
-//! **Invariant.** A call ends in time, an answer is read up to a limit, and no error tells the token. What is no JSON is no answer: a page
-//! of a proxy is never taken for an empty list.
+//! **Invariant.** Every call has a deadline and a response size limit, and no error contains the token. A
+//! response that is not JSON is an error, so a proxy's error page is never read as an empty list.
 
 use std::fs;
 use std::net::IpAddr;
@@ -14,39 +14,38 @@ use zeroize::Zeroizing;
 
 use crate::web;
 
-/// How long one call may take.
 pub(crate) const WITHIN: Duration = Duration::from_secs(8);
 /// A page of records is far below this.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// Tokens are short; a file that is longer is another one.
+/// A longer line means that this is the wrong file.
 const TOKEN_BYTES_MAX: usize = 4 * 1024;
 
-/// Why a service did not do it.
+/// Why an API call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// What was to be replaced is not there any more.
-    #[error("it has changed meanwhile")]
+    /// A conditional change failed because the data changed after it was read.
+    #[error("the records were changed concurrently")]
     Changed,
-    /// It may do it soon.
+    /// Transient: a retry may succeed.
     #[error("{0}")]
     Passing(String),
-    /// It fails until the operator changes something: what to change.
+    /// Permanent until the operator acts. The text says what to change.
     #[error("{0}")]
     Refused(String),
 }
 
-/// One service, with the right to use it.
+/// An authenticated client for one service.
 #[derive(Debug)]
 pub(crate) struct Api {
     agent: ureq::Agent,
-    /// What people call it.
+    /// The service's name in messages.
     name: &'static str,
     url: String,
     token_file: String,
     credentials: Box<dyn Credentials>,
 }
 
-/// How a service tells who is calling.
+/// A service's authentication scheme.
 pub(crate) trait Credentials: Send {
     /// Adds the headers for a request with this body.
     fn sign(&self, request: Builder, body: &str) -> Builder;
@@ -67,7 +66,6 @@ impl Credentials for Header {
     }
 }
 
-/// What a service answered.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -75,7 +73,7 @@ pub(crate) struct Answer {
 }
 
 impl Api {
-    /// The service at its own address, or at `url` instead; the token is the first line of its file.
+    /// Uses the bearer token in the first line of `token_file`. `url` overrides the default URL `own`.
     pub(crate) fn open(
         name: &'static str,
         own: &str,
@@ -86,7 +84,7 @@ impl Api {
         Self::connect((name, own), url, token_file, WITHIN, Header("authorization", bearer.into()))
     }
 
-    /// The same for a service that wants a user and a password, which its file has as `USER:PASSWORD`, and that may take so long.
+    /// As [`Self::open`], with basic authentication (`USER:PASSWORD` in the file) and a custom timeout.
     pub(crate) fn with_password(
         name: &'static str,
         own: &str,
@@ -99,7 +97,7 @@ impl Api {
         Self::connect((name, own), url, token_file, within, Header("authorization", basic.into()))
     }
 
-    /// The same with credentials of another kind, which were read from `token_file`.
+    /// As [`Self::open`], with credentials that the caller read from `token_file`.
     pub(crate) fn connect(
         (name, own): (&'static str, &str),
         url: Option<&str>,
@@ -109,7 +107,7 @@ impl Api {
     ) -> Result<Self, Failure> {
         let url = url.unwrap_or(own).trim_end_matches('/');
         if !is_safe(url) {
-            return Err(Failure::Refused(format!("{url} would get the token in clear text: write https://")));
+            return Err(Failure::Refused(format!("{url} would get the token in clear text: use https://")));
         }
         Ok(Self {
             agent: web::client(within),
@@ -120,17 +118,14 @@ impl Api {
         })
     }
 
-    /// Asks for something.
     pub(crate) fn get(&self, path: &str) -> Result<Answer, Failure> {
         self.send(Method::GET, path, None)
     }
 
-    /// Has something done.
     pub(crate) fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer, Failure> {
         self.call(method, path, body.map(|body| ("application/json", body.to_string())))
     }
 
-    /// The same for a service that takes forms.
     pub(crate) fn post_form(&self, path: &str, form: String) -> Result<Answer, Failure> {
         self.call(Method::POST, path, Some(("application/x-www-form-urlencoded", form)))
     }
@@ -145,11 +140,11 @@ impl Api {
         let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(passing)?;
         let body = if text.trim().is_empty() { Ok(Value::Null) } else { serde_json::from_str(&text) };
         let body =
-            body.map_err(|_| passing(format!("it answers {status} with something that is no JSON")))?;
+            body.map_err(|_| passing(format!("the response ({status}) is not JSON")))?;
         self.judge(Answer { status, body })
     }
 
-    /// What no service means otherwise.
+    /// Classifies the errors that mean the same at every service.
     fn judge(&self, answer: Answer) -> Result<Answer, Failure> {
         let status = answer.status;
         let code = answer.body.pointer("/error/code").and_then(Value::as_str);
@@ -159,18 +154,18 @@ impl Api {
         }
         if status == StatusCode::UNAUTHORIZED || status == StatusCode::FORBIDDEN {
             return Err(Failure::Refused(format!(
-                "{} (the token in {}: is it complete, not expired, and allowed to do this?)",
+                "{} (check that the token in {} is complete, not expired, and has this permission)",
                 self.says(&answer),
                 self.token_file
             )));
         }
         if status == StatusCode::PAYMENT_REQUIRED {
-            return Err(Failure::Refused(format!("{}: look after your account", self.says(&answer))));
+            return Err(Failure::Refused(format!("{}: check your account", self.says(&answer))));
         }
         Ok(answer)
     }
 
-    /// The body of an answer that is a success. A conflict passes; any other error needs the operator.
+    /// The body of a successful response. A conflict is transient; any other error is permanent.
     pub(crate) fn checked(&self, answer: Answer) -> Result<Value, Failure> {
         match answer.status {
             status if status.is_success() => Ok(answer.body),
@@ -179,12 +174,12 @@ impl Api {
         }
     }
 
-    /// Asks for something that has to be there.
+    /// Gets a resource that must exist.
     pub(crate) fn read(&self, path: &str) -> Result<Value, Failure> {
         self.checked(self.get(path)?)
     }
 
-    /// An answer as a sentence, with the service's own words.
+    /// Describes a response, quoting the service's error message.
     pub(crate) fn says(&self, answer: &Answer) -> String {
         let words = ["/errors/0/message", "/error/message", "/message", "/error"];
         let words = words.iter().find_map(|place| answer.body.pointer(place)?.as_str());
@@ -228,14 +223,14 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The first line of a file, whichever way it was saved.
+/// The first non-empty line of a file, without byte order mark or surrounding whitespace.
 pub(crate) fn token(path: &str) -> Result<Zeroizing<String>, String> {
     let text = Zeroizing::new(fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?);
     let line = text.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| !line.is_empty());
     let line =
         line.filter(|line| line.len() <= TOKEN_BYTES_MAX && line.bytes().all(|byte| byte.is_ascii_graphic()));
     line.map(|line| Zeroizing::new(line.to_owned()))
-        .ok_or_else(|| format!("{path}: write the token alone into its first line"))
+        .ok_or_else(|| format!("{path}: the first line must contain only the token"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Calls to AWS: signed by its "Signature Version 4", answered in XML.
+//! The AWS client: requests signed with Signature Version 4, responses in XML.
 //!
-//! **Invariant.** A secret key never leaves this machine, and no error tells it.
+//! **Invariant.** The secret key is never sent, and no error contains it.
 
 use std::fs;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::web;
 const WITHIN: Duration = Duration::from_secs(8);
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 
-/// One of AWS' services, with a key to it.
+/// An authenticated client for one AWS service.
 #[derive(Debug)]
 pub(crate) struct Aws {
     agent: ureq::Agent,
@@ -25,14 +25,14 @@ pub(crate) struct Aws {
     key: Key,
 }
 
-/// What a signature is good for.
+/// The credential scope of a signature.
 #[derive(Clone, Debug)]
 struct Scope {
     service: &'static str,
     region: String,
 }
 
-/// An access key, as AWS hands it out.
+/// An IAM access key.
 struct Key {
     file: String,
     id: String,
@@ -45,7 +45,6 @@ impl std::fmt::Debug for Key {
     }
 }
 
-/// An answer.
 #[derive(Debug)]
 pub(crate) struct Reply {
     status: StatusCode,
@@ -57,7 +56,7 @@ impl Aws {
     /// The service behind `url`, with the key in `file`.
     pub(crate) fn open(url: &str, service: &'static str, region: &str, file: &str) -> Result<Self, Failure> {
         if !is_safe(url) {
-            return Err(Failure::Refused(format!("{url} would be spoken to in clear text: write https://")));
+            return Err(Failure::Refused(format!("requests to {url} would be sent in clear text: use https://")));
         }
         let text = fs::read_to_string(file).map_err(|error| Failure::Refused(format!("{file}: {error}")))?;
         let key = Key::parse(file, &Zeroizing::new(text)).map_err(Failure::Refused)?;
@@ -65,7 +64,7 @@ impl Aws {
         Ok(Self { agent, url: url.trim_end_matches('/').into(), scope, key })
     }
 
-    /// Asks; the query in the order of its keys.
+    /// `query` must be sorted by key.
     pub(crate) fn get(&self, path: &str, query: &[(&str, &str)]) -> Result<Reply, Failure> {
         let query: Vec<String> =
             query.iter().map(|(key, value)| format!("{key}={}", encoded(value))).collect();
@@ -84,7 +83,6 @@ impl Aws {
         self.get("/", &query)
     }
 
-    /// Has something done.
     pub(crate) fn post(&self, path: &str, body: String) -> Result<Reply, Failure> {
         self.call(Method::POST, path, "", body)
     }
@@ -106,24 +104,24 @@ impl Aws {
         let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(passing)?;
         // IAM sends no XML declaration.
         if !text.trim_start().starts_with("<?xml") && !text.contains("xmlns=\"https://iam.amazonaws.com/") {
-            return Err(passing(format!("it answers {status} with something that is not from AWS")));
+            return Err(passing(format!("the response ({status}) is not from AWS")));
         }
         Ok(Reply { status, text, key_file: self.key.file.clone() })
     }
 }
 
 impl Reply {
-    /// What went wrong, in AWS' own word, if something did.
+    /// The AWS error code, if the call failed.
     pub(crate) fn code(&self) -> Option<String> {
         if self.status.is_success() {
             return None;
         }
-        // One service has no code around its only special case.
+        // Route 53 reports this error without a `Code` element.
         let special = "InvalidChangeBatch";
         element(&self.text, "Code").or_else(|| self.text.contains(special).then(|| special.into()))
     }
 
-    /// The answer of a call that was done.
+    /// The body of a successful response.
     pub(crate) fn checked(self) -> Result<String, Failure> {
         let Some(code) = self.code() else { return Ok(self.text) };
         let message = element(&self.text, "Message").unwrap_or_default();
@@ -138,38 +136,40 @@ impl Reply {
             || code == "RequestExpired"
         {
             return Err(Failure::Refused(format!(
-                "{why}: is the key in {} complete, active, and allowed to do this, and this server's clock right?",
+                "{why}: check this server's clock, and that the key in {} is complete, active, and has \
+                 this permission",
                 self.key_file
             )));
         }
         if code == "Blocked" || self.status == StatusCode::PAYMENT_REQUIRED {
-            return Err(Failure::Refused(format!("{why}: look after your account")));
+            return Err(Failure::Refused(format!("{why}: check your account")));
         }
         Err(Failure::Refused(why))
     }
 }
 
 impl Key {
-    /// As `~/.aws/credentials` has it, or `ID:SECRET`.
+    /// Parses the format of `~/.aws/credentials`, or `ID:SECRET`.
     fn parse(file: &str, text: &str) -> Result<Self, String> {
         let lines = || text.trim_start_matches('\u{feff}').lines().map(str::trim);
         let pair = setting(text, "aws_access_key_id").zip(setting(text, "aws_secret_access_key"));
         let pair = pair.or_else(|| lines().find(|line| !line.is_empty())?.split_once(':'));
         let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         let (id, secret) = pair.filter(|(id, secret)| is_word(id) && is_word(secret)).ok_or_else(|| {
-            format!("{file}: no access key in it; write ID:SECRET into its first line, or what is in ~/.aws/credentials")
+            format!("{file}: no access key found; put ID:SECRET on the first line, or use the format of \
+                 ~/.aws/credentials")
         })?;
         Ok(Self { file: file.into(), id: id.into(), secret: Zeroizing::new(secret.into()) })
     }
 }
 
-/// What is signed of a request.
+/// The signed parts of a request.
 struct Signed<'a> {
     method: &'a str,
     path: &'a str,
-    /// In the order of its keys, and encoded.
+    /// Sorted by key and percent-encoded.
     query: &'a str,
-    /// In the order of their names, which are in small letters.
+    /// Sorted by lowercase name.
     headers: &'a [(&'a str, &'a str)],
     body: &'a str,
 }
@@ -197,7 +197,7 @@ fn hashed(text: &str) -> String {
     hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
 }
 
-/// A value for a query.
+/// Percent-encodes a query value.
 fn encoded(text: &str) -> String {
     let encode = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => char::from(byte).to_string(),
@@ -206,7 +206,7 @@ fn encoded(text: &str) -> String {
     text.bytes().map(encode).collect()
 }
 
-/// The text between the first pair of these tags. AWS writes no comments and no attributes but on the outermost one.
+/// The unescaped text of the first `tag` element. AWS uses no comments, and attributes only on the root.
 pub(crate) fn element(xml: &str, tag: &str) -> Option<String> {
     let (_, rest) = xml.split_once(&format!("<{tag}>"))?;
     let (text, _) = rest.split_once(&format!("</{tag}>"))?;
@@ -214,14 +214,14 @@ pub(crate) fn element(xml: &str, tag: &str) -> Option<String> {
     Some(plain.iter().fold(text.to_owned(), |text, (code, letter)| text.replace(code, letter)))
 }
 
-/// What is between each pair of these tags, as it is written.
+/// The raw contents of every `tag` element.
 pub(crate) fn elements(xml: &str, tag: &str) -> Vec<String> {
     let (begin, end) = (format!("<{tag}>"), format!("</{tag}>"));
     let inside = |rest: &str| rest.split_once(&end).map(|(inside, _)| inside.to_owned());
     xml.split(&begin).skip(1).filter_map(inside).collect()
 }
 
-/// A text for between two tags.
+/// Escapes text for XML.
 pub(crate) fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

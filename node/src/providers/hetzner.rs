@@ -1,4 +1,4 @@
-//! What zones and floating IPs have in common at Hetzner: errors, and actions that take a while.
+//! The Hetzner Cloud client shared by DNS and floating IPs: errors and asynchronous actions.
 
 use std::thread;
 use std::time::Duration;
@@ -9,11 +9,10 @@ use ureq::http::{Method, StatusCode};
 use crate::api::{Answer, Api, Failure};
 
 const URL: &str = "https://api.hetzner.cloud/v1";
-/// Between two looks at an action; the first comes sooner.
+/// The delay before the first poll of an action, and between later polls.
 const POLL: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 const POLLS_MAX: usize = 10;
 
-/// A project.
 #[derive(Debug)]
 pub(crate) struct Project {
     api: Api,
@@ -29,12 +28,12 @@ impl Project {
         self.checked(path, self.api.get(path)?)
     }
 
-    /// Requests something, and does not wait for it.
+    /// Starts an action without waiting for it.
     pub(crate) fn post(&self, path: &str, body: Option<&Value>) -> Result<(), Failure> {
         self.checked(path, self.api.send(Method::POST, path, body)?).map(drop)
     }
 
-    /// Has something done, and waits until it is: that it was accepted says nothing.
+    /// Starts an action and waits for it, since an accepted action can still fail.
     pub(crate) fn act(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(), Failure> {
         let mut answer = self.checked(path, self.api.send(method, path, body)?)?;
         let [first, then] = POLL;
@@ -45,22 +44,22 @@ impl Project {
                 "success" => return Ok(()),
                 "error" => {
                     return Err(Failure::Passing(format!(
-                        "Hetzner has not done it: {}",
+                        "the action failed at Hetzner: {}",
                         text("/error/message")
                     )));
                 }
                 _ => {}
             }
             let Some(id) = action.get("id").and_then(Value::as_u64) else {
-                return Err(Failure::Passing("Hetzner does not say whether it is done".into()));
+                return Err(Failure::Passing("Hetzner returned no action ID, so the result is unknown".into()));
             };
             thread::sleep(pause);
             answer = self.get(&format!("/actions/{id}"))?;
         }
-        Err(Failure::Passing("Hetzner has not ended it in time".into()))
+        Err(Failure::Passing("Hetzner has not completed the action in time".into()))
     }
 
-    /// Checks whether the token has the right to something, by asking for it where there is nothing to do.
+    /// Checks a permission of the token with a request that changes nothing.
     pub(crate) fn may(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(), Failure> {
         self.api.send(method, path, body).map(drop)
     }

@@ -1,4 +1,4 @@
-//! What zones and reserved IPs have in common at Vultr.
+//! The parts of Vultr's API shared by DNS and reserved IPs.
 
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
-//! The name servers of a zone: whether each of them returns what it should.
+//! Queries a zone's authoritative name servers to check that a change has propagated.
 //!
-//! **Invariant.** An error is no answer: a server that says nothing never counts as one that agrees.
+//! **Invariant.** A server that does not answer never counts as up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
@@ -16,11 +16,11 @@ use stead_proto::dns::{Dns, Records};
 use super::wire::{self, Host};
 
 const WITHIN: Duration = Duration::from_millis(1_000);
-/// The list of resolvers, of which the system asks three.
+/// The system uses only the first three resolvers in this file.
 const RESOLVERS: &str = "/etc/resolv.conf";
 const RESOLVERS_MAX: usize = 3;
 const SERVERS_MAX: usize = 16;
-/// A part of the names of its name servers, and the service.
+/// Substrings of name server names, and the DNS service that each identifies.
 const SERVICE_BY_NAME: [(&str, &str); 5] = [
     (".ns.cloudflare.com", "cloudflare"),
     (".digitalocean.com", "digitalocean"),
@@ -33,12 +33,11 @@ const SERVICE_BY_NAME: [(&str, &str); 5] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorities(BTreeMap<String, BTreeSet<IpAddr>>);
 
-/// One that does not return what it should.
+/// A name server that does not return the expected addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Behind {
-    /// Which.
     pub server: String,
-    /// What it returns; nothing if it does not answer.
+    /// `None` if it does not answer.
     pub returns: Option<BTreeSet<IpAddr>>,
 }
 
@@ -57,12 +56,12 @@ impl fmt::Display for Behind {
 }
 
 impl Authorities {
-    /// Those of a zone, by what its primary says, or else this machine's resolvers.
+    /// Looks up the zone's name servers at its primary, or else at the system resolvers.
     ///
     /// # Errors
-    /// Why they are not known.
+    /// The last failure, if no lookup succeeds.
     pub fn find(dns: &Dns) -> Result<Self, String> {
-        let (zone, mut why) = (wire::host(&dns.zone)?, format!("{RESOLVERS} names no resolver"));
+        let (zone, mut why) = (wire::host(&dns.zone)?, format!("{RESOLVERS} lists no resolver"));
         let primary = dns.server.as_deref().and_then(|server| wire::resolve(server).ok());
         let primary = primary.into_iter().flatten().map(|server| (server, false));
         for (server, recursive) in primary.chain(resolvers().map(|server| (server, true))) {
@@ -71,10 +70,10 @@ impl Authorities {
                 Err(error) => why = error,
             }
         }
-        Err(format!("the name servers of {zone} are not known: {why}"))
+        Err(format!("cannot find the name servers of {zone}: {why}"))
     }
 
-    /// The service that they belong to, if their names show it.
+    /// The DNS service, if the name servers' names identify it.
     pub(super) fn service(&self) -> Option<&'static str> {
         let known = SERVICE_BY_NAME
             .iter()
@@ -82,7 +81,7 @@ impl Authorities {
         known.map(|(_, service)| *service)
     }
 
-    /// Whether the zone publishes DNSSEC keys, by the first one that answers.
+    /// Whether the zone publishes DNSSEC keys, according to the first server that answers.
     pub(super) fn is_signed(&self, zone: &str) -> bool {
         let Ok(zone) = wire::host(zone) else { return false };
         let question = wire::question(&zone, Rtype::DNSKEY, false);
@@ -90,14 +89,14 @@ impl Authorities {
         self.0.values().flatten().find_map(ask).is_some_and(|reply| reply.header_counts().ancount() > 0)
     }
 
-    /// Those that run at one of these addresses.
+    /// The name servers that run at one of these addresses.
     pub(super) fn on(&self, servers: &BTreeSet<IpAddr>) -> impl Iterator<Item = (&str, IpAddr)> {
         let all =
             self.0.iter().flat_map(|(name, at)| at.iter().map(move |address| (name.as_str(), *address)));
         all.filter(|(_, address)| servers.contains(address))
     }
 
-    /// What the first one that answers returns for `host`; nothing if none does.
+    /// The records of `host` from the first server that answers, if any does.
     ///
     /// # Errors
     /// If `host` is not a name, or is a CNAME.
@@ -121,10 +120,10 @@ impl Authorities {
         Ok(None)
     }
 
-    /// Those that do not return exactly `wanted` for `host`; all are asked at the same time.
+    /// The servers that do not return exactly `wanted` for `host`. Queries them in parallel.
     ///
     /// # Errors
-    /// If `host` is no name.
+    /// If `host` is not a valid name.
     pub fn behind(&self, host: &str, wanted: &BTreeSet<IpAddr>) -> Result<Vec<Behind>, String> {
         let host = wire::host(host)?;
         let returns = thread::scope(|scope| {
@@ -162,7 +161,7 @@ fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<Authorities, 
         (name, found)
     };
     let servers: BTreeMap<_, _> = names.take(SERVERS_MAX).map(with_addresses).collect();
-    if servers.is_empty() { Err(format!("{server} knows no such zone")) } else { Ok(Authorities(servers)) }
+    if servers.is_empty() { Err(format!("{server} has no NS records for this zone")) } else { Ok(Authorities(servers)) }
 }
 
 /// What a server returns at the first of its addresses that answers.

@@ -1,7 +1,7 @@
 //! Cloudflare. The token needs "Zone: Read" and "DNS: Edit" for the zone.
 //!
-//! All changes go in one batch, which is done as a whole or not at all. It deletes the mark that was read by its number: if somebody has
-//! written a new one, there is none of that number, and nothing changes.
+//! All changes go into one atomic batch, which deletes the old mark by its record ID. If another node has
+//! replaced the mark, that ID is gone and nothing changes.
 
 use serde_json::{Value, json};
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
@@ -12,10 +12,9 @@ use super::entries::{Changes, Entries, Found, kind};
 use crate::api::{Answer, Api, Failure};
 
 pub(crate) const URL: &str = "https://api.cloudflare.com/client/v4";
-/// "Record does not exist", and two ways to say that it exists already.
+/// The error codes for "record does not exist" and, twice, for "record already exists".
 const CHANGED: [u64; 3] = [81_044, 81_057, 81_058];
 
-/// One name.
 #[derive(Debug)]
 pub(super) struct Cloudflare {
     api: Api,
@@ -39,7 +38,7 @@ impl Cloudflare {
         })
     }
 
-    /// The number of the zone.
+    /// The zone's ID.
     fn zone(&mut self) -> Result<String, Failure> {
         if let Some(zone) = &self.zone {
             return Ok(zone.clone());
@@ -47,7 +46,7 @@ impl Cloudflare {
         let answer = self.checked(self.api.get(&format!("/zones?name={}", self.dns.zone))?)?;
         let id = answer.pointer("/0/id").and_then(Value::as_str).ok_or_else(|| {
             Failure::Refused(format!(
-                "the token in {} does not reach the zone {} at Cloudflare: is it of another account, or of another zone?",
+                "the token in {} has no access to the zone {} at Cloudflare: check its account and zone",
                 self.dns.token_file, self.dns.zone
             ))
         })?;
@@ -55,7 +54,7 @@ impl Cloudflare {
         Ok(id.into())
     }
 
-    /// The result of a call that was done.
+    /// The `result` of a successful call.
     fn checked(&self, answer: Answer) -> Result<Value, Failure> {
         if answer.status.is_success() && answer.body.get("success") == Some(&Value::Bool(true)) {
             return Ok(answer.body.get("result").cloned().unwrap_or_default());
@@ -73,7 +72,7 @@ impl Cloudflare {
     }
 
     fn batch(&self, next: &Records) -> Value {
-        // Behind the proxy, Cloudflare decides for how long an address may be kept: that is written as 1.
+        // Proxied records need TTL 1, which means "automatic".
         let ttl = if self.is_proxied { 1 } else { next.ttl_s };
         let Changes { marks, changed, added, deleted } = self.entries.changes(&next.addresses);
         let deletes = marks.iter().map(String::as_str).chain(deleted).map(|id| json!({ "id": id }));
@@ -125,7 +124,7 @@ impl Service for Cloudflare {
     }
 
     fn may_change(&mut self) -> Result<(), Failure> {
-        // No record has this number: without the right to change any, Cloudflare does not look for it.
+        // No record has this ID, and Cloudflare checks the permission first.
         let batch = json!({ "deletes": [{ "id": "0".repeat(32) }] });
         let zone = self.zone()?;
         self.api.send(Method::POST, &format!("/zones/{zone}/dns_records/batch"), Some(&batch)).map(drop)

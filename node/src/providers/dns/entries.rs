@@ -1,6 +1,6 @@
-//! The records of a name at a service that gives each record a number.
+//! Plans record changes for services that address records by ID.
 //!
-//! **Invariant.** Old addresses become new ones of the same family before any is deleted, so that there is never none.
+//! **Invariant.** Address records are updated in place before any is deleted, so the name always resolves.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use stead_proto::dns::Records;
 
 use super::Failure;
 
-/// The numbers of what was read last.
+/// The record IDs from the last read.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     addresses: Vec<(String, IpAddr)>,
@@ -27,19 +27,19 @@ pub(super) struct Found<'a> {
     pub(super) ttl_s: u32,
 }
 
-/// What has to become of the records, by their numbers.
+/// The changes to make, by record ID.
 #[derive(Debug)]
 pub(super) struct Changes<'a> {
-    /// The marks, to be deleted. If there is one that does not exist any more, somebody else was first.
+    /// Marks to delete. If one is already gone, another writer came first.
     pub(super) marks: &'a [String],
-    /// Whose address is this from now on.
+    /// Record IDs with their new addresses.
     pub(super) changed: Vec<(&'a str, IpAddr)>,
     pub(super) added: Vec<IpAddr>,
     pub(super) deleted: Vec<&'a str>,
 }
 
 impl Entries {
-    /// Takes a record into account that belongs to `host`.
+    /// Adds a record of `host`.
     pub(super) fn take(
         &mut self,
         records: &mut Records,
@@ -55,7 +55,7 @@ impl Entries {
             }
             "A" | "AAAA" if !at_mark => {
                 let address = content.parse().map_err(|_| {
-                    Failure::Passing(format!("the service returns an address that is none: {content:?}"))
+                    Failure::Passing(format!("the DNS service returned an invalid address: {content:?}"))
                 })?;
                 records.addresses.insert(address);
                 records.ttl_s = records.ttl_s.max(ttl_s);
@@ -66,7 +66,7 @@ impl Entries {
         Ok(())
     }
 
-    /// What has to become of them for the name to have these addresses.
+    /// The changes that give the name exactly these addresses.
     pub(super) fn changes(&self, addresses: &BTreeSet<IpAddr>) -> Changes<'_> {
         let (mut changed, mut added, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
         for of_family in [IpAddr::is_ipv4, IpAddr::is_ipv6] {

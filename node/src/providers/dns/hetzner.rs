@@ -1,8 +1,8 @@
-//! Hetzner, whose zones are part of its cloud. The token needs "Read & Write", and can change everything in its project: keep the zone in a
-//! project of its own.
+//! Hetzner Cloud DNS. The token needs "Read & Write" and can change everything in its project, so keep the
+//! zone in a separate project.
 //!
-//! There is no condition and no batch: the addresses come first, then the mark. A former holder whose request arrives late is put right by
-//! the next look of the holder.
+//! The API has no conditional or batch updates: addresses are written first, then the mark. The holder's next
+//! check corrects a late write by a former holder.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,16 +14,15 @@ use ureq::http::Method;
 use super::{Failure, Service};
 use crate::hetzner::Project;
 
-/// What a new zone has for records that say nothing else, in seconds.
+/// The default TTL of a new zone.
 const ZONE_TTL_S: u32 = 3_600;
 
-/// One name.
 #[derive(Debug)]
 pub(super) struct Hetzner {
     project: Project,
     dns: Dns,
     host: String,
-    /// The types of which there were records at the last look.
+    /// The record types found by the last read.
     kinds: BTreeSet<&'static str>,
 }
 
@@ -33,13 +32,13 @@ impl Hetzner {
         Ok(Self { project, dns: dns.clone(), host: host.to_ascii_lowercase(), kinds: BTreeSet::new() })
     }
 
-    /// The name as the zone has it.
+    /// The name relative to the zone.
     fn label(&self, kind: &str) -> String {
         let [name, mark] = super::labels(&self.dns, &self.host, "@");
         if kind == "TXT" { mark } else { name }
     }
 
-    /// Makes the records of one type be exactly these.
+    /// Replaces all records of one type.
     fn put(&self, kind: &'static str, values: Vec<String>, ttl: Option<u32>) -> Result<(), Failure> {
         let sets = format!("/zones/{}/rrsets", self.dns.zone);
         let (name, exists) = (self.label(kind), self.kinds.contains(kind));
@@ -77,7 +76,7 @@ impl Service for Hetzner {
                     "CNAME" => return Err(super::is_alias(&self.host, values.collect::<String>().as_str())),
                     kind @ ("A" | "AAAA") => {
                         records.addresses.extend(values.filter_map(|value| value.parse::<IpAddr>().ok()));
-                        // Without one of its own, a set has that of its zone.
+                        // A record set without a TTL inherits the zone's.
                         records.ttl_s = records.ttl_s.max(super::ttl_s(set).unwrap_or(ZONE_TTL_S));
                         kinds.insert(if kind == "A" { "A" } else { "AAAA" });
                     }
@@ -107,7 +106,7 @@ impl Service for Hetzner {
     }
 
     fn may_change(&mut self) -> Result<(), Failure> {
-        // There are no such records: with a token that may only read, Hetzner does not look for them.
+        // These records do not exist, and Hetzner checks the permission first.
         let absent = format!("/zones/{}/rrsets/{MARK_LABEL}.check/TXT", self.dns.zone);
         self.project.may(Method::DELETE, &absent, None)
     }

@@ -1,4 +1,4 @@
-//! The key for changes by RFC 2136, from a file as the tools of name servers write it.
+//! Parses the TSIG key file for RFC 2136 updates.
 //!
 //! | file | written by |
 //! |---|---|
@@ -16,13 +16,10 @@ use zeroize::Zeroizing;
 
 /// A key file is a few lines.
 const BYTES_MAX: u64 = 16 * 1024;
-/// What a key is for that says nothing else.
+/// The default if the file names no algorithm.
 const ALGORITHM: Algorithm = Algorithm::Sha256;
 
-/// Reads the key.
-///
-/// # Errors
-/// What to write instead; never what is in the file.
+/// Reads the key. Errors describe the expected format and never contain the secret.
 pub(super) fn read(path: &str) -> Result<Key, String> {
     let mut text = Zeroizing::new(String::new());
     let file = File::open(path).map_err(|error| format!("{path}: {error}"))?;
@@ -55,17 +52,17 @@ fn parse(text: &str) -> Result<Key, String> {
         None => ALGORITHM,
         Some(word) => {
             let known = Algorithm::from_str(&word.to_ascii_lowercase());
-            known.map_err(|_| format!("it is for {word:?}; make one for hmac-sha256"))?
+            known.map_err(|_| format!("unsupported algorithm {word:?}; create a key for hmac-sha256"))?
         }
     };
-    let name = KeyName::from_str(name).map_err(|error| format!("{name:?} is no name of a key: {error}"))?;
+    let name = KeyName::from_str(name).map_err(|error| format!("{name:?} is not a valid key name: {error}"))?;
     let secret: Result<Vec<u8>, _> = base64::decode(secret);
-    let secret = Zeroizing::new(secret.map_err(|_| "its secret is not written in Base64".to_owned())?);
+    let secret = Zeroizing::new(secret.map_err(|_| "the secret is not valid Base64".to_owned())?);
     Key::new(algorithm, &secret, name, None, None).map_err(|error| error.to_string())
 }
 
 fn unreadable() -> String {
-    "no TSIG key in it; put what `tsig-keygen stead` prints into it, or hmac-sha256:NAME:SECRET".into()
+    "no TSIG key found; use the output of `tsig-keygen stead`, or hmac-sha256:NAME:SECRET".into()
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
-//! All other DNS services, by the program `lexicon` (Debian's package of that name, MIT), which knows 70 of them. A library with as many
-//! would add a hundred crates for everybody.
+//! All other DNS services, through the program `lexicon` (MIT, packaged by Debian), which supports 70 of
+//! them. A comparable library would add a hundred crates.
 //!
-//! It was made for certificates. So there is no condition, the time to live is what the service makes of it, and each call takes a second.
-//! A former holder whose request arrives late is put right by the next look of the holder.
+//! lexicon was built for certificate challenges: it has no conditional updates, the service may override the
+//! TTL, and each call takes a second. The holder's next check corrects a late write by a former holder.
 //!
-//! **Invariant.** It runs without any right on this machine, and gets the secrets by its environment, which only root can read.
+//! **Invariant.** lexicon runs unprivileged and gets the secrets in its environment, which only root can
+//! read.
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read as _};
@@ -19,20 +20,19 @@ use zeroize::Zeroizing;
 
 use super::{Failure, Service};
 
-/// What a site writes before lexicon's word for the service.
+/// Precedes lexicon's provider name in site.toml.
 pub(super) const PREFIX: &str = "lexicon:";
 const WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// One of systemd's numbers for users without an account, so that no other process is this one's.
+/// A UID from systemd's dynamic user range, so that no other process shares it.
 const NOBODY_ELSE: u32 = 64_353;
 
-/// One name.
 #[derive(Debug)]
 pub(super) struct Lexicon {
     program: String,
-    /// Lexicon's word for the service.
+    /// lexicon's provider name.
     service: String,
-    /// Variables with their values.
+    /// Environment variables.
     secrets: Vec<(String, Zeroizing<String>)>,
     dns: Dns,
     host: String,
@@ -46,7 +46,8 @@ impl Lexicon {
         let text = fs::read_to_string(path).map_err(|error| Failure::Refused(format!("{path}: {error}")))?;
         let secrets = secrets(service, &Zeroizing::new(text)).ok_or_else(|| {
             Failure::Refused(format!(
-                "{path}: write lines such as `auth_token: TOKEN`; `lexicon {service} --help` lists the words of this service"
+                "{path}: expected lines such as `auth_token: TOKEN`; `lexicon {service} --help` lists \
+                 the options for this service"
             ))
         })?;
         let program = dns.server.clone().unwrap_or_else(|| "lexicon".into());
@@ -64,7 +65,7 @@ impl Lexicon {
         format!("{MARK_LABEL}.{}", self.host)
     }
 
-    /// Runs it once; what it prints.
+    /// Runs lexicon once and returns its standard output.
     fn run(&self, action: &str, kind: &str, name: &str, more: &[&str]) -> Result<String, Failure> {
         let mut command = Command::new(&self.program);
         command
@@ -85,27 +86,27 @@ impl Lexicon {
         }
         let child = command.spawn().map_err(|error| {
             if error.kind() == ErrorKind::NotFound {
-                Failure::Refused(format!("{} is not there: apt install lexicon", self.program))
+                Failure::Refused(format!("{} is not installed: apt install lexicon", self.program))
             } else {
-                Failure::Passing(format!("{} cannot be started: {error}", self.program))
+                Failure::Passing(format!("cannot start {}: {error}", self.program))
             }
         })?;
         self.judge(wait(child)?)
     }
 
-    /// The last line of what it complains of says why.
+    /// Classifies a failure by the last line of standard error.
     fn judge(&self, (done, said, complaint): (bool, String, String)) -> Result<String, Failure> {
         if done {
             return Ok(said);
         }
-        let why = complaint.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it does not say why");
+        let why = complaint.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("(no error message)");
         if why.contains("invalid choice") {
             return Err(Failure::Refused(format!(
                 "this lexicon does not know {}: check the name with `lexicon --help`, or install a newer one",
                 self.service
             )));
         }
-        // An address may have the token in it.
+        // The URL may contain the token.
         let why = why.split(" for url").next().unwrap_or(why);
         let mut why = format!("{} says: {why}", self.service);
         for (_, secret) in &self.secrets {
@@ -115,7 +116,7 @@ impl Lexicon {
         Err(if is_refused {
             let path = &self.dns.token_file;
             Failure::Refused(format!(
-                "{why} (is the token in {path} complete, and does it reach the zone {}?)",
+                "{why} (check that the token in {path} is complete and has access to the zone {})",
                 self.dns.zone
             ))
         } else {
@@ -127,7 +128,7 @@ impl Lexicon {
     fn list(&self, kind: &str, name: &str) -> Result<BTreeSet<String>, Failure> {
         let said = self.run("list", kind, name, &[])?;
         let found: Value = serde_json::from_str(said.trim())
-            .map_err(|_| Failure::Passing(format!("{} returns no list of records", self.program)))?;
+            .map_err(|_| Failure::Passing(format!("{} did not return a list of records", self.program)))?;
         let text = |record: &Value, key: &str| Some(record.get(key)?.as_str()?.to_owned());
         let is_it = |record: &&Value| {
             text(record, "type").is_none_or(|found| found == kind)
@@ -176,19 +177,19 @@ impl Service for Lexicon {
         Ok(())
     }
 
-    /// There is no way to ask.
+    /// lexicon cannot check permissions.
     fn may_change(&mut self) -> Result<(), Failure> {
         Ok(())
     }
 }
 
-/// Whether a word may be one of lexicon's for a service.
+/// Whether `word` is well-formed as a lexicon provider name.
 pub(super) fn is_service(word: &str) -> bool {
     let is_known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     !word.is_empty() && word.len() <= 32 && word.bytes().all(is_known)
 }
 
-/// The lines of a token's file as variables that lexicon reads; nothing if one is no pair.
+/// Converts a token file to lexicon's environment variables. `None` if a line is not a key and a value.
 fn secrets(service: &str, text: &str) -> Option<Vec<(String, Zeroizing<String>)>> {
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     let pair = |line: &str| {
@@ -205,7 +206,7 @@ fn secrets(service: &str, text: &str) -> Option<Vec<(String, Zeroizing<String>)>
     pairs.filter(|pairs| !pairs.is_empty())
 }
 
-/// Whether it succeeded, what it said, and what it complained of. After [`WITHIN`] it is killed.
+/// Returns success, standard output and standard error. Kills the child after [`WITHIN`].
 fn wait(mut child: Child) -> Result<(bool, String, String), Failure> {
     let end = Instant::now() + WITHIN;
     let status = loop {
@@ -214,7 +215,7 @@ fn wait(mut child: Child) -> Result<(bool, String, String), Failure> {
             Ok(None) if Instant::now() < end => thread::sleep(LOOK_EVERY),
             Ok(None) | Err(_) => {
                 let _ = child.kill().and_then(|()| child.wait());
-                return Err(Failure::Passing("lexicon has not ended in time".into()));
+                return Err(Failure::Passing("lexicon did not finish in time".into()));
             }
         }
     };
@@ -222,7 +223,7 @@ fn wait(mut child: Child) -> Result<(bool, String, String), Failure> {
     let read = child.stdout.take().map_or(Ok(0), |mut stdout| stdout.read_to_string(&mut said));
     let read =
         read.and(child.stderr.take().map_or(Ok(0), |mut stderr| stderr.read_to_string(&mut complaint)));
-    read.map_err(|error| Failure::Passing(format!("what lexicon says cannot be read: {error}")))?;
+    read.map_err(|error| Failure::Passing(format!("cannot read the output of lexicon: {error}")))?;
     Ok((status.success(), said, complaint))
 }
 

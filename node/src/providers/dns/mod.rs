@@ -1,9 +1,10 @@
-//! The records of an endpoint's name at a DNS service, and what the name servers of its zone say.
+//! Reads and replaces an endpoint's records at a DNS service, and queries the zone's name servers.
 //!
-//! Each service is one file that reads the records and replaces them, [`open`] knows them all. What they should say is decided in
-//! `stead_proto::dns`, and when they are looked at in `agent/endpoint/routing/domain.rs`.
+//! Each service has one file, and [`open`] selects it. The "mark" is the TXT record that names the mesh and
+//! epoch of the last writer. `stead_proto::dns` decides the records' contents, and
+//! `agent/endpoint/routing/domain.rs` schedules the checks.
 //!
-//! **Invariant.** Every call ends in time, and no error tells a secret.
+//! **Invariant.** Every call has a deadline, and no error contains a secret.
 
 mod authorities;
 mod cloudflare;
@@ -36,7 +37,7 @@ use one_by_one::OneByOne;
 /// How long a service may take for one answer.
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// The words for the services that there are, and the shortest time in seconds that each lets resolvers keep an address.
+/// The built-in services, each with its minimum TTL in seconds.
 pub const SERVICES: [(&str, u32); 6] = [
     ("cloudflare", 60),
     ("digitalocean", 30),
@@ -48,31 +49,32 @@ pub const SERVICES: [(&str, u32); 6] = [
 
 /// One name at one service.
 pub trait Service: Debug + Send {
-    /// What its records say now.
+    /// Reads the current records.
     ///
     /// # Errors
     /// [`Failure`].
     fn read(&mut self) -> Result<Records, Failure>;
 
-    /// Replaces what was `found` last by `next`, all at once; nothing if it is not there any more.
+    /// Replaces `found` with `next` atomically. Changes nothing if the records no longer match `found`.
     ///
     /// # Errors
-    /// [`Failure`]; after a [`Failure::Passing`] they may have been replaced all the same.
+    /// [`Failure`]; after a [`Failure::Passing`] the change may still have been applied.
     fn replace(&mut self, found: &Records, next: &Records) -> Result<(), Failure>;
 
-    /// Checks whether a change would be accepted, by one that changes nothing.
+    /// Checks the write permission with a request that changes nothing.
     ///
     /// # Errors
     /// [`Failure`].
     fn may_change(&mut self) -> Result<(), Failure>;
 
-    /// Whether visitors come through the service's own servers, by what was read last: then the name servers return the addresses of these.
+    /// Whether the service proxies visitors, as of the last read. The name servers then return the proxy's
+    /// addresses.
     fn is_proxied(&self) -> bool {
         false
     }
 }
 
-/// The name `host` at the service that keeps it.
+/// Opens the configured service for `host`.
 ///
 /// # Errors
 /// [`Failure::Refused`] says what is wrong with the site or with this server's files.
@@ -87,21 +89,21 @@ pub fn open(dns: &Dns, host: &str) -> Result<Box<dyn Service>, Failure> {
         other => match lexicon_service(other) {
             Some(service) => Ok(Box::new(Lexicon::open(dns, service, host)?)),
             None => Err(Failure::Refused(format!(
-                "this release knows no DNS service {other:?}, but {}: upgrade this server",
+                "this release does not support the DNS service {other:?} (only {}): upgrade this server",
                 words()
             ))),
         },
     }
 }
 
-/// The shortest time in seconds for which a service lets resolvers keep an address; nothing if it is not known.
+/// A service's minimum TTL, or `None` for an unknown service.
 #[must_use]
 pub fn least_ttl_s(service: &str) -> Option<u32> {
     let known = SERVICES.iter().find(|(word, _)| *word == service).map(|(_, least)| *least);
     known.or_else(|| lexicon_service(service).map(|_| *TTL_S.start()))
 }
 
-/// The words for all services, with commas between.
+/// The names of all services, for messages.
 #[must_use]
 pub fn words() -> String {
     format!(
@@ -115,7 +117,7 @@ fn lexicon_service(service: &str) -> Option<&str> {
     service.strip_prefix(lexicon::PREFIX).filter(|word| lexicon::is_service(word))
 }
 
-/// `host` and the name of its mark as the zone has them; `apex` stands for the zone itself.
+/// The names of `host` and its mark, relative to the zone. `apex` denotes the zone itself.
 fn labels(dns: &Dns, host: &str, apex: &str) -> [String; 2] {
     let within = host.strip_suffix(&dns.zone.to_ascii_lowercase()).unwrap_or(host);
     match within.trim_end_matches('.') {
@@ -124,14 +126,14 @@ fn labels(dns: &Dns, host: &str, apex: &str) -> [String; 2] {
     }
 }
 
-/// For how many seconds resolvers may keep a record, if it says so itself.
+/// The record's TTL, if it has one.
 fn ttl_s(record: &Value) -> Option<u32> {
     record.get("ttl").and_then(Value::as_u64).and_then(|ttl| u32::try_from(ttl).ok())
 }
 
-/// A name with a CNAME record has no others beside it.
+/// A name with a CNAME cannot have other records.
 fn is_alias(host: &str, other: &str) -> Failure {
     Failure::Refused(format!(
-        "{host} is another word for {other} (a CNAME record): let `host` be {other}, or delete that record"
+        "{host} is an alias for {other} (a CNAME record): set `host` to {other}, or delete that record"
     ))
 }

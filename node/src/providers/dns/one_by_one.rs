@@ -1,7 +1,8 @@
-//! Services that change one record with each call: `DigitalOcean` and Vultr, whose interfaces differ in words.
+//! `DigitalOcean` and Vultr, whose similar APIs change one record per call.
 //!
-//! There is no condition and no batch. So the mark that was read is deleted first, which only one of two writers can do: a former holder
-//! that begins late changes nothing. If it was already at it, the next look of the present holder puts the records right.
+//! Neither has conditional or batch updates. So a writer first deletes the mark that it read, which only one
+//! of two writers can do: a former holder that starts late changes nothing. If it has already started, the
+//! holder's next check corrects the records.
 
 use serde_json::{Value, json};
 use stead_proto::dns::{Dns, Records};
@@ -11,23 +12,22 @@ use super::entries::{Changes, Entries, Found, kind};
 use super::{Failure, Service};
 use crate::api::{Answer, Api};
 
-/// Of a long list, so many pages are read.
 const PAGES_MAX: u32 = 20;
-/// What both companies have for records that say nothing else, in seconds.
+/// The default TTL at both providers.
 const USUAL_TTL_S: u32 = 1_800;
 
-/// The words of one company.
+/// The details in which the two APIs differ.
 #[derive(Debug)]
 pub(super) struct Dialect {
     pub(super) name: &'static str,
     pub(super) url: &'static str,
-    /// Below which its zones are.
+    /// The path prefix of zones.
     pub(super) zones: &'static str,
     /// The key of the list of records.
     pub(super) list: &'static str,
     /// The name of the zone itself among its records.
     pub(super) apex: &'static str,
-    /// Whether texts are written in quotation marks.
+    /// Whether TXT values are quoted.
     pub(super) quotes: bool,
     /// The query for the page after this one.
     pub(super) next: fn(&Value) -> Option<String>,
@@ -55,7 +55,6 @@ pub(super) const VULTR: Dialect = Dialect {
     next: crate::vultr::next_page,
 };
 
-/// One name.
 #[derive(Debug)]
 pub(super) struct OneByOne {
     dialect: &'static Dialect,
@@ -94,7 +93,7 @@ impl OneByOne {
         }
     }
 
-    /// Changes or deletes what was read.
+    /// Updates or deletes an existing record.
     fn change(&self, method: Method, id: &str, body: Option<&Value>) -> Result<(), Failure> {
         self.done(self.api.send(method, &format!("{}/{id}", self.records()), body)?)
     }
@@ -126,7 +125,7 @@ impl Service for OneByOne {
                 if !at_mark && !text("name").eq_ignore_ascii_case(&name) {
                     continue;
                 }
-                // A number for one company, a text for the other.
+                // The ID is a number at one provider and a string at the other.
                 let id = record.get("id").map(ToString::to_string).unwrap_or_default();
                 let found = Found {
                     id: id.trim_matches('"').into(),
@@ -169,7 +168,7 @@ impl Service for OneByOne {
     }
 
     fn may_change(&mut self) -> Result<(), Failure> {
-        // No record has this number: without the right to delete any, nobody looks for it.
+        // No record has this ID, and the permission is checked first.
         self.api.send(Method::DELETE, &format!("{}/0", self.records()), None).map(drop)
     }
 }

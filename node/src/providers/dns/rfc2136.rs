@@ -1,6 +1,6 @@
-//! Changes by RFC 2136, signed with TSIG (RFC 8945): BIND, Knot, PowerDNS, and services that offer the same.
+//! Dynamic updates (RFC 2136) signed with TSIG (RFC 8945), for BIND, Knot, PowerDNS and compatible services.
 //!
-//! The whole of what was read is the condition of a change, so a writer that comes late changes nothing.
+//! All records that were read are prerequisites of the update, so a late writer changes nothing.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,13 +18,12 @@ use stead_proto::dns::{Dns, MARK_LABEL, Records};
 use super::wire::{self, Host, Reply};
 use super::{Failure, Service, WITHIN, key};
 
-/// What a zone can have at a name that is kept here.
+/// The record types that stead manages.
 const KINDS: [Rtype; 3] = [Rtype::A, Rtype::AAAA, Rtype::TXT];
 
-/// One name at a name server that takes changes.
 #[derive(Debug)]
 pub(super) struct Rfc2136 {
-    /// As the operator calls it.
+    /// The server as written in site.toml.
     name: String,
     servers: BTreeSet<SocketAddr>,
     zone: Host,
@@ -36,13 +35,13 @@ pub(super) struct Rfc2136 {
 impl Rfc2136 {
     pub(super) fn open(dns: &Dns, host: &str) -> Result<Self, Failure> {
         let server = dns.server.as_deref().ok_or_else(|| {
-            Failure::Refused("name the primary name server: server = \"ns1.example.org\"".into())
+            Failure::Refused("set the primary name server: server = \"ns1.example.org\"".into())
         })?;
         let name = |text: &str| wire::host(text).map_err(Failure::Refused);
         Ok(Self {
             name: server.into(),
             servers: wire::resolve(server).map_err(|error| {
-                Failure::Passing(format!("the name server {server} is not found: {error}"))
+                Failure::Passing(format!("cannot resolve the name server {server}: {error}"))
             })?,
             zone: name(&dns.zone)?,
             host: name(host)?,
@@ -51,7 +50,7 @@ impl Rfc2136 {
         })
     }
 
-    /// The answers of the first address that gives any.
+    /// The replies from the first server address that answers.
     fn converse(&self, requests: &[Vec<u8>]) -> Result<Vec<Reply>, Failure> {
         let mut why = io::Error::other("it has no address");
         for server in &self.servers {
@@ -63,7 +62,7 @@ impl Rfc2136 {
         Err(Failure::Passing(format!("the name server {} does not answer: {why}", self.name)))
     }
 
-    /// A change of the zone, without anything in it.
+    /// An empty update for the zone.
     fn message(&self) -> Result<AnswerBuilder<Vec<u8>>, PushError> {
         let mut builder = MessageBuilder::new_vec();
         builder.header_mut().set_id(wire::id());
@@ -107,7 +106,7 @@ impl Rfc2136 {
         Ok(change)
     }
 
-    /// Deletes one record of each type that is not there: a name server checks all rights for it, and changes nothing.
+    /// Deletes a nonexistent record of each type. The server checks all permissions and changes nothing.
     fn no_change(&self) -> Result<AuthorityBuilder<Vec<u8>>, PushError> {
         let mut change = self.message()?.authority();
         change.push((&self.host, Class::NONE, Ttl::ZERO, A::new(Ipv4Addr::UNSPECIFIED)))?;
@@ -118,9 +117,9 @@ impl Rfc2136 {
         Ok(change)
     }
 
-    /// Signs a change, sends it, and says what came of it.
+    /// Signs and sends an update.
     fn send(&self, change: Result<AuthorityBuilder<Vec<u8>>, PushError>) -> Result<(), Failure> {
-        let full = |_| Failure::Refused("the records are too many for one message".into());
+        let full = |_| Failure::Refused("too many records for one DNS message".into());
         let mut message = change.map_err(full)?.additional();
         let signature = ClientTransaction::request(&self.key, &mut message, Time48::now()).map_err(full)?;
         let reply = self.converse(&[message.finish()])?.into_iter().next();
@@ -139,7 +138,7 @@ impl Rfc2136 {
         Failure::Refused(format!("the name server {} {why}", self.name))
     }
 
-    /// What a reply to a change came to.
+    /// Classifies the reply to an update.
     fn judge(&self, code: Rcode, signed: Result<(), ValidationError>) -> Result<(), Failure> {
         let key = self.key.name();
         match signed {
@@ -148,20 +147,20 @@ impl Rfc2136 {
                     .refused(&format!("does not know the key {key}, or does not let it change this name")));
             }
             Err(ValidationError::ServerBadSig) => {
-                return Err(self.refused(&format!("has another secret for the key {key}")));
+                return Err(self.refused(&format!("has a different secret for the key {key}")));
             }
             Err(ValidationError::ServerBadTime { client, server }) => {
                 let seconds = |time: Time48| u64::from(time);
                 let off = seconds(client).abs_diff(seconds(server));
-                return Err(self.refused(&format!("has another time: this server's clock is {off} s off")));
+                return Err(self.refused(&format!("rejects the timestamp: this server's clock is {off} s off")));
             }
             Err(ValidationError::BadTime) => {
-                return Err(self.refused("has another time: this server's clock is off"));
+                return Err(self.refused("has a different time: this server's clock is off"));
             }
-            // PowerDNS says no more than that, whatever is wrong.
+            // PowerDNS gives this reply for every error.
             Err(ValidationError::ServerUnsigned) if code == Rcode::REFUSED => {
                 return Err(self.refused(&format!(
-                    "refuses the key {key}: compare its secret there and here, and see whether it may change {}",
+                    "refuses the key {key}: check that its secret matches and that it may change {}",
                     self.host
                 )));
             }
@@ -169,7 +168,7 @@ impl Rfc2136 {
             Err(ValidationError::ServerUnsigned) if code != Rcode::NOERROR => {}
             Err(error) => {
                 return Err(Failure::Passing(format!(
-                    "an answer of {} is not signed as it should: {error}",
+                    "a reply from {} has an invalid signature: {error}",
                     self.name
                 )));
             }
@@ -183,12 +182,12 @@ impl Rfc2136 {
                     .refused(&format!("does not let the key {key} change {} and {}", self.host, self.mark)))
             }
             Rcode::NOTAUTH => {
-                Err(self.refused(&format!("does not keep the zone {}, or is not its primary", self.zone)))
+                Err(self.refused(&format!("does not serve the zone {}, or is not its primary", self.zone)))
             }
             Rcode::NOTZONE => {
-                Err(self.refused(&format!("does not keep {} in the zone {}", self.host, self.zone)))
+                Err(self.refused(&format!("reports that {} is outside the zone {}", self.host, self.zone)))
             }
-            Rcode::NOTIMP => Err(self.refused("takes no changes: switch dynamic updates on")),
+            Rcode::NOTIMP => Err(self.refused("does not accept updates: enable dynamic updates")),
             other => Err(Failure::Passing(format!("the name server {} answers {other}", self.name))),
         }
     }
@@ -203,7 +202,7 @@ impl Service for Rfc2136 {
         let mut records = Records::default();
         for reply in &replies {
             if !reply.header().aa() {
-                return Err(self.refused(&format!("does not keep the zone {}", self.zone)));
+                return Err(self.refused(&format!("does not serve the zone {}", self.zone)));
             }
             if let Some(other) = wire::alias(reply) {
                 return Err(super::is_alias(&self.host.to_string(), &other));
@@ -225,9 +224,9 @@ impl Service for Rfc2136 {
     }
 }
 
-/// Says that a name has no records of a type, or that they go.
+/// Empty record data: as a prerequisite it means "no such records", as an update "delete them".
 fn nothing(kind: Rtype) -> UnknownRecordData<Vec<u8>> {
-    UnknownRecordData::from_octets(kind, Vec::new()).expect("nothing is not too long")
+    UnknownRecordData::from_octets(kind, Vec::new()).expect("empty data is within the length limit")
 }
 
 fn has(records: &Records, kind: Rtype) -> bool {

@@ -1,7 +1,8 @@
-//! Route 53 of AWS. The key needs `route53:ListHostedZonesByName`, and for the zone `ListResourceRecordSets` and
-//! `ChangeResourceRecordSets`, which a condition can bind to the one name.
+//! AWS Route 53. The key needs `route53:ListHostedZonesByName`, and `ListResourceRecordSets` and
+//! `ChangeResourceRecordSets` for the zone. An IAM condition can restrict changes to the one name.
 //!
-//! A change deletes exactly what was read and creates what shall be, all or nothing: a late change fails, because what it deletes is gone.
+//! One atomic batch deletes exactly the records that were read and creates the new ones. A late change fails
+//! because the old records are gone.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -14,17 +15,16 @@ use crate::aws::{Aws, Reply, element, elements, escaped};
 
 const URL: &str = "https://route53.amazonaws.com";
 const VERSION: &str = "2013-04-01";
-/// Where this service has its signatures checked, wherever it is called from.
+/// The signing region of this global service.
 const REGION: &str = "us-east-1";
 
-/// One name.
 #[derive(Debug)]
 pub(super) struct Route53 {
     aws: Aws,
     dns: Dns,
     host: String,
     zone: Option<String>,
-    /// What was read last.
+    /// The record sets from the last read.
     sets: Vec<Set>,
 }
 
@@ -119,7 +119,7 @@ impl Route53 {
         sets.map(set).into_iter().filter(|set| !set.values.is_empty()).collect()
     }
 
-    /// Has all of it done, or nothing.
+    /// Applies a batch atomically.
     fn change(&mut self, changes: &str) -> Result<(), Failure> {
         let zone = self.zone()?;
         let body = format!(
@@ -130,7 +130,6 @@ impl Route53 {
         let reply: Reply = self.aws.post(&format!("/{VERSION}/hostedzone/{zone}/rrset/"), body)?;
         match reply.code().as_deref() {
             Some("InvalidChangeBatch") => Err(Failure::Changed),
-            // Of another change of this zone.
             Some("PriorRequestNotComplete") => {
                 Err(Failure::Passing("Route 53 is still busy with another change".into()))
             }
@@ -177,7 +176,7 @@ impl Service for Route53 {
     }
 
     fn may_change(&mut self) -> Result<(), Failure> {
-        // Such records are not there, so nothing is changed, whatever else is in the batch.
+        // These records do not exist, so the batch changes nothing.
         let absent = Records {
             addresses: [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)].into(),
             ttl_s: self.dns.ttl_s,

@@ -12,12 +12,11 @@ use stead_proto::time::Span;
 use super::authorities::Authorities;
 use super::{SERVICES, open};
 
-/// What a check found, a sentence each.
+/// The results of the check, as messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// What keeps the site from moving, with the remedy.
+    /// Problems that prevent failover, with their remedies.
     pub warnings: Vec<String>,
-    /// What is good to know.
     pub notes: Vec<String>,
 }
 
@@ -27,8 +26,8 @@ pub fn survey(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Vec<String> 
     inspect(dns, host, servers).warnings
 }
 
-/// `servers` are the addresses of all that may hold the endpoint. Where the token's file is on
-/// this machine, the service is asked with it; otherwise only the name servers are.
+/// `servers` are the addresses of all candidate holders. Queries the name servers, and also the DNS service
+/// if the token file exists on this machine.
 #[must_use]
 pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
     let (mut found, mut notes) = (Vec::new(), Vec::new());
@@ -57,7 +56,7 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
     let is_comparable = dns.server.is_none() && SERVICES.iter().any(|(own, _)| *own == dns.service);
     if let Some(service) = authorities.service().filter(|service| is_comparable && *service != dns.service) {
         found.push(format!(
-            "the name servers of {} are those of {service}: write service = \"{service}\"",
+            "the name servers of {} belong to {service}: set service = \"{service}\"",
             dns.zone
         ));
     }
@@ -67,27 +66,28 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
     }
     found.extend(authorities.on(servers).map(|(name, address)| {
         format!(
-            "the name server {name} of the zone {} runs on one of your servers ({address}): if that one dies, fewer visitors find the others. \
-             Have the zone served elsewhere, too",
+            "the name server {name} of the zone {} runs on one of your servers ({address}): if that \
+             server fails, some visitors cannot resolve the name. Serve the zone from elsewhere too",
             dns.zone
         )
     }));
     match authorities.look(host) {
-        // It may return the addresses of its own servers, which pass visitors on.
+        // Cloudflare may return the addresses of its proxy.
         Ok(Some(_)) if dns.service == "cloudflare" => {}
         Ok(Some(records)) => {
             found.extend(stranger(&records, servers));
             let is_unknown = |address: &&IpAddr| address.is_ipv6() && !servers.contains(*address);
             found.extend(records.addresses.iter().find(is_unknown).filter(|_| !servers.is_empty()).map(|address| {
                 format!(
-                    "{host} has the IPv6 address {address}, which the mesh does not know: set `public` in agent.toml on each server, or only the \
-                     IPv4 address moves, and the other one is removed"
+                    "{host} has the IPv6 address {address}, which the mesh does not know: set `public` \
+                     in agent.toml on each server. Otherwise only the IPv4 address moves, and the IPv6 \
+                     address is removed"
                 )
             }));
             found.extend((!records.addresses.is_empty() && records.ttl_s > dns.ttl_s).then(|| {
                 format!(
-                    "resolvers may keep the present address of {host} for {} s: until that has passed after the first change, some visitors come \
-                     to the old server",
+                    "resolvers may cache the current address of {host} for {} s: for that long after the \
+                     first change, some visitors still reach the old server",
                     records.ttl_s
                 )
             }));
@@ -99,7 +99,7 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
     Findings { warnings: found, notes }
 }
 
-/// An address at the name that is none of the servers, if these are known.
+/// A warning if the name points to an unknown host. Skipped if `servers` is empty.
 fn stranger(records: &Records, servers: &BTreeSet<IpAddr>) -> Option<String> {
     if servers.is_empty() {
         return None;
@@ -107,7 +107,7 @@ fn stranger(records: &Records, servers: &BTreeSet<IpAddr>) -> Option<String> {
     let mut writer = Writer::new(ClusterId([0; 32]), Epoch::last_of(u64::MAX), BTreeSet::new(), 0);
     match writer.next(records, Span::ZERO, servers) {
         Step::Stop(obstacle @ Obstacle::Stranger(_)) => Some(obstacle.to_string()),
-        // Its own mark is that of another mesh to this one.
+        // This writer has a dummy mesh ID, so even our own mark looks foreign to it.
         Step::Stop(_) | Step::Rest | Step::Write(_) => None,
     }
 }

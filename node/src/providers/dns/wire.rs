@@ -1,6 +1,7 @@
-//! Messages to one name server and its answers (RFC 1035), over UDP or TCP.
+//! DNS messages to and from one name server (RFC 1035), over UDP or TCP.
 //!
-//! **Invariant.** Nothing waits for longer than its caller says, and an answer counts only if it is one to the question.
+//! **Invariant.** Every call respects the caller's deadline, and a reply counts only if it matches the
+//! question.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _, Write as _};
@@ -13,17 +14,14 @@ use domain::rdata::{A, Aaaa, Cname, Txt};
 
 /// A name on the wire.
 pub(super) type Host = Name<Vec<u8>>;
-/// An answer.
 pub(super) type Reply = Message<Vec<u8>>;
 
-/// Where name servers listen.
 pub(super) const PORT: u16 = 53;
-/// What a datagram may bring; whatever is longer comes over TCP.
+/// Longer replies come over TCP.
 const DATAGRAM_BYTES_MAX: usize = 4_096;
 
-/// Reads a name as people write it.
 pub(super) fn host(text: &str) -> Result<Host, String> {
-    Host::vec_from_str(text).map_err(|error| format!("{text:?} is no name: {error}"))
+    Host::vec_from_str(text).map_err(|error| format!("{text:?} is not a valid domain name: {error}"))
 }
 
 /// The addresses of a server that is written `HOST` or `HOST:PORT`.
@@ -37,7 +35,7 @@ pub(super) fn resolve(server: &str) -> io::Result<BTreeSet<SocketAddr>> {
     }
 }
 
-/// Asks for the records of one type; `recursive` of a resolver, otherwise of a name server of the zone.
+/// Builds a query. Set `recursive` for a resolver, but not for an authoritative server.
 pub(super) fn question(name: &Host, kind: Rtype, recursive: bool) -> Vec<u8> {
     let mut builder = MessageBuilder::new_vec();
     builder.header_mut().set_id(id());
@@ -47,23 +45,23 @@ pub(super) fn question(name: &Host, kind: Rtype, recursive: bool) -> Vec<u8> {
     question.finish()
 }
 
-/// A number that strangers cannot guess.
+/// An unpredictable message ID.
 pub(super) fn id() -> u16 {
     let mut bytes = [0; 2];
-    // Without the system's random numbers there is no TLS and no mesh either.
+    // If this failed, TLS and the mesh would not work either.
     let _ = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
     u16::from_ne_bytes(bytes)
 }
 
-/// Sends all requests over one connection, and waits for an answer to each: in the order of the requests.
+/// Sends all requests over one TCP connection and returns the replies in request order.
 pub(super) fn converse(server: SocketAddr, requests: &[Vec<u8>], within: Duration) -> io::Result<Vec<Reply>> {
     exchange(server, requests, within).map_err(in_words)
 }
 
-/// The system says that nothing is there yet, where the time is over.
+/// A socket timeout is reported as `WouldBlock`, whose text is misleading.
 fn in_words(error: io::Error) -> io::Error {
     if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) {
-        io::Error::other("it takes too long")
+        io::Error::other("timed out")
     } else {
         error
     }
@@ -92,12 +90,12 @@ fn exchange(server: SocketAddr, requests: &[Vec<u8>], within: Duration) -> io::R
     }
     let answer = |request: &Vec<u8>| {
         let of = |reply: &&Reply| is_reply_to(reply, request);
-        replies.iter().find(of).cloned().ok_or_else(|| io::Error::other("an answer to another question"))
+        replies.iter().find(of).cloned().ok_or_else(|| io::Error::other("the reply does not match the question"))
     };
     requests.iter().map(answer).collect()
 }
 
-/// Sends a question as a datagram; if that brings nothing, or not all, over a connection.
+/// Queries over UDP, then over TCP if that fails or the reply is truncated.
 pub(super) fn ask(server: SocketAddr, request: &[u8], within: Duration) -> io::Result<Reply> {
     match datagram(server, request, within / 2) {
         Ok(reply) if !reply.header().tc() => Ok(reply),
@@ -137,7 +135,7 @@ fn left(end: Instant) -> io::Result<Duration> {
     if left.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(left) }
 }
 
-/// The addresses in an answer, and for how long they may be kept, in seconds; of a server that does not know, why.
+/// The addresses in a reply and their TTL in seconds, or the server's error.
 pub(super) fn addresses(reply: &Reply) -> Result<(BTreeSet<IpAddr>, u32), String> {
     checked(reply)?;
     let (mut addresses, mut ttl_s) = (BTreeSet::new(), 0);
@@ -153,13 +151,13 @@ pub(super) fn addresses(reply: &Reply) -> Result<(BTreeSet<IpAddr>, u32), String
     Ok((addresses, ttl_s))
 }
 
-/// The name that the asked one is another word for, if it is.
+/// The CNAME target, if any.
 pub(super) fn alias(reply: &Reply) -> Option<String> {
     let record = reply.answer().ok()?.limit_to::<Cname<_>>().flatten().next()?;
     Some(record.data().cname().to_string())
 }
 
-/// The addresses that come beside an answer, by name.
+/// The addresses in the additional section, by name.
 pub(super) fn glue(reply: &Reply) -> BTreeMap<String, BTreeSet<IpAddr>> {
     let mut found: BTreeMap<String, BTreeSet<IpAddr>> = BTreeMap::new();
     let Ok(additional) = reply.additional() else { return found };
@@ -172,7 +170,7 @@ pub(super) fn glue(reply: &Reply) -> BTreeMap<String, BTreeSet<IpAddr>> {
     found
 }
 
-/// The texts in an answer.
+/// The TXT records in a reply.
 pub(super) fn texts(reply: &Reply) -> Result<BTreeSet<String>, String> {
     checked(reply)?;
     let answer = reply.answer().map_err(|error| error.to_string())?;
@@ -180,11 +178,11 @@ pub(super) fn texts(reply: &Reply) -> Result<BTreeSet<String>, String> {
     Ok(answer.limit_to::<Txt<_>>().flatten().map(|record| text(record.data().text())).collect())
 }
 
-/// That there is no such name is an answer, too.
+/// NXDOMAIN is a valid answer.
 fn checked(reply: &Reply) -> Result<(), String> {
     match reply.header().rcode() {
         Rcode::NOERROR | Rcode::NXDOMAIN => Ok(()),
-        code => Err(format!("it answers {code}")),
+        code => Err(format!("response code {code}")),
     }
 }
 

@@ -21,7 +21,7 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5
 /// Reads whether a step is done, and requests it if not.
 type Advance<'a> = Box<dyn Fn() -> Result<bool, Failure> + 'a>;
 
-/// The services at which stead can do this.
+/// The services that support this action.
 #[must_use]
 pub const fn services(action: &FenceAction) -> &'static [&'static str] {
     match action {
@@ -49,7 +49,8 @@ pub fn run(order: &FenceOrder, within: Duration) -> Result<(), String> {
     if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
 }
 
-/// What would keep these steps from fencing each of `servers`, and tokens that lie on a server they can fence. Changes nothing.
+/// Lists problems that would prevent fencing any of `servers`, and tokens stored on a server that they can
+/// fence. Changes nothing.
 #[must_use]
 pub fn survey(
     steps: &[FenceStep],
@@ -65,7 +66,8 @@ pub fn survey(
         for (step, result) in steps.iter().zip(results) {
             match (by.contains(name), &step.action, result) {
                 (true, _, Ok(true)) => found.insert(format!(
-                    "{name} has a token that can fence {name} itself at {}: let `by` name a server outside that account",
+                    "{name} has a token that can fence {name} itself at {}: set `by` to a server outside \
+                     that account",
                     step.service
                 )),
                 (false, FenceAction::Revoke, Ok(false)) => found.insert(no_credentials(step, name)),

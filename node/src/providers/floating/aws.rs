@@ -15,7 +15,6 @@ use crate::aws::{Aws, element, elements};
 const VERSION: &str = "2016-11-15";
 const MOVES_WITHIN: Duration = Duration::from_secs(20);
 
-/// One address and one instance.
 #[derive(Debug)]
 pub(super) struct ElasticIp {
     server: Server,

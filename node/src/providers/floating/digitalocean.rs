@@ -20,7 +20,6 @@ const PAGES_MAX: u32 = 20;
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const POLLS_MAX: usize = 20;
 
-/// One address and one droplet.
 #[derive(Debug)]
 pub(super) struct DigitalOcean {
     api: Api,
@@ -53,14 +52,14 @@ impl Provider for DigitalOcean {
         for _ in 0..POLLS_MAX {
             match answer.pointer("/action/status").and_then(Value::as_str) {
                 Some("completed") => return Ok(()),
-                Some("errored") => return Err(Failure::Passing("DigitalOcean has not done it".into())),
+                Some("errored") => return Err(Failure::Passing("DigitalOcean failed to move the address".into())),
                 _ => {}
             }
             let Some(id) = answer.pointer("/action/id").and_then(Value::as_u64) else { break };
             thread::sleep(POLL_EVERY);
             let polled = self.api.get(&format!("{actions}/{id}"))?;
             if polled.status == StatusCode::NOT_FOUND {
-                // Of some addresses the action is never found, though it is done: the address itself says that.
+                // For some addresses a completed action is never found, so check the address itself.
                 break;
             }
             answer = checked(&self.api, polled)?;
@@ -68,7 +67,7 @@ impl Provider for DigitalOcean {
         if self.is_routed_here()? {
             Ok(())
         } else {
-            Err(Failure::Passing("DigitalOcean has not ended it in time".into()))
+            Err(Failure::Passing("DigitalOcean has not completed the move in time".into()))
         }
     }
 }

@@ -11,10 +11,9 @@ use super::{Account, Failure, Machine, Provider};
 use crate::api::{items, text};
 use crate::hetzner::Project;
 
-/// Of a long list, so many pages are read.
 const PAGES_MAX: u32 = 20;
 
-/// One address and one server, by the numbers that Hetzner has for them.
+/// A floating IP and a server, by their Hetzner IDs.
 #[derive(Debug)]
 pub(super) struct Hetzner {
     project: Project,
@@ -51,7 +50,7 @@ impl Provider for Hetzner {
     }
 
     fn may_route(&mut self) -> Result<(), Failure> {
-        // It changes description and labels, if there are any in it.
+        // An update with an empty body changes nothing.
         self.project.may(Method::PUT, &format!("/floating_ips/{}", self.floating), Some(&json!({})))
     }
 }
@@ -103,7 +102,7 @@ fn server_id(project: &Project, own: &BTreeSet<IpAddr>) -> Result<Option<u64>, F
     })
 }
 
-/// The number of the first one of a list that is wanted.
+/// The ID of the first matching item in a paginated list.
 fn find(project: &Project, list: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Option<u64>, Failure> {
     for page in 1..=PAGES_MAX {
         let found = project.get(&format!("/{list}?page={page}&per_page=50"))?;
@@ -118,7 +117,7 @@ fn find(project: &Project, list: &str, is_wanted: impl Fn(&Value) -> bool) -> Re
     Ok(None)
 }
 
-/// Whether this is the address, or the network that it is in: of IPv6, a server has a /64.
+/// Whether `ip` is `address` or its network: servers have an IPv6 /64.
 fn has(ip: &Value, address: IpAddr) -> bool {
     let Some(text) = ip.as_str() else { return false };
     match (text.strip_suffix("/64").map(str::parse::<Ipv6Addr>), address) {

@@ -1,6 +1,6 @@
-//! Floating IPs and servers at hosting providers: each provider is one file, [`open`] knows them all.
+//! Floating IPs and servers at hosting providers. Each provider has one file, and [`open`] selects it.
 //!
-//! **Invariant.** Every call ends in time, and no error tells a token.
+//! **Invariant.** Every call has a deadline, and no error contains a token.
 
 mod aws;
 mod digitalocean;
@@ -22,7 +22,7 @@ use stead_proto::id::Name;
 
 pub use crate::api::Failure;
 
-/// The words for the providers that there are.
+/// The provider names that site.toml accepts.
 pub const PROVIDERS: [&str; 7] =
     ["aws", "digitalocean", "hetzner", "hetzner-robot", "ovh", "scaleway", "vultr"];
 /// The providers that need a `region`, each with an example.
@@ -36,13 +36,13 @@ pub trait Provider: Debug + Send {
     /// [`Failure`].
     fn is_routed_here(&mut self) -> Result<bool, Failure>;
 
-    /// Has it routed to this server, and waits until that is complete.
+    /// Routes the address to this server and waits for completion.
     ///
     /// # Errors
-    /// [`Failure`]; after a [`Failure::Passing`] it may be routed here all the same.
+    /// [`Failure`]; after a [`Failure::Passing`] the address may still have moved.
     fn route_here(&mut self) -> Result<(), Failure>;
 
-    /// Checks whether the token may have it routed elsewhere, if the provider can be asked that without any risk to the route.
+    /// Checks that the token may move the address, if the provider can tell without any risk to the route.
     ///
     /// # Errors
     /// [`Failure`].
@@ -109,13 +109,13 @@ impl<'a> Account<'a> {
     }
 }
 
-/// Whether a region or an id can stand in a URL as it is.
+/// Whether a region or ID is safe in a URL without escaping.
 #[must_use]
 pub fn is_identifier(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
-/// Asks until a move is complete: twenty times at most, after the first.
+/// Polls until a move is complete, with at most twenty retries.
 fn poll(
     company: &str,
     within: Duration,
@@ -158,23 +158,25 @@ pub fn open(
         "scaleway" => Ok(Box::new(scaleway::Scaleway::open(floating, address, own)?)),
         "vultr" => Ok(Box::new(vultr::Vultr::open(floating, address, own)?)),
         other => Err(Failure::Refused(format!(
-            "this release knows no floating IPs of {other:?}, but of {}: upgrade this server",
+            "this release does not support floating IPs at {other:?} (only at {}): upgrade this server",
             PROVIDERS.join(", ")
         ))),
     }
 }
 
-/// That a company has no server with one of these addresses: `company` says what it lacks, `place` where it was looked for.
+/// The error for a server that was not found: `company` starts the sentence, and `place` is the scope of the
+/// search.
 fn no_server(company: &str, own: &BTreeSet<IpAddr>, place: &str) -> Failure {
     let own: Vec<String> = own.iter().map(ToString::to_string).collect();
     Failure::Refused(format!(
-        "{company} with the address {} {place}: write the public address of this server as `public` into its agent.toml",
+        "{company} with the address {} {place}: set `public` in this server's agent.toml to its public \
+         address",
         own.join(" or ")
     ))
 }
 
-/// Checks whether the address could be routed to each of these servers: a sentence for each reason why not, with what to do. Changes
-/// nothing. Without the token's file on this machine, nothing is known.
+/// Lists, with remedies, the problems that would prevent routing the address to any of `servers`. Changes
+/// nothing. Skips the API checks if the token file is not on this machine.
 #[must_use]
 pub fn survey(
     floating: &FloatingIp,
@@ -195,7 +197,7 @@ pub fn survey(
             reasons.entry(failure.to_string()).or_default().push(name.as_str());
         }
     }
-    // Where there is a name, too, visitors find servers of other companies by that.
+    // With `dns` as well, servers at other providers are reachable by name.
     let failed: usize = reasons.values().map(Vec::len).sum();
     if floating.dns.is_some() && failed < servers.len() {
         return Vec::new();

@@ -18,7 +18,6 @@ use crate::clock;
 
 const MOVES_WITHIN: Duration = Duration::from_secs(180);
 
-/// One address and one server.
 #[derive(Debug)]
 pub(super) struct Ovh {
     server: Server,
@@ -54,7 +53,7 @@ impl Provider for Ovh {
         let task = api.checked(api.send(Method::POST, &format!("{path}/move"), Some(&body))?)?;
         let task = task.get("taskId").and_then(Value::as_u64);
         let task =
-            task.ok_or_else(|| Failure::Passing("OVH does not say whether it moves the address".into()))?;
+            task.ok_or_else(|| Failure::Passing("OVH returned no task ID for the move".into()))?;
         super::poll("OVH", MOVES_WITHIN, || {
             match text(&api.read(&format!("{path}/task/{task}"))?, "/status") {
                 Some("done") => Ok(true),
@@ -80,7 +79,7 @@ impl Server {
             "ca" => "https://ca.api.ovh.com/1.0",
             "us" => "https://api.us.ovhcloud.com/1.0",
             other => {
-                return Err(Failure::Refused(format!("OVH has no region {other:?}: write eu, ca or us")));
+                return Err(Failure::Refused(format!("OVH has no region {other:?}: use eu, ca or us")));
             }
         };
         let keys = Keys::read(account.token_file).map_err(Failure::Refused)?;

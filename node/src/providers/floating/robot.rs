@@ -1,7 +1,8 @@
-//! Failover IPs of Hetzner's dedicated servers, by the Robot webservice. Its user can do everything with every server of the account.
+//! Failover IPs of Hetzner's dedicated servers, through the Robot webservice. Its user has full control of
+//! every server in the account.
 //!
-//! A move takes 40 to 60 seconds, and the answer comes when it is complete. Robot answers 100 questions an hour, so a route that was
-//! confirmed is believed for two minutes.
+//! A move takes 40 to 60 seconds, and the response comes when it is complete. Robot allows 100 requests an
+//! hour, so a confirmed route is cached for two minutes.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -18,7 +19,6 @@ const URL: &str = "https://robot-ws.your-server.de";
 const MOVES_WITHIN: Duration = Duration::from_secs(180);
 const BELIEVED_FOR: Duration = Duration::from_secs(120);
 
-/// One address and one server.
 #[derive(Debug)]
 pub(super) struct Robot {
     api: Api,
@@ -49,8 +49,8 @@ impl Robot {
         let server = mains.find(|main| own.contains(main)).ok_or_else(|| {
             let own: Vec<String> = own.iter().map(ToString::to_string).collect();
             Failure::Refused(format!(
-                "Hetzner Robot has no server with the main address {} in this account: write that address as `public` into this server's \
-                 agent.toml",
+                "Hetzner Robot has no server with the main address {} in this account: set `public` in \
+                 this server's agent.toml to its main address",
                 own.join(" or ")
             ))
         })?;
@@ -84,7 +84,7 @@ impl Provider for Robot {
         match answer.status {
             // Another move has to end first.
             StatusCode::CONFLICT => Err(Failure::Passing(self.api.says(&answer))),
-            status if status.is_success() => Err(Failure::Passing("Hetzner Robot has not done it".into())),
+            status if status.is_success() => Err(Failure::Passing("Hetzner Robot did not move the address".into())),
             _ => Err(Failure::Refused(self.api.says(&answer))),
         }
     }

@@ -15,7 +15,6 @@ use crate::api::{Api, Header, WITHIN, items, text, token};
 const URL: &str = "https://api.scaleway.com";
 const MOVES_WITHIN: Duration = Duration::from_secs(20);
 
-/// One address and one instance.
 #[derive(Debug)]
 pub(super) struct Scaleway {
     server: Server,
@@ -59,7 +58,7 @@ impl Provider for Scaleway {
 #[derive(Debug)]
 pub(super) struct Server {
     api: Api,
-    /// How all paths of its zone begin.
+    /// The zone's path prefix.
     zone: String,
     id: String,
 }

@@ -17,7 +17,6 @@ use crate::vultr::{URL, next_page};
 const PAGES_MAX: u32 = 20;
 const MOVES_WITHIN: Duration = Duration::from_secs(10);
 
-/// One address and one server.
 #[derive(Debug)]
 pub(super) struct Vultr {
     api: Api,
@@ -107,7 +106,7 @@ fn ip(found: &Value, key: &str) -> Option<IpAddr> {
     found.get(key)?.as_str()?.parse().ok()
 }
 
-/// The number of the first one of a list that is wanted.
+/// The ID of the first matching item in a paginated list.
 fn find(
     api: &Api,
     path: &str,
@@ -133,7 +132,7 @@ fn checked(api: &Api, answer: Answer) -> Result<Value, Failure> {
     if answer.status.is_success() {
         Ok(answer.body)
     } else {
-        // Mostly that the former server has not let go of it yet.
+        // Usually the address is still attached to the previous server.
         Err(Failure::Passing(api.says(&answer)))
     }
 }
