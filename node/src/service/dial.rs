@@ -1,4 +1,4 @@
-//! Connections to applications: whole ones to talk, half ones to see whether anybody listens.
+//! TCP connections to applications: full ones for requests, half-open ones to test for a listener.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,11 +13,11 @@ pub(crate) async fn connect(at: SocketAddr, from: Option<IpAddr>) -> io::Result<
     socket(at, from)?.connect(at).await
 }
 
-/// Whether somebody listens there, without that he hears of it. The handshake is broken off before its last packet, so the
-/// application is not given a connection: databases count those that say nothing, and shut out who makes many.
+/// Tests for a listener, aborting the handshake before its final ACK so that the application sees no
+/// connection. Databases block clients that open many empty connections.
 pub(crate) async fn knock(at: SocketAddr, from: Option<IpAddr>) -> io::Result<()> {
     let socket = socket(at, from)?;
-    // The last packet of the handshake may wait (tcp(7)), and closing at once sends a reset in its place.
+    // Delay the final ACK (tcp(7)); closing at once then sends a reset instead.
     set_tcp_quickack(&socket, false)?;
     SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
     socket.connect(at).await.map(drop)
@@ -46,7 +46,7 @@ mod tests {
                 knock(at, None).await.unwrap();
             }
             let visitor = connect(at, None).await.unwrap().local_addr().unwrap();
-            // Whoever came first is accepted first.
+            // Connections are accepted in order of arrival.
             assert_eq!(listener.accept().unwrap().1, visitor);
             assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
             drop(listener);

@@ -1,6 +1,6 @@
-//! A check that is a command: success is status 0.
+//! A health check that runs a command. Exit status 0 is success.
 //!
-//! **Invariant.** When the probe is over, in whatever way, nothing of the command's process group is left.
+//! **Invariant.** However the probe ends, no process of the command's group survives it.
 
 use super::output::Tail;
 use super::process::Group;
@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::time::timeout;
 
-/// How long a command that failed has for its last words to be read.
+/// How long to wait for the remaining output of a failed command.
 const LAST_WORDS_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// Runs `command` to its end. Cancelling kills it and all that it started.
@@ -39,7 +39,7 @@ pub(super) async fn run(command: &[String]) -> io::Result<Probed> {
     group.kill();
     let status = group.reap().await?;
     if !status.success() {
-        // What was written last may still be in the pipe. Its end comes at once, unless a daemon has it.
+        // Output may remain in the pipe. EOF comes at once, unless a daemon inherited the pipe.
         let _ = timeout(LAST_WORDS_TIME_MAX, read(&mut output, &mut tail)).await;
     }
     Ok(judge(status, &tail))
@@ -63,5 +63,5 @@ fn judge(status: ExitStatus, tail: &Tail) -> Probed {
         (None, None) => "failed: ".to_owned(),
     };
     let said = tail.text(TEXT_BYTES_MAX.saturating_sub(how.len()));
-    Probed::Bad(if said.is_empty() { format!("{how}it said nothing") } else { how + &said })
+    Probed::Bad(if said.is_empty() { format!("{how}no output") } else { how + &said })
 }

@@ -1,8 +1,7 @@
-//! Finds the application behind a port of this server: where a client of `localhost` looks, and then wherever the kernel says
-//! that somebody listens.
+//! Finds the application on a local port: first at `localhost`, then among the kernel's listening sockets.
 //!
-//! **Invariant.** Nobody but this server is asked. A listener at an address that visitors do not come to is none: to them the
-//! port is closed.
+//! **Invariant.** Only this server is contacted. A listener on an address that visitors do not use does not
+//! count, since the port is closed to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,12 +14,12 @@ use crate::flood::sensors::sockets::socket_inode;
 use crate::sock_diag::Diag;
 use crate::vip::{Presence, Vip};
 
-/// The ports that visitors use, each with the addresses at which they come; these addresses move from server to server.
+/// The public ports, each with the endpoint addresses at which visitors arrive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fronts(BTreeMap<u16, BTreeSet<IpAddr>>);
 
 impl Fronts {
-    /// Those of a site. What a provider or a command moves may arrive at any address of the server.
+    /// Covers only `vip` endpoints: with other drivers, visitors may arrive at any address of the server.
     #[must_use]
     pub fn of(site: &Site) -> Self {
         let mut fronts = Self::default();
@@ -32,7 +31,7 @@ impl Fronts {
         fronts
     }
 
-    /// Whether an application may listen at this address alone.
+    /// Whether an application that listens only on `at` is acceptable.
     fn reach(&self, at: SocketAddr) -> bool {
         at.ip().is_loopback() || self.0.get(&at.port()).is_none_or(|addresses| addresses.contains(&at.ip()))
     }
@@ -41,18 +40,18 @@ impl Fronts {
 /// Where an application is.
 #[derive(Debug)]
 pub(super) enum Found<T> {
-    /// Here, and this came of dialling it.
+    /// Reachable: the result of dialling, and the address.
     Answers(T, SocketAddr),
-    /// It listens at an address that another server has now: it can be asked once this one has it.
+    /// Listens on an address that another server holds, so it can be probed only after a takeover.
     Waits(SocketAddr),
-    /// Only where visitors do not get to it.
+    /// Listens only on an address that visitors do not use.
     Elsewhere(SocketAddr),
 }
 
 /// Dials the application that listens on a port.
 ///
 /// # Errors
-/// `ConnectionRefused` if nobody listens on it at all; else what became of dialling.
+/// `ConnectionRefused` if the port has no listener; otherwise the dial error.
 pub(super) async fn find<T>(
     port: u16,
     fronts: &Fronts,
@@ -81,12 +80,12 @@ pub(super) async fn find<T>(
     elsewhere.map(Found::Elsewhere).ok_or(refused)
 }
 
-/// At which single addresses other programs listen on a port.
+/// The non-wildcard addresses on which other processes listen on `port`.
 fn listeners(port: u16) -> Vec<SocketAddr> {
     let Ok(entries) = Diag::open().and_then(|mut diag| diag.listeners(port)) else { return Vec::new() };
     let single = entries.into_iter().filter(|entry| !entry.flow.local.ip().is_unspecified());
     let single: Vec<_> = single.collect();
-    // The holding page, where it has to bind the endpoint's own port.
+    // Exclude the holding page, which may have bound the endpoint's port.
     let ours = if single.is_empty() { BTreeSet::new() } else { own_sockets() };
     single
         .into_iter()
@@ -100,7 +99,7 @@ fn own_sockets() -> BTreeSet<u64> {
     descriptors.filter_map(|descriptor| socket_inode(&descriptor.path())).collect()
 }
 
-/// Whether this server has an address now; one that cannot be looked up is taken for its own.
+/// Whether the address is on this server. Assumes so if the lookup fails.
 fn is_here(address: IpAddr) -> bool {
     let presence = Vip::open().and_then(|mut vip| vip.presence(address));
     address.is_loopback() || !matches!(presence, Ok(Presence::Absent))
@@ -115,7 +114,7 @@ mod tests {
     async fn found(listen: &str, fronts: &Fronts) -> Option<String> {
         let port = stead_test_needs::free_port();
         let at = SocketAddr::new(listen.parse().unwrap(), port);
-        // A listener of another process, as far as `find` can tell: this test knows it by its number alone.
+        // `find` gets only the port number, as it would for another process.
         let listener = TcpListener::bind(at).unwrap();
         let found = find(port, fronts, connect).await;
         drop(listener);
@@ -137,7 +136,7 @@ mod tests {
         {
             assert_eq!(found(listen, &fronts).await.as_deref(), Some(found_at), "{listen}");
         }
-        // Only its own socket listens there, which is none of an application.
+        // The only listener there belongs to this process, so it is not an application.
         assert_eq!(found("127.0.1.1", &fronts).await, None);
     }
 }

@@ -1,6 +1,7 @@
-//! Between two questions to an application that is well: does it still listen where it was found, and does it take its visitors in?
+//! The passive check between two probes of a healthy application: it must still listen, and accept its
+//! connections.
 //!
-//! **Invariant.** The application notices nothing of it.
+//! **Invariant.** The application sees no connection or request.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -17,14 +18,14 @@ pub(super) enum Place {
     Socket(String),
 }
 
-/// What is looked at until the next question.
+/// Replaces probes until `until`.
 #[derive(Debug)]
 pub(super) struct Glance {
     place: Place,
     until: Instant,
-    /// Nothing if the kernel does not know this listener: a container has it, and the port is only forwarded.
+    /// `None` if the listener is not visible: it is in a container, behind a forwarded port.
     kernel: Option<Diag>,
-    /// Whether connections waited at the last look.
+    /// Whether the accept queue had connections at the last check.
     waited: bool,
 }
 
@@ -40,7 +41,7 @@ impl Glance {
         Self { place, until, kernel, waited: false }
     }
 
-    /// Whether nothing speaks for a question yet.
+    /// Whether the next probe can be skipped.
     pub(super) async fn finds_it_well(&mut self) -> bool {
         if Instant::now() >= self.until {
             return false;
@@ -59,7 +60,7 @@ impl Glance {
     }
 }
 
-/// Whether the kernel lists a listener on a Unix socket; one in another network namespace it does not.
+/// Whether the kernel lists a listener on a Unix socket. Those in other network namespaces are not listed.
 pub(super) fn is_listened_on(path: &str) -> bool {
     const ACCEPTS: &str = "00010000";
     let real = fs::canonicalize(path).unwrap_or_default();
@@ -90,7 +91,7 @@ mod tests {
         assert!(glance.finds_it_well().await);
         let visitor = TcpStream::connect(at).unwrap();
         assert!(glance.finds_it_well().await, "one visitor may wait for a moment");
-        assert!(!glance.finds_it_well().await, "he still waits: the application may hang");
+        assert!(!glance.finds_it_well().await, "the visitor still waits: the application may hang");
         listener.accept().unwrap();
         assert!(glance.finds_it_well().await);
         drop((listener, visitor));

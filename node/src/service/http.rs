@@ -10,15 +10,15 @@ use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
 
-/// Big enough for the whole of a usual answer, so that closing after it is no reset.
+/// Fits a typical response, so that closing the connection sends no reset.
 const READ_BYTES: usize = 4_096;
 /// Lines before the final status: interim answers such as `103 Early Hints` have headers of their own.
 const LINES_MAX: usize = 256;
 const LINE_BYTES_MAX: u64 = 16 * 1024;
-/// The type of a TLS alert, which a server sends that was not spoken to in TLS.
+/// The record type of a TLS alert, which a TLS server sends in reply to plain text.
 const TLS_ALERT: u8 = 21;
 
-/// The request for `path`. Both texts come from a checked service: no byte of them can end a line.
+/// The request for `path`. Both arguments are validated and contain no line break.
 pub(crate) fn request(path: &str, host: Option<&str>) -> String {
     let host = host.unwrap_or("localhost");
     format!(
@@ -26,7 +26,7 @@ pub(crate) fn request(path: &str, host: Option<&str>) -> String {
     )
 }
 
-/// Sends `request` and reads the answer up to the end of the line with its final status, or what there is of it.
+/// Sends `request` and returns the final status line, which may be incomplete.
 pub(crate) async fn status_line(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &str,
@@ -48,7 +48,7 @@ pub(crate) async fn status_line(
     Ok(Vec::new())
 }
 
-/// What an answer is, by the line with its status.
+/// Evaluates a status line.
 pub(crate) fn judge(line: &[u8], expect: StatusRange) -> Probed {
     if line.is_empty() {
         return Probed::Bad("closed the connection without an answer".into());
@@ -118,13 +118,13 @@ mod tests {
         bad(b"", "without an answer");
     }
 
-    /// The line by which an application is judged that sends this, in pieces of so many bytes.
+    /// The status line read from a response that arrives in chunks of `piece` bytes.
     async fn found(answer: &[u8], piece: usize) -> String {
         let (here, mut there) = tokio::io::duplex(1 << 20);
         let answer = answer.to_vec();
         let application = async move {
             for piece in answer.chunks(piece) {
-                // Whoever knows the status reads no further.
+                // The client stops reading once it has the status.
                 if there.write_all(piece).await.is_err() {
                     return;
                 }

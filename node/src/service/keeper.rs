@@ -1,9 +1,9 @@
-//! Brings a service back: runs its restart command, and keeps it if it stays in the foreground. What was started after the service
-//! was well last, by whomever, is given [`START_MAX`] to get ready: a second start would only begin it anew.
+//! Runs a service's restart command, and supervises it if it stays in the foreground. Any start since the
+//! service was last healthy gets [`START_MAX`] to become ready, because another restart would only delay it.
 //!
-//! **Invariant.** At most one command runs: before the next one starts, the last one's process group was
-//! asked to end and, [`GRACE`](super::process::GRACE) later, killed. A command that ended by itself is left
-//! alone together with what it started: it may have been a starter of daemons.
+//! **Invariant.** At most one command runs. Before the next starts, the previous process group gets SIGTERM
+//! and, [`GRACE`](super::process::GRACE) later, SIGKILL. If a command exits by itself its children are left
+//! running: they may be daemons.
 
 use super::process::{GRACE, Group};
 use super::{Children, unit};
@@ -15,10 +15,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-/// How long an application may take to start, as systemd has it for its units (`DefaultTimeoutStartSec`).
+/// The time allowed for a start; the same as systemd's `DefaultTimeoutStartSec`.
 const START_MAX: Duration = Duration::from_secs(90);
 
-/// The way to a service's keeper. Dropping it leaves alone what runs.
+/// A handle to a service's restart task. Dropping it leaves the command running.
 #[derive(Debug)]
 pub(super) struct Keeper {
     orders: mpsc::Sender<Order>,
@@ -31,19 +31,18 @@ enum Order {
     Finish(Children),
 }
 
-/// That a service be brought back.
 #[derive(Debug)]
 pub(super) struct Wish {
     pub(super) how: RestartHow,
-    /// The how-manieth since it was stable.
+    /// The number of this restart since the service was last stable.
     pub(super) attempt: u32,
-    /// When it was well last, if ever.
+    /// When the service was last healthy, if ever.
     pub(super) well_at: Option<Instant>,
 }
 
 struct Kept {
     service: Name,
-    /// What runs, and since when.
+    /// The running command and its start time.
     group: Option<(Group, Instant)>,
 }
 
@@ -54,12 +53,12 @@ impl Keeper {
         Self { orders, task: tokio::spawn(kept.run(receiver)) }
     }
 
-    /// Begins a restart; while one is beginning already, that one counts.
+    /// Requests a restart, unless one is already queued.
     pub(super) fn restart(&self, wish: Wish) {
         let _ = self.orders.try_send(Order::Restart(wish));
     }
 
-    /// Ends the keeping, and what is kept if so asked.
+    /// Ends the task, and stops the command if `children` says so.
     pub(super) async fn finish(self, children: Children) {
         let told = timeout(4 * GRACE, self.orders.send(Order::Finish(children))).await;
         if told.is_ok() {
@@ -90,7 +89,7 @@ impl Kept {
             RestartHow::Command(_) => self.group.as_ref().map(|(_, since)| since.elapsed()),
         };
         if starts_since.is_some_and(|age| age < START_MAX && well_for.is_none_or(|well| age < well)) {
-            tracing::debug!(service = %self.service, ?starts_since, "it is starting: left alone");
+            tracing::debug!(service = %self.service, ?starts_since, "the service is still starting: not restarting it");
             return;
         }
         self.stop().await;
@@ -118,9 +117,9 @@ impl Kept {
     async fn reap(&mut self) {
         let Some((mut group, _)) = self.group.take() else { return };
         match group.reap().await {
-            Ok(status) if status.success() => tracing::debug!(service = %self.service, "command ended"),
-            Ok(status) => tracing::warn!(service = %self.service, %status, "command failed"),
-            Err(error) => tracing::warn!(service = %self.service, %error, "command lost"),
+            Ok(status) if status.success() => tracing::debug!(service = %self.service, "the restart command finished"),
+            Ok(status) => tracing::warn!(service = %self.service, %status, "the restart command failed"),
+            Err(error) => tracing::warn!(service = %self.service, %error, "cannot get the exit status of the restart command"),
         }
     }
 }

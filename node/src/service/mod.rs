@@ -1,14 +1,14 @@
-//! What must run on this node: probes it, brings it back, and tells what is to be thought of it.
+//! Health checks and restarts for the services on this node.
 //!
-//! One task per service runs its probes, feeds [`stead_proto::health`] and carries out its advice. A second
-//! one, started with the first restart, keeps the command that was started.
+//! One task per service runs its probes, feeds [`stead_proto::health`] and follows its advice. A second task,
+//! created at the first restart, supervises the restart command.
 //!
-//! **Invariant.** Nothing here waits for the receiver of the events: when it is slow, it gets the latest
-//! verdict of each service instead of all of them. At most one restart of a service is under way.
+//! **Invariant.** A slow event receiver blocks nothing: it gets each service's latest verdict instead of all
+//! of them. At most one restart per service is in progress.
 //!
-//! Deliberately absent: a decision about endpoints, a pooled connection (it would hide a dead application),
-//! a shell, and the adoption of a command that an earlier agent started: what must outlive the agent
-//! belongs into a systemd unit.
+//! Deliberately absent: decisions about endpoints, connection pooling (it would hide a dead application), a
+//! shell, and adopting a command from an earlier agent. Use a systemd unit for anything that must outlive the
+//! agent.
 
 pub(crate) mod dial;
 mod exec;
@@ -36,19 +36,16 @@ use stead_proto::time::Instant;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-/// Events that wait for a slow receiver; beyond them it gets each service's latest one.
+/// The event queue's capacity. When it is full, only each service's latest event is kept.
 const EVENTS_MAX: usize = 2 * SERVICES_MAX;
-/// Orders that wait for one service's task.
 const ORDERS_MAX: usize = 4;
 
 /// A service's verdict changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceEvent {
-    /// Which service.
     pub name: Name,
-    /// What is to be thought of it.
     pub verdict: Verdict,
-    /// What was asked, if it is not well: an address, a URL or a path.
+    /// The address, URL or path that was checked. Empty if the service is healthy.
     pub asked: String,
     /// Since when, on this node's clock.
     pub at: Instant,
@@ -59,7 +56,7 @@ impl ServiceEvent {
         Self { name, verdict: Verdict::Unknown, asked: String::new(), at: now() }
     }
 
-    /// Why it is not well, and what was asked.
+    /// Why the service is unhealthy, with the target of the check.
     #[must_use]
     pub fn reason(&self) -> Option<String> {
         let reason = self.verdict.reason()?;
@@ -67,31 +64,26 @@ impl ServiceEvent {
     }
 }
 
-/// What becomes of commands that this agent started and that still run.
+/// What happens to restart commands that are still running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Children {
-    /// They go on, without the agent.
+    /// They keep running without the agent.
     Leave,
-    /// They are asked to end (SIGTERM to their process group) and killed a second later.
+    /// Their process group gets SIGTERM, and SIGKILL a second later.
     Stop,
 }
 
 /// Why a set of services was refused; the old set runs on.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
-    /// One of them is not acceptable.
     #[error("service {name}: {}", list(.problems))]
     Invalid {
-        /// Which one.
         name: Name,
-        /// All that is wrong with it.
         problems: Vec<Problem>,
     },
-    /// Two have the same name.
-    #[error("service {0} is there twice: give one of them another name")]
+    #[error("service {0} is defined twice: rename one of them")]
     Twice(Name),
-    /// Too many for one site.
-    #[error("{0} services, where at most {SERVICES_MAX} are allowed: merge some of their checks")]
+    #[error("at most {SERVICES_MAX} services are allowed, got {0}: merge some of their checks")]
     TooMany(usize),
 }
 
@@ -112,7 +104,7 @@ struct Running {
 }
 
 impl Services {
-    /// No services yet, and where their events will come from.
+    /// An empty set, and the receiver for its events.
     #[must_use]
     pub fn new() -> (Self, mpsc::Receiver<ServiceEvent>) {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
@@ -120,13 +112,13 @@ impl Services {
         (Self { running: BTreeMap::new(), fronts, events }, receiver)
     }
 
-    /// Says where visitors come in, which tells where an application may listen.
+    /// Sets the public ports, which determine where an application may listen.
     pub fn visitors_come_to(&self, fronts: Fronts) {
         self.fronts.send_replace(fronts);
     }
 
-    /// Makes `services` the set that runs. Unchanged ones keep their state; changed ones start unknown, with
-    /// the command that brought them back still running; the commands of removed ones are stopped.
+    /// Replaces the set of services. Unchanged ones keep their state. Changed ones become unknown, and their
+    /// restart commands keep running. The commands of removed ones are stopped.
     ///
     /// # Errors
     /// [`ServiceError`], and nothing was changed.
@@ -135,7 +127,7 @@ impl Services {
         let gone: Vec<Name> =
             self.running.keys().filter(|name| !wanted.contains_key(*name)).cloned().collect();
         for running in gone.iter().filter_map(|name| self.running.remove(name)) {
-            // Its task ends by itself, within the time that its command has for ending.
+            // No need to wait: the task ends within its command's grace period.
             let _ = running.orders.send(Order::Finish(Children::Stop)).await;
         }
         for (name, running) in &mut self.running {
@@ -143,7 +135,7 @@ impl Services {
                 continue;
             };
             running.service = service.clone();
-            // A task ends only when it is told to, so it is there to receive this.
+            // This cannot fail: a task ends only on `Finish`.
             let _ = running.orders.send(Order::Replace(Box::new(service))).await;
         }
         for (name, service) in wanted {
@@ -206,16 +198,16 @@ fn now() -> Instant {
     let part = |value: i64| u64::try_from(value).expect("time since boot is not negative");
     Instant::from_ns(part(time.tv_sec) * 1_000_000_000 + part(time.tv_nsec))
 }
-/// Runs `command` without a shell to its end, and ends it and all that it started after `within`.
+/// Runs `command` without a shell. Kills its process group after `within`.
 ///
 /// # Errors
-/// Why it did not end with status 0, with the last that it said.
+/// Why it did not exit with status 0, with the end of its output.
 pub(crate) async fn run_to_end(command: &[String], within: Duration) -> Result<(), String> {
     match tokio::time::timeout(within, exec::run(command)).await {
         Ok(Ok(Probed::Ok)) => Ok(()),
         Ok(Ok(Probed::Bad(why))) => Err(why),
-        Ok(Ok(Probed::Refused | Probed::Timeout)) => Err("it did not run".into()),
+        Ok(Ok(Probed::Refused | Probed::Timeout)) => Err("the command did not run".into()),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("ended after {} s", within.as_secs())),
+        Err(_) => Err(format!("timed out after {} s", within.as_secs())),
     }
 }

@@ -1,4 +1,4 @@
-//! What checks write, kept within bounds and harmless to a terminal.
+//! The output of health check commands, bounded and safe to print.
 
 use std::collections::VecDeque;
 use stead_proto::limits::TEXT_BYTES_MAX;

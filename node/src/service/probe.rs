@@ -1,8 +1,7 @@
-//! One probe of one service, within its time.
+//! Runs one health check of one service, with a timeout.
 //!
-//! **Invariant.** What this node cannot do is no evidence against the application: a lack of its own ports,
-//! descriptors or memory, or a timer that fired late because the node itself stood still, is
-//! [`Outcome::Inconclusive`].
+//! **Invariant.** A local failure does not count against the application. Running out of ports, descriptors
+//! or memory, or a timer that fired late because the node stalled, is [`Outcome::Inconclusive`].
 
 use super::dial::{connect, knock};
 use super::find::{Found, Fronts, find};
@@ -18,26 +17,25 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, timeout};
 
-/// A timer that is later than this means that the node stood still, not the application.
+/// A timer later than this means that the node stalled, not the application.
 const TIMER_LATE_MAX: Duration = Duration::from_millis(50);
 
-/// What came of a probe.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Something about the application, and where it is if it was found.
+    /// The application's result, and its location if it was found.
     Found(Probed, Option<Place>),
-    /// Something about this node.
+    /// This node could not run the check.
     Inconclusive(String),
 }
 
-/// Probes `service` once; takes `timeout_ms` at most, if the node keeps time.
+/// Probes `service` once. Takes at most `timeout_ms`, unless the node stalls.
 pub(super) async fn probe(service: &Service, fronts: &Fronts) -> Outcome {
     let limit = Duration::from_millis(service.timeout_ms.into());
     let started = Instant::now();
     let Ok(result) = timeout(limit, run(&service.check, fronts)).await else {
         let late = started.elapsed().saturating_sub(limit);
         return if late > TIMER_LATE_MAX {
-            Outcome::Inconclusive(format!("this node stood still for {} ms", late.as_millis()))
+            Outcome::Inconclusive(format!("this node stalled for {} ms", late.as_millis()))
         } else {
             Outcome::Found(Probed::Timeout, None)
         };
@@ -48,7 +46,7 @@ pub(super) async fn probe(service: &Service, fronts: &Fronts) -> Outcome {
     }
 }
 
-/// What a check asks, as its operator would; nothing for a command, which says itself what is wrong.
+/// The target of a check, for messages. Empty for a command, whose output explains the failure.
 pub(super) fn asked(check: &Check, place: Option<&Place>) -> String {
     let at = |port: &u16| match place {
         Some(Place::Port(at)) => *at,
@@ -91,13 +89,14 @@ async fn run(check: &Check, fronts: &Fronts) -> io::Result<(Probed, Option<Place
     }
 }
 
-/// What it means where an application listens, before it is asked anything.
+/// The result that follows from the listening address alone.
 fn unasked<T>(found: &Found<T>) -> (Probed, Option<Place>) {
     match found {
         Found::Answers(_, at) | Found::Waits(at) => (Probed::Ok, Some(Place::Port(*at))),
         Found::Elsewhere(at) => {
             let text = format!(
-                "the application listens at {at} alone, where visitors do not come: let it listen on all addresses"
+                "the application listens only on {at}, which visitors do not use: make it listen on all \
+                 addresses"
             );
             (Probed::Bad(text), None)
         }
@@ -123,12 +122,12 @@ fn judge(error: &io::Error) -> Outcome {
     const OURS: [Errno; 6] =
         [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::ADDRNOTAVAIL, Errno::AGAIN];
     match Errno::from_io_error(error) {
-        // A Unix socket that was never made, or was taken away.
+        // `ENOENT`: the Unix socket does not exist.
         Some(Errno::CONNREFUSED | Errno::NOENT) => Outcome::Found(Probed::Refused, None),
         Some(errno) if OURS.contains(&errno) => Outcome::Inconclusive(error.to_string()),
         Some(_) => Outcome::Found(Probed::Bad(error.to_string()), None),
         None if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => {
-            Outcome::Found(Probed::Bad(format!("no TLS with the application: {error}")), None)
+            Outcome::Found(Probed::Bad(format!("TLS with the application failed: {error}")), None)
         }
         None => Outcome::Found(Probed::Bad(error.to_string()), None),
     }

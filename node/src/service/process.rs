@@ -1,7 +1,6 @@
 //! A command in its own process group.
 //!
-//! **Invariant.** A group is signalled only while its leader is not yet reaped, so that its number cannot
-//! belong to anybody else.
+//! **Invariant.** A group is signalled only before its leader is reaped, so its ID cannot have been reused.
 
 use crate::sys;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
@@ -21,7 +20,7 @@ pub(super) const GRACE: Duration = Duration::from_secs(1);
 
 /// Where systemd's journal takes the output of programs.
 const JOURNAL: &str = "/run/systemd/journal/stdout";
-/// What systemd tells the agent alone.
+/// systemd's variables for the agent, which services must not inherit.
 const OURS: [&str; 6] =
     ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "INVOCATION_ID", "JOURNAL_STREAM", "SYSTEMD_EXEC_PID"];
 
@@ -30,14 +29,14 @@ const OURS: [&str; 6] =
 pub(super) struct Group {
     child: Child,
     leader: Pid,
-    /// Any child of this process ended.
+    /// SIGCHLD, for any child of this process.
     some_ended: unix::Signal,
     kills_on_drop: bool,
     reaped: bool,
 }
 
 impl Group {
-    /// Runs a check, which is nothing without its agent: with one pipe for what it writes.
+    /// Starts a health check, which is killed on drop. One pipe carries all its output.
     pub(super) fn check<S: AsRef<str>>(command: &[S]) -> io::Result<(Self, pipe::Receiver)> {
         let (reader, writer) = io::pipe()?;
         let output = pipe::Receiver::from_owned_fd(reader.into())?;
@@ -46,8 +45,8 @@ impl Group {
         Ok((Self::spawn(command, true)?, output))
     }
 
-    /// Starts what is, or becomes, a service of the site: as the system would start it, and not as this agent was started. It outlives
-    /// the agent, and so does the way of its output: the journal, under its name, or whatever the agent itself writes to.
+    /// Starts a service with the system's defaults, not the agent's settings. The service and its output
+    /// survive the agent. Output goes to the journal under the service's name, or else to the agent's output.
     pub(super) fn start<S: AsRef<str>>(command: &[S], service: &Name) -> io::Result<Self> {
         let mut command = prepare(command)?;
         if let Ok(journal) = journal(service) {
@@ -61,7 +60,7 @@ impl Group {
     }
 
     fn spawn(mut command: Command, kills_on_drop: bool) -> io::Result<Self> {
-        // Listening begins before the command does: its end cannot be missed.
+        // Subscribe before spawning, so that the exit cannot be missed.
         let some_ended = unix::signal(SignalKind::child())?;
         let child = command.spawn()?;
         let leader = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
@@ -91,7 +90,7 @@ impl Group {
         self.signal(Signal::KILL);
     }
 
-    /// Asks the group to end, kills what is left after [`GRACE`].
+    /// Sends SIGTERM, then SIGKILL after [`GRACE`].
     pub(super) async fn stop(mut self) {
         self.signal(Signal::TERM);
         let _ = timeout(GRACE, self.ended()).await;
@@ -114,7 +113,7 @@ impl Drop for Group {
     }
 }
 
-/// Without a shell, in a process group of its own, with nothing to read.
+/// No shell, a new process group, and no standard input.
 fn prepare<S: AsRef<str>>(command: &[S]) -> io::Result<Command> {
     let mut words = command.iter().map(AsRef::as_ref);
     let mut command = Command::new(words.next().ok_or(io::ErrorKind::InvalidInput)?);
@@ -122,7 +121,8 @@ fn prepare<S: AsRef<str>>(command: &[S]) -> io::Result<Command> {
     Ok(command)
 }
 
-/// A stream to systemd's journal (sd_journal_stream_fd(3)): who writes, no unit, the level "info", levels in the text, no copies.
+/// A journal stream (sd_journal_stream_fd(3)). Header: identifier, no unit, priority "info", level prefixes
+/// on, no forwarding.
 fn journal(service: &Name) -> io::Result<OwnedFd> {
     let mut stream = UnixStream::connect(JOURNAL)?;
     stream.write_all(format!("{service}\n\n6\n1\n0\n0\n0\n").as_bytes())?;
@@ -130,6 +130,6 @@ fn journal(service: &Name) -> io::Result<OwnedFd> {
 }
 
 fn send(leader: Pid, signal: Signal) {
-    // ESRCH: all of them have ended already, which is what was wanted.
+    // ESRCH means that the whole group has already exited.
     let _ = kill_process_group(leader, signal);
 }

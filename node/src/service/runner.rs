@@ -1,4 +1,4 @@
-//! The task of one service: probe, judge, tell, bring back.
+//! The task of one service: probes it, publishes its verdict, and requests restarts.
 
 use super::find::Fronts;
 use super::glance::{Glance, Place};
@@ -17,26 +17,23 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Inconclusive probes in a row after which the next one counts as a failure: a node that cannot even
-/// probe shall not serve for ever on the strength of an old success.
+/// After this many inconclusive probes in a row, the next counts as a failure. A node that cannot probe must
+/// not keep serving on an old success.
 const INCONCLUSIVE_MAX: u8 = 3;
 
-/// How often a verdict is told again because its reason has other words, which a command's output may always have.
+/// Rate limit for events that only change the reason's text: a command's output may differ every time.
 const REWORD_EVERY: Span = Span::from_ms(2_000);
-/// After so long, an application that answers badly is asked as seldom as one that is well.
+/// After failing for this long, an application is probed as rarely as a healthy one.
 const LONG_DOWN: Span = Span::from_ms(30_000);
 const ASK_EVERY: Duration = Duration::from_nanos(service::ASK_EVERY.as_ns());
 
-/// What a service's task may be told.
 #[derive(Debug)]
 pub(super) enum Order {
-    /// Forget what you know and go on with this.
+    /// Resets the health state and uses this configuration.
     Replace(Box<Service>),
-    /// End.
     Finish(Children),
 }
 
-/// One service and all that its task knows of it.
 #[derive(Debug)]
 pub(super) struct Runner {
     service: Arc<Service>,
@@ -46,13 +43,12 @@ pub(super) struct Runner {
     latest: watch::Sender<ServiceEvent>,
     events: mpsc::Sender<ServiceEvent>,
     told: bool,
-    /// Since when it does not work.
     unwell_since: Option<stead_proto::time::Instant>,
-    /// When it was well last.
+    /// When the service was last healthy.
     well_at: Option<Instant>,
     /// Where it was found last.
     place: Option<Place>,
-    /// What is enough until the next question, while it is well.
+    /// Replaces probes for a while if the service is healthy.
     glance: Option<Glance>,
     inconclusive: u8,
 }
@@ -111,7 +107,8 @@ impl Runner {
         }
     }
 
-    /// One probe at `next`, or an order that comes before it ends. The end of the patience is told on the way.
+    /// Runs one probe at `next`, unless a request arrives first. Meanwhile publishes the verdict if the
+    /// restart deadline passes.
     async fn step(&mut self, next: Instant, orders: &mut mpsc::Receiver<Order>) -> Step {
         let (service, fronts, glance) = (self.service.clone(), self.fronts.clone(), self.glance.take());
         let mut probing = pin!(async {
@@ -216,8 +213,8 @@ impl Runner {
         }
     }
 
-    /// While an endpoint waits for a restart, each probe counts: four times as many. Whoever has answered badly for long fills its
-    /// log with questions.
+    /// Probes four times as often while an endpoint waits for a restart. Slows down after a long failure, so
+    /// as not to fill the application's log.
     fn interval(&self) -> Duration {
         let (every_ms, now) = (self.service.every_ms, now());
         let every = Duration::from_millis(every_ms.into());
@@ -242,7 +239,7 @@ enum Step {
         started: Instant,
         outcome: Outcome,
     },
-    /// It need not be asked yet.
+    /// The passive check passed, so no probe was needed.
     Glanced {
         started: Instant,
         glance: Glance,

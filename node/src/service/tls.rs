@@ -1,6 +1,6 @@
-//! TLS to an application of this server, whose certificate may be of anybody's making.
+//! TLS for health checks of local applications, without certificate verification.
 //!
-//! **Invariant.** Never used for anybody else: who listens here is known, and nothing secret is said to him.
+//! **Invariant.** Only used locally, where the listener is known, and never for secrets.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -23,7 +23,7 @@ static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
     Arc::new(config.with_no_client_auth())
 });
 
-/// Shakes hands as a visitor of `host` does.
+/// Runs the handshake with `host` as the server name.
 pub(super) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     host: Option<&str>,
@@ -33,7 +33,6 @@ pub(super) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
     TlsConnector::from(CONFIG.clone()).connect(name, stream).await
 }
 
-/// Takes every certificate.
 #[derive(Debug)]
 struct Anybody(Arc<CryptoProvider>);
 

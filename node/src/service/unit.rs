@@ -1,4 +1,4 @@
-//! What systemd says about a unit before it is restarted.
+//! Reads a systemd unit's state before a restart.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// systemd answers within milliseconds, or is busy with something greater.
+/// systemd answers within milliseconds unless it is busy.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// For how long a unit has been starting, or has run since it was started; nothing if it does neither, or nobody knows.
+/// How long a unit has been starting or running. `None` if it is neither, or the state is unknown.
 pub(super) async fn starts_since(unit: &str) -> Option<Duration> {
     const PROPERTIES: &str = "--property=ActiveState,SubState,StateChangeTimestampMonotonic";
     let mut command = Command::new("systemctl");
@@ -24,7 +24,7 @@ fn read(shown: &str, now: Duration) -> Option<Duration> {
     let value = |key: &str| shown.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     let changed_us = value("StateChangeTimestampMonotonic")?.parse().ok()?;
     let lives = match value("ActiveState")? {
-        // It waits for its turn: a start now is sooner.
+        // In `auto-restart` the unit is only waiting, so restarting it now is faster.
         "activating" => !value("SubState")?.starts_with("auto-restart"),
         "active" | "reloading" | "deactivating" => true,
         _ => false,
