@@ -1,11 +1,11 @@
-//! Telling the neighbours where an address is now: gratuitous ARP and unsolicited neighbour advertisements.
+//! Announces an address to the local network with gratuitous ARP and unsolicited neighbour advertisements.
 //!
-//! At once on a claim, in a burst after it (a frame may be lost, a switch may still be learning), then every
-//! few seconds for minutes, and again from the start when connectivity returns: a neighbour that was cut
-//! off during the move has missed all of it.
+//! A claim starts a burst, since a frame may be lost or a switch may still be learning. Repeats follow every
+//! few seconds for minutes. The schedule restarts when connectivity returns, for neighbours that missed the
+//! move.
 //!
-//! **Invariant.** An announcement leaves only while the lease gate is open: it is a frame of the address
-//! like any other, so a stopped or late announcer cannot announce what it no longer holds.
+//! **Invariant.** Announcements pass through the lease gate like all frames of the address, so a stalled
+//! announcer cannot announce an address that the node no longer holds.
 
 use super::{
     frame::{Operation, gratuitous_arp, unsolicited_advertisement},
@@ -23,11 +23,10 @@ pub use super::packet::PacketError;
 
 /// Times after the claim at which the burst goes out.
 const BURST_MS: [u64; 8] = [0, 20, 60, 150, 400, 1_000, 2_000, 4_000];
-/// After the burst, how often and until when.
+/// The interval and number of announcements after the burst.
 const REPEAT: Span = Span::from_ms(10_000);
 const REPEATS: u64 = 30;
 
-/// Orders that may wait for the announcing task.
 const ORDERS_MAX: usize = 64;
 /// Addresses announced at a time: one per endpoint and family.
 const ADDRESSES_MAX: usize = 2 * ENDPOINTS_MAX;
@@ -42,9 +41,9 @@ impl Announcer {
     /// Opens a packet socket on `link`.
     ///
     /// # Errors
-    /// [`PacketError`], which says what it costs and what to do.
+    /// [`PacketError`].
     pub fn open(link: &Link) -> Result<Self, PacketError> {
-        // Ethertype 0: it only speaks.
+        // Ethertype 0: send only.
         Ok(Self { socket: PacketSocket::open(link, 0)? })
     }
 
@@ -64,7 +63,7 @@ impl Announcer {
     }
 }
 
-/// When the `n`-th announcement is due, counted from the claim; `None` when it has all been said.
+/// When the `n`-th announcement is due after the claim, or `None` past the end of the schedule.
 #[must_use]
 pub fn due(n: u64) -> Option<Span> {
     let burst = u64::try_from(BURST_MS.len()).unwrap_or(0);
@@ -75,12 +74,11 @@ pub fn due(n: u64) -> Option<Span> {
     }
 }
 
-/// What the announcing task is told.
+/// A request to the announcing task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Announce this address from the start of the schedule.
     Start(IpAddr),
-    /// Say nothing more about it.
     Stop(IpAddr),
     /// Connectivity is back: start over for every address.
     Again,
@@ -91,7 +89,6 @@ pub enum Order {
 pub struct Announcements(mpsc::Sender<Order>);
 
 impl Announcements {
-    /// Starts the task.
     #[must_use]
     pub fn spawn(announcer: Announcer) -> Self {
         let (orders, receiver) = mpsc::channel(ORDERS_MAX);
@@ -99,14 +96,14 @@ impl Announcements {
         Self(orders)
     }
 
-    /// Gives an order without waiting; says whether there was room for it.
+    /// Queues a request without waiting. Returns `false` if the queue is full.
     #[must_use]
     pub fn order(&self, order: Order) -> bool {
         self.0.try_send(order).is_ok()
     }
 }
 
-/// What still has to be said, and when.
+/// Per address: the start of its schedule, and the index of the next announcement.
 #[derive(Debug, Default)]
 struct Schedule(BTreeMap<IpAddr, (Instant, u64)>);
 
@@ -122,7 +119,7 @@ impl Schedule {
         }
     }
 
-    /// The addresses that are due, each counted as said. One that is through stays, for [`Order::Again`].
+    /// Returns the due addresses and advances their schedules. Finished ones stay, for [`Order::Again`].
     fn take_due(&mut self, now: Instant) -> Vec<IpAddr> {
         let is_due = |(start, n): (Instant, u64)| due(n).is_some_and(|after| start.after(after) <= now);
         let mut said = Vec::new();
@@ -130,7 +127,7 @@ impl Schedule {
             if is_due(*entry) {
                 said.push(*address);
             }
-            // After a stall, what was missed is said once, not in a volley.
+            // After a stall, one announcement replaces all missed ones.
             while is_due(*entry) {
                 entry.1 += 1;
             }

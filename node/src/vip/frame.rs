@@ -16,7 +16,7 @@ const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const NEXT_ICMPV6: u8 = 58;
 const ND_SOLICITATION: u8 = 135;
 const ND_ADVERTISEMENT: u8 = 136;
-/// "Override": replace what your cache says. Neither router nor solicited.
+/// Only the Override flag; Router and Solicited are clear.
 const OVERRIDE: u32 = 0x2000_0000;
 
 const ETHERNET_BYTES: usize = 14;
@@ -29,7 +29,7 @@ pub(super) enum Operation {
     Reply,
 }
 
-/// "`address` is at `mac`", unasked. Hosts differ in which form they listen to, so both are sent.
+/// Announces that `address` is at `mac`. Hosts differ in which operation they accept, so callers send both.
 pub(super) fn gratuitous_arp(operation: Operation, mac: Mac, address: Ipv4Addr) -> Vec<u8> {
     let target = match operation {
         Operation::Request => [0; 6],
@@ -38,12 +38,12 @@ pub(super) fn gratuitous_arp(operation: Operation, mac: Mac, address: Ipv4Addr) 
     arp(operation, mac, address, target, address)
 }
 
-/// "Who has `address`?", from nobody, so that no cache changes (RFC 5227 §2.1.1).
+/// A request from 0.0.0.0, so that no cache changes (RFC 5227 §2.1.1).
 pub(super) fn arp_probe(mac: Mac, address: Ipv4Addr) -> Vec<u8> {
     arp(Operation::Request, mac, Ipv4Addr::UNSPECIFIED, [0; 6], address)
 }
 
-/// "`address` is at `mac`", unasked, to all nodes, overriding (RFC 4861 §7.2.6).
+/// Announces to all nodes that `address` is at `mac`, overriding their caches (RFC 4861 §7.2.6).
 pub(super) fn unsolicited_advertisement(mac: Mac, address: Ipv6Addr) -> Vec<u8> {
     let mut body = vec![ND_ADVERTISEMENT, 0, 0, 0];
     body.extend(OVERRIDE.to_be_bytes());
@@ -53,7 +53,7 @@ pub(super) fn unsolicited_advertisement(mac: Mac, address: Ipv6Addr) -> Vec<u8> 
     icmpv6(mac, address, ALL_NODES, body)
 }
 
-/// "Does anybody have `address`?", from nobody (RFC 4862 §5.4.2).
+/// Duplicate address detection, from the unspecified address (RFC 4862 §5.4.2).
 pub(super) fn address_solicitation(mac: Mac, address: Ipv6Addr) -> Vec<u8> {
     let [.., a, b, c] = address.octets();
     let group = Ipv6Addr::from([0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, a, b, c]);
@@ -62,14 +62,14 @@ pub(super) fn address_solicitation(mac: Mac, address: Ipv6Addr) -> Vec<u8> {
     icmpv6(mac, Ipv6Addr::UNSPECIFIED, group, body)
 }
 
-/// Who claims `address` in this ARP frame, if it is one.
+/// The sender, if this is an ARP frame that claims `address`.
 pub(super) fn arp_claim(frame: &[u8], address: Ipv4Addr) -> Option<Mac> {
     let arp = frame.get(ETHERNET_BYTES..).filter(|_| ethertype(frame) == Some(ETHERTYPE_ARP))?;
     let claimed = arp.get(4..6) == Some(&[6, 4]) && arp.get(14..18) == Some(&address.octets());
     if claimed { arp.get(8..14)?.try_into().ok() } else { None }
 }
 
-/// Who claims `address` in this neighbour advertisement, if it is one.
+/// The sender, if this is a neighbour advertisement that claims `address`.
 pub(super) fn advertisement_claim(frame: &[u8], address: Ipv6Addr) -> Option<Mac> {
     let ip = frame.get(ETHERNET_BYTES..).filter(|_| ethertype(frame) == Some(ETHERTYPE_IPV6))?;
     let icmp = ip.get(IPV6_BYTES..).filter(|_| ip.get(6) == Some(&NEXT_ICMPV6))?;

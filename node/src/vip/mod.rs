@@ -1,16 +1,15 @@
-//! The `vip` driver: puts an endpoint's address onto an interface of this node and takes it off again.
+//! The `vip` driver: adds an endpoint's address to a local interface and removes it.
 //!
-//! - [`announce`]: tells the neighbours where the address is now.
-//! - [`probe`]: asks whether another host has it, before it is claimed for the first time.
-//! - [`watch`]: says when somebody changes addresses or interfaces behind our back.
+//! - [`announce`]: announces the address to the local network.
+//! - [`probe`]: detects an address conflict before the first claim.
+//! - [`watch`]: reports changes to addresses and interfaces.
 //!
 //! Every operation is idempotent and one round trip to the kernel on a connection that stays open.
 //!
-//! **Invariant.** An address of ours always has a bounded lifetime (the last rung of the lease gate), is
-//! never chosen as a source by anything that did not bind to it, and carries [`ORIGIN`], so that a later
-//! run recognises it.
+//! **Invariant.** Our addresses always have a finite lifetime (the lease gate's last fallback level), are
+//! used as a source only by sockets bound to them, and carry [`ORIGIN`] so that a later run recognises them.
 //!
-//! Deliberately absent: the decision whether to hold, and the gate: an address is watched there before it
+//! Deliberately absent: the decision to hold an address, and the gate, which must watch an address before it
 //! is claimed here.
 #![expect(clippy::wildcard_enum_match_arm, reason = "netlink's enums are foreign and open-ended")]
 
@@ -35,25 +34,22 @@ use std::{
 };
 use stead_proto::time::{Instant, Span};
 
-/// The `IFA_PROTO` of our addresses: who put them there (Linux 5.18; shown by `ip -d address`).
+/// The `IFA_PROTO` that marks our addresses (Linux 5.18; shown by `ip -d address`).
 pub const ORIGIN: u8 = 93;
 
-/// The kernel may expire an address a little before the second is full.
+/// The kernel may expire an address this much too early.
 const EARLY: Span = Span::from_ms(50);
 
-/// What the kernel says about an address on this node.
+/// Whether an address is on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// It is not here.
     Absent,
-    /// It is here, and stead put it here.
+    /// Added by stead.
     Ours {
-        /// On this interface.
         ifindex: u32,
     },
-    /// It is here, and somebody else put it here (or the kernel is older than 5.18 and cannot tell).
+    /// Added by another program, or of unknown origin (before Linux 5.18).
     Foreign {
-        /// On this interface.
         ifindex: u32,
     },
 }
@@ -81,11 +77,11 @@ impl Vip {
         Ok(Self { rtnl: Rtnl::open()?, claimed: BTreeMap::new() })
     }
 
-    /// Puts `address` (as a /32 or /128) onto an interface until `valid_until`, rounded up to a second; an
-    /// address that is there already gets the new lifetime. `now` is [`crate::sys::now`].
+    /// Adds `address` (as a /32 or /128) until `valid_until`, rounded up to a second, or updates its
+    /// lifetime. `now` is [`crate::sys::now`].
     ///
     /// # Errors
-    /// [`RtnlError`], which says what it costs and what to do.
+    /// [`RtnlError`].
     pub fn claim(
         &mut self,
         address: IpAddr,
@@ -100,9 +96,9 @@ impl Vip {
         Ok(())
     }
 
-    /// Extends the lifetime of a claimed address; call it whenever the lease was renewed. The kernel is told
-    /// only when the whole seconds it was given do not cover `valid_until` any more: the result says whether
-    /// it was. Nothing happens to an address that was never claimed; one that somebody deleted comes back.
+    /// Extends the lifetime of a claimed address; call it after each lease renewal. Updates the kernel only
+    /// if the current lifetime does not cover `valid_until`, and returns whether it did. An update also
+    /// restores a deleted address. Unclaimed addresses are ignored.
     ///
     /// # Errors
     /// As for [`Vip::claim`].
@@ -114,7 +110,7 @@ impl Vip {
         self.claim(address, claim.ifindex, now, valid_until).map(|()| true)
     }
 
-    /// Takes `address` off this node, wherever it is; that it is not there is fine.
+    /// Removes `address` from whichever interface has it, if any.
     ///
     /// # Errors
     /// [`RtnlError`]; the address may still be there until its lifetime ends.
@@ -132,7 +128,7 @@ impl Vip {
         }
     }
 
-    /// Whether `address` is on this node, where, and by whom.
+    /// Looks `address` up on all interfaces.
     ///
     /// # Errors
     /// [`RtnlError`].
@@ -193,10 +189,7 @@ fn message(address: IpAddr, ifindex: u32, valid_s: u32) -> AddressMessage {
     message
 }
 
-/// Where visitors find this host itself: its addresses, without those of endpoints and those that are not reachable from outside.
-///
-/// # Errors
-/// What the kernel said.
+/// This host's addresses, except endpoint, loopback and link-local addresses.
 pub(crate) fn own_addresses() -> Result<BTreeSet<IpAddr>, RtnlError> {
     let messages = Rtnl::open()?.addresses(AddressFamily::Unspec)?;
     let own = messages.iter().filter(|message| !is_ours(message)).filter_map(address_of);

@@ -1,11 +1,11 @@
-//! Asking, before an address is claimed for the first time, whether another host has it already.
+//! Checks whether another host uses an address, before its first claim.
 //!
-//! An operator may have typed an address that a printer uses. Moves within the mesh need no probe: there
-//! the lease says who holds.
+//! The operator may have entered a printer's address by mistake. Moves within the mesh need no probe: the
+//! lease determines the holder.
 //!
-//! **Invariant.** A probe changes nobody's neighbour cache: it comes from the unspecified address
-//! (RFC 5227 §2.1.1, RFC 4862 §5.4). Only somebody who *claims* the address counts as its owner, not
-//! another host that asks for it, too.
+//! **Invariant.** A probe comes from the unspecified address, so it changes no neighbour cache (RFC 5227
+//! §2.1.1, RFC 4862 §5.4). Only a host that *claims* the address is a conflict, not one that also probes for
+//! it.
 
 use super::{
     frame::{
@@ -21,25 +21,24 @@ use tokio::{
     time,
 };
 
-/// Questions asked within the deadline.
+/// Probes sent within the deadline.
 const QUESTIONS: u32 = 3;
-/// Enough of a frame to see who claims what.
+/// Enough for any ARP frame or neighbour advertisement.
 const FRAME_BYTES_MAX: usize = 2_048;
 
-/// What a probe found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
-    /// Nobody answered within the deadline.
+    /// No host answered within the deadline.
     Free,
     /// The host with this hardware address has it: claiming it would break both. Choose another address,
     /// or take it off that host.
     TakenBy(Mac),
 }
 
-/// Asks on `link` for `address` until somebody claims it or `deadline` has passed.
+/// Probes `link` for `address` until a host claims it or `deadline` passes.
 ///
 /// # Errors
-/// [`PacketError`]: nothing is known then.
+/// [`PacketError`]; the result is then unknown.
 pub async fn probe(link: &Link, address: IpAddr, deadline: Duration) -> Result<Probe, PacketError> {
     let ethertype = if address.is_ipv4() { ETHERTYPE_ARP } else { ETHERTYPE_IPV6 };
     let packets = PacketSocket::open(link, ethertype)?;

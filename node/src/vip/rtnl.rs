@@ -1,10 +1,9 @@
-//! One open route netlink socket: a request, its answer, nothing in between.
+//! A synchronous route netlink client.
 //!
-//! The kernel does the work of a request inside `sendto` and has queued the answer when that returns, so a
-//! call takes one round trip (some 20 µs) and never waits for another task. That is why it is synchronous
-//! and does without a connection task.
+//! The kernel handles a request inside `sendto` and has queued the reply when that returns. A call takes
+//! about 20 µs and never waits for another task, so it needs no async connection task.
 //!
-//! **Invariant.** A socket has one request under way; answers to another sequence number are passed over.
+//! **Invariant.** A socket has one request in flight. Replies with another sequence number are skipped.
 #![expect(clippy::wildcard_enum_match_arm, reason = "netlink's enums are foreign and open-ended")]
 
 use netlink_packet_route::{
@@ -22,50 +21,44 @@ use rtnetlink::{
 use rustix::io::Errno;
 use std::{io, net::IpAddr, os::fd::AsFd as _, time::Duration};
 
-/// An answer of the kernel is there at once; this only bounds the case that it never comes.
+/// Replies are immediate; this only bounds the wait for a lost one.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
-/// What the kernel puts into one part of a dump, at most.
+/// The largest part of a dump.
 const DATAGRAM_BYTES_MAX: usize = 64 * 1024;
-/// Interfaces and addresses read in one dump; a host with more of them is not a server of ours.
+/// The limit on entries in one dump, far above any supported server.
 const DUMP_MAX: usize = 65_536;
 
 /// Why a netlink request failed, and what to do about it.
 #[derive(Debug, thiserror::Error)]
 pub enum RtnlError {
-    /// `CAP_NET_ADMIN` is missing.
     #[error(
-        "not permitted: without CAP_NET_ADMIN this node can hold no `vip` endpoint; \
-         run the agent as root or give its unit AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW"
+        "not permitted: without CAP_NET_ADMIN this node cannot hold a `vip` endpoint; run the agent as \
+         root or give its unit AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW"
     )]
     NotPermitted,
-    /// The interface does not exist (any more).
     #[error(
-        "there is no such interface: this node can hold no endpoint on it; check `ip link` and the node's uplink setting"
+        "there is no such interface: this node cannot hold an endpoint on it; check `ip link` and the \
+         node's uplink setting"
     )]
     NoInterface,
-    /// IPv6 is off on this interface.
     #[error(
-        "IPv6 is disabled there: this node can hold no IPv6 endpoint; set net.ipv6.conf.<interface>.disable_ipv6=0"
+        "IPv6 is disabled on the interface: this node cannot hold an IPv6 endpoint; set \
+         net.ipv6.conf.<interface>.disable_ipv6=0"
     )]
     NoIpv6,
-    /// Anything else the kernel said.
     #[error("netlink {doing}: {source}")]
     Kernel {
-        /// What was asked for.
         doing: &'static str,
-        /// The kernel's answer.
         source: io::Error,
     },
 }
 
-/// What matters about an interface.
+/// A network interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Its index.
     pub ifindex: u32,
-    /// Its name.
     pub name: String,
-    /// Its hardware address, zero if it has none of six bytes.
+    /// Zero if the interface has no six-byte hardware address.
     pub mac: [u8; 6],
     /// Whether its frames have an Ethernet header.
     pub ethernet: bool,
@@ -118,7 +111,7 @@ impl Rtnl {
     /// All interfaces.
     ///
     /// # Errors
-    /// What the kernel said.
+    /// The kernel's error.
     pub fn links(&mut self) -> Result<Vec<Link>, RtnlError> {
         let ask = RouteNetlinkMessage::GetLink(LinkMessage::default());
         let answers = self.request("list interfaces", ask, NLM_F_DUMP)?;
@@ -134,7 +127,7 @@ impl Rtnl {
     /// All addresses of one family on all interfaces, or of both families.
     ///
     /// # Errors
-    /// What the kernel said.
+    /// The kernel's error.
     pub fn addresses(&mut self, family: AddressFamily) -> Result<Vec<AddressMessage>, RtnlError> {
         let mut ask = AddressMessage::default();
         ask.header.family = family;
@@ -151,16 +144,16 @@ impl Rtnl {
     /// Adds an address, or gives an existing one the lifetimes and flags of `message`.
     ///
     /// # Errors
-    /// What the kernel said.
+    /// The kernel's error.
     pub fn put_address(&mut self, message: AddressMessage) -> Result<(), RtnlError> {
         let flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
         self.request("add address", RouteNetlinkMessage::NewAddress(message), flags).map(drop)
     }
 
-    /// Removes an address; says whether it was there.
+    /// Removes an address and returns whether it existed.
     ///
     /// # Errors
-    /// What the kernel said, other than that the address is not there.
+    /// Any kernel error, except for a missing address.
     pub fn remove_address(&mut self, address: IpAddr, ifindex: u32) -> Result<bool, RtnlError> {
         let mut message = AddressMessage::default();
         message.header.family = family(address);
@@ -195,7 +188,7 @@ impl Rtnl {
         answers.map_err(|source| explain(doing, source))
     }
 
-    /// Reads until the acknowledgement or the end of the dump; without either, the first answer is all.
+    /// Reads to the acknowledgement or the end of the dump if `until_end`; otherwise only the first reply.
     fn answers(&mut self, until_end: bool) -> io::Result<Vec<RouteNetlinkMessage>> {
         let mut answers = Vec::new();
         loop {
@@ -259,7 +252,6 @@ impl From<&LinkMessage> for Link {
     }
 }
 
-/// The address family of an address.
 pub(super) const fn family(address: IpAddr) -> AddressFamily {
     match address {
         IpAddr::V4(_) => AddressFamily::Inet,

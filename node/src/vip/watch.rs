@@ -1,8 +1,10 @@
-//! What changes behind our back: addresses that a DHCP client deletes, interfaces that go down or vanish.
+//! Reports changes to addresses and interfaces, such as a DHCP client deleting an address or a link going
+//! down.
 //!
-//! **Invariant.** Nothing is lost silently: the kernel's bounded socket buffer is the queue, and when it
-//! overflows the next event is [`Event::Missed`], after which the reader has to look for itself.
-//! Deliberately absent: repair. [`Watch::next`] only tells.
+//! **Invariant.** No change is lost silently. If the socket buffer overflows, the next event is
+//! [`Event::Missed`].
+//!
+//! Deliberately absent: repair. [`Watch::next`] only reports.
 #![expect(clippy::wildcard_enum_match_arm, reason = "netlink's enums are foreign and open-ended")]
 
 use super::{
@@ -27,7 +29,7 @@ use tokio::io::{Interest, unix::AsyncFd};
 /// `RTNLGRP_LINK`, `RTNLGRP_IPV4_IFADDR`, `RTNLGRP_IPV6_IFADDR` of `linux/rtnetlink.h`.
 const GROUPS: [u32; 3] = [1, 5, 9];
 const DATAGRAM_BYTES_MAX: usize = 64 * 1024;
-/// Interfaces whose state is remembered; of more, every message is reported as a change.
+/// The limit on tracked interfaces. For further ones, every message is reported as a change.
 const LINKS_MAX: usize = 1_024;
 
 /// A change in the kernel's tables.
@@ -35,51 +37,36 @@ const LINKS_MAX: usize = 1_024;
 pub enum Event {
     /// An address is on an interface now, or got another lifetime.
     AddressPut {
-        /// The address.
         address: IpAddr,
-        /// Where.
         ifindex: u32,
         /// Whether it carries stead's mark.
         ours: bool,
     },
-    /// An address was taken off an interface, by anybody, or its lifetime ended.
+    /// An address was removed or expired.
     AddressGone {
-        /// The address.
         address: IpAddr,
-        /// Where it was.
         ifindex: u32,
     },
     /// An interface is up and has a carrier.
     LinkUp {
-        /// Its index.
         ifindex: u32,
-        /// Its name.
         name: String,
     },
     /// An interface is down or lost its carrier.
     LinkDown {
-        /// Its index.
         ifindex: u32,
-        /// Its name.
         name: String,
     },
-    /// An interface got another name.
     LinkRenamed {
-        /// Its index.
         ifindex: u32,
-        /// The name it had.
         from: String,
-        /// The name it has.
         to: String,
     },
-    /// An interface does not exist any more.
     LinkGone {
-        /// The index it had.
         ifindex: u32,
-        /// The name it had.
         name: String,
     },
-    /// More happened than the queue could hold: look for yourself.
+    /// Events were lost: read the current state again.
     Missed,
 }
 
@@ -96,7 +83,7 @@ impl Watch {
     /// Subscribes: every change from now on is reported.
     ///
     /// # Errors
-    /// What the kernel said.
+    /// The kernel's error.
     pub fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.set_non_blocking(true)?;
@@ -117,7 +104,7 @@ impl Watch {
     /// The next change. Cancelling it loses nothing.
     ///
     /// # Errors
-    /// What the kernel said; the subscription is of no use any more.
+    /// The kernel's error; the subscription is of no use any more.
     pub async fn next(&mut self) -> io::Result<Event> {
         loop {
             if let Some(event) = self.pending.pop_front() {
@@ -168,7 +155,7 @@ fn event(links: &mut BTreeMap<u32, rtnl::Link>, change: &RouteNetlinkMessage) ->
     }
 }
 
-/// What is new about an interface; `None` if it is nothing that matters here.
+/// `None` if neither the name nor the running state changed.
 fn link_event(links: &mut BTreeMap<u32, rtnl::Link>, link: rtnl::Link) -> Option<Event> {
     let known = links.get(&link.ifindex).cloned();
     if known.is_some() || links.len() < LINKS_MAX {
