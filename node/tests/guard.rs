@@ -171,7 +171,7 @@ fn ip_syn(n: u32) -> Vec<u8> {
     ip
 }
 
-/// Sends SYNs at [`PACE`] for [`SECONDS`]; how many were handed to the kernel.
+/// Sends SYNs at [`PACE`] for [`SECONDS`].
 fn flood(way: Way, index: u32) {
     let start = Instant::now();
     // SAFETY: plain socket calls with structures that live through the call.
@@ -255,15 +255,15 @@ fn each_way_of_sending_passes_with_a_licence_and_trickles_without() {
             let mut guard = open(index, policy);
             guard.lift().unwrap();
             let free = peer.count(|| flood(way, index));
-            assert!(free >= u64::from(PACE * SECONDS) * 9 / 10, "{way:?}: {free} passed with a licence");
+            assert!(free >= u64::from(PACE * SECONDS) * 9 / 10, "{way:?}: {free} passed unthrottled");
             let start = Instant::now();
             guard.throttle().unwrap();
             let took = start.elapsed();
             let cut = peer.count(|| flood(way, index));
             println!(
-                "FIGURE {way:?}: {free} licensed, {cut} throttled in {SECONDS} s; throttle took {took:?}"
+                "FIGURE {way:?}: {free} unthrottled, {cut} throttled in {SECONDS} s; throttle took {took:?}"
             );
-            assert!((1..=TRICKLE_MAX).contains(&cut), "{way:?}: {cut} passed without a licence");
+            assert!((1..=TRICKLE_MAX).contains(&cut), "{way:?}: {cut} passed while throttled");
             guard.close().unwrap();
         }
     });
@@ -322,7 +322,7 @@ fn without_the_netdev_hook_the_output_hook_limits_what_passes_it() {
         for way in [Way::Connect, Way::Raw] {
             assert!((1..=TRICKLE_MAX).contains(&peer.count(|| flood(way, index))), "{way:?}");
         }
-        assert!(peer.count(|| flood(Way::Packet, index)) > 3_000, "that it escapes is what `cost` says");
+        assert!(peer.count(|| flood(Way::Packet, index)) > 3_000, "packet sockets escape, as `cost` says");
         guard.renew().unwrap();
         assert!(peer.count(|| flood(Way::Raw, index)) > 3_000);
         guard.close().unwrap();
@@ -346,7 +346,7 @@ fn without_nft_there_is_no_limit_and_that_is_said_with_what_to_do() {
         assert_eq!(guard.rung(), Rung::None);
         let said = shortfalls.join("; ");
         assert!(said.contains("install the package nftables"), "{said}");
-        assert!(Rung::None.cost().contains("nothing limits"), "what that costs");
+        assert!(Rung::None.cost().contains("nothing limits"), "the consequence is stated");
         guard.renew().unwrap();
         assert_eq!(guard.verify().unwrap(), Found::Intact);
         assert_eq!(guard.counters().unwrap(), Counters::default());
@@ -395,7 +395,7 @@ fn a_second_agent_takes_over_and_a_stranger_who_deletes_is_found_out() {
         assert!(second.is_throttled() && !second.is_quarantined(), "a throttle outlives its agent");
         assert_eq!(second.verify().unwrap(), Found::Intact);
         sh("nft add rule netdev foreign nothing 2>/dev/null || nft add chain netdev foreign nothing");
-        assert_eq!(second.verify().unwrap(), Found::Intact, "what others do is theirs");
+        assert_eq!(second.verify().unwrap(), Found::Intact, "changes to other tables are ignored");
         for meddling in [
             format!("flush chain netdev stead_guard_{index} syn"),
             format!("delete table netdev stead_guard_{index}"),
@@ -416,7 +416,7 @@ fn a_second_agent_takes_over_and_a_stranger_who_deletes_is_found_out() {
     });
 }
 
-/// Not a behaviour of its own: the process that the next test kills.
+/// Not a test: the process that the next test kills.
 #[test]
 fn helper_that_renews() {
     let Ok(index) = std::env::var("STEAD_TEST_RENEWS") else { return };
@@ -475,7 +475,7 @@ fn a_killed_agent_leaves_the_limit_while_the_site_goes_on() {
             assert!(peer.count(|| flood(Way::Raw, index)) > 3_000);
             drop(helper);
             let killed = Instant::now();
-            // Two floods of two seconds are longer than the licence and its second.
+            // Two floods of two seconds outlast the dead-man timer plus a second of slack.
             flood(Way::Raw, index);
             flood(Way::Raw, index);
             assert!(killed.elapsed() >= Duration::from_millis(3_990));
@@ -486,7 +486,7 @@ fn a_killed_agent_leaves_the_limit_while_the_site_goes_on() {
                 "FIGURE 4 s after SIGKILL: {after} SYNs in 2 s; {} visits without failure",
                 visits.load(Ordering::Relaxed)
             );
-            assert!((1..=TRICKLE_MAX).contains(&after), "{after} after the licence");
+            assert!((1..=TRICKLE_MAX).contains(&after), "{after} passed after the timer expired");
         });
         open(index, GuardPolicy::default()).close().unwrap();
     });

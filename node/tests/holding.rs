@@ -22,11 +22,12 @@ use tokio::time::timeout;
 
 const VIP: &str = "192.0.2.10";
 const VIP6: &str = "2001:db8::10";
-/// Where visitors come from: who calls from the address itself is the agent, and gets the application.
+/// The visitors' source. Connections from the endpoint's own address count as probes and reach the
+/// application.
 const STRANGER: &str = "192.0.2.1";
 const STRANGER6: &str = "2001:db8::1";
 const GET: &str = "GET /shop?x=1 HTTP/1.1\r\nHost: example.org\r\n\r\n";
-/// Far more than anything here takes, far less than for ever.
+/// A generous timeout.
 const SOON: Duration = Duration::from_secs(3);
 /// Long enough for an answer over loopback, if one is to come.
 const SILENCE: Duration = Duration::from_millis(300);
@@ -172,7 +173,7 @@ fn the_traffic_is_taken_from_a_hung_application_and_given_back() {
         assert!(reaches(VIP, &application).await);
         let started = Instant::now();
         let holding = hold(VIP, &[80]).await;
-        println!("the page stands after {:?}", started.elapsed());
+        println!("the page is up after {:?}", started.elapsed());
         assert_eq!(holding.means(), Means::Steered);
         for _ in 0..20 {
             assert!(is_page(&ask(VIP, 80, GET).await.unwrap()));
@@ -299,7 +300,7 @@ fn three_hundred_slow_clients_leave_room_for_an_honest_one() {
             let end = timeout(limit.saturating_sub(started.elapsed()), stream.read(&mut [0; 16])).await;
             assert!(matches!(end.expect("hung up in time"), Ok(0) | Err(_)), "a slow client got an answer");
             if number == 300 - CLIENTS_MAX {
-                assert!(started.elapsed() < Duration::from_secs(1), "the oldest give way at once");
+                assert!(started.elapsed() < Duration::from_secs(1), "the oldest are evicted at once");
             }
         }
         println!("the last slow client was hung up on after {:?}", started.elapsed());
@@ -325,7 +326,7 @@ fn stop_hangs_up_on_whoever_is_connected() {
     });
 }
 
-/// A process that is being started has copies of all descriptors for a moment, so that closing ours ends nothing.
+/// A starting process briefly holds copies of all descriptors, so closing ours is not enough.
 #[test]
 fn stop_is_immediate_even_while_processes_are_being_started() {
     needs!(ROOT, "ip");

@@ -42,12 +42,12 @@ fn config(bench: &Bench, wanted: Rung) -> GateConfig {
     }
 }
 
-/// The programs that a rung needs.
+/// The programs that a fallback level needs.
 fn tools(rung: Rung) -> &'static [&'static str] {
     if rung == Rung::Nft { &["nft"] } else { &[] }
 }
 
-/// A gate on exactly this rung.
+/// A gate at exactly this fallback level.
 fn gate_on(bench: &Bench, rung: Rung) -> Gate {
     let (gate, shortfalls) = Gate::open(&config(bench, rung)).unwrap();
     assert_eq!((gate.rung(), shortfalls), (rung, vec![]));
@@ -58,7 +58,7 @@ fn signed_us(later: Instant, earlier: Instant) -> i64 {
     i64::try_from(later.as_ns()).unwrap() / 1_000 - i64::try_from(earlier.as_ns()).unwrap() / 1_000
 }
 
-/// What the peer heard, once the sender has stopped.
+/// The datagrams that the peer received. Call it after the sender has stopped.
 fn heard(bench: &Bench, tap: &Tap) -> Vec<Datagram> {
     bench.mark_end();
     tap.datagrams()
@@ -129,11 +129,11 @@ fn a_closed_gate_stops_arp_icmp_tcp_and_nd_and_nothing_else() {
                 assert!(!resolves(bench, address), "{rung}: {address} is closed again");
                 assert!(
                     resolves(bench, own) && echoes(bench, own) && connects(bench, own),
-                    "{rung}: {own} is not ours to gate"
+                    "{rung}: {own} must not be gated"
                 );
             }
             gate.forget(VIP4.into()).unwrap();
-            assert!(connects(bench, VIP4.into()), "{rung}: a forgotten address is nobody's business");
+            assert!(connects(bench, VIP4.into()), "{rung}: a forgotten address is not gated");
             assert!(matches!(gate.set(VIP4.into(), in_ms(1)), Err(GateError::NotWatched(_))));
         });
     }
@@ -304,7 +304,7 @@ fn the_lifetime_rung_silences_the_address_by_itself() {
     });
 }
 
-/// The part of [`the_gate_outlives_its_agent`] that is the agent: opens the gate, says so, does nothing more.
+/// The agent process of [`the_gate_outlives_its_agent`]: opens the gate, prints the expiry, and idles.
 fn be_the_agent(ifindex: u32, rung: &str) -> ! {
     let rung = *Rung::ALL.iter().find(|known| known.to_string() == rung).unwrap();
     let config = GateConfig {
@@ -368,7 +368,7 @@ fn the_gate_outlives_its_agent() {
                 "FIGURE {rung}, agent SIG{signal}: last datagram {} µs after expiry",
                 signed_us(last, expiry)
             );
-            assert!(!resolves(bench, VIP4.into()), "and closed it stays");
+            assert!(!resolves(bench, VIP4.into()), "the gate stays closed");
         });
     }
 }
@@ -444,7 +444,7 @@ fn a_closed_address_stays_closed_across_restarts_and_changes_of_rung() {
         }
         assert!(closed.stop() > 1_000);
         assert_eq!(heard(bench, &tap).len(), 0);
-        // And none of the earlier rungs is left behind to keep it closed.
+        // No earlier level remains that would keep it closed.
         let mut gate = gate_on(bench, Rung::Tcx);
         gate.set(VIP6.into(), in_ms(20_000)).unwrap();
         assert!(connects(bench, VIP6.into()));
@@ -510,7 +510,7 @@ fn what_cannot_be_had_is_said_with_reason_and_cost() {
         let wanted = GateConfig { wanted: None, ..config(bench, Rung::Tcx) };
         let (gate, shortfalls) = Gate::open(&wanted).unwrap();
         assert_eq!(gate.rung(), Rung::Nft);
-        assert_eq!(rungs(&shortfalls), [Rung::Clsact], "both fail for one reason, told once");
+        assert_eq!(rungs(&shortfalls), [Rung::Clsact], "a shared cause is reported once");
         assert!(shortfalls[0].to_string().contains("/sys/fs/bpf"), "{}", shortfalls[0]);
         // No nft either.
         for path in ["/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft"] {
@@ -546,7 +546,7 @@ fn the_gate_has_room_for_so_many_addresses_and_says_when_it_is_full() {
 #[test]
 fn a_gate_that_would_vanish_with_the_agent_is_not_called_one() {
     bench_with(&["nft"], |bench| {
-        // As in a unit with a private mount namespace on a host where nobody mounted the file system.
+        // Like a unit with a private mount namespace, on a host without a mounted BPF file system.
         rustix::mount::unmount("/sys/fs/bpf", rustix::mount::UnmountFlags::empty()).unwrap();
         let (gate, shortfalls) = Gate::open(&config(bench, Rung::Tcx)).unwrap();
         assert_eq!((gate.rung(), rungs(&shortfalls)), (Rung::Nft, vec![Rung::Clsact]));
@@ -565,7 +565,7 @@ fn without_privileges_every_better_rung_is_a_shortfall() {
         rustix::thread::set_no_new_privs(true).unwrap();
         let (gate, shortfalls) = Gate::open(&config(bench, Rung::Tcx)).unwrap();
         assert!(gate.rung() > Rung::Clsact);
-        // Once if both fail for the same reason; which map is missed first is chance.
+        // Both levels are reported once if they fail alike, but which map fails first is random.
         assert!(rungs(&shortfalls).contains(&Rung::Clsact));
     });
 }

@@ -1,4 +1,4 @@
-//! Looks from outside, at a real sshd and a real web server, and at what only pretends to be one.
+//! External checks against a real sshd, a web server, and misbehaving servers.
 #![allow(missing_docs, clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -31,7 +31,7 @@ impl Drop for Sshd {
     }
 }
 
-/// Starts one whose host key is of `kind`; nothing if this machine has no sshd.
+/// Starts an sshd with a host key of `kind`. `None` if sshd is not installed.
 fn sshd(kind: &str, options: &[&str]) -> Option<Sshd> {
     if !go_on(&["sshd", "ssh-keygen"]) {
         return None;
@@ -77,7 +77,7 @@ async fn ssh(at: &[SocketAddr]) -> Option<Ssh> {
 async fn host_key(at: &[SocketAddr]) -> Option<HostKey> {
     match ssh(at).await {
         Some(Ssh::Key(key)) => Some(key),
-        Some(Ssh::Closed) => panic!("somebody listens at {at:?}"),
+        Some(Ssh::Closed) => panic!("{at:?} has a listener but is reported as closed"),
         None => None,
     }
 }
@@ -86,7 +86,7 @@ async fn host_key(at: &[SocketAddr]) -> Option<HostKey> {
 async fn the_host_key_of_a_real_sshd_is_what_ssh_keygen_says() {
     let Some(sshd) = sshd("ed25519", &[]) else { return };
     assert_eq!(host_key(&[sshd.at]).await.unwrap().to_string(), sshd.fingerprint);
-    // One that is not there before it costs nothing but the try.
+    // A closed address earlier in the list is skipped.
     let nobody = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
     assert_eq!(host_key(&[nobody, sshd.at]).await.unwrap().to_string(), sshd.fingerprint);
     assert_eq!(ssh(&[nobody]).await, Some(Ssh::Closed));
@@ -103,7 +103,7 @@ async fn a_real_sshd_with_nothing_in_common_shows_nothing() {
     assert_eq!(host_key(&[narrow.at]).await.unwrap().to_string(), narrow.fingerprint);
 }
 
-/// A server that says one thing to everybody and then waits.
+/// A server that sends `bytes` to every client and then waits.
 async fn saying(bytes: Vec<u8>) -> SocketAddr {
     let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let at = listener.local_addr().unwrap();

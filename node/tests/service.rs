@@ -1,4 +1,4 @@
-//! Services against real sockets and processes: what is noticed, how fast, and what is brought back.
+//! Health checks and restarts, against real sockets and processes.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, clippy::as_conversions)]
 
@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Far more than anything here takes, far less than for ever.
+/// A generous timeout.
 const SOON: Duration = Duration::from_secs(20);
 
 fn tcp(name: &str, port: u16) -> Service {
@@ -66,7 +66,7 @@ async fn until(events: &mut Receiver<ServiceEvent>, name: &str, word: &str) -> S
     timeout(SOON, wait).await.unwrap_or_else(|_| panic!("{name} did not become {word}"))
 }
 
-/// Why a service is down, once it is; whatever the others say meanwhile.
+/// Waits until the service is down and returns the reason.
 async fn until_down(services: &Services, name: &str) -> String {
     let latest = || services.snapshot().into_iter().find(|event| event.name.as_str() == name).unwrap();
     until_true(name, || latest().verdict.word() == "down").await;
@@ -86,7 +86,7 @@ async fn until_true(what: &str, mut predicate: impl FnMut() -> bool) {
 struct Application {
     address: SocketAddr,
     status: watch::Sender<u16>,
-    /// Requests so far: lines in its log.
+    /// The number of requests so far.
     asked: Arc<AtomicU32>,
     _task: JoinSet<()>,
 }
@@ -131,7 +131,7 @@ async fn answer(listener: TcpListener, status: watch::Receiver<u16>, asked: Arc<
     }
 }
 
-/// A web server as a process of its own. It notes when it starts and its process id, and opens its port so many seconds later.
+/// A web server process. Logs its PID and start time, then opens its port after the given delay.
 const WEB_SERVER: &str = r#"
 use IO::Socket::INET; use Time::HiRes "time"; $| = 1;
 my ($port, $log, $at, $after) = @ARGV;
@@ -301,7 +301,7 @@ async fn an_application_that_starts_slowly_is_started_once() {
     let (services, mut events) = run(vec![web.listening("127.0.0.1", "3")]).await;
     until(&mut events, "web", "healthy").await;
     assert_eq!(web.starts().len(), 1, "the back-off is 0.2 s");
-    // Nobody who was well before is waited for.
+    // A service that has been healthy gets no start grace period.
     let (pid, _) = web.starts()[0];
     kill_process(pid, Signal::STOP).unwrap();
     until_true("a second start", || web.starts().len() == 2).await;
@@ -456,7 +456,7 @@ async fn a_killed_child_is_brought_back_and_never_sooner_than_its_backoff() {
     let starts = web.starts();
     let gaps: Vec<f64> = starts.windows(2).map(|pair| pair[1].1 - pair[0].1).collect();
     println!("killed child answers again after {back:?}; {gaps:.3?} s between starts");
-    // 50 ms: the program notes its start a little after the agent began it, sooner or later.
+    // Allow 50 ms of jitter between the spawn and the logged start time.
     for (gap, backoff) in gaps.iter().zip([0.2, 0.4, 0.8, 0.8]) {
         assert!(*gap > backoff - 0.05, "{gap} s where {backoff} s are due");
     }
@@ -506,7 +506,7 @@ async fn an_ailing_service_that_hangs_on_is_down_at_the_moment_when_the_patience
     let ailing = until(&mut events, "web", "ailing").await;
     let down = until(&mut events, "web", "down").await;
     let waited = Duration::from_nanos(down.at.since(ailing.at).as_ns());
-    println!("given away {waited:?} after the restart began, in the middle of a probe");
+    println!("down {waited:?} after the restart began, in the middle of a probe");
     assert!((Duration::from_millis(149)..Duration::from_millis(250)).contains(&waited), "{waited:?}");
     services.shutdown(Children::Leave).await;
 }

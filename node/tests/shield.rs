@@ -1,4 +1,4 @@
-//! The shield against the real kernel: a flood of invented sources, and real visitors beside it.
+//! The SYN proxy against the real kernel: a flood from spoofed sources, alongside real visitors.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 #[path = "shield/across.rs"]
@@ -35,22 +35,22 @@ use visitors::{BACKLOG, Download, Goodput, Idler, PORT, Visitors, serve, vip, vi
 
 static TURN: RwLock<()> = RwLock::new(());
 const LASTS: Duration = Duration::from_secs(3);
-/// Handshakes may straddle a change for so long; then the shield may end its draining.
+/// The time allowed for handshakes in progress, after which draining can end.
 const GRACE: Duration = Duration::from_secs(4);
 
-/// A site whose test floods it, or measures microseconds: a flood would count against somebody else's figures.
+/// Runs a test exclusively: floods would distort the measurements of other tests.
 fn site_alone(test: impl FnOnce(&Bench) + Send + 'static) {
     let _turn = TURN.write().unwrap_or_else(PoisonError::into_inner);
     serve_on_a_bench(test);
 }
 
-/// A site beside others that are not flooded either.
+/// Runs a test without a flood, in parallel with others.
 fn site(test: impl FnOnce(&Bench) + Send + 'static) {
     let _turn = TURN.read().unwrap_or_else(PoisonError::into_inner);
     serve_on_a_bench(test);
 }
 
-/// A bench whose near side serves the endpoint and routes its answers to invented visitors to the peer.
+/// A bench that serves the endpoint, with routes to the spoofed sources through the peer.
 fn serve_on_a_bench(test: impl FnOnce(&Bench) + Send + 'static) {
     bench_with(&["nft"], |bench| {
         ip("addr add 10.77.0.100/32 dev uplink");
@@ -59,7 +59,7 @@ fn serve_on_a_bench(test: impl FnOnce(&Bench) + Send + 'static) {
         ip(&format!("-6 route add {} via fd77::2", flood::SOURCES6));
         bench.at_peer(|| {
             ip("addr add 10.77.0.3/24 dev wire");
-            // Nobody comes from there who is not told to.
+            // Deprecated, so only sockets bound to this address use it.
             ip("addr add fd77::3/64 dev wire nodad preferred_lft 0");
         });
         serve();
@@ -74,7 +74,7 @@ fn endpoint() -> Vec<(IpAddr, Vec<u16>)> {
     vec![(VIP4.into(), vec![PORT]), (VIP6.into(), vec![PORT])]
 }
 
-/// A shield on a host that lacks nothing.
+/// Opens the SYN proxy and expects no warnings.
 fn open() -> Shield {
     let (shield, notices) = Shield::open("uplink");
     assert_eq!(notices, [], "nothing is missing on this machine");
@@ -159,14 +159,14 @@ fn visitors_are_served_beside_a_flood() {
             let shielded = visited(bench, ipv6);
             let sent = flood.stop();
             let Counts { syns, handshakes, .. } = counts().unwrap();
-            told("flood, shield raised", &shielded, sent);
+            told("flood, SYN proxy on", &shielded, sent);
             println!(
                 "{} SYNs and {} handshakes at the proxy",
                 syns - before.syns,
                 handshakes - before.handshakes
             );
-            // Some came while the kernel already tracked, and the rules did not stand yet.
-            // Half a second of it: on a busy machine that is how long the rules take to stand.
+            // Conntrack starts before the rules are in place. Allow half a second of the flood for that on a
+            // busy machine.
             assert!(tracked.len() < 10_000, "{} of the flood are tracked", tracked.len());
             assert!(tracked_of_flood().len() <= tracked.len(), "the flood fills the connection table");
             shield.lower().unwrap();
@@ -175,14 +175,14 @@ fn visitors_are_served_beside_a_flood() {
             for met in [&calm, &cookies, &shielded] {
                 assert_eq!(met.failures, [""; 0]);
             }
-            assert!(lost.per_second() < calm.per_second() / 10.0, "the flood was one");
-            assert!(shielded.per_second() > calm.per_second() / 4.0, "the shield helps");
+            assert!(lost.per_second() < calm.per_second() / 10.0, "the flood had an effect");
+            assert!(shielded.per_second() > calm.per_second() / 4.0, "the SYN proxy helps");
             assert!(handshakes - before.handshakes >= u64::try_from(shielded.served_us.len()).unwrap());
         }
     });
 }
 
-/// A stateful firewall as many hosts have it, with somebody who may not come in.
+/// A typical stateful firewall, with one blocked client.
 const FIREWALL: &str = "
 table inet firewall {
     chain input {
@@ -229,7 +229,7 @@ fn the_proxy_offers_what_the_listener_would() {
     });
 }
 
-/// Kinds and lengths of a SYN-ACK's options in their order of kinds, with the values of those that have fixed ones.
+/// The options of a SYN-ACK, sorted by kind, without timestamp values.
 fn syn_ack_options(frame: &[u8]) -> Option<Vec<Vec<u8>>> {
     let tcp = match frame.get(12..14)? {
         [0x08, 0x00] if frame[23] == 6 => &frame[34..],

@@ -1,6 +1,6 @@
-//! The sensors against the real kernel: every way to send, and what each sensor sees of it.
+//! The sensors against the real kernel: what each one counts for each way of sending.
 //!
-//! Counts are exact: so many SYNs are sent, and so many must show, or none where a sensor is blind.
+//! Counts are exact: a sensor must count every SYN, or none if that way bypasses it.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 mod common;
@@ -33,9 +33,9 @@ use stead_proto::telemetry::{BySource, Egress, KernelTcp, Sample, Uplink};
 
 const COUNT: u16 = 500;
 const N: u64 = 500;
-/// What the kernel itself sends meanwhile (neighbour discovery, listener reports).
+/// The kernel's background packets (neighbour discovery, listener reports).
 const CHATTER_MAX: u64 = 30;
-/// Of these, what may fall between the readings of two sensors.
+/// Background packets between the readings of two sensors.
 const BETWEEN_MAX: u64 = 3;
 
 /// A bench for all sensors: one of them is a table of nft.
@@ -86,12 +86,12 @@ fn add(sum: &mut Sample, more: &Sample) {
     a.received += b.received;
 }
 
-/// The parts of a sample, where all sensors see.
+/// The parts of a sample in which no sensor is missing.
 fn parts(sample: &Sample) -> (Egress, u64, KernelTcp, Uplink) {
     (sample.egress.unwrap(), sample.netdev_syn.unwrap(), sample.kernel.unwrap(), sample.uplink.unwrap())
 }
 
-/// What the sensors have to tell of [`N`] SYNs sent in one way.
+/// The expected counts for [`N`] SYNs sent in one way.
 struct Row {
     what: String,
     syn: BySource,
@@ -155,7 +155,7 @@ impl Row {
         let identity =
             netdev.saturating_sub(kernel.active_opens + kernel.syn_retransmits + kernel.forwarded_syn);
         let forged = if self.active_opens + self.forwarded == 0 { self.netdev } else { 0 };
-        assert_eq!(identity, forged, "{what}: what is told without BPF");
+        assert_eq!(identity, forged, "{what}: the estimate without BPF");
         if seen > 0 {
             let apart = egress.segments.abs_diff(uplink.sent);
             assert!(apart <= BETWEEN_MAX, "{what}: {apart} packets went around tc");
@@ -167,7 +167,7 @@ impl Row {
     }
 }
 
-/// Waits until the SYNs of before are more than a second ago.
+/// Waits until earlier SYNs have left the one-second window.
 fn forget_destinations(sensors: &mut Sensors) {
     wait_for("a second to pass", || sensors.read().egress.unwrap().destinations == 0);
 }
@@ -266,7 +266,7 @@ fn vlan_tags_hide_nothing_from_tc() {
                 let (egress, netdev, _, _) = parts(&told);
                 println!("MATRIX AF_PACKET, {} VLAN tags: tc {:?} netdev {netdev}", tags.len(), egress.syn);
                 assert_eq!(egress.syn, BySource { packet: N, ..BySource::default() });
-                // Said in netdev.rs; should nft ever look behind tags, the sentence there goes.
+                // A limitation documented in syn_counter_nft.rs; update that if nft changes.
                 assert_eq!(netdev, 0);
             }
         }
@@ -317,11 +317,11 @@ fn connections_from_other_servers_of_the_mesh_are_counted_by_server() {
             knock(to);
             let loudest = sensors.loudest_member();
             assert!(loudest.is_some_and(|(address, rate)| address == from && rate > 0), "{loudest:?}");
-            assert_eq!(sensors.loudest_member(), None, "each SYN is told once");
+            assert_eq!(sensors.loudest_member(), None, "each SYN is reported once");
         }
         sensors.follow_members(BTreeSet::new());
         knock(HERE4.into());
-        assert_eq!(sensors.loudest_member(), None, "a stranger");
+        assert_eq!(sensors.loudest_member(), None, "an unknown host");
     });
 }
 
@@ -329,7 +329,7 @@ fn connections_from_other_servers_of_the_mesh_are_counted_by_server() {
 fn a_repeated_syn_is_told_from_a_flood_that_repeats_itself() {
     bench(|_| {
         let mut sensors = open();
-        // Nobody has these addresses, but the frames go to the peer.
+        // No host has these addresses, but the frames go to the peer.
         ip("neigh replace 10.77.0.99 lladdr 02:00:00:00:00:02 dev uplink nud permanent");
         ip("neigh replace fd77::99 lladdr 02:00:00:00:00:02 dev uplink nud permanent");
         let mut waiting = senders::ask_in_vain("10.77.0.99:9".parse().unwrap(), 30);
@@ -339,9 +339,9 @@ fn a_repeated_syn_is_told_from_a_flood_that_repeats_itself() {
         let (egress, netdev, kernel, _) = parts(&told);
         assert_eq!((egress.syn.tcp, egress.syn_again), (120, 60));
         assert_eq!(egress.syn_again, kernel.syn_retransmits);
-        assert_eq!(netdev - kernel.active_opens - kernel.syn_retransmits, 0, "what is told without BPF");
+        assert_eq!(netdev - kernel.active_opens - kernel.syn_retransmits, 0, "the estimate without BPF");
 
-        // The same SYN by hand: excused for as long as a kernel would try, and no longer.
+        // An identical raw SYN counts as a retransmission only as often as a kernel would retry.
         let to: IpAddr = "10.77.0.99".parse().unwrap();
         send_raw(|_| (to, Syn { to, ..by_hand(false, 1) }.packet()), 100);
         let told = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 100);
@@ -377,7 +377,7 @@ fn a_foreign_source_is_told_and_an_address_of_this_moment_is_not_foreign() {
         let told = collect(&mut sensors, |sum| parts(sum).0.syn.tcp >= 50);
         drop(waiting);
         assert_eq!((parts(&told).0.syn.tcp, parts(&told).0.syn_foreign), (50, 0));
-        // And an address stays ours for what is under way when it is taken off.
+        // A removed address stays local for packets in flight.
         ip("addr del 10.77.0.50/24 dev uplink");
         let from: IpAddr = "10.77.0.50".parse().unwrap();
         send_raw(|n| (PEER4.into(), Syn { from, ..by_hand(false, n) }.packet()), 100);
@@ -403,9 +403,9 @@ fn destinations_and_the_most_frequent_one_are_told() {
         let egress = told.egress.unwrap();
         assert_eq!(egress.syn.raw, 1_000);
         let (distinct, share) = (egress.destinations, egress.top_per_mille);
-        println!("FIGURE 751 destinations estimated as {distinct}; a share of 250 ‰ told as {share} ‰");
-        assert!((676..=826).contains(&distinct), "751 destinations were taken for {distinct}");
-        assert!((250..=265).contains(&share), "a quarter was taken for {share} ‰");
+        println!("FIGURE 751 destinations estimated as {distinct}; a share of 250 ‰ as {share} ‰");
+        assert!((676..=826).contains(&distinct), "751 destinations were estimated as {distinct}");
+        assert!((250..=265).contains(&share), "a quarter was estimated as {share} ‰");
         assert_eq!(sensors.top().unwrap().address, to(0));
     });
 }
@@ -424,7 +424,7 @@ fn what_forges_other_packets_is_counted_apart() {
             assert_eq!(parts(&told).0.raw_other, counted, "protocol {protocol}");
             assert_eq!(parts(&told).0.syn.sum(), 0, "protocol {protocol}");
         }
-        // An honest datagram is nobody's business.
+        // Ordinary UDP is not counted.
         let socket = std::net::UdpSocket::bind((HERE4, 0)).unwrap();
         (0..100).for_each(|_| drop(socket.send_to(b"x", (PEER4, 9))));
         let told = collect(&mut sensors, |sum| parts(sum).3.sent >= 100);
@@ -458,7 +458,7 @@ fn an_uplink_that_goes_is_said_and_one_that_returns_is_seen_again() {
         let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
         assert_eq!((parts(&told).0.syn.packet, parts(&told).1), (100, 100));
 
-        // A new name is no loss.
+        // A rename loses no sensor.
         ip("link set uplink name renamed");
         sensors.read();
         assert_eq!(sensors.missing(), []);
@@ -477,7 +477,7 @@ fn a_filter_that_somebody_flushed_is_said_and_put_back() {
         for flush in ["filter del dev uplink egress", "qdisc del dev uplink clsact"] {
             assert!(Command::new("tc").args(flush.split_whitespace()).status().unwrap().success());
             let mut blind = false;
-            wait_for("the sensor to say so", || {
+            wait_for("the sensor to report it", || {
                 blind |= sensors.read().egress.is_none();
                 blind && sensors.missing().is_empty()
             });
@@ -610,7 +610,7 @@ fn what_passed_since_the_last_reading_is_told_without_another() {
         send_frames(bench.uplink.ifindex, false, |n| by_hand(false, n).frame(), 100);
         let flooded = sensors.passed().unwrap();
         assert!(flooded >= quiet + 100 && sensors.passed().unwrap() >= flooded, "{quiet}, then {flooded}");
-        assert!(sensors.read().uplink.unwrap().sent >= 100, "the reading misses nothing of it");
+        assert!(sensors.read().uplink.unwrap().sent >= 100, "the reading still counts them");
         assert!(sensors.passed().unwrap() < 100);
         ip("link del uplink");
         assert_eq!(sensors.passed(), None);
@@ -637,8 +637,9 @@ fn a_reading_is_cheap_enough_for_ten_a_second() {
             sensors.read();
             busy += cpu() - begun;
         }
-        println!("FIGURE 1000 readings: {idle:?} of CPU when idle, {busy:?} when each one has SYNs to tell");
-        // At ten a second this is a tenth of a core, in a debug build on a busy machine: a leap, not a limit.
+        println!("FIGURE 1000 readings: {idle:?} of CPU when idle, {busy:?} with SYNs in each");
+        // A tenth of a core at ten readings a second. Loose, for debug builds: it catches only big
+        // regressions.
         assert!(idle < Duration::from_secs(10) && busy < Duration::from_secs(10));
     });
 }

@@ -135,7 +135,7 @@ fn an_abandoned_address_disappears_by_itself() {
         }
         wait_for("both addresses to expire", || {
             let gone = BOTH.map(|address| vip.presence(address).unwrap() == Presence::Absent);
-            assert!(now() > valid_until || gone == [false, false], "gone before its time");
+            assert!(now() > valid_until || gone == [false, false], "expired too early");
             gone == [true, true]
         });
         let late = now().since(valid_until);
@@ -175,7 +175,7 @@ fn neighbours_follow_an_announcement_at_once() {
         let mut vip = Vip::open().unwrap();
         let announcer = Announcer::open(&bench.uplink).unwrap();
         for address in BOTH {
-            // The neighbour believes the address to be at its old holder.
+            // The neighbour's cache still points to the old holder.
             bench.at_peer(|| {
                 ip(&format!("neigh replace {address} lladdr 02:00:00:00:00:99 dev wire nud stale"))
             });
@@ -211,7 +211,7 @@ fn the_burst_follows_the_schedule_and_again_starts_over() {
         let heard_ms = hear(5, start);
         println!("FIGURE announcements heard after, ms: {heard_ms:?}");
         let due_ms: Vec<u64> = (0..5).map_while(due).map(stead_proto::time::Span::as_ms).collect();
-        assert!(heard_ms.iter().zip(&due_ms).all(|(heard, due)| heard >= due), "not before their time");
+        assert!(heard_ms.iter().zip(&due_ms).all(|(heard, due)| heard >= due), "none is early");
         assert!(heard_ms[4] < 1_000, "the burst is over within a second");
 
         let start = now();
@@ -320,7 +320,8 @@ fn an_overflow_is_told_instead_of_hidden() {
         let mut vip = Vip::open().unwrap();
         block_on(async {
             let mut watch = Watch::open().unwrap();
-            // Nobody reads meanwhile; each round is two messages, and the default buffer holds some hundreds.
+            // Nothing reads meanwhile. Each round is two messages, and the default buffer holds a few
+            // hundred.
             for _ in 0..3_000 {
                 vip.claim(VIP4.into(), bench.uplink.ifindex, now(), in_ms(30_000)).unwrap();
                 vip.release(VIP4.into()).unwrap();

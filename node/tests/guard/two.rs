@@ -1,4 +1,4 @@
-//! Two agents on one uplink: somebody started a second one.
+//! Two agents on one uplink.
 
 use super::{PACE, SECONDS, TRICKLE_MAX, Way, flood, on_a_wire, open, sh};
 use std::{
@@ -24,7 +24,7 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
         let policy = GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() };
         let mut first = open(index, policy.clone());
         first.renew().unwrap();
-        // Of another mesh, so with another policy.
+        // The second agent belongs to another mesh, with another policy.
         let narrow = GuardPolicy { limit: Rate { per_second: 5, burst: 5 }, ..policy };
         let (mut second, shortfalls) = Guard::open("up0", index, narrow).unwrap();
         assert_eq!(second.rung(), Rung::None);
@@ -32,13 +32,13 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
         println!("SHORTFALL {why}");
         assert!(why.contains(&format!("process {}", std::process::id())), "{why}");
 
-        // Whatever the second wants, the first finds its rules as it left them, and its licence counts.
+        // The second agent cannot change the first one's rules or dead-man timer.
         second.renew().unwrap();
         assert!(matches!(second.throttle(), Err(GuardError::Waiting(_))));
-        assert!(!second.is_throttled(), "it does not claim what it cannot do");
+        assert!(!second.is_throttled(), "a failed throttle is not reported as active");
         assert_eq!((first.verify().unwrap(), second.verify().unwrap()), (Found::Intact, Found::Intact));
         let passed = peer.count(|| flood(Way::Raw, index));
-        assert!(passed >= ALL * 9 / 10, "{passed} passed with the first one's licence");
+        assert!(passed >= ALL * 9 / 10, "{passed} passed under the first agent's timer");
         first.throttle().unwrap();
         assert_eq!((second.verify().unwrap(), first.verify().unwrap()), (Found::Intact, Found::Intact));
         let cut = peer.count(|| flood(Way::Raw, index));
@@ -49,12 +49,12 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
         drop(first);
         let end = Instant::now() + Duration::from_secs(5);
         while second.rung() == Rung::None {
-            assert_eq!(second.verify().unwrap(), Found::Intact, "nobody meddled");
+            assert_eq!(second.verify().unwrap(), Found::Intact, "no tampering");
             assert!(Instant::now() < end, "the second agent does not take over");
         }
         assert_eq!(second.rung(), Rung::NetdevEgress);
         assert!(second.is_throttled());
-        assert_eq!(second.counters().unwrap(), Counters::default(), "what the first one cut is told already");
+        assert_eq!(second.counters().unwrap(), Counters::default(), "the first agent's counts are reset");
         assert!(sh(&format!("nft list table netdev stead_guard_{index}")).contains("limit rate 5/second"));
         second.lift().unwrap();
         assert_eq!(second.verify().unwrap(), Found::Intact);
@@ -77,7 +77,7 @@ fn a_second_agent_that_ends_leaves_the_first_one_its_limit() {
 
 #[test]
 fn who_is_not_root_keeps_no_agent_from_its_limit() {
-    // In a namespace of an ordinary user there is no second one.
+    // An unprivileged user namespace has no second user.
     needs!(ROOT);
     on_a_wire(|_, index| {
         const NOBODY: libc::uid_t = 65_534;

@@ -1,4 +1,4 @@
-//! The limit on uplinks that are bridges, that are renamed, or that are made anew.
+//! The SYN limit on bridged, renamed and recreated uplinks.
 
 use super::{PACE, Peer, Reaped, SECONDS, TRICKLE_MAX, Way, flood, on_a_wire, open, sh};
 use std::{
@@ -25,7 +25,7 @@ fn wait_until_up(name: &str) {
     }
 }
 
-/// A cable as it was, by another index.
+/// Recreates the veth pair, which gets a new index.
 fn make_anew(name: &str, peer: &Peer) {
     sh(&format!(
         "ip link add {name} address 02:00:00:00:00:01 type veth peer name dn0 address 02:00:00:00:00:02 netns {}",
@@ -71,7 +71,7 @@ fn a_bridge_is_limited_and_the_guests_behind_its_other_ports_are_not() {
         assert_eq!((guard.rung(), shortfalls), (Rung::NetdevEgress, vec![]));
         guard.lift().unwrap();
         let licensed = peer.count(|| flood(Way::Raw, index));
-        assert!(licensed >= ALL * 9 / 10, "{licensed} passed with a licence");
+        assert!(licensed >= ALL * 9 / 10, "{licensed} passed unthrottled");
         assert_eq!(guard.counters().unwrap().licensed, licensed, "each is counted once");
         guard.throttle().unwrap();
         for way in [Way::Connect, Way::Bypass] {
@@ -92,14 +92,14 @@ fn the_limit_follows_an_uplink_that_is_renamed_or_made_anew() {
         let mut guard = open(index, GuardPolicy::default());
         guard.throttle().unwrap();
         sh("ip link set up0 name up1");
-        assert_eq!(guard.verify().unwrap(), Found::Intact, "nobody meddled with the rules");
+        assert_eq!(guard.verify().unwrap(), Found::Intact, "a rename is not tampering");
         assert_cut(peer, index, Way::Raw, "renamed");
-        // Who gets the old name is no uplink of ours.
+        // A new interface with the old name is not the uplink.
         sh("ip link add up0 type veth peer name elsewhere");
         assert_eq!(guard.verify().unwrap(), Found::Intact);
         assert!(!sh(&format!("nft list table netdev stead_guard_{index}")).contains("up0"));
 
-        // As a driver does that is loaded again: the name stays, the index is another one.
+        // Like a driver reload: same name, new index.
         sh("ip link del up1");
         assert_eq!(guard.verify().unwrap(), Found::Intact, "without an uplink there is nothing to limit");
         make_anew("up1", peer);
@@ -107,10 +107,10 @@ fn the_limit_follows_an_uplink_that_is_renamed_or_made_anew() {
         assert_ne!(anew, index);
         assert_eq!(guard.verify().unwrap(), Found::Intact);
         assert!(guard.is_throttled(), "a throttle goes with the uplink");
-        assert_cut(peer, anew, Way::Raw, "made anew");
+        assert_cut(peer, anew, Way::Raw, "recreated");
         guard.lift().unwrap();
         let passed = peer.count(|| flood(Way::Raw, anew));
-        assert!(passed >= ALL * 9 / 10, "{passed} passed with a licence on the new uplink");
+        assert!(passed >= ALL * 9 / 10, "{passed} passed unthrottled on the new uplink");
         assert_eq!(guard.verify().unwrap(), Found::Intact);
         guard.close().unwrap();
         assert_eq!(sh("nft list tables").trim(), "", "no table of the earlier uplink is left");
@@ -121,7 +121,7 @@ fn the_limit_follows_an_uplink_that_is_renamed_or_made_anew() {
 fn the_limit_of_an_uplink_that_is_no_more_does_not_fall_on_the_one_of_its_name() {
     on_a_wire(|peer, index| {
         sh("nft add table netdev stead_guard_mine && nft add table netdev theirs");
-        // Its agent dies, as it leaves the limit; then the uplink goes.
+        // The agent dies and leaves the limit; then the uplink is deleted.
         drop(open(index, GuardPolicy::default()));
         sh("ip link del up0");
         make_anew("up0", peer);
@@ -130,10 +130,10 @@ fn the_limit_of_an_uplink_that_is_no_more_does_not_fall_on_the_one_of_its_name()
         let mut guard = open(anew, GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() });
         guard.lift().unwrap();
         let passed = peer.count(|| flood(Way::Raw, anew));
-        assert!(passed >= ALL * 9 / 10, "{passed} passed with a licence");
+        assert!(passed >= ALL * 9 / 10, "{passed} passed unthrottled");
         assert_eq!(guard.verify().unwrap(), Found::Intact);
         guard.close().unwrap();
         let left = sh("nft list tables");
-        assert_eq!(left, "table netdev stead_guard_mine\ntable netdev theirs\n", "only what is not ours");
+        assert_eq!(left, "table netdev stead_guard_mine\ntable netdev theirs\n", "only other tables remain");
     });
 }

@@ -98,7 +98,7 @@ fn cases() -> Vec<Case> {
         case("an ARP reply of the address", arp(2, VIP4, PEER4), true, false),
         case("an ARP request by the address", arp(1, VIP4, PEER4), true, false),
         case("an ARP request for the address", arp(1, PEER4, VIP4), false, true),
-        case("a gratuitous request: ours is held back, another's is heard", arp(1, VIP4, VIP4), true, false),
+        case("a gratuitous request: dropped outbound, accepted inbound", arp(1, VIP4, VIP4), true, false),
         case("a gratuitous reply: likewise", arp(2, VIP4, VIP4), true, false),
         case(
             "an ARP probe for the address: ours goes out, another's is not answered",

@@ -1,4 +1,4 @@
-//! Ports of a host's own addresses: what belongs to an endpoint that is found by name.
+//! The gate on ports of the host's own addresses, for endpoints that move by DNS.
 
 use super::{Bench, EXACT, Gate, config, in_ms};
 use crate::common::{HERE4, HERE6, PEER4, PEER6, bench_with};
@@ -12,7 +12,7 @@ use std::{
 use stead_node::kernel::gate::PacketGate as _;
 use stead_node::kernel::{gate::Rung, homes::Homes, refusal::Refusal};
 
-/// In place of the endpoint's address, which no machine has.
+/// A placeholder for the endpoint's address; no machine has it.
 const NAME: &str = "100::7";
 const SITE: u16 = 443;
 const SSH: u16 = 22;
@@ -25,7 +25,7 @@ struct Ports {
 }
 
 impl Ports {
-    /// Guards the site's port, as an agent does that does not hold the endpoint.
+    /// Closes the site's port, like an agent that does not hold the endpoint.
     fn guard(bench: &Bench, rung: Rung) -> Self {
         let (mut gate, shortfalls) = Gate::open(&config(bench, rung)).unwrap();
         assert_eq!((gate.rung(), shortfalls), (rung, vec![]));
@@ -41,7 +41,7 @@ impl Ports {
     }
 }
 
-/// What a visitor at the peer gets, and how soon.
+/// Connects from the peer.
 fn visit(bench: &Bench, address: IpAddr, port: u16) -> Result<TcpStream, ErrorKind> {
     let to = SocketAddr::new(address, port);
     bench
@@ -98,9 +98,9 @@ fn a_port_closes_by_itself_and_the_other_servers_get_through() {
         super::wait_until(in_ms(60));
         assert!(visit(bench, HERE6.into(), SITE).is_err(), "the lease is over");
         ports.homes.follow(&OWN.into(), &[PEER4.into(), PEER6.into()].into()).unwrap();
-        assert!(OWN.into_iter().all(|address| visit(bench, address, SITE).is_ok()), "a server looks");
+        assert!(OWN.into_iter().all(|address| visit(bench, address, SITE).is_ok()), "peers get through");
         ports.homes.follow(&OWN.into(), &BTreeSet::new()).unwrap();
-        assert!(visit(bench, HERE4.into(), SITE).is_err(), "it is none any more");
+        assert!(visit(bench, HERE4.into(), SITE).is_err(), "a former peer is refused");
         ports.gate.bind(ports.name, &[80]).unwrap();
         assert!(visit(bench, HERE4.into(), SITE).is_ok(), "the port has left the endpoint");
     });
@@ -140,7 +140,7 @@ fn visitors_of_a_container_are_refused_as_well_and_datagrams_get_no_answer() {
             bench.at_peer(|| UdpSocket::bind((PEER4, 0)).unwrap().send_to(b"quic", (HERE4, SITE)).unwrap())
         };
         ask();
-        assert!(echo.recv(&mut bytes).is_err(), "HTTP/3 comes by datagrams");
+        assert!(echo.recv(&mut bytes).is_err(), "UDP (HTTP/3) is gated too");
         ports.open();
         ask();
         assert!(echo.recv(&mut bytes).is_ok());

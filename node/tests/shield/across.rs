@@ -1,8 +1,8 @@
-//! Connections of every kind across raising, lowering and the agent's end.
+//! Connections survive turning the SYN proxy on and off, and the agent's exit.
 
 use super::*;
 
-/// Everybody's tables but ours, and the settings that a shield might want to change.
+/// All other tables, and the sysctls that a SYN proxy setup might change.
 fn others_rules() -> String {
     let rules = rules_of_all();
     let tables = rules.split_inclusive("\n}\n").filter(|table| !table.contains("stead_shield"));
@@ -16,7 +16,7 @@ fn others_rules() -> String {
     tables.map(str::to_owned).chain(settings).collect()
 }
 
-/// Raises and lowers twice, around connections of every kind.
+/// Turns the proxy on and off twice, with connections of every kind open.
 fn nobody_notices(bench: &Bench, what: &str, flooded: bool) {
     let mut shield = open();
     let foreign = others_rules();
@@ -30,7 +30,7 @@ fn nobody_notices(bench: &Bench, what: &str, flooded: bool) {
     shield.raise(&endpoint()).unwrap();
     assert!(shield.is_raised());
     while_served(GRACE);
-    // Who has been silent since before the raising, and whom conntrack has never seen.
+    // These connections have been idle since before the proxy started, so conntrack has never seen them.
     stay.iter_mut().for_each(|(_, idler)| idler.speak().unwrap());
     stay.extend(come());
     while_served(Duration::from_millis(500));
@@ -44,7 +44,7 @@ fn nobody_notices(bench: &Bench, what: &str, flooded: bool) {
     shield.lower().unwrap();
     while_served(GRACE);
     let met = visitors.map(Visitors::stop);
-    // A download and an idler of each family came by the proxy, twice; once more they came while it could not be told.
+    // Three rounds of a download and an idler per family: two proxied, and one that cannot be told from them.
     tend_until(&mut shield, State::Draining { connections: 12 });
     let received: Vec<_> = stay.iter().map(|(download, _)| download.received()).collect();
     wait_for("the downloads to go on", || {
@@ -174,7 +174,7 @@ fn raising_is_quick_also_with_thousands_of_connections() {
     });
 }
 
-/// Connects while the peer's ACKs are lost, changes something, and lets the peer be heard again.
+/// Connects while the peer's ACKs are dropped, runs `change`, then stops dropping them.
 fn connect_across(bench: &Bench, ipv6: bool, change: impl FnOnce()) -> TcpStream {
     bench.at_peer(|| {
         nft("table inet lossy { chain out { type filter hook output priority 0; tcp dport 8080 tcp flags & (syn | ack) == ack drop; }; }")
@@ -221,7 +221,7 @@ fn a_handshake_may_straddle_any_change_of_the_shield() {
             assert_eq!(counts().unwrap().refused, refused);
 
             shield.lower().unwrap();
-            // A native connection, but the kernel alone let it by: it is waited for like the proxy's.
+            // Not proxied, but only the kernel knows that, so draining waits for it.
             tend_until(&mut shield, State::Draining { connections: 1 });
             drop((native, raising));
             tend_until(&mut shield, State::Lowered);

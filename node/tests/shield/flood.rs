@@ -1,4 +1,4 @@
-//! A SYN flood from invented sources, at a steady rate.
+//! A steady SYN flood from spoofed sources.
 #![allow(unsafe_code, unreachable_pub, clippy::as_conversions)]
 
 use super::common::{Bench, HERE_MAC, PEER_MAC, VIP4, VIP6, link_named};
@@ -17,19 +17,18 @@ use stead_node::sys::packet_address;
 /// SYNs a second.
 pub const RATE: u64 = 20_000;
 const TICK: Duration = Duration::from_millis(1);
-/// What the tests recognize invented IPv4 sources by.
+/// The prefix of the spoofed IPv4 sources.
 pub const SOURCES: &str = "10.200.0.0/16";
 pub const SOURCES6: &str = "fd99::/64";
 
 /// No flood repeats what an earlier one sent.
 static SENT: AtomicU64 = AtomicU64::new(1);
 
-/// What the receiver's network card says of the checksums.
+/// Whether the receiver's network card verifies checksums.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Card {
-    /// That they are right.
     Verifies,
-    /// Nothing, so that the kernel has to look.
+    /// The kernel must verify them.
     IsPlain,
 }
 
@@ -51,7 +50,7 @@ impl Flood {
         Self { stop, thread: Some(thread) }
     }
 
-    /// How many SYNs were sent, and at which rate.
+    /// Returns the number of SYNs sent.
     pub fn stop(mut self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.take().unwrap().join().unwrap()
@@ -64,7 +63,7 @@ impl Drop for Flood {
     }
 }
 
-/// What one SYN costs from the sender to the answer's end, all of it on one processor: the least of some rounds.
+/// The time to send and answer one SYN on one CPU: the minimum of several rounds.
 pub fn cost_of_a_syn(bench: &Bench, ipv6: bool, port: u16) -> Duration {
     const ROUNDS: u32 = 10;
     const SYNS: u32 = 5_000;
@@ -97,7 +96,7 @@ fn flood(card: Card, ipv6: bool, port: u16, stopped: &AtomicBool) -> u64 {
     while !stopped.load(Ordering::Relaxed) {
         let due = start.elapsed().as_micros() as u64 * RATE / 1_000_000;
         while sent < due {
-            // A full queue of the device is a SYN less, no more.
+            // A full device queue only loses this SYN.
             let _ = socket.send_to(&frame(card, ipv6, port, SENT.fetch_add(1, Ordering::Relaxed)), &to);
             sent += 1;
         }
@@ -125,7 +124,7 @@ fn virtio_header(ipv6: bool) -> Vec<u8> {
 
 /// A different source each time, with the options of an ordinary visitor.
 fn frame(card: Card, ipv6: bool, port: u16, number: u64) -> Vec<u8> {
-    // Any odd factor: neighbours in time are far apart in sources.
+    // Any odd factor spreads consecutive numbers over the sources.
     let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes();
     let options = [2, 4, 5, 180, 4, 2, 8, 10, 0, 0, 16, 0, 0, 0, 0, 0, 1, 3, 3, 7];
     let length = 20 + options.len() as u8;

@@ -18,11 +18,11 @@ fn whom_the_firewall_keeps_out_the_shield_does_not_let_in() {
             assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
             bench.at_peer(|| visit(vip(ipv6)).unwrap());
         }
-        assert_eq!(counts().unwrap().syns, 2, "the proxy saw those alone who may come");
+        assert_eq!(counts().unwrap().syns, 2, "the proxy saw only allowed clients");
     });
 }
 
-/// The packets in a counter of the shield.
+/// The packets in a counter of the SYN proxy.
 fn counted(name: &str) -> u64 {
     let listed = nft(&format!("list counter inet stead_shield {name}"));
     listed.split_whitespace().skip_while(|word| *word != "packets").nth(1).unwrap().parse().unwrap()
@@ -37,7 +37,7 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
         wait_for("the flood to arrive", || counted("asked6") >= 100);
         nft("add table ip6 mute");
         if counted("answered6") > 0 {
-            // This kernel's proxy answers, so it has to stay. Then a rule plays a kernel that does not.
+            // This kernel's proxy answers, so it must stay on. A rule then simulates a kernel that does not.
             assert_eq!(shield.tend().unwrap(), State::Raised);
             bench.at_peer(|| visit(vip(true)).unwrap());
             nft(
@@ -47,14 +47,14 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
         }
         let visitors = Visitors::start(bench, false);
         let mut told = None;
-        wait_for("the shield to notice", || {
+        wait_for("the proxy to report an error", || {
             told = shield.tend().err();
             told.is_some()
         });
         assert!(matches!(told, Some(ShieldError::Mute { family: "IPv6" })), "{told:?}");
         nft("delete table ip6 mute");
         bench.at_peer(|| visit(vip(true)).unwrap());
-        assert!(shield.is_raised(), "for IPv4 it stands");
+        assert!(shield.is_raised(), "it stays on for IPv4");
         meanwhile(std::slice::from_ref(&visitors), Duration::from_millis(500));
         drop(flood);
         assert_eq!(visitors.stop().failures, [""; 0]);
@@ -84,7 +84,7 @@ fn a_shield_that_keeps_everybody_out_is_lowered() {
             std::thread::sleep(Duration::from_millis(50));
         }
         assert!(matches!(told, Some(ShieldError::Starved)), "{told:?}");
-        println!("FIGURE a starved shield was lowered after {:?}", start.elapsed());
+        println!("FIGURE a proxy without ACKs was turned off after {:?}", start.elapsed());
         bench.at_peer(|| visit(vip(false)).unwrap());
         drop(flood);
         assert!(!shield.is_raised());
@@ -113,12 +113,12 @@ fn cookies_are_switched_on_and_set_back_unless_somebody_else_changed_them() {
         let Some(Notice::Cookies(notice @ CookieNotice::Off { .. })) = notices.first() else {
             panic!("{notices:?}")
         };
-        println!("TOLD {notice}");
+        println!("WARNING {notice}");
         shield.close().unwrap();
     });
 }
 
-/// As in a container: no cookies, and nobody may change that.
+/// As in a container: cookies are off and the setting is read-only.
 fn forbid_cookies() {
     sysctl("ipv4/tcp_syncookies", "0");
     mount_bind("/proc/sys/net", "/proc/sys/net").unwrap();
@@ -174,7 +174,7 @@ fn without_synproxy_cookies_serve_alone_and_that_is_said() {
         else {
             panic!("{notices:?}")
         };
-        println!("TOLD {notice}");
+        println!("WARNING {notice}");
         let error = shield.raise(&endpoint()).unwrap_err();
         assert!(matches!(error, ShieldError::NoProxy(_)), "{error}");
         assert_eq!((shield.state(), shield.tend().unwrap()), (State::Lowered, State::Lowered));

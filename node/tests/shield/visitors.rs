@@ -1,4 +1,4 @@
-//! A small web server behind the endpoint's addresses, and visitors who come and stay.
+//! A small web server on the endpoint's addresses, with short and long-lived clients.
 #![allow(unreachable_pub)]
 
 use super::common::{Bench, VIP4, VIP6};
@@ -20,7 +20,7 @@ pub const BACKLOG: i32 = 128;
 const PATIENCE: Duration = Duration::from_secs(3);
 const PAGE_BYTES: usize = 4_096;
 const VISITORS: usize = 4;
-/// Between two visits: no port comes back within a test, because a server prefers visitors that it knows.
+/// Slow enough that no source port is reused within a test: a server prefers known clients.
 const PAUSE: Duration = Duration::from_millis(5);
 const CHUNK_BYTES: usize = 16 * 1024;
 const CHUNK_PAUSE: Duration = Duration::from_millis(5);
@@ -82,12 +82,12 @@ fn answer(mut visitor: TcpStream) -> io::Result<()> {
     }
 }
 
-/// Bytes that tell where in the stream they are, with a period that divides no window.
+/// Bytes that encode their stream offset, with a period that divides no window.
 fn numbered(from: usize, count: usize) -> Vec<u8> {
     (from..from + count).map(|at| u8::try_from(at % 251).unwrap()).collect()
 }
 
-/// What visitors have met.
+/// The visitors' latencies and failures.
 #[derive(Default)]
 pub struct Goodput {
     pub served_us: Vec<u64>,
@@ -119,7 +119,7 @@ impl Goodput {
     }
 }
 
-/// Visitors at the peer who come, ask for a page and leave, one after the other.
+/// Clients at the peer that fetch the page in a loop, with a new connection each time.
 pub struct Visitors {
     stop: Arc<AtomicBool>,
     served: Arc<AtomicU64>,
@@ -228,7 +228,7 @@ fn download(mut stream: TcpStream, stop: &AtomicBool, received: &AtomicU64) -> R
     while !stop.load(Ordering::Relaxed) {
         let count = stream.read(&mut buffer).map_err(|error| format!("after {at} bytes: {error}"))?;
         if count == 0 || buffer[..count] != numbered(at, count) {
-            return Err(format!("after {at} bytes: an end, or wrong bytes"));
+            return Err(format!("after {at} bytes: EOF or wrong bytes"));
         }
         at += count;
         received.store(u64::try_from(at).unwrap(), Ordering::Relaxed);
@@ -236,7 +236,7 @@ fn download(mut stream: TcpStream, stop: &AtomicBool, received: &AtomicU64) -> R
     Ok(u64::try_from(at).unwrap())
 }
 
-/// A visitor at the peer who is connected and says nothing until asked to.
+/// An idle connection from the peer.
 pub struct Idler(TcpStream);
 
 impl Idler {
@@ -246,11 +246,11 @@ impl Idler {
         idler
     }
 
-    /// Says something, both ways.
+    /// Sends a few bytes and checks their echo.
     pub fn speak(&mut self) -> io::Result<()> {
         self.0.write_all(b"hello")?;
         let mut heard = [0; 5];
         self.0.read_exact(&mut heard)?;
-        if &heard == b"hello" { Ok(()) } else { Err(io::Error::other("wrong words")) }
+        if &heard == b"hello" { Ok(()) } else { Err(io::Error::other("wrong echo")) }
     }
 }

@@ -1,4 +1,4 @@
-//! The cut of SYNs made by hand: in the kernel, while nobody reads anything.
+//! The limit on raw-socket SYNs, which the kernel enforces without the agent.
 
 use super::*;
 use stead_node::flood::sensors::ForgedLimit;
@@ -14,14 +14,14 @@ fn limit(spared: &[&str]) -> ForgedLimit {
     ForgedLimit { rate: RATE, spared: spared.iter().map(prefix).collect() }
 }
 
-/// Sends, and tells what was counted of these SYNs.
+/// Sends SYNs and returns their counts.
 fn told_of(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
     sensors.read();
     send();
     parts(&collect(sensors, |sum| parts(sum).0.syn.sum() >= N)).0
 }
 
-/// Sends, and tells how many SYNs were counted, cut off and answered; the peer refuses each that it gets.
+/// Sends SYNs and waits until each was dropped, or refused by the peer.
 fn told(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
     sensors.read();
     send();
@@ -32,7 +32,7 @@ fn told(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
     let (egress, .., uplink) = parts(&told);
     assert!(
         egress.segments.abs_diff(uplink.sent) <= BETWEEN_MAX,
-        "what was cut off reached no uplink: {} segments, {} sent",
+        "dropped SYNs must not reach the uplink: {} segments, {} sent",
         egress.segments,
         uplink.sent
     );
@@ -47,8 +47,8 @@ fn syns_made_by_hand_are_held_to_the_limit_without_anybody_awake() {
             assert_eq!((missing.as_slice(), sensors.hook()), (&[][..], Some(hook)));
             for ipv6 in [false, true] {
                 for frames in [false, true] {
-                    // Written anew: the burst is there again only after its time.
-                    wait_for("the burst to be there again", {
+                    // Rewriting the limit does not refill the burst.
+                    wait_for("the burst to refill", {
                         let free = stead_node::sys::now().after(stead_proto::time::Span::from_ms(2_100));
                         move || stead_node::sys::now() >= free
                     });
@@ -66,7 +66,7 @@ fn syns_made_by_hand_are_held_to_the_limit_without_anybody_awake() {
                     let most = u64::from(RATE.burst) + seconds * u64::from(RATE.per_second);
                     let left = N - egress.syn_cut;
                     assert_eq!(egress.syn.forged(), N, "each is counted, ipv6 {ipv6}, frames {frames}");
-                    assert_eq!(egress.rst_matched, left, "what is not cut off arrives, and nothing else");
+                    assert_eq!(egress.rst_matched, left, "exactly the SYNs that were not dropped arrive");
                     assert!(
                         (u64::from(RATE.burst)..=most).contains(&left),
                         "{left} of {N} left in {seconds} s, ipv6 {ipv6}, frames {frames}"
@@ -97,7 +97,7 @@ fn what_is_not_made_by_hand_and_what_is_spared_passes() {
         });
         assert_eq!((egress.syn.forwarded, egress.syn_cut), (N, 0), "of a container");
 
-        // The site takes one back: its destination is held to the limit again, the other one is not.
+        // Removing one exemption limits that destination again, but not the other.
         sensors.limit_forged(limit(&["fd77::2/128"]));
         let raw = |ipv6| move |n| (peer(ipv6), by_hand(ipv6, 3_000 + n).packet());
         assert!(told(&mut sensors, || send_raw(raw(false), COUNT)).syn_cut > N / 2);
@@ -105,7 +105,7 @@ fn what_is_not_made_by_hand_and_what_is_spared_passes() {
     });
 }
 
-/// The limit in the kernel with this slack, which malware with root finds as well: other tests have theirs.
+/// Finds the limit's BPF map, as malware with root could. `slack` distinguishes it from those of other tests.
 fn limit_of(slack: u64) -> aya::maps::Array<aya::maps::MapData, [u64; 2]> {
     let maps = aya::maps::loaded_maps().filter_map(Result::ok);
     let named = maps.filter(|map| map.name_as_str() == Some("sensor_limit"));
@@ -123,12 +123,12 @@ fn a_limit_that_somebody_lifted_is_said_and_put_back() {
         let rate = Rate { per_second: 10, burst: 23 };
         sensors.limit_forged(ForgedLimit { rate, spared: vec![] });
         limit_of(2_300_000_000).set(0, [0, 0], 0).unwrap();
-        wait_for("the sensor to say so", || {
+        wait_for("the sensor to report it", || {
             sensors.read();
-            sensors.missing().iter().any(|lacking| lacking.why.contains("limit on SYNs made by hand"))
+            sensors.missing().iter().any(|lacking| lacking.why.contains("limit on raw-socket SYNs"))
         });
         let raw = |n| (peer(false), by_hand(false, n).packet());
-        assert!(told(&mut sensors, || send_raw(raw, COUNT)).syn_cut > N / 2, "it holds again");
+        assert!(told(&mut sensors, || send_raw(raw, COUNT)).syn_cut > N / 2, "the limit is restored");
     });
 }
 
@@ -164,7 +164,7 @@ fn goes_on(end: impl FnOnce(Sensors, &std::path::Path) + Send + 'static) {
         let before = received_by_peer(bench);
         send_raw(|n| (peer(false), by_hand(false, n).packet()), COUNT);
         let heard = received_by_peer(bench) - before;
-        assert!((1..N / 2).contains(&heard), "nobody lives, and {heard} of {N} left");
+        assert!((1..N / 2).contains(&heard), "{heard} of {N} left with no agent running");
 
         let mut successor = open();
         successor.limit_forged(limit(&[]));
@@ -219,7 +219,7 @@ fn a_header_torn_into_fragments_hides_no_syn() {
         let mut sensors = open();
         sensors.limit_forged(limit(&[]));
         sensors.read();
-        // The first eight bytes of a SYN behind an IPv4 header that says that more follow: what `nmap -f` sends.
+        // A first fragment with only eight bytes of the SYN, as `nmap -f` sends.
         let first = |n| {
             let mut packet = by_hand(false, n).packet();
             packet.truncate(28);
@@ -229,6 +229,6 @@ fn a_header_torn_into_fragments_hides_no_syn() {
         };
         let egress = told_of(&mut sensors, || send_raw(first, COUNT));
         assert_eq!((egress.syn.raw, egress.raw_other), (N, 0));
-        assert!(egress.syn_cut > N / 2, "{} of {N} were cut off", egress.syn_cut);
+        assert!(egress.syn_cut > N / 2, "{} of {N} were dropped", egress.syn_cut);
     });
 }

@@ -30,7 +30,7 @@ impl Program {
             ..TestRunOptions::new()
         };
         let result = program.test_run(options).unwrap_or_else(|error| panic!("{error:?}: {frame:02x?}"));
-        assert_eq!(result.return_value.cast_signed(), -1, "it never has an opinion");
+        assert_eq!(result.return_value.cast_signed(), -1, "it leaves the verdict to the next program");
         assert_eq!(back, frame, "it never changes a packet");
         result.duration
     }
@@ -103,7 +103,7 @@ fn each_kind_of_frame_is_read_as_its_headers_say() {
             ("a SYN-ACK in IPv4", flags(&four, 0x12, 47), (0, 0)),
             ("a SYN-ACK in IPv6", flags(&six, 0x12, 67), (0, 0)),
             ("an ACK", flags(&four, 0x10, 47), (0, 0)),
-            ("a SYN that is to reset as well", flags(&four, 0x06, 47), (1, 0)),
+            ("a SYN with RST", flags(&four, 0x06, 47), (1, 0)),
             ("IPv4 options", options4, (1, 0)),
             ("a first IPv4 fragment", fragment4(0x20, 0), (1, 0)),
             ("a later IPv4 fragment", fragment4(0x20, 1), (0, 0)),
@@ -135,9 +135,9 @@ fn each_kind_of_frame_is_read_as_its_headers_say() {
         for (what, frame, expected) in cases {
             assert_eq!(program.seen(&frame), expected, "{what}");
         }
-        // No length makes it trip.
+        // Truncated frames of any length are safe.
         for frame in [four.frame(), six.frame(), many(3), payload(&four, &fast_open)] {
-            // Shorter ones the kernel does not lend itself to.
+            // The kernel's test run rejects shorter frames.
             let shortest = if frame[12] == 0x08 { 34 } else { 54 };
             for length in shortest..frame.len() {
                 program.run("sensor_egress", &frame[..length], 1);
@@ -166,7 +166,7 @@ fn the_program_takes_a_few_nanoseconds_a_packet() {
             ("SYN, IPv6, seen before", by_hand(true, 1).frame()),
         ];
         for (what, frame) in &cases {
-            // The least of some runs: whoever else works on this machine only adds.
+            // Take the minimum, since other load only adds time.
             let side = |name| (0..10).map(|_| program.run(name, frame, 200_000)).min().unwrap();
             println!(
                 "FIGURE sensor, {what}: egress {:?}, ingress {:?} per packet",

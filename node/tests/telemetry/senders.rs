@@ -13,12 +13,12 @@ use std::{
 };
 use stead_node::sys::packet_address;
 
-/// A port on which nobody listens.
+/// A port without a listener.
 pub const CLOSED: u16 = 9;
 /// Between two packets.
 const PAUSE: Duration = Duration::from_micros(100);
 
-/// A SYN made by hand.
+/// A SYN for a raw or packet socket.
 #[derive(Clone)]
 pub struct Syn {
     pub from: IpAddr,
@@ -139,7 +139,7 @@ pub fn connect(to: SocketAddr, count: u16) {
     });
 }
 
-/// Connections that nobody answers, left waiting. They end when the sockets are dropped.
+/// Starts connections that get no answer. They end when the sockets are dropped.
 pub fn ask_in_vain(to: SocketAddr, count: u16) -> Vec<Socket> {
     let any: IpAddr = if to.is_ipv4() {
         std::net::Ipv4Addr::UNSPECIFIED.into()
@@ -149,7 +149,7 @@ pub fn ask_in_vain(to: SocketAddr, count: u16) -> Vec<Socket> {
     ask_from(any, to, count)
 }
 
-/// The same from an address of one's choice.
+/// As [`ask_in_vain`], with a given source address.
 pub fn ask_from(from: IpAddr, to: SocketAddr, count: u16) -> Vec<Socket> {
     let mut sockets = vec![];
     paced(count, |_| {
@@ -196,7 +196,7 @@ pub fn send_frames(ifindex: u32, bypass: bool, frames: impl Fn(u16) -> Vec<u8>, 
     let to = packet_address(ifindex, 0);
     paced(count, |number| match socket.send_to(&frames(number), &to) {
         Ok(_) => {}
-        // What tc drops a packet socket is told of.
+        // A packet socket reports a tc drop as `ENOBUFS`.
         Err(error) => assert_eq!(error.raw_os_error(), Some(libc::ENOBUFS)),
     });
 }
@@ -280,7 +280,7 @@ impl Inner {
     }
 }
 
-/// A tap device of which this is the guest's end, as a virtual machine monitor has it.
+/// Creates a tap device and returns the guest's end, as a virtual machine monitor does.
 pub fn tap_device(name: &str) -> File {
     const TUNSETIFF: libc::c_ulong = 0x4004_54ca;
     let file = File::options().read(true).write(true).open("/dev/net/tun").unwrap();

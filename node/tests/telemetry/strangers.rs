@@ -1,4 +1,4 @@
-//! Others work on the same uplink: what they have is left alone, what they take from us is said and put back.
+//! Other programs on the same uplink: their objects stay untouched, and tampering is reported and repaired.
 #![allow(unsafe_code, clippy::as_conversions)]
 
 use super::{
@@ -20,7 +20,7 @@ use stead_node::flood::sensors::{Hook, Sensor, Sensors};
 
 const SIDES: [TcAttachType; 2] = [TcAttachType::Ingress, TcAttachType::Egress];
 
-/// Runs a program as somebody else would; it has to succeed.
+/// Runs a command that must succeed.
 pub(crate) fn run(line: &str) -> String {
     let mut words = line.split_whitespace();
     let output = Command::new(words.next().unwrap()).args(words).output().unwrap();
@@ -28,7 +28,7 @@ pub(crate) fn run(line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Somebody else's program at tcx, filter at clsact and nft table, all on our uplink.
+/// Another application's tcx program, clsact filter and nft table on our uplink.
 struct Theirs {
     _object: Ebpf,
     _link: SchedClassifierLink,
@@ -55,7 +55,7 @@ impl Theirs {
         Self { _object: object, _link: link, program, filter: filters(), rules: rules() }
     }
 
-    /// Everything is as it was put, and the program stands where packets come by.
+    /// Checks that all three are unchanged and attached.
     fn assert_untouched(&self, when: &str) {
         assert!(attached(TcAttachType::Egress).contains(&self.program), "{when}: their tcx program");
         assert!(filters().contains(&self.filter), "{when}: their filter in {}", filters());
@@ -75,7 +75,7 @@ fn attached(side: TcAttachType) -> Vec<u32> {
     SchedClassifier::query_tcx("uplink", side).unwrap().1.iter().map(aya::programs::ProgramInfo::id).collect()
 }
 
-/// Our programs' links are detached as another process with enough rights can: by their numbers, from outside.
+/// Detaches a program's link by its ID, as any privileged process can.
 fn detach_from_outside(program: u32) {
     const BPF_LINK_GET_FD_BY_ID: i64 = 30;
     const BPF_LINK_DETACH: i64 = 34;
@@ -83,7 +83,7 @@ fn detach_from_outside(program: u32) {
         .filter_map(Result::ok)
         .find(|link| link.program_id() == program)
         .expect("the program is attached by a link");
-    // SAFETY: both calls read an attribute of the size that is told, which outlives them; the descriptor is new.
+    // SAFETY: both calls read an attribute of the given size, which outlives them; the descriptor is new.
     unsafe {
         let mut attribute = [0u32; 32];
         attribute[0] = link.id();
@@ -98,11 +98,11 @@ fn detach_from_outside(program: u32) {
     }
 }
 
-/// Reads until `sensor` was missing and is back; says how long it took until it was missed.
+/// Reads until `sensor` is reported missing and then restored, and checks the detection time.
 fn wait_until_missed_and_back(sensors: &mut Sensors, sensor: Sensor) {
     let begun = std::time::Instant::now();
     let mut missed = None;
-    wait_for("the loss to be said and mended", || {
+    wait_for("the loss to be reported and repaired", || {
         sensors.read();
         if missed.is_none() && sensors.missing().iter().any(|missing| missing.sensor == sensor) {
             missed = Some(begun.elapsed());
@@ -110,7 +110,7 @@ fn wait_until_missed_and_back(sensors: &mut Sensors, sensor: Sensor) {
         missed.is_some() && sensors.missing().is_empty()
     });
     println!("FIGURE {sensor} missed after {:?}, back after {:?}", missed.unwrap(), begun.elapsed());
-    assert!(missed.unwrap().as_millis() < 1_500, "an operator hears of it in about a second");
+    assert!(missed.unwrap().as_millis() < 1_500, "the loss is reported in about a second");
 }
 
 fn assert_all_see(bench: &Bench, sensors: &mut Sensors, when: &str) {

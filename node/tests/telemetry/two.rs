@@ -1,4 +1,4 @@
-//! Two agents' sensors on one uplink: somebody started a second one.
+//! Two agents' sensors on one uplink.
 
 use super::{
     bench, collect,
@@ -9,7 +9,7 @@ use super::{
 use std::process::{Child, Command};
 use stead_node::flood::sensors::{Hook, Sensor, Sensors};
 
-/// What each of them tells of a hundred SYNs, by BPF and by nft.
+/// Each agent's BPF and nft counts for a hundred SYNs.
 fn told_by(bench: &Bench, sensors: &mut [&mut Sensors]) -> Vec<(u64, u64)> {
     for sensors in &mut *sensors {
         sensors.read();
@@ -38,7 +38,7 @@ fn both_agents_sensors_see_everything_and_go_on_when_the_other_ends() {
                 drop(second);
                 first
             };
-            // The one that went took the counters with it, which is said, and they are made again.
+            // The stopped agent removed the shared counters. The other reports that and recreates them.
             let mut missed = Vec::new();
             wait_for("the other's sensors to see everything again", || {
                 let told = stays.read();
@@ -65,7 +65,7 @@ fn at_clsact_the_second_agent_says_that_the_place_is_taken_and_the_first_goes_on
         assert_eq!((second.hook(), second.read().egress), (None, None), "not zero");
         assert_eq!(told_by(bench, &mut [&mut first]), [(100, 100)]);
 
-        // When the first one ends, the place is free.
+        // When the first agent stops, the filter is free.
         drop(first);
         wait_for("the second to take the place", || {
             second.read();
@@ -88,7 +88,7 @@ impl Drop for Reaped {
     }
 }
 
-/// Not a behaviour of its own: the process that the next test kills.
+/// Not a test: the process that the next test kills.
 #[test]
 fn helper_that_watches() {
     if std::env::var_os("STEAD_TEST_WATCHES").is_some() {

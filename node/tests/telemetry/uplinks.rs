@@ -1,4 +1,4 @@
-//! Uplinks that are not a plain network card: a bridge, a macvlan device, one that was made anew.
+//! Unusual uplinks: a bridge, a macvlan device, a recreated interface.
 //!
 //! Bonds, teams and VLAN devices hand packets down with their sockets as macvlan devices do; this kernel may not
 //! have them, so they are not tried here.
@@ -13,7 +13,7 @@ use std::net::{IpAddr, SocketAddr};
 use stead_node::flood::sensors::{Sensor, Sensors};
 use stead_proto::telemetry::BySource;
 
-/// This host's addresses move from the cable to a device above it, which from then on is the uplink.
+/// Moves this host's addresses from the veth to a device stacked on it, which becomes the uplink.
 fn put_above_the_cable(bench: &Bench, kind: &str) {
     for command in [
         "link set uplink down",
@@ -30,15 +30,15 @@ fn put_above_the_cable(bench: &Bench, kind: &str) {
     for ipv6 in [false, true] {
         ip(&format!("neigh replace {} lladdr 02:00:00:00:00:02 dev uplink nud permanent", peer(ipv6)));
     }
-    // Otherwise the cable itself may tell that it has the address, and answers would go past the device.
+    // Otherwise the veth may answer for the address, and replies would bypass the stacked device.
     for address in [IpAddr::V4(HERE4), IpAddr::V6(HERE6)] {
         let known = format!("neigh replace {address} lladdr 02:00:00:00:00:01 dev wire nud permanent");
         bench.at_peer(|| drop(ip(&known)));
     }
 }
 
-/// Each way to send through a device above the cable is told once, and by its socket; what goes around the
-/// queueing discipline of that device is told as `around`.
+/// Checks that each SYN through a stacked device is counted once, under its socket type. `around` is the
+/// expected count for SYNs that bypass the device's qdisc.
 fn check_each_way(bench: &Bench, sensors: &mut Sensors, through: &str, around: BySource) {
     let ifindex = link_named("uplink").ifindex;
     for ipv6 in [false, true] {
@@ -105,7 +105,7 @@ fn a_device_above_the_uplink_hides_no_socket_and_may_be_the_uplink_itself() {
         drop(above);
         let (mut below, missing) = Sensors::open("port");
         assert_eq!(missing, []);
-        // Going around the device's queueing discipline, it does not go around that of the cable.
+        // Bypassing the macvlan's qdisc does not bypass the veth's.
         let around = BySource { packet: N, ..BySource::default() };
         check_each_way(bench, &mut below, "below a macvlan", around);
     });
@@ -118,7 +118,7 @@ fn an_uplink_made_anew_between_two_readings_counts_from_zero() {
         let before = bench.uplink.ifindex;
         send_frames(before, false, |n| super::by_hand(false, n).frame(), COUNT);
         collect(&mut sensors, |sum| parts(sum).3.sent >= N);
-        // As a driver does that is loaded again: same name, another index, every counter at zero.
+        // Like a driver reload: same name, new index, all counters zero.
         for command in [
             "link del uplink",
             "link add uplink address 02:00:00:00:00:01 type veth peer name far",
@@ -139,7 +139,7 @@ fn an_uplink_made_anew_between_two_readings_counts_from_zero() {
             sensors.missing().is_empty()
         });
         for sensor in [Sensor::Egress, Sensor::Netdev, Sensor::Uplink] {
-            assert!(blind.contains(&sensor), "that {sensor} was blind is said");
+            assert!(blind.contains(&sensor), "{sensor} is reported as missing");
         }
         send_frames(uplink, false, |n| super::by_hand(false, n).frame(), 100);
         let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
@@ -162,6 +162,6 @@ fn counters_that_somebody_reset_lose_what_was_before_and_nothing_after() {
         let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
         let (egress, netdev, ..) = parts(&told);
         assert_eq!((egress.syn.packet, netdev), (100, 100));
-        assert_eq!(sensors.missing(), [], "nothing was lost but the past");
+        assert_eq!(sensors.missing(), [], "a reset loses no sensor");
     });
 }

@@ -16,7 +16,7 @@ const CHUNK: usize = 2048;
 
 /// One of the rings that are shared with the kernel.
 struct Ring {
-    /// Where the rest points to.
+    /// Keeps the pointers below valid.
     #[allow(dead_code)]
     mapping: Mapping,
     producer: *const AtomicU32,
@@ -34,7 +34,7 @@ pub struct Xdp {
 
 impl Xdp {
     pub fn open(ifindex: u32) -> Self {
-        // SAFETY: a system call without pointers; the descriptor is new and nobody else's.
+        // SAFETY: a system call without pointers; the descriptor is new and has no other owner.
         let socket = unsafe {
             let fd = libc::socket(libc::AF_XDP, libc::SOCK_RAW | libc::SOCK_CLOEXEC, 0);
             assert!(fd >= 0, "AF_XDP: {}", std::io::Error::last_os_error());
@@ -98,7 +98,7 @@ impl Xdp {
         }
         let deadline = Instant::now() + Duration::from_secs(5);
         loop {
-            // SAFETY: no data is passed, only the wish to send what is in the ring.
+            // SAFETY: no data is passed; the call only triggers sending from the ring.
             unsafe {
                 libc::sendto(self.socket.as_raw_fd(), ptr::null(), 0, libc::MSG_DONTWAIT, ptr::null(), 0)
             };
@@ -138,7 +138,7 @@ struct Mapping {
 
 impl Drop for Mapping {
     fn drop(&mut self) {
-        // SAFETY: it was mapped with this length, and whoever owns it has no other pointer into it in use.
+        // SAFETY: it was mapped with this length, and its owner no longer uses any pointer into it.
         unsafe { libc::munmap(self.start.cast(), self.length) };
     }
 }
