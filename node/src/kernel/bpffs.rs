@@ -1,9 +1,9 @@
-//! The BPF file system: where maps and links are pinned, so that they outlive the process that made them.
-//! Also what all users of BPF share: the keys of maps, and the wording of errors.
+//! Pins maps and links in the BPF file system, so that they outlive the agent. Also has the map keys and
+//! error formatting that all BPF users share.
 //!
-//! **Invariant.** What is pinned here stays when the agent dies. So the file system is mounted (if nobody has
-//! done it, systemd does) only where the mount outlives the agent, too, and never unmounted. Nothing is ever
-//! removed outside stead's own directory.
+//! **Invariant.** Pins survive the agent. If the file system is not mounted yet (systemd normally mounts it),
+//! it is mounted only where the mount survives the agent too, and never unmounted. Nothing outside stead's
+//! directory is removed.
 
 use rustix::mount::{MountFlags, mount};
 use std::net::IpAddr;
@@ -47,14 +47,14 @@ pub(crate) fn interfaces(instance: &str) -> Vec<u32> {
     entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// Removes the directories of `instance` as far as they are empty.
+/// Removes the directories of `instance` if they are empty.
 pub(crate) fn sweep(instance: &str) {
     let ours = Path::new(MOUNT_POINT).join("stead");
-    // What is not empty, or not there, is left as it is.
+    // Fails harmlessly on a missing or non-empty directory.
     let _ = fs::remove_dir(ours.join(instance)).and_then(|()| fs::remove_dir(ours));
 }
 
-/// Unlinks a pinned object; that it does not exist is fine.
+/// Unlinks a pinned object if it exists.
 pub(crate) fn unpin(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -62,8 +62,7 @@ pub(crate) fn unpin(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether what this thread mounts is seen by nobody else: not by init, or where init does not show it, not by
-/// the process that started us.
+/// Whether this thread's mount namespace differs from init's, or from the parent's if init's is unreadable.
 fn mounts_are_private() -> io::Result<bool> {
     let ours = fs::read_link("/proc/thread-self/ns/mnt")?;
     let parent = std::os::unix::process::parent_id();
@@ -85,7 +84,7 @@ pub(super) fn key(address: IpAddr) -> Key {
     }
 }
 
-/// An error with all its causes: aya's outer messages alone say too little.
+/// An error with all its causes, since aya's outer messages lack detail.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -102,7 +101,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 /// The pin of the sensor that limits raw SYNs.
 pub(crate) const SENSOR_LINK: &str = "sensor_egress";
 
-/// Removes the sensors that agents of `instance` left, and did not take over again.
+/// Removes the pinned sensors of `instance`.
 pub(crate) fn remove_sensor(instance: &str) -> Result<(), String> {
     let instance = format!("{instance}-sensor");
     for ifindex in interfaces(&instance) {

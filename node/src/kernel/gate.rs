@@ -1,16 +1,15 @@
-//! The lease gate: an address of ours is heard on the wire only while its lease runs.
+//! The lease gate: an endpoint's address can send and receive only while its lease is valid.
 //!
-//! A dead, stopped or starved agent cannot release an address, so the kernel is told in advance when to
-//! fall silent. Four rungs do that, from exact to coarse; [`Gate::open`] takes the best one that this
-//! kernel allows and says, for each better one, what is missing and what that costs.
+//! A dead, stopped or starved agent cannot release an address, so the kernel gets the expiry in advance.
+//! There are four fallback levels, from exact to coarse. [`Gate::open`] uses the best one that the kernel
+//! supports.
 //!
-//! **Invariant.** At every rung a gated address is closed unless somebody said until when it is open, and
-//! closes by itself. Opening a gate adopts what an earlier run left behind: an unexpired lease stays open,
-//! everything else stays closed, and there is no moment in which a gated address is not gated.
+//! **Invariant.** At every level, a gated address is closed until it is given an expiry, and closes by itself
+//! at that time. Opening a gate adopts an earlier run's state without a gap: unexpired leases stay open, and
+//! all other addresses stay closed.
 //!
-//! Deliberately absent: any decision about leases, and any promise about a frame that had passed the gate
-//! when it closed. Such a frame may sit in a queue (hence `limits::HANDOVER_GUARD`), or on a virtual CPU
-//! that its hypervisor holds back.
+//! Deliberately absent: decisions about leases, and any guarantee for a frame that passed the gate before it
+//! closed. Such a frame may wait in a queue (hence `limits::HANDOVER_GUARD`) or on a paused virtual CPU.
 
 pub use super::gate_config::{ADDRESSES_MAX, GateConfig, GateError, Rung};
 use super::{bpffs, gate_bpf::BpfGate, gate_nft::NftGate, homes::Homes, refusal::Refusal};
@@ -19,14 +18,12 @@ use std::fmt;
 use std::net::IpAddr;
 use stead_proto::time::{Instant, Span};
 
-/// A rung that could not be had: a sentence for the operator.
+/// An unavailable fallback level. Displays as a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortfall {
-    /// The rung that was tried.
     pub rung: Rung,
-    /// Why it does not work here.
     pub why: String,
-    /// What the next rung down costs, and what to do about it.
+    /// The drawback of the next level, and the remedy.
     pub cost: String,
 }
 
@@ -38,39 +35,39 @@ impl fmt::Display for Shortfall {
 
 /// The operations of a lease gate: the kernel's [`Gate`], or a simulated one.
 pub trait PacketGate: Send + 'static {
-    /// Gates `address`: closed, unless it is gated already; then nothing changes.
+    /// Starts gating `address`, initially closed. Does nothing if it is already gated.
     ///
     /// # Errors
-    /// [`GateError::Full`], or what the kernel refused. The address must not be claimed then.
+    /// [`GateError::Full`], or a kernel error. The address must not be claimed then.
     fn watch(&mut self, address: IpAddr) -> Result<(), GateError>;
 
-    /// Makes `ports` of this host's own addresses, and no others, open and close with `address`, which is gated already. A closed one
-    /// refuses visitors. Which addresses are this host's own is said by [`Homes`].
+    /// Makes exactly these `ports` of the host's own addresses (see [`Homes`]) open and close with the gated
+    /// `address`. A closed port refuses visitors.
     ///
     /// # Errors
-    /// [`GateError::Ports`] where this gate guards whole addresses alone, or what the kernel refused.
+    /// [`GateError::Ports`] if this level cannot gate ports, or a kernel error.
     fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError>;
 
-    /// Opens `address` until `until`, whether that is later or earlier than before.
+    /// Opens `address` until `until`, which may be earlier than the previous expiry.
     ///
-    /// At the BPF rungs this is one system call, without allocation, and may be called from a real-time
-    /// thread. At the nft rung it hands over to a helper thread and does not wait. At the lifetime rung it
-    /// does nothing: there the `vip` driver extends the address itself.
+    /// With BPF this is one system call without allocation, safe on a real-time thread. With nft it queues
+    /// the update for a helper thread and does not wait. With address lifetimes it does nothing: the `vip`
+    /// driver extends the address.
     ///
     /// # Errors
-    /// [`GateError::NotWatched`], or what went wrong; the address then closes at its last expiry.
+    /// [`GateError::NotWatched`], or a backend error. The address then closes at its previous expiry.
     fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError>;
 
-    /// Closes `address`. When this returns `Ok` the kernel lets nothing more of it out.
+    /// Closes `address`. After `Ok`, the kernel sends no more frames from it.
     ///
     /// # Errors
-    /// What went wrong; the address may still be heard until its last expiry.
+    /// A backend error. The address may then stay open until its previous expiry.
     fn close(&mut self, address: IpAddr) -> Result<(), GateError>;
 
-    /// Stops gating `address`. Its frames pass from now on: take it off the interface first.
+    /// Stops gating `address`. Its frames then pass, so remove it from the interface first.
     ///
     /// # Errors
-    /// What the kernel refused.
+    /// A backend error.
     fn forget(&mut self, address: IpAddr) -> Result<(), GateError>;
 
     /// The gated addresses.
@@ -95,10 +92,10 @@ enum How {
 }
 
 impl Gate {
-    /// Opens the best gate that works here, and says of each better rung why it does not.
+    /// Opens the best available gate, and lists why each better level is unavailable.
     ///
     /// # Errors
-    /// [`GateError::Uplink`] and [`GateError::Instance`]: no rung can work with these.
+    /// [`GateError::Uplink`] or [`GateError::Instance`], which affect all levels.
     pub fn open(config: &GateConfig) -> Result<(Self, Vec<Shortfall>), GateError> {
         check_instance(&config.instance)?;
         let uplink_ifindex = config.uplink_ifindex;
@@ -121,7 +118,7 @@ impl Gate {
                     return Ok((Self { rung, how }, shortfalls));
                 }
                 Err(why) => {
-                    // Two ways to attach the same program mostly fail for one reason, told once.
+                    // Both BPF levels usually fail for the same reason: report it once.
                     shortfalls.retain(|known: &Shortfall| known.why != why);
                     shortfalls.push(shortfall(rung, why));
                 }
@@ -131,13 +128,12 @@ impl Gate {
         Ok((Self { rung: Rung::Lifetime, how: How::Lifetime { rtnl, uplink_ifindex } }, shortfalls))
     }
 
-    /// The rung that this gate stands on.
     #[must_use]
     pub const fn rung(&self) -> Rung {
         self.rung
     }
 
-    /// The table of this host's addresses, once, if this gate guards ports.
+    /// Takes the map of host addresses. `None` on later calls, or if this level cannot gate ports.
     pub const fn take_homes(&mut self) -> Option<Homes> {
         match &mut self.how {
             How::Bpf(gate) => gate.take_homes(),
@@ -145,7 +141,7 @@ impl Gate {
         }
     }
 
-    /// The gated addresses, each with its expiry where the kernel tells it.
+    /// The gated addresses, with their expiries if the backend can read them.
     #[must_use]
     pub fn expiries(&self) -> Vec<(IpAddr, Option<Instant>)> {
         match &self.how {
@@ -155,8 +151,7 @@ impl Gate {
         }
     }
 
-    /// Takes everything that `instance` ever put into the kernel out of it again: for an orderly uninstall,
-    /// after all endpoint addresses are off the machine.
+    /// Removes the kernel objects of `instance`, for uninstalling. Remove all endpoint addresses first.
     ///
     /// # Errors
     /// [`GateError::Remains`] says what could not be removed.
@@ -226,7 +221,7 @@ impl PacketGate for Gate {
     }
 }
 
-/// Removes what other rungs left of earlier runs, now that `rung` enforces.
+/// Removes the gates that earlier runs left at other levels, now that `rung` is active.
 fn retire(config: &GateConfig, uplink: &str, rung: Rung) {
     if matches!(rung, Rung::Nft | Rung::Lifetime)
         && let Err(why) = BpfGate::remove(&config.instance, config.uplink_ifindex, Some(uplink))

@@ -3,8 +3,9 @@
 //! The maps and (tcx) the links are pinned under `/sys/fs/bpf/stead/<instance>/<ifindex>`, so they outlive
 //! the agent. A new agent loads its own program onto the *same* maps and swaps it in atomically.
 //!
-//! If the pins are out of reach (another BPF file system was mounted, or the agent sees other mounts), the program of the earlier run
-//! stays attached and keeps its addresses closed for ever. Then ours comes before it and has the last word on gated addresses.
+//! If the pins are unreachable (another BPF file system was mounted, or the agent has other mounts), the old
+//! program stays attached and would block its addresses for ever. The new program then runs first, and its
+//! verdict on gated addresses is final.
 //!
 //! **Invariant.** An address's slot never changes while it is gated, and its expiry is overwritten in
 //! place: see `bpf/gate.bpf.c` for why.
@@ -35,14 +36,14 @@ use stead_proto::time::Instant;
 /// The compiled `bpf/gate.bpf.c`.
 static OBJECT: &[u8] = aya::include_bytes_aligned!("bpf/gate.bpf.o");
 
-/// Raised when the maps' layout changes, so that an old map is never read with new eyes.
+/// Increment this when the maps' layout changes, so that old maps are never misread.
 const LAYOUT: u32 = 1;
 const SLOTS: &str = "gate_slots";
 const EXPIRIES: &str = "gate_expiries";
 const PORTS: &str = "gate_ports";
 const HOMES: &str = "gate_homes";
 const MAPS: [&str; 4] = [SLOTS, EXPIRIES, PORTS, HOMES];
-/// The clsact filter's place: before everybody else, under a handle of our own.
+/// The clsact filter runs first, under its own handle.
 const PRIORITY: u16 = 1;
 const HANDLE: TcHandle = TcHandle::new(0, 0x5ead);
 const SIDES: [(TcAttachType, &str); 2] =
@@ -54,7 +55,7 @@ pub(super) struct BpfGate {
     ports: HashMap<MapData, u32, u32>,
     /// Until [`Self::take_homes`].
     homes: Option<Homes>,
-    /// What `slots` says, so that a renewal needs no lookup in the kernel.
+    /// A copy of `slots`, so that a renewal needs no kernel lookup.
     table: BTreeMap<IpAddr, u32>,
 }
 
@@ -74,23 +75,23 @@ impl BpfGate {
         }
         let mut object = loader
             .load(OBJECT)
-            .map_err(|error| format!("the kernel does not load the gate program ({})", chain(&error)))?;
+            .map_err(|error| format!("cannot load the gate program ({})", chain(&error)))?;
         let mut gate = Self::adopt(&mut object)?;
         for address in &config.addresses {
             gate.watch(*address).map_err(|error| error.to_string())?;
         }
         for (side, program) in SIDES {
             attach(&mut object, &directory, &uplink.name, rung, side, program)
-                .map_err(|why| format!("the program cannot be attached to {} ({why})", uplink.name))?;
+                .map_err(|why| format!("cannot attach the gate program to {} ({why})", uplink.name))?;
         }
         if let Err(error) = note(config, &object) {
-            tracing::warn!(%error, "cannot note which programs are the gate's");
+            tracing::warn!(%error, "cannot record the IDs of the gate's BPF programs");
         }
-        // Only now, with the new attachment in place, may the other kind go.
+        // Remove the other kind of attachment only after the new one is in place.
         match rung {
             Rung::Tcx => detach_clsact(&uplink.name),
             Rung::Clsact | Rung::Nft | Rung::Lifetime => unpin_links(&directory)
-                .map_err(|error| format!("an earlier tcx attachment cannot be removed ({error})"))?,
+                .map_err(|error| format!("cannot remove an earlier tcx attachment ({error})"))?,
         }
         Ok(gate)
     }
@@ -122,10 +123,10 @@ impl BpfGate {
         Ok(())
     }
 
-    /// Makes these ports, and no others, share the fate of `address`.
+    /// Makes exactly these ports open and close with `address`.
     pub(super) fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError> {
         let slot = *self.table.get(&address).ok_or(GateError::NotWatched(address))?;
-        let refused = |source| GateError::Map { doing: "guard the ports of", address, source };
+        let refused = |source| GateError::Map { doing: "gate the ports of", address, source };
         let wanted: Vec<u32> = ports.iter().map(|port| u32::from(port.to_be())).collect();
         let entries: Vec<(u32, u32)> = self.ports.iter().flatten().collect();
         for port in &wanted {
@@ -180,7 +181,8 @@ impl BpfGate {
         if !directory.exists() {
             return Ok(());
         }
-        // The kernel lets go of an unpinned link a little later; until then it shall find nothing to gate.
+        // The kernel detaches an unpinned link asynchronously. Empty the map so that it blocks nothing
+        // meanwhile.
         if let Err(why) = empty(&map_path(&directory, SLOTS)) {
             tracing::debug!(why, "no addresses to take out of the gate");
         }
@@ -242,7 +244,7 @@ fn attach_tcx(
 }
 
 fn attach_clsact(program: &mut SchedClassifier, uplink: &str, side: TcAttachType) -> Result<(), String> {
-    // It may be there already; if it is not and cannot be added, attaching says why.
+    // The qdisc may already exist. Any other failure also makes attaching fail.
     let _ = tc::qdisc_add_clsact(uplink);
     let replaced = SchedClassifierLink::attached(uplink, side, PRIORITY, HANDLE, None)
         .map_err(|error| error.to_string())
@@ -261,7 +263,7 @@ fn attach_clsact(program: &mut SchedClassifier, uplink: &str, side: TcAttachType
     Ok(())
 }
 
-/// Whether a gate of an earlier run is attached that no pin leads to.
+/// Whether an earlier run's gate is attached but has no reachable pin.
 fn has_orphans(config: &GateConfig, uplink: &str, directory: &Path) -> bool {
     let noted = noted(config);
     let found = SIDES.into_iter().any(|(side, name)| {
@@ -277,7 +279,7 @@ fn has_orphans(config: &GateConfig, uplink: &str, directory: &Path) -> bool {
     found
 }
 
-/// Ids of programs that were noted as the gate's.
+/// The recorded IDs of gate programs.
 fn noted(config: &GateConfig) -> Vec<u32> {
     let text = config.notes.as_ref().and_then(|notes| fs::read_to_string(notes).ok()).unwrap_or_default();
     text.split_whitespace().filter_map(|id| id.parse().ok()).collect()
@@ -288,7 +290,7 @@ fn attached(config: &GateConfig, side: TcAttachType) -> Vec<u32> {
     attached_programs(config.uplink_ifindex, hook).unwrap_or_default()
 }
 
-/// Notes the ids of what was just attached, beside earlier ones that still are.
+/// Records the IDs of the new programs, and of earlier ones that are still attached.
 fn note(config: &GateConfig, object: &Ebpf) -> io::Result<()> {
     let Some(notes) = &config.notes else { return Ok(()) };
     let mut ids = noted(config);
@@ -301,7 +303,7 @@ fn note(config: &GateConfig, object: &Ebpf) -> io::Result<()> {
     fs::write(notes, lines.collect::<String>())
 }
 
-/// Removes our filters, if there are any; aya does not tell "none" from "refused".
+/// Removes our filters, if any. aya does not distinguish "not found" from "refused".
 fn detach_clsact(uplink: &str) {
     for (side, name) in SIDES {
         if let Err(error) = tc::qdisc_detach_program(uplink, side, name) {

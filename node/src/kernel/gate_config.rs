@@ -8,7 +8,7 @@ use std::path::PathBuf;
 /// Addresses that one gate can hold.
 pub const ADDRESSES_MAX: usize = 64;
 
-/// How the kernel is made to enforce a lease, best first.
+/// The gate's fallback level: how the kernel enforces a lease, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rung {
     /// BPF on a pinned tcx link (Linux 6.6).
@@ -22,14 +22,14 @@ pub enum Rung {
 }
 
 impl Rung {
-    /// All rungs, best first.
+    /// Best first.
     pub const ALL: [Self; 4] = [Self::Tcx, Self::Clsact, Self::Nft, Self::Lifetime];
 
-    /// How long after its expiry an address may still be heard. A lease has to allow for it.
+    /// How long an address may stay open after its expiry. Leases must allow for this.
     ///
-    /// A bound at every rung but the last: there it is what one usually sees (rounding up to a second, and a
-    /// check each second), but the kernel expires addresses from a *deferrable* work item
-    /// (`net/ipv4/devinet.c`), which an idle processor may put off for seconds more.
+    /// This is a bound except for `Lifetime`, where it is the typical value (rounding up to a second, plus a
+    /// check every second). The kernel expires addresses in a *deferrable* work item (`net/ipv4/devinet.c`),
+    /// which an idle CPU may delay by seconds.
     #[must_use]
     pub const fn slack_ms(self) -> u64 {
         match self {
@@ -39,14 +39,14 @@ impl Rung {
         }
     }
 
-    /// What it costs to stand on this rung instead of the best one.
+    /// The drawback of this level compared with the best one.
     pub(super) const fn cost(self) -> &'static str {
         match self {
             Self::Tcx => "nothing is lost",
             Self::Clsact => "another program may remove the filter by flushing tc filters",
             Self::Nft => {
-                "takeovers wait 100 ms longer, an agent frozen amid a renewal may overrun, and VLAN-tagged \
-                 frames are not seen"
+                "takeovers wait 100 ms longer, an agent frozen mid-renewal may overrun, and VLAN-tagged \
+                 frames are not gated"
             }
             Self::Lifetime => {
                 "a takeover waits 2.4 s longer, and when an agent dies or is stopped two nodes may answer for a \
@@ -67,39 +67,32 @@ impl fmt::Display for Rung {
     }
 }
 
-/// What a gate could not do.
 #[derive(Debug, thiserror::Error)]
 pub enum GateError {
     /// The uplink cannot be gated at all.
-    #[error("no gate on interface {ifindex}: {source}")]
+    #[error("cannot install the lease gate on interface {ifindex}: {source}")]
     Uplink {
-        /// The interface asked for.
         ifindex: u32,
-        /// What the kernel said.
         source: RtnlError,
     },
     /// The instance is not a plain file name.
-    #[error("{0:?} cannot name a gate: use letters, digits, '-' and '_', at most 64 of them")]
+    #[error("invalid gate name {0:?}: use at most 64 letters, digits, '-' and '_'")]
     Instance(String),
     /// The address is not gated; [`watch`](super::gate::PacketGate::watch) comes first.
     #[error("{0} is not gated: watch it first")]
     NotWatched(IpAddr),
-    /// No room for another address.
     #[error("the gate is full: at most {ADDRESSES_MAX} addresses")]
     Full,
-    /// The kernel refused a map operation.
     #[error("the kernel refused to {doing} {address}: {source}")]
     Map {
-        /// What was tried.
+        /// The operation, as a verb phrase.
         doing: &'static str,
-        /// For which address.
         address: IpAddr,
-        /// What the kernel said.
         source: aya::maps::MapError,
     },
-    /// It cannot guard ports.
+    /// This level cannot gate ports.
     #[error(
-        "a gate of {0} guards whole addresses alone, and an endpoint that is found by name needs a gate of BPF: see `stead doctor`"
+        "this endpoint needs a BPF gate to close its ports, but the gate uses {0}: see `stead doctor`"
     )]
     Ports(Rung),
     /// nft failed; the address closes by itself when its element runs out.
@@ -108,32 +101,27 @@ pub enum GateError {
     /// The nft helper does not keep up; the address closes by itself at its last expiry.
     #[error("the nft helper is busy; the address closes by itself at its last expiry")]
     Busy,
-    /// Something of the gate could not be removed from the kernel.
     #[error(
-        "a part of the gate remains ({0}); it keeps its addresses silent until it is removed or the host restarts"
+        "a part of the gate remains ({0}); it blocks its addresses until it is removed or the host restarts"
     )]
     Remains(String),
-    /// The address could not be taken off its interface.
     #[error("cannot close {address} by removing it: {source}")]
     Remove {
-        /// The address that is still there.
         address: IpAddr,
-        /// What the kernel said.
         source: RtnlError,
     },
 }
 
-/// What to gate.
 #[derive(Clone, Debug)]
 pub struct GateConfig {
-    /// The interface that the addresses are heard on.
+    /// The interface that carries the addresses' traffic.
     pub uplink_ifindex: u32,
-    /// Tells this agent's gate from that of another mesh, or another lab node, on the same machine.
+    /// Distinguishes this agent's gate from those of other meshes or lab nodes on the same machine.
     pub instance: String,
     /// Addresses to gate from the first moment, closed unless an earlier run left an unexpired lease.
     pub addresses: Vec<IpAddr>,
-    /// A file that is gone after a boot, to know again which programs are the gate's.
+    /// A file for the IDs of the gate's BPF programs. It must not survive a reboot.
     pub notes: Option<PathBuf>,
-    /// The best rung to try; the best there is if `None`.
+    /// The best level to try; `None` tries all.
     pub wanted: Option<Rung>,
 }

@@ -4,9 +4,9 @@
 //! with a new timeout in one transaction. A helper thread runs the `nft` program, so that a renewal never
 //! waits.
 //!
-//! **Invariant.** A timeout is relative, so each one is computed in the moment before nft gets it, and if
-//! nft took longer than [`Rung::slack_ms`] the element is replaced at once: an address is never open for
-//! longer than its lease and the slack. (What is left: helper *and* nft frozen together in between.)
+//! **Invariant.** An address is never open for longer than its lease plus [`Rung::slack_ms`]. Timeouts are
+//! relative, so each is computed just before nft runs, and replaced at once if nft took longer than the
+//! slack. The one exception is a freeze of both the helper and nft in between.
 
 use super::gate_config::{ADDRESSES_MAX, GateConfig, GateError, Rung};
 use crate::{
@@ -26,9 +26,9 @@ use stead_proto::time::{Instant, Span};
 
 /// Renewals that may wait for the helper; it only ever works on the latest one per address.
 const QUEUE_MAX: usize = 256;
-/// How long a synchronous operation may take before the caller is told that it failed.
+/// The deadline for synchronous operations.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// Priority of the hooks: before everybody else's.
+/// Before all other chains.
 const PRIORITY: i32 = -500;
 /// Per rule: the sets it looks into, what it applies to, the field that is looked up.
 type Field = (&'static str, &'static str, &'static str);
@@ -54,7 +54,7 @@ pub(super) struct NftGate {
 
 enum Order {
     Open(IpAddr, Instant),
-    /// Runs a script after everything that was ordered before it, forgetting what is open for an address.
+    /// Runs a script in queue order, and discards pending renewals of `address`.
     Run {
         address: IpAddr,
         script: String,
@@ -69,7 +69,7 @@ impl NftGate {
             write!(text, "{}", add_gated(&table, *address)).map(|()| text)
         });
         let gated = gated.map_err(|error| error.to_string())?;
-        // Sets and their live elements of an earlier run are kept; only the rules are written anew.
+        // Keep an earlier run's sets and live elements; rewrite only the rules.
         let script = format!("{}{gated}", ruleset(&table, &uplink.name));
         if run(&script).is_err() {
             // An earlier table that cannot be updated (a renamed uplink): replace it, in one transaction.
@@ -80,7 +80,7 @@ impl NftGate {
         thread::Builder::new()
             .name("stead-nft-gate".into())
             .spawn(move || help(&helped, &orders))
-            .map_err(|error| format!("no thread for nft ({error})"))?;
+            .map_err(|error| format!("cannot start the nft thread ({error})"))?;
         Ok(Self { table, watched: config.addresses.iter().copied().collect(), helper })
     }
 
@@ -125,7 +125,7 @@ impl NftGate {
         self.watched.iter().map(|address| (*address, None)).collect()
     }
 
-    /// Removes the table of one uplink; that there is none is fine.
+    /// Removes the table of one uplink, if it exists.
     pub(super) fn remove(instance: &str, ifindex: u32) {
         let table = table(instance, ifindex);
         if let Err(why) = run(&format!("delete table {table}\n")) {
@@ -161,7 +161,7 @@ impl NftGate {
     }
 }
 
-/// The helper thread: takes what is waiting, keeps the latest expiry of each address, applies it.
+/// The helper thread: drains the queue and applies the latest expiry of each address.
 fn help(table: &str, orders: &Receiver<Order>) {
     while let Ok(first) = orders.recv() {
         let mut opens = BTreeMap::new();
@@ -173,7 +173,7 @@ fn help(table: &str, orders: &Receiver<Order>) {
                 }
                 Order::Run { address, script, answer } => {
                     opens.remove(&address);
-                    // Nobody may be waiting any more; the script counts all the same.
+                    // Run the script even if the caller has timed out.
                     let _ = answer.send(run(&script));
                 }
             }
@@ -181,7 +181,7 @@ fn help(table: &str, orders: &Receiver<Order>) {
         }
         for (address, until) in opens {
             if let Err(why) = open_until(table, address, until) {
-                tracing::warn!(%address, why, "cannot extend the lease in nft: the address is blocked when the last one ends");
+                tracing::warn!(%address, why, "cannot extend the lease in nft: the address will be blocked at its previous expiry");
             }
         }
     }
@@ -198,7 +198,7 @@ fn open_until(table: &str, address: IpAddr, until: Instant) -> Result<(), String
             return Ok(());
         }
     }
-    // nft is too slow here to say how long: better closed than open too long.
+    // nft is too slow to bound the timeout, so fail closed.
     run(&close_script(table, address))
 }
 
@@ -224,11 +224,11 @@ fn add_gated(table: &str, address: IpAddr) -> String {
     format!("add element {table} gated{} {{ {} }}\n", family(address), element(address))
 }
 
-/// The same rules as `bpf/gate.bpf.c`, except that VLAN tags are not looked into and an announcement by
-/// ARP request is dropped like any other request (ours are sent as replies, too).
+/// The same rules as `bpf/gate.bpf.c`, except that VLAN tags are not parsed and a gratuitous ARP request is
+/// dropped like any other request (we also announce with replies).
 ///
-/// IPv6 addresses are compared as raw bits of the network header (`nh`), because nft before 1.0.8 has no
-/// word for the target of a neighbour message (`th`) and a set has one type.
+/// IPv6 addresses are compared as raw bits of the network header (`nh`): a set has one type, and nft before
+/// 1.0.8 can match a neighbour message's target only as raw bits (`th`).
 fn ruleset(table: &str, uplink: &str) -> String {
     let mut text = format!("add table {table}\n");
     for (set, kind) in [("4", "type ipv4_addr"), ("6", "typeof @nh,64,128")] {

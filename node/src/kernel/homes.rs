@@ -1,6 +1,6 @@
-//! What the gate has to know to guard ports of this host's own addresses: which these are, and who the other servers are.
+//! The BPF map of local and peer addresses, which the gate needs to close ports on the host's own addresses.
 //!
-//! **Invariant.** An address that is not known here is not guarded. So the table is updated every second.
+//! **Invariant.** An address missing from the map is not gated, so the map is updated every second.
 
 use super::bpffs::{Key, chain, key};
 use aya::maps::{HashMap, MapData};
@@ -14,10 +14,10 @@ use std::{
 const HOME: u32 = 1;
 const FRIEND: u32 = 2;
 
-/// The gate's table of addresses, for a thread of its own.
+/// The gate's address map, separate from the gate so that another thread can update it.
 pub struct Homes {
     map: HashMap<MapData, Key, u32>,
-    /// What the table says.
+    /// A copy of the map.
     known: BTreeMap<IpAddr, u32>,
 }
 
@@ -28,10 +28,10 @@ impl Homes {
         Self { known: known.collect(), map }
     }
 
-    /// Makes the table say that these addresses are this host's own, and those the other servers'.
+    /// Replaces the local and peer addresses.
     ///
     /// # Errors
-    /// What the kernel said; then it is partly so.
+    /// A kernel error; the map may then be partly updated.
     pub fn follow(&mut self, own: &BTreeSet<IpAddr>, friends: &BTreeSet<IpAddr>) -> Result<(), String> {
         let friends = friends.iter().map(|address| (*address, FRIEND));
         let wanted: BTreeMap<IpAddr, u32> =

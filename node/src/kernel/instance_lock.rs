@@ -1,29 +1,29 @@
-//! A seat: what only one agent at a time may do in a network namespace.
+//! A named lock that one agent at a time can hold in a network namespace.
 //!
-//! It is an abstract Unix socket (unix(7)): the kernel has one of a name in each network namespace, and takes it
-//! back when its process ends, in whatever way. It needs no file and leaves none behind.
+//! The lock is an abstract Unix socket (unix(7)). Its name is unique per network namespace, and the kernel
+//! frees it however the process ends. It needs no file.
 //!
-//! **Invariant.** Only who could be an agent keeps an agent from its seat. Anybody may take such a name; if it is
-//! neither root's nor our own user's, the seat counts as taken by us.
+//! **Invariant.** An unprivileged user cannot lock an agent out. Any user can bind the name, so unless its
+//! owner is root or our own user, the lock counts as acquired.
 
 use crate::sys::listener_of;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::{fmt, io, thread, time::Duration};
 
-/// An agent that is just ending, or whose child has not begun to be another program yet, has the seat for a moment.
+/// An exiting agent, or its child before `exec`, holds the lock for a moment.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(10);
-/// Nobody ever accepts: who asks whose seat it is stays in the queue until the seat is free.
+/// Connections are never accepted, so each query for the holder stays queued until the lock is released.
 const ASKED_MAX: i32 = 4_096;
 
-/// As long as this lives, the seat is ours.
+/// Holds the lock until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Seat {
-    /// Nothing, if somebody has the name who is no agent.
+    /// `None` if a process that is not an agent has the name.
     _socket: Option<Socket>,
 }
 
-/// Another agent has the seat.
+/// Another agent holds the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Taken {
     process: Option<u32>,
@@ -39,7 +39,7 @@ impl fmt::Display for Taken {
 }
 
 impl Seat {
-    /// Takes a seat of this thread's network namespace. Waits for it for a moment, at most [`TRIES`] × [`PAUSE`].
+    /// Takes the lock in this thread's network namespace, waiting at most [`TRIES`] × [`PAUSE`].
     pub(crate) fn take(name: &str) -> Result<Self, Taken> {
         for _ in 1..TRIES {
             if let Some(seat) = Self::take_over(name) {
@@ -59,7 +59,7 @@ impl Seat {
         }
     }
 
-    /// Takes a seat that was another agent's, if it is free now. Asks nobody.
+    /// Takes the lock if it is free, without waiting or querying its holder.
     pub(crate) fn take_over(name: &str) -> Option<Self> {
         listen(name).ok().map(|socket| Self { _socket: Some(socket) })
     }
@@ -76,7 +76,7 @@ fn listen(name: &str) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Who listens at the name, if it may be an agent.
+/// The process that holds the name, if it could be an agent.
 fn holder(name: &str) -> Option<Taken> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None).ok()?;
     socket.connect(&address(name).ok()?).ok()?;

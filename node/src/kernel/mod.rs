@@ -1,10 +1,10 @@
-//! What stead puts into the kernel so that it holds even while the agent does not run.
+//! Kernel state that stays in force while the agent is not running.
 //!
-//! - [`gate`]: the lease gate, which silences an address once its lease ran out.
-//! - [`homes`], [`refusal`]: the same for ports of this host's own addresses, which refuse visitors instead.
+//! - [`gate`]: the lease gate, which blocks an address when its lease expires.
+//! - [`homes`], [`refusal`]: the same for ports of the host's own addresses, which answer with a TCP reset.
 //!
-//! **Invariant.** Whatever is installed here outlives the agent and fails closed: it needs a living agent
-//! to keep an address open, never to close it.
+//! **Invariant.** Everything installed here outlives the agent and fails closed: it needs the agent to keep
+//! an address open, never to close it.
 
 pub(crate) mod bpffs;
 pub mod gate;

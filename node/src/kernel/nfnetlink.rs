@@ -9,7 +9,7 @@
 use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
 use std::{io, os::fd::AsFd as _, time::Duration};
 
-/// An answer of the kernel is there at once; this only bounds the case that it never comes.
+/// Replies are immediate; this only bounds the wait for a lost one.
 const ANSWER_WAIT: Duration = Duration::from_millis(200);
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
 
@@ -53,9 +53,7 @@ const NFGENMSG_BYTES: usize = 4;
 /// The family of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Family {
-    /// `inet`.
     Inet,
-    /// `netdev`.
     Netdev,
 }
 
@@ -79,9 +77,8 @@ pub(crate) struct Set<'a> {
 /// What happens to one element.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Change {
-    /// It is there from now on, for so many milliseconds; 0 is for ever.
+    /// Adds the element with a timeout in milliseconds; 0 means none.
     Put(u64),
-    /// It is not there any more.
     Take,
 }
 
@@ -93,8 +90,6 @@ pub(crate) struct Nfnetlink {
 }
 
 impl Nfnetlink {
-    /// # Errors
-    /// What the system says.
     pub(crate) fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_NETFILTER)?;
         socket.bind_auto()?;
@@ -104,10 +99,7 @@ impl Nfnetlink {
         Ok(Self { socket, sequence: 0 })
     }
 
-    /// The packets of a named counter.
-    ///
-    /// # Errors
-    /// What the kernel says: `NotFound` if somebody removed it.
+    /// The packets of a named counter. Fails with `NotFound` if it was removed.
     pub(crate) fn counter(&mut self, family: Family, table: &str, name: &str) -> io::Result<u64> {
         let attributes = [
             attribute(NFTA_OBJ_TABLE, &text(table)),
@@ -120,17 +112,14 @@ impl Nfnetlink {
         self.socket.send(&request, 0)?;
         loop {
             let answer = self.receive()?;
-            // What an earlier request was answered too late.
+            // Skip late replies to earlier requests.
             if word(&answer, 8) == Some(number) {
                 return packets(&answer);
             }
         }
     }
 
-    /// How many rules a chain has that stands at a hook.
-    ///
-    /// # Errors
-    /// What the kernel says: `NotFound` if somebody removed it.
+    /// The number of rules in a base chain. Fails with `NotFound` if it was removed.
     pub(crate) fn hooked_rules(&mut self, family: Family, table: &str, chain: &str) -> io::Result<u32> {
         let attributes =
             [attribute(NFTA_CHAIN_TABLE, &text(table)), attribute(NFTA_CHAIN_NAME, &text(chain))].concat();
@@ -145,10 +134,7 @@ impl Nfnetlink {
         }
     }
 
-    /// The generation of this network namespace's rules: it counts every transaction, whoever made it.
-    ///
-    /// # Errors
-    /// What the kernel says.
+    /// The ruleset generation of this network namespace, which any process's transaction increments.
     pub(crate) fn generation(&mut self) -> io::Result<u32> {
         let number = self.next();
         self.socket.send(&message(NFT_MSG_GETGEN, NLM_F_REQUEST, number, [0; 4], &[]), 0)?;
@@ -159,16 +145,13 @@ impl Nfnetlink {
                 let found = find(attributes, NFTA_GEN_ID).and_then(|value| value.first_chunk());
                 return match (half(&answer, 4), found) {
                     (Some(NFT_MSG_NEWGEN), Some(bytes)) => Ok(u32::from_be_bytes(*bytes)),
-                    _ => Err(io::Error::other("an answer without a generation")),
+                    _ => Err(io::Error::other("the netlink reply has no generation")),
                 };
             }
         }
     }
 
-    /// Changes the element `key` of each set, all in one transaction.
-    ///
-    /// # Errors
-    /// What the kernel says; then nothing has changed.
+    /// Changes the element `key` of each set in one transaction. After an error nothing has changed.
     pub(crate) fn change(&mut self, key: &[u8], changes: &[(Set<'_>, Change)]) -> io::Result<()> {
         let subsystem = [0, 0, 0, NFNL_SUBSYS_NFTABLES];
         let mut batch = message(BATCH_BEGIN, NLM_F_REQUEST, self.next(), subsystem, &[]);
@@ -268,7 +251,7 @@ fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The packets of the counter in an answer, or the error that it is.
+/// Parses a reply with a counter's packets.
 fn packets(answer: &[u8]) -> io::Result<u64> {
     match half(answer, 4) {
         Some(NLMSG_ERROR) => Err(told_error(answer)),
@@ -277,12 +260,12 @@ fn packets(answer: &[u8]) -> io::Result<u64> {
             .and_then(|attributes| find(attributes, NFTA_OBJ_DATA))
             .and_then(|data| find(data, NFTA_COUNTER_PACKETS)?.first_chunk())
             .map(|bytes| u64::from_be_bytes(*bytes))
-            .ok_or_else(|| io::Error::other("an answer without a counter")),
-        _ => Err(io::Error::other("an answer to another question")),
+            .ok_or_else(|| io::Error::other("the netlink reply has no counter")),
+        _ => Err(io::Error::other("unexpected netlink reply")),
     }
 }
 
-/// The rules of the chain in an answer, or the error that it is.
+/// Parses a reply with a chain's rule count.
 fn rules(answer: &[u8]) -> io::Result<u32> {
     match half(answer, 4) {
         Some(NLMSG_ERROR) => Err(told_error(answer)),
@@ -291,8 +274,8 @@ fn rules(answer: &[u8]) -> io::Result<u32> {
             .filter(|attributes| find(attributes, NFTA_CHAIN_HOOK).is_some())
             .and_then(|attributes| find(attributes, NFTA_CHAIN_USE)?.first_chunk())
             .map(|bytes| u32::from_be_bytes(*bytes))
-            .ok_or_else(|| io::Error::other("a chain without a hook")),
-        _ => Err(io::Error::other("an answer to another question")),
+            .ok_or_else(|| io::Error::other("the chain has no hook")),
+        _ => Err(io::Error::other("unexpected netlink reply")),
     }
 }
 
@@ -334,7 +317,7 @@ mod tests {
         let answer = message(NFT_MSG_NEWOBJ, 0, 1, [5, 0, 0, 0], &attributes);
         assert_eq!(packets(&answer).unwrap(), 17);
         for length in 0..answer.len() - 8 {
-            assert!(packets(&answer[..length]).is_err(), "cut off after {length} bytes");
+            assert!(packets(&answer[..length]).is_err(), "truncated to {length} bytes");
         }
     }
 

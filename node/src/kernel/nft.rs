@@ -9,10 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A ruleset with ten thousands of elements takes a good second.
+/// A ruleset with tens of thousands of elements takes just over a second.
 const DEADLINE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(1);
-/// The one reason that is the same for all that use nft.
+/// Callers compare errors with this text, to report a missing nft only once.
 pub(crate) const MISSING: &str = "the program nft cannot be started: install the package nftables";
 
 /// Runs a script as one transaction.
@@ -20,12 +20,12 @@ pub(crate) fn run(script: &str) -> Result<(), String> {
     call(&["-f", "-"], script).map(drop)
 }
 
-/// Whether kernel and nft would take a script; nothing is changed.
+/// Checks a script without applying it.
 pub(crate) fn check(script: &str) -> Result<(), String> {
     call(&["-c", "-f", "-"], script).map(drop)
 }
 
-/// What a listing says.
+/// Runs a listing command and returns its output.
 pub(crate) fn list(arguments: &[&str]) -> Result<String, String> {
     call(arguments, "")
 }
@@ -55,7 +55,7 @@ fn call(arguments: &[&str], script: &str) -> Result<String, String> {
             Ok(false) => Err(complained
                 .lines()
                 .next()
-                .unwrap_or("it failed without a word")
+                .unwrap_or("nft failed without an error message")
                 .chars()
                 .take(200)
                 .collect()),
@@ -67,7 +67,7 @@ fn call(arguments: &[&str], script: &str) -> Result<String, String> {
 fn text(pipe: Option<impl std::io::Read>) -> String {
     let mut bytes = Vec::new();
     if let Some(mut pipe) = pipe {
-        // What came before a failure is still worth telling.
+        // Keep the partial output after a read error.
         let _ = pipe.by_ref().take(1 << 20).read_to_end(&mut bytes);
     }
     String::from_utf8_lossy(&bytes).into_owned()

@@ -1,7 +1,7 @@
-//! The reset with which a closed port answers: a browser that gets one tries the next address at once.
+//! Answers visitors of a closed port with a TCP reset, so that browsers try the next address at once.
 //!
-//! The gate marks what it refuses (`bpf/gate.bpf.c`), and one rule of nft answers it, before anything else sees it. The rule
-//! needs no agent. Without it a closed port is silent, and no less closed.
+//! The gate marks refused packets (`bpf/gate.bpf.c`), and one early nft rule rejects them. The rule works
+//! without the agent. Without the rule, the port is still closed but does not answer.
 
 use super::gate_nft::prefix;
 use crate::nfnetlink::{Family, Nfnetlink};
@@ -19,16 +19,16 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// That of `instance`, wherever it stands.
+    /// A handle to the rule of `instance`, whether it is installed or not.
     #[must_use]
     pub fn of(instance: &str) -> Self {
         Self { table: table(instance), kernel: Nfnetlink::open().ok() }
     }
 
-    /// Puts the rule in place if it is not there.
+    /// Installs the rule if it is missing.
     ///
     /// # Errors
-    /// What nft said.
+    /// nft's error message.
     pub fn stand(&mut self) -> Result<(), String> {
         let stands = self.kernel.as_mut().is_some_and(|kernel| {
             kernel.hooked_rules(Family::Inet, &self.table, CHAIN).is_ok_and(|rules| rules > 0)
@@ -36,10 +36,10 @@ impl Refusal {
         if stands { Ok(()) } else { nft::run(&ruleset(&self.table)) }
     }
 
-    /// Takes it away; that there is none is fine.
+    /// Removes the rule if it exists.
     pub(super) fn remove(instance: &str) {
         if let Err(why) = nft::run(&format!("delete table inet {}\n", table(instance))) {
-            tracing::debug!(why, "no refusal to remove");
+            tracing::debug!(why, "no TCP reset rule to remove");
         }
     }
 }

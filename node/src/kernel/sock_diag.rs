@@ -1,7 +1,7 @@
-//! The kernel's TCP sockets, asked over netlink (`sock_diag(7)`): no process, no text, one port at a time.
+//! Lists the kernel's TCP sockets over netlink (`sock_diag(7)`), one port at a time.
 //!
-//! **Invariant.** Every wait for the kernel has a deadline, and no dump grows beyond [`SOCKETS_MAX`]: what was cut
-//! off is an error, never a shorter list.
+//! **Invariant.** Every wait has a deadline. A dump with more than [`SOCKETS_MAX`] sockets is an error, never
+//! a truncated list.
 
 use rtnetlink::sys::{Socket, SocketAddr as NetlinkAddr, protocols::NETLINK_SOCK_DIAG};
 use std::{
@@ -11,11 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Sockets of one port that are looked at.
+/// The limit per port.
 pub(crate) const SOCKETS_MAX: usize = 1 << 18;
-/// For one answer of the kernel; it has it at once.
+/// Replies are immediate; this only bounds the wait for a lost one.
 const ANSWER_WAIT: Duration = Duration::from_millis(500);
-/// For one dump.
 const DUMP_WAIT: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// One socket without its attributes, or an error with the request.
@@ -45,16 +44,15 @@ const OPTION_TIMESTAMPS: u8 = 1;
 const OPTION_SACK: u8 = 2;
 const OPTION_WSCALE: u8 = 4;
 
-/// The kernel did not say which sockets it has.
+/// Why the sockets could not be listed.
 #[derive(Debug, thiserror::Error)]
 pub enum DiagError {
     /// No socket, or no answer.
-    #[error("the kernel does not list its TCP sockets ({0}); this needs inet_diag (modprobe tcp_diag)")]
+    #[error("cannot list TCP sockets ({0}); this needs inet_diag (modprobe tcp_diag)")]
     Kernel(#[from] io::Error),
     /// The list kept changing, or did not end in time.
-    #[error("the kernel's list of TCP sockets did not end in {}s; try again when there is less load", DUMP_WAIT.as_secs())]
+    #[error("listing TCP sockets did not finish in {}s; try again when there is less load", DUMP_WAIT.as_secs())]
     Slow,
-    /// More than can be looked at.
     #[error("port {0} has more than {SOCKETS_MAX} connections")]
     Many(u16),
 }
@@ -81,7 +79,7 @@ pub(crate) struct Offered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) flow: Flow,
-    /// Of a listener: connections that wait for the application, and how many may.
+    /// For a listener: the length and limit of its accept queue.
     pub(crate) queue: (u32, u32),
     pub(crate) offered: Option<Offered>,
     /// What a descriptor of this socket links to in `/proc/PID/fd`.
@@ -117,8 +115,8 @@ impl Diag {
         self.both_families(port, states, WANT_INFO)
     }
 
-    /// The accept queue of whoever a connection to this address and port would go to, by the kernel's own rules: how many
-    /// connections wait, and how many may. Nothing if nobody listens.
+    /// The length and limit of the accept queue of the listener that the kernel would choose for `at`, if
+    /// any.
     pub(crate) fn listener(&mut self, at: SocketAddr) -> Result<Option<(u32, u32)>, DiagError> {
         self.sequence = self.sequence.wrapping_add(1);
         let (family, address) = match at.ip() {
@@ -151,7 +149,7 @@ impl Diag {
         Ok(found)
     }
 
-    /// Appends what one family has.
+    /// Appends the sockets of one address family.
     fn dump(
         &mut self,
         family: u8,
@@ -172,7 +170,7 @@ impl Diag {
             answer.clear();
             self.socket.recv(&mut answer, 0)?;
             for message in Messages(&answer) {
-                // What an earlier dump was answered after its deadline.
+                // Skip late replies to an earlier dump.
                 if number(message, 8) != Some(self.sequence) {
                     continue;
                 }
@@ -185,7 +183,7 @@ impl Diag {
                     _ => found.extend(entry(message)),
                 }
                 if found.len() > SOCKETS_MAX {
-                    // What the kernel still sends belongs to an old sequence number.
+                    // Later requests skip the rest of this dump by its sequence number.
                     return Err(DiagError::Many(port));
                 }
             }
@@ -279,7 +277,7 @@ fn address(family: u8, bytes: &[u8]) -> Option<IpAddr> {
     Some(IpAddr::V6(Ipv6Addr::from(*bytes.first_chunk::<16>()?)).to_canonical())
 }
 
-/// The options of `struct tcp_info`; nothing of a socket whose handshake is not done.
+/// The options in `struct tcp_info`. `None` until the handshake is complete.
 fn offered(info: &[u8]) -> Option<Offered> {
     const SYN_SENT: u8 = 2;
     const SYN_RECV: u8 = 3;
