@@ -10,8 +10,8 @@
     reason = "a test fails by panicking, and sends what only system calls can send"
 )]
 
-#[path = "guard/two.rs"]
-mod two;
+#[path = "guard/two_agents.rs"]
+mod two_agents;
 #[path = "guard/uplinks.rs"]
 mod uplinks;
 

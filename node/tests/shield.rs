@@ -1,13 +1,13 @@
 //! The SYN proxy against the real kernel: a flood from spoofed sources, alongside real visitors.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
-#[path = "shield/across.rs"]
-mod across;
 mod common;
 #[path = "shield/flood.rs"]
 mod flood;
 #[path = "shield/host.rs"]
 mod host;
+#[path = "shield/transitions.rs"]
+mod transitions;
 #[path = "shield/visitors.rs"]
 mod visitors;
 

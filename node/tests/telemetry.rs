@@ -4,16 +4,16 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 mod common;
-#[path = "telemetry/cut.rs"]
-mod cut;
 #[path = "telemetry/frames.rs"]
 mod frames;
+#[path = "telemetry/raw_syn_limit.rs"]
+mod raw_syn_limit;
 #[path = "telemetry/senders.rs"]
 mod senders;
-#[path = "telemetry/strangers.rs"]
-mod strangers;
-#[path = "telemetry/two.rs"]
-mod two;
+#[path = "telemetry/tampering.rs"]
+mod tampering;
+#[path = "telemetry/two_agents.rs"]
+mod two_agents;
 #[path = "telemetry/uplinks.rs"]
 mod uplinks;
 #[path = "telemetry/xdp.rs"]

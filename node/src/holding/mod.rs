@@ -21,7 +21,7 @@
 //! **Invariant.** The page can start before the node has the address, and answers as soon as the address
 //! arrives. After `stop`, all connections reach the application.
 
-mod keep;
+mod dnat_override;
 mod page;
 mod server;
 mod steer;
@@ -30,7 +30,7 @@ pub use page::{Page, RETRY_AFTER_S};
 pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX, HEAD_BYTES_MAX};
 
 use crate::log_events;
-use keep::Kept;
+use dnat_override::Kept;
 use page::Answer;
 use server::Listener;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -80,10 +80,7 @@ pub enum HoldingError {
         why: String,
     },
     #[error("cannot listen on {at}: {source}")]
-    Listen {
-        at: SocketAddr,
-        source: io::Error,
-    },
+    Listen { at: SocketAddr, source: io::Error },
     #[error("cannot open /proc/thread-self/ns/net: {0}: mount /proc for the agent")]
     Namespace(io::Error),
 }

@@ -71,10 +71,7 @@ impl fmt::Display for Rung {
 pub enum GateError {
     /// The uplink cannot be gated at all.
     #[error("cannot install the lease gate on interface {ifindex}: {source}")]
-    Uplink {
-        ifindex: u32,
-        source: RtnlError,
-    },
+    Uplink { ifindex: u32, source: RtnlError },
     /// The instance is not a plain file name.
     #[error("invalid gate name {0:?}: use at most 64 letters, digits, '-' and '_'")]
     Instance(String),
@@ -91,9 +88,7 @@ pub enum GateError {
         source: aya::maps::MapError,
     },
     /// This level cannot gate ports.
-    #[error(
-        "this endpoint needs a BPF gate to close its ports, but the gate uses {0}: see `stead doctor`"
-    )]
+    #[error("this endpoint needs a BPF gate to close its ports, but the gate uses {0}: see `stead doctor`")]
     Ports(Rung),
     /// nft failed; the address closes by itself when its element runs out.
     #[error("nft: {0}; the address closes by itself at its last expiry, check `nft list ruleset`")]
@@ -106,10 +101,7 @@ pub enum GateError {
     )]
     Remains(String),
     #[error("cannot close {address} by removing it: {source}")]
-    Remove {
-        address: IpAddr,
-        source: RtnlError,
-    },
+    Remove { address: IpAddr, source: RtnlError },
 }
 
 #[derive(Clone, Debug)]

@@ -90,7 +90,9 @@ fn causes(error: &dyn std::error::Error) -> String {
 
 fn message(way: &Way<'_>, notice: &Notice) -> Result<Message, String> {
     let mailbox = |address: &str| {
-        address.parse::<Mailbox>().map_err(|error| format!("{address:?} is not a valid email address: {error}"))
+        address
+            .parse::<Mailbox>()
+            .map_err(|error| format!("{address:?} is not a valid email address: {error}"))
     };
     let domain = way.from.rsplit_once('@').map_or("stead", |(_, domain)| domain);
     // Most mail clients merge duplicates that have the same ID.

@@ -6,8 +6,8 @@
 //! Deliberately absent: scheduling the checks and interpreting the results (`stead_proto::mesh`).
 
 mod certificate;
-mod packet;
 mod ssh;
+mod ssh_packet;
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};

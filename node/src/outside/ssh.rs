@@ -19,7 +19,7 @@ use tokio::io::{
 };
 use tokio::net::TcpStream;
 
-use super::packet::{Fields, malformed, put, put_number, read, send};
+use super::ssh_packet::{Fields, malformed, put, put_number, read, send};
 
 /// The client's identification string.
 const CLIENT: &str = concat!("SSH-2.0-stead_", env!("CARGO_PKG_VERSION"));
@@ -61,12 +61,13 @@ async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::
     let ours = offer(&random)?;
     send(stream, &ours).await?;
     let theirs = read(stream).await?;
-    let guesses =
-        accepts(&theirs).ok_or_else(|| malformed("the server does not offer an Ed25519 host key with curve25519-sha256"))?;
+    let guesses = accepts(&theirs)
+        .ok_or_else(|| malformed("the server does not offer an Ed25519 host key with curve25519-sha256"))?;
 
-    let secret =
-        EphemeralPrivateKey::generate(&X25519, &random).map_err(|_| io::Error::other("cannot generate an ephemeral key"))?;
-    let public = secret.compute_public_key().map_err(|_| io::Error::other("cannot compute the public key"))?;
+    let secret = EphemeralPrivateKey::generate(&X25519, &random)
+        .map_err(|_| io::Error::other("cannot generate an ephemeral key"))?;
+    let public =
+        secret.compute_public_key().map_err(|_| io::Error::other("cannot compute the public key"))?;
     let mut first = vec![ECDH_INIT];
     put(&mut first, public.as_ref());
     send(stream, &first).await?;

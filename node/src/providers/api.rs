@@ -139,8 +139,7 @@ impl Api {
         let request = self.credentials.sign(request, body.as_ref().map_or("", |(_, body)| body));
         let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(passing)?;
         let body = if text.trim().is_empty() { Ok(Value::Null) } else { serde_json::from_str(&text) };
-        let body =
-            body.map_err(|_| passing(format!("the response ({status}) is not JSON")))?;
+        let body = body.map_err(|_| passing(format!("the response ({status}) is not JSON")))?;
         self.judge(Answer { status, body })
     }
 

@@ -56,7 +56,9 @@ impl Aws {
     /// The service behind `url`, with the key in `file`.
     pub(crate) fn open(url: &str, service: &'static str, region: &str, file: &str) -> Result<Self, Failure> {
         if !is_safe(url) {
-            return Err(Failure::Refused(format!("requests to {url} would be sent in clear text: use https://")));
+            return Err(Failure::Refused(format!(
+                "requests to {url} would be sent in clear text: use https://"
+            )));
         }
         let text = fs::read_to_string(file).map_err(|error| Failure::Refused(format!("{file}: {error}")))?;
         let key = Key::parse(file, &Zeroizing::new(text)).map_err(Failure::Refused)?;
@@ -156,8 +158,10 @@ impl Key {
         let pair = pair.or_else(|| lines().find(|line| !line.is_empty())?.split_once(':'));
         let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         let (id, secret) = pair.filter(|(id, secret)| is_word(id) && is_word(secret)).ok_or_else(|| {
-            format!("{file}: no access key found; put ID:SECRET on the first line, or use the format of \
-                 ~/.aws/credentials")
+            format!(
+                "{file}: no access key found; put ID:SECRET on the first line, or use the format of \
+                 ~/.aws/credentials"
+            )
         })?;
         Ok(Self { file: file.into(), id: id.into(), secret: Zeroizing::new(secret.into()) })
     }

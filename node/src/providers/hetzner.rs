@@ -51,7 +51,9 @@ impl Project {
                 _ => {}
             }
             let Some(id) = action.get("id").and_then(Value::as_u64) else {
-                return Err(Failure::Passing("Hetzner returned no action ID, so the result is unknown".into()));
+                return Err(Failure::Passing(
+                    "Hetzner returned no action ID, so the result is unknown".into(),
+                ));
             };
             thread::sleep(pause);
             answer = self.get(&format!("/actions/{id}"))?;

@@ -12,18 +12,18 @@
 
 pub(crate) mod dial;
 mod exec;
-mod find;
-mod glance;
+mod find_listener;
 pub(crate) mod http;
-mod keeper;
 mod output;
+mod passive_check;
 mod probe;
 mod process;
+mod restart;
 mod runner;
+mod systemd;
 mod tls;
-mod unit;
 
-pub use find::Fronts;
+pub use find_listener::Fronts;
 
 use runner::{Order, Runner};
 use std::collections::BTreeMap;
@@ -77,10 +77,7 @@ pub enum Children {
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
     #[error("service {name}: {}", list(.problems))]
-    Invalid {
-        name: Name,
-        problems: Vec<Problem>,
-    },
+    Invalid { name: Name, problems: Vec<Problem> },
     #[error("service {0} is defined twice: rename one of them")]
     Twice(Name),
     #[error("at most {SERVICES_MAX} services are allowed, got {0}: merge some of their checks")]

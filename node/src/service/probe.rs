@@ -4,8 +4,8 @@
 //! or memory, or a timer that fired late because the node stalled, is [`Outcome::Inconclusive`].
 
 use super::dial::{connect, knock};
-use super::find::{Found, Fronts, find};
-use super::glance::{Place, is_listened_on};
+use super::find_listener::{Found, Fronts, find};
+use super::passive_check::{Place, is_listened_on};
 use super::{exec, http, tls};
 use rustix::io::Errno;
 use std::io;

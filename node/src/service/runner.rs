@@ -1,9 +1,9 @@
 //! The task of one service: probes it, publishes its verdict, and requests restarts.
 
-use super::find::Fronts;
-use super::glance::{Glance, Place};
-use super::keeper::{Keeper, Wish};
+use super::find_listener::Fronts;
+use super::passive_check::{Glance, Place};
 use super::probe::{Outcome, asked, probe};
+use super::restart::{Keeper, Wish};
 use super::{Children, ServiceEvent, now};
 use crate::log_events;
 use std::pin::pin;

@@ -23,14 +23,9 @@ pub enum PacketError {
     )]
     NotEthernet(String),
     #[error("{name} is gone or down, so addresses cannot be announced on it; check `ip link`")]
-    Down {
-        name: String,
-    },
+    Down { name: String },
     #[error("packet socket on {name}: {source}")]
-    Kernel {
-        name: String,
-        source: io::Error,
-    },
+    Kernel { name: String, source: io::Error },
 }
 
 #[derive(Debug)]

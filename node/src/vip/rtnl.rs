@@ -47,10 +47,7 @@ pub enum RtnlError {
     )]
     NoIpv6,
     #[error("netlink {doing}: {source}")]
-    Kernel {
-        doing: &'static str,
-        source: io::Error,
-    },
+    Kernel { doing: &'static str, source: io::Error },
 }
 
 /// A network interface.

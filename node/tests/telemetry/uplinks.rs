@@ -157,7 +157,7 @@ fn counters_that_somebody_reset_lose_what_was_before_and_nothing_after() {
         send_frames(uplink, false, |n| super::by_hand(false, n).frame(), COUNT);
         let told = collect(&mut sensors, |sum| parts(sum).1 >= N);
         assert_eq!(parts(&told).1, N);
-        super::strangers::run("nft reset counters netdev");
+        super::tampering::run("nft reset counters netdev");
         send_frames(uplink, false, |n| super::by_hand(false, n).frame(), 100);
         let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
         let (egress, netdev, ..) = parts(&told);

@@ -24,35 +24,35 @@
 //!
 //! Deliberately absent: flood detection, which is in `stead_proto`.
 
-mod counted;
-mod cut;
-mod egress;
-mod kernel_tcp;
-mod knocks;
-mod netdev;
+mod counter_delta;
+mod fallback_levels;
+mod kinds;
+mod local_addresses;
 mod opening;
-mod outliving;
-mod own;
+mod packet_counter;
+mod peer_syn_counter;
+mod pinning;
+mod raw_syn_limit;
 mod reading;
-mod rungs;
-mod sensor;
 mod sketch;
 pub mod sockets;
-mod uplink;
+mod syn_counter_bpf;
+mod syn_counter_nft;
+mod syn_counter_tcp;
 
-pub use cut::ForgedLimit;
-pub use sensor::{Hook, Missing, Sensor};
+pub use kinds::{Hook, Missing, Sensor};
+pub use raw_syn_limit::ForgedLimit;
 pub use sketch::TopDestination;
 
 use crate::log_events;
 use crate::{instance_lock::Seat, sys::now, vip::rtnl::Rtnl};
-use counted::difference;
-use egress::{EgressSensor, chain};
-use kernel_tcp::KernelCounters;
-use netdev::NetdevCounters;
+use counter_delta::difference;
+use packet_counter::UplinkCounters;
 use std::{collections::BTreeSet, net::IpAddr};
 use stead_proto::{telemetry::Sample, time::Instant};
-use uplink::UplinkCounters;
+use syn_counter_bpf::{EgressSensor, chain};
+use syn_counter_nft::NetdevCounters;
+use syn_counter_tcp::KernelCounters;
 
 /// The open sensors of one uplink. Dropping them takes everything out of the kernel.
 #[derive(Debug)]
@@ -73,9 +73,9 @@ pub struct Sensors {
     seat: Option<Seat>,
     /// Whether another agent holds that lock.
     waiting: bool,
-    netdev: Option<(NetdevCounters, netdev::Totals)>,
-    kernel: Option<(KernelCounters, kernel_tcp::Totals)>,
-    uplink: Option<(UplinkCounters, uplink::Totals)>,
+    netdev: Option<(NetdevCounters, syn_counter_nft::Totals)>,
+    kernel: Option<(KernelCounters, syn_counter_tcp::Totals)>,
+    uplink: Option<(UplinkCounters, packet_counter::Totals)>,
     missing: Vec<Missing>,
     /// Whether a retry is worthwhile: the egress sensor has worked on this uplink, or only another agent
     /// blocked it.
@@ -211,7 +211,7 @@ impl Sensors {
     }
 
     fn lost(&mut self, sensor: Sensor, why: String) {
-        let missing = Missing { sensor, why: why.chars().take(sensor::WHY_CHARS_MAX).collect() };
+        let missing = Missing { sensor, why: why.chars().take(kinds::WHY_CHARS_MAX).collect() };
         match self.missing.iter_mut().find(|known| known.sensor == sensor) {
             Some(known) if *known == missing => {}
             Some(known) => *known = missing,

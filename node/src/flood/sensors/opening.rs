@@ -3,8 +3,8 @@
 //! **Invariant.** One reading reports a lost sensor before it is restored.
 
 use super::{
-    Hook, Sensor, Sensors, egress::EgressSensor, kernel_tcp::KernelCounters, netdev::NetdevCounters,
-    uplink::UplinkCounters,
+    Hook, Sensor, Sensors, packet_counter::UplinkCounters, syn_counter_bpf::EgressSensor,
+    syn_counter_nft::NetdevCounters, syn_counter_tcp::KernelCounters,
 };
 use crate::{
     instance_lock::Seat,
@@ -183,7 +183,10 @@ impl Sensors {
         if let Some(egress) = &mut self.egress
             && let Err(why) = egress.follow_members(&self.members)
         {
-            tracing::warn!(why, "cannot count SYNs per peer: a flood from a node of the mesh will not be attributed to it");
+            tracing::warn!(
+                why,
+                "cannot count SYNs per peer: a flood from a node of the mesh will not be attributed to it"
+            );
         }
     }
 

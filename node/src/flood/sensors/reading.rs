@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** What could not be read is `None`, and lost until it is read or opened again; never zero.
 
-use super::{Sensor, Sensors, difference, kernel_tcp, opening::RETRY};
+use super::{Sensor, Sensors, difference, opening::RETRY, syn_counter_tcp};
 use stead_proto::{
     telemetry::{Egress, KernelTcp, Uplink},
     time::{Instant, Span},
@@ -48,7 +48,7 @@ impl Sensors {
         let forwarded = netdev.map_or(0, |[_, forwarded]| forwarded);
         let kernel = match (kernel, self.kernel.as_mut()) {
             (Some(Ok(totals)), Some((_, last))) => {
-                let told = kernel_tcp::since(&totals, last, forwarded);
+                let told = syn_counter_tcp::since(&totals, last, forwarded);
                 *last = totals;
                 self.found(Sensor::Kernel);
                 Some(told)

@@ -125,9 +125,9 @@ impl Guard {
                 guard.seat = Some(seat);
                 guard.stand()
             }
-            Err(taken) => vec![format!(
-                "{taken} already limits {uplink}, so this agent waits: stop one of them"
-            )],
+            Err(taken) => {
+                vec![format!("{taken} already limits {uplink}, so this agent waits: stop one of them")]
+            }
         };
         Ok((guard, shortfalls))
     }

@@ -20,13 +20,9 @@ pub enum CookieNotice {
     /// They were off; the agent switched them on.
     SwitchedOn,
     /// They are off, and the agent may not switch them on.
-    Off {
-        why: String,
-    },
+    Off { why: String },
     /// The setting cannot be read.
-    Unknown {
-        why: String,
-    },
+    Unknown { why: String },
 }
 
 impl fmt::Display for CookieNotice {

@@ -18,12 +18,12 @@
 
 pub mod cookies;
 mod counts;
-mod notice;
-mod offer;
+mod error;
 pub mod proxy;
 pub mod queues;
 pub mod rules;
+mod tcp_options;
 
 pub use crate::sock_diag::{DiagError, Flow};
 pub use counts::{Counts, counts};
-pub use notice::{Notice, ShieldError};
+pub use error::{Notice, ShieldError};

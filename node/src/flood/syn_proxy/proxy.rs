@@ -24,9 +24,9 @@
 
 use super::cookies::Cookies;
 use super::counts::{Counts, counts, packets, places};
-use super::notice::{Notice, ShieldError};
-use super::offer;
+use super::error::{Notice, ShieldError};
 use super::rules::{self, BYPASS_MAX, GRACE, Guarded, Offer, TABLE};
+use super::tcp_options;
 use crate::nft;
 use crate::sock_diag::{Diag, Entry, Flow};
 use rustix::time::{ClockId, clock_gettime};
@@ -53,9 +53,7 @@ pub enum State {
     /// The proxy answers every SYN.
     Raised,
     /// SYNs go to the listeners again; connections that the proxy let in are still translated.
-    Draining {
-        connections: usize,
-    },
+    Draining { connections: usize },
 }
 
 /// The SYN proxy of one host. Use it from one thread of normal priority, in the endpoint's network namespace.
@@ -178,7 +176,7 @@ impl Shield {
         }
         let rules: Vec<_> = guarded
             .iter()
-            .map(|to| Guarded { to: *to, offer: offer::offer(&self.uplink, *to, &known, &mut diag) })
+            .map(|to| Guarded { to: *to, offer: tcp_options::offer(&self.uplink, *to, &known, &mut diag) })
             .collect();
         // More connections may have opened while the listeners were probed.
         let known = connections(&mut diag, &guarded)?;

@@ -6,23 +6,23 @@
 //!
 //! **Invariant.** Every call has a deadline, and no error contains a secret.
 
-mod authorities;
 mod cloudflare;
+mod digitalocean_vultr;
 mod entries;
 mod hetzner;
-mod key;
 mod lexicon;
-mod one_by_one;
+mod name_servers;
+mod preflight;
 mod rfc2136;
 mod route53;
-mod survey;
 mod tiebreaker;
+mod tsig_key;
 mod wire;
 
 pub use crate::api::{Failure, is_safe};
-pub use authorities::{Authorities, Behind};
 pub(crate) use cloudflare::URL as CLOUDFLARE_URL;
-pub use survey::{Findings, inspect, survey};
+pub use name_servers::{Authorities, Behind};
+pub use preflight::{Findings, inspect, survey};
 pub use tiebreaker::swap;
 
 use std::fmt::Debug;
@@ -31,8 +31,8 @@ use std::time::Duration;
 use serde_json::Value;
 use stead_proto::dns::{Dns, MARK_LABEL, Records, TTL_S};
 
+use digitalocean_vultr::OneByOne;
 use lexicon::Lexicon;
-use one_by_one::OneByOne;
 
 /// How long a service may take for one answer.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -81,11 +81,11 @@ pub trait Service: Debug + Send {
 pub fn open(dns: &Dns, host: &str) -> Result<Box<dyn Service>, Failure> {
     match dns.service.as_str() {
         "cloudflare" => Ok(Box::new(cloudflare::Cloudflare::open(dns, host)?)),
-        "digitalocean" => Ok(Box::new(OneByOne::open(&one_by_one::DIGITALOCEAN, dns, host)?)),
+        "digitalocean" => Ok(Box::new(OneByOne::open(&digitalocean_vultr::DIGITALOCEAN, dns, host)?)),
         "hetzner" => Ok(Box::new(hetzner::Hetzner::open(dns, host)?)),
         "rfc2136" => Ok(Box::new(rfc2136::Rfc2136::open(dns, host)?)),
         "route53" => Ok(Box::new(route53::Route53::open(dns, host)?)),
-        "vultr" => Ok(Box::new(OneByOne::open(&one_by_one::VULTR, dns, host)?)),
+        "vultr" => Ok(Box::new(OneByOne::open(&digitalocean_vultr::VULTR, dns, host)?)),
         other => match lexicon_service(other) {
             Some(service) => Ok(Box::new(Lexicon::open(dns, service, host)?)),
             None => Err(Failure::Refused(format!(

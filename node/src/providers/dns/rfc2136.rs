@@ -16,7 +16,7 @@ use domain::tsig::{ClientTransaction, Key, ValidationError};
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
 
 use super::wire::{self, Host, Reply};
-use super::{Failure, Service, WITHIN, key};
+use super::{Failure, Service, WITHIN, tsig_key};
 
 /// The record types that stead manages.
 const KINDS: [Rtype; 3] = [Rtype::A, Rtype::AAAA, Rtype::TXT];
@@ -46,7 +46,7 @@ impl Rfc2136 {
             zone: name(&dns.zone)?,
             host: name(host)?,
             mark: name(&format!("{MARK_LABEL}.{host}"))?,
-            key: key::read(&dns.token_file).map_err(Failure::Refused)?,
+            key: tsig_key::read(&dns.token_file).map_err(Failure::Refused)?,
         })
     }
 
@@ -152,7 +152,9 @@ impl Rfc2136 {
             Err(ValidationError::ServerBadTime { client, server }) => {
                 let seconds = |time: Time48| u64::from(time);
                 let off = seconds(client).abs_diff(seconds(server));
-                return Err(self.refused(&format!("rejects the timestamp: this server's clock is {off} s off")));
+                return Err(
+                    self.refused(&format!("rejects the timestamp: this server's clock is {off} s off"))
+                );
             }
             Err(ValidationError::BadTime) => {
                 return Err(self.refused("has a different time: this server's clock is off"));

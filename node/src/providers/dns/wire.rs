@@ -90,7 +90,11 @@ fn exchange(server: SocketAddr, requests: &[Vec<u8>], within: Duration) -> io::R
     }
     let answer = |request: &Vec<u8>| {
         let of = |reply: &&Reply| is_reply_to(reply, request);
-        replies.iter().find(of).cloned().ok_or_else(|| io::Error::other("the reply does not match the question"))
+        replies
+            .iter()
+            .find(of)
+            .cloned()
+            .ok_or_else(|| io::Error::other("the reply does not match the question"))
     };
     requests.iter().map(answer).collect()
 }

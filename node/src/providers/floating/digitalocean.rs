@@ -52,7 +52,9 @@ impl Provider for DigitalOcean {
         for _ in 0..POLLS_MAX {
             match answer.pointer("/action/status").and_then(Value::as_str) {
                 Some("completed") => return Ok(()),
-                Some("errored") => return Err(Failure::Passing("DigitalOcean failed to move the address".into())),
+                Some("errored") => {
+                    return Err(Failure::Passing("DigitalOcean failed to move the address".into()));
+                }
                 _ => {}
             }
             let Some(id) = answer.pointer("/action/id").and_then(Value::as_u64) else { break };

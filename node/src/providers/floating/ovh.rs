@@ -52,8 +52,7 @@ impl Provider for Ovh {
         let body = json!({ "to": self.server.name });
         let task = api.checked(api.send(Method::POST, &format!("{path}/move"), Some(&body))?)?;
         let task = task.get("taskId").and_then(Value::as_u64);
-        let task =
-            task.ok_or_else(|| Failure::Passing("OVH returned no task ID for the move".into()))?;
+        let task = task.ok_or_else(|| Failure::Passing("OVH returned no task ID for the move".into()))?;
         super::poll("OVH", MOVES_WITHIN, || {
             match text(&api.read(&format!("{path}/task/{task}"))?, "/status") {
                 Some("done") => Ok(true),

@@ -84,7 +84,9 @@ impl Provider for Robot {
         match answer.status {
             // Another move has to end first.
             StatusCode::CONFLICT => Err(Failure::Passing(self.api.says(&answer))),
-            status if status.is_success() => Err(Failure::Passing("Hetzner Robot did not move the address".into())),
+            status if status.is_success() => {
+                Err(Failure::Passing("Hetzner Robot did not move the address".into()))
+            }
             _ => Err(Failure::Refused(self.api.says(&answer))),
         }
     }

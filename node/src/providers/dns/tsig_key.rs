@@ -55,7 +55,8 @@ fn parse(text: &str) -> Result<Key, String> {
             known.map_err(|_| format!("unsupported algorithm {word:?}; create a key for hmac-sha256"))?
         }
     };
-    let name = KeyName::from_str(name).map_err(|error| format!("{name:?} is not a valid key name: {error}"))?;
+    let name =
+        KeyName::from_str(name).map_err(|error| format!("{name:?} is not a valid key name: {error}"))?;
     let secret: Result<Vec<u8>, _> = base64::decode(secret);
     let secret = Zeroizing::new(secret.map_err(|_| "the secret is not valid Base64".to_owned())?);
     Key::new(algorithm, &secret, name, None, None).map_err(|error| error.to_string())

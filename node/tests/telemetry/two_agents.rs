@@ -74,7 +74,7 @@ fn at_clsact_the_second_agent_says_that_the_place_is_taken_and_the_first_goes_on
         assert_eq!(second.hook(), Some(Hook::Clsact));
         assert_eq!(told_by(bench, &mut [&mut second]), [(100, 100)]);
         drop(second);
-        assert_eq!(super::strangers::run("tc filter show dev uplink egress"), "", "nothing is left");
+        assert_eq!(super::tampering::run("tc filter show dev uplink egress"), "", "nothing is left");
     });
 }
 
@@ -102,9 +102,9 @@ fn helper_that_watches() {
 #[test]
 fn the_filter_of_a_killed_agent_is_replaced() {
     bench(|bench| {
-        let filters = || super::strangers::run("tc filter show dev uplink egress");
+        let filters = || super::tampering::run("tc filter show dev uplink egress");
         let helper = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "two::helper_that_watches"])
+            .args(["--exact", "two_agents::helper_that_watches"])
             .env("STEAD_TEST_WATCHES", "1")
             .spawn();
         let helper = Reaped(helper.unwrap());

@@ -9,7 +9,7 @@ use stead_proto::id::ClusterId;
 use stead_proto::plan::Epoch;
 use stead_proto::time::Span;
 
-use super::authorities::Authorities;
+use super::name_servers::Authorities;
 use super::{SERVICES, open};
 
 /// The results of the check, as messages.
@@ -77,13 +77,15 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
         Ok(Some(records)) => {
             found.extend(stranger(&records, servers));
             let is_unknown = |address: &&IpAddr| address.is_ipv6() && !servers.contains(*address);
-            found.extend(records.addresses.iter().find(is_unknown).filter(|_| !servers.is_empty()).map(|address| {
-                format!(
-                    "{host} has the IPv6 address {address}, which the mesh does not know: set `public` \
+            found.extend(records.addresses.iter().find(is_unknown).filter(|_| !servers.is_empty()).map(
+                |address| {
+                    format!(
+                        "{host} has the IPv6 address {address}, which the mesh does not know: set `public` \
                      in agent.toml on each server. Otherwise only the IPv4 address moves, and the IPv6 \
                      address is removed"
-                )
-            }));
+                    )
+                },
+            ));
             found.extend((!records.addresses.is_empty() && records.ttl_s > dns.ttl_s).then(|| {
                 format!(
                     "resolvers may cache the current address of {host} for {} s: for that long after the \

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** Only registered addresses are counted, so a flood from elsewhere uses no memory.
 
-use super::own::{Key, key};
+use super::local_addresses::{Key, key};
 use aya::maps::{HashMap, MapData, MapError};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,7 @@
 //! running: they may be daemons.
 
 use super::process::{GRACE, Group};
-use super::{Children, unit};
+use super::{Children, systemd};
 use crate::log_events;
 use std::time::Duration;
 use stead_proto::id::Name;
@@ -85,7 +85,7 @@ impl Kept {
         let Wish { how, attempt, well_at } = wish;
         let well_for = well_at.map(|at| at.elapsed());
         let starts_since = match how {
-            RestartHow::Unit(unit) => unit::starts_since(unit).await,
+            RestartHow::Unit(unit) => systemd::starts_since(unit).await,
             RestartHow::Command(_) => self.group.as_ref().map(|(_, since)| since.elapsed()),
         };
         if starts_since.is_some_and(|age| age < START_MAX && well_for.is_none_or(|well| age < well)) {
@@ -117,9 +117,13 @@ impl Kept {
     async fn reap(&mut self) {
         let Some((mut group, _)) = self.group.take() else { return };
         match group.reap().await {
-            Ok(status) if status.success() => tracing::debug!(service = %self.service, "the restart command finished"),
+            Ok(status) if status.success() => {
+                tracing::debug!(service = %self.service, "the restart command finished")
+            }
             Ok(status) => tracing::warn!(service = %self.service, %status, "the restart command failed"),
-            Err(error) => tracing::warn!(service = %self.service, %error, "cannot get the exit status of the restart command"),
+            Err(error) => {
+                tracing::warn!(service = %self.service, %error, "cannot get the exit status of the restart command")
+            }
         }
     }
 }

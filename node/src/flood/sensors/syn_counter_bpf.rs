@@ -8,12 +8,11 @@
 //! from zero.
 
 use super::{
-    Hook,
-    cut::{Cut, ForgedLimit},
-    difference,
-    knocks::Knocks,
-    outliving::{Outliving, Place},
-    own::Own,
+    Hook, difference,
+    local_addresses::Own,
+    peer_syn_counter::Knocks,
+    pinning::{Outliving, Place},
+    raw_syn_limit::{Cut, ForgedLimit},
     sketch::{LastSecond, TopDestination, WINDOW_BYTES, Window},
 };
 use crate::sys;
@@ -115,9 +114,9 @@ impl EgressSensor {
         }
         for (side, program) in SIDES {
             let link = attach(&mut sensor.object, &uplink.name, hook, side, program);
-            sensor.links.push(
-                link.map_err(|why| format!("cannot attach the sensor to {} ({why})", uplink.name))?,
-            );
+            sensor
+                .links
+                .push(link.map_err(|why| format!("cannot attach the sensor to {} ({why})", uplink.name))?);
         }
         sensor.last = sensor.totals().map_err(|error| chain(&error))?;
         Ok(sensor)

@@ -2,9 +2,9 @@
 //!
 //! Read from `/proc/net/dev`, because `/sys/class/net` shows the namespace that mounted it.
 //!
-//! **Invariant.** As for [`super::kernel_tcp`]: opened once, inside the namespace.
+//! **Invariant.** As for [`super::syn_counter_tcp`]: opened once, inside the namespace.
 
-use super::kernel_tcp::append;
+use super::syn_counter_tcp::append;
 use std::{fs::File, io};
 
 /// Packets received and sent.

@@ -9,7 +9,7 @@
 //! forwarded.
 //!
 //! **Invariant.** Both counters exist or neither is used: otherwise a container's SYNs would look forged. No
-//! other table is touched. nft misses SYNs behind VLAN tags written by a packet socket; [`super::egress`]
+//! other table is touched. nft misses SYNs behind VLAN tags written by a packet socket; [`super::syn_counter_bpf`]
 //! counts them.
 
 use crate::{

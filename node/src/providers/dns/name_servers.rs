@@ -161,7 +161,11 @@ fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<Authorities, 
         (name, found)
     };
     let servers: BTreeMap<_, _> = names.take(SERVERS_MAX).map(with_addresses).collect();
-    if servers.is_empty() { Err(format!("{server} has no NS records for this zone")) } else { Ok(Authorities(servers)) }
+    if servers.is_empty() {
+        Err(format!("{server} has no NS records for this zone"))
+    } else {
+        Ok(Authorities(servers))
+    }
 }
 
 /// What a server returns at the first of its addresses that answers.
