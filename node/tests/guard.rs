@@ -73,8 +73,8 @@ impl Peer {
     }
 
     fn syns(&self) -> u64 {
-        let said = self.sh("nft list counter netdev ear syn");
-        said.split_whitespace().skip_while(|word| *word != "packets").nth(1).unwrap().parse().unwrap()
+        let output = self.sh("nft list counter netdev ear syn");
+        output.split_whitespace().skip_while(|word| *word != "packets").nth(1).unwrap().parse().unwrap()
     }
 
     /// How many SYNs arrive while `send` runs.
@@ -248,7 +248,7 @@ fn flood(way: Way, index: u32) {
 }
 
 #[test]
-fn each_way_of_sending_passes_with_a_licence_and_trickles_without() {
+fn each_way_of_sending_passes_until_it_is_throttled() {
     on_a_wire(|peer, index| {
         for way in [Way::Connect, Way::Raw, Way::Packet, Way::Bypass, Way::Disguised, Way::Tagged] {
             let policy = GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() };
@@ -293,7 +293,7 @@ fn what_happens_several_times_a_second_costs_microseconds() {
 }
 
 #[test]
-fn another_policy_loses_neither_counts_nor_licence_nor_throttle() {
+fn a_new_policy_keeps_counts_timer_and_throttle() {
     on_a_wire(|peer, index| {
         let mut guard = open(index, GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() });
         guard.renew().unwrap();
@@ -330,7 +330,7 @@ fn without_the_netdev_hook_the_output_hook_limits_what_passes_it() {
 }
 
 #[test]
-fn without_nft_there_is_no_limit_and_that_is_said_with_what_to_do() {
+fn missing_nft_is_reported_with_a_remedy() {
     on_a_wire(|_, index| {
         // SAFETY: this thread gets file systems of its own; the strings outlive the calls.
         unsafe {
@@ -344,8 +344,8 @@ fn without_nft_there_is_no_limit_and_that_is_said_with_what_to_do() {
         }
         let (mut guard, shortfalls) = Guard::open("up0", index, GuardPolicy::default()).unwrap();
         assert_eq!(guard.rung(), Rung::None);
-        let said = shortfalls.join("; ");
-        assert!(said.contains("install the package nftables"), "{said}");
+        let output = shortfalls.join("; ");
+        assert!(output.contains("install the package nftables"), "{output}");
         assert!(Rung::None.cost().contains("nothing limits"), "the consequence is stated");
         guard.renew().unwrap();
         assert_eq!(guard.verify().unwrap(), Found::Intact);
@@ -381,7 +381,7 @@ fn a_quarantined_host_reaches_only_its_friends_and_an_allowed_destination_has_it
 }
 
 #[test]
-fn a_second_agent_takes_over_and_a_stranger_who_deletes_is_found_out() {
+fn a_second_agent_takes_over_and_repairs_tampering() {
     on_a_wire(|peer, index| {
         sh("nft add table netdev foreign && nft add counter netdev foreign mine");
         let mut first = open(index, GuardPolicy::default());
@@ -396,17 +396,17 @@ fn a_second_agent_takes_over_and_a_stranger_who_deletes_is_found_out() {
         assert_eq!(second.verify().unwrap(), Found::Intact);
         sh("nft add rule netdev foreign nothing 2>/dev/null || nft add chain netdev foreign nothing");
         assert_eq!(second.verify().unwrap(), Found::Intact, "changes to other tables are ignored");
-        for meddling in [
+        for tampering in [
             format!("flush chain netdev stead_guard_{index} syn"),
             format!("delete table netdev stead_guard_{index}"),
             format!("'add element netdev stead_guard_{index} licence {{ {index} }}'"),
             format!("'delete element netdev stead_guard_{index} throttle {{ {index} }}'"),
             format!("'add element netdev stead_guard_{index} friends4 {{ 10.78.0.2 }}'"),
         ] {
-            sh(&format!("nft {meddling}"));
-            assert_eq!(second.verify().unwrap(), Found::Restored, "{meddling}");
+            sh(&format!("nft {tampering}"));
+            assert_eq!(second.verify().unwrap(), Found::Restored, "{tampering}");
             assert!(second.is_throttled());
-            assert!((1..=TRICKLE_MAX).contains(&peer.count(|| flood(Way::Raw, index))), "{meddling}");
+            assert!((1..=TRICKLE_MAX).contains(&peer.count(|| flood(Way::Raw, index))), "{tampering}");
         }
         assert_eq!(second.verify().unwrap(), Found::Intact);
         assert!((1..=TRICKLE_MAX).contains(&peer.count(|| flood(Way::Raw, index))));
@@ -465,9 +465,9 @@ fn a_killed_agent_leaves_the_limit_while_the_site_goes_on() {
                             .unwrap();
                     stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
                     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
-                    let mut said = String::new();
-                    stream.read_to_string(&mut said).unwrap();
-                    assert!(said.ends_with("here"));
+                    let mut output = String::new();
+                    stream.read_to_string(&mut output).unwrap();
+                    assert!(output.ends_with("here"));
                     visits.fetch_add(1, Ordering::Relaxed);
                     thread::sleep(Duration::from_millis(10));
                 }

@@ -24,8 +24,8 @@ const VIP: &str = "192.0.2.10";
 const VIP6: &str = "2001:db8::10";
 /// The visitors' source. Connections from the endpoint's own address count as probes and reach the
 /// application.
-const STRANGER: &str = "192.0.2.1";
-const STRANGER6: &str = "2001:db8::1";
+const VISITOR: &str = "192.0.2.1";
+const VISITOR6: &str = "2001:db8::1";
 const GET: &str = "GET /shop?x=1 HTTP/1.1\r\nHost: example.org\r\n\r\n";
 /// A generous timeout.
 const SOON: Duration = Duration::from_secs(3);
@@ -51,10 +51,10 @@ fn in_new_network<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'sta
     let thread = std::thread::spawn(move || {
         unshare_network();
         ip(&["link", "set", "lo", "up"]);
-        for address in [VIP, STRANGER] {
+        for address in [VIP, VISITOR] {
             ip(&["address", "add", &format!("{address}/32"), "dev", "lo"]);
         }
-        for address in [VIP6, STRANGER6] {
+        for address in [VIP6, VISITOR6] {
             ip(&["address", "add", &format!("{address}/128"), "dev", "lo", "nodad"]);
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -104,10 +104,10 @@ async fn ask(address: &str, port: u16, request: &str) -> std::io::Result<String>
 }
 
 async fn connect(address: &str, port: u16) -> std::io::Result<TcpStream> {
-    let (to, from) = (at(address, port), |stranger| at(stranger, 0));
+    let (to, from) = (at(address, port), |source| at(source, 0));
     let (socket, from) = match to {
-        SocketAddr::V4(_) => (TcpSocket::new_v4()?, from(STRANGER)),
-        SocketAddr::V6(_) => (TcpSocket::new_v6()?, from(STRANGER6)),
+        SocketAddr::V4(_) => (TcpSocket::new_v4()?, from(VISITOR)),
+        SocketAddr::V6(_) => (TcpSocket::new_v6()?, from(VISITOR6)),
     };
     socket.bind(from)?;
     socket.connect(to).await
@@ -211,7 +211,7 @@ fn two_pages_for_two_addresses_stand_side_by_side() {
 }
 
 #[test]
-fn a_restarted_application_takes_its_port_back_while_the_page_stands() {
+fn a_restarted_application_can_bind_its_port_while_the_page_is_up() {
     in_own_network(|| async {
         let holding = hold(VIP, &[80]).await;
         for _ in 0..20 {
@@ -225,7 +225,7 @@ fn a_restarted_application_takes_its_port_back_while_the_page_stands() {
 }
 
 #[test]
-fn tls_ports_are_closed_while_the_page_stands() {
+fn tls_ports_are_closed_while_the_page_is_up() {
     in_own_network(|| async {
         let application = hung_application(443).await;
         let holding = hold(VIP, &[80, 443]).await;
@@ -310,7 +310,7 @@ fn three_hundred_slow_clients_leave_room_for_an_honest_one() {
 }
 
 #[test]
-fn stop_hangs_up_on_whoever_is_connected() {
+fn stop_closes_open_connections() {
     in_own_network(|| async {
         let holding = hold(VIP, &[80]).await;
         let mut idle = connect(VIP, 80).await.unwrap();
@@ -385,7 +385,7 @@ const PUBLISHED: &str = "
 ";
 
 #[test]
-fn who_would_be_forwarded_to_a_container_gets_the_page_and_the_container_back() {
+fn the_page_overrides_container_forwarding_until_it_stops() {
     bench_with(&["nft"], |bench| {
         bench.hold_addresses();
         assert!(Command::new("nft").arg(PUBLISHED).status().unwrap().success());

@@ -244,7 +244,7 @@ fn a_late_expiry_is_taken_back_by_an_earlier_one() {
 }
 
 #[test]
-fn the_nft_rung_closes_within_its_slack() {
+fn the_nft_gate_closes_within_its_slack() {
     bench_with(&["nft"], |bench| {
         bench.hold_addresses();
         let mut gate = gate_on(bench, Rung::Nft);
@@ -272,7 +272,7 @@ fn the_nft_rung_closes_within_its_slack() {
 }
 
 #[test]
-fn the_lifetime_rung_silences_the_address_by_itself() {
+fn the_lifetime_gate_closes_by_itself() {
     bench(|bench| {
         let mut gate = gate_on(bench, Rung::Lifetime);
         let mut vip = Vip::open().unwrap();
@@ -401,7 +401,7 @@ fn a_restarted_agent_finds_an_unexpired_lease_open_and_traffic_never_stops() {
 
 /// The pins of the first gate are out of reach: another BPF file system hides them.
 #[test]
-fn a_gate_that_nobody_can_open_any_more_is_overruled() {
+fn an_orphaned_gate_is_overruled() {
     bench(|bench| {
         bench.hold_addresses();
         let directory = tempfile::tempdir().unwrap();
@@ -423,7 +423,7 @@ fn a_gate_that_nobody_can_open_any_more_is_overruled() {
 }
 
 #[test]
-fn a_closed_address_stays_closed_across_restarts_and_changes_of_rung() {
+fn a_closed_address_stays_closed_across_restarts_and_level_changes() {
     bench_with(&["nft"], |bench| {
         bench.hold_addresses();
         drop(gate_on(bench, Rung::Tcx));
@@ -502,7 +502,7 @@ fn uninstalling_leaves_nothing_behind() {
 }
 
 #[test]
-fn what_cannot_be_had_is_said_with_reason_and_cost() {
+fn unavailable_levels_are_reported_with_reason_and_cost() {
     bench_with(&["nft"], |bench| {
         use rustix::mount::{MountFlags, mount, mount_bind};
         // No BPF file system, and no place to mount one.
@@ -529,7 +529,7 @@ fn what_cannot_be_had_is_said_with_reason_and_cost() {
 }
 
 #[test]
-fn the_gate_has_room_for_so_many_addresses_and_says_when_it_is_full() {
+fn a_full_gate_rejects_more_addresses() {
     bench(|bench| {
         let mut gate = gate_on(bench, Rung::Tcx);
         let nth = |n: u8| IpAddr::V4(Ipv4Addr::new(10, 78, 0, n));
@@ -544,7 +544,7 @@ fn the_gate_has_room_for_so_many_addresses_and_says_when_it_is_full() {
 }
 
 #[test]
-fn a_gate_that_would_vanish_with_the_agent_is_not_called_one() {
+fn bpf_is_not_used_if_its_pins_would_vanish_with_the_agent() {
     bench_with(&["nft"], |bench| {
         // Like a unit with a private mount namespace, on a host without a mounted BPF file system.
         rustix::mount::unmount("/sys/fs/bpf", rustix::mount::UnmountFlags::empty()).unwrap();
@@ -555,7 +555,7 @@ fn a_gate_that_would_vanish_with_the_agent_is_not_called_one() {
 }
 
 #[test]
-fn without_privileges_every_better_rung_is_a_shortfall() {
+fn without_privileges_the_bpf_levels_are_unavailable() {
     bench(|bench| {
         use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
         let none = CapabilitySet::empty();

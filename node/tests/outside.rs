@@ -121,7 +121,7 @@ async fn saying(bytes: Vec<u8>) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn whoever_says_nothing_or_too_much_shows_nothing_within_the_deadline() {
+async fn a_silent_or_endless_server_yields_no_key_within_the_deadline() {
     let begun = tokio::time::Instant::now();
     for bytes in [
         Vec::new(),
@@ -162,7 +162,7 @@ async fn only_a_whole_status_line_can_be_the_wrong_answer() {
 }
 
 #[tokio::test]
-async fn a_closed_port_is_told_from_one_that_says_nothing() {
+async fn a_closed_port_is_distinguished_from_a_silent_one() {
     let nobody = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
     let certificate = Question::Certificate { name: "www.example.org".into() };
     assert_eq!(front(nobody, Question::Open).await, Front::Closed);

@@ -266,7 +266,7 @@ async fn a_dead_application_is_noticed_within_150_ms() {
 }
 
 #[tokio::test]
-async fn an_application_that_is_well_is_asked_every_two_seconds_and_one_that_is_ill_at_once() {
+async fn a_healthy_application_is_probed_every_two_seconds_and_a_failing_one_at_once() {
     let application = Application::anywhere().await;
     let (services, mut events) = run(vec![http("web", application.port())]).await;
     until(&mut events, "web", "healthy").await;
@@ -282,7 +282,7 @@ async fn an_application_that_is_well_is_asked_every_two_seconds_and_one_that_is_
 }
 
 #[tokio::test]
-async fn the_reason_that_is_told_is_the_present_one_with_what_was_asked() {
+async fn the_reported_reason_is_current_and_names_the_target() {
     let port = free_port();
     let (services, mut events) = run(vec![http("web", port)]).await;
     let first = until(&mut events, "web", "down").await.reason().unwrap();
@@ -317,7 +317,7 @@ async fn an_application_on_any_address_of_this_machine_alone_is_found() {
 }
 
 #[tokio::test]
-async fn an_application_with_a_certificate_of_its_own_making_can_be_checked() {
+async fn an_application_with_an_untrusted_certificate_can_be_checked() {
     const KEY: &[u8] = include_bytes!("../src/outside/certificates/server.key.der");
     const CERTIFICATE: &[u8] = include_bytes!("../src/outside/certificates/expired.der");
     let provider = stead_node::ciphers::provider();
@@ -440,7 +440,7 @@ async fn a_pause_shorter_than_two_timeouts_raises_no_alarm() {
 }
 
 #[tokio::test]
-async fn a_killed_child_is_brought_back_and_never_sooner_than_its_backoff() {
+async fn a_killed_child_is_restarted_after_its_backoff() {
     let web = WebServer::new().await;
     let (services, mut events) = run(vec![web.service()]).await;
     until(&mut events, "web", "healthy").await;
@@ -496,7 +496,7 @@ async fn children_are_left_running_unless_stopping_is_asked_for() {
 }
 
 #[tokio::test]
-async fn an_ailing_service_that_hangs_on_is_down_at_the_moment_when_the_patience_ends() {
+async fn a_hung_service_is_down_exactly_at_its_restart_deadline() {
     let application = Application::anywhere().await;
     let mut service = with_restart(http("web", application.port()), &["/bin/true"]);
     service.restart.as_mut().unwrap().patience_ms = 150;

@@ -136,21 +136,25 @@ fn visitors_are_served_beside_a_flood() {
     site_alone(|bench| {
         for ipv6 in [false, true] {
             let family = if ipv6 { "IPv6" } else { "IPv4" };
-            let told = |what: &str, met: &Goodput, sent: u64| {
-                println!("GOODPUT {family}, {what:32} {} | {sent} SYNs in {:?}", met.told(), met.lasted);
+            let report = |what: &str, results: &Goodput, sent: u64| {
+                println!(
+                    "GOODPUT {family}, {what:32} {} | {sent} SYNs in {:?}",
+                    results.report(),
+                    results.lasted
+                );
             };
             let calm = visited(bench, ipv6);
-            told("no flood", &calm, 0);
+            report("no flood", &calm, 0);
 
             sysctl("ipv4/tcp_syncookies", "0");
             let flood = Flood::start(bench, ipv6, PORT);
             let lost = visited(bench, ipv6);
-            told("flood, cookies off, backlog 128", &lost, flood.stop());
+            report("flood, cookies off, backlog 128", &lost, flood.stop());
 
             sysctl("ipv4/tcp_syncookies", "1");
             let flood = Flood::start(bench, ipv6, PORT);
             let cookies = visited(bench, ipv6);
-            told("flood, cookies", &cookies, flood.stop());
+            report("flood, cookies", &cookies, flood.stop());
 
             let mut shield = open();
             let flood = Flood::start(bench, ipv6, PORT);
@@ -159,7 +163,7 @@ fn visitors_are_served_beside_a_flood() {
             let shielded = visited(bench, ipv6);
             let sent = flood.stop();
             let Counts { syns, handshakes, .. } = counts().unwrap();
-            told("flood, SYN proxy on", &shielded, sent);
+            report("flood, SYN proxy on", &shielded, sent);
             println!(
                 "{} SYNs and {} handshakes at the proxy",
                 syns - before.syns,
@@ -172,8 +176,8 @@ fn visitors_are_served_beside_a_flood() {
             shield.lower().unwrap();
             tend_until(&mut shield, State::Lowered);
 
-            for met in [&calm, &cookies, &shielded] {
-                assert_eq!(met.failures, [""; 0]);
+            for results in [&calm, &cookies, &shielded] {
+                assert_eq!(results.failures, [""; 0]);
             }
             assert!(lost.per_second() < calm.per_second() / 10.0, "the flood had an effect");
             assert!(shielded.per_second() > calm.per_second() / 4.0, "the SYN proxy helps");

@@ -34,7 +34,7 @@ use stead_proto::telemetry::{BySource, Egress, KernelTcp, Sample, Uplink};
 const COUNT: u16 = 500;
 const N: u64 = 500;
 /// The kernel's background packets (neighbour discovery, listener reports).
-const CHATTER_MAX: u64 = 30;
+const BACKGROUND_MAX: u64 = 30;
 /// Background packets between the readings of two sensors.
 const BETWEEN_MAX: u64 = 3;
 
@@ -119,12 +119,12 @@ impl Row {
         let heard_before = received_by_peer(bench);
         send();
         let seen = self.syn.sum();
-        let told = collect(sensors, |sum| {
+        let counted = collect(sensors, |sum| {
             let (egress, netdev, _, uplink) = parts(sum);
             let answered = egress.rst_matched + egress.syn_ack_matched;
             egress.syn.sum() >= seen && netdev >= self.netdev && uplink.sent >= N && answered >= seen
         });
-        let (egress, netdev, kernel, uplink) = parts(&told);
+        let (egress, netdev, kernel, uplink) = parts(&counted);
         let heard = received_by_peer(bench) - heard_before;
         println!(
             "MATRIX {:44} opens {:3} | netdev {:3} | tc: tcp {:3} raw {:3} packet {:3} forwarded {:3} payload {:3} \
@@ -150,7 +150,7 @@ impl Row {
         assert_eq!(egress.syn_with_payload, self.with_payload, "{what}: with payload");
         assert_eq!((egress.syn_foreign, egress.syn_again), (0, 0), "{what}");
         assert_eq!(egress.rst_matched, seen, "{what}: each was refused by the peer");
-        assert!((N..=N + CHATTER_MAX).contains(&uplink.sent), "{what}: the uplink sent {}", uplink.sent);
+        assert!((N..=N + BACKGROUND_MAX).contains(&uplink.sent), "{what}: the uplink sent {}", uplink.sent);
         assert!(heard >= N, "{what}: the peer heard {heard}");
         let identity =
             netdev.saturating_sub(kernel.active_opens + kernel.syn_retransmits + kernel.forwarded_syn);
@@ -184,12 +184,12 @@ fn peer(ipv6: bool) -> IpAddr {
     if ipv6 { PEER6.into() } else { PEER4.into() }
 }
 
-fn by_hand(ipv6: bool, number: u16) -> Syn {
+fn raw_syn(ipv6: bool, number: u16) -> Syn {
     Syn::new(ipv6, 20_000 + number)
 }
 
 #[test]
-fn every_way_to_send_leaves_its_own_pattern_of_zeros() {
+fn each_way_of_sending_is_counted_by_the_expected_sensors() {
     for hook in [Hook::Tcx, Hook::Clsact] {
         bench(move |bench| {
             let (mut sensors, missing) = Sensors::open_at("uplink", hook);
@@ -207,30 +207,30 @@ fn every_way_to_send_leaves_its_own_pattern_of_zeros() {
                 let row = Row::new("raw", ipv6);
                 let row = Row { syn: BySource { raw: N, ..row.syn }, ..row };
                 row.check(bench, &mut sensors, || {
-                    send_raw(|n| (peer(ipv6), by_hand(ipv6, n).packet()), COUNT);
+                    send_raw(|n| (peer(ipv6), raw_syn(ipv6, n).packet()), COUNT);
                 });
 
                 let row = Row::new("raw with payload", ipv6);
                 let row = Row { syn: BySource { raw: N, ..row.syn }, with_payload: N, ..row };
                 row.check(bench, &mut sensors, || {
-                    let loaded = |n| Syn { payload: vec![7; 896], ..by_hand(ipv6, 1_000 + n) };
+                    let loaded = |n| Syn { payload: vec![7; 896], ..raw_syn(ipv6, 1_000 + n) };
                     send_raw(|n| (peer(ipv6), loaded(n).packet()), COUNT);
                 });
 
                 let row = Row::new("AF_PACKET", ipv6);
                 let row = Row { syn: BySource { packet: N, ..row.syn }, ..row };
                 row.check(bench, &mut sensors, || {
-                    send_frames(uplink, false, |n| by_hand(ipv6, 2_000 + n).frame(), COUNT);
+                    send_frames(uplink, false, |n| raw_syn(ipv6, 2_000 + n).frame(), COUNT);
                 });
 
                 let row = Row::new("AF_PACKET with PACKET_QDISC_BYPASS", ipv6);
                 row.check(bench, &mut sensors, || {
-                    send_frames(uplink, true, |n| by_hand(ipv6, 3_000 + n).frame(), COUNT);
+                    send_frames(uplink, true, |n| raw_syn(ipv6, 3_000 + n).frame(), COUNT);
                 });
 
                 let row = Row { netdev: 0, ..Row::new("AF_XDP", ipv6) };
                 row.check(bench, &mut sensors, || {
-                    (0..COUNT).for_each(|n| around_all.send(&by_hand(ipv6, 4_000 + n).frame()));
+                    (0..COUNT).for_each(|n| around_all.send(&raw_syn(ipv6, 4_000 + n).frame()));
                 });
             }
         });
@@ -261,9 +261,9 @@ fn vlan_tags_hide_nothing_from_tc() {
             for tags in [&[0x8100][..], &[0x88a8, 0x8100]] {
                 let uplink = bench.uplink.ifindex;
                 sensors.read();
-                send_frames(uplink, false, |n| tagged(tags, &by_hand(ipv6, n).frame()), COUNT);
-                let told = collect(&mut sensors, |sum| parts(sum).0.syn.sum() >= N);
-                let (egress, netdev, _, _) = parts(&told);
+                send_frames(uplink, false, |n| tagged(tags, &raw_syn(ipv6, n).frame()), COUNT);
+                let counted = collect(&mut sensors, |sum| parts(sum).0.syn.sum() >= N);
+                let (egress, netdev, _, _) = parts(&counted);
                 println!("MATRIX AF_PACKET, {} VLAN tags: tc {:?} netdev {netdev}", tags.len(), egress.syn);
                 assert_eq!(egress.syn, BySource { packet: N, ..BySource::default() });
                 // A limitation documented in syn_counter_nft.rs; update that if nft changes.
@@ -282,8 +282,8 @@ fn answers_are_matched_and_our_own_answers_are_not_connections() {
             let to = listener.unwrap();
             sensors.read();
             senders::connect(to.local_addr().unwrap(), 100);
-            let told = collect(&mut sensors, |sum| parts(sum).0.syn_ack_matched >= 100);
-            let (egress, ..) = parts(&told);
+            let counted = collect(&mut sensors, |sum| parts(sum).0.syn_ack_matched >= 100);
+            let (egress, ..) = parts(&counted);
             assert_eq!((egress.syn.tcp, egress.syn_ack_matched, egress.rst_matched), (100, 100, 0));
         }
         // Inbound connections, each answered by a SYN-ACK of ours, and refused ones, answered by a RST.
@@ -295,9 +295,9 @@ fn answers_are_matched_and_our_own_answers_are_not_connections() {
                 senders::connect(to, 100);
                 senders::connect(SocketAddr::new(address, CLOSED), 100);
             });
-            let told = collect(&mut sensors, |sum| parts(sum).3.received >= 200);
-            let (egress, netdev, kernel, _) = parts(&told);
-            assert_eq!(told.inbound_syn, Some(200));
+            let counted = collect(&mut sensors, |sum| parts(sum).3.received >= 200);
+            let (egress, netdev, kernel, _) = parts(&counted);
+            assert_eq!(counted.inbound_syn, Some(200));
             assert_eq!((egress.syn.sum(), netdev, kernel.active_opens), (0, 0, 0));
             assert_eq!((egress.syn_ack_matched, egress.rst_matched), (0, 0));
         }
@@ -309,24 +309,24 @@ fn connections_from_other_servers_of_the_mesh_are_counted_by_server() {
     bench(|bench| {
         let mut sensors = open();
         // A refused connection has arrived when it ends.
-        let knock = |to: IpAddr| bench.at_peer(|| senders::connect(SocketAddr::new(to, CLOSED), 100));
+        let connect_to = |to: IpAddr| bench.at_peer(|| senders::connect(SocketAddr::new(to, CLOSED), 100));
         let all: BTreeSet<IpAddr> = [PEER4.into(), PEER6.into(), "192.0.2.77".parse().unwrap()].into();
         sensors.follow_members(all);
         assert_eq!(sensors.loudest_member(), None);
         for (from, to) in [(IpAddr::V4(PEER4), IpAddr::V4(HERE4)), (PEER6.into(), HERE6.into())] {
-            knock(to);
+            connect_to(to);
             let loudest = sensors.loudest_member();
             assert!(loudest.is_some_and(|(address, rate)| address == from && rate > 0), "{loudest:?}");
             assert_eq!(sensors.loudest_member(), None, "each SYN is reported once");
         }
         sensors.follow_members(BTreeSet::new());
-        knock(HERE4.into());
+        connect_to(HERE4.into());
         assert_eq!(sensors.loudest_member(), None, "an unknown host");
     });
 }
 
 #[test]
-fn a_repeated_syn_is_told_from_a_flood_that_repeats_itself() {
+fn retransmissions_are_distinguished_from_a_flood_of_identical_syns() {
     bench(|_| {
         let mut sensors = open();
         // No host has these addresses, but the frames go to the peer.
@@ -334,60 +334,60 @@ fn a_repeated_syn_is_told_from_a_flood_that_repeats_itself() {
         ip("neigh replace fd77::99 lladdr 02:00:00:00:00:02 dev uplink nud permanent");
         let mut waiting = senders::ask_in_vain("10.77.0.99:9".parse().unwrap(), 30);
         waiting.extend(senders::ask_in_vain("[fd77::99]:9".parse().unwrap(), 30));
-        let told = collect(&mut sensors, |sum| parts(sum).2.syn_retransmits >= 60);
+        let counted = collect(&mut sensors, |sum| parts(sum).2.syn_retransmits >= 60);
         drop(waiting);
-        let (egress, netdev, kernel, _) = parts(&told);
+        let (egress, netdev, kernel, _) = parts(&counted);
         assert_eq!((egress.syn.tcp, egress.syn_again), (120, 60));
         assert_eq!(egress.syn_again, kernel.syn_retransmits);
         assert_eq!(netdev - kernel.active_opens - kernel.syn_retransmits, 0, "the estimate without BPF");
 
         // An identical raw SYN counts as a retransmission only as often as a kernel would retry.
         let to: IpAddr = "10.77.0.99".parse().unwrap();
-        send_raw(|_| (to, Syn { to, ..by_hand(false, 1) }.packet()), 100);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 100);
-        assert_eq!(parts(&told).0.syn_again, 10);
+        send_raw(|_| (to, Syn { to, ..raw_syn(false, 1) }.packet()), 100);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 100);
+        assert_eq!(parts(&counted).0.syn_again, 10);
         // The same ports with another sequence number: each one is a SYN of its own.
-        send_raw(|n| (to, Syn { to, sequence: n.into(), ..by_hand(false, 2) }.packet()), 100);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 100);
-        assert_eq!(parts(&told).0.syn_again, 0);
+        send_raw(|n| (to, Syn { to, sequence: n.into(), ..raw_syn(false, 2) }.packet()), 100);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 100);
+        assert_eq!(parts(&counted).0.syn_again, 0);
     });
 }
 
 #[test]
-fn a_foreign_source_is_told_and_an_address_of_this_moment_is_not_foreign() {
+fn spoofed_sources_are_counted_but_new_local_addresses_are_not() {
     bench(|_| {
         let mut sensors = open();
         let from = |n: u16| IpAddr::V4(Ipv4Addr::from(0x0a4d_0000 + 0x8000 + u32::from(n)));
-        send_raw(|n| (PEER4.into(), Syn { from: from(n), ..by_hand(false, n) }.packet()), COUNT);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= N);
-        assert_eq!((parts(&told).0.syn.raw, parts(&told).0.syn_foreign), (N, N));
+        send_raw(|n| (PEER4.into(), Syn { from: from(n), ..raw_syn(false, n) }.packet()), COUNT);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= N);
+        assert_eq!((parts(&counted).0.syn.raw, parts(&counted).0.syn_foreign), (N, N));
 
         ip("addr add 10.77.0.50/24 dev uplink");
         ip("addr add fd77::50/64 dev uplink nodad");
         for (from, ipv6) in [("10.77.0.50", false), ("fd77::50", true)] {
             let from: IpAddr = from.parse().unwrap();
-            send_raw(|n| (peer(ipv6), Syn { from, ..by_hand(ipv6, n) }.packet()), 100);
+            send_raw(|n| (peer(ipv6), Syn { from, ..raw_syn(ipv6, n) }.packet()), 100);
         }
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 200);
-        assert_eq!((parts(&told).0.syn.raw, parts(&told).0.syn_foreign), (200, 0));
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 200);
+        assert_eq!((parts(&counted).0.syn.raw, parts(&counted).0.syn_foreign), (200, 0));
         // A local route makes a whole network ours.
         ip("route add local 10.90.0.0/24 dev lo");
         let waiting =
             senders::ask_from(Ipv4Addr::new(10, 90, 0, 5).into(), SocketAddr::new(PEER4.into(), CLOSED), 50);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.tcp >= 50);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.tcp >= 50);
         drop(waiting);
-        assert_eq!((parts(&told).0.syn.tcp, parts(&told).0.syn_foreign), (50, 0));
+        assert_eq!((parts(&counted).0.syn.tcp, parts(&counted).0.syn_foreign), (50, 0));
         // A removed address stays local for packets in flight.
         ip("addr del 10.77.0.50/24 dev uplink");
         let from: IpAddr = "10.77.0.50".parse().unwrap();
-        send_raw(|n| (PEER4.into(), Syn { from, ..by_hand(false, n) }.packet()), 100);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 100);
-        assert_eq!(parts(&told).0.syn_foreign, 0);
+        send_raw(|n| (PEER4.into(), Syn { from, ..raw_syn(false, n) }.packet()), 100);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.raw >= 100);
+        assert_eq!(parts(&counted).0.syn_foreign, 0);
     });
 }
 
 #[test]
-fn destinations_and_the_most_frequent_one_are_told() {
+fn destinations_and_the_most_frequent_one_are_reported() {
     bench(|_| {
         let mut sensors = open();
         ip("route add 198.18.0.0/15 via 10.77.0.2");
@@ -398,9 +398,9 @@ fn destinations_and_the_most_frequent_one_are_told() {
                 Ipv4Addr::from(0xc613_0000 + u32::from(n))
             })
         };
-        send_raw(|n| (to(n), Syn { to: to(n), ..by_hand(false, n) }.packet()), 1_000);
-        let told = sensors.read();
-        let egress = told.egress.unwrap();
+        send_raw(|n| (to(n), Syn { to: to(n), ..raw_syn(false, n) }.packet()), 1_000);
+        let counted = sensors.read();
+        let egress = counted.egress.unwrap();
         assert_eq!(egress.syn.raw, 1_000);
         let (distinct, share) = (egress.destinations, egress.top_per_mille);
         println!("FIGURE 751 destinations estimated as {distinct}; a share of 250 ‰ as {share} ‰");
@@ -411,35 +411,35 @@ fn destinations_and_the_most_frequent_one_are_told() {
 }
 
 #[test]
-fn what_forges_other_packets_is_counted_apart() {
+fn other_raw_packets_are_counted_separately() {
     bench(|bench| {
         let mut sensors = open();
         let uplink = bench.uplink.ifindex;
         let packet = |protocol| ip_packet(HERE4.into(), PEER4.into(), protocol, &[0; 40]);
-        for (protocol, counted) in [(17, 100), (47, 100), (1, 0), (112, 0), (6, 0)] {
+        for (protocol, expected) in [(17, 100), (47, 100), (1, 0), (112, 0), (6, 0)] {
             sensors.read();
             send_raw(|_| (PEER4.into(), packet(protocol)), 50);
             send_frames(uplink, false, |_| ethernet(PEER4.into(), &packet(protocol)), 50);
-            let told = collect(&mut sensors, |sum| parts(sum).3.sent >= 100);
-            assert_eq!(parts(&told).0.raw_other, counted, "protocol {protocol}");
-            assert_eq!(parts(&told).0.syn.sum(), 0, "protocol {protocol}");
+            let counted = collect(&mut sensors, |sum| parts(sum).3.sent >= 100);
+            assert_eq!(parts(&counted).0.raw_other, expected, "protocol {protocol}");
+            assert_eq!(parts(&counted).0.syn.sum(), 0, "protocol {protocol}");
         }
         // Ordinary UDP is not counted.
         let socket = std::net::UdpSocket::bind((HERE4, 0)).unwrap();
         (0..100).for_each(|_| drop(socket.send_to(b"x", (PEER4, 9))));
-        let told = collect(&mut sensors, |sum| parts(sum).3.sent >= 100);
-        assert_eq!(parts(&told).0.raw_other, 0);
+        let counted = collect(&mut sensors, |sum| parts(sum).3.sent >= 100);
+        assert_eq!(parts(&counted).0.raw_other, 0);
     });
 }
 
 #[test]
-fn an_uplink_that_goes_is_said_and_one_that_returns_is_seen_again() {
+fn a_deleted_uplink_is_reported_and_monitored_again_when_it_returns() {
     bench(|bench| {
         let mut sensors = open();
         ip("link del uplink");
-        let told = sensors.read();
-        assert_eq!((told.egress, told.netdev_syn, told.uplink), (None, None, None));
-        assert!(told.kernel.is_some(), "this one does not depend on the uplink");
+        let counted = sensors.read();
+        assert_eq!((counted.egress, counted.netdev_syn, counted.uplink), (None, None, None));
+        assert!(counted.kernel.is_some(), "this one does not depend on the uplink");
         let missing: Vec<Sensor> = sensors.missing().iter().map(|missing| missing.sensor).collect();
         assert_eq!(missing, [Sensor::Egress, Sensor::Netdev, Sensor::Uplink]);
         assert!(sensors.missing()[0].to_string().contains("uplink is gone"), "{}", sensors.missing()[0]);
@@ -454,23 +454,23 @@ fn an_uplink_that_goes_is_said_and_one_that_returns_is_seen_again() {
             sensors.missing().is_empty()
         });
         let uplink = common::link_named("uplink").ifindex;
-        send_frames(uplink, false, |n| by_hand(false, n).frame(), 100);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
-        assert_eq!((parts(&told).0.syn.packet, parts(&told).1), (100, 100));
+        send_frames(uplink, false, |n| raw_syn(false, n).frame(), 100);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
+        assert_eq!((parts(&counted).0.syn.packet, parts(&counted).1), (100, 100));
 
         // A rename loses no sensor.
         ip("link set uplink name renamed");
         sensors.read();
         assert_eq!(sensors.missing(), []);
-        send_frames(uplink, false, |n| by_hand(false, n).frame(), 100);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
-        assert_eq!((parts(&told).0.syn.packet, parts(&told).1), (100, 100));
-        assert!(parts(&told).3.sent >= 100);
+        send_frames(uplink, false, |n| raw_syn(false, n).frame(), 100);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
+        assert_eq!((parts(&counted).0.syn.packet, parts(&counted).1), (100, 100));
+        assert!(parts(&counted).3.sent >= 100);
     });
 }
 
 #[test]
-fn a_filter_that_somebody_flushed_is_said_and_put_back() {
+fn a_flushed_filter_is_reported_and_restored() {
     bench(|bench| {
         let (mut sensors, missing) = Sensors::open_at("uplink", Hook::Clsact);
         assert_eq!(missing, []);
@@ -481,15 +481,15 @@ fn a_filter_that_somebody_flushed_is_said_and_put_back() {
                 blind |= sensors.read().egress.is_none();
                 blind && sensors.missing().is_empty()
             });
-            send_frames(bench.uplink.ifindex, false, |n| by_hand(false, n).frame(), 100);
-            let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
-            assert_eq!(parts(&told).0.syn.packet, 100, "{flush}");
+            send_frames(bench.uplink.ifindex, false, |n| raw_syn(false, n).frame(), 100);
+            let counted = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
+            assert_eq!(parts(&counted).0.syn.packet, 100, "{flush}");
         }
     });
 }
 
 #[test]
-fn an_nft_table_that_somebody_removed_is_made_again_and_that_is_said() {
+fn a_removed_nft_table_is_reported_and_restored() {
     bench(|bench| {
         let mut sensors = open();
         let uplink = bench.uplink.ifindex;
@@ -502,9 +502,9 @@ fn an_nft_table_that_somebody_removed_is_made_again_and_that_is_said() {
         assert_eq!(sensors.missing()[0].sensor, Sensor::Netdev);
         wait_for("the table", || sensors.read().netdev_syn.is_some());
         assert_eq!(sensors.missing(), []);
-        send_frames(uplink, false, |n| by_hand(false, n).frame(), 100);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
-        assert_eq!(parts(&told).1, 100);
+        send_frames(uplink, false, |n| raw_syn(false, n).frame(), 100);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
+        assert_eq!(parts(&counted).1, 100);
         drop(sensors);
         let tables = Command::new("nft").args(["list", "tables"]).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&tables.stdout), "table inet theirs\n");
@@ -550,13 +550,13 @@ fn dropped_sensors_leave_nothing_behind_and_others_programs_alone() {
 }
 
 #[test]
-fn what_cannot_be_had_is_said_with_what_is_not_seen_without_it() {
+fn unavailable_sensors_are_reported_with_their_impact() {
     common::bench(|_| {
         let (mut sensors, missing) = Sensors::open("nowhere");
         let which: Vec<Sensor> = missing.iter().map(|missing| missing.sensor).collect();
         assert_eq!(which, [Sensor::Egress, Sensor::Netdev, Sensor::Uplink]);
-        let told = sensors.read();
-        assert_eq!((told.egress, told.netdev_syn, told.uplink), (None, None, None));
+        let counted = sensors.read();
+        assert_eq!((counted.egress, counted.netdev_syn, counted.uplink), (None, None, None));
 
         for path in ["/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft"] {
             if std::path::Path::new(path).exists() {
@@ -578,13 +578,13 @@ fn what_cannot_be_had_is_said_with_what_is_not_seen_without_it() {
         for missing in &missing {
             println!("MISSING {missing}");
         }
-        let told = sensors.read();
-        assert!(told.kernel.is_some() && told.uplink.is_some());
+        let counted = sensors.read();
+        assert!(counted.kernel.is_some() && counted.uplink.is_some());
     });
 }
 
 #[test]
-fn raw_and_packet_sockets_are_listed_with_who_holds_them() {
+fn raw_and_packet_sockets_are_listed_with_their_owners() {
     common::bench(|bench| {
         assert_eq!(sockets::open_sockets().unwrap(), []);
         let _raw = [senders::raw_socket(false), senders::raw_socket(true)];
@@ -602,12 +602,12 @@ fn raw_and_packet_sockets_are_listed_with_who_holds_them() {
 }
 
 #[test]
-fn what_passed_since_the_last_reading_is_told_without_another() {
+fn the_packet_count_is_available_without_a_full_reading() {
     bench(|bench| {
         let mut sensors = open();
         sensors.read();
         let quiet = sensors.passed().unwrap();
-        send_frames(bench.uplink.ifindex, false, |n| by_hand(false, n).frame(), 100);
+        send_frames(bench.uplink.ifindex, false, |n| raw_syn(false, n).frame(), 100);
         let flooded = sensors.passed().unwrap();
         assert!(flooded >= quiet + 100 && sensors.passed().unwrap() >= flooded, "{quiet}, then {flooded}");
         assert!(sensors.read().uplink.unwrap().sent >= 100, "the reading still counts them");
@@ -632,7 +632,7 @@ fn a_reading_is_cheap_enough_for_ten_a_second() {
             let begun = cpu();
             sensors.read();
             idle += cpu() - begun;
-            send_frames(uplink, false, |_| by_hand(false, n).frame(), 1);
+            send_frames(uplink, false, |_| raw_syn(false, n).frame(), 1);
             let begun = cpu();
             sensors.read();
             busy += cpu() - begun;

@@ -222,7 +222,7 @@ fn the_burst_follows_the_schedule_and_again_starts_over() {
 }
 
 #[test]
-fn a_probe_finds_a_host_that_has_the_address_and_nobody_else() {
+fn a_probe_finds_only_a_host_that_has_the_address() {
     bench(|bench| {
         let ask =
             |address: IpAddr| block_on(probe(&bench.uplink, address, Duration::from_millis(300))).unwrap();
@@ -255,7 +255,7 @@ fn a_probe_works_behind_a_closed_gate() {
 }
 
 #[test]
-fn what_happens_behind_our_back_is_told_within_50_ms() {
+fn external_changes_are_reported_within_50_ms() {
     bench(|bench| {
         let mut vip = Vip::open().unwrap();
         block_on(async {
@@ -282,7 +282,7 @@ fn what_happens_behind_our_back_is_told_within_50_ms() {
 }
 
 #[test]
-fn an_interface_that_goes_down_is_renamed_or_vanishes_is_told() {
+fn link_down_rename_and_removal_are_reported() {
     bench(|bench| {
         block_on(async {
             let mut watch = Watch::open().unwrap();
@@ -315,7 +315,7 @@ fn an_interface_that_goes_down_is_renamed_or_vanishes_is_told() {
 }
 
 #[test]
-fn an_overflow_is_told_instead_of_hidden() {
+fn an_overflow_is_reported() {
     bench(|bench| {
         let mut vip = Vip::open().unwrap();
         block_on(async {

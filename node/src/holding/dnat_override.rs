@@ -26,9 +26,9 @@ const FORWARDS: &str = "type nat hook prerouting";
 
 /// The `nft` process that owns the rule.
 #[derive(Debug)]
-pub(super) struct Kept(Child);
+pub(super) struct DnatOverride(Child);
 
-impl Kept {
+impl DnatOverride {
     /// Keeps new connections to `ports` of `address` local. Does nothing if the host has no DNAT chain.
     pub(super) async fn start(address: IpAddr, ports: &BTreeSet<u16>) -> io::Result<Option<Self>> {
         let chains = spawn_blocking(|| nft::list(&["list", "chains"]));
@@ -40,14 +40,14 @@ impl Kept {
         // Interactive nft writes a history file to `HOME`.
         nft.arg("--interactive").env("HOME", "/nonexistent").kill_on_drop(true);
         nft.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer);
-        let mut kept = Self(nft.spawn()?);
+        let mut dnat_override = Self(nft.spawn()?);
         drop(nft);
         let answer = pipe::Receiver::from_owned_fd(reader.into())?;
-        timeout(ANSWER_MAX, kept.order(answer, address, ports)).await??;
-        Ok(Some(kept))
+        timeout(ANSWER_MAX, dnat_override.install(answer, address, ports)).await??;
+        Ok(Some(dnat_override))
     }
 
-    async fn order(
+    async fn install(
         &mut self,
         answer: pipe::Receiver,
         address: IpAddr,
@@ -56,14 +56,14 @@ impl Kept {
         let family = if address.is_ipv4() { "ip" } else { "ip6" };
         let table = format!("{family} stead_page_{}", address.to_string().replace(['.', ':'], "_"));
         let ports = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
-        let orders = format!(
+        let script = format!(
             "add table {table} {{ flags owner; }}\n\
              add chain {table} keep {{ type nat hook prerouting priority dstnat - 10; }}\n\
              add rule {table} keep {family} daddr {address} tcp dport {{ {ports} }} dnat to {family} daddr\n\
              list tables {family}\n"
         );
         let input = self.0.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        input.write_all(orders.as_bytes()).await?;
+        input.write_all(script.as_bytes()).await?;
         let mut lines = BufReader::new(answer).lines();
         while let Some(line) = lines.next_line().await? {
             if line.starts_with("Error") {

@@ -30,8 +30,8 @@ pub use page::{Page, RETRY_AFTER_S};
 pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX, HEAD_BYTES_MAX};
 
 use crate::log_events;
-use dnat_override::Kept;
-use page::Answer;
+use dnat_override::DnatOverride;
+use page::Response;
 use server::Listener;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeSet;
@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use stead_proto::site::TLS_PORTS;
-use steer::{Fate, Steering};
+use steer::{PortAction, Steering};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
@@ -89,7 +89,7 @@ pub enum HoldingError {
 #[derive(Debug)]
 pub struct Holding {
     steering: Option<Steering>,
-    kept: Option<Kept>,
+    dnat_override: Option<DnatOverride>,
     servers: JoinSet<()>,
     served: Arc<AtomicU64>,
 }
@@ -115,14 +115,15 @@ pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<Holdin
             (None, bind(address, &ports, &why)?)
         }
     };
-    let mut holding = Holding { steering, kept: None, servers: JoinSet::new(), served: Arc::default() };
-    let answer = Arc::new(Answer::new(page));
+    let mut holding =
+        Holding { steering, dnat_override: None, servers: JoinSet::new(), served: Arc::default() };
+    let answer = Arc::new(Response::new(page));
     for listener in listeners {
         let (answer, served) = (answer.clone(), holding.served.clone());
         holding.servers.spawn(server::serve(listener, answer, served));
     }
     // This takes a moment, so the servers start first.
-    holding.kept = Kept::start(address, &ports).await.unwrap_or_else(|error| {
+    holding.dnat_override = DnatOverride::start(address, &ports).await.unwrap_or_else(|error| {
         tracing::debug!(%address, %error, "visitors may be forwarded to containers, past the holding page");
         None
     });
@@ -148,8 +149,8 @@ impl Holding {
     /// Takes the page away. When this returns, connections go to the application again and all ports are free.
     pub async fn stop(mut self) {
         drop(self.steering.take());
-        if let Some(kept) = self.kept.take() {
-            kept.end().await;
+        if let Some(dnat_override) = self.dnat_override.take() {
+            dnat_override.end().await;
         }
         self.servers.shutdown().await;
     }
@@ -168,10 +169,11 @@ async fn steer(address: IpAddr, ports: &BTreeSet<u16>) -> Result<Steered, Holdin
         Ok(listener) => listener,
         Err(error) => return Ok(Err(format!("cannot listen on {loopback}: {error}"))),
     };
-    let fate = |port: &u16| (*port, if TLS_PORTS.contains(port) { Fate::Refuse } else { Fate::Steer });
-    let fates: Vec<(u16, Fate)> = ports.iter().map(fate).collect();
+    let action =
+        |port: &u16| (*port, if TLS_PORTS.contains(port) { PortAction::Refuse } else { PortAction::Steer });
+    let actions: Vec<(u16, PortAction)> = ports.iter().map(action).collect();
     let loading = spawn_blocking(move || {
-        let steering = Steering::attach(address, &fates, &listener, &namespace)?;
+        let steering = Steering::attach(address, &actions, &listener, &namespace)?;
         Ok::<_, String>((steering, listener))
     });
     let steered = match timeout(STEER_TIME_MAX, loading).await {

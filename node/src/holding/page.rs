@@ -33,12 +33,12 @@ impl Default for Page {
 
 /// The page as it goes over the wire.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct Response {
     head: Vec<u8>,
     whole: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     pub(super) fn new(page: &Page) -> Self {
         let html = html(page);
         let head = format!(
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_operator_writes_is_text() {
+    fn the_operators_text_is_escaped() {
         let title = "<script>alert('x')</script> & \"co\"\n".into();
         let html = html(&Page { title, message: "é".repeat(1_000), ..Page::default() });
         assert!(

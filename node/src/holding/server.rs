@@ -6,7 +6,7 @@
 //!
 //! Deliberately absent: keep-alive, parsing of the request beyond its method, and TLS.
 
-use super::page::Answer;
+use super::page::Response;
 use socket2::SockRef;
 use std::collections::VecDeque;
 use std::io;
@@ -55,7 +55,7 @@ impl Drop for Listener {
 }
 
 /// Serves until it is dropped, which also ends every connection.
-pub(super) async fn serve(listener: Listener, answer: Arc<Answer>, served: Arc<AtomicU64>) {
+pub(super) async fn serve(listener: Listener, answer: Arc<Response>, served: Arc<AtomicU64>) {
     let mut clients = JoinSet::new();
     let mut by_age: VecDeque<AbortHandle> = VecDeque::new();
     loop {
@@ -74,7 +74,7 @@ pub(super) async fn serve(listener: Listener, answer: Arc<Answer>, served: Arc<A
         }
         let (answer, served) = (answer.clone(), served.clone());
         by_age.push_back(clients.spawn(async move {
-            if let Ok(Ok(true)) = timeout(CLIENT_TIME_MAX, converse(stream, &answer)).await {
+            if let Ok(Ok(true)) = timeout(CLIENT_TIME_MAX, respond(stream, &answer)).await {
                 served.fetch_add(1, Ordering::Relaxed);
             }
         }));
@@ -82,7 +82,7 @@ pub(super) async fn serve(listener: Listener, answer: Arc<Answer>, served: Arc<A
 }
 
 /// Whether the answer was sent.
-async fn converse(mut stream: TcpStream, answer: &Answer) -> io::Result<bool> {
+async fn respond(mut stream: TcpStream, answer: &Response) -> io::Result<bool> {
     let mut chunk = [0; CHUNK_BYTES];
     let mut head = Head::default();
     while !head.complete {

@@ -16,7 +16,7 @@ static OBJECT: &[u8] = aya::include_bytes_aligned!("steer.bpf.o");
 
 /// What `steer.bpf.c` does with a port.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Fate {
+pub(super) enum PortAction {
     Steer,
     Refuse,
 }
@@ -30,11 +30,11 @@ pub(super) struct Steering {
 
 impl Drop for Steering {
     fn drop(&mut self) {
-        let Some(Ok(mut fates)) = self.object.map_mut("PORTS").map(HashMap::<_, u32, u32>::try_from) else {
+        let Some(Ok(mut actions)) = self.object.map_mut("PORTS").map(HashMap::<_, u32, u32>::try_from) else {
             return;
         };
         for port in &self.ports {
-            if let Err(error) = fates.remove(&u32::from(*port)) {
+            if let Err(error) = actions.remove(&u32::from(*port)) {
                 tracing::warn!(port, %error, "cannot stop redirecting a port to the error page; this may last until the agent stops");
             }
         }
@@ -46,7 +46,7 @@ impl Steering {
     /// Errors are plain text because the caller has a fallback.
     pub(super) fn attach(
         address: IpAddr,
-        ports: &[(u16, Fate)],
+        ports: &[(u16, PortAction)],
         listener: &TcpListener,
         namespace: &File,
     ) -> Result<Self, String> {
@@ -59,7 +59,7 @@ impl Steering {
 
 fn load(
     address: IpAddr,
-    ports: &[(u16, Fate)],
+    ports: &[(u16, PortAction)],
     listener: &TcpListener,
     namespace: &File,
 ) -> Result<aya::Ebpf, Box<dyn Error>> {
@@ -70,13 +70,13 @@ fn load(
     let mut object = EbpfLoader::new().override_global("ADDRESS", &address, true).load(OBJECT)?;
     let mut sockets: SockMap<_> = object.map_mut("LISTENER").ok_or("no map LISTENER")?.try_into()?;
     sockets.set(0, listener, 0)?;
-    let mut fates: HashMap<_, u32, u32> = object.map_mut("PORTS").ok_or("no map PORTS")?.try_into()?;
-    for (port, fate) in ports {
-        let fate = match fate {
-            Fate::Steer => 1_u32,
-            Fate::Refuse => 2,
+    let mut actions: HashMap<_, u32, u32> = object.map_mut("PORTS").ok_or("no map PORTS")?.try_into()?;
+    for (port, action) in ports {
+        let action = match action {
+            PortAction::Steer => 1_u32,
+            PortAction::Refuse => 2,
         };
-        fates.insert(u32::from(*port), fate, 0)?;
+        actions.insert(u32::from(*port), action, 0)?;
     }
     let program: &mut SkLookup = object.program_mut("steer").ok_or("no program steer")?.try_into()?;
     program.load()?;
@@ -89,9 +89,9 @@ fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let said = error.to_string();
-        if !text.ends_with(&said) {
-            text = format!("{text}: {said}");
+        let message = error.to_string();
+        if !text.ends_with(&message) {
+            text = format!("{text}: {message}");
         }
         cause = error.source();
     }

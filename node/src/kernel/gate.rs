@@ -81,11 +81,11 @@ pub trait PacketGate: Send + 'static {
 #[derive(Debug)]
 pub struct Gate {
     rung: Rung,
-    how: How,
+    backend: Backend,
 }
 
 #[derive(Debug)]
-enum How {
+enum Backend {
     Bpf(Box<BpfGate>),
     Nft(NftGate),
     Lifetime { rtnl: Rtnl, uplink_ifindex: u32 },
@@ -107,15 +107,15 @@ impl Gate {
         for rung in Rung::ALL.into_iter().filter(|rung| Some(*rung) >= config.wanted) {
             let opened = match rung {
                 Rung::Tcx | Rung::Clsact => {
-                    BpfGate::open(config, &uplink, rung).map(|gate| How::Bpf(Box::new(gate)))
+                    BpfGate::open(config, &uplink, rung).map(|gate| Backend::Bpf(Box::new(gate)))
                 }
-                Rung::Nft => NftGate::open(config, &uplink).map(How::Nft),
+                Rung::Nft => NftGate::open(config, &uplink).map(Backend::Nft),
                 Rung::Lifetime => break,
             };
             match opened {
-                Ok(how) => {
-                    retire(config, &uplink.name, rung);
-                    return Ok((Self { rung, how }, shortfalls));
+                Ok(backend) => {
+                    remove_other_levels(config, &uplink.name, rung);
+                    return Ok((Self { rung, backend }, shortfalls));
                 }
                 Err(why) => {
                     // Both BPF levels usually fail for the same reason: report it once.
@@ -124,8 +124,8 @@ impl Gate {
                 }
             }
         }
-        retire(config, &uplink.name, Rung::Lifetime);
-        Ok((Self { rung: Rung::Lifetime, how: How::Lifetime { rtnl, uplink_ifindex } }, shortfalls))
+        remove_other_levels(config, &uplink.name, Rung::Lifetime);
+        Ok((Self { rung: Rung::Lifetime, backend: Backend::Lifetime { rtnl, uplink_ifindex } }, shortfalls))
     }
 
     #[must_use]
@@ -135,19 +135,19 @@ impl Gate {
 
     /// Takes the map of host addresses. `None` on later calls, or if this level cannot gate ports.
     pub const fn take_homes(&mut self) -> Option<Homes> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.take_homes(),
-            How::Nft(_) | How::Lifetime { .. } => None,
+        match &mut self.backend {
+            Backend::Bpf(gate) => gate.take_homes(),
+            Backend::Nft(_) | Backend::Lifetime { .. } => None,
         }
     }
 
     /// The gated addresses, with their expiries if the backend can read them.
     #[must_use]
     pub fn expiries(&self) -> Vec<(IpAddr, Option<Instant>)> {
-        match &self.how {
-            How::Bpf(gate) => gate.watched(),
-            How::Nft(gate) => gate.watched(),
-            How::Lifetime { .. } => Vec::new(),
+        match &self.backend {
+            Backend::Bpf(gate) => gate.watched(),
+            Backend::Nft(gate) => gate.watched(),
+            Backend::Lifetime { .. } => Vec::new(),
         }
     }
 
@@ -170,34 +170,34 @@ impl Gate {
 
 impl PacketGate for Gate {
     fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.watch(address),
-            How::Nft(gate) => gate.watch(address),
-            How::Lifetime { .. } => Ok(()),
+        match &mut self.backend {
+            Backend::Bpf(gate) => gate.watch(address),
+            Backend::Nft(gate) => gate.watch(address),
+            Backend::Lifetime { .. } => Ok(()),
         }
     }
 
     fn bind(&mut self, address: IpAddr, ports: &[u16]) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.bind(address, ports),
-            How::Nft(_) | How::Lifetime { .. } if ports.is_empty() => Ok(()),
-            How::Nft(_) | How::Lifetime { .. } => Err(GateError::Ports(self.rung)),
+        match &mut self.backend {
+            Backend::Bpf(gate) => gate.bind(address, ports),
+            Backend::Nft(_) | Backend::Lifetime { .. } if ports.is_empty() => Ok(()),
+            Backend::Nft(_) | Backend::Lifetime { .. } => Err(GateError::Ports(self.rung)),
         }
     }
 
     fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.set(address, until),
-            How::Nft(gate) => gate.set(address, until),
-            How::Lifetime { .. } => Ok(()),
+        match &mut self.backend {
+            Backend::Bpf(gate) => gate.set(address, until),
+            Backend::Nft(gate) => gate.set(address, until),
+            Backend::Lifetime { .. } => Ok(()),
         }
     }
 
     fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.set(address, Instant::ZERO),
-            How::Nft(gate) => gate.close(address),
-            How::Lifetime { rtnl, uplink_ifindex } => rtnl
+        match &mut self.backend {
+            Backend::Bpf(gate) => gate.set(address, Instant::ZERO),
+            Backend::Nft(gate) => gate.close(address),
+            Backend::Lifetime { rtnl, uplink_ifindex } => rtnl
                 .remove_address(address, *uplink_ifindex)
                 .map(drop)
                 .map_err(|source| GateError::Remove { address, source }),
@@ -205,10 +205,10 @@ impl PacketGate for Gate {
     }
 
     fn forget(&mut self, address: IpAddr) -> Result<(), GateError> {
-        match &mut self.how {
-            How::Bpf(gate) => gate.forget(address),
-            How::Nft(gate) => gate.forget(address),
-            How::Lifetime { .. } => Ok(()),
+        match &mut self.backend {
+            Backend::Bpf(gate) => gate.forget(address),
+            Backend::Nft(gate) => gate.forget(address),
+            Backend::Lifetime { .. } => Ok(()),
         }
     }
 
@@ -222,7 +222,7 @@ impl PacketGate for Gate {
 }
 
 /// Removes the gates that earlier runs left at other levels, now that `rung` is active.
-fn retire(config: &GateConfig, uplink: &str, rung: Rung) {
+fn remove_other_levels(config: &GateConfig, uplink: &str, rung: Rung) {
     if matches!(rung, Rung::Nft | Rung::Lifetime)
         && let Err(why) = BpfGate::remove(&config.instance, config.uplink_ifindex, Some(uplink))
     {
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_rung_costs_fits_the_report_with_its_reason() {
+    fn a_fallback_message_fits_the_report() {
         let why = "/sys/fs/bpf cannot be used (not mounted, and a mount of this unit's own would end with it: run `mount -t bpf bpf /sys/fs/bpf` on the host)";
         for rung in [Rung::Tcx, Rung::Clsact] {
             let text = shortfall(rung, why.into()).to_string();
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn every_rung_keeps_within_the_slack_that_leases_allow_for() {
+    fn every_level_keeps_within_the_slack_that_leases_allow() {
         let slack_max = stead_proto::limits::GATE_SLACK_MAX.as_ms();
         assert!(Rung::ALL.into_iter().all(|rung| rung.slack_ms() <= slack_max));
     }

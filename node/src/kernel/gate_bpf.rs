@@ -84,7 +84,7 @@ impl BpfGate {
             attach(&mut object, &directory, &uplink.name, rung, side, program)
                 .map_err(|why| format!("cannot attach the gate program to {} ({why})", uplink.name))?;
         }
-        if let Err(error) = note(config, &object) {
+        if let Err(error) = record_ids(config, &object) {
             tracing::warn!(%error, "cannot record the IDs of the gate's BPF programs");
         }
         // Remove the other kind of attachment only after the new one is in place.
@@ -265,9 +265,9 @@ fn attach_clsact(program: &mut SchedClassifier, uplink: &str, side: TcAttachType
 
 /// Whether an earlier run's gate is attached but has no reachable pin.
 fn has_orphans(config: &GateConfig, uplink: &str, directory: &Path) -> bool {
-    let noted = noted(config);
+    let recorded_ids = recorded_ids(config);
     let found = SIDES.into_iter().any(|(side, name)| {
-        let ours = attached(config, side).into_iter().filter(|id| noted.contains(id));
+        let ours = attached(config, side).into_iter().filter(|id| recorded_ids.contains(id));
         ours.count() > usize::from(directory.join(name).exists())
     });
     if found {
@@ -280,7 +280,7 @@ fn has_orphans(config: &GateConfig, uplink: &str, directory: &Path) -> bool {
 }
 
 /// The recorded IDs of gate programs.
-fn noted(config: &GateConfig) -> Vec<u32> {
+fn recorded_ids(config: &GateConfig) -> Vec<u32> {
     let text = config.notes.as_ref().and_then(|notes| fs::read_to_string(notes).ok()).unwrap_or_default();
     text.split_whitespace().filter_map(|id| id.parse().ok()).collect()
 }
@@ -291,9 +291,9 @@ fn attached(config: &GateConfig, side: TcAttachType) -> Vec<u32> {
 }
 
 /// Records the IDs of the new programs, and of earlier ones that are still attached.
-fn note(config: &GateConfig, object: &Ebpf) -> io::Result<()> {
+fn record_ids(config: &GateConfig, object: &Ebpf) -> io::Result<()> {
     let Some(notes) = &config.notes else { return Ok(()) };
-    let mut ids = noted(config);
+    let mut ids = recorded_ids(config);
     for (_, name) in SIDES {
         let program = object.program(name).map(|program| program.info().map(|info| info.id()));
         ids.extend(program.transpose().map_err(io::Error::other)?);

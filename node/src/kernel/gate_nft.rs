@@ -49,10 +49,10 @@ const INGRESS: [Field; 4] = [
 pub(super) struct NftGate {
     table: String,
     watched: BTreeSet<IpAddr>,
-    helper: SyncSender<Order>,
+    helper: SyncSender<Request>,
 }
 
-enum Order {
+enum Request {
     Open(IpAddr, Instant),
     /// Runs a script in queue order, and discards pending renewals of `address`.
     Run {
@@ -75,11 +75,11 @@ impl NftGate {
             // An earlier table that cannot be updated (a renamed uplink): replace it, in one transaction.
             run(&format!("add table {table}\ndelete table {table}\n{script}"))?;
         }
-        let (helper, orders) = sync_channel(QUEUE_MAX);
-        let helped = table.clone();
+        let (helper, requests) = sync_channel(QUEUE_MAX);
+        let helper_table = table.clone();
         thread::Builder::new()
             .name("stead-nft-gate".into())
-            .spawn(move || help(&helped, &orders))
+            .spawn(move || run_helper(&helper_table, &requests))
             .map_err(|error| format!("cannot start the nft thread ({error})"))?;
         Ok(Self { table, watched: config.addresses.iter().copied().collect(), helper })
     }
@@ -100,7 +100,7 @@ impl NftGate {
         if !self.watched.contains(&address) {
             return Err(GateError::NotWatched(address));
         }
-        self.order(Order::Open(address, until))
+        self.request(Request::Open(address, until))
     }
 
     pub(super) fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
@@ -146,15 +146,15 @@ impl NftGate {
 
     fn run_in_order(&self, address: IpAddr, script: String) -> Result<(), GateError> {
         let (answer, answers) = sync_channel(1);
-        self.order(Order::Run { address, script, answer })?;
+        self.request(Request::Run { address, script, answer })?;
         match answers.recv_timeout(ANSWER_WAIT) {
             Ok(result) => result.map_err(GateError::Nft),
             Err(_) => Err(GateError::Busy),
         }
     }
 
-    fn order(&self, order: Order) -> Result<(), GateError> {
-        self.helper.try_send(order).map_err(|error| match error {
+    fn request(&self, request: Request) -> Result<(), GateError> {
+        self.helper.try_send(request).map_err(|error| match error {
             TrySendError::Full(_) => GateError::Busy,
             TrySendError::Disconnected(_) => GateError::Nft("the helper thread is gone".into()),
         })
@@ -162,22 +162,22 @@ impl NftGate {
 }
 
 /// The helper thread: drains the queue and applies the latest expiry of each address.
-fn help(table: &str, orders: &Receiver<Order>) {
-    while let Ok(first) = orders.recv() {
+fn run_helper(table: &str, requests: &Receiver<Request>) {
+    while let Ok(first) = requests.recv() {
         let mut opens = BTreeMap::new();
         let mut next = Some(first);
-        while let Some(order) = next {
-            match order {
-                Order::Open(address, until) => {
+        while let Some(request) = next {
+            match request {
+                Request::Open(address, until) => {
                     opens.insert(address, until);
                 }
-                Order::Run { address, script, answer } => {
+                Request::Run { address, script, answer } => {
                     opens.remove(&address);
                     // Run the script even if the caller has timed out.
                     let _ = answer.send(run(&script));
                 }
             }
-            next = orders.try_recv().ok();
+            next = requests.try_recv().ok();
         }
         for (address, until) in opens {
             if let Err(why) = open_until(table, address, until) {

@@ -14,22 +14,22 @@ use std::{fmt, io, thread, time::Duration};
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Connections are never accepted, so each query for the holder stays queued until the lock is released.
-const ASKED_MAX: i32 = 4_096;
+const BACKLOG: i32 = 4_096;
 
 /// Holds the lock until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub(crate) struct InstanceLock {
     /// `None` if a process that is not an agent has the name.
     _socket: Option<Socket>,
 }
 
 /// Another agent holds the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Taken {
+pub(crate) struct LockHeld {
     process: Option<u32>,
 }
 
-impl fmt::Display for Taken {
+impl fmt::Display for LockHeld {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.process {
             Some(process) => write!(f, "another agent (process {process})"),
@@ -38,9 +38,9 @@ impl fmt::Display for Taken {
     }
 }
 
-impl Seat {
+impl InstanceLock {
     /// Takes the lock in this thread's network namespace, waiting at most [`TRIES`] × [`PAUSE`].
-    pub(crate) fn take(name: &str) -> Result<Self, Taken> {
+    pub(crate) fn take(name: &str) -> Result<Self, LockHeld> {
         for _ in 1..TRIES {
             if let Some(seat) = Self::take_over(name) {
                 return Ok(seat);
@@ -72,17 +72,17 @@ fn address(name: &str) -> io::Result<SockAddr> {
 fn listen(name: &str) -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.bind(&address(name)?)?;
-    socket.listen(ASKED_MAX)?;
+    socket.listen(BACKLOG)?;
     Ok(socket)
 }
 
 /// The process that holds the name, if it could be an agent.
-fn holder(name: &str) -> Option<Taken> {
+fn holder(name: &str) -> Option<LockHeld> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None).ok()?;
     socket.connect(&address(name).ok()?).ok()?;
     let (process, user) = listener_of(&socket).ok()?;
     let own = rustix::process::geteuid().as_raw();
-    [0, own].contains(&user).then_some(Taken { process })
+    [0, own].contains(&user).then_some(LockHeld { process })
 }
 
 #[cfg(test)]
@@ -90,23 +90,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seat_is_for_one_and_free_again_when_he_goes() {
+    fn the_lock_is_exclusive_and_released_on_drop() {
         let name = format!("stead_seat_test_{}", std::process::id());
-        let first = Seat::take(&name).unwrap();
+        let first = InstanceLock::take(&name).unwrap();
         for _ in 0..3 {
-            let taken = Seat::take(&name).unwrap_err();
-            assert_eq!(taken, Taken { process: Some(std::process::id()) });
+            let taken = InstanceLock::take(&name).unwrap_err();
+            assert_eq!(taken, LockHeld { process: Some(std::process::id()) });
         }
-        assert!(Seat::take_over(&name).is_none());
+        assert!(InstanceLock::take_over(&name).is_none());
         drop(first);
-        assert!(Seat::take(&name).is_ok());
+        assert!(InstanceLock::take(&name).is_ok());
     }
 
     #[test]
-    fn who_takes_the_name_and_does_not_listen_is_no_agent() {
+    fn a_socket_that_does_not_listen_does_not_hold_the_lock() {
         let name = format!("stead_seat_squatter_{}", std::process::id());
         let squatter = Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
         squatter.bind(&address(&name).unwrap()).unwrap();
-        assert!(Seat::take(&name).is_ok());
+        assert!(InstanceLock::take(&name).is_ok());
     }
 }

@@ -254,7 +254,7 @@ fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
 /// Parses a reply with a counter's packets.
 fn packets(answer: &[u8]) -> io::Result<u64> {
     match half(answer, 4) {
-        Some(NLMSG_ERROR) => Err(told_error(answer)),
+        Some(NLMSG_ERROR) => Err(kernel_error(answer)),
         Some(NFT_MSG_NEWOBJ) => answer
             .get(HEADER_BYTES + NFGENMSG_BYTES..)
             .and_then(|attributes| find(attributes, NFTA_OBJ_DATA))
@@ -268,7 +268,7 @@ fn packets(answer: &[u8]) -> io::Result<u64> {
 /// Parses a reply with a chain's rule count.
 fn rules(answer: &[u8]) -> io::Result<u32> {
     match half(answer, 4) {
-        Some(NLMSG_ERROR) => Err(told_error(answer)),
+        Some(NLMSG_ERROR) => Err(kernel_error(answer)),
         Some(NFT_MSG_NEWCHAIN) => answer
             .get(HEADER_BYTES + NFGENMSG_BYTES..)
             .filter(|attributes| find(attributes, NFTA_CHAIN_HOOK).is_some())
@@ -279,7 +279,7 @@ fn rules(answer: &[u8]) -> io::Result<u32> {
     }
 }
 
-fn told_error(answer: &[u8]) -> io::Error {
+fn kernel_error(answer: &[u8]) -> io::Error {
     let code = word(answer, HEADER_BYTES).map_or(0, u32::cast_signed);
     io::Error::from_raw_os_error(code.saturating_neg())
 }
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_tells_its_rules_if_it_stands_at_a_hook() {
+    fn only_a_hooked_chain_has_a_rule_count() {
         let parts = [attribute(1, b"t\0"), attribute(NESTED | 4, &[]), attribute(6, &3u32.to_be_bytes())];
         let chain = |parts: &[Vec<u8>]| message(NFT_MSG_NEWCHAIN, 0, 1, [5, 0, 0, 0], &parts.concat());
         assert_eq!(rules(&chain(&parts)).unwrap(), 3);
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_of_the_kernel_is_told_as_one() {
+    fn a_kernel_error_is_returned_as_an_error() {
         let answer = message(NLMSG_ERROR, 0, 1, (-2i32).to_ne_bytes(), &[0; 16]);
         assert_eq!(packets(&answer).unwrap_err().kind(), io::ErrorKind::NotFound);
         assert_eq!(rules(&answer).unwrap_err().kind(), io::ErrorKind::NotFound);

@@ -45,14 +45,14 @@ fn call(arguments: &[&str], script: &str) -> Result<String, String> {
     thread::scope(|scope| {
         // Killing the child closes the other ends, so that none of these can outlast the deadline.
         scope.spawn(|| stdin.map(|mut stdin| stdin.write_all(script.as_bytes())));
-        let said = scope.spawn(|| text(stdout));
-        let complained = scope.spawn(|| text(stderr));
+        let output = scope.spawn(|| text(stdout));
+        let errors = scope.spawn(|| text(stderr));
         let ended = wait(&mut child);
-        let said = said.join().unwrap_or_default();
-        let complained = complained.join().unwrap_or_default();
+        let output = output.join().unwrap_or_default();
+        let errors = errors.join().unwrap_or_default();
         match ended {
-            Ok(true) => Ok(said),
-            Ok(false) => Err(complained
+            Ok(true) => Ok(output),
+            Ok(false) => Err(errors
                 .lines()
                 .next()
                 .unwrap_or("nft failed without an error message")

@@ -30,10 +30,10 @@ impl Refusal {
     /// # Errors
     /// nft's error message.
     pub fn stand(&mut self) -> Result<(), String> {
-        let stands = self.kernel.as_mut().is_some_and(|kernel| {
+        let is_installed = self.kernel.as_mut().is_some_and(|kernel| {
             kernel.hooked_rules(Family::Inet, &self.table, CHAIN).is_ok_and(|rules| rules > 0)
         });
-        if stands { Ok(()) } else { nft::run(&ruleset(&self.table)) }
+        if is_installed { Ok(()) } else { nft::run(&ruleset(&self.table)) }
     }
 
     /// Removes the rule if it exists.

@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_cut_off_anywhere_is_no_entry() {
+    fn a_truncated_reply_yields_no_entry() {
         let mut body = vec![0; MESSAGE_BYTES];
         body[..4].copy_from_slice(&[AF_INET6, 1, 0, 0]);
         body[4..6].copy_from_slice(&443u16.to_be_bytes());
@@ -337,23 +337,23 @@ mod tests {
         let ours = if cfg!(target_endian = "little") { 0x75 } else { 0x57 };
         let info = [&12u16.to_ne_bytes()[..], &INET_DIAG_INFO.to_ne_bytes(), &[1, 0, 0, 0, 0, 7, ours, 0]];
         let message = [vec![0; HEADER_BYTES], body, info.concat()].concat();
-        let told = entry(&message).unwrap();
-        assert_eq!(told.flow.local, "192.0.2.1:443".parse().unwrap());
-        assert_eq!(told.flow.remote, "198.51.100.7:50000".parse().unwrap());
-        assert_eq!(told.offered, Some(Offered { timestamps: true, sack: true, wscale: Some(7) }));
+        let parsed = entry(&message).unwrap();
+        assert_eq!(parsed.flow.local, "192.0.2.1:443".parse().unwrap());
+        assert_eq!(parsed.flow.remote, "198.51.100.7:50000".parse().unwrap());
+        assert_eq!(parsed.offered, Some(Offered { timestamps: true, sack: true, wscale: Some(7) }));
         for length in 0..HEADER_BYTES + MESSAGE_BYTES {
             assert_eq!(entry(&message[..length]), None, "{length} bytes");
         }
     }
 
     #[test]
-    fn a_length_of_nothing_ends_the_messages_and_the_attributes() {
+    fn a_zero_length_ends_messages_and_attributes() {
         assert_eq!(Messages(&[0; 64]).count(), 0);
         assert_eq!(find(&[0; 64], INET_DIAG_INFO), None);
     }
 
     #[test]
-    fn whoever_would_take_a_connection_is_found_and_nobody_else() {
+    fn only_the_listener_that_would_accept_is_found() {
         let mut diag = Diag::open().unwrap();
         for (listen, dial, is_found) in [
             ("127.0.0.1:0", "127.0.0.1", true),

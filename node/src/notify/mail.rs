@@ -12,7 +12,7 @@ use stead_proto::notify::{Notice, Secret, Security};
 use super::{DELIVER_WITHIN, secret};
 
 #[derive(Debug)]
-pub(super) struct Way<'a> {
+pub(super) struct SmtpSettings<'a> {
     pub(super) server: &'a str,
     pub(super) security: Security,
     pub(super) login: Option<&'a (String, Secret)>,
@@ -20,24 +20,24 @@ pub(super) struct Way<'a> {
     pub(super) to: &'a [String],
 }
 
-pub(super) fn send(way: &Way<'_>, notice: &Notice) -> Result<(), String> {
-    let message = message(way, notice)?;
-    let (host, port) = way.server.rsplit_once(':').ok_or("the mail server's address has no port")?;
+pub(super) fn send(settings: &SmtpSettings<'_>, notice: &Notice) -> Result<(), String> {
+    let message = message(settings, notice)?;
+    let (host, port) = settings.server.rsplit_once(':').ok_or("the mail server's address has no port")?;
     let port: u16 = port.parse().map_err(|_| "the mail server's port is not a number")?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let tls = || TlsParameters::new_rustls(host.into()).map_err(|error| error.to_string());
-    let tls = match way.security {
+    let tls = match settings.security {
         Security::Tls => Tls::Wrapper(tls()?),
         Security::StartTls => Tls::Required(tls()?),
         Security::None => Tls::None,
     };
     let mut transport =
         SmtpTransport::builder_dangerous(host).port(port).tls(tls).timeout(Some(DELIVER_WITHIN));
-    if let Some((user, password)) = way.login {
+    if let Some((user, password)) = settings.login {
         transport =
             transport.credentials(Credentials::new(user.clone(), secret::read(password)?.to_string()));
     }
-    let transport = transport.hello_name(ClientId::Domain(own_name(way.from))).build();
+    let transport = transport.hello_name(ClientId::Domain(own_name(settings.from))).build();
     send_to_each(message.envelope(), |envelope| transport.send_raw(envelope, &message.formatted()).map(drop))
 }
 
@@ -53,11 +53,11 @@ fn send_to_each(
         match send(&one) {
             Ok(()) => taken = true,
             Err(error) if error.is_permanent() => {
-                let why = told(&error);
+                let why = error_text(&error);
                 tracing::warn!(why, "the mail server refuses one of several mailboxes");
                 refused = Some(why);
             }
-            Err(error) => delayed = Some(told(&error)),
+            Err(error) => delayed = Some(error_text(&error)),
         }
     }
     match delayed.or(refused.filter(|_| !taken)) {
@@ -74,32 +74,32 @@ fn own_name(from: &str) -> String {
 }
 
 /// The error text, including the server's reply.
-fn told(error: &lettre::transport::smtp::Error) -> String {
+fn error_text(error: &lettre::transport::smtp::Error) -> String {
     let all = causes(error);
     // The library's prefix adds no information.
     all.strip_prefix("internal client error: ").unwrap_or(&all).to_owned()
 }
 
 fn causes(error: &dyn std::error::Error) -> String {
-    let told = error.to_string();
+    let error_text = error.to_string();
     match error.source().map(causes) {
-        Some(deeper) if !told.contains(&deeper) => format!("{told}: {deeper}"),
-        _ => told,
+        Some(deeper) if !error_text.contains(&deeper) => format!("{error_text}: {deeper}"),
+        _ => error_text,
     }
 }
 
-fn message(way: &Way<'_>, notice: &Notice) -> Result<Message, String> {
+fn message(settings: &SmtpSettings<'_>, notice: &Notice) -> Result<Message, String> {
     let mailbox = |address: &str| {
         address
             .parse::<Mailbox>()
             .map_err(|error| format!("{address:?} is not a valid email address: {error}"))
     };
-    let domain = way.from.rsplit_once('@').map_or("stead", |(_, domain)| domain);
+    let domain = settings.from.rsplit_once('@').map_or("stead", |(_, domain)| domain);
     // Most mail clients merge duplicates that have the same ID.
     let id = format!("<{}.{}@{domain}>", notice.key, notice.to);
-    let start: MessageBuilder = Message::builder().message_id(Some(id)).from(mailbox(way.from)?);
+    let start: MessageBuilder = Message::builder().message_id(Some(id)).from(mailbox(settings.from)?);
     let mut builder = start.subject(format!("stead: {}", one_line(&notice.title)));
-    for to in way.to {
+    for to in settings.to {
         builder = builder.to(mailbox(to)?);
     }
     let builder = builder.header(ContentType::TEXT_PLAIN);
@@ -122,7 +122,7 @@ mod tests {
     use stead_proto::notify::{Means, Style};
 
     #[test]
-    fn a_message_says_from_whom_to_whom_and_what_and_nothing_that_a_server_slipped_in() {
+    fn a_message_has_the_right_headers_and_no_injected_ones() {
         let means = Means::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
         let notice = Notice {
             to: "me".parse().unwrap(),
@@ -133,19 +133,19 @@ mod tests {
             urgent: true,
         };
         let to = ["me@example.org".to_owned(), "friend@example.org".to_owned()];
-        let way = Way {
+        let settings = SmtpSettings {
             server: "smtp.example.org:587",
             security: Security::StartTls,
             login: None,
             from: "stead@example.org",
             to: &to,
         };
-        let text = String::from_utf8(message(&way, &notice).unwrap().formatted()).unwrap();
+        let text = String::from_utf8(message(&settings, &notice).unwrap().formatted()).unwrap();
         assert!(text.contains("Message-ID: <abc-20-1-begun.me@example.org>\r\n"), "{text}");
         assert!(text.contains("To: me@example.org, friend@example.org\r\n"), "{text}");
         assert!(!text.contains("\r\nBcc:"), "{text}");
         assert!(text.contains("Auto-Submitted: auto-generated\r\n"), "{text}");
-        let bad = Way { from: "nobody", ..way };
+        let bad = SmtpSettings { from: "nobody", ..settings };
         assert!(message(&bad, &notice).is_err());
     }
 }

@@ -23,8 +23,9 @@ pub async fn deliver(notice: Notice) -> Result<(), Undelivered> {
     let delivery = tokio::task::spawn_blocking(move || match &notice.means {
         Means::Webhook { url, style } => webhook::post(url, style, &notice),
         Means::Mail { server, security, login, from, to } => {
-            let way = mail::Way { server, security: *security, login: login.as_ref(), from, to };
-            mail::send(&way, &notice).map_err(Undelivered::from)
+            let settings =
+                mail::SmtpSettings { server, security: *security, login: login.as_ref(), from, to };
+            mail::send(&settings, &notice).map_err(Undelivered::from)
         }
     });
     match tokio::time::timeout(DELIVER_WITHIN + Duration::from_secs(10), delivery).await {

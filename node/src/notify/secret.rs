@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_tells_its_first_line_and_its_errors_do_not_tell_what_is_in_it() {
+    fn a_secret_is_the_first_line_and_errors_do_not_leak_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("hook");
         let secret = Secret::File(path.display().to_string());

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_wants_to_be_left_alone_says_for_how_long() {
+    fn retry_after_is_parsed_as_seconds() {
         for (said, seconds) in [("30", 30), (" 5 ", 5), ("Wed, 21 Oct 2015 07:28:00 GMT", 0), ("-1", 0)] {
             assert_eq!(wait(said), Span::from_ms(seconds * 1_000), "{said:?}");
         }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_a_server_chose_makes_no_header_and_calls_nobody() {
+    fn untrusted_text_injects_no_header_or_mention() {
         let bad = notice("x\r\nX-Evil: 1 \u{202e}", "@everyone");
         let Request { headers, .. } = request(&Style::Ntfy, &bad);
         assert_eq!(headers[0].1, "stead: x??X-Evil: 1 ?");

@@ -18,10 +18,10 @@ use crate::ciphers;
 /// Checks the server's certificate for `name`. The caller sets the deadline.
 pub(super) async fn of(stream: impl AsyncRead + AsyncWrite + Unpin, name: &str) -> Front {
     let roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    judged_by(roots, stream, name).await
+    verify_with(roots, stream, name).await
 }
 
-async fn judged_by(roots: RootCertStore, stream: impl AsyncRead + AsyncWrite + Unpin, name: &str) -> Front {
+async fn verify_with(roots: RootCertStore, stream: impl AsyncRead + AsyncWrite + Unpin, name: &str) -> Front {
     let provider = ciphers::provider();
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let Ok(config) = config else { return Front::Nothing };
@@ -50,7 +50,7 @@ mod tests {
     const EXPIRED: &[u8] = include_bytes!("certificates/expired.der");
 
     /// The result for a client that trusts `roots` and a server with `certificate`.
-    async fn met(certificate: &'static [u8], roots: &[&'static [u8]], name: &str) -> Front {
+    async fn checked(certificate: &'static [u8], roots: &[&'static [u8]], name: &str) -> Front {
         let provider = ciphers::provider();
         let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let (chain, key) = (vec![CertificateDer::from(certificate)], PrivateKeyDer::try_from(KEY).unwrap());
@@ -83,17 +83,17 @@ mod tests {
         });
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(roots.iter().map(|root| CertificateDer::from(*root)));
-        let met = judged_by(store, here, name).await;
+        let checked = verify_with(store, here, name).await;
         server.await.unwrap();
-        met
+        checked
     }
 
     #[tokio::test]
     async fn only_what_a_browser_accepts_is_as_expected() {
-        assert_eq!(met(GOOD, &[AUTHORITY], "www.example.org").await, Front::AsExpected);
+        assert_eq!(checked(GOOD, &[AUTHORITY], "www.example.org").await, Front::AsExpected);
         let wrong = async |certificate, roots: &[&'static [u8]], name: &str, word: &str| {
-            let met = met(certificate, roots, name).await;
-            assert!(matches!(&met, Front::Other(why) if why.contains(word)), "{met:?}");
+            let checked = checked(certificate, roots, name).await;
+            assert!(matches!(&checked, Front::Other(why) if why.contains(word)), "{checked:?}");
         };
         wrong(EXPIRED, &[AUTHORITY], "www.example.org", "expired").await;
         wrong(GOOD, &[AUTHORITY], "shop.example.org", "not valid for name").await;
@@ -101,12 +101,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_speaks_no_tls_or_stops_in_the_middle_says_nothing() {
-        for said in [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"", &[22, 3, 3, 0, 9]] {
+    async fn a_non_tls_or_truncated_reply_is_inconclusive() {
+        for bytes_sent in [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"", &[22, 3, 3, 0, 9]] {
             let (here, mut there) = tokio::io::duplex(1 << 16);
-            there.write_all(said).await.unwrap();
+            there.write_all(bytes_sent).await.unwrap();
             there.shutdown().await.unwrap();
-            assert_eq!(of(here, "www.example.org").await, Front::Nothing, "{said:?}");
+            assert_eq!(of(here, "www.example.org").await, Front::Nothing, "{bytes_sent:?}");
             drop(there);
         }
     }

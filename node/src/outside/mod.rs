@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use crate::service::{dial, http};
 
-const LOOK_MAX: Duration = Duration::from_secs(5);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs one external check.
 pub async fn look(look: Look) -> Sight {
@@ -31,11 +31,11 @@ pub async fn look(look: Look) -> Sight {
             Sight::Ssh { node, shown, at }
         }
         Look::Front { endpoint, holder, at, question } => {
-            let shown = timeout(LOOK_MAX, front(at, &question)).await.unwrap_or(Front::Nothing);
+            let shown = timeout(CHECK_TIMEOUT, front(at, &question)).await.unwrap_or(Front::Nothing);
             Sight::Front { endpoint, port: at.port(), holder, shown }
         }
         Look::Peer { endpoint, node, at, question } => {
-            let shown = timeout(LOOK_MAX, front(at, &question)).await.unwrap_or(Front::Nothing);
+            let shown = timeout(CHECK_TIMEOUT, front(at, &question)).await.unwrap_or(Front::Nothing);
             Sight::Peer { endpoint, port: at.port(), node, shown }
         }
     }
@@ -46,8 +46,8 @@ pub async fn look(look: Look) -> Sight {
 async fn ssh_server(at: &[SocketAddr], known: Option<HostKey>) -> (Option<Ssh>, Option<IpAddr>) {
     let (mut closed, mut open, mut shown) = (false, false, None);
     for at in at {
-        match timeout(LOOK_MAX, TcpStream::connect(at)).await {
-            Ok(Ok(stream)) => match timeout(LOOK_MAX, ssh::host_key(stream)).await {
+        match timeout(CHECK_TIMEOUT, TcpStream::connect(at)).await {
+            Ok(Ok(stream)) => match timeout(CHECK_TIMEOUT, ssh::host_key(stream)).await {
                 Ok(Ok(key)) => {
                     shown = Some((key, at.ip()));
                     if known.is_none_or(|known| known == key) {
@@ -82,7 +82,7 @@ async fn front(at: SocketAddr, question: &Question) -> Front {
             Ok(stream) => Ok(certificate::of(stream, name).await),
             Err(error) => Err(error),
         },
-        Question::Open => dial::knock(at, None).await.map(|()| Front::AsExpected),
+        Question::Open => dial::connect_half_open(at, None).await.map(|()| Front::AsExpected),
     };
     let is_closed = |error: io::Error| error.kind() == ErrorKind::ConnectionRefused;
     seen.unwrap_or_else(|error| if is_closed(error) { Front::Closed } else { Front::Nothing })
@@ -96,7 +96,7 @@ async fn page(stream: TcpStream, path: &str, host: Option<&str>, expect: StatusR
     if !answer.contains(&b'\n') {
         return Front::Nothing;
     }
-    match http::judge(&answer, expect) {
+    match http::evaluate(&answer, expect) {
         Probed::Ok => Front::AsExpected,
         Probed::Bad(what) => Front::Other(what),
         Probed::Refused | Probed::Timeout => Front::Nothing,

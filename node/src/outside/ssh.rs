@@ -28,7 +28,7 @@ const LINE_MAX: u64 = 255;
 /// The limit on banner lines before the server's identification string.
 const LINES_MAX: usize = 32;
 /// The limit on `IGNORE` and `DEBUG` messages before the reply.
-const CHATTER_MAX: usize = 8;
+const IGNORED_MAX: usize = 8;
 
 const DISCONNECT: u8 = 1;
 const IGNORE: u8 = 2;
@@ -56,7 +56,7 @@ pub(super) async fn host_key(stream: TcpStream) -> io::Result<HostKey> {
 
 async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::Result<HostKey> {
     stream.write_all(format!("{CLIENT}\r\n").as_bytes()).await?;
-    let server = introduction(stream).await?;
+    let server = identification(stream).await?;
     let random = SystemRandom::new();
     let ours = offer(&random)?;
     send(stream, &ours).await?;
@@ -99,7 +99,7 @@ async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::
 }
 
 /// Skips banner lines and returns the server's identification string, without CRLF.
-async fn introduction(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Vec<u8>> {
+async fn identification(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Vec<u8>> {
     for _ in 0..LINES_MAX {
         let mut line = Vec::new();
         (&mut *stream).take(LINE_MAX).read_until(b'\n', &mut line).await?;
@@ -144,7 +144,7 @@ fn accepts(offer: &[u8]) -> Option<bool> {
 }
 
 async fn reply(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    for _ in 0..CHATTER_MAX {
+    for _ in 0..IGNORED_MAX {
         let payload = read(stream).await?;
         match payload.first() {
             Some(&ECDH_REPLY) => return Ok(payload),
@@ -192,7 +192,7 @@ mod tests {
         let mut wire = BufReader::new(wire);
         let random = SystemRandom::new();
         wire.write_all(b"a banner\r\nSSH-2.0-test\r\n").await?;
-        let client = introduction(&mut wire).await?;
+        let client = identification(&mut wire).await?;
         let ours = offer(&random)?;
         send(&mut wire, &ours).await?;
         let theirs = read(&mut wire).await?;
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_key_counts_only_for_whoever_has_its_private_half() {
+    async fn a_host_key_needs_proof_of_its_private_key() {
         let honest = seen(1, 1).await.unwrap();
         assert_eq!(honest, seen(1, 1).await.unwrap());
         assert_ne!(honest, seen(2, 2).await.unwrap());
@@ -249,16 +249,16 @@ mod tests {
         fn no_bytes_of_a_server_make_a_key_or_a_panic(packets in prop::collection::vec(any::<Vec<u8>>(), 0..4), raw in any::<Vec<u8>>()) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             let seen = runtime.block_on(async {
-                let mut said = b"SSH-2.0-x\r\n".to_vec();
+                let mut bytes_sent = b"SSH-2.0-x\r\n".to_vec();
                 let mut offer = offer(&SystemRandom::new()).unwrap();
-                send(&mut said, &offer).await.unwrap();
+                send(&mut bytes_sent, &offer).await.unwrap();
                 offer.truncate(raw.len());
                 for payload in packets.iter().chain([&offer]) {
-                    send(&mut said, &[&[ECDH_REPLY], &payload[..]].concat()).await.unwrap();
+                    send(&mut bytes_sent, &[&[ECDH_REPLY], &payload[..]].concat()).await.unwrap();
                 }
-                said.extend(&raw);
+                bytes_sent.extend(&raw);
                 let (here, mut there) = tokio::io::duplex(1 << 20);
-                there.write_all(&said).await.unwrap();
+                there.write_all(&bytes_sent).await.unwrap();
                 there.shutdown().await.unwrap();
                 let seen = exchange(&mut BufReader::new(here)).await;
                 drop(there);

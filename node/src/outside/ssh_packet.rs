@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_no_server_says_is_refused_before_anything_is_allocated() {
+    async fn malformed_packets_are_rejected_before_allocation() {
         let cases: [&[u8]; 6] = [
             &[0xff, 0xff, 0xff, 0xff, 4],
             &[0, 0, 0, 0, 0],

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::web;
 
-pub(crate) const WITHIN: Duration = Duration::from_secs(8);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 /// A page of records is far below this.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// A longer line means that this is the wrong file.
@@ -81,7 +81,7 @@ impl Api {
         token_file: &str,
     ) -> Result<Self, Failure> {
         let bearer = format!("Bearer {}", *token(token_file).map_err(Failure::Refused)?);
-        Self::connect((name, own), url, token_file, WITHIN, Header("authorization", bearer.into()))
+        Self::connect((name, own), url, token_file, TIMEOUT, Header("authorization", bearer.into()))
     }
 
     /// As [`Self::open`], with basic authentication (`USER:PASSWORD` in the file) and a custom timeout.
@@ -131,35 +131,36 @@ impl Api {
     }
 
     fn call(&self, method: Method, path: &str, body: Option<(&str, String)>) -> Result<Answer, Failure> {
-        let passing = |why: String| Failure::Passing(format!("{}: {why}", self.name));
+        let transient = |why: String| Failure::Passing(format!("{}: {why}", self.name));
         let request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.url))
             .header("accept", "application/json");
         let request = self.credentials.sign(request, body.as_ref().map_or("", |(_, body)| body));
-        let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(passing)?;
+        let (status, text) =
+            web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(transient)?;
         let body = if text.trim().is_empty() { Ok(Value::Null) } else { serde_json::from_str(&text) };
-        let body = body.map_err(|_| passing(format!("the response ({status}) is not JSON")))?;
-        self.judge(Answer { status, body })
+        let body = body.map_err(|_| transient(format!("the response ({status}) is not JSON")))?;
+        self.classify(Answer { status, body })
     }
 
     /// Classifies the errors that mean the same at every service.
-    fn judge(&self, answer: Answer) -> Result<Answer, Failure> {
+    fn classify(&self, answer: Answer) -> Result<Answer, Failure> {
         let status = answer.status;
         let code = answer.body.pointer("/error/code").and_then(Value::as_str);
         let is_busy = status == StatusCode::TOO_MANY_REQUESTS || status == StatusCode::LOCKED;
         if is_busy || status.is_server_error() || code == Some("RATE_LIMIT_EXCEEDED") {
-            return Err(Failure::Passing(self.says(&answer)));
+            return Err(Failure::Passing(self.describe(&answer)));
         }
         if status == StatusCode::UNAUTHORIZED || status == StatusCode::FORBIDDEN {
             return Err(Failure::Refused(format!(
                 "{} (check that the token in {} is complete, not expired, and has this permission)",
-                self.says(&answer),
+                self.describe(&answer),
                 self.token_file
             )));
         }
         if status == StatusCode::PAYMENT_REQUIRED {
-            return Err(Failure::Refused(format!("{}: check your account", self.says(&answer))));
+            return Err(Failure::Refused(format!("{}: check your account", self.describe(&answer))));
         }
         Ok(answer)
     }
@@ -168,8 +169,8 @@ impl Api {
     pub(crate) fn checked(&self, answer: Answer) -> Result<Value, Failure> {
         match answer.status {
             status if status.is_success() => Ok(answer.body),
-            StatusCode::CONFLICT => Err(Failure::Passing(self.says(&answer))),
-            _ => Err(Failure::Refused(self.says(&answer))),
+            StatusCode::CONFLICT => Err(Failure::Passing(self.describe(&answer))),
+            _ => Err(Failure::Refused(self.describe(&answer))),
         }
     }
 
@@ -179,7 +180,7 @@ impl Api {
     }
 
     /// Describes a response, quoting the service's error message.
-    pub(crate) fn says(&self, answer: &Answer) -> String {
+    pub(crate) fn describe(&self, answer: &Answer) -> String {
         let words = ["/errors/0/message", "/error/message", "/message", "/error"];
         let words = words.iter().find_map(|place| answer.body.pointer(place)?.as_str());
         match words {

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::api::{Failure, hex, is_safe, setting};
 use crate::web;
 
-const WITHIN: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 
 /// An authenticated client for one AWS service.
@@ -62,7 +62,7 @@ impl Aws {
         }
         let text = fs::read_to_string(file).map_err(|error| Failure::Refused(format!("{file}: {error}")))?;
         let key = Key::parse(file, &Zeroizing::new(text)).map_err(Failure::Refused)?;
-        let (agent, scope) = (web::client(WITHIN), Scope { service, region: region.into() });
+        let (agent, scope) = (web::client(TIMEOUT), Scope { service, region: region.into() });
         Ok(Self { agent, url: url.trim_end_matches('/').into(), scope, key })
     }
 
@@ -90,7 +90,7 @@ impl Aws {
     }
 
     fn call(&self, method: Method, path: &str, query: &str, body: String) -> Result<Reply, Failure> {
-        let passing = |why: String| Failure::Passing(format!("AWS: {why}"));
+        let transient = |why: String| Failure::Passing(format!("AWS: {why}"));
         let host = self.url.split_once("://").map_or("", |(_, host)| host);
         let time = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         let headers = [("host", host), ("x-amz-date", &time)];
@@ -103,10 +103,11 @@ impl Aws {
             .header("x-amz-date", &time)
             .header("authorization", authorization);
         let body = (!body.is_empty()).then_some(("application/xml", body));
-        let (status, text) = web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(passing)?;
+        let (status, text) =
+            web::exchange(&self.agent, request, body, ANSWER_BYTES_MAX).map_err(transient)?;
         // IAM sends no XML declaration.
         if !text.trim_start().starts_with("<?xml") && !text.contains("xmlns=\"https://iam.amazonaws.com/") {
-            return Err(passing(format!("the response ({status}) is not from AWS")));
+            return Err(transient(format!("the response ({status}) is not from AWS")));
         }
         Ok(Reply { status, text, key_file: self.key.file.clone() })
     }

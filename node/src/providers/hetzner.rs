@@ -75,7 +75,7 @@ impl Project {
                     path.split(['/', '?']).filter(|part| !part.is_empty()).take(2).collect();
                 Err(Failure::Refused(format!(
                     "{}: does the token in {} belong to the project that has {}?",
-                    self.api.says(&answer),
+                    self.api.describe(&answer),
                     self.token_file,
                     thing.join("/")
                 )))
@@ -83,9 +83,9 @@ impl Project {
             (_, Some("uniqueness_error")) => Err(Failure::Changed),
             (StatusCode::CONFLICT, _)
             | (_, Some("floating_ip_assigned" | "firewall_already_applied" | "firewall_already_removed")) => {
-                Err(Failure::Passing(self.api.says(&answer)))
+                Err(Failure::Passing(self.api.describe(&answer)))
             }
-            _ => Err(Failure::Refused(self.api.says(&answer))),
+            _ => Err(Failure::Refused(self.api.describe(&answer))),
         }
     }
 }

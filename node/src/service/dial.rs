@@ -15,7 +15,7 @@ pub(crate) async fn connect(at: SocketAddr, from: Option<IpAddr>) -> io::Result<
 
 /// Tests for a listener, aborting the handshake before its final ACK so that the application sees no
 /// connection. Databases block clients that open many empty connections.
-pub(crate) async fn knock(at: SocketAddr, from: Option<IpAddr>) -> io::Result<()> {
+pub(crate) async fn connect_half_open(at: SocketAddr, from: Option<IpAddr>) -> io::Result<()> {
     let socket = socket(at, from)?;
     // Delay the final ACK (tcp(7)); closing at once then sends a reset instead.
     set_tcp_quickack(&socket, false)?;
@@ -37,20 +37,23 @@ mod tests {
     use std::net::TcpListener;
 
     #[tokio::test]
-    async fn who_is_knocked_at_is_given_no_connection() {
+    async fn a_half_open_probe_creates_no_connection() {
         for listen in ["127.0.0.1:0", "[::1]:0"] {
             let listener = TcpListener::bind(listen).unwrap();
             listener.set_nonblocking(true).unwrap();
             let at = listener.local_addr().unwrap();
             for _ in 0..20 {
-                knock(at, None).await.unwrap();
+                connect_half_open(at, None).await.unwrap();
             }
             let visitor = connect(at, None).await.unwrap().local_addr().unwrap();
             // Connections are accepted in order of arrival.
             assert_eq!(listener.accept().unwrap().1, visitor);
             assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
             drop(listener);
-            assert_eq!(knock(at, None).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+            assert_eq!(
+                connect_half_open(at, None).await.unwrap_err().kind(),
+                io::ErrorKind::ConnectionRefused
+            );
         }
     }
 }

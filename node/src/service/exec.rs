@@ -15,7 +15,7 @@ use tokio::net::unix::pipe;
 use tokio::time::timeout;
 
 /// How long to wait for the remaining output of a failed command.
-const LAST_WORDS_TIME_MAX: Duration = Duration::from_millis(50);
+const FINAL_OUTPUT_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Runs `command` to its end. Cancelling kills it and all that it started.
 pub(super) async fn run(command: &[String]) -> io::Result<Probed> {
@@ -40,9 +40,9 @@ pub(super) async fn run(command: &[String]) -> io::Result<Probed> {
     let status = group.reap().await?;
     if !status.success() {
         // Output may remain in the pipe. EOF comes at once, unless a daemon inherited the pipe.
-        let _ = timeout(LAST_WORDS_TIME_MAX, read(&mut output, &mut tail)).await;
+        let _ = timeout(FINAL_OUTPUT_TIMEOUT, read(&mut output, &mut tail)).await;
     }
-    Ok(judge(status, &tail))
+    Ok(evaluate(status, &tail))
 }
 
 /// Reads to the end of the output.
@@ -53,7 +53,7 @@ async fn read(output: &mut pipe::Receiver, tail: &mut Tail) {
     }
 }
 
-fn judge(status: ExitStatus, tail: &Tail) -> Probed {
+fn evaluate(status: ExitStatus, tail: &Tail) -> Probed {
     if status.success() {
         return Probed::Ok;
     }
@@ -62,6 +62,6 @@ fn judge(status: ExitStatus, tail: &Tail) -> Probed {
         (None, Some(signal)) => format!("killed by signal {signal}: "),
         (None, None) => "failed: ".to_owned(),
     };
-    let said = tail.text(TEXT_BYTES_MAX.saturating_sub(how.len()));
-    Probed::Bad(if said.is_empty() { format!("{how}no output") } else { how + &said })
+    let output_tail = tail.text(TEXT_BYTES_MAX.saturating_sub(how.len()));
+    Probed::Bad(if output_tail.is_empty() { format!("{how}no output") } else { how + &output_tail })
 }

@@ -61,10 +61,10 @@ pub(super) async fn find<T>(
         [(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()];
     let refused = match dial(at4, None).await {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => error,
-        came => return came.map(|came| Found::Answers(came, at4)),
+        dialled => return dialled.map(|dialled| Found::Answers(dialled, at4)),
     };
-    if let Ok(came) = dial(at6, None).await {
-        return Ok(Found::Answers(came, at6));
+    if let Ok(dialled) = dial(at6, None).await {
+        return Ok(Found::Answers(dialled, at6));
     }
     let mut elsewhere = None;
     for at in listeners(port) {
@@ -72,7 +72,7 @@ pub(super) async fn find<T>(
             elsewhere.get_or_insert(at);
         } else if is_here(at.ip()) {
             // From the same address, since the holding page leaves such connections to the application.
-            return dial(at, Some(at.ip())).await.map(|came| Found::Answers(came, at));
+            return dial(at, Some(at.ip())).await.map(|dialled| Found::Answers(dialled, at));
         } else {
             return Ok(Found::Waits(at));
         }

@@ -49,7 +49,7 @@ pub(crate) async fn status_line(
 }
 
 /// Evaluates a status line.
-pub(crate) fn judge(line: &[u8], expect: StatusRange) -> Probed {
+pub(crate) fn evaluate(line: &[u8], expect: StatusRange) -> Probed {
     if line.is_empty() {
         return Probed::Bad("closed the connection without an answer".into());
     }
@@ -103,10 +103,10 @@ mod tests {
             "HTTP/2 200\r\n",
         ];
         for line in good {
-            assert_eq!(judge(line.as_bytes(), range), Probed::Ok, "{line:?}");
+            assert_eq!(evaluate(line.as_bytes(), range), Probed::Ok, "{line:?}");
         }
         let bad = |line: &[u8], word: &str| {
-            let judged = judge(line, range);
+            let judged = evaluate(line, range);
             assert!(matches!(&judged, Probed::Bad(text) if text.contains(word)), "{judged:?}");
         };
         bad(b"HTTP/1.1 503 Service Unavailable\r\n", "status 503");

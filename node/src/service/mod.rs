@@ -25,7 +25,7 @@ mod tls;
 
 pub use find_listener::Fronts;
 
-use runner::{Order, Runner};
+use runner::{Control, Runner};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_proto::health::{Probed, Verdict};
@@ -38,7 +38,7 @@ use tokio::task::JoinHandle;
 
 /// The event queue's capacity. When it is full, only each service's latest event is kept.
 const EVENTS_MAX: usize = 2 * SERVICES_MAX;
-const ORDERS_MAX: usize = 4;
+const CONTROLS_MAX: usize = 4;
 
 /// A service's verdict changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,7 +95,7 @@ pub struct Services {
 #[derive(Debug)]
 struct Running {
     service: Service,
-    orders: mpsc::Sender<Order>,
+    controls: mpsc::Sender<Control>,
     latest: watch::Receiver<ServiceEvent>,
     task: JoinHandle<()>,
 }
@@ -125,7 +125,7 @@ impl Services {
             self.running.keys().filter(|name| !wanted.contains_key(*name)).cloned().collect();
         for running in gone.iter().filter_map(|name| self.running.remove(name)) {
             // No need to wait: the task ends within its command's grace period.
-            let _ = running.orders.send(Order::Finish(Children::Stop)).await;
+            let _ = running.controls.send(Control::Finish(Children::Stop)).await;
         }
         for (name, running) in &mut self.running {
             let Some(service) = wanted.remove(name).filter(|service| *service != running.service) else {
@@ -133,7 +133,7 @@ impl Services {
             };
             running.service = service.clone();
             // This cannot fail: a task ends only on `Finish`.
-            let _ = running.orders.send(Order::Replace(Box::new(service))).await;
+            let _ = running.controls.send(Control::Replace(Box::new(service))).await;
         }
         for (name, service) in wanted {
             if !self.running.contains_key(&name) {
@@ -152,7 +152,7 @@ impl Services {
     /// Ends all probing, and the commands that still run if so asked. Takes about two seconds at most.
     pub async fn shutdown(self, children: Children) {
         for running in self.running.values() {
-            let _ = running.orders.send(Order::Finish(children)).await;
+            let _ = running.controls.send(Control::Finish(children)).await;
         }
         for running in self.running.into_values() {
             // A panic of the task was already reported by the panic hook.
@@ -161,10 +161,10 @@ impl Services {
     }
 
     fn start(&self, service: Service) -> Running {
-        let (orders, receiver) = mpsc::channel(ORDERS_MAX);
+        let (controls, receiver) = mpsc::channel(CONTROLS_MAX);
         let (sender, latest) = watch::channel(ServiceEvent::unknown(service.name.clone()));
         let runner = Runner::new(service.clone(), self.fronts.subscribe(), sender, self.events.clone());
-        Running { service, orders, latest, task: tokio::spawn(runner.run(receiver)) }
+        Running { service, controls, latest, task: tokio::spawn(runner.run(receiver)) }
     }
 }
 

@@ -8,20 +8,20 @@ use std::net::SocketAddr;
 
 use tokio::time::Instant;
 
-use super::dial::knock;
+use super::dial::connect_half_open;
 use crate::sock_diag::Diag;
 
 /// Where an application was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Location {
     Port(SocketAddr),
     Socket(String),
 }
 
 /// Replaces probes until `until`.
 #[derive(Debug)]
-pub(super) struct Glance {
-    place: Place,
+pub(super) struct PassiveCheck {
+    location: Location,
     until: Instant,
     /// `None` if the listener is not visible: it is in a container, behind a forwarded port.
     kernel: Option<Diag>,
@@ -29,33 +29,33 @@ pub(super) struct Glance {
     waited: bool,
 }
 
-impl Glance {
-    pub(super) fn new(place: Place, until: Instant) -> Self {
-        let kernel = match &place {
-            Place::Port(at) => Diag::open().ok().and_then(|mut kernel| {
+impl PassiveCheck {
+    pub(super) fn new(location: Location, until: Instant) -> Self {
+        let kernel = match &location {
+            Location::Port(at) => Diag::open().ok().and_then(|mut kernel| {
                 let listens = matches!(kernel.listener(*at), Ok(Some(_)));
                 listens.then_some(kernel)
             }),
-            Place::Socket(_) => None,
+            Location::Socket(_) => None,
         };
-        Self { place, until, kernel, waited: false }
+        Self { location, until, kernel, waited: false }
     }
 
     /// Whether the next probe can be skipped.
-    pub(super) async fn finds_it_well(&mut self) -> bool {
+    pub(super) async fn passes(&mut self) -> bool {
         if Instant::now() >= self.until {
             return false;
         }
-        match (&self.place, &mut self.kernel) {
-            (Place::Port(at), Some(kernel)) => match kernel.listener(*at) {
+        match (&self.location, &mut self.kernel) {
+            (Location::Port(at), Some(kernel)) => match kernel.listener(*at) {
                 Ok(Some((waiting, _))) => {
                     let waited = std::mem::replace(&mut self.waited, waiting > 0);
                     !(waited && waiting > 0)
                 }
                 Ok(None) | Err(_) => false,
             },
-            (Place::Port(at), None) => at.ip().is_loopback() && knock(*at, None).await.is_ok(),
-            (Place::Socket(path), _) => is_listened_on(path),
+            (Location::Port(at), None) => at.ip().is_loopback() && connect_half_open(*at, None).await.is_ok(),
+            (Location::Socket(path), _) => is_listened_on(path),
         }
     }
 }
@@ -87,26 +87,26 @@ mod tests {
     async fn an_application_is_asked_again_once_it_is_gone_or_lets_visitors_wait() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let at = listener.local_addr().unwrap();
-        let mut glance = Glance::new(Place::Port(at), Instant::now() + LONG);
-        assert!(glance.finds_it_well().await);
+        let mut passive = PassiveCheck::new(Location::Port(at), Instant::now() + LONG);
+        assert!(passive.passes().await);
         let visitor = TcpStream::connect(at).unwrap();
-        assert!(glance.finds_it_well().await, "one visitor may wait for a moment");
-        assert!(!glance.finds_it_well().await, "the visitor still waits: the application may hang");
+        assert!(passive.passes().await, "one visitor may wait for a moment");
+        assert!(!passive.passes().await, "the visitor still waits: the application may hang");
         listener.accept().unwrap();
-        assert!(glance.finds_it_well().await);
+        assert!(passive.passes().await);
         drop((listener, visitor));
-        assert!(!glance.finds_it_well().await);
-        assert!(!Glance::new(Place::Port(at), Instant::now()).finds_it_well().await);
+        assert!(!passive.passes().await);
+        assert!(!PassiveCheck::new(Location::Port(at), Instant::now()).passes().await);
     }
 
     #[tokio::test]
-    async fn a_unix_socket_counts_while_somebody_listens_on_it() {
+    async fn a_unix_socket_passes_while_it_has_a_listener() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("app.sock").to_str().unwrap().to_string();
         let listener = UnixListener::bind(&path).unwrap();
-        let mut glance = Glance::new(Place::Socket(path.clone()), Instant::now() + LONG);
-        assert!(glance.finds_it_well().await && !is_listened_on("app.sock"));
+        let mut passive = PassiveCheck::new(Location::Socket(path.clone()), Instant::now() + LONG);
+        assert!(passive.passes().await && !is_listened_on("app.sock"));
         drop(listener);
-        assert!(!glance.finds_it_well().await && fs::exists(path).unwrap());
+        assert!(!passive.passes().await && fs::exists(path).unwrap());
     }
 }

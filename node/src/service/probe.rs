@@ -3,9 +3,9 @@
 //! **Invariant.** A local failure does not count against the application. Running out of ports, descriptors
 //! or memory, or a timer that fired late because the node stalled, is [`Outcome::Inconclusive`].
 
-use super::dial::{connect, knock};
+use super::dial::{connect, connect_half_open};
 use super::find_listener::{Found, Fronts, find};
-use super::passive_check::{Place, is_listened_on};
+use super::passive_check::{Location, is_listened_on};
 use super::{exec, http, tls};
 use rustix::io::Errno;
 use std::io;
@@ -23,7 +23,7 @@ const TIMER_LATE_MAX: Duration = Duration::from_millis(50);
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// The application's result, and its location if it was found.
-    Found(Probed, Option<Place>),
+    Found(Probed, Option<Location>),
     /// This node could not run the check.
     Inconclusive(String),
 }
@@ -41,16 +41,16 @@ pub(super) async fn probe(service: &Service, fronts: &Fronts) -> Outcome {
         };
     };
     match result {
-        Ok((probed, place)) => Outcome::Found(probed, place),
-        Err(error) => judge(&error),
+        Ok((probed, location)) => Outcome::Found(probed, location),
+        Err(error) => evaluate(&error),
     }
 }
 
 /// The target of a check, for messages. Empty for a command, whose output explains the failure.
-pub(super) fn asked(check: &Check, place: Option<&Place>) -> String {
-    let at = |port: &u16| match place {
-        Some(Place::Port(at)) => *at,
-        Some(Place::Socket(_)) | None => SocketAddr::from((Ipv4Addr::LOCALHOST, *port)),
+pub(super) fn asked(check: &Check, location: Option<&Location>) -> String {
+    let at = |port: &u16| match location {
+        Some(Location::Port(at)) => *at,
+        Some(Location::Socket(_)) | None => SocketAddr::from((Ipv4Addr::LOCALHOST, *port)),
     };
     match check {
         Check::Http { socket: Some(path), .. } | Check::Socket { path } => path.clone(),
@@ -62,37 +62,37 @@ pub(super) fn asked(check: &Check, place: Option<&Place>) -> String {
     }
 }
 
-async fn run(check: &Check, fronts: &Fronts) -> io::Result<(Probed, Option<Place>)> {
+async fn run(check: &Check, fronts: &Fronts) -> io::Result<(Probed, Option<Location>)> {
     match check {
         Check::Http { path, host, expect, tls, socket: Some(socket), .. } => {
             let stream = UnixStream::connect(socket).await?;
             let probed = page(stream, *tls, (path, host.as_deref()), *expect).await?;
-            Ok((probed, Some(Place::Socket(socket.clone()))))
+            Ok((probed, Some(Location::Socket(socket.clone()))))
         }
         Check::Http { port, path, host, expect, tls, socket: None } => {
             match find(*port, fronts, connect).await? {
                 Found::Answers(stream, at) => {
                     let probed = page(stream, *tls, (path, host.as_deref()), *expect).await?;
-                    Ok((probed, Some(Place::Port(at))))
+                    Ok((probed, Some(Location::Port(at))))
                 }
-                silent @ (Found::Waits(_) | Found::Elsewhere(_)) => Ok(unasked(&silent)),
+                silent @ (Found::Waits(_) | Found::Elsewhere(_)) => Ok(evaluate_listener(&silent)),
             }
         }
-        Check::Tcp { port } => Ok(unasked(&find(*port, fronts, knock).await?)),
+        Check::Tcp { port } => Ok(evaluate_listener(&find(*port, fronts, connect_half_open).await?)),
         Check::Exec { command } => Ok((exec::run(command).await?, None)),
         Check::Socket { path } => {
             if !is_listened_on(path) {
                 drop(UnixStream::connect(path).await?);
             }
-            Ok((Probed::Ok, Some(Place::Socket(path.clone()))))
+            Ok((Probed::Ok, Some(Location::Socket(path.clone()))))
         }
     }
 }
 
 /// The result that follows from the listening address alone.
-fn unasked<T>(found: &Found<T>) -> (Probed, Option<Place>) {
+fn evaluate_listener<T>(found: &Found<T>) -> (Probed, Option<Location>) {
     match found {
-        Found::Answers(_, at) | Found::Waits(at) => (Probed::Ok, Some(Place::Port(*at))),
+        Found::Answers(_, at) | Found::Waits(at) => (Probed::Ok, Some(Location::Port(*at))),
         Found::Elsewhere(at) => {
             let text = format!(
                 "the application listens only on {at}, which visitors do not use: make it listen on all \
@@ -115,10 +115,10 @@ async fn page(
     } else {
         http::status_line(stream, &request).await?
     };
-    Ok(http::judge(&line, expect))
+    Ok(http::evaluate(&line, expect))
 }
 
-fn judge(error: &io::Error) -> Outcome {
+fn evaluate(error: &io::Error) -> Outcome {
     const OURS: [Errno; 6] =
         [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::ADDRNOTAVAIL, Errno::AGAIN];
     match Errno::from_io_error(error) {
@@ -138,11 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lack_of_our_own_is_no_evidence_against_the_application() {
+    fn local_resource_exhaustion_is_inconclusive() {
         for errno in [Errno::MFILE, Errno::ADDRNOTAVAIL, Errno::AGAIN] {
-            assert!(matches!(judge(&errno.into()), Outcome::Inconclusive(_)), "{errno}");
+            assert!(matches!(evaluate(&errno.into()), Outcome::Inconclusive(_)), "{errno}");
         }
-        assert_eq!(judge(&Errno::CONNREFUSED.into()), Outcome::Found(Probed::Refused, None));
-        assert!(matches!(judge(&Errno::CONNRESET.into()), Outcome::Found(Probed::Bad(_), None)));
+        assert_eq!(evaluate(&Errno::CONNREFUSED.into()), Outcome::Found(Probed::Refused, None));
+        assert!(matches!(evaluate(&Errno::CONNRESET.into()), Outcome::Found(Probed::Bad(_), None)));
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Group {
     child: Child,
     leader: Pid,
     /// SIGCHLD, for any child of this process.
-    some_ended: unix::Signal,
+    sigchld: unix::Signal,
     kills_on_drop: bool,
     reaped: bool,
 }
@@ -61,18 +61,18 @@ impl Group {
 
     fn spawn(mut command: Command, kills_on_drop: bool) -> io::Result<Self> {
         // Subscribe before spawning, so that the exit cannot be missed.
-        let some_ended = unix::signal(SignalKind::child())?;
+        let sigchld = unix::signal(SignalKind::child())?;
         let child = command.spawn()?;
         let leader = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         let leader = leader.expect("a child that was just started and not awaited has an id");
-        Ok(Self { child, leader, some_ended, kills_on_drop, reaped: false })
+        Ok(Self { child, leader, sigchld, kills_on_drop, reaped: false })
     }
 
     /// Waits for the command itself to end, without reaping it. May be cancelled.
     pub(super) async fn ended(&mut self) {
         let look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         while let Ok(None) = waitid(WaitId::Pid(self.leader), look) {
-            if self.some_ended.recv().await.is_none() {
+            if self.sigchld.recv().await.is_none() {
                 return;
             }
         }

@@ -20,76 +20,77 @@ const START_MAX: Duration = Duration::from_secs(90);
 
 /// A handle to a service's restart task. Dropping it leaves the command running.
 #[derive(Debug)]
-pub(super) struct Keeper {
-    orders: mpsc::Sender<Order>,
+pub(super) struct Restarter {
+    controls: mpsc::Sender<Control>,
     task: JoinHandle<()>,
 }
 
 #[derive(Debug)]
-enum Order {
-    Restart(Wish),
+enum Control {
+    Restart(RestartRequest),
     Finish(Children),
 }
 
 #[derive(Debug)]
-pub(super) struct Wish {
+pub(super) struct RestartRequest {
     pub(super) how: RestartHow,
     /// The number of this restart since the service was last stable.
     pub(super) attempt: u32,
     /// When the service was last healthy, if ever.
-    pub(super) well_at: Option<Instant>,
+    pub(super) healthy_at: Option<Instant>,
 }
 
-struct Kept {
+struct RestartTask {
     service: Name,
     /// The running command and its start time.
     group: Option<(Group, Instant)>,
 }
 
-impl Keeper {
+impl Restarter {
     pub(super) fn start(service: Name) -> Self {
-        let (orders, receiver) = mpsc::channel(1);
-        let kept = Kept { service, group: None };
-        Self { orders, task: tokio::spawn(kept.run(receiver)) }
+        let (controls, receiver) = mpsc::channel(1);
+        let state = RestartTask { service, group: None };
+        Self { controls, task: tokio::spawn(state.run(receiver)) }
     }
 
     /// Requests a restart, unless one is already queued.
-    pub(super) fn restart(&self, wish: Wish) {
-        let _ = self.orders.try_send(Order::Restart(wish));
+    pub(super) fn restart(&self, request: RestartRequest) {
+        let _ = self.controls.try_send(Control::Restart(request));
     }
 
     /// Ends the task, and stops the command if `children` says so.
     pub(super) async fn finish(self, children: Children) {
-        let told = timeout(4 * GRACE, self.orders.send(Order::Finish(children))).await;
-        if told.is_ok() {
+        let published = timeout(4 * GRACE, self.controls.send(Control::Finish(children))).await;
+        if published.is_ok() {
             let _ = timeout(4 * GRACE, self.task).await;
         }
     }
 }
 
-impl Kept {
-    async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
+impl RestartTask {
+    async fn run(mut self, mut controls: mpsc::Receiver<Control>) {
         loop {
             tokio::select! {
-                order = orders.recv() => match order {
-                    Some(Order::Restart(wish)) => self.restart(&wish).await,
-                    Some(Order::Finish(Children::Stop)) => return self.stop().await,
-                    Some(Order::Finish(Children::Leave)) | None => return,
+                control = controls.recv() => match control {
+                    Some(Control::Restart(request)) => self.restart(&request).await,
+                    Some(Control::Finish(Children::Stop)) => return self.stop().await,
+                    Some(Control::Finish(Children::Leave)) | None => return,
                 },
                 () = ended(self.group.as_mut()) => self.reap().await,
             }
         }
     }
 
-    async fn restart(&mut self, wish: &Wish) {
-        let Wish { how, attempt, well_at } = wish;
-        let well_for = well_at.map(|at| at.elapsed());
-        let starts_since = match how {
-            RestartHow::Unit(unit) => systemd::starts_since(unit).await,
+    async fn restart(&mut self, request: &RestartRequest) {
+        let RestartRequest { how, attempt, healthy_at } = request;
+        let since_healthy = healthy_at.map(|at| at.elapsed());
+        let time_since_start = match how {
+            RestartHow::Unit(unit) => systemd::time_since_start(unit).await,
             RestartHow::Command(_) => self.group.as_ref().map(|(_, since)| since.elapsed()),
         };
-        if starts_since.is_some_and(|age| age < START_MAX && well_for.is_none_or(|well| age < well)) {
-            tracing::debug!(service = %self.service, ?starts_since, "the service is still starting: not restarting it");
+        if time_since_start.is_some_and(|age| age < START_MAX && since_healthy.is_none_or(|well| age < well))
+        {
+            tracing::debug!(service = %self.service, ?time_since_start, "the service is still starting: not restarting it");
             return;
         }
         self.stop().await;

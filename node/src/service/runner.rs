@@ -1,9 +1,9 @@
 //! The task of one service: probes it, publishes its verdict, and requests restarts.
 
 use super::find_listener::Fronts;
-use super::passive_check::{Glance, Place};
+use super::passive_check::{Location, PassiveCheck};
 use super::probe::{Outcome, asked, probe};
-use super::restart::{Keeper, Wish};
+use super::restart::{RestartRequest, Restarter};
 use super::{Children, ServiceEvent, now};
 use crate::log_events;
 use std::pin::pin;
@@ -28,7 +28,7 @@ const LONG_DOWN: Span = Span::from_ms(30_000);
 const ASK_EVERY: Duration = Duration::from_nanos(service::ASK_EVERY.as_ns());
 
 #[derive(Debug)]
-pub(super) enum Order {
+pub(super) enum Control {
     /// Resets the health state and uses this configuration.
     Replace(Box<Service>),
     Finish(Children),
@@ -39,17 +39,17 @@ pub(super) struct Runner {
     service: Arc<Service>,
     fronts: watch::Receiver<Fronts>,
     health: Health,
-    keeper: Option<Keeper>,
+    restarter: Option<Restarter>,
     latest: watch::Sender<ServiceEvent>,
     events: mpsc::Sender<ServiceEvent>,
-    told: bool,
-    unwell_since: Option<stead_proto::time::Instant>,
+    published: bool,
+    unhealthy_since: Option<stead_proto::time::Instant>,
     /// When the service was last healthy.
-    well_at: Option<Instant>,
+    healthy_at: Option<Instant>,
     /// Where it was found last.
-    place: Option<Place>,
+    location: Option<Location>,
     /// Replaces probes for a while if the service is healthy.
-    glance: Option<Glance>,
+    passive: Option<PassiveCheck>,
     inconclusive: u8,
 }
 
@@ -65,43 +65,43 @@ impl Runner {
             service: Arc::new(service),
             fronts,
             health,
-            keeper: None,
+            restarter: None,
             latest,
             events,
-            told: true,
-            unwell_since: None,
-            well_at: None,
-            place: None,
-            glance: None,
+            published: true,
+            unhealthy_since: None,
+            healthy_at: None,
+            location: None,
+            passive: None,
             inconclusive: 0,
         }
     }
 
-    pub(super) async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
+    pub(super) async fn run(mut self, mut controls: mpsc::Receiver<Control>) {
         let mut next = Instant::now();
         loop {
-            let order = match self.step(next, &mut orders).await {
+            let control = match self.step(next, &mut controls).await {
                 Step::Probed { started, outcome } => {
                     self.take(outcome, started);
                     next = Instant::now().max(started + self.interval());
                     continue;
                 }
-                Step::Glanced { started, glance } => {
-                    (self.glance, self.well_at) = (Some(glance), Some(started));
-                    self.tell();
+                Step::PassedPassively { started, passive } => {
+                    (self.passive, self.healthy_at) = (Some(passive), Some(started));
+                    self.publish();
                     next = Instant::now().max(started + self.interval());
                     continue;
                 }
-                Step::Ordered(order) => order,
+                Step::Control(control) => control,
             };
-            match order {
-                Some(Order::Replace(service)) => {
+            match control {
+                Some(Control::Replace(service)) => {
                     self.health = Health::new(&service);
                     (self.service, self.inconclusive, next) = (service.into(), 0, Instant::now());
-                    (self.place, self.well_at) = (None, None);
-                    self.tell();
+                    (self.location, self.healthy_at) = (None, None);
+                    self.publish();
                 }
-                Some(Order::Finish(children)) => return self.finish(children).await,
+                Some(Control::Finish(children)) => return self.finish(children).await,
                 None => return,
             }
         }
@@ -109,15 +109,15 @@ impl Runner {
 
     /// Runs one probe at `next`, unless a request arrives first. Meanwhile publishes the verdict if the
     /// restart deadline passes.
-    async fn step(&mut self, next: Instant, orders: &mut mpsc::Receiver<Order>) -> Step {
-        let (service, fronts, glance) = (self.service.clone(), self.fronts.clone(), self.glance.take());
+    async fn step(&mut self, next: Instant, controls: &mut mpsc::Receiver<Control>) -> Step {
+        let (service, fronts, passive) = (self.service.clone(), self.fronts.clone(), self.passive.take());
         let mut probing = pin!(async {
             sleep_until(next).await;
             let started = Instant::now();
-            if let Some(mut glance) = glance
-                && glance.finds_it_well().await
+            if let Some(mut passive) = passive
+                && passive.passes().await
             {
-                return Step::Glanced { started, glance };
+                return Step::PassedPassively { started, passive };
             }
             let fronts = fronts.borrow().clone();
             Step::Probed { started, outcome: probe(&service, &fronts).await }
@@ -127,17 +127,17 @@ impl Runner {
             let patience = self.health.deadline(at).map(|deadline| deadline.since(at).as_ns());
             tokio::select! {
                 biased;
-                order = orders.recv() => return Step::Ordered(order),
+                control = controls.recv() => return Step::Control(control),
                 step = &mut probing => return step,
-                () = sleep_for(patience) => self.tell(),
+                () = sleep_for(patience) => self.publish(),
             }
         }
     }
 
     fn take(&mut self, outcome: Outcome, started: Instant) {
         let probed = match outcome {
-            Outcome::Found(probed, place) => {
-                self.place = place.or(self.place.take());
+            Outcome::Found(probed, location) => {
+                self.location = location.or(self.location.take());
                 probed
             }
             Outcome::Inconclusive(why) => {
@@ -150,29 +150,33 @@ impl Runner {
             }
         };
         self.inconclusive = 0;
-        let is_well = probed == Probed::Ok;
+        let is_ok = probed == Probed::Ok;
         let advice = self.health.observe(probed, now());
-        self.tell();
+        self.publish();
         if let (Advice::Restart { attempt }, Some(restart)) = (advice, &self.service.restart) {
-            let keeper = self.keeper.get_or_insert_with(|| Keeper::start(self.service.name.clone()));
-            keeper.restart(Wish { how: restart.how.clone(), attempt, well_at: self.well_at });
+            let restarter = self.restarter.get_or_insert_with(|| Restarter::start(self.service.name.clone()));
+            restarter.restart(RestartRequest {
+                how: restart.how.clone(),
+                attempt,
+                healthy_at: self.healthy_at,
+            });
         }
-        if is_well {
-            self.well_at = Some(started);
+        if is_ok {
+            self.healthy_at = Some(started);
             let is_settled = self.health.verdict(now()).is_healthy();
-            let place = self.place.clone().filter(|_| is_settled);
-            self.glance = place.map(|place| Glance::new(place, started + ASK_EVERY));
+            let location = self.location.clone().filter(|_| is_settled);
+            self.passive = location.map(|location| PassiveCheck::new(location, started + ASK_EVERY));
         }
     }
 
     /// Publishes a changed verdict, and one that a slow receiver still has to get.
-    fn tell(&mut self) {
+    fn publish(&mut self) {
         let at = now();
         let verdict = self.health.verdict(at);
         let asked = if verdict.is_healthy() {
             String::new()
         } else {
-            asked(&self.service.check, self.place.as_ref())
+            asked(&self.service.check, self.location.as_ref())
         };
         let (turned, reworded) = {
             let latest = self.latest.borrow();
@@ -185,11 +189,11 @@ impl Runner {
         }
         if turned || reworded {
             self.latest.send_replace(ServiceEvent { name: self.service.name.clone(), verdict, asked, at });
-            self.told = false;
+            self.published = false;
         }
-        if !self.told {
+        if !self.published {
             let event = self.latest.borrow().clone();
-            self.told = !matches!(self.events.try_send(event), Err(TrySendError::Full(_)));
+            self.published = !matches!(self.events.try_send(event), Err(TrySendError::Full(_)));
         }
     }
 
@@ -197,14 +201,14 @@ impl Runner {
         match verdict {
             Verdict::Unknown => tracing::info!(service = %self.service.name, %verdict),
             Verdict::Healthy => {
-                let took_us = self.unwell_since.take().map(|since| at.since(since).as_ns() / 1_000);
+                let took_us = self.unhealthy_since.take().map(|since| at.since(since).as_ns() / 1_000);
                 tracing::info!(
                     event = %log_events::SERVICE_HEALTHY,
                     service = %self.service.name, %verdict, took_us
                 );
             }
             Verdict::Ailing { .. } | Verdict::Down { .. } => {
-                self.unwell_since.get_or_insert(at);
+                self.unhealthy_since.get_or_insert(at);
                 tracing::warn!(
                     event = %log_events::SERVICE_FAILING,
                     service = %self.service.name, %verdict, asked
@@ -228,8 +232,8 @@ impl Runner {
     }
 
     async fn finish(self, children: Children) {
-        if let Some(keeper) = self.keeper {
-            keeper.finish(children).await;
+        if let Some(restarter) = self.restarter {
+            restarter.finish(children).await;
         }
     }
 }
@@ -240,11 +244,11 @@ enum Step {
         outcome: Outcome,
     },
     /// The passive check passed, so no probe was needed.
-    Glanced {
+    PassedPassively {
         started: Instant,
-        glance: Glance,
+        passive: PassiveCheck,
     },
-    Ordered(Option<Order>),
+    Control(Option<Control>),
 }
 
 async fn sleep_for(ns: Option<u64>) {
@@ -285,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_probe_is_believed_three_times_only() {
+    fn the_fourth_inconclusive_probe_counts_as_a_failure() {
         let (mut runner, _receiver) = runner(1);
         found(&mut runner, Probed::Ok);
         for _ in 0..3 {

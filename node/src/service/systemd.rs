@@ -10,7 +10,7 @@ use tokio::time::timeout;
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// How long a unit has been starting or running. `None` if it is neither, or the state is unknown.
-pub(super) async fn starts_since(unit: &str) -> Option<Duration> {
+pub(super) async fn time_since_start(unit: &str) -> Option<Duration> {
     const PROPERTIES: &str = "--property=ActiveState,SubState,StateChangeTimestampMonotonic";
     let mut command = Command::new("systemctl");
     command.args(["show", PROPERTIES, "--", unit]).kill_on_drop(true);
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_unit_that_lives_says_since_when() {
+    fn only_a_starting_or_running_unit_has_an_age() {
         let now = Duration::from_secs(100);
         for (active, sub, lives) in [
             ("activating", "start", true),

@@ -19,7 +19,8 @@ static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
     let config = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .expect("ring has ciphers for every version");
-    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(Anybody(provider)));
+    let config =
+        config.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)));
     Arc::new(config.with_no_client_auth())
 });
 
@@ -34,9 +35,9 @@ pub(super) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AcceptAnyCertificate(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

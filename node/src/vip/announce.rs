@@ -27,7 +27,7 @@ const BURST_MS: [u64; 8] = [0, 20, 60, 150, 400, 1_000, 2_000, 4_000];
 const REPEAT: Span = Span::from_ms(10_000);
 const REPEATS: u64 = 30;
 
-const ORDERS_MAX: usize = 64;
+const QUEUE_MAX: usize = 64;
 /// Addresses announced at a time: one per endpoint and family.
 const ADDRESSES_MAX: usize = 2 * ENDPOINTS_MAX;
 
@@ -91,7 +91,7 @@ pub struct Announcements(mpsc::Sender<Order>);
 impl Announcements {
     #[must_use]
     pub fn spawn(announcer: Announcer) -> Self {
-        let (orders, receiver) = mpsc::channel(ORDERS_MAX);
+        let (orders, receiver) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(run(announcer, receiver));
         Self(orders)
     }
@@ -108,7 +108,7 @@ impl Announcements {
 struct Schedule(BTreeMap<IpAddr, (Instant, u64)>);
 
 impl Schedule {
-    fn obey(&mut self, order: Order, now: Instant) {
+    fn apply(&mut self, order: Order, now: Instant) {
         match order {
             Order::Start(address) if self.0.len() < ADDRESSES_MAX || self.0.contains_key(&address) => {
                 self.0.insert(address, (now, 0));
@@ -122,17 +122,17 @@ impl Schedule {
     /// Returns the due addresses and advances their schedules. Finished ones stay, for [`Order::Again`].
     fn take_due(&mut self, now: Instant) -> Vec<IpAddr> {
         let is_due = |(start, n): (Instant, u64)| due(n).is_some_and(|after| start.after(after) <= now);
-        let mut said = Vec::new();
+        let mut announced = Vec::new();
         for (address, entry) in &mut self.0 {
             if is_due(*entry) {
-                said.push(*address);
+                announced.push(*address);
             }
             // After a stall, one announcement replaces all missed ones.
             while is_due(*entry) {
                 entry.1 += 1;
             }
         }
-        said
+        announced
     }
 
     fn next(&self) -> Option<Instant> {
@@ -151,7 +151,7 @@ async fn run(announcer: Announcer, mut orders: mpsc::Receiver<Order>) {
         }
         let wait = schedule.next().map_or(Duration::MAX, |at| Duration::from_nanos(at.since(now).as_ns()));
         match tokio::time::timeout(wait, orders.recv()).await {
-            Ok(Some(order)) => schedule.obey(order, crate::sys::now()),
+            Ok(Some(order)) => schedule.apply(order, crate::sys::now()),
             Ok(None) => return,
             Err(_) => {}
         }
@@ -177,9 +177,9 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stall_missed_is_said_once() {
+    fn announcements_missed_in_a_stall_are_sent_once() {
         let mut schedule = Schedule::default();
-        schedule.obey(Order::Start(VIP), at(0));
+        schedule.apply(Order::Start(VIP), at(0));
         assert_eq!(schedule.take_due(at(0)), [VIP]);
         assert_eq!(schedule.take_due(at(1_500)), [VIP]);
         assert!(schedule.take_due(at(1_501)).is_empty());
@@ -187,21 +187,21 @@ mod tests {
     }
 
     #[test]
-    fn returning_connectivity_starts_over_even_when_all_was_said() {
+    fn returning_connectivity_restarts_a_finished_schedule() {
         let mut schedule = Schedule::default();
-        schedule.obey(Order::Start(VIP), at(0));
+        schedule.apply(Order::Start(VIP), at(0));
         schedule.take_due(at(600_000));
         assert_eq!(schedule.next(), None);
-        schedule.obey(Order::Again, at(700_000));
+        schedule.apply(Order::Again, at(700_000));
         assert_eq!(schedule.take_due(at(700_000)), [VIP]);
     }
 
     #[test]
     fn a_stopped_address_is_silent() {
         let mut schedule = Schedule::default();
-        schedule.obey(Order::Start(VIP), at(0));
-        schedule.obey(Order::Stop(VIP), at(0));
-        schedule.obey(Order::Again, at(0));
+        schedule.apply(Order::Start(VIP), at(0));
+        schedule.apply(Order::Stop(VIP), at(0));
+        schedule.apply(Order::Again, at(0));
         assert!(schedule.take_due(at(1)).is_empty());
     }
 }

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_comes_from_nobody() {
+    fn a_probe_comes_from_the_unspecified_address() {
         assert_eq!(
             hex(&arp_probe(MAC, V4)),
             "ffffffffffff0200000000110806\
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_cut_anywhere_claims_nothing_that_it_does_not_carry() {
+    fn a_truncated_frame_claims_no_address() {
         let (arp, nd) = (gratuitous_arp(Operation::Request, MAC, V4), unsolicited_advertisement(MAC, V6));
         assert!((0..32).all(|length| arp_claim(&arp[..length], V4).is_none()));
         assert!((0..78).all(|length| advertisement_claim(&nd[..length], V6).is_none()));

@@ -22,7 +22,7 @@ use tokio::{
 };
 
 /// Probes sent within the deadline.
-const QUESTIONS: u32 = 3;
+const PROBES: u32 = 3;
 /// Enough for any ARP frame or neighbour advertisement.
 const FRAME_BYTES_MAX: usize = 2_048;
 
@@ -46,10 +46,10 @@ pub async fn probe(link: &Link, address: IpAddr, deadline: Duration) -> Result<P
         IpAddr::V4(address) => arp_probe(packets.mac, address),
         IpAddr::V6(address) => address_solicitation(packets.mac, address),
     };
-    let ears = ears(&packets.socket).map_err(|error| packets.explain(error))?;
-    for _ in 0..QUESTIONS {
+    let reader = reader(&packets.socket).map_err(|error| packets.explain(error))?;
+    for _ in 0..PROBES {
         packets.send(&question)?;
-        match time::timeout(deadline / QUESTIONS, claim(&ears, address, packets.mac)).await {
+        match time::timeout(deadline / PROBES, claim(&reader, address, packets.mac)).await {
             Ok(Ok(mac)) => return Ok(Probe::TakenBy(mac)),
             Ok(Err(error)) => return Err(packets.explain(error)),
             Err(_) => {}
@@ -58,16 +58,16 @@ pub async fn probe(link: &Link, address: IpAddr, deadline: Duration) -> Result<P
     Ok(Probe::Free)
 }
 
-fn ears(socket: &socket2::Socket) -> io::Result<AsyncFd<OwnedFd>> {
+fn reader(socket: &socket2::Socket) -> io::Result<AsyncFd<OwnedFd>> {
     await_reads(socket.try_clone()?.into())
 }
 
 /// Waits for a frame in which another host claims `address`.
-async fn claim(ears: &AsyncFd<OwnedFd>, address: IpAddr, own: Mac) -> io::Result<Mac> {
+async fn claim(reader: &AsyncFd<OwnedFd>, address: IpAddr, own: Mac) -> io::Result<Mac> {
     let mut buffer = [0; FRAME_BYTES_MAX];
     loop {
         let length =
-            ears.async_io(Interest::READABLE, |socket| Ok(rustix::io::read(socket, &mut buffer)?)).await?;
+            reader.async_io(Interest::READABLE, |socket| Ok(rustix::io::read(socket, &mut buffer)?)).await?;
         let frame = buffer.get(..length).unwrap_or(&[]);
         let claimed = match address {
             IpAddr::V4(address) => arp_claim(frame, address),

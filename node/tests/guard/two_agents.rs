@@ -76,7 +76,7 @@ fn a_second_agent_that_ends_leaves_the_first_one_its_limit() {
 }
 
 #[test]
-fn who_is_not_root_keeps_no_agent_from_its_limit() {
+fn an_unprivileged_user_cannot_block_the_limit() {
     // An unprivileged user namespace has no second user.
     needs!(ROOT);
     on_a_wire(|_, index| {

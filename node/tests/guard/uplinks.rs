@@ -26,7 +26,7 @@ fn wait_until_up(name: &str) {
 }
 
 /// Recreates the veth pair, which gets a new index.
-fn make_anew(name: &str, peer: &Peer) {
+fn recreate(name: &str, peer: &Peer) {
     sh(&format!(
         "ip link add {name} address 02:00:00:00:00:01 type veth peer name dn0 address 02:00:00:00:00:02 netns {}",
         peer.0.0.id()
@@ -38,7 +38,7 @@ fn make_anew(name: &str, peer: &Peer) {
     super::listen_for_syns(peer);
 }
 
-fn assert_cut(peer: &Peer, index: u32, way: Way, when: &str) {
+fn assert_limited(peer: &Peer, index: u32, way: Way, when: &str) {
     let passed = peer.count(|| flood(way, index));
     assert!((1..=TRICKLE_MAX).contains(&passed), "{when}, {way:?}: {passed} passed");
 }
@@ -75,7 +75,7 @@ fn a_bridge_is_limited_and_the_guests_behind_its_other_ports_are_not() {
         assert_eq!(guard.counters().unwrap().licensed, licensed, "each is counted once");
         guard.throttle().unwrap();
         for way in [Way::Connect, Way::Bypass] {
-            assert_cut(peer, index, way, "from the bridge");
+            assert_limited(peer, index, way, "from the bridge");
         }
         let before = guard.counters().unwrap();
         let inside = super::inside(&guest, || index_of("in0"));
@@ -87,13 +87,13 @@ fn a_bridge_is_limited_and_the_guests_behind_its_other_ports_are_not() {
 }
 
 #[test]
-fn the_limit_follows_an_uplink_that_is_renamed_or_made_anew() {
+fn the_limit_follows_a_renamed_or_recreated_uplink() {
     on_a_wire(|peer, index| {
         let mut guard = open(index, GuardPolicy::default());
         guard.throttle().unwrap();
         sh("ip link set up0 name up1");
         assert_eq!(guard.verify().unwrap(), Found::Intact, "a rename is not tampering");
-        assert_cut(peer, index, Way::Raw, "renamed");
+        assert_limited(peer, index, Way::Raw, "renamed");
         // A new interface with the old name is not the uplink.
         sh("ip link add up0 type veth peer name elsewhere");
         assert_eq!(guard.verify().unwrap(), Found::Intact);
@@ -102,12 +102,12 @@ fn the_limit_follows_an_uplink_that_is_renamed_or_made_anew() {
         // Like a driver reload: same name, new index.
         sh("ip link del up1");
         assert_eq!(guard.verify().unwrap(), Found::Intact, "without an uplink there is nothing to limit");
-        make_anew("up1", peer);
+        recreate("up1", peer);
         let anew = index_of("up1");
         assert_ne!(anew, index);
         assert_eq!(guard.verify().unwrap(), Found::Intact);
         assert!(guard.is_throttled(), "a throttle goes with the uplink");
-        assert_cut(peer, anew, Way::Raw, "recreated");
+        assert_limited(peer, anew, Way::Raw, "recreated");
         guard.lift().unwrap();
         let passed = peer.count(|| flood(Way::Raw, anew));
         assert!(passed >= ALL * 9 / 10, "{passed} passed unthrottled on the new uplink");
@@ -118,13 +118,13 @@ fn the_limit_follows_an_uplink_that_is_renamed_or_made_anew() {
 }
 
 #[test]
-fn the_limit_of_an_uplink_that_is_no_more_does_not_fall_on_the_one_of_its_name() {
+fn a_deleted_uplinks_limit_does_not_apply_to_its_replacement() {
     on_a_wire(|peer, index| {
         sh("nft add table netdev stead_guard_mine && nft add table netdev theirs");
         // The agent dies and leaves the limit; then the uplink is deleted.
         drop(open(index, GuardPolicy::default()));
         sh("ip link del up0");
-        make_anew("up0", peer);
+        recreate("up0", peer);
         let anew = index_of("up0");
         assert_ne!(anew, index);
         let mut guard = open(anew, GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() });

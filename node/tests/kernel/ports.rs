@@ -59,7 +59,7 @@ fn listeners() -> Vec<TcpListener> {
 }
 
 #[test]
-fn a_closed_port_refuses_visitors_at_once_and_the_way_in_stays_open() {
+fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
     for rung in EXACT {
         bench_with(&["nft"], move |bench| {
             let (mut ports, _listeners) = (Ports::guard(bench, rung), listeners());

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn whom_the_firewall_keeps_out_the_shield_does_not_let_in() {
+fn the_proxy_does_not_admit_clients_that_the_firewall_blocks() {
     site(|bench| {
         nft(FIREWALL);
         let mut shield = open();
@@ -46,12 +46,12 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
             nft("reset counters table inet stead_shield");
         }
         let visitors = Visitors::start(bench, false);
-        let mut told = None;
+        let mut report = None;
         wait_for("the proxy to report an error", || {
-            told = shield.tend().err();
-            told.is_some()
+            report = shield.tend().err();
+            report.is_some()
         });
-        assert!(matches!(told, Some(ShieldError::Mute { family: "IPv6" })), "{told:?}");
+        assert!(matches!(report, Some(ShieldError::Mute { family: "IPv6" })), "{report:?}");
         nft("delete table ip6 mute");
         bench.at_peer(|| visit(vip(true)).unwrap());
         assert!(shield.is_raised(), "it stays on for IPv4");
@@ -65,7 +65,7 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
 }
 
 #[test]
-fn a_shield_that_keeps_everybody_out_is_lowered() {
+fn a_proxy_that_blocks_all_visitors_is_turned_off() {
     site_alone(|bench| {
         // Before the input hook: the proxy never sees an ACK.
         nft("table inet strict {
@@ -78,12 +78,12 @@ fn a_shield_that_keeps_everybody_out_is_lowered() {
         let _visitor = Idler::start(bench, false);
         shield.raise(&endpoint()).unwrap();
         let flood = Flood::start(bench, false, PORT);
-        let (start, mut told) = (Instant::now(), None);
-        while told.is_none() && start.elapsed() < Duration::from_secs(10) {
-            told = shield.tend().err();
+        let (start, mut report) = (Instant::now(), None);
+        while report.is_none() && start.elapsed() < Duration::from_secs(10) {
+            report = shield.tend().err();
             std::thread::sleep(Duration::from_millis(50));
         }
-        assert!(matches!(told, Some(ShieldError::Starved)), "{told:?}");
+        assert!(matches!(report, Some(ShieldError::Starved)), "{report:?}");
         println!("FIGURE a proxy without ACKs was turned off after {:?}", start.elapsed());
         bench.at_peer(|| visit(vip(false)).unwrap());
         drop(flood);
@@ -93,7 +93,7 @@ fn a_shield_that_keeps_everybody_out_is_lowered() {
 }
 
 #[test]
-fn cookies_are_switched_on_and_set_back_unless_somebody_else_changed_them() {
+fn cookies_are_enabled_and_restored_unless_changed_meanwhile() {
     site(|_| {
         for (found, changed_to, left) in [("0", None, 0), ("0", Some("2"), 2), ("1", None, 1), ("2", None, 2)]
         {
@@ -126,7 +126,7 @@ fn forbid_cookies() {
 }
 
 #[test]
-fn where_cookies_cannot_be_had_the_shield_brings_visitors_back() {
+fn without_cookies_the_proxy_restores_service() {
     site_alone(|bench| {
         forbid_cookies();
         let (mut shield, _) = Shield::open("uplink");
@@ -143,10 +143,10 @@ fn where_cookies_cannot_be_had_the_shield_brings_visitors_back() {
             println!(
                 "FIGURE without cookies, {}: {} before, 1000 served {:?} after raising",
                 if ipv6 { "IPv6" } else { "IPv4" },
-                lost.told(),
+                lost.report(),
                 start.elapsed()
             );
-            println!("FIGURE meanwhile {}", visitors.stop().told());
+            println!("FIGURE meanwhile {}", visitors.stop().report());
             flood.stop();
             shield.lower().unwrap();
             tend_until(&mut shield, State::Lowered);
@@ -165,7 +165,7 @@ fn replace_nft(script: &str) {
 }
 
 #[test]
-fn without_synproxy_cookies_serve_alone_and_that_is_said() {
+fn without_synproxy_cookies_are_used_with_a_warning() {
     site_alone(|bench| {
         sysctl("ipv4/tcp_syncookies", "0");
         replace_nft("echo 'Error: Could not process rule: No such file or directory' >&2; exit 1");
@@ -188,7 +188,7 @@ fn without_synproxy_cookies_serve_alone_and_that_is_said() {
 }
 
 #[test]
-fn an_nft_that_hangs_does_not_hang_the_shield() {
+fn a_hung_nft_does_not_hang_the_proxy() {
     site(|_| {
         let mut shield = open();
         replace_nft("exec sleep 60");

@@ -17,7 +17,7 @@ fn others_rules() -> String {
 }
 
 /// Turns the proxy on and off twice, with connections of every kind open.
-fn nobody_notices(bench: &Bench, what: &str, flooded: bool) {
+fn assert_no_disruption(bench: &Bench, what: &str, flooded: bool) {
     let mut shield = open();
     let foreign = others_rules();
     let visitors = [false, true].map(|ipv6| Visitors::start(bench, ipv6));
@@ -31,7 +31,7 @@ fn nobody_notices(bench: &Bench, what: &str, flooded: bool) {
     assert!(shield.is_raised());
     while_served(GRACE);
     // These connections have been idle since before the proxy started, so conntrack has never seen them.
-    stay.iter_mut().for_each(|(_, idler)| idler.speak().unwrap());
+    stay.iter_mut().for_each(|(_, idler)| idler.echo().unwrap());
     stay.extend(come());
     while_served(Duration::from_millis(500));
     drop(flood);
@@ -43,7 +43,7 @@ fn nobody_notices(bench: &Bench, what: &str, flooded: bool) {
     while_served(Duration::from_millis(500));
     shield.lower().unwrap();
     while_served(GRACE);
-    let met = visitors.map(Visitors::stop);
+    let results = visitors.map(Visitors::stop);
     // Three rounds of a download and an idler per family: two proxied, and one that cannot be told from them.
     tend_until(&mut shield, State::Draining { connections: 12 });
     let received: Vec<_> = stay.iter().map(|(download, _)| download.received()).collect();
@@ -51,32 +51,32 @@ fn nobody_notices(bench: &Bench, what: &str, flooded: bool) {
         stay.iter().zip(&received).all(|((download, _), then)| download.received() > *then)
     });
     for (download, mut idler) in stay {
-        idler.speak().unwrap();
+        idler.echo().unwrap();
         let bytes = download.stop().unwrap();
         assert!(bytes > 100_000, "{bytes}");
     }
     tend_until(&mut shield, State::Lowered);
-    for (family, met) in ["IPv4", "IPv6"].iter().zip(&met) {
-        println!("ACROSS {what}, {family}: {}", met.told());
-        assert_eq!(met.failures, [""; 0]);
+    for (family, results) in ["IPv4", "IPv6"].iter().zip(&results) {
+        println!("ACROSS {what}, {family}: {}", results.report());
+        assert_eq!(results.failures, [""; 0]);
     }
     assert_eq!(others_rules(), foreign);
     assert!(!rules_of_all().contains("stead_shield"), "nothing is left behind");
 }
 
 #[test]
-fn raising_and_lowering_fails_no_request_and_no_download() {
-    site(|bench| nobody_notices(bench, "no firewall, no flood", false));
-    site_alone(|bench| nobody_notices(bench, "no firewall, flood", true));
+fn toggling_the_proxy_fails_no_request_or_download() {
+    site(|bench| assert_no_disruption(bench, "no firewall, no flood", false));
+    site_alone(|bench| assert_no_disruption(bench, "no firewall, flood", true));
 }
 
 #[test]
-fn raising_and_lowering_goes_unnoticed_behind_a_strict_firewall_too() {
+fn toggling_the_proxy_disrupts_nothing_behind_a_strict_firewall() {
     let strict = |loose: &'static str, flooded| {
         move |bench: &Bench| {
             nft(FIREWALL);
             sysctl("netfilter/nf_conntrack_tcp_loose", loose);
-            nobody_notices(bench, &format!("strict firewall, loose={loose}"), flooded);
+            assert_no_disruption(bench, &format!("strict firewall, loose={loose}"), flooded);
         }
     };
     site_alone(strict("1", true));
@@ -84,7 +84,7 @@ fn raising_and_lowering_goes_unnoticed_behind_a_strict_firewall_too() {
 }
 
 #[test]
-fn the_shield_of_a_killed_agent_is_lowered_by_the_next_one() {
+fn a_killed_agents_proxy_is_turned_off_by_the_next_agent() {
     site(|bench| {
         let before = Download::start(bench, false);
         let mut shield = open();
@@ -116,7 +116,7 @@ fn the_shield_of_a_killed_agent_is_lowered_by_the_next_one() {
 }
 
 #[test]
-fn a_closed_shield_leaves_what_its_visitors_need_and_the_next_agent_takes_it_away() {
+fn a_closed_proxy_keeps_draining_and_the_next_agent_removes_it() {
     site(|bench| {
         let mut shield = open();
         shield.raise(&endpoint()).unwrap();
@@ -132,7 +132,7 @@ fn a_closed_shield_leaves_what_its_visitors_need_and_the_next_agent_takes_it_awa
 }
 
 #[test]
-fn nothing_and_too_much_are_refused_and_the_same_again_changes_nothing() {
+fn enabling_checks_the_port_count_and_is_idempotent() {
     site(|_| {
         let mut shield = open();
         assert!(matches!(shield.raise(&[]), Err(ShieldError::Nothing)));
@@ -157,7 +157,7 @@ fn nothing_and_too_much_are_refused_and_the_same_again_changes_nothing() {
 }
 
 #[test]
-fn raising_is_quick_also_with_thousands_of_connections() {
+fn enabling_is_quick_with_thousands_of_connections() {
     site(|bench| {
         let idlers: Vec<_> = (0..2_000).map(|number| Idler::start(bench, number % 2 == 0)).collect();
         let mut shield = open();
@@ -165,7 +165,7 @@ fn raising_is_quick_also_with_thousands_of_connections() {
         shield.raise(&endpoint()).unwrap();
         let raised = start.elapsed();
         for mut idler in idlers {
-            idler.speak().unwrap();
+            idler.echo().unwrap();
         }
         let start = Instant::now();
         let full: Vec<Queue> = queues(&[PORT]).unwrap();
@@ -203,7 +203,7 @@ fn scales_of(stream: &TcpStream) -> String {
 }
 
 #[test]
-fn a_handshake_may_straddle_any_change_of_the_shield() {
+fn a_handshake_survives_any_change_of_the_proxy() {
     site(|bench| {
         // Every handshake holds a cookie, as in a flood.
         sysctl("ipv4/tcp_syncookies", "2");

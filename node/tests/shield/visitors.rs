@@ -17,7 +17,7 @@ use std::{
 pub const PORT: u16 = 8080;
 pub const BACKLOG: i32 = 128;
 /// After this a visitor gives up.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 const PAGE_BYTES: usize = 4_096;
 const VISITORS: usize = 4;
 /// Slow enough that no source port is reused within a test: a server prefers known clients.
@@ -49,13 +49,13 @@ pub fn serve() {
 }
 
 fn answer(mut visitor: TcpStream) -> io::Result<()> {
-    let mut wish = Vec::new();
-    while wish.last() != Some(&b'\n') {
+    let mut request = Vec::new();
+    while request.last() != Some(&b'\n') {
         let mut byte = [0];
         visitor.read_exact(&mut byte)?;
-        wish.push(byte[0]);
+        request.push(byte[0]);
     }
-    match wish.as_slice() {
+    match request.as_slice() {
         b"page\n" => {
             visitor.write_all(&[b'.'; PAGE_BYTES])?;
             // The visitor leaves first.
@@ -100,7 +100,7 @@ impl Goodput {
         u32::try_from(self.served_us.len()).map_or(f64::MAX, f64::from) / self.lasted.as_secs_f64()
     }
 
-    pub fn told(&self) -> String {
+    pub fn report(&self) -> String {
         let mut sorted = self.served_us.clone();
         sorted.sort_unstable();
         let at = |percent: usize| {
@@ -132,15 +132,15 @@ impl Visitors {
         let come = || {
             let (stop, served) = (stop.clone(), served.clone());
             thread::spawn(move || {
-                let (start, mut met) = (Instant::now(), Goodput::default());
+                let (start, mut results) = (Instant::now(), Goodput::default());
                 while !stop.load(Ordering::Relaxed) {
                     let asked = Instant::now();
                     match visit(vip(ipv6)) {
                         Ok(()) => {
-                            met.served_us.push(u64::try_from(asked.elapsed().as_micros()).unwrap());
+                            results.served_us.push(u64::try_from(asked.elapsed().as_micros()).unwrap());
                             served.fetch_add(1, Ordering::Relaxed);
                         }
-                        Err(error) => met.failures.push(format!(
+                        Err(error) => results.failures.push(format!(
                             "{error} after {:?}, {:?} from the start",
                             asked.elapsed(),
                             start.elapsed()
@@ -148,8 +148,8 @@ impl Visitors {
                     }
                     thread::sleep(PAUSE);
                 }
-                met.lasted = start.elapsed();
-                met
+                results.lasted = start.elapsed();
+                results
             })
         };
         let threads = bench.at_peer(|| (0..VISITORS).map(|_| come()).collect());
@@ -165,10 +165,10 @@ impl Visitors {
         self.stop.store(true, Ordering::Relaxed);
         let mut all = Goodput::default();
         for thread in self.threads {
-            let met = thread.join().unwrap();
-            all.served_us.extend(met.served_us);
-            all.failures.extend(met.failures);
-            all.lasted = all.lasted.max(met.lasted);
+            let results = thread.join().unwrap();
+            all.served_us.extend(results.served_us);
+            all.failures.extend(results.failures);
+            all.lasted = all.lasted.max(results.lasted);
         }
         all
     }
@@ -182,11 +182,11 @@ pub fn visit(to: SocketAddr) -> io::Result<()> {
     if page == [b'.'; PAGE_BYTES] { Ok(()) } else { Err(io::Error::other("a wrong page")) }
 }
 
-fn dial(to: SocketAddr, wish: &str) -> io::Result<TcpStream> {
-    let mut stream = TcpStream::connect_timeout(&to, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
-    stream.write_all(wish.as_bytes())?;
+fn dial(to: SocketAddr, request: &str) -> io::Result<TcpStream> {
+    let mut stream = TcpStream::connect_timeout(&to, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    stream.write_all(request.as_bytes())?;
     Ok(stream)
 }
 
@@ -242,12 +242,12 @@ pub struct Idler(TcpStream);
 impl Idler {
     pub fn start(bench: &Bench, ipv6: bool) -> Self {
         let mut idler = Self(bench.at_peer(|| dial(vip(ipv6), "echo\n").unwrap()));
-        idler.speak().unwrap();
+        idler.echo().unwrap();
         idler
     }
 
     /// Sends a few bytes and checks their echo.
-    pub fn speak(&mut self) -> io::Result<()> {
+    pub fn echo(&mut self) -> io::Result<()> {
         self.0.write_all(b"hello")?;
         let mut heard = [0; 5];
         self.0.read_exact(&mut heard)?;

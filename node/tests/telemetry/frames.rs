@@ -57,8 +57,8 @@ impl Program {
 fn each_kind_of_frame_is_read_as_its_headers_say() {
     crate::common::bench(|_| {
         let program = Program::load();
-        let four = by_hand(false, 1);
-        let six = by_hand(true, 1);
+        let four = raw_syn(false, 1);
+        let six = raw_syn(true, 1);
         let payload = |syn: &Syn, options: &[u8]| {
             Syn { payload: vec![1; 100], options: options.to_vec(), ..syn.clone() }.frame()
         };
@@ -152,7 +152,7 @@ fn the_program_takes_a_few_nanoseconds_a_packet() {
     crate::common::bench(|_| {
         let program = Program::load();
         let data = |ipv6: bool, at: usize| {
-            let mut frame = Syn { payload: vec![0; 1_000], ..by_hand(ipv6, 1) }.frame();
+            let mut frame = Syn { payload: vec![0; 1_000], ..raw_syn(ipv6, 1) }.frame();
             frame[at] = 0x10;
             frame
         };
@@ -162,8 +162,8 @@ fn the_program_takes_a_few_nanoseconds_a_packet() {
             ("TCP data, IPv4", data(false, 47)),
             ("TCP data, IPv6", data(true, 67)),
             ("UDP, IPv4", datagram),
-            ("SYN, IPv4, seen before", by_hand(false, 1).frame()),
-            ("SYN, IPv6, seen before", by_hand(true, 1).frame()),
+            ("SYN, IPv4, seen before", raw_syn(false, 1).frame()),
+            ("SYN, IPv6, seen before", raw_syn(true, 1).frame()),
         ];
         for (what, frame) in &cases {
             // Take the minimum, since other load only adds time.

@@ -15,21 +15,21 @@ fn limit(spared: &[&str]) -> ForgedLimit {
 }
 
 /// Sends SYNs and returns their counts.
-fn told_of(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
+fn counts_for(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
     sensors.read();
     send();
     parts(&collect(sensors, |sum| parts(sum).0.syn.sum() >= N)).0
 }
 
 /// Sends SYNs and waits until each was dropped, or refused by the peer.
-fn told(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
+fn counted(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
     sensors.read();
     send();
-    let told = collect(sensors, |sum| {
+    let counted = collect(sensors, |sum| {
         let (egress, ..) = parts(sum);
         egress.syn.sum() >= N && egress.rst_matched + egress.syn_cut >= N
     });
-    let (egress, .., uplink) = parts(&told);
+    let (egress, .., uplink) = parts(&counted);
     assert!(
         egress.segments.abs_diff(uplink.sent) <= BETWEEN_MAX,
         "dropped SYNs must not reach the uplink: {} segments, {} sent",
@@ -40,7 +40,7 @@ fn told(sensors: &mut Sensors, send: impl FnOnce()) -> Egress {
 }
 
 #[test]
-fn syns_made_by_hand_are_held_to_the_limit_without_anybody_awake() {
+fn raw_syns_are_limited_by_the_kernel_alone() {
     for hook in [Hook::Tcx, Hook::Clsact] {
         bench(move |bench| {
             let (mut sensors, missing) = Sensors::open_at("uplink", hook);
@@ -54,12 +54,12 @@ fn syns_made_by_hand_are_held_to_the_limit_without_anybody_awake() {
                     });
                     sensors.limit_forged(limit(&[]));
                     let begun = stead_node::sys::now();
-                    let egress = told(&mut sensors, || {
+                    let egress = counted(&mut sensors, || {
                         if frames {
-                            let frame = |n| by_hand(ipv6, n).frame();
+                            let frame = |n| raw_syn(ipv6, n).frame();
                             send_frames(bench.uplink.ifindex, false, frame, COUNT);
                         } else {
-                            send_raw(|n| (peer(ipv6), by_hand(ipv6, n).packet()), COUNT);
+                            send_raw(|n| (peer(ipv6), raw_syn(ipv6, n).packet()), COUNT);
                         }
                     });
                     let seconds = stead_node::sys::now().since(begun).as_ms() / 1_000 + 1;
@@ -78,30 +78,30 @@ fn syns_made_by_hand_are_held_to_the_limit_without_anybody_awake() {
 }
 
 #[test]
-fn what_is_not_made_by_hand_and_what_is_spared_passes() {
+fn ordinary_and_exempt_syns_pass() {
     bench(|bench| {
         let mut sensors = open();
         sensors.limit_forged(limit(&["10.77.0.0/24", "fd77::2/128"]));
         for ipv6 in [false, true] {
-            let egress = told(&mut sensors, || {
+            let egress = counted(&mut sensors, || {
                 senders::connect(SocketAddr::new(peer(ipv6), CLOSED), COUNT);
             });
             assert_eq!((egress.syn.tcp, egress.syn_cut), (N, 0), "a TCP socket");
-            let by_hand = |n| (peer(ipv6), by_hand(ipv6, n).packet());
-            let egress = told(&mut sensors, || send_raw(by_hand, COUNT));
+            let raw_syn = |n| (peer(ipv6), raw_syn(ipv6, n).packet());
+            let egress = counted(&mut sensors, || send_raw(raw_syn, COUNT));
             assert_eq!((egress.syn.raw, egress.syn_cut), (N, 0), "to a destination that the site allows");
         }
         let inner = Inner::behind(bench);
-        let egress = told(&mut sensors, || {
+        let egress = counted(&mut sensors, || {
             inner.run(|| senders::connect(SocketAddr::new(peer(false), CLOSED), COUNT));
         });
         assert_eq!((egress.syn.forwarded, egress.syn_cut), (N, 0), "of a container");
 
         // Removing one exemption limits that destination again, but not the other.
         sensors.limit_forged(limit(&["fd77::2/128"]));
-        let raw = |ipv6| move |n| (peer(ipv6), by_hand(ipv6, 3_000 + n).packet());
-        assert!(told(&mut sensors, || send_raw(raw(false), COUNT)).syn_cut > N / 2);
-        assert_eq!(told(&mut sensors, || send_raw(raw(true), COUNT)).syn_cut, 0);
+        let raw = |ipv6| move |n| (peer(ipv6), raw_syn(ipv6, 3_000 + n).packet());
+        assert!(counted(&mut sensors, || send_raw(raw(false), COUNT)).syn_cut > N / 2);
+        assert_eq!(counted(&mut sensors, || send_raw(raw(true), COUNT)).syn_cut, 0);
     });
 }
 
@@ -117,7 +117,7 @@ fn limit_of(slack: u64) -> aya::maps::Array<aya::maps::MapData, [u64; 2]> {
 }
 
 #[test]
-fn a_limit_that_somebody_lifted_is_said_and_put_back() {
+fn a_cleared_limit_is_reported_and_restored() {
     bench(|_| {
         let mut sensors = open();
         let rate = Rate { per_second: 10, burst: 23 };
@@ -127,13 +127,13 @@ fn a_limit_that_somebody_lifted_is_said_and_put_back() {
             sensors.read();
             sensors.missing().iter().any(|lacking| lacking.why.contains("limit on raw-socket SYNs"))
         });
-        let raw = |n| (peer(false), by_hand(false, n).packet());
-        assert!(told(&mut sensors, || send_raw(raw, COUNT)).syn_cut > N / 2, "the limit is restored");
+        let raw = |n| (peer(false), raw_syn(false, n).packet());
+        assert!(counted(&mut sensors, || send_raw(raw, COUNT)).syn_cut > N / 2, "the limit is restored");
     });
 }
 
 #[test]
-fn a_killed_agents_cut_goes_on_until_its_successor_takes_over() {
+fn a_killed_agents_limit_stays_until_the_next_agent_takes_over() {
     goes_on(|killed, pinned| {
         // A killed process closes everything and removes nothing.
         let stash = pinned.with_file_name("stash");
@@ -144,7 +144,7 @@ fn a_killed_agents_cut_goes_on_until_its_successor_takes_over() {
 }
 
 #[test]
-fn an_agent_that_ends_in_good_order_leaves_its_cut_too() {
+fn the_limit_also_survives_a_clean_exit() {
     goes_on(|ended, _| ended.leave());
 }
 
@@ -162,7 +162,7 @@ fn goes_on(end: impl FnOnce(Sensors, &std::path::Path) + Send + 'static) {
         end(first, &pinned);
 
         let before = received_by_peer(bench);
-        send_raw(|n| (peer(false), by_hand(false, n).packet()), COUNT);
+        send_raw(|n| (peer(false), raw_syn(false, n).packet()), COUNT);
         let heard = received_by_peer(bench) - before;
         assert!((1..N / 2).contains(&heard), "{heard} of {N} left with no agent running");
 
@@ -171,8 +171,8 @@ fn goes_on(end: impl FnOnce(Sensors, &std::path::Path) + Send + 'static) {
         successor.outlive("here");
         wait_for("the predecessor's program to go", || attached() == 1);
         assert!(!gone.exists(), "what is left on other interfaces goes, too");
-        let egress = told(&mut successor, || {
-            send_raw(|n| (peer(false), by_hand(false, 1_000 + n).packet()), COUNT);
+        let egress = counted(&mut successor, || {
+            send_raw(|n| (peer(false), raw_syn(false, 1_000 + n).packet()), COUNT);
         });
         assert_eq!((egress.syn.raw, egress.rst_matched), (N, N - egress.syn_cut), "counted once");
 
@@ -199,13 +199,13 @@ fn a_virtual_machine_on_a_bridge_is_no_raw_socket() {
         sensors.limit_forged(limit(&[]));
         sensors.read();
         wait_for("the bridge to forward", || {
-            let frame = Syn { from: Ipv4Addr::new(10, 77, 0, 9).into(), ..by_hand(false, 0) }.frame();
+            let frame = Syn { from: Ipv4Addr::new(10, 77, 0, 9).into(), ..raw_syn(false, 0) }.frame();
             std::io::Write::write_all(&mut &guest, &frame).unwrap();
             sensors.read().egress.unwrap().syn.sum() > 0
         });
-        let egress = told_of(&mut sensors, || {
+        let egress = counts_for(&mut sensors, || {
             for n in 0..COUNT {
-                let syn = Syn { from: Ipv4Addr::new(10, 77, 0, 9).into(), ..by_hand(false, n) };
+                let syn = Syn { from: Ipv4Addr::new(10, 77, 0, 9).into(), ..raw_syn(false, n) };
                 std::io::Write::write_all(&mut &guest, &syn.frame()).unwrap();
             }
         });
@@ -221,13 +221,13 @@ fn a_header_torn_into_fragments_hides_no_syn() {
         sensors.read();
         // A first fragment with only eight bytes of the SYN, as `nmap -f` sends.
         let first = |n| {
-            let mut packet = by_hand(false, n).packet();
+            let mut packet = raw_syn(false, n).packet();
             packet.truncate(28);
             packet[2..4].copy_from_slice(&28_u16.to_be_bytes());
             packet[6] = 0x20;
             (peer(false), packet)
         };
-        let egress = told_of(&mut sensors, || send_raw(first, COUNT));
+        let egress = counts_for(&mut sensors, || send_raw(first, COUNT));
         assert_eq!((egress.syn.raw, egress.raw_other), (N, 0));
         assert!(egress.syn_cut > N / 2, "{} of {N} were dropped", egress.syn_cut);
     });

@@ -114,13 +114,13 @@ fn wait_until_missed_and_back(sensors: &mut Sensors, sensor: Sensor) {
 }
 
 fn assert_all_see(bench: &Bench, sensors: &mut Sensors, when: &str) {
-    send_frames(bench.uplink.ifindex, false, |n| super::by_hand(false, n).frame(), 100);
-    let told = collect(sensors, |sum| parts(sum).0.syn.packet >= 100 && parts(sum).1 >= 100);
-    assert_eq!((parts(&told).0.syn.packet, parts(&told).1), (100, 100), "{when}");
+    send_frames(bench.uplink.ifindex, false, |n| super::raw_syn(false, n).frame(), 100);
+    let counted = collect(sensors, |sum| parts(sum).0.syn.packet >= 100 && parts(sum).1 >= 100);
+    assert_eq!((parts(&counted).0.syn.packet, parts(&counted).1), (100, 100), "{when}");
 }
 
 #[test]
-fn a_program_that_somebody_detached_is_said_and_put_back_and_theirs_stays() {
+fn a_detached_program_is_reported_and_restored_without_touching_others() {
     bench(|bench| {
         let theirs = Theirs::put();
         let mut sensors = open();
@@ -143,20 +143,20 @@ fn a_program_that_somebody_detached_is_said_and_put_back_and_theirs_stays() {
 }
 
 #[test]
-fn rules_that_somebody_removed_are_said_and_written_again_and_theirs_stay() {
+fn removed_rules_are_reported_and_restored_without_touching_others() {
     bench(|bench| {
         let theirs = Theirs::put();
         let mut sensors = open();
         let table = format!("netdev stead_sensor_{}", bench.uplink.ifindex);
-        for meddling in ["flush chain", "flush table", "delete chain", "delete table"] {
-            let chain = if meddling.ends_with("chain") { "egress" } else { "" };
-            if meddling == "delete chain" {
+        for tampering in ["flush chain", "flush table", "delete chain", "delete table"] {
+            let chain = if tampering.ends_with("chain") { "egress" } else { "" };
+            if tampering == "delete chain" {
                 run(&format!("nft flush chain {table} {chain}"));
             }
-            run(&format!("nft {meddling} {table} {chain}"));
+            run(&format!("nft {tampering} {table} {chain}"));
             wait_until_missed_and_back(&mut sensors, Sensor::Netdev);
-            theirs.assert_untouched(meddling);
-            assert_all_see(bench, &mut sensors, meddling);
+            theirs.assert_untouched(tampering);
+            assert_all_see(bench, &mut sensors, tampering);
         }
         drop(sensors);
         theirs.assert_untouched("after we left");
@@ -165,7 +165,7 @@ fn rules_that_somebody_removed_are_said_and_written_again_and_theirs_stay() {
 }
 
 #[test]
-fn a_filter_that_somebody_removed_is_put_back_beside_theirs() {
+fn a_removed_filter_is_restored_without_touching_others() {
     bench(|bench| {
         let theirs = Theirs::put();
         let (mut sensors, missing) = Sensors::open_at("uplink", Hook::Clsact);

@@ -10,16 +10,16 @@ use std::process::{Child, Command};
 use stead_node::flood::sensors::{Hook, Sensor, Sensors};
 
 /// Each agent's BPF and nft counts for a hundred SYNs.
-fn told_by(bench: &Bench, sensors: &mut [&mut Sensors]) -> Vec<(u64, u64)> {
+fn counts_by_agent(bench: &Bench, sensors: &mut [&mut Sensors]) -> Vec<(u64, u64)> {
     for sensors in &mut *sensors {
         sensors.read();
     }
-    send_frames(bench.uplink.ifindex, false, |n| super::by_hand(false, n).frame(), 100);
-    let told = |sensors: &mut &mut Sensors| {
-        let told = collect(sensors, |sum| parts(sum).0.syn.packet >= 100 && parts(sum).1 >= 100);
-        (parts(&told).0.syn.packet, parts(&told).1)
+    send_frames(bench.uplink.ifindex, false, |n| super::raw_syn(false, n).frame(), 100);
+    let counted = |sensors: &mut &mut Sensors| {
+        let counted = collect(sensors, |sum| parts(sum).0.syn.packet >= 100 && parts(sum).1 >= 100);
+        (parts(&counted).0.syn.packet, parts(&counted).1)
     };
-    sensors.iter_mut().map(told).collect()
+    sensors.iter_mut().map(counted).collect()
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn both_agents_sensors_see_everything_and_go_on_when_the_other_ends() {
             assert_eq!(missing, []);
             let (mut second, missing) = Sensors::open("uplink");
             assert_eq!(missing, []);
-            assert_eq!(told_by(bench, &mut [&mut first, &mut second]), [(100, 100); 2]);
+            assert_eq!(counts_by_agent(bench, &mut [&mut first, &mut second]), [(100, 100); 2]);
             let mut stays = if first_ends {
                 drop(first);
                 second
@@ -41,19 +41,19 @@ fn both_agents_sensors_see_everything_and_go_on_when_the_other_ends() {
             // The stopped agent removed the shared counters. The other reports that and recreates them.
             let mut missed = Vec::new();
             wait_for("the other's sensors to see everything again", || {
-                let told = stays.read();
-                assert!(told.egress.is_some(), "each has its own program");
+                let counted = stays.read();
+                assert!(counted.egress.is_some(), "each has its own program");
                 missed.extend(stays.missing().iter().map(|missing| missing.sensor));
                 !missed.is_empty() && stays.missing().is_empty()
             });
             assert!(missed.iter().all(|sensor| *sensor == Sensor::Netdev), "{missed:?}");
-            assert_eq!(told_by(bench, &mut [&mut stays]), [(100, 100)]);
+            assert_eq!(counts_by_agent(bench, &mut [&mut stays]), [(100, 100)]);
         });
     }
 }
 
 #[test]
-fn at_clsact_the_second_agent_says_that_the_place_is_taken_and_the_first_goes_on() {
+fn with_clsact_the_second_agent_waits_for_the_first() {
     bench(|bench| {
         let (mut first, missing) = Sensors::open_at("uplink", Hook::Clsact);
         assert_eq!(missing, []);
@@ -63,7 +63,7 @@ fn at_clsact_the_second_agent_says_that_the_place_is_taken_and_the_first_goes_on
         assert_eq!(taken.sensor, Sensor::Egress);
         assert!(taken.why.contains(&format!("process {}", std::process::id())), "{taken}");
         assert_eq!((second.hook(), second.read().egress), (None, None), "not zero");
-        assert_eq!(told_by(bench, &mut [&mut first]), [(100, 100)]);
+        assert_eq!(counts_by_agent(bench, &mut [&mut first]), [(100, 100)]);
 
         // When the first agent stops, the filter is free.
         drop(first);
@@ -72,7 +72,7 @@ fn at_clsact_the_second_agent_says_that_the_place_is_taken_and_the_first_goes_on
             second.missing().is_empty()
         });
         assert_eq!(second.hook(), Some(Hook::Clsact));
-        assert_eq!(told_by(bench, &mut [&mut second]), [(100, 100)]);
+        assert_eq!(counts_by_agent(bench, &mut [&mut second]), [(100, 100)]);
         drop(second);
         assert_eq!(super::tampering::run("tc filter show dev uplink egress"), "", "nothing is left");
     });
@@ -113,7 +113,7 @@ fn the_filter_of_a_killed_agent_is_replaced() {
         assert!(filters().contains("sensor_egress"), "a killed agent cannot clean up");
         let (mut sensors, missing) = Sensors::open_at("uplink", Hook::Clsact);
         assert_eq!((missing.as_slice(), sensors.hook()), (&[][..], Some(Hook::Clsact)));
-        assert_eq!(told_by(bench, &mut [&mut sensors]), [(100, 100)]);
+        assert_eq!(counts_by_agent(bench, &mut [&mut sensors]), [(100, 100)]);
         drop(sensors);
         assert_eq!(filters(), "", "nothing is left");
     });

@@ -14,7 +14,7 @@ use stead_node::flood::sensors::{Sensor, Sensors};
 use stead_proto::telemetry::BySource;
 
 /// Moves this host's addresses from the veth to a device stacked on it, which becomes the uplink.
-fn put_above_the_cable(bench: &Bench, kind: &str) {
+fn stack_uplink(bench: &Bench, kind: &str) {
     for command in [
         "link set uplink down",
         "addr flush dev uplink",
@@ -50,19 +50,19 @@ fn check_each_way(bench: &Bench, sensors: &mut Sensors, through: &str, around: B
         let row = Row::new(&format!("{through}, raw"), ipv6);
         let row = Row { syn: BySource { raw: N, ..row.syn }, ..row };
         row.check(bench, sensors, || {
-            send_raw(|n| (peer(ipv6), super::by_hand(ipv6, n).packet()), COUNT);
+            send_raw(|n| (peer(ipv6), super::raw_syn(ipv6, n).packet()), COUNT);
         });
 
         let row = Row::new(&format!("{through}, AF_PACKET"), ipv6);
         let row = Row { syn: BySource { packet: N, ..row.syn }, ..row };
         row.check(bench, sensors, || {
-            send_frames(ifindex, false, |n| super::by_hand(ipv6, 2_000 + n).frame(), COUNT);
+            send_frames(ifindex, false, |n| super::raw_syn(ipv6, 2_000 + n).frame(), COUNT);
         });
 
         let row = Row::new(&format!("{through}, AF_PACKET with PACKET_QDISC_BYPASS"), ipv6);
         let row = Row { syn: around, ..row };
         row.check(bench, sensors, || {
-            send_frames(ifindex, true, |n| super::by_hand(ipv6, 3_000 + n).frame(), COUNT);
+            send_frames(ifindex, true, |n| super::raw_syn(ipv6, 3_000 + n).frame(), COUNT);
         });
     }
 }
@@ -70,7 +70,7 @@ fn check_each_way(bench: &Bench, sensors: &mut Sensors, through: &str, around: B
 #[test]
 fn a_bridge_as_uplink_is_seen_like_a_network_card_and_its_other_ports_are_not_this_host() {
     bench(|bench| {
-        put_above_the_cable(bench, "uplink address 02:00:00:00:00:01 type bridge");
+        stack_uplink(bench, "uplink address 02:00:00:00:00:01 type bridge");
         ip("link set port master uplink");
         let guest = Inner::beside();
         let mut sensors = open();
@@ -81,11 +81,11 @@ fn a_bridge_as_uplink_is_seen_like_a_network_card_and_its_other_ports_are_not_th
         for filtered in ["0", "1"] {
             std::fs::write("/proc/sys/net/bridge/bridge-nf-call-iptables", filtered).unwrap();
             let heard_before = super::received_by_peer(bench);
-            let mut told = sensors.read();
+            let mut counted = sensors.read();
             guest.run(|| senders::connect(SocketAddr::new(PEER4.into(), CLOSED), COUNT));
-            add(&mut told, &sensors.read());
+            add(&mut counted, &sensors.read());
             assert!(super::received_by_peer(bench) - heard_before >= N, "the guest is on the wire");
-            let (egress, netdev, kernel, _) = parts(&told);
+            let (egress, netdev, kernel, _) = parts(&counted);
             println!("MATRIX bridged, br_netfilter {filtered}: {:?} netdev {netdev} {kernel:?}", egress.syn);
             assert_eq!((egress.syn, netdev), (BySource::default(), 0), "br_netfilter {filtered}");
             assert_eq!((kernel.active_opens, kernel.forwarded_syn), (0, 0), "br_netfilter {filtered}");
@@ -96,10 +96,7 @@ fn a_bridge_as_uplink_is_seen_like_a_network_card_and_its_other_ports_are_not_th
 #[test]
 fn a_device_above_the_uplink_hides_no_socket_and_may_be_the_uplink_itself() {
     bench(|bench| {
-        put_above_the_cable(
-            bench,
-            "link port name uplink address 02:00:00:00:00:01 type macvlan mode private",
-        );
+        stack_uplink(bench, "link port name uplink address 02:00:00:00:00:01 type macvlan mode private");
         let mut above = open();
         check_each_way(bench, &mut above, "macvlan", BySource::default());
         drop(above);
@@ -112,11 +109,11 @@ fn a_device_above_the_uplink_hides_no_socket_and_may_be_the_uplink_itself() {
 }
 
 #[test]
-fn an_uplink_made_anew_between_two_readings_counts_from_zero() {
+fn an_uplink_recreated_between_two_readings_counts_from_zero() {
     bench(|bench| {
         let mut sensors = open();
         let before = bench.uplink.ifindex;
-        send_frames(before, false, |n| super::by_hand(false, n).frame(), COUNT);
+        send_frames(before, false, |n| super::raw_syn(false, n).frame(), COUNT);
         collect(&mut sensors, |sum| parts(sum).3.sent >= N);
         // Like a driver reload: same name, new index, all counters zero.
         for command in [
@@ -132,35 +129,35 @@ fn an_uplink_made_anew_between_two_readings_counts_from_zero() {
         assert_ne!(uplink, before);
         let mut blind = Vec::new();
         wait_for("the sensors to see again", || {
-            let told = sensors.read();
+            let counted = sensors.read();
             blind.extend(sensors.missing().iter().map(|missing| missing.sensor));
-            assert!(told.uplink.is_none_or(|uplink| uplink.sent < N), "{told:?}");
-            assert!(told.egress.is_none_or(|egress| egress.segments < N), "{told:?}");
+            assert!(counted.uplink.is_none_or(|uplink| uplink.sent < N), "{counted:?}");
+            assert!(counted.egress.is_none_or(|egress| egress.segments < N), "{counted:?}");
             sensors.missing().is_empty()
         });
         for sensor in [Sensor::Egress, Sensor::Netdev, Sensor::Uplink] {
             assert!(blind.contains(&sensor), "{sensor} is reported as missing");
         }
-        send_frames(uplink, false, |n| super::by_hand(false, n).frame(), 100);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
-        let (egress, netdev, _, counters) = parts(&told);
+        send_frames(uplink, false, |n| super::raw_syn(false, n).frame(), 100);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
+        let (egress, netdev, _, counters) = parts(&counted);
         assert_eq!((egress.syn.packet, netdev), (100, 100));
         assert!((100..N).contains(&counters.sent), "{counters:?}");
     });
 }
 
 #[test]
-fn counters_that_somebody_reset_lose_what_was_before_and_nothing_after() {
+fn reset_counters_keep_counting_from_zero() {
     bench(|bench| {
         let mut sensors = open();
         let uplink = bench.uplink.ifindex;
-        send_frames(uplink, false, |n| super::by_hand(false, n).frame(), COUNT);
-        let told = collect(&mut sensors, |sum| parts(sum).1 >= N);
-        assert_eq!(parts(&told).1, N);
+        send_frames(uplink, false, |n| super::raw_syn(false, n).frame(), COUNT);
+        let counted = collect(&mut sensors, |sum| parts(sum).1 >= N);
+        assert_eq!(parts(&counted).1, N);
         super::tampering::run("nft reset counters netdev");
-        send_frames(uplink, false, |n| super::by_hand(false, n).frame(), 100);
-        let told = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
-        let (egress, netdev, ..) = parts(&told);
+        send_frames(uplink, false, |n| super::raw_syn(false, n).frame(), 100);
+        let counted = collect(&mut sensors, |sum| parts(sum).0.syn.packet >= 100);
+        let (egress, netdev, ..) = parts(&counted);
         assert_eq!((egress.syn.packet, netdev), (100, 100));
         assert_eq!(sensors.missing(), [], "a reset loses no sensor");
     });

@@ -12,12 +12,12 @@ const SINCE_RESET_MAX: u64 = 1 << 20;
 /// too high for that, it lost part of its sum (a NIC now has fewer queues). The remainder is old, so this
 /// reading yields zero.
 pub(super) fn difference<const N: usize>(now: &[u64; N], then: &[u64; N]) -> [u64; N] {
-    let mut told = *now;
-    for (told, then) in told.iter_mut().zip(then) {
-        let from_zero = *told <= then / 2 && *told <= SINCE_RESET_MAX;
-        *told = told.checked_sub(*then).unwrap_or(if from_zero { *told } else { 0 });
+    let mut counted = *now;
+    for (counted, then) in counted.iter_mut().zip(then) {
+        let from_zero = *counted <= then / 2 && *counted <= SINCE_RESET_MAX;
+        *counted = counted.checked_sub(*then).unwrap_or(if from_zero { *counted } else { 0 });
     }
-    told
+    counted
 }
 
 #[cfg(test)]
@@ -31,14 +31,14 @@ mod tests {
     }
 
     #[test]
-    fn a_card_that_lost_some_of_its_queues_has_not_sent_all_the_rest_just_now() {
+    fn a_nic_with_fewer_queues_causes_no_spike() {
         let then = [4_000_000_000, 1_000, 4_000_000_000];
         assert_eq!(difference(&[3_999_999_999, 900, 1_000_000_000], &then), [0, 0, 0]);
     }
 
     proptest! {
         #[test]
-        fn a_counter_that_wraps_tells_no_more_than_happened(
+        fn a_wrapped_counter_never_overcounts(
             width in prop_oneof![Just(32), Just(40), Just(48), Just(64)],
             before in any::<u64>(),
             near_the_end in 0..2_000_000_u64,
@@ -48,28 +48,28 @@ mod tests {
             let last = u64::MAX >> (64 - width);
             let before = if at_the_end { last - near_the_end } else { before & last };
             let after = before.wrapping_add(happened) & last;
-            let [told] = difference(&[after], &[before]);
+            let [counted] = difference(&[after], &[before]);
             let lost = if after < before { last - before + 1 } else { 0 };
-            prop_assert_eq!(told, happened - lost);
+            prop_assert_eq!(counted, happened - lost);
         }
 
         #[test]
-        fn a_counter_that_was_reset_tells_what_came_since(
+        fn a_reset_counter_yields_the_count_since_the_reset(
             since in 0..=SINCE_RESET_MAX,
             before in any::<u64>(),
         ) {
-            let [told] = difference(&[since], &[before.max(2 * since + 1)]);
-            prop_assert_eq!(told, since);
+            let [counted] = difference(&[since], &[before.max(2 * since + 1)]);
+            prop_assert_eq!(counted, since);
         }
 
         #[test]
-        fn no_two_readings_of_a_counter_that_went_back_tell_an_enormous_number(
+        fn a_decreased_counter_yields_a_bounded_delta(
             before in any::<u64>(),
             after in any::<u64>(),
         ) {
             let (after, before) = (after.min(before), after.max(before));
-            let [told] = difference(&[after], &[before]);
-            prop_assert!(told <= SINCE_RESET_MAX);
+            let [counted] = difference(&[after], &[before]);
+            prop_assert!(counted <= SINCE_RESET_MAX);
         }
     }
 }

@@ -24,8 +24,8 @@ impl Sensors {
         };
         let flushable = rung == "clsact filter";
         let cost = match missing {
-            Some(_) => sensor.blind(),
-            None if flushable => "another program can flush the filter; it is restored within two seconds",
+            Some(_) => sensor.impact(),
+            None if flushable => "another program can flush the filter; it is restored in a second or two",
             None => sensor.misses(),
         };
         let remedy = match missing {

@@ -28,7 +28,7 @@ pub enum Sensor {
 
 impl Sensor {
     /// The consequence of losing this sensor, and the remedy.
-    pub(super) const fn blind(self) -> &'static str {
+    pub(super) const fn impact(self) -> &'static str {
         match self {
             Self::Egress => {
                 "senders and destinations of SYNs are not seen; forged SYNs pass until the limit is on; \
@@ -78,7 +78,7 @@ pub struct Missing {
 
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no {}: {}; {}", self.sensor, self.why, self.sensor.blind())
+        write!(f, "no {}: {}; {}", self.sensor, self.why, self.sensor.impact())
     }
 }
 

@@ -15,14 +15,14 @@ use stead_proto::time::{Instant, Span};
 /// Addresses that the map holds, as in `bpf/sensor.bpf.c`.
 const OWN_MAX: usize = 1_024;
 /// How long a removed address still counts as local.
-const KEPT: Span = Span::from_ms(60_000);
+const RETENTION: Span = Span::from_ms(60_000);
 /// How often the addresses are read when nothing foreign was sent.
 const PERIOD: Span = Span::from_ms(1_000);
 
 /// An address as the program writes it.
 pub(super) type Key = [u8; 16];
 
-pub(super) struct Own {
+pub(super) struct LocalAddresses {
     addresses: HashMap<MapData, Key, u8>,
     foreign: HashMap<MapData, Key, u64>,
     /// When each was seen last.
@@ -31,14 +31,14 @@ pub(super) struct Own {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum OwnError {
+pub(super) enum LocalAddressError {
     #[error("cannot read the local addresses ({0})")]
     Read(#[from] RtnlError),
     #[error("cannot write the local addresses to the BPF map ({0})")]
     Map(#[from] MapError),
 }
 
-impl Own {
+impl LocalAddresses {
     pub(super) const fn new(
         addresses: HashMap<MapData, Key, u8>,
         foreign: HashMap<MapData, Key, u64>,
@@ -48,7 +48,12 @@ impl Own {
 
     /// Updates the map if that is due or `foreign` is not zero. Returns how many of these SYNs had a local
     /// source.
-    pub(super) fn explain(&mut self, rtnl: &mut Rtnl, now: Instant, foreign: u64) -> Result<u64, OwnError> {
+    pub(super) fn refresh(
+        &mut self,
+        rtnl: &mut Rtnl,
+        now: Instant,
+        foreign: u64,
+    ) -> Result<u64, LocalAddressError> {
         let due = self.read_last.is_none_or(|last| now.since(last) >= PERIOD);
         if !due && foreign == 0 {
             return Ok(0);
@@ -72,8 +77,12 @@ impl Own {
             }
             self.known.insert(key, now);
         }
-        let gone: Vec<Key> =
-            self.known.iter().filter(|(_, seen)| now.since(**seen) > KEPT).map(|(key, _)| *key).collect();
+        let gone: Vec<Key> = self
+            .known
+            .iter()
+            .filter(|(_, seen)| now.since(**seen) > RETENTION)
+            .map(|(key, _)| *key)
+            .collect();
         for key in gone {
             self.addresses.remove(&key)?;
             self.known.remove(&key);

@@ -45,7 +45,7 @@ pub use raw_syn_limit::ForgedLimit;
 pub use sketch::TopDestination;
 
 use crate::log_events;
-use crate::{instance_lock::Seat, sys::now, vip::rtnl::Rtnl};
+use crate::{instance_lock::InstanceLock, sys::now, vip::rtnl::Rtnl};
 use counter_delta::difference;
 use packet_counter::UplinkCounters;
 use std::{collections::BTreeSet, net::IpAddr};
@@ -70,7 +70,7 @@ pub struct Sensors {
     rtnl: Option<Rtnl>,
     egress: Option<EgressSensor>,
     /// The lock on the clsact filter, which all agents share. Released after the filter is removed.
-    seat: Option<Seat>,
+    lock: Option<InstanceLock>,
     /// Whether another agent holds that lock.
     waiting: bool,
     netdev: Option<(NetdevCounters, syn_counter_nft::Totals)>,
@@ -113,7 +113,7 @@ impl Sensors {
             instance: None,
             rtnl: None,
             egress: None,
-            seat: None,
+            lock: None,
             waiting: false,
             netdev: None,
             kernel: None,
@@ -164,7 +164,7 @@ impl Sensors {
     /// The peer that sent the most SYNs since the last call, and its rate per second. `None` without BPF.
     pub fn loudest_member(&mut self) -> Option<(IpAddr, u32)> {
         match self.egress.as_mut()?.loudest_member(now()) {
-            Ok(most) => most,
+            Ok(busiest) => busiest,
             Err(why) => {
                 self.lost(Sensor::Egress, why);
                 None
@@ -178,7 +178,7 @@ impl Sensors {
     /// Needs a BPF file system that outlives the process; otherwise this only logs a warning.
     pub fn outlive(&mut self, instance: &str) {
         self.instance = Some(instance.to_owned());
-        self.keep_egress();
+        self.pin_egress();
     }
 
     /// Like dropping, but the [pinned](Self::outlive) program stays, so that its limit survives the agent.

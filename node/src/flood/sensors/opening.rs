@@ -7,7 +7,7 @@ use super::{
     syn_counter_nft::NetdevCounters, syn_counter_tcp::KernelCounters,
 };
 use crate::{
-    instance_lock::Seat,
+    instance_lock::InstanceLock,
     sys::now,
     vip::rtnl::{Link, Rtnl, RtnlError},
 };
@@ -33,7 +33,7 @@ impl Sensors {
                 Err(RtnlError::NoInterface) => {
                     self.ifindex = None;
                     self.egress = None;
-                    self.seat = None;
+                    self.lock = None;
                     self.waiting = false;
                     self.netdev = None;
                     self.uplink = None;
@@ -48,14 +48,14 @@ impl Sensors {
         if self.ifindex.is_some() && now.since(self.checked_last) >= PERIOD {
             self.checked_last = now;
             if self.waiting {
-                self.seat = self.ifindex.and_then(|ifindex| Seat::take_over(&seat_of(ifindex)));
-                self.waiting = self.seat.is_none();
+                self.lock = self.ifindex.and_then(|ifindex| InstanceLock::take_over(&lock_name(ifindex)));
+                self.waiting = self.lock.is_none();
                 if !self.waiting {
                     self.egress_worked = true;
                     self.tried_last = now.before(RETRY);
                 }
             }
-            if self.meddled() {
+            if self.detect_tampering() {
                 // This reading must report the gap; the next one restores the sensor.
                 self.tried_last = now.before(RETRY);
                 return;
@@ -74,12 +74,12 @@ impl Sensors {
     }
 
     /// Marks sensors that were detached or changed as lost. Returns whether there were any.
-    fn meddled(&mut self) -> bool {
+    fn detect_tampering(&mut self) -> bool {
         let ifindex = self.ifindex.unwrap_or_default();
         let egress = self.egress.as_mut().and_then(|egress| {
             if !egress.is_attached(&self.name, ifindex) {
                 Some("another process detached its program")
-            } else if !egress.holds_forged() {
+            } else if !egress.limit_is_intact() {
                 Some("another process changed its limit on raw-socket SYNs")
             } else {
                 None
@@ -152,7 +152,7 @@ impl Sensors {
         }
     }
 
-    pub(super) fn keep_egress(&mut self) {
+    pub(super) fn pin_egress(&mut self) {
         let (Some(instance), Some(ifindex), Some(egress)) = (&self.instance, self.ifindex, &mut self.egress)
         else {
             return;
@@ -205,9 +205,9 @@ impl Sensors {
         let hooks = [Hook::Tcx, Hook::Clsact].into_iter().filter(|hook| *hook >= self.best);
         let mut why = String::new();
         for hook in hooks {
-            if hook == Hook::Clsact && self.seat.is_none() {
-                match Seat::take(&seat_of(link.ifindex)) {
-                    Ok(seat) => self.seat = Some(seat),
+            if hook == Hook::Clsact && self.lock.is_none() {
+                match InstanceLock::take(&lock_name(link.ifindex)) {
+                    Ok(lock) => self.lock = Some(lock),
                     Err(taken) => {
                         self.waiting = true;
                         why = format!("{taken} holds the clsact filter until it stops");
@@ -219,7 +219,7 @@ impl Sensors {
                 Ok(egress) => {
                     self.egress = Some(egress);
                     self.egress_worked = true;
-                    self.keep_egress();
+                    self.pin_egress();
                     self.write_members();
                     self.found(Sensor::Egress);
                     return;
@@ -229,12 +229,12 @@ impl Sensors {
                 Err(error) => tracing::debug!(error, ?hook, "the egress sensor was not attached"),
             }
         }
-        self.seat = None;
+        self.lock = None;
         self.lost(Sensor::Egress, why);
     }
 }
 
 /// The name of the lock on an uplink's clsact filter.
-fn seat_of(ifindex: u32) -> String {
+fn lock_name(ifindex: u32) -> String {
     format!("stead_sensor_{ifindex}")
 }

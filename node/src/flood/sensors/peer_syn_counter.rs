@@ -10,13 +10,13 @@ use std::{
 };
 use stead_proto::time::{Instant, Span};
 
-pub(super) struct Knocks {
+pub(super) struct PeerSynCounter {
     counts: HashMap<MapData, Key, u64>,
     last: BTreeMap<IpAddr, u64>,
     read_last: Instant,
 }
 
-impl Knocks {
+impl PeerSynCounter {
     pub(super) const fn new(counts: HashMap<MapData, Key, u64>, now: Instant) -> Self {
         Self { counts, last: BTreeMap::new(), read_last: now }
     }
@@ -39,16 +39,16 @@ impl Knocks {
     }
 
     /// The address that sent the most SYNs since the last call, and its rate per second.
-    pub(super) fn most(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, MapError> {
+    pub(super) fn busiest(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, MapError> {
         let elapsed_ms = now.since(self.read_last).max(Span::from_ms(1)).as_ms();
         self.read_last = now;
-        let mut most = None;
+        let mut busiest = None;
         for (address, last) in &mut self.last {
             let count = self.counts.get(&key(*address), 0)?;
-            let came = count.wrapping_sub(*last).saturating_mul(1_000) / elapsed_ms;
+            let rate = count.wrapping_sub(*last).saturating_mul(1_000) / elapsed_ms;
             *last = count;
-            most = most.max(Some((u32::try_from(came).unwrap_or(u32::MAX), *address)));
+            busiest = busiest.max(Some((u32::try_from(rate).unwrap_or(u32::MAX), *address)));
         }
-        Ok(most.filter(|(rate, _)| *rate > 0).map(|(rate, address)| (address, rate)))
+        Ok(busiest.filter(|(rate, _)| *rate > 0).map(|(rate, address)| (address, rate)))
     }
 }

@@ -2,7 +2,7 @@
 //! kills the agent before it floods.
 //!
 //! **Invariant.** One link per instance. A new agent attaches its link before it removes older ones, on any
-//! interface, so there is no gap. Dropping the link removes it, unless it is [left](Outliving::leave).
+//! interface, so there is no gap. Dropping the link removes it, unless it is [left](PinnedSensor::leave).
 
 use crate::kernel::bpffs;
 use crate::kernel::bpffs::SENSOR_LINK;
@@ -10,12 +10,12 @@ use aya::programs::links::{FdLink, PinnedLink};
 use std::path::PathBuf;
 
 /// An existing directory in the BPF file system.
-pub(super) struct Place {
+pub(super) struct PinDirectory {
     instance: String,
     directory: PathBuf,
 }
 
-impl Place {
+impl PinDirectory {
     /// Fails where there is no BPF file system that outlives this process.
     pub(super) fn of(instance: &str, ifindex: u32) -> Result<Self, String> {
         let instance = format!("{instance}-sensor");
@@ -25,12 +25,12 @@ impl Place {
     }
 
     /// Pins the attached `link`, replacing an earlier agent's.
-    pub(super) fn keep(self, link: FdLink) -> Result<Outliving, String> {
+    pub(super) fn pin(self, link: FdLink) -> Result<PinnedSensor, String> {
         let path = self.directory.join(SENSOR_LINK);
         bpffs::unpin(&path).map_err(|error| error.to_string())?;
         let link = link.pin(&path).map_err(|error| super::chain(&error))?;
         self.sweep_others();
-        Ok(Outliving { place: self, link: Some(link) })
+        Ok(PinnedSensor { place: self, link: Some(link) })
     }
 
     /// Removes what earlier agents left on interfaces that are gone, or are not the uplink any more.
@@ -48,19 +48,19 @@ impl Place {
 }
 
 /// The pinned link. Dropping it detaches the program.
-pub(super) struct Outliving {
-    place: Place,
+pub(super) struct PinnedSensor {
+    place: PinDirectory,
     link: Option<PinnedLink>,
 }
 
-impl Outliving {
+impl PinnedSensor {
     /// Leaves the link pinned for the next agent.
     pub(super) fn leave(mut self) {
         self.link = None;
     }
 }
 
-impl Drop for Outliving {
+impl Drop for PinnedSensor {
     fn drop(&mut self) {
         let Some(link) = self.link.take() else { return };
         if let Err(error) = link.unpin() {

@@ -32,13 +32,13 @@ impl From<&GuardPolicy> for ForgedLimit {
 }
 
 /// The BPF maps that hold the limit.
-pub(super) struct Cut {
+pub(super) struct RawSynLimiter {
     limit: Array<MapData, [u64; 2]>,
     spared: LpmTrie<MapData, [u8; 16], u8>,
     written: Option<ForgedLimit>,
 }
 
-impl Cut {
+impl RawSynLimiter {
     pub(super) const fn new(limit: Array<MapData, [u64; 2]>, spared: LpmTrie<MapData, [u8; 16], u8>) -> Self {
         Self { limit, spared, written: None }
     }
@@ -47,7 +47,7 @@ impl Cut {
     pub(super) fn write(&mut self, wanted: &ForgedLimit) -> Result<(), MapError> {
         let written: Result<Vec<_>, _> = self.spared.keys().collect();
         let written = written?;
-        for gone in written.iter().filter(|found| !spares(wanted, found)) {
+        for gone in written.iter().filter(|found| !is_exempt(wanted, found)) {
             match self.spared.remove(gone) {
                 Ok(()) | Err(MapError::KeyNotFound) => {}
                 Err(error) => return Err(error),
@@ -65,15 +65,15 @@ impl Cut {
     }
 
     /// Whether the kernel still has the written limit, with no added exemption.
-    pub(super) fn stands(&self) -> bool {
+    pub(super) fn is_intact(&self) -> bool {
         let Some(written) = &self.written else { return true };
         let found: Result<Vec<_>, _> = self.spared.keys().collect();
         self.limit.get(&0, 0).is_ok_and(|limit| limit == interval_and_slack(written.rate))
-            && found.is_ok_and(|found| found.iter().all(|found| spares(written, found)))
+            && found.is_ok_and(|found| found.iter().all(|found| is_exempt(written, found)))
     }
 }
 
-fn spares(limit: &ForgedLimit, found: &Key<[u8; 16]>) -> bool {
+fn is_exempt(limit: &ForgedLimit, found: &Key<[u8; 16]>) -> bool {
     limit.spared.iter().any(|prefix| is_same(&key(*prefix), found))
 }
 

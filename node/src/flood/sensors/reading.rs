@@ -48,10 +48,10 @@ impl Sensors {
         let forwarded = netdev.map_or(0, |[_, forwarded]| forwarded);
         let kernel = match (kernel, self.kernel.as_mut()) {
             (Some(Ok(totals)), Some((_, last))) => {
-                let told = syn_counter_tcp::since(&totals, last, forwarded);
+                let counted = syn_counter_tcp::since(&totals, last, forwarded);
                 *last = totals;
                 self.found(Sensor::Kernel);
-                Some(told)
+                Some(counted)
             }
             (Some(Err(error)), _) => {
                 self.lost(Sensor::Kernel, error.to_string());
@@ -65,9 +65,9 @@ impl Sensors {
     pub(super) fn read_egress(&mut self, now: Instant) -> Option<(Egress, u64)> {
         let (egress, rtnl) = (self.egress.as_mut()?, self.rtnl.as_mut()?);
         match egress.read(rtnl, now) {
-            Ok(told) => {
+            Ok(counted) => {
                 self.found(Sensor::Egress);
-                Some(told)
+                Some(counted)
             }
             Err(why) => {
                 self.lost(Sensor::Egress, why);

@@ -25,7 +25,7 @@ const BUCKET_BYTES: usize = 24;
 /// Bytes of one window in the kernel's map.
 pub(super) const WINDOW_BYTES: usize = REGISTERS + BUCKETS * BUCKET_BYTES;
 /// How far back the sketches look.
-const REACH: Span = Span::from_ms(1_000);
+const HORIZON: Span = Span::from_ms(1_000);
 /// `α m²` of the HyperLogLog paper for 1024 registers, that is 0.7213 / (1 + 1.079 / m) · m².
 const ALPHA_M_SQUARED: u128 = 755_542;
 /// The highest value of a register: 32 bits are looked at.
@@ -124,7 +124,7 @@ impl Window {
             .sum();
         let raw = (ALPHA_M_SQUARED << RANK_MAX) / sum.max(1);
         if raw <= SMALL_MAX && empty > 0 {
-            return thrown_until(empty);
+            return linear_count(empty);
         }
         u32::try_from(raw).unwrap_or(u32::MAX)
     }
@@ -143,7 +143,7 @@ impl Window {
 }
 
 /// The expected number of distinct items that leaves `empty` registers empty: `m (H(m) - H(empty))`.
-fn thrown_until(empty: usize) -> u32 {
+fn linear_count(empty: usize) -> u32 {
     const UNIT: usize = 1 << 20;
     let sum: usize = (empty + 1..=REGISTERS).map(|k| REGISTERS * UNIT / k).sum();
     u32::try_from((sum + UNIT / 2) / UNIT).unwrap_or(u32::MAX)
@@ -176,7 +176,7 @@ impl LastSecond {
     }
 
     fn forget(&mut self, now: Instant) {
-        while self.windows.front().is_some_and(|(begun, _)| now.since(*begun) >= REACH) {
+        while self.windows.front().is_some_and(|(begun, _)| now.since(*begun) >= HORIZON) {
             self.windows.pop_front();
         }
     }
@@ -222,14 +222,14 @@ mod tests {
     }
 
     #[test]
-    fn merged_windows_know_what_each_of_them_knew() {
+    fn merging_windows_yields_their_union() {
         let (mut left, right) = (noted(0..700), noted(300..1_000));
         left.merge(&right);
         assert_eq!(left.registers, noted(0..1_000).registers);
     }
 
     #[test]
-    fn the_top_share_is_never_told_too_low_and_is_close() {
+    fn the_top_share_is_a_close_upper_bound() {
         for (to_the_top, others) in [(500u64, 0u64), (500, 500), (300, 700), (100, 900), (20, 980)] {
             let mut halves = [Window::empty(), Window::empty()];
             for n in 0..to_the_top {
@@ -242,8 +242,8 @@ mod tests {
             window.merge(&second);
             let top = window.top().unwrap();
             let truth = to_the_top * 1_000 / (to_the_top + others);
-            let told = u64::from(top.per_mille());
-            assert!((truth..=truth + 15).contains(&told), "{to_the_top} of {others}: {told}, {top:?}");
+            let counted = u64::from(top.per_mille());
+            assert!((truth..=truth + 15).contains(&counted), "{to_the_top} of {others}: {counted}, {top:?}");
             assert!(top.at_least <= to_the_top && top.of == to_the_top + others, "{top:?}");
             assert_eq!(top.address, IpAddr::from(Ipv6Addr::from(7u128)));
         }

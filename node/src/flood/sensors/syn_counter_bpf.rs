@@ -9,10 +9,10 @@
 
 use super::{
     Hook, difference,
-    local_addresses::Own,
-    peer_syn_counter::Knocks,
-    pinning::{Outliving, Place},
-    raw_syn_limit::{Cut, ForgedLimit},
+    local_addresses::LocalAddresses,
+    peer_syn_counter::PeerSynCounter,
+    pinning::{PinDirectory, PinnedSensor},
+    raw_syn_limit::{ForgedLimit, RawSynLimiter},
     sketch::{LastSecond, TopDestination, WINDOW_BYTES, Window},
 };
 use crate::sys;
@@ -48,9 +48,9 @@ pub(super) struct EgressSensor {
     counts: PerCpuArray<MapData, Counts>,
     windows: PerCpuArray<MapData, [u8; WINDOW_BYTES]>,
     settings: Array<MapData, [u64; 2]>,
-    own: Own,
-    cut: Cut,
-    knocks: Knocks,
+    own: LocalAddresses,
+    raw_limit: RawSynLimiter,
+    peer_syns: PeerSynCounter,
     seed: u64,
     /// Which of the two windows the kernel is writing.
     window: u32,
@@ -62,7 +62,7 @@ pub(super) struct EgressSensor {
     object: Ebpf,
     /// The attachments, that of egress last; dropping one detaches it.
     links: Vec<SchedClassifierLink>,
-    kept: Option<Outliving>,
+    pinned: Option<PinnedSensor>,
 }
 
 impl EgressSensor {
@@ -81,23 +81,23 @@ impl EgressSensor {
             .load(OBJECT)
             .map_err(|error| format!("cannot load the sensor ({})", chain(&error)))?;
         let mut take = |name: &str| object.take_map(name).ok_or(format!("no map {name} in the object"));
-        let mut own = Own::new(
+        let mut own = LocalAddresses::new(
             take("sensor_own")?.try_into().map_err(|error| chain(&error))?,
             take("sensor_foreign")?.try_into().map_err(|error| chain(&error))?,
         );
-        let cut = Cut::new(
+        let raw_limit = RawSynLimiter::new(
             take("sensor_limit")?.try_into().map_err(|error| chain(&error))?,
             take("sensor_spared")?.try_into().map_err(|error| chain(&error))?,
         );
         let members = take("sensor_members")?.try_into().map_err(|error| chain(&error))?;
-        own.explain(rtnl, now, 0).map_err(|error| error.to_string())?;
+        own.refresh(rtnl, now, 0).map_err(|error| error.to_string())?;
         let mut sensor = Self {
             counts: take("sensor_counts")?.try_into().map_err(|error| chain(&error))?,
             windows: take("sensor_windows")?.try_into().map_err(|error| chain(&error))?,
             settings: take("sensor_settings")?.try_into().map_err(|error| chain(&error))?,
             own,
-            cut,
-            knocks: Knocks::new(members, now),
+            raw_limit,
+            peer_syns: PeerSynCounter::new(members, now),
             seed: seed()?,
             window: 0,
             last: [0; COUNTS],
@@ -106,7 +106,7 @@ impl EgressSensor {
             hook,
             object,
             links: Vec::new(),
-            kept: None,
+            pinned: None,
         };
         sensor.write_settings().map_err(|error| chain(&error))?;
         if let Some(forged) = forged {
@@ -132,20 +132,20 @@ impl EgressSensor {
 
     /// Pins the egress program so that it survives a kill of this process. An error may leave it detached.
     pub(super) fn outlive(&mut self, instance: &str, ifindex: u32) -> Result<(), String> {
-        if self.hook == Hook::Clsact || self.kept.is_some() {
+        if self.hook == Hook::Clsact || self.pinned.is_some() {
             return Ok(());
         }
-        let place = Place::of(instance, ifindex)?;
+        let place = PinDirectory::of(instance, ifindex)?;
         let link = self.links.pop().ok_or("it is not attached")?;
         let link = link.try_into().map_err(|error| chain(&error))?;
-        self.kept = Some(place.keep(link)?);
+        self.pinned = Some(place.pin(link)?);
         Ok(())
     }
 
     /// Leaves the egress program in the kernel if it is pinned.
     pub(super) fn leave(mut self) {
-        if let Some(kept) = self.kept.take() {
-            kept.leave();
+        if let Some(pinned) = self.pinned.take() {
+            pinned.leave();
         }
         if self.hook == Hook::Clsact {
             // Dropping such a link would detach its filter; it owns no memory.
@@ -154,22 +154,22 @@ impl EgressSensor {
     }
 
     pub(super) fn limit_forged(&mut self, limit: &ForgedLimit) -> Result<(), String> {
-        self.cut.write(limit).map_err(|error| chain(&error))
+        self.raw_limit.write(limit).map_err(|error| chain(&error))
     }
 
     /// Whether the kernel still has the raw-socket limit.
-    pub(super) fn holds_forged(&self) -> bool {
-        self.cut.stands()
+    pub(super) fn limit_is_intact(&self) -> bool {
+        self.raw_limit.is_intact()
     }
 
     /// Counts inbound SYNs separately for each of these addresses.
     pub(super) fn follow_members(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<(), String> {
-        self.knocks.follow(addresses).map_err(|error| chain(&error))
+        self.peer_syns.follow(addresses).map_err(|error| chain(&error))
     }
 
     /// The peer that sent the most SYNs since the last call, and its rate per second.
     pub(super) fn loudest_member(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, String> {
-        self.knocks.most(now).map_err(|error| chain(&error))
+        self.peer_syns.busiest(now).map_err(|error| chain(&error))
     }
 
     /// The outbound counts and the number of inbound SYNs since the last call.
@@ -192,7 +192,7 @@ impl EgressSensor {
         ] = difference(&totals, &self.last);
         self.last = totals;
         let syn = BySource { tcp, raw, packet, forwarded };
-        let explained = self.own.explain(rtnl, now, syn_foreign).unwrap_or_else(|error| {
+        let explained = self.own.refresh(rtnl, now, syn_foreign).unwrap_or_else(|error| {
             tracing::warn!(%error, "SYNs from a new local address may be counted as spoofed");
             0
         });

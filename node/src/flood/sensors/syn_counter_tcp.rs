@@ -132,13 +132,13 @@ IpExt: 0
 ";
 
     #[test]
-    fn counters_are_found_by_name_wherever_they_stand() {
+    fn counters_are_found_by_name_in_any_order() {
         assert_eq!(parse(TEXT), Ok([11, 27, 25, 26, 21, 22, 23, 24]));
-        let told = since(&parse(TEXT).unwrap(), &[1, 20, 0, 0, 0, 0, 0, 0], 3);
-        assert_eq!((told.active_opens, told.syn_retransmits, told.forwarded_syn), (10, 7, 3));
-        assert_eq!((told.queue_full_cookies, told.queue_full_drops), (25, 26));
-        assert_eq!((told.cookies_sent, told.cookies_received), (21, 22));
-        assert_eq!((told.listen_overflows, told.listen_drops), (23, 24));
+        let counted = since(&parse(TEXT).unwrap(), &[1, 20, 0, 0, 0, 0, 0, 0], 3);
+        assert_eq!((counted.active_opens, counted.syn_retransmits, counted.forwarded_syn), (10, 7, 3));
+        assert_eq!((counted.queue_full_cookies, counted.queue_full_drops), (25, 26));
+        assert_eq!((counted.cookies_sent, counted.cookies_received), (21, 22));
+        assert_eq!((counted.listen_overflows, counted.listen_drops), (23, 24));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! when the first stops.
 
 use super::rules::{self, COUNTERS, Rung, Table};
-use crate::instance_lock::Seat;
+use crate::instance_lock::InstanceLock;
 use crate::nfnetlink::{Change, Nfnetlink, Set};
 use crate::nft;
 use crate::vip::rtnl::{Link, Rtnl, RtnlError};
@@ -65,7 +65,7 @@ pub struct Guard {
     /// The best fallback level to try.
     best: Rung,
     /// The lock on this uplink's table; `None` while another agent holds it.
-    seat: Option<Seat>,
+    lock: Option<InstanceLock>,
     rtnl: Option<Rtnl>,
     kernel: Option<Nfnetlink>,
     /// The expected listing of the table, without counts and state elements.
@@ -112,7 +112,7 @@ impl Guard {
             ifindex,
             policy,
             best,
-            seat: None,
+            lock: None,
             rtnl: Rtnl::open().ok(),
             kernel: None,
             written: String::new(),
@@ -120,10 +120,10 @@ impl Guard {
             throttled: false,
             quarantined: false,
         };
-        let shortfalls = match Seat::take(&guard.table.name) {
-            Ok(seat) => {
-                guard.seat = Some(seat);
-                guard.stand()
+        let shortfalls = match InstanceLock::take(&guard.table.name) {
+            Ok(lock) => {
+                guard.lock = Some(lock);
+                guard.install()
             }
             Err(taken) => {
                 vec![format!("{taken} already limits {uplink}, so this agent waits: stop one of them")]
@@ -154,7 +154,7 @@ impl Guard {
     /// # Errors
     /// [`GuardError::Kernel`]; the timer then expires.
     pub fn renew(&mut self) -> Result<(), GuardError> {
-        if self.seat.is_none() {
+        if self.lock.is_none() {
             // The other agent renews its own.
             return Ok(());
         }
@@ -252,7 +252,7 @@ impl Guard {
     /// # Errors
     /// [`GuardError`] if they cannot be restored.
     pub fn verify(&mut self) -> Result<Found, GuardError> {
-        if self.seat.is_none() {
+        if self.lock.is_none() {
             return self.take_over().map(|()| Found::Intact);
         }
         self.follow_uplink()?;
@@ -261,15 +261,15 @@ impl Guard {
         if generation == self.generation {
             return Ok(Found::Intact);
         }
-        if self.listed().is_ok_and(|listed| listed == self.written) && self.marks() == self.kept_marks() {
+        if self.listed().is_ok_and(|listed| listed == self.written) && self.flags() == self.expected_flags() {
             self.generation = generation;
             return Ok(Found::Intact);
         }
         let rung = self.rung();
         tracing::warn!(%rung, "another program changed the rules that limit new connections. They are restored; find that program");
-        let marks = self.kept_marks();
-        self.begin().map_err(GuardError::Nft)?;
-        self.mark(marks)?;
+        let flags = self.expected_flags();
+        self.write_table().map_err(GuardError::Nft)?;
+        self.mark(flags)?;
         Ok(Found::Restored)
     }
 
@@ -285,12 +285,12 @@ impl Guard {
     }
 
     /// Installs the limit at the best available fallback level. Returns why each better one failed.
-    fn stand(&mut self) -> Vec<String> {
+    fn install(&mut self) -> Vec<String> {
         self.remove_orphans();
         let (best, mut shortfalls) = (self.best, Vec::new());
         for rung in [Rung::NetdevEgress, Rung::InetOutput].into_iter().filter(|rung| *rung >= best) {
             self.table = Table::of(rung, self.ifindex);
-            match self.begin() {
+            match self.write_table() {
                 Ok(()) => return shortfalls,
                 // Every level needs nft, so report this only once.
                 Err(why) if why == nft::MISSING => shortfalls = vec![why],
@@ -321,9 +321,9 @@ impl Guard {
 
     /// If the other agent has stopped, adopts its limit, throttle and quarantine, and resets the counts.
     fn take_over(&mut self) -> Result<(), GuardError> {
-        let Some(seat) = Seat::take_over(&self.table.name) else { return Ok(()) };
-        self.seat = Some(seat);
-        let shortfalls = self.stand();
+        let Some(lock) = InstanceLock::take_over(&self.table.name) else { return Ok(()) };
+        self.lock = Some(lock);
+        let shortfalls = self.install();
         tracing::info!(rung = %self.rung(), ?shortfalls, "took over the SYN limit of another agent that has ended");
         if self.rung() == Rung::None {
             return Ok(());
@@ -335,7 +335,7 @@ impl Guard {
     /// the index.
     fn follow_uplink(&mut self) -> Result<(), GuardError> {
         let Some(link) = self.moved() else { return Ok(()) };
-        let (marks, earlier) = (self.kept_marks(), self.table.clone());
+        let (flags, earlier) = (self.expected_flags(), self.table.clone());
         tracing::warn!(
             from = self.uplink,
             to = link.name,
@@ -346,24 +346,24 @@ impl Guard {
             nft::run(&rules::removal(&earlier)).map_err(GuardError::Nft)?;
         }
         if link.ifindex != self.ifindex {
-            self.seat = None;
-            self.seat = Seat::take(&Table::of(Rung::None, link.ifindex).name).ok();
+            self.lock = None;
+            self.lock = InstanceLock::take(&Table::of(Rung::None, link.ifindex).name).ok();
         }
         let before = (std::mem::replace(&mut self.uplink, link.name), self.ifindex);
         self.ifindex = link.ifindex;
-        if self.seat.is_none() {
+        if self.lock.is_none() {
             self.table = Table::of(Rung::None, self.ifindex);
             self.kernel = None;
             return Ok(());
         }
-        let shortfalls = self.stand();
+        let shortfalls = self.install();
         if self.rung() == Rung::None {
             // As if it had not moved yet: the next call tries again.
             (self.uplink, self.ifindex) = before;
-            (self.throttled, self.quarantined) = marks;
+            (self.throttled, self.quarantined) = flags;
             return Err(GuardError::Nft(shortfalls.join("; ")));
         }
-        self.mark(marks)
+        self.mark(flags)
     }
 
     /// The uplink, if its name or index changed.
@@ -380,20 +380,20 @@ impl Guard {
     }
 
     /// Overwrites the kernel's throttle and quarantine flags.
-    fn mark(&mut self, marks: (bool, bool)) -> Result<(), GuardError> {
-        (self.throttled, self.quarantined) = marks;
+    fn mark(&mut self, flags: (bool, bool)) -> Result<(), GuardError> {
+        (self.throttled, self.quarantined) = flags;
         let put = |on| if on { Change::Put(0) } else { Change::Take };
         self.change(&[("throttle", put(self.throttled)), ("quarantine", put(self.quarantined))])
     }
 
     /// Writes the rules, keeping an earlier table's counts and state, and records the kernel's listing.
-    fn begin(&mut self) -> Result<(), String> {
+    fn write_table(&mut self) -> Result<(), String> {
         let mut kernel = Nfnetlink::open().map_err(|error| error.to_string())?;
         let script = rules::ruleset(&self.table, &self.uplink, &self.policy);
         if let Err(first) = nft::run(&script) {
             // The table cannot be updated (changed sets, renamed uplink). Replace it in one transaction and
             // keep its state.
-            let (throttled, quarantined) = self.marks();
+            let (throttled, quarantined) = self.flags();
             let mut script = rules::removal(&self.table) + &script;
             for (name, on) in [("throttle", throttled), ("quarantine", quarantined)] {
                 if on {
@@ -403,7 +403,7 @@ impl Guard {
             nft::run(&script).map_err(|_| first)?;
         }
         self.written = self.listed()?;
-        (self.throttled, self.quarantined) = self.marks();
+        (self.throttled, self.quarantined) = self.flags();
         self.generation = kernel.generation().map_err(|error| error.to_string())?;
         self.kernel = Some(kernel);
         Ok(())
@@ -423,7 +423,7 @@ impl Guard {
     }
 
     fn change(&mut self, changes: &[(&str, Change)]) -> Result<(), GuardError> {
-        if self.seat.is_none() {
+        if self.lock.is_none() {
             return Err(GuardError::Waiting(self.uplink.clone()));
         }
         let Some(kernel) = &mut self.kernel else { return Ok(()) };
@@ -460,11 +460,11 @@ impl Guard {
     }
 
     /// Whether the kernel has this uplink throttled, and quarantined.
-    fn marks(&self) -> (bool, bool) {
+    fn flags(&self) -> (bool, bool) {
         (self.has("throttle"), self.has("quarantine"))
     }
 
-    const fn kept_marks(&self) -> (bool, bool) {
+    const fn expected_flags(&self) -> (bool, bool) {
         (self.throttled, self.quarantined)
     }
 
@@ -472,6 +472,6 @@ impl Guard {
         let table = self.table.to_string();
         let words: Vec<_> = table.split(' ').collect();
         nft::list(&[&["list", "set"], &words[..], &[set]].concat())
-            .is_ok_and(|said| said.contains("elements"))
+            .is_ok_and(|listing| listing.contains("elements"))
     }
 }

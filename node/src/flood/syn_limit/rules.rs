@@ -79,7 +79,7 @@ impl fmt::Display for Table {
 const PREFIX: &str = "stead_guard_";
 
 /// Our tables in `nft list tables` whose interfaces no longer exist.
-pub(super) fn orphans(listed: &str, living: &BTreeSet<u32>) -> Vec<Table> {
+pub(super) fn orphans(listed: &str, existing: &BTreeSet<u32>) -> Vec<Table> {
     let table = |line: &str| {
         let (family, name) = line.trim().strip_prefix("table ")?.split_once(' ')?;
         let rung = match family {
@@ -89,7 +89,7 @@ pub(super) fn orphans(listed: &str, living: &BTreeSet<u32>) -> Vec<Table> {
         };
         let ifindex = name.strip_prefix(PREFIX)?.parse().ok()?;
         let ours = Table::of(rung, ifindex);
-        (ours.name == name && !living.contains(&ifindex)).then_some(ours)
+        (ours.name == name && !existing.contains(&ifindex)).then_some(ours)
     };
     listed.lines().filter_map(table).collect()
 }

@@ -41,7 +41,7 @@ pub(super) fn packets(listed: &str, counter: &str) -> Option<u64> {
 }
 
 /// The elements `address . port` of a listed set.
-pub(super) fn places(text: &str) -> Vec<SocketAddr> {
+pub(super) fn socket_addresses(text: &str) -> Vec<SocketAddr> {
     let Some((_, elements)) = text.split_once("elements = {") else { return Vec::new() };
     let elements = elements.split('}').next().unwrap_or_default();
     let parse = |element: &str| {
@@ -59,10 +59,16 @@ mod tests {
     fn a_listed_set_is_read_over_any_number_of_lines() {
         let text = "table inet stead_shield {\n\tset guarded4 {\n\t\ttype ipv4_addr . inet_service\n\t\telements = \
                     { 192.0.2.1 . 80,\n\t\t\t     192.0.2.1 . 443 }\n\t}\n}\n";
-        assert_eq!(places(text), ["192.0.2.1:80".parse().unwrap(), "192.0.2.1:443".parse().unwrap()]);
-        assert_eq!(places("elements = { 2001:db8::1 . 443 }"), ["[2001:db8::1]:443".parse().unwrap()]);
-        assert_eq!(places("table inet stead_shield { set guarded6 { } }"), []);
-        assert_eq!(places("elements = { nonsense, 1.2.3 . 4 }"), []);
+        assert_eq!(
+            socket_addresses(text),
+            ["192.0.2.1:80".parse().unwrap(), "192.0.2.1:443".parse().unwrap()]
+        );
+        assert_eq!(
+            socket_addresses("elements = { 2001:db8::1 . 443 }"),
+            ["[2001:db8::1]:443".parse().unwrap()]
+        );
+        assert_eq!(socket_addresses("table inet stead_shield { set guarded6 { } }"), []);
+        assert_eq!(socket_addresses("elements = { nonsense, 1.2.3 . 4 }"), []);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::sock_diag::DiagError;
 use std::{fmt, io};
 
 /// The consequence of running without the proxy.
-const ALONE: &str = "SYN cookies alone handle a flood: visitors get in, but every SYN loads the listener, and visitors \
+const COOKIES_ONLY: &str = "SYN cookies alone handle a flood: visitors get in, but every SYN loads the listener, and visitors \
      without TCP timestamps lose window scaling and SACK";
 
 /// A warning about this host for the operator.
@@ -33,7 +33,7 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cookies(notice) => notice.fmt(f),
-            Self::NoProxy { why } => write!(f, "{}; {ALONE}", no_proxy(why)),
+            Self::NoProxy { why } => write!(f, "{}; {COOKIES_ONLY}", no_proxy(why)),
             Self::Abandoned { guarded } => write!(
                 f,
                 "an earlier agent left the SYN proxy on for {guarded} addresses and ports; it is now \
@@ -47,7 +47,7 @@ impl Notice {
     /// The consequence of a missing feature, and the remedy.
     pub(crate) fn shortfall(&self) -> Option<(&'static str, String)> {
         match self {
-            Self::NoProxy { why } => Some((ALONE, no_proxy(why))),
+            Self::NoProxy { why } => Some((COOKIES_ONLY, no_proxy(why))),
             Self::Cookies(notice) => Some(("", notice.to_string())),
             Self::Abandoned { .. } => None,
         }
@@ -65,27 +65,27 @@ fn no_proxy(why: &str) -> String {
 pub enum ShieldError {
     #[error("the SYN proxy has no address and port to protect; set ports for the endpoint's services")]
     Nothing,
-    #[error("{0} addresses and ports are too many for the SYN proxy; {ALONE}")]
+    #[error("{0} addresses and ports are too many for the SYN proxy; {COOKIES_ONLY}")]
     TooMany(usize),
     #[error(
-        "the SYN proxy stays off: {0} connections are open and it can preserve only {BYPASS_MAX}; {ALONE}"
+        "the SYN proxy stays off: {0} connections are open and it can preserve only {BYPASS_MAX}; {COOKIES_ONLY}"
     )]
     Crowded(usize),
     /// The kernel or nft has no synproxy.
-    #[error("{why}; {ALONE}", why = no_proxy(.0))]
+    #[error("{why}; {COOKIES_ONLY}", why = no_proxy(.0))]
     NoProxy(String),
     /// A firewall drops the visitors' ACKs before they reach the proxy.
     #[error(
         "the SYN proxy was turned off because no ACK reached it: a firewall rule drops unknown ACKs \
          before the input hook. In `nft list ruleset`, find `ct state invalid drop` or `new` without SYN \
-         at prerouting, and exempt the endpoint's ports; {ALONE}"
+         at prerouting, and exempt the endpoint's ports; {COOKIES_ONLY}"
     )]
     Starved,
     /// The proxy answers no SYN of one address family.
     #[error(
         "the SYN proxy answers no SYN over {family}, so it is off for {family} until the agent restarts. \
          The kernel drops SYNs whose checksum the network card did not verify (IPv6, up to at least \
-         Linux 6.18): check rx-checksumming in `ethtool -k`; {ALONE}"
+         Linux 6.18): check rx-checksumming in `ethtool -k`; {COOKIES_ONLY}"
     )]
     Mute {
         /// `IPv4` or `IPv6`.

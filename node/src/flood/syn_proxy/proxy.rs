@@ -23,7 +23,7 @@
 //! sysctls are never touched (see [`super::cookies`] for the one exception).
 
 use super::cookies::Cookies;
-use super::counts::{Counts, counts, packets, places};
+use super::counts::{Counts, counts, packets, socket_addresses};
 use super::error::{Notice, ShieldError};
 use super::rules::{self, BYPASS_MAX, GRACE, Guarded, Offer, TABLE};
 use super::tcp_options;
@@ -45,7 +45,7 @@ const STARVED_SYNS: u64 = 100;
 /// How long the proxy then stays off.
 const STARVED_PAUSE: Duration = Duration::from_secs(600);
 /// The proxy is turned off for an address family after this many SYNs without any answer.
-const MUTE_SYNS: u64 = 5;
+const UNANSWERED_SYNS_MAX: u64 = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// Off: no rules are installed.
@@ -64,11 +64,11 @@ pub struct Shield {
     stage: Stage,
     guarded: BTreeSet<SocketAddr>,
     /// Families that the kernel's proxy does not answer.
-    mute: BTreeSet<Family>,
+    unanswered: BTreeSet<Family>,
     /// Connections that bypass the proxy.
     bypass: BTreeSet<Flow>,
     /// Connections that may need the proxy although they bypass it or their port is no longer protected.
-    owed: BTreeSet<Flow>,
+    dependent: BTreeSet<Flow>,
     /// How many connections needed the proxy at the last check.
     needing: usize,
     starved_last: Option<Instant>,
@@ -85,7 +85,7 @@ impl Family {
         if to.is_ipv4() { Self::Ip4 } else { Self::Ip6 }
     }
 
-    fn mute(self) -> ShieldError {
+    fn unanswered(self) -> ShieldError {
         let family = match self {
             Self::Ip4 => "IPv4",
             Self::Ip6 => "IPv6",
@@ -104,7 +104,7 @@ enum Stage {
     },
     Draining {
         since: Instant,
-        /// Whether `owed` is complete: nothing that begins now needs the proxy.
+        /// Whether `dependent` is complete: nothing that begins now needs the proxy.
         complete: bool,
     },
 }
@@ -122,9 +122,9 @@ impl Shield {
             cookies,
             stage: Stage::Lowered,
             guarded: BTreeSet::new(),
-            mute: BTreeSet::new(),
+            unanswered: BTreeSet::new(),
             bypass: BTreeSet::new(),
-            owed: BTreeSet::new(),
+            dependent: BTreeSet::new(),
             needing: 0,
             starved_last: None,
         };
@@ -143,17 +143,17 @@ impl Shield {
     /// # Errors
     /// [`ShieldError`]; the proxy is then unchanged.
     pub fn raise(&mut self, endpoints: &[(IpAddr, Vec<u16>)]) -> Result<(), ShieldError> {
-        let places = endpoints.iter().flat_map(|(address, ports)| {
+        let socket_addresses = endpoints.iter().flat_map(|(address, ports)| {
             ports.iter().map(|port| SocketAddr::new(address.to_canonical(), *port))
         });
-        let wanted: BTreeSet<_> = places.collect();
+        let wanted: BTreeSet<_> = socket_addresses.collect();
         if wanted.is_empty() {
             return Err(ShieldError::Nothing);
         }
         let guarded: BTreeSet<_> =
-            wanted.iter().copied().filter(|to| !self.mute.contains(&Family::of(*to))).collect();
+            wanted.iter().copied().filter(|to| !self.unanswered.contains(&Family::of(*to))).collect();
         if guarded.is_empty() {
-            return Err(wanted.first().map_or(ShieldError::Nothing, |to| Family::of(*to).mute()));
+            return Err(wanted.first().map_or(ShieldError::Nothing, |to| Family::of(*to).unanswered()));
         }
         if guarded.len() > GUARDED_MAX {
             return Err(ShieldError::TooMany(guarded.len()));
@@ -169,7 +169,7 @@ impl Shield {
             return Err(ShieldError::Starved);
         }
         let mut diag = Diag::open()?;
-        let mut owed = self.owed_now(&mut diag)?;
+        let mut dependent = self.dependent_flows(&mut diag)?;
         let known = connections(&mut diag, &guarded)?;
         if known.len() > BYPASS_MAX {
             return Err(ShieldError::Crowded(known.len()));
@@ -183,9 +183,9 @@ impl Shield {
         let mut bypass: BTreeSet<_> = known.iter().map(|entry| entry.flow).collect();
         let before = counts().unwrap_or_default();
         nft::run(&rules::raised(&rules, &bypass, clock_ms())).map_err(|why| self.refused(why))?;
-        match spare_latecomers(&mut diag, &guarded, &bypass) {
+        match bypass_new_connections(&mut diag, &guarded, &bypass) {
             Ok(late) => {
-                owed.extend(late.iter().copied());
+                dependent.extend(late.iter().copied());
                 bypass.extend(late);
             }
             Err(error) => {
@@ -194,7 +194,7 @@ impl Shield {
         }
         let visitors = known.iter().filter(|entry| is_visitor(entry)).count();
         self.stage = Stage::Raised { since: Instant::now(), before, visitors };
-        (self.guarded, self.bypass, self.owed) = (guarded, bypass, owed);
+        (self.guarded, self.bypass, self.dependent) = (guarded, bypass, dependent);
         Ok(())
     }
 
@@ -220,7 +220,7 @@ impl Shield {
         match self.stage {
             Stage::Lowered => {}
             Stage::Raised { since, before, visitors } => {
-                self.leave_the_mute()?;
+                self.exclude_unanswered_family()?;
                 if visitors > 0 && since.elapsed() >= STARVED_AFTER && is_starved(before) {
                     self.lower()?;
                     self.starved_last = Some(Instant::now());
@@ -277,7 +277,7 @@ impl Shield {
         }
         let listed = ["guarded4", "guarded6"]
             .map(|set| nft::list(&["-n", "list", "set", "inet", "stead_shield", set]));
-        self.guarded = listed.iter().flatten().flat_map(|text| places(text)).collect();
+        self.guarded = listed.iter().flatten().flat_map(|text| socket_addresses(text)).collect();
         let guarded = self.guarded.len();
         // A leftover table must not keep dropping packets, even if it is damaged.
         if let Err(why) = nft::run(&rules::lowered(&self.ports())) {
@@ -292,36 +292,36 @@ impl Shield {
     }
 
     /// Stops proxying an address family that the kernel's proxy does not answer.
-    fn leave_the_mute(&mut self) -> Result<(), ShieldError> {
+    fn exclude_unanswered_family(&mut self) -> Result<(), ShieldError> {
         let listed =
             nft::list(&["list", "counters", "table", "inet", "stead_shield"]).map_err(ShieldError::Nft)?;
         let [asked4, asked6, answered4, answered6] =
             rules::COUNTERS.map(|name| packets(&listed, name).unwrap_or(0));
-        let mute = [(Family::Ip4, asked4, answered4), (Family::Ip6, asked6, answered6)]
+        let unanswered = [(Family::Ip4, asked4, answered4), (Family::Ip6, asked6, answered6)]
             .into_iter()
-            .find(|(_, asked, answered)| *asked >= MUTE_SYNS && *answered == 0);
-        let Some((family, ..)) = mute else { return Ok(()) };
+            .find(|(_, asked, answered)| *asked >= UNANSWERED_SYNS_MAX && *answered == 0);
+        let Some((family, ..)) = unanswered else { return Ok(()) };
         let rest: BTreeSet<_> = self.guarded.iter().copied().filter(|to| Family::of(*to) != family).collect();
         if rest.is_empty() {
             self.lower()?;
         } else {
             self.guard(rest)?;
         }
-        self.mute.insert(family);
-        Err(family.mute())
+        self.unanswered.insert(family);
+        Err(family.unanswered())
     }
 
     fn drain(&mut self, since: Instant, complete: bool) -> Result<(), ShieldError> {
-        let now = self.owed_now(&mut Diag::open()?)?;
+        let now = self.dependent_flows(&mut Diag::open()?)?;
         self.needing = now.len();
         if !complete && since.elapsed() <= GRACE {
             // The proxy may still complete a handshake that it began.
             return Ok(());
         }
-        self.owed = now;
+        self.dependent = now;
         self.bypass.clear();
         self.stage = Stage::Draining { since, complete: true };
-        if self.owed.is_empty() {
+        if self.dependent.is_empty() {
             nft::run(&rules::removal()).map_err(ShieldError::Nft)?;
             self.stage = Stage::Lowered;
             self.guarded.clear();
@@ -330,7 +330,7 @@ impl Shield {
     }
 
     /// The connections of this moment that need the proxy.
-    fn owed_now(&self, diag: &mut Diag) -> Result<BTreeSet<Flow>, ShieldError> {
+    fn dependent_flows(&self, diag: &mut Diag) -> Result<BTreeSet<Flow>, ShieldError> {
         let complete = match self.stage {
             Stage::Lowered => return Ok(BTreeSet::new()),
             Stage::Raised { .. } => false,
@@ -339,15 +339,15 @@ impl Shield {
         let needs = |flow: &Flow| {
             let came_by_proxy =
                 !complete && self.guarded.contains(&flow.local) && !self.bypass.contains(flow);
-            came_by_proxy || self.owed.contains(flow)
+            came_by_proxy || self.dependent.contains(flow)
         };
         let mut ports = self.ports();
-        ports.extend(self.owed.iter().map(|flow| flow.local.port()));
-        let mut owed = BTreeSet::new();
+        ports.extend(self.dependent.iter().map(|flow| flow.local.port()));
+        let mut dependent = BTreeSet::new();
         for port in ports {
-            owed.extend(diag.connections(port)?.iter().map(|entry| entry.flow).filter(needs));
+            dependent.extend(diag.connections(port)?.iter().map(|entry| entry.flow).filter(needs));
         }
-        Ok(owed)
+        Ok(dependent)
     }
 }
 
@@ -376,7 +376,7 @@ fn connections(diag: &mut Diag, guarded: &BTreeSet<SocketAddr>) -> Result<Vec<En
 }
 
 /// Adds to the bypass the connections opened between listing them and installing the rules.
-fn spare_latecomers(
+fn bypass_new_connections(
     diag: &mut Diag,
     guarded: &BTreeSet<SocketAddr>,
     bypass: &BTreeSet<Flow>,

@@ -42,7 +42,7 @@ mod tests {
     use std::net::TcpStream;
 
     #[test]
-    fn connections_that_nobody_accepts_are_counted_against_the_backlog() {
+    fn unaccepted_connections_count_against_the_backlog() {
         let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         listener.bind(&"127.0.0.1:0".parse::<std::net::SocketAddr>().unwrap().into()).unwrap();
         listener.listen(8).unwrap();

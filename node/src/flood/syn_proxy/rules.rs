@@ -158,7 +158,7 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
         );
     }
     let ours = clock(clock_ms);
-    let mut ack = ack_of_nobody();
+    let mut ack = only_unknown_acks();
     for (word, set) in [("ip", "4"), ("ip6", "6")] {
         let flow = flow_words(word);
         ack.push(format!(
@@ -199,7 +199,7 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
 /// nothing is dropped, and the table waits for [`removal`].
 #[must_use]
 pub fn lowered(ports: &BTreeSet<u16>) -> String {
-    let mut ack = ack_of_nobody();
+    let mut ack = only_unknown_acks();
     ack.push("tcp dport @grace jump answer".into());
     format!(
         "flush chain {TABLE} syn\nflush chain {TABLE} ack\nflush set {TABLE} grace\n{}{}",
@@ -233,7 +233,7 @@ pub fn removal() -> String {
 }
 
 /// Rules that skip everything except ACKs of unknown connections.
-fn ack_of_nobody() -> Vec<String> {
+fn only_unknown_acks() -> Vec<String> {
     vec![
         "iif lo return".into(),
         "tcp flags & (syn | rst | ack) != ack return".into(),

@@ -9,7 +9,7 @@
 //! Scaling must be exact: the listener chooses its own shift, but the visitor uses the proxy's. Too large a
 //! shift lets the visitor overrun the window; too small a shift slows uploads.
 //!
-//! **Invariant.** Only local addresses are probed, for at most [`ASK_WAIT`] per port.
+//! **Invariant.** Only local addresses are probed, for at most [`PROBE_TIMEOUT`] per port.
 
 use super::rules::Offer;
 use crate::sock_diag::{Diag, Entry};
@@ -20,7 +20,7 @@ use std::{
 };
 
 /// A flooded listener may never answer the loopback connection.
-const ASK_WAIT: Duration = Duration::from_millis(100);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 const MTU: u16 = 1_500;
 const MTU_MIN: u16 = 576;
 const HEADERS4: u16 = 40;
@@ -33,7 +33,7 @@ pub(super) fn offer(uplink: &str, to: SocketAddr, known: &[Entry], diag: &mut Di
     let timestamps = setting("ipv4/tcp_timestamps") != Some(0);
     // Without timestamps a cookie has no room for it.
     let scaling = timestamps && setting("ipv4/tcp_window_scaling") != Some(0);
-    let wscale = || given(to, known).or_else(|| ask(to, diag)).unwrap_or_else(formula);
+    let wscale = || known_wscale(to, known).or_else(|| probe_wscale(to, diag)).unwrap_or_else(formula);
     Offer {
         mss: mss(uplink, to.ip()),
         wscale: scaling.then(wscale),
@@ -50,14 +50,14 @@ fn mss(uplink: &str, address: IpAddr) -> u16 {
 }
 
 /// The shift of an existing connection to `to`.
-fn given(to: SocketAddr, known: &[Entry]) -> Option<u8> {
+fn known_wscale(to: SocketAddr, known: &[Entry]) -> Option<u8> {
     known.iter().filter(|entry| entry.flow.local == to).find_map(|entry| entry.offered?.wscale)
 }
 
-fn ask(to: SocketAddr, diag: &mut Diag) -> Option<u8> {
+fn probe_wscale(to: SocketAddr, diag: &mut Diag) -> Option<u8> {
     // Binding fails unless the address is local, so no other host is probed.
     UdpSocket::bind((to.ip(), 0)).ok()?;
-    let stream = TcpStream::connect_timeout(&to, ASK_WAIT).ok()?;
+    let stream = TcpStream::connect_timeout(&to, PROBE_TIMEOUT).ok()?;
     let asked = stream.local_addr().ok()?;
     let found = diag.connections(to.port()).ok()?;
     found.iter().find(|entry| entry.flow.remote == asked)?.offered?.wscale
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn the_formula_gives_what_the_kernel_gives() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let asked = ask(listener.local_addr().unwrap(), &mut Diag::open().unwrap());
+        let asked = probe_wscale(listener.local_addr().unwrap(), &mut Diag::open().unwrap());
         assert_eq!(asked, Some(formula()));
     }
 
@@ -99,7 +99,7 @@ mod tests {
         let to = listener.local_addr().unwrap();
         let mut diag = Diag::open().unwrap();
         assert_ne!(formula(), 0);
-        assert_eq!(ask(to, &mut diag), Some(0));
+        assert_eq!(probe_wscale(to, &mut diag), Some(0));
         let _visitor = TcpStream::connect(to).unwrap();
         let known = diag.connections(to.port()).unwrap();
         assert_eq!(offer("lo", to, &known, &mut diag).wscale, Some(0));
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn an_address_that_is_not_ours_is_not_asked() {
-        assert_eq!(ask("192.0.2.1:80".parse().unwrap(), &mut Diag::open().unwrap()), None);
+        assert_eq!(probe_wscale("192.0.2.1:80".parse().unwrap(), &mut Diag::open().unwrap()), None);
     }
 
     #[test]

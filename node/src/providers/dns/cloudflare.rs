@@ -62,7 +62,7 @@ impl Cloudflare {
         let code = answer.body.pointer("/errors/0/code").and_then(Value::as_u64);
         match code {
             Some(code) if CHANGED.contains(&code) => Err(Failure::Changed),
-            _ => Err(Failure::Refused(self.api.says(&answer))),
+            _ => Err(Failure::Refused(self.api.describe(&answer))),
         }
     }
 

@@ -14,7 +14,7 @@ use crate::api::{Answer, Api};
 
 const PAGES_MAX: u32 = 20;
 /// The default TTL at both providers.
-const USUAL_TTL_S: u32 = 1_800;
+const DEFAULT_TTL_S: u32 = 1_800;
 
 /// The details in which the two APIs differ.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(super) const VULTR: Dialect = Dialect {
 };
 
 #[derive(Debug)]
-pub(super) struct OneByOne {
+pub(super) struct PerRecordApi {
     dialect: &'static Dialect,
     api: Api,
     dns: Dns,
@@ -64,7 +64,7 @@ pub(super) struct OneByOne {
     entries: Entries,
 }
 
-impl OneByOne {
+impl PerRecordApi {
     pub(super) fn open(dialect: &'static Dialect, dns: &Dns, host: &str) -> Result<Self, Failure> {
         let api = Api::open(dialect.name, dialect.url, dns.server.as_deref(), &dns.token_file)?;
         let host = host.to_ascii_lowercase();
@@ -85,11 +85,11 @@ impl OneByOne {
             status if status.is_success() => Ok(answer.body),
             StatusCode::NOT_FOUND => Err(Failure::Refused(format!(
                 "{}: does the token in {} belong to the account that has the zone {}?",
-                self.api.says(&answer),
+                self.api.describe(&answer),
                 self.dns.token_file,
                 self.dns.zone
             ))),
-            _ => Err(Failure::Refused(self.api.says(&answer))),
+            _ => Err(Failure::Refused(self.api.describe(&answer))),
         }
     }
 
@@ -107,12 +107,12 @@ impl OneByOne {
         match answer.status {
             status if status.is_success() => Ok(()),
             StatusCode::NOT_FOUND => Err(Failure::Changed),
-            _ => Err(Failure::Refused(self.api.says(&answer))),
+            _ => Err(Failure::Refused(self.api.describe(&answer))),
         }
     }
 }
 
-impl Service for OneByOne {
+impl Service for PerRecordApi {
     fn read(&mut self) -> Result<Records, Failure> {
         let (mut records, mut entries) = (Records::default(), Entries::default());
         let [name, mark] = self.labels();
@@ -132,7 +132,7 @@ impl Service for OneByOne {
                     kind: text("type"),
                     at_mark,
                     content: text("data"),
-                    ttl_s: super::ttl_s(record).unwrap_or(USUAL_TTL_S),
+                    ttl_s: super::ttl_s(record).unwrap_or(DEFAULT_TTL_S),
                 };
                 entries.take(&mut records, &self.host, found)?;
             }

@@ -48,7 +48,7 @@ impl Entries {
     ) -> Result<(), Failure> {
         let Found { id, kind, at_mark, content, ttl_s } = found;
         match kind {
-            "CNAME" => return Err(super::is_alias(host, content)),
+            "CNAME" => return Err(super::cname_error(host, content)),
             "TXT" if at_mark => {
                 records.marks.insert(content.trim_matches('"').into());
                 self.marks.push(id);

@@ -73,7 +73,9 @@ impl Service for Hetzner {
                 let values = set.get("records").and_then(Value::as_array).into_iter().flatten();
                 let values = values.filter_map(|record| record.get("value")?.as_str());
                 match set.get("type").and_then(Value::as_str).unwrap_or_default() {
-                    "CNAME" => return Err(super::is_alias(&self.host, values.collect::<String>().as_str())),
+                    "CNAME" => {
+                        return Err(super::cname_error(&self.host, values.collect::<String>().as_str()));
+                    }
                     kind @ ("A" | "AAAA") => {
                         records.addresses.extend(values.filter_map(|value| value.parse::<IpAddr>().ok()));
                         // A record set without a TTL inherits the zone's.

@@ -22,10 +22,10 @@ use super::{Failure, Service};
 
 /// Precedes lexicon's provider name in site.toml.
 pub(super) const PREFIX: &str = "lexicon:";
-const WITHIN: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_millis(20);
 /// A UID from systemd's dynamic user range, so that no other process shares it.
-const NOBODY_ELSE: u32 = 64_353;
+const SANDBOX_UID: u32 = 64_353;
 
 #[derive(Debug)]
 pub(super) struct Lexicon {
@@ -82,7 +82,7 @@ impl Lexicon {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         if rustix::process::geteuid().is_root() {
-            command.uid(NOBODY_ELSE).gid(NOBODY_ELSE);
+            command.uid(SANDBOX_UID).gid(SANDBOX_UID);
         }
         let child = command.spawn().map_err(|error| {
             if error.kind() == ErrorKind::NotFound {
@@ -91,15 +91,15 @@ impl Lexicon {
                 Failure::Passing(format!("cannot start {}: {error}", self.program))
             }
         })?;
-        self.judge(wait(child)?)
+        self.classify(wait(child)?)
     }
 
     /// Classifies a failure by the last line of standard error.
-    fn judge(&self, (done, said, complaint): (bool, String, String)) -> Result<String, Failure> {
+    fn classify(&self, (done, output, errors): (bool, String, String)) -> Result<String, Failure> {
         if done {
-            return Ok(said);
+            return Ok(output);
         }
-        let why = complaint.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("(no error message)");
+        let why = errors.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("(no error message)");
         if why.contains("invalid choice") {
             return Err(Failure::Refused(format!(
                 "this lexicon does not know {}: check the name with `lexicon --help`, or install a newer one",
@@ -126,8 +126,8 @@ impl Lexicon {
 
     /// The contents of all records of one type at a name.
     fn list(&self, kind: &str, name: &str) -> Result<BTreeSet<String>, Failure> {
-        let said = self.run("list", kind, name, &[])?;
-        let found: Value = serde_json::from_str(said.trim())
+        let output = self.run("list", kind, name, &[])?;
+        let found: Value = serde_json::from_str(output.trim())
             .map_err(|_| Failure::Passing(format!("{} did not return a list of records", self.program)))?;
         let text = |record: &Value, key: &str| Some(record.get(key)?.as_str()?.to_owned());
         let is_it = |record: &&Value| {
@@ -148,7 +148,7 @@ impl Lexicon {
 impl Service for Lexicon {
     fn read(&mut self) -> Result<Records, Failure> {
         if let Some(other) = self.list("CNAME", &self.host)?.first() {
-            return Err(super::is_alias(&self.host, other));
+            return Err(super::cname_error(&self.host, other));
         }
         let mut addresses = self.list("A", &self.host)?;
         addresses.extend(self.list("AAAA", &self.host)?);
@@ -206,25 +206,24 @@ fn secrets(service: &str, text: &str) -> Option<Vec<(String, Zeroizing<String>)>
     pairs.filter(|pairs| !pairs.is_empty())
 }
 
-/// Returns success, standard output and standard error. Kills the child after [`WITHIN`].
+/// Returns success, standard output and standard error. Kills the child after [`TIMEOUT`].
 fn wait(mut child: Child) -> Result<(bool, String, String), Failure> {
-    let end = Instant::now() + WITHIN;
+    let end = Instant::now() + TIMEOUT;
     let status = loop {
         match child.try_wait() {
             Ok(Some(status)) => break status,
-            Ok(None) if Instant::now() < end => thread::sleep(LOOK_EVERY),
+            Ok(None) if Instant::now() < end => thread::sleep(POLL_EVERY),
             Ok(None) | Err(_) => {
                 let _ = child.kill().and_then(|()| child.wait());
                 return Err(Failure::Passing("lexicon did not finish in time".into()));
             }
         }
     };
-    let (mut said, mut complaint) = (String::new(), String::new());
-    let read = child.stdout.take().map_or(Ok(0), |mut stdout| stdout.read_to_string(&mut said));
-    let read =
-        read.and(child.stderr.take().map_or(Ok(0), |mut stderr| stderr.read_to_string(&mut complaint)));
+    let (mut output, mut errors) = (String::new(), String::new());
+    let read = child.stdout.take().map_or(Ok(0), |mut stdout| stdout.read_to_string(&mut output));
+    let read = read.and(child.stderr.take().map_or(Ok(0), |mut stderr| stderr.read_to_string(&mut errors)));
     read.map_err(|error| Failure::Passing(format!("cannot read the output of lexicon: {error}")))?;
-    Ok((status.success(), said, complaint))
+    Ok((status.success(), output, errors))
 }
 
 #[cfg(test)]

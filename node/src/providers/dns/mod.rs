@@ -31,11 +31,11 @@ use std::time::Duration;
 use serde_json::Value;
 use stead_proto::dns::{Dns, MARK_LABEL, Records, TTL_S};
 
-use digitalocean_vultr::OneByOne;
+use digitalocean_vultr::PerRecordApi;
 use lexicon::Lexicon;
 
 /// How long a service may take for one answer.
-const WITHIN: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The built-in services, each with its minimum TTL in seconds.
 pub const SERVICES: [(&str, u32); 6] = [
@@ -81,11 +81,11 @@ pub trait Service: Debug + Send {
 pub fn open(dns: &Dns, host: &str) -> Result<Box<dyn Service>, Failure> {
     match dns.service.as_str() {
         "cloudflare" => Ok(Box::new(cloudflare::Cloudflare::open(dns, host)?)),
-        "digitalocean" => Ok(Box::new(OneByOne::open(&digitalocean_vultr::DIGITALOCEAN, dns, host)?)),
+        "digitalocean" => Ok(Box::new(PerRecordApi::open(&digitalocean_vultr::DIGITALOCEAN, dns, host)?)),
         "hetzner" => Ok(Box::new(hetzner::Hetzner::open(dns, host)?)),
         "rfc2136" => Ok(Box::new(rfc2136::Rfc2136::open(dns, host)?)),
         "route53" => Ok(Box::new(route53::Route53::open(dns, host)?)),
-        "vultr" => Ok(Box::new(OneByOne::open(&digitalocean_vultr::VULTR, dns, host)?)),
+        "vultr" => Ok(Box::new(PerRecordApi::open(&digitalocean_vultr::VULTR, dns, host)?)),
         other => match lexicon_service(other) {
             Some(service) => Ok(Box::new(Lexicon::open(dns, service, host)?)),
             None => Err(Failure::Refused(format!(
@@ -132,7 +132,7 @@ fn ttl_s(record: &Value) -> Option<u32> {
 }
 
 /// A name with a CNAME cannot have other records.
-fn is_alias(host: &str, other: &str) -> Failure {
+fn cname_error(host: &str, other: &str) -> Failure {
     Failure::Refused(format!(
         "{host} is an alias for {other} (a CNAME record): set `host` to {other}, or delete that record"
     ))

@@ -15,7 +15,7 @@ use stead_proto::dns::{Dns, Records};
 
 use super::wire::{self, Host};
 
-const WITHIN: Duration = Duration::from_millis(1_000);
+const TIMEOUT: Duration = Duration::from_millis(1_000);
 /// The system uses only the first three resolvers in this file.
 const RESOLVERS: &str = "/etc/resolv.conf";
 const RESOLVERS_MAX: usize = 3;
@@ -85,7 +85,8 @@ impl Authorities {
     pub(super) fn is_signed(&self, zone: &str) -> bool {
         let Ok(zone) = wire::host(zone) else { return false };
         let question = wire::question(&zone, Rtype::DNSKEY, false);
-        let ask = |address: &IpAddr| wire::ask(SocketAddr::new(*address, wire::PORT), &question, WITHIN).ok();
+        let ask =
+            |address: &IpAddr| wire::ask(SocketAddr::new(*address, wire::PORT), &question, TIMEOUT).ok();
         self.0.values().flatten().find_map(ask).is_some_and(|reply| reply.header_counts().ancount() > 0)
     }
 
@@ -104,11 +105,11 @@ impl Authorities {
         let name = wire::host(host)?;
         for address in self.0.values().flatten() {
             let ask = |kind| {
-                wire::ask(SocketAddr::new(*address, wire::PORT), &wire::question(&name, kind, false), WITHIN)
+                wire::ask(SocketAddr::new(*address, wire::PORT), &wire::question(&name, kind, false), TIMEOUT)
             };
             let (Ok(v4), Ok(v6)) = (ask(Rtype::A), ask(Rtype::AAAA)) else { continue };
             if let Some(other) = wire::alias(&v4) {
-                return Err(super::is_alias(host, &other).to_string());
+                return Err(super::cname_error(host, &other).to_string());
             }
             let (Ok((mut addresses, ttl_s)), Ok((more, _))) = (wire::addresses(&v4), wire::addresses(&v6))
             else {
@@ -148,7 +149,7 @@ fn resolvers() -> impl Iterator<Item = SocketAddr> {
 }
 
 fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<Authorities, String> {
-    let reply = wire::ask(server, &wire::question(zone, Rtype::NS, recursive), WITHIN);
+    let reply = wire::ask(server, &wire::question(zone, Rtype::NS, recursive), TIMEOUT);
     let reply = reply.map_err(|error| format!("{server}: {error}"))?;
     let answer = reply.answer().map_err(|error| error.to_string())?;
     let names = answer.limit_to::<Ns<_>>().flatten().map(|record| record.data().nsdname().to_string());
@@ -173,7 +174,7 @@ fn returned(addresses: &BTreeSet<IpAddr>, host: &Host) -> Option<BTreeSet<IpAddr
     addresses.iter().find_map(|address| {
         let ask = |kind| {
             let reply =
-                wire::ask(SocketAddr::new(*address, wire::PORT), &wire::question(host, kind, false), WITHIN);
+                wire::ask(SocketAddr::new(*address, wire::PORT), &wire::question(host, kind, false), TIMEOUT);
             wire::addresses(&reply.ok()?).ok().map(|(addresses, _)| addresses)
         };
         Some(ask(Rtype::A)?.into_iter().chain(ask(Rtype::AAAA)?).collect())

@@ -39,7 +39,7 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
                 notes.extend(is_proxied.then(|| {
                     format!("{host} is behind the service's proxy: visitors follow a move whatever the TTL")
                 }));
-                found.extend(stranger(&records, servers));
+                found.extend(unknown_host_warning(&records, servers));
                 found.extend(may_change.err().map(|failure| failure.to_string()));
             }
             Err(failure) => found.push(failure.to_string()),
@@ -75,7 +75,7 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
         // Cloudflare may return the addresses of its proxy.
         Ok(Some(_)) if dns.service == "cloudflare" => {}
         Ok(Some(records)) => {
-            found.extend(stranger(&records, servers));
+            found.extend(unknown_host_warning(&records, servers));
             let is_unknown = |address: &&IpAddr| address.is_ipv6() && !servers.contains(*address);
             found.extend(records.addresses.iter().find(is_unknown).filter(|_| !servers.is_empty()).map(
                 |address| {
@@ -102,7 +102,7 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
 }
 
 /// A warning if the name points to an unknown host. Skipped if `servers` is empty.
-fn stranger(records: &Records, servers: &BTreeSet<IpAddr>) -> Option<String> {
+fn unknown_host_warning(records: &Records, servers: &BTreeSet<IpAddr>) -> Option<String> {
     if servers.is_empty() {
         return None;
     }

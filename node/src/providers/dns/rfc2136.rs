@@ -16,7 +16,7 @@ use domain::tsig::{ClientTransaction, Key, ValidationError};
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
 
 use super::wire::{self, Host, Reply};
-use super::{Failure, Service, WITHIN, tsig_key};
+use super::{Failure, Service, TIMEOUT, tsig_key};
 
 /// The record types that stead manages.
 const KINDS: [Rtype; 3] = [Rtype::A, Rtype::AAAA, Rtype::TXT];
@@ -51,10 +51,10 @@ impl Rfc2136 {
     }
 
     /// The replies from the first server address that answers.
-    fn converse(&self, requests: &[Vec<u8>]) -> Result<Vec<Reply>, Failure> {
+    fn query_tcp(&self, requests: &[Vec<u8>]) -> Result<Vec<Reply>, Failure> {
         let mut why = io::Error::other("it has no address");
         for server in &self.servers {
-            match wire::converse(*server, requests, WITHIN) {
+            match wire::query_tcp(*server, requests, TIMEOUT) {
                 Ok(replies) => return Ok(replies),
                 Err(error) => why = error,
             }
@@ -88,11 +88,11 @@ impl Rfc2136 {
             condition.push((&self.mark, Class::IN, Ttl::ZERO, text))?;
         }
         for (name, kind) in self.places().filter(|(_, kind)| !has(found, *kind)) {
-            condition.push((name, Class::NONE, Ttl::ZERO, nothing(kind)))?;
+            condition.push((name, Class::NONE, Ttl::ZERO, empty_rdata(kind)))?;
         }
         let (mut change, ttl) = (condition.authority(), Ttl::from_secs(next.ttl_s));
         for (name, kind) in self.places() {
-            change.push((name, Class::ANY, Ttl::ZERO, nothing(kind)))?;
+            change.push((name, Class::ANY, Ttl::ZERO, empty_rdata(kind)))?;
         }
         for address in &next.addresses {
             match address {
@@ -122,11 +122,11 @@ impl Rfc2136 {
         let full = |_| Failure::Refused("too many records for one DNS message".into());
         let mut message = change.map_err(full)?.additional();
         let signature = ClientTransaction::request(&self.key, &mut message, Time48::now()).map_err(full)?;
-        let reply = self.converse(&[message.finish()])?.into_iter().next();
+        let reply = self.query_tcp(&[message.finish()])?.into_iter().next();
         let mut reply = reply.ok_or_else(|| Failure::Passing("no answer".into()))?;
         let code = reply.header().rcode();
         let signed = signature.answer(&mut reply, Time48::now());
-        self.judge(code, signed)
+        self.classify(code, signed)
     }
 
     fn places(&self) -> impl Iterator<Item = (&Host, Rtype)> {
@@ -139,7 +139,7 @@ impl Rfc2136 {
     }
 
     /// Classifies the reply to an update.
-    fn judge(&self, code: Rcode, signed: Result<(), ValidationError>) -> Result<(), Failure> {
+    fn classify(&self, code: Rcode, signed: Result<(), ValidationError>) -> Result<(), Failure> {
         let key = self.key.name();
         match signed {
             Err(ValidationError::ServerBadKey) => {
@@ -199,20 +199,20 @@ impl Service for Rfc2136 {
     fn read(&mut self) -> Result<Records, Failure> {
         let questions: Vec<Vec<u8>> =
             self.places().map(|(name, kind)| wire::question(name, kind, false)).collect();
-        let replies = self.converse(&questions)?;
-        let told = |why: String| Failure::Passing(format!("the name server {}: {why}", self.name));
+        let replies = self.query_tcp(&questions)?;
+        let transient = |why: String| Failure::Passing(format!("the name server {}: {why}", self.name));
         let mut records = Records::default();
         for reply in &replies {
             if !reply.header().aa() {
                 return Err(self.refused(&format!("does not serve the zone {}", self.zone)));
             }
             if let Some(other) = wire::alias(reply) {
-                return Err(super::is_alias(&self.host.to_string(), &other));
+                return Err(super::cname_error(&self.host.to_string(), &other));
             }
-            let (addresses, ttl_s) = wire::addresses(reply).map_err(told)?;
+            let (addresses, ttl_s) = wire::addresses(reply).map_err(transient)?;
             records.addresses.extend(addresses);
             records.ttl_s = records.ttl_s.max(ttl_s);
-            records.marks.extend(wire::texts(reply).map_err(told)?);
+            records.marks.extend(wire::texts(reply).map_err(transient)?);
         }
         Ok(records)
     }
@@ -227,7 +227,7 @@ impl Service for Rfc2136 {
 }
 
 /// Empty record data: as a prerequisite it means "no such records", as an update "delete them".
-fn nothing(kind: Rtype) -> UnknownRecordData<Vec<u8>> {
+fn empty_rdata(kind: Rtype) -> UnknownRecordData<Vec<u8>> {
     UnknownRecordData::from_octets(kind, Vec::new()).expect("empty data is within the length limit")
 }
 

@@ -144,7 +144,7 @@ impl Service for Route53 {
         let (mut records, mut sets) = (Records::default(), Vec::new());
         for set in self.sets_at(&zone, &self.host)? {
             match set.kind.as_str() {
-                "CNAME" => return Err(super::is_alias(&self.host, &set.values.concat())),
+                "CNAME" => return Err(super::cname_error(&self.host, &set.values.concat())),
                 "A" | "AAAA" => {
                     records
                         .addresses

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_told_without_its_secret() {
+    fn errors_for_invalid_keys_do_not_leak_the_secret() {
         for text in ["", "\n", SECRET, "key stead { algorithm hmac-sha256; };", "a:b:c:d"] {
             assert_eq!(read_as(text), Err(unreadable()), "{text}");
         }

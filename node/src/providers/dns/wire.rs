@@ -54,12 +54,16 @@ pub(super) fn id() -> u16 {
 }
 
 /// Sends all requests over one TCP connection and returns the replies in request order.
-pub(super) fn converse(server: SocketAddr, requests: &[Vec<u8>], within: Duration) -> io::Result<Vec<Reply>> {
-    exchange(server, requests, within).map_err(in_words)
+pub(super) fn query_tcp(
+    server: SocketAddr,
+    requests: &[Vec<u8>],
+    within: Duration,
+) -> io::Result<Vec<Reply>> {
+    exchange(server, requests, within).map_err(clarify_timeout)
 }
 
 /// A socket timeout is reported as `WouldBlock`, whose text is misleading.
-fn in_words(error: io::Error) -> io::Error {
+fn clarify_timeout(error: io::Error) -> io::Error {
     if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) {
         io::Error::other("timed out")
     } else {
@@ -104,7 +108,7 @@ pub(super) fn ask(server: SocketAddr, request: &[u8], within: Duration) -> io::R
     match datagram(server, request, within / 2) {
         Ok(reply) if !reply.header().tc() => Ok(reply),
         Ok(_) | Err(_) => {
-            let replies = converse(server, &[request.to_vec()], within / 2)?;
+            let replies = query_tcp(server, &[request.to_vec()], within / 2)?;
             replies.into_iter().next().ok_or_else(|| io::Error::other("no answer"))
         }
     }
@@ -216,7 +220,7 @@ mod tests {
             stream.read_to_end(&mut Vec::new()).unwrap();
         });
 
-        let replies = converse(address, &requests, Duration::from_secs(10)).unwrap();
+        let replies = query_tcp(address, &requests, Duration::from_secs(10)).unwrap();
 
         server.join().unwrap();
         assert_eq!(replies.iter().filter_map(Reply::qtype).collect::<Vec<_>>(), kinds);

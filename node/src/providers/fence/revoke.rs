@@ -86,7 +86,7 @@ fn cloudflare_tokens(api: &Api, name: &str) -> Result<Vec<String>, Failure> {
         let answer = api.get(&format!("/user/tokens?page={page}&per_page={PER_PAGE}"))?;
         // Cloudflare may report an error with any status.
         if answer.body.get("success").is_none_or(|success| success != true) {
-            return Err(Failure::Refused(api.says(&answer)));
+            return Err(Failure::Refused(api.describe(&answer)));
         }
         let named = items(&answer.body, "/result").filter(|token| text(token, "/name") == Some(name));
         ids.extend(named.filter_map(|token| text(token, "/id")).map(String::from));

@@ -13,7 +13,7 @@ use super::{Account, Failure, Machine, Provider};
 use crate::aws::{Aws, element, elements};
 
 const VERSION: &str = "2016-11-15";
-const MOVES_WITHIN: Duration = Duration::from_secs(20);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(super) struct ElasticIp {
@@ -72,7 +72,7 @@ impl Provider for ElasticIp {
 
     fn route_here(&mut self) -> Result<(), Failure> {
         self.server.call("AssociateAddress", &self.association())?;
-        super::poll("AWS", MOVES_WITHIN, || self.is_routed_here())
+        super::poll("AWS", MOVE_TIMEOUT, || self.is_routed_here())
     }
 
     fn may_route(&mut self) -> Result<(), Failure> {

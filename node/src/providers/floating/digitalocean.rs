@@ -154,7 +154,7 @@ fn checked(api: &Api, answer: Answer) -> Result<Value, Failure> {
     match answer.status {
         status if status.is_success() => Ok(answer.body),
         // Another action on the droplet or the address has to end first.
-        StatusCode::UNPROCESSABLE_ENTITY => Err(Failure::Passing(api.says(&answer))),
-        _ => Err(Failure::Refused(api.says(&answer))),
+        StatusCode::UNPROCESSABLE_ENTITY => Err(Failure::Passing(api.describe(&answer))),
+        _ => Err(Failure::Refused(api.describe(&answer))),
     }
 }

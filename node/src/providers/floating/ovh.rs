@@ -13,10 +13,10 @@ use ureq::http::{Method, StatusCode, request::Builder};
 use zeroize::Zeroizing;
 
 use super::{Account, Failure, Machine, Provider};
-use crate::api::{Api, Credentials, WITHIN, hex, items, setting, text};
+use crate::api::{Api, Credentials, TIMEOUT, hex, items, setting, text};
 use crate::clock;
 
-const MOVES_WITHIN: Duration = Duration::from_secs(180);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug)]
 pub(super) struct Ovh {
@@ -53,7 +53,7 @@ impl Provider for Ovh {
         let task = api.checked(api.send(Method::POST, &format!("{path}/move"), Some(&body))?)?;
         let task = task.get("taskId").and_then(Value::as_u64);
         let task = task.ok_or_else(|| Failure::Passing("OVH returned no task ID for the move".into()))?;
-        super::poll("OVH", MOVES_WITHIN, || {
+        super::poll("OVH", MOVE_TIMEOUT, || {
             match text(&api.read(&format!("{path}/task/{task}"))?, "/status") {
                 Some("done") => Ok(true),
                 Some("init" | "todo" | "doing") | None => Ok(false),
@@ -82,7 +82,7 @@ impl Server {
             }
         };
         let keys = Keys::read(account.token_file).map_err(Failure::Refused)?;
-        let api = Api::connect(("OVH", url), account.url, account.token_file, WITHIN, keys)?;
+        let api = Api::connect(("OVH", url), account.url, account.token_file, TIMEOUT, keys)?;
         for address in own.iter().filter(|address| address.is_ipv4()) {
             let answer = api.get(&path_of(*address))?;
             if answer.status == StatusCode::NOT_FOUND {

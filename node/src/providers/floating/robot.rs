@@ -16,8 +16,8 @@ use super::{Failure, Provider};
 use crate::api::Api;
 
 const URL: &str = "https://robot-ws.your-server.de";
-const MOVES_WITHIN: Duration = Duration::from_secs(180);
-const BELIEVED_FOR: Duration = Duration::from_secs(120);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
+const CACHE_TTL: Duration = Duration::from_secs(120);
 
 #[derive(Debug)]
 pub(super) struct Robot {
@@ -40,7 +40,7 @@ impl Robot {
             URL,
             floating.server.as_deref(),
             &floating.token_file,
-            MOVES_WITHIN,
+            MOVE_TIMEOUT,
         )?;
         let servers = api.read("/server")?;
         let mains = servers.as_array().into_iter().flatten();
@@ -65,7 +65,7 @@ impl Robot {
 
 impl Provider for Robot {
     fn is_routed_here(&mut self) -> Result<bool, Failure> {
-        if self.routed.is_some_and(|at| at.elapsed() < BELIEVED_FOR) {
+        if self.routed.is_some_and(|at| at.elapsed() < CACHE_TTL) {
             return Ok(true);
         }
         let found = self.api.read(&format!("/failover/{}", self.address))?;
@@ -83,11 +83,11 @@ impl Provider for Robot {
         }
         match answer.status {
             // Another move has to end first.
-            StatusCode::CONFLICT => Err(Failure::Passing(self.api.says(&answer))),
+            StatusCode::CONFLICT => Err(Failure::Passing(self.api.describe(&answer))),
             status if status.is_success() => {
                 Err(Failure::Passing("Hetzner Robot did not move the address".into()))
             }
-            _ => Err(Failure::Refused(self.api.says(&answer))),
+            _ => Err(Failure::Refused(self.api.describe(&answer))),
         }
     }
 }

@@ -10,10 +10,10 @@ use stead_proto::floating_ip::FloatingIp;
 use ureq::http::Method;
 
 use super::{Account, Failure, Machine, Provider};
-use crate::api::{Api, Header, WITHIN, items, text, token};
+use crate::api::{Api, Header, TIMEOUT, items, text, token};
 
 const URL: &str = "https://api.scaleway.com";
-const MOVES_WITHIN: Duration = Duration::from_secs(20);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(super) struct Scaleway {
@@ -47,7 +47,7 @@ impl Provider for Scaleway {
 
     fn route_here(&mut self) -> Result<(), Failure> {
         self.update(&json!({ "server": self.server.id }))?;
-        super::poll("Scaleway", MOVES_WITHIN, || self.is_routed_here())
+        super::poll("Scaleway", MOVE_TIMEOUT, || self.is_routed_here())
     }
 
     fn may_route(&mut self) -> Result<(), Failure> {
@@ -66,7 +66,7 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn find(account: Account<'_>, own: &BTreeSet<IpAddr>) -> Result<Option<Self>, Failure> {
         let key = Header("x-auth-token", token(account.token_file).map_err(Failure::Refused)?);
-        let api = Api::connect(("Scaleway", URL), account.url, account.token_file, WITHIN, key)?;
+        let api = Api::connect(("Scaleway", URL), account.url, account.token_file, TIMEOUT, key)?;
         let zone = format!("/instance/v1/zones/{}", account.region()?);
         for address in own {
             let found = api.read(&format!("{zone}/servers?with_ip={address}"))?;

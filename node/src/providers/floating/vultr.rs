@@ -15,7 +15,7 @@ use crate::api::{Answer, Api, items, text};
 use crate::vultr::{URL, next_page};
 
 const PAGES_MAX: u32 = 20;
-const MOVES_WITHIN: Duration = Duration::from_secs(10);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Vultr {
@@ -62,7 +62,7 @@ impl Provider for Vultr {
             None => {}
         }
         act("attach", Some(&json!({ "instance_id": self.instance })))?;
-        super::poll("Vultr", MOVES_WITHIN, || self.is_routed_here())
+        super::poll("Vultr", MOVE_TIMEOUT, || self.is_routed_here())
     }
 }
 
@@ -133,6 +133,6 @@ fn checked(api: &Api, answer: Answer) -> Result<Value, Failure> {
         Ok(answer.body)
     } else {
         // Usually the address is still attached to the previous server.
-        Err(Failure::Passing(api.says(&answer)))
+        Err(Failure::Passing(api.describe(&answer)))
     }
 }
