@@ -1,4 +1,4 @@
-//! The defence against an inbound SYN flood (`shield` in configuration and nft names).
+//! The defence against an inbound SYN flood (the nft table `stead_shield`).
 //!
 //! - [`cookies`]: SYN cookies, which are always on.
 //! - [`queues`]: how full the listeners' accept queues are.
