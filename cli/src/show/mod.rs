@@ -1,4 +1,5 @@
-//! From the answers of the nodes to what is printed, as text or as JSON.
+//! Output that several commands share: `view` turns the nodes' answers into `json` values, `render` formats
+//! these as text, and `output` prints either.
 
 pub mod json;
 pub(crate) mod output;

@@ -1,4 +1,4 @@
-//! What goes to standard output: one value, for people or as JSON.
+//! Prints a command's result as text or JSON.
 
 use crate::exit::Failure;
 use crate::json::{Document, Failed, FileProblem};
@@ -17,16 +17,13 @@ pub(crate) enum Color {
     Never,
 }
 
-/// How to print.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Output {
     json: bool,
-    /// Whether words of state are coloured.
     pub(crate) paint: Paint,
 }
 
 impl Output {
-    /// As the flags and the terminal have it.
     pub(crate) fn new(json: bool, color: Color) -> Self {
         let wanted = match color {
             Color::Always => true,
@@ -40,12 +37,12 @@ impl Output {
         Self { json, paint: if wanted { Paint::Colour } else { Paint::Plain } }
     }
 
-    /// As JSON, whatever the flags say.
+    /// For errors that occur before the flags are parsed.
     pub(crate) const fn json() -> Self {
         Self { json: true, paint: Paint::Plain }
     }
 
-    /// Prints a document: `render` is for people.
+    /// Prints a document as JSON, or as the text from `render`.
     pub(crate) fn document<D: Document>(
         &self,
         document: &D,
@@ -62,12 +59,11 @@ impl Output {
         text(&format!("{}\n", document.to_json()))
     }
 
-    /// Whether JSON is wanted.
     pub(crate) const fn is_json(&self) -> bool {
         self.json
     }
 
-    /// Says why a command failed.
+    /// Prints why a command failed.
     pub(crate) fn failure(&self, failure: &Failure) {
         if *failure == Failure::Closed {
             return;
@@ -90,12 +86,12 @@ impl Output {
             note(&format!("{prefix}{failure}"));
             Ok(())
         };
-        // There is nobody left to complain to.
+        // A failure to print an error cannot be reported anywhere.
         drop(told);
     }
 }
 
-/// Prints a text as it is.
+/// Prints to standard output.
 pub(crate) fn text(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -105,8 +101,8 @@ pub(crate) fn text(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Says something beside the output.
+/// Prints a line to standard error.
 pub(crate) fn note(text: &str) {
-    // A closed standard error is the caller's choice.
+    // A closed standard error is not an error.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }

@@ -1,71 +1,71 @@
-//! What `stead cases` prints.
+//! Accusations and isolations as JSON.
 
 use serde::Serialize;
 
-/// `cases`: who is accused of what, and who was cut off on whose word.
+/// `cases`: the accused and the isolated nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Cases {
-    /// How many have to agree before a node is cut off.
+    /// The number of accusers needed to isolate a node.
     pub needed: usize,
-    /// Whether the nodes may do it without an operator.
+    /// Whether nodes may isolate a peer without an operator.
     pub without_operator: bool,
     /// Open cases, by node.
     pub open: Vec<Accused>,
-    /// Who was cut off, by node.
+    /// The isolated nodes.
     pub isolated: Vec<CutOff>,
 }
 
-/// One open case, as all nodes that answered have it together.
+/// An open case, merged from all nodes that answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Accused {
-    /// Against whom.
+    /// The accused node.
     pub node: String,
     /// For how long it has been open.
     pub open_ms: u64,
-    /// Whether it may hold and lead nothing for the time being.
+    /// Whether it is demoted: for now it may neither lead nor serve.
     pub demoted: bool,
-    /// Who said what.
+    /// The accusations.
     pub testimonies: Vec<Testimony>,
 }
 
-/// What one node found against another.
+/// A signed accusation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Testimony {
-    /// Who.
+    /// The accuser.
     pub by: String,
-    /// What it asks for: `demote` or `isolate`.
+    /// The requested sanction: `demote` or `isolate`.
     pub sanction: &'static str,
-    /// What it found, in sentences.
+    /// The evidence, in sentences.
     pub grounds: Vec<String>,
-    /// When, by its clock.
+    /// When it was signed, by the accuser's clock.
     pub unix_ms: u64,
 }
 
-/// That a node was cut off.
+/// An isolation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CutOff {
-    /// Whom.
+    /// The isolated node.
     pub node: String,
-    /// On whose word: its peers', or one operator's.
+    /// The accusers, or the operator who isolated it.
     pub by: Vec<String>,
-    /// What the operator gave as his reason; `null` if its peers did it.
+    /// The operator's reason; `null` if peers isolated it.
     pub reason: Option<String>,
-    /// What each of its peers testified; none if an operator did it.
+    /// The accusations; empty if an operator isolated it.
     pub testimonies: Vec<Testimony>,
     /// When it was recorded.
     pub unix_ms: u64,
-    /// How far it is fenced; `null` if nothing was ordered.
+    /// The progress of fencing; `null` if none was requested.
     pub fence: Option<Fence>,
     /// The number of its incident.
     pub incident: u64,
 }
 
-/// How far a node is fenced.
+/// The progress of fencing a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Fence {
-    /// Who runs or ran the command.
+    /// The node that runs the fence command.
     pub by: String,
-    /// Which attempt it is.
+    /// The number of this attempt.
     pub attempt: u32,
     /// The epoch that the command was given.
     pub epoch: u64,

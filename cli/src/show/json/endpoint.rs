@@ -1,13 +1,13 @@
-//! The endpoints, and who holds each.
+//! Endpoints as JSON.
 
 use serde::Serialize;
 
 /// One endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Endpoint {
-    /// What the site calls it.
+    /// Its name in site.toml.
     pub name: String,
-    /// The public address, or the name if visitors find it by that alone.
+    /// The public address, or the host name with the `dns` driver.
     pub address: String,
     /// The ports that visitors use.
     pub ports: Vec<u16>,
@@ -19,21 +19,21 @@ pub struct Endpoint {
     pub lease_ms: u32,
     /// `served`, `holding-page`, `contested`, `unsure` or `vacant`.
     pub state: &'static str,
-    /// Who holds it.
+    /// The node that holds the lease.
     pub holder: Option<String>,
-    /// Under which epoch: `plan.rank`.
+    /// The epoch of the lease: `plan.rank`.
     pub epoch: Option<String>,
     /// How many voters have promised it to the holder.
     pub promises: usize,
     /// How many voters there are.
     pub voters: usize,
-    /// Who says that it serves it; more than one is an emergency.
+    /// The nodes that report serving it; more than one is an emergency.
     pub serving: Vec<String>,
-    /// The nodes of the plan, the wanted holder first.
+    /// The nodes in takeover order, the preferred holder first.
     pub plan: Vec<String>,
-    /// Who would serve it if its holder fell silent now; nothing if nobody could.
+    /// The successor if the holder failed now; `null` if no node could take over.
     pub next: Option<String>,
-    /// What its drivers complain of, by node.
+    /// Driver errors, by node.
     pub troubles: Vec<Trouble>,
     /// How visitors are routed to the holder, if a DNS service or a provider does that.
     pub routing: Option<Routing>,
@@ -54,11 +54,11 @@ pub struct Routing {
     pub reason: Option<String>,
 }
 
-/// A complaint of one node.
+/// A driver error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Trouble {
-    /// Whose.
+    /// The reporting node.
     pub node: String,
-    /// What.
+    /// The error message.
     pub text: String,
 }

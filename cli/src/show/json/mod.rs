@@ -1,10 +1,10 @@
-//! What `--json` prints: one document per command, in a shape that stays.
+//! The `--json` format, and the types that several commands print. Other types are next to their command.
 //!
-//! Every document has `schema` (this is version 1) and `kind`. Fields are only ever added within a schema
-//! version; what is unknown is `null`, never left out. Times end in `_ms` (milliseconds, a duration), `_us`
-//! (microseconds) or `_unix_ms` (milliseconds since 1970); nodes are called by name. The same values are rendered for people.
+//! Every document has `schema` (now 1) and `kind`. Within a schema version, fields are only added. An unknown
+//! value is `null`, never omitted. Durations end in `_ms` or `_us`, and times in `_unix_ms` (milliseconds
+//! since 1970). Nodes are identified by name.
 //!
-//! A failed command prints [`Failed`] on standard output; the exit code says the same as without `--json`.
+//! A failed command prints [`Failed`] on standard output, with the same exit code as without `--json`.
 
 mod cases;
 mod endpoint;
@@ -23,12 +23,12 @@ pub use traffic::{
 use serde::Serialize;
 use serde_json::Value;
 
-/// The version of these shapes.
+/// The value of `schema`.
 pub const SCHEMA: u32 = 1;
 
-/// A document of one kind.
+/// The output of a command.
 pub trait Document: Serialize {
-    /// The word in its `kind`.
+    /// The value of `kind`.
     const KIND: &'static str;
 
     /// The document as JSON, with `schema` and `kind` in it.
@@ -56,7 +56,7 @@ documents! {
 /// `status`: the mesh as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Mesh {
-    /// The mesh's identity, 64 hexadecimal digits.
+    /// The mesh ID, 64 hexadecimal digits.
     pub cluster: Option<String>,
     /// `ok`, `degraded`, or `no-quorum`.
     pub health: Health,
@@ -72,11 +72,11 @@ pub struct Mesh {
     pub term: Option<u64>,
     /// The newest version of the site.
     pub site_version: Option<u64>,
-    /// The log entry up to which the shown state goes.
+    /// The last log index applied to the shown state.
     pub applied: Option<u64>,
-    /// The version in which the mesh writes: all its members read it.
+    /// The format version that the mesh writes. All members can read it.
     pub mesh_version: Option<u8>,
-    /// Why it is not higher, though some members read a newer one: a reason for each of the others.
+    /// If some members support a newer version: why each of the others blocks it.
     pub mesh_version_waits_for: Vec<String>,
     /// The nodes.
     pub nodes: Vec<Node>,
@@ -86,17 +86,17 @@ pub struct Mesh {
     pub services: Vec<Service>,
     /// The open incidents, the newest first.
     pub incidents: Vec<Incident>,
-    /// Who is told of incidents, by name.
+    /// The recipients of notifications, by name.
     pub recipients: Vec<Recipient>,
     /// What is wrong and what to do about it, the most urgent first.
     pub advice: Vec<String>,
 }
 
-/// The mesh in one word.
+/// The overall health of the mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Health {
-    /// Everybody agrees and everything is served.
+    /// All nodes agree and all endpoints are served.
     Ok,
     /// A majority agrees, but something is wrong.
     Degraded,
@@ -107,81 +107,81 @@ pub enum Health {
 /// One node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Node {
-    /// What people call it.
+    /// The node's name.
     pub name: String,
-    /// Its number in the roster.
+    /// The node's ID.
     pub id: u64,
-    /// `voter`, `learner` or `witness`, as the operator made it; `null` if no roster is known.
+    /// The configured role: `voter`, `learner` or `witness`; `null` if no roster is known.
     pub role: Option<&'static str>,
     /// Whether it votes at present.
     pub votes: bool,
     /// Whether an operator drained it.
     pub drained: bool,
-    /// Until when it is on probation, in milliseconds since 1970; `null` if it is not.
+    /// The end of its probation; `null` if it is not on probation.
     pub probation_until_unix_ms: Option<u64>,
-    /// On whose word it was cut off, if it was.
+    /// Its isolation; `null` if it is not isolated.
     pub cut_off: Option<CutOff>,
-    /// `agrees`, `behind`, `differs` or `silent`.
+    /// Its answer compared with the majority: `agrees`, `behind`, `differs` or `silent` (no answer).
     pub opinion: &'static str,
-    /// In which points it differs, or why it is silent.
+    /// How its answer differs, or why there is none.
     pub details: Vec<String>,
-    /// The node that passed its answer on, if it was not reached directly.
+    /// The node that relayed its answer, if it was not reached directly.
     pub via: Option<String>,
-    /// What the others together make of it: `up`, `cut` (some reach it) or `lost`.
+    /// Its state as its peers see it: `up`, `cut` (only some reach it) or `lost`.
     pub liveness: Option<&'static str>,
-    /// For how long they have.
+    /// How long it has been in that state.
     pub liveness_since_ms: Option<u64>,
     /// Whether it leads.
     pub leads: bool,
-    /// Whom it follows.
+    /// The leader that it follows.
     pub follows: Option<String>,
     /// The version of its program.
     pub version: Option<String>,
     /// For how long its agent has been running.
     pub uptime_ms: Option<u64>,
-    /// The log entry up to which it has applied.
+    /// The last log index that it has applied.
     pub applied: Option<u64>,
     /// The endpoints that it serves.
     pub serves: Vec<String>,
-    /// What keeps it from taking part.
+    /// Why it has not joined yet.
     pub waiting: Option<String>,
-    /// What it says is wrong with it.
+    /// The health problems that it reports.
     pub unwell: Vec<String>,
-    /// Whom it hears, by id.
+    /// Its links to its peers, by ID.
     pub reach: Vec<Reach>,
     /// Why its peers refuse its connections at present, and what to do about it.
     pub refused: Option<String>,
-    /// What its connections came to, since its agent was started.
+    /// Its connection counters.
     pub transport: Option<Transport>,
-    /// How its kernel ends a lease: the rung of the ladder.
+    /// The fallback level of its lease gate, which enforces lease expiry in the kernel.
     pub gate: Option<String>,
-    /// What it cannot do, and what that costs.
+    /// Its limitations and their effects.
     pub shortfalls: Vec<String>,
-    /// The SSH host key that the mesh knows it by, as `ssh-keygen -l` writes it.
+    /// The SSH host key that the mesh expects, in the format of `ssh-keygen -l`.
     pub host_key: Option<String>,
-    /// Other host keys that other nodes saw there lately.
+    /// Different host keys that its peers observed recently.
     pub other_host_keys: Vec<String>,
-    /// Where it may be found.
+    /// The addresses at which its peers reach it.
     pub addresses: Vec<String>,
     /// Its public key, 64 hexadecimal digits.
     pub key: Option<String>,
 }
 
-/// How one node hears another.
+/// A node's link to one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Reach {
-    /// Which other node.
+    /// The peer's name.
     pub node: String,
-    /// How long ago it heard it.
+    /// The time since the peer's last message.
     pub heard_ms_ago: u32,
     /// The round-trip time, in microseconds; `null` if it is not known.
     pub rtt_us: Option<u32>,
 }
 
-/// What a node's connections came to: counters that begin anew with its agent.
+/// A node's connection counters since its agent started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Transport {
-    /// Handshakes that it refused; strangers who knock are among them.
+    /// Handshakes that it refused, including those from unknown hosts.
     pub refused: Refusals,
     /// Its own handshakes that other nodes refused.
     pub refused_by_peers: Refusals,
@@ -191,13 +191,13 @@ pub struct Transport {
     pub duplicates: u64,
     /// Connections that it closed because calls on them timed out.
     pub stale: u64,
-    /// Lease messages that were dropped because too many waited.
+    /// Lease messages dropped because the queue was full.
     pub datagrams_dropped: u64,
     /// Messages that were longer than allowed.
     pub oversize: u64,
     /// Reports that were replaced by a newer one before they were sent.
     pub reports_dropped: u64,
-    /// Messages that were refused because too many waited.
+    /// Messages refused because the queue was full.
     pub busy: u64,
     /// Its own requests to peers that timed out.
     pub calls_timed_out: u64,
@@ -210,11 +210,11 @@ pub struct Refusals {
     pub unknown_key: u64,
     /// A key that is not in the roster any more.
     pub evicted_key: u64,
-    /// Another node than the one that was looked for.
+    /// A different node than expected.
     pub wrong_node: u64,
     /// Another mesh.
     pub wrong_mesh: u64,
-    /// Another protocol version, or a part of it that is not for this peer.
+    /// A different protocol version, or a subprotocol that this peer may not use.
     pub wrong_plane: u64,
     /// Anything else.
     pub malformed: u64,
@@ -225,41 +225,41 @@ pub struct Refusals {
 /// One service on all nodes that may serve.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Service {
-    /// What the site calls it.
+    /// Its name in site.toml.
     pub name: String,
-    /// How it is probed, in words.
+    /// A description of its health check.
     pub check: String,
-    /// How it is brought back, in words.
+    /// A description of how it is restarted.
     pub restart: Option<String>,
     /// The endpoints that need it.
     pub endpoints: Vec<String>,
-    /// How it is, by node.
+    /// Its health on each node.
     pub nodes: Vec<ServiceAt>,
 }
 
 /// A service on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ServiceAt {
-    /// Where.
+    /// The node's name.
     pub node: String,
-    /// `healthy`, `ailing`, `down` or `unknown`.
+    /// `healthy`, `ailing` (failing, and being restarted), `down` or `unknown`.
     pub state: &'static str,
     /// Why it is not healthy.
     pub reason: Option<String>,
-    /// How old this news is, if the node did not answer itself.
+    /// The age of this data, if the node did not answer itself.
     pub age_ms: Option<u64>,
 }
 
-/// `incidents ID`: one event.
+/// `incidents ID`: one incident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Incident {
-    /// Its number.
+    /// The incident's number.
     pub id: u64,
-    /// `move`, `vacant`, `node-lost`, `service-down`, `node-unwell`, `voters` or `order-refused`.
+    /// Its kind, such as `move`, `vacant`, `node-lost` or `service-down`.
     pub matter: &'static str,
-    /// The same in words, with names.
+    /// A one-line description.
     pub title: String,
-    /// Whether it goes on.
+    /// Whether it is still open.
     pub open: bool,
     /// When it was opened.
     pub opened_unix_ms: u64,
@@ -274,50 +274,50 @@ pub struct Incident {
 /// One line of an incident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Line {
-    /// When; 0 if that was not recorded.
+    /// The time of the event; 0 if not recorded.
     pub unix_ms: u64,
-    /// What.
+    /// The description of the event.
     pub text: String,
 }
 
 /// `why ENDPOINT`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Why {
-    /// The endpoint as it is.
+    /// The endpoint's current state.
     pub endpoint: Endpoint,
-    /// Since when its holder has it, if a move is on record.
+    /// When its holder took over, if a move is recorded.
     pub since_unix_ms: Option<u64>,
     /// The log entry of its plan.
     pub plan_index: Option<u64>,
     /// Its last moves, the newest first.
     pub moves: Vec<Incident>,
-    /// Every node, in the order of succession, and whether it would be next.
+    /// All nodes, in takeover order.
     pub candidates: Vec<Candidate>,
-    /// To whom each voter has promised the endpoint.
+    /// The promise of each voter.
     pub promises: Vec<Promise>,
     /// What to do, if something is wrong.
     pub advice: Vec<String>,
 }
 
-/// What speaks for or against a node as the next holder.
+/// Whether a node could take an endpoint over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Candidate {
-    /// Which node.
+    /// The node's name.
     pub node: String,
     /// `holds`, `next`, `able` (after the next) or `unable`.
     pub verdict: &'static str,
-    /// Why.
+    /// The reasons for the verdict.
     pub reasons: Vec<String>,
 }
 
 /// A voter's promise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Promise {
-    /// Whose.
+    /// The voter's name.
     pub voter: String,
-    /// To whom; `null` if to nobody or unknown.
+    /// The node that has the promise; `null` if none or unknown.
     pub to: Option<String>,
-    /// Under which epoch.
+    /// The epoch of the promise.
     pub epoch: Option<String>,
     /// Whether the voter answered.
     pub known: bool,
@@ -326,17 +326,17 @@ pub struct Promise {
 /// `move`, `drain`, `undrain`, `role`, `remove`, `apply`, `site rollback`: what was committed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Done {
-    /// The word of the order.
+    /// The kind of operator command.
     pub act: String,
-    /// The same in a sentence.
+    /// The result in a sentence.
     pub text: String,
-    /// The log entry; `null` if it was found to be committed after the answer had got lost.
+    /// The log index; `null` if the answer was lost and the commit was confirmed later.
     pub index: Option<u64>,
     /// The new version of the site, if there is one.
     pub site_version: Option<u64>,
     /// How long it took until it was committed.
     pub took_ms: u64,
-    /// Whether the mesh has carried it out already, where that can be seen.
+    /// Whether the change has taken effect; `null` if that was not checked.
     pub carried_out: Option<bool>,
 }
 
@@ -347,7 +347,7 @@ pub struct Failed {
     pub error: String,
     /// The exit code.
     pub exit_code: u8,
-    /// What is wrong with files, if that is it.
+    /// The problems in input files, if any.
     pub problems: Vec<FileProblem>,
 }
 
@@ -364,7 +364,6 @@ pub struct FileProblem {
     pub text: String,
 }
 
-/// The word for how a mesh is.
 pub(crate) const fn health_word(health: Health) -> &'static str {
     match health {
         Health::Ok => "ok",

@@ -1,21 +1,21 @@
-//! What `stead notify` prints.
+//! Recipients of notifications as JSON.
 
 use serde::Serialize;
 
-/// One who is told.
+/// A recipient and its delivery state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Recipient {
-    /// What the site calls it.
+    /// Its name in site.toml.
     pub name: String,
-    /// How: `ntfy`, `slack`, `discord`, `telegram`, `json` or `mail`.
+    /// The channel: `ntfy`, `slack`, `discord`, `telegram`, `json` or `mail`.
     pub by: &'static str,
-    /// Where to, without what is secret: a host, a file on each node, or addresses.
+    /// The destination without secrets: a host, the path of a file on each node, or mail addresses.
     pub to: String,
-    /// `told`, `waiting` (a notice is due or under way), or `failing`.
+    /// `told` (all delivered), `waiting` (a notification is pending), or `failing`.
     pub state: &'static str,
-    /// Incidents of which something is still to be told.
+    /// The number of incidents with undelivered notifications.
     pub waiting: usize,
-    /// Why the last attempt failed, as the node that leads says.
+    /// Why the leader's last attempt failed.
     pub failing: Option<String>,
     /// For how long attempts have failed.
     pub failing_ms: Option<u64>,

@@ -1,126 +1,126 @@
-//! What `stead report` tells.
+//! The JSON of `stead report`, which [`crate::report`] builds and renders.
 
 use super::{CutOff, Health, Incident};
 use serde::Serialize;
 
-/// `report`: what happened in a time.
+/// `report`: the events of a period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// The mesh's identity, 64 hexadecimal digits.
+    /// The mesh ID, 64 hexadecimal digits.
     pub cluster: String,
-    /// Where it begins.
+    /// The start of the period.
     pub since_unix_ms: u64,
-    /// Where it ends: now.
+    /// The end of the period: now.
     pub until_unix_ms: u64,
     /// `ok`, `degraded`, or `no-quorum`, now.
     pub health: Health,
-    /// What matters, in sentences.
+    /// The main findings, in sentences.
     pub summary: Vec<String>,
     /// What is left to do, the most urgent first.
     pub to_do: Vec<String>,
     /// The endpoints.
     pub endpoints: Vec<ReportedEndpoint>,
-    /// The nodes, by id.
+    /// The nodes, by ID.
     pub nodes: Vec<ReportedNode>,
-    /// Who was cut off in that time, and on whose word.
+    /// The isolations in the period.
     pub cut_off: Vec<CutOff>,
-    /// What happened in that time, the oldest first.
+    /// The incidents in the period, the oldest first.
     pub incidents: Vec<Incident>,
-    /// Whose history it is told from.
+    /// The nodes whose histories were used.
     pub observers: Vec<String>,
-    /// How it went, stretch by stretch.
+    /// The timeline.
     pub course: Course,
 }
 
-/// An endpoint in that time.
+/// An endpoint during the period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReportedEndpoint {
-    /// What the site calls it.
+    /// Its name in site.toml.
     pub name: String,
     /// The public address.
     pub address: String,
     /// `served`, `holding-page`, `contested`, `unsure` or `vacant`, now.
     pub state: &'static str,
-    /// Who holds it now.
+    /// The current holder.
     pub holder: Option<String>,
-    /// How often its holder changed, as far as that is on record.
+    /// The number of recorded takeovers.
     pub moves: usize,
-    /// For how long nobody served it; `null` if nobody kept a history.
+    /// The total outage; `null` without a history.
     pub unserved_ms: Option<u64>,
-    /// When that was, the oldest first.
+    /// The outages, the oldest first.
     pub outages: Vec<Outage>,
 }
 
-/// A time in which an endpoint was not served, or not always.
+/// An interval in which an endpoint was unserved for some or all of the time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Outage {
-    /// Not before.
+    /// The start of the interval.
     pub from_unix_ms: u64,
-    /// Not after.
+    /// The end of the interval.
     pub to_unix_ms: u64,
-    /// For how long nobody served it.
+    /// The total outage within it.
     pub unserved_ms: u64,
 }
 
-/// A node in that time.
+/// A node during the period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReportedNode {
-    /// What people call it.
+    /// The node's name.
     pub name: String,
-    /// How it is now, in a word or two.
+    /// Its current state, in one or two words.
     pub state: String,
-    /// For how long the others did not hear it; `null` if nobody kept a history.
+    /// How long its peers did not hear from it; `null` without a history.
     pub silent_ms: Option<u64>,
-    /// The most SYNs in a second that it sent.
+    /// Its peak of outbound SYNs per second.
     pub out_peak: u32,
-    /// When.
+    /// The time of the outbound peak.
     pub out_peak_unix_ms: Option<u64>,
-    /// The most SYNs in a second that it received.
+    /// Its peak of inbound SYNs per second.
     pub inbound_peak: u32,
-    /// When.
+    /// The time of the inbound peak.
     pub inbound_peak_unix_ms: Option<u64>,
 }
 
-/// A course of time in stretches of one length.
+/// A timeline of equal intervals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Course {
-    /// How long each is.
+    /// The length of each interval.
     pub span_ms: u64,
-    /// The oldest first; those that nobody saw are missing.
+    /// The intervals, the oldest first. Those that no node observed are omitted.
     pub stretches: Vec<CourseStretch>,
 }
 
-/// One stretch.
+/// One interval of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CourseStretch {
     /// Its beginning.
     pub from_unix_ms: u64,
-    /// For how much of it somebody was there to see.
+    /// How much of it was observed.
     pub seen_ms: u64,
-    /// The nodes, by id.
+    /// The nodes, by ID.
     pub nodes: Vec<SeenNode>,
     /// Endpoints that were not always served.
     pub unserved: Vec<Unserved>,
 }
 
-/// A node in one stretch.
+/// A node in one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SeenNode {
-    /// What people call it.
+    /// The node's name.
     pub node: String,
-    /// The most SYNs in a second that it sent.
+    /// Its peak of outbound SYNs per second.
     pub out: u32,
-    /// The most SYNs in a second that it received.
+    /// Its peak of inbound SYNs per second.
     pub inbound: u32,
-    /// For how long the others did not hear it.
+    /// How long its peers did not hear from it.
     pub silent_ms: u64,
 }
 
-/// That an endpoint was not always served.
+/// An endpoint's outage in one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Unserved {
-    /// Which.
+    /// The endpoint's name.
     pub endpoint: String,
-    /// For how long.
+    /// The length of the outage.
     pub ms: u64,
 }

@@ -1,56 +1,56 @@
-//! What `stead syn` prints.
+//! SYN traffic as JSON.
 
 use serde::Serialize;
 
-/// `syn`: the SYNs of every node; a SYN opens a connection. With `--watch`, one document a line, as often as
-/// everybody was asked: twice a second, less often while a node is silent.
+/// `syn`: the SYN traffic of every node. `--watch` prints one line per poll: twice a second, less often while
+/// a node is silent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Syn {
-    /// The nodes, by id.
+    /// The nodes, by ID.
     pub nodes: Vec<Traffic>,
 }
 
-/// One node's traffic, as it says itself. All rates are per second, over the last second.
+/// One node's self-reported traffic. All rates are per second, over the last second.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Traffic {
-    /// What people call it.
+    /// The node's name.
     pub node: String,
-    /// `agrees`, `behind`, `differs` or `silent`.
+    /// Its answer compared with the majority: `agrees`, `behind`, `differs` or `silent` (no answer).
     pub opinion: &'static str,
-    /// In which points it differs, or why it is silent.
+    /// How its answer differs, or why there is none.
     pub details: Vec<String>,
-    /// How old this is, if the node did not answer itself: from the report that another one has of it. `null` if it
-    /// answered, or if nothing is known.
+    /// The age of this data if it comes from a peer's copy of the node's report; `null` if the node answered
+    /// or nothing is known.
     pub age_ms: Option<u64>,
-    /// What it does with its own new connections: `free` (up to the ceiling), `throttled` (down to the limit and
-    /// the allow-list), `no-limit` (its kernel has none), `unknown`.
+    /// The limit on its outbound connections: `free` (only the ceiling), `throttled` (the SYN limit and the
+    /// allow-list), `no-limit` (its kernel cannot limit them), or `unknown`.
     pub posture: &'static str,
-    /// What goes out; `null` if nothing is known.
+    /// Outbound SYNs; `null` if unknown.
     pub out: Option<Outgoing>,
-    /// What comes in; `null` if nothing is known.
+    /// Inbound SYNs; `null` if unknown.
     pub inbound: Option<Incoming>,
-    /// The detectors that are not calm, by their codes.
+    /// The detectors that fire or have no input, by code.
     pub detectors: Vec<DetectorSays>,
-    /// What was done to its sensors or rules within the last minute.
+    /// How its sensors or rules were tampered with in the last minute.
     pub meddled: Option<String>,
-    /// The flood that leaves it, or did within the last minute.
+    /// An outbound flood, ongoing or within the last minute.
     pub flood: Option<OutboundFlood>,
-    /// The flood that arrives at it, or did within the last minute.
+    /// An inbound flood, ongoing or within the last minute.
     pub attack: Option<InboundFlood>,
 }
 
-/// SYNs that go out.
+/// Outbound SYNs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Outgoing {
-    /// Sent by programs of the node, or forwarded by it, whether they left or not.
+    /// SYNs that the node sent or forwarded, including blocked ones.
     pub syn: u32,
-    /// Of these, cut off in its kernel.
+    /// SYNs that its kernel blocked.
     pub cut: u32,
-    /// Of those that were not cut, made by hand: from raw or packet sockets.
+    /// Unblocked SYNs from raw or packet sockets.
     pub forged: u32,
-    /// Of those that were not cut, without an answer.
+    /// Unblocked SYNs that got no reply.
     pub unanswered: u32,
-    /// To how many addresses, estimated.
+    /// The estimated number of destination addresses.
     pub destinations: u32,
     /// The address to which most of them went; `null` if there is none.
     pub top: Option<TopDestination>,
@@ -65,29 +65,29 @@ pub struct TopDestination {
     pub share_per_mille: u16,
 }
 
-/// SYNs that come in.
+/// Inbound SYNs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Incoming {
-    /// All of them.
+    /// All received SYNs.
     pub syn: u32,
-    /// Of these, those that met a full queue.
+    /// SYNs that found a full queue.
     pub queue_full: u32,
-    /// What its alarm says: `quiet`, `under-attack`, or `blind`.
+    /// `quiet`, `under-attack`, or `blind` (no input).
     pub alarm: &'static str,
-    /// Whether a SYN proxy stands in front of its endpoints.
+    /// Whether the SYN proxy protects its endpoints.
     pub shielded: bool,
 }
 
-/// What a detector says.
+/// The state of a detector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DetectorSays {
-    /// Which: `D1` to `D8`, and `D4-slow`.
+    /// `D1` to `D8`, or `D4-slow`.
     pub code: &'static str,
     /// `suspect` (reason to throttle the node), `convict` (proof that it is hostile) or `blind` (it lacks its input).
     pub level: &'static str,
-    /// Whether it saw before, and lost its input.
+    /// Whether it had input and lost it.
     pub lost: bool,
-    /// What it finds, or would find if it saw, in words.
+    /// A description of what it detects.
     pub finds: &'static str,
 }
 
@@ -96,19 +96,19 @@ pub struct DetectorSays {
 pub struct OutboundFlood {
     /// When it began, by its node's clock.
     pub began_unix_ms: u64,
-    /// When it ended; `null` if it goes on.
+    /// When it ended; `null` if it is ongoing.
     pub ended_unix_ms: Option<u64>,
     /// Whether a detector proved it; else it is suspected.
     pub proven: bool,
-    /// The codes of all detectors that spoke, in that order.
+    /// The codes of the detectors that fired, in order of firing.
     pub detectors: Vec<&'static str>,
     /// The highest rate, per second.
     pub peak: u32,
-    /// SYNs in all, those of honest programs of the same time among them.
+    /// The total of SYNs sent during the flood, including legitimate ones.
     pub sent: u64,
     /// How many of them left the host.
     pub escaped: u64,
-    /// Whom it goes to, as far as that stands out.
+    /// The main destinations, if any stand out.
     pub targets: Vec<String>,
     /// The programs that had a raw or packet socket open meanwhile.
     pub programs: Vec<String>,
@@ -119,12 +119,12 @@ pub struct OutboundFlood {
 pub struct InboundFlood {
     /// When it began, by its node's clock.
     pub began_unix_ms: u64,
-    /// When it ended; `null` if it goes on.
+    /// When it ended; `null` if it is ongoing.
     pub ended_unix_ms: Option<u64>,
     /// The highest rate, per second.
     pub peak: u32,
-    /// SYNs in all, those of visitors among them.
+    /// The total of SYNs received during the flood, including those of visitors.
     pub received: u64,
-    /// Of these, those that met a full queue.
+    /// How many of them found a full queue.
     pub queue_full: u64,
 }

@@ -9,7 +9,7 @@ pub(crate) const FEW: &str = "\nWith fewer than three voters, the loss of one se
 pub(crate) const PACKAGED: &str =
     "   or, with the systemd unit:\n     touch /etc/stead/first-start && systemctl start stead\n";
 
-/// An order that was committed.
+/// The result of a committed operator command.
 pub(crate) fn done(done: &Done) -> String {
     let mut text = done.text.clone();
     match done.index {

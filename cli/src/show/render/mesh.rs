@@ -1,4 +1,4 @@
-//! The mesh, its nodes, endpoints, services and incidents.
+//! The status of the mesh, its endpoints and incidents as text.
 
 use super::paint::{Paint, tone};
 use super::table::Table;
@@ -6,7 +6,6 @@ use crate::json::{Endpoint, Incident, Mesh, Node, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
-/// `stead status`.
 pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
     let word = health_word(mesh.health);
     let mut text = format!("mesh {}", paint.word(tone(word), word));
@@ -47,7 +46,7 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
     text
 }
 
-/// What to do, one matter a line.
+/// A bullet list after an empty line, or nothing.
 pub(crate) fn advice(advice: &[String]) -> String {
     let lines: Vec<String> = advice.iter().map(|line| format!("- {line}\n")).collect();
     if lines.is_empty() { String::new() } else { format!("\n{}", lines.concat()) }
@@ -101,7 +100,6 @@ pub(crate) fn node_answer(node: &Node) -> String {
     }
 }
 
-/// `stead endpoints`.
 pub(crate) fn endpoints(endpoints: &[Endpoint], paint: Paint) -> String {
     let mut table =
         Table::new(["endpoint", "address", "state", "holder", "promises", "epoch", "next", "needs"]);
@@ -121,7 +119,6 @@ pub(crate) fn endpoints(endpoints: &[Endpoint], paint: Paint) -> String {
     table.render(paint)
 }
 
-/// `stead incidents`.
 pub(crate) fn incidents(incidents: &[Incident], paint: Paint, now_unix_ms: u64) -> String {
     if incidents.is_empty() {
         return "No incidents on record.\n".into();
@@ -140,7 +137,6 @@ pub(crate) fn incidents(incidents: &[Incident], paint: Paint, now_unix_ms: u64) 
     table.render(paint)
 }
 
-/// `stead incidents ID`.
 pub(crate) fn incident(incident: &Incident, paint: Paint, now_unix_ms: u64) -> String {
     let word = if incident.open { "open" } else { "over" };
     let mut text =

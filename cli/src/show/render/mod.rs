@@ -1,6 +1,6 @@
-//! For people: short, aligned, no boxes; colour only on words of state.
+//! Text output: short, aligned, without boxes. Only status words are coloured.
 //!
-//! **Invariant.** A function of a value from [`crate::json`], the paint and the hour, and nothing else.
+//! **Invariant.** The text depends only on a [`crate::json`] value, the colour setting and the current time.
 
 mod change;
 mod mesh;

@@ -1,29 +1,23 @@
-//! Colour, where there is any.
+//! The colours of status words.
 
-/// How a word of state is meant.
+/// The severity of a status word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// Not a word of state.
+    /// Not a status word.
     Plain,
-    /// As it should be.
     Good,
-    /// Worth a look.
     Warn,
-    /// Wrong.
     Bad,
 }
 
-/// Whether words of state are coloured.
+/// Whether status words get ANSI colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Paint {
-    /// With ANSI colours.
     Colour,
-    /// Without.
     Plain,
 }
 
 impl Paint {
-    /// A word in its tone.
     pub(crate) fn word(self, tone: Tone, text: &str) -> String {
         let code = match (self, tone) {
             (Self::Plain, _) | (_, Tone::Plain) => return text.into(),
@@ -35,7 +29,6 @@ impl Paint {
     }
 }
 
-/// The tone of a word of state.
 pub(crate) fn tone(word: &str) -> Tone {
     match word {
         "ok" | "agrees" | "free" | "best" | "up" | "served" | "healthy" | "holds" | "next" | "able"

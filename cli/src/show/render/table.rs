@@ -2,7 +2,7 @@
 
 use super::paint::{Paint, tone};
 
-/// Rows under a heading; the last column is as wide as it wants to be.
+/// The first row is the heading.
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
@@ -16,7 +16,7 @@ impl Table {
         self.rows.push(cells.to_vec());
     }
 
-    /// The lines; words of state are coloured below the heading. Empty columns are left out.
+    /// Colours the status words below the heading, and omits empty columns.
     pub(crate) fn render(&self, paint: Paint) -> String {
         let columns = self.rows.first().map_or(0, Vec::len);
         let cell = |row: &'_ Vec<String>, column: usize| row.get(column).cloned().unwrap_or_default();

@@ -1,14 +1,14 @@
-//! `stead syn`: new connections of each server, and what the detectors report.
+//! Floods and detector findings as text, and sparklines of rates.
 
 use super::paint::{Paint, tone};
 use crate::json::{DetectorSays, InboundFlood, OutboundFlood, Traffic};
 use crate::words::{ago, span};
 
-/// The rate that fills a bar at least: one connection more or less makes no mountain.
+/// The minimum scale of a sparkline, so that single connections do not look like peaks.
 const FULL_MIN: u32 = 10;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// What there is to say of a node's traffic, in sentences.
+/// The findings about a node's traffic, one per line.
 pub(crate) fn traffic_story(node: &Traffic, paint: Paint, now_unix_ms: u64) -> Vec<String> {
     let mut lines = Vec::new();
     match (node.opinion, node.age_ms, &node.out) {
@@ -22,7 +22,7 @@ pub(crate) fn traffic_story(node: &Traffic, paint: Paint, now_unix_ms: u64) -> V
             node.details.join("; ")
         )),
         ("differs", _, _) => {
-            lines.push(format!("Its data differs from that of the others: {}.", node.details.join("; ")))
+            lines.push(format!("Its data differs from the other servers: {}.", node.details.join("; ")))
         }
         _ => {}
     }
@@ -78,11 +78,11 @@ fn lasted(began_unix_ms: u64, ended_unix_ms: Option<u64>, now_unix_ms: u64) -> S
 
 fn speaks(says: &DetectorSays, paint: Paint) -> String {
     let word = if says.level == "convict" { "convicts" } else { "suspects" };
-    let lost = if says.lost { " (its input is lost since)" } else { "" };
+    let lost = if says.lost { " (it has since lost its input)" } else { "" };
     format!("{} {}: {}{lost}", says.code, paint.word(tone(word), word), says.finds)
 }
 
-/// Those that cannot see, in one line.
+/// One line for the detectors without input.
 fn blind(
     detectors: &[DetectorSays],
     which: impl Fn(&&DetectorSays) -> bool,
@@ -96,12 +96,12 @@ fn blind(
     (!codes.is_empty()).then(|| format!("{} {verb}: `stead doctor` shows why.", codes.join(", ")))
 }
 
-/// One character for each; a gap where nothing was known.
+/// A sparkline: one character per sample, a space for an unknown one.
 pub(crate) fn bars(samples: &[Option<u32>]) -> String {
     let full = u64::from(samples.iter().flatten().copied().max().unwrap_or(0).max(FULL_MIN));
     let steps = u64::try_from(BARS.len() - 1).unwrap_or_default();
     let bar = |sample: &Option<u32>| {
-        // Nothing at all is the lowest, and only that.
+        // Round up, so that only zero gets the lowest bar.
         let step = sample.map(|rate| (u64::from(rate) * steps).div_ceil(full));
         let place = step.and_then(|step| usize::try_from(step).ok());
         place.and_then(|place| BARS.get(place).copied()).unwrap_or(' ')
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn a_picture_is_as_high_as_its_highest_and_leaves_gaps() {
         assert_eq!(bars(&[Some(0), Some(1), None, Some(500), Some(1_000)]), "▁▂ ▅█");
-        assert_eq!(bars(&[Some(0), Some(1), Some(5)]), "▁▂▅", "a few are no mountain");
+        assert_eq!(bars(&[Some(0), Some(1), Some(5)]), "▁▂▅", "low rates do not fill the scale");
         assert_eq!(bars(&[Some(u32::MAX)]), "█");
         assert_eq!(bars(&[]), "");
     }

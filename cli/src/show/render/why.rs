@@ -1,4 +1,4 @@
-//! `stead why ENDPOINT`: in words.
+//! The explanation of an endpoint's holder and successors as text.
 
 use super::mesh::advice;
 use super::paint::{Paint, tone};
@@ -7,7 +7,6 @@ use crate::json::{Endpoint, Incident, Why};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
-/// `stead why ENDPOINT`.
 pub(crate) fn why(why: &Why, paint: Paint, now_unix_ms: u64) -> String {
     let mut text = headline(why, paint, now_unix_ms);
     text.push_str(&moves(why.moves.first(), now_unix_ms));

@@ -3,7 +3,7 @@
 use crate::json::{CutOff, Endpoint, Health, Incident, Mesh, Node, Service};
 use crate::words::{list, span};
 
-/// How the mesh is, and what to do, the most urgent first.
+/// The health of the mesh and the advice, the most urgent first.
 pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     if mesh.nodes.iter().all(|node| node.opinion == "silent") {
         let mut advice = vec![
@@ -20,7 +20,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     if let Some(holder) = served.and_then(|endpoint| endpoint.holder.as_ref()).filter(|_| !quorum) {
         wrong.push(format!(
             "Only one of two voters answers. While {holder} serves alone, nothing can be changed, and a restart of {holder} takes \
-             the site offline. Start the other server again. If it is lost for good, run `stead recover`."
+             the site offline. Start the other server again. If it is lost permanently, run `stead recover`."
         ));
     } else if !quorum {
         wrong.push(format!(
@@ -50,7 +50,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
         (true, false) => Health::Degraded,
         (true, true) => Health::Ok,
     };
-    // The following needs no attention at once, and leaves the mesh healthy.
+    // The remaining advice is not urgent, and does not affect the health.
     let refused = mesh.nodes.iter().filter_map(|node| Some((node, node.refused.as_ref()?)));
     wrong.extend(refused.map(|(node, why)| format!("{}: {why}", node.name)));
     let shortfalls = mesh.nodes.iter().flat_map(|node| node.shortfalls.iter().map(move |what| (node, what)));
@@ -62,7 +62,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
             node.name, node.name
         )
     }));
-    // One that is under way takes seconds; of one that was cut short it says how it ends.
+    // A drill takes only seconds. If one was aborted, its last line tells how to finish it.
     let drilled = about("drill").filter_map(|incident| Some((incident, incident.lines.last()?)));
     wrong.extend(
         drilled

@@ -1,4 +1,4 @@
-//! Which servers could take an endpoint over, and what keeps the others from it.
+//! Which nodes could take an endpoint over, and why the others could not.
 
 use crate::agreement::Agreement;
 use crate::json::Candidate;
@@ -11,7 +11,7 @@ use stead_proto::state::State;
 
 const SILENT: &str = "does not answer";
 
-/// All nodes in the order of succession: those of the plan from the holder on, then the rest.
+/// All nodes in takeover order: the plan starting at the holder, then the rest.
 pub(super) fn candidates(
     agreement: &Agreement<'_>,
     state: &State,
@@ -47,8 +47,7 @@ pub(super) fn candidates(
     order.iter().filter_map(judge).collect()
 }
 
-/// What keeps a node from serving an endpoint, as far as the mesh knows: that it does not answer here counts only
-/// if it is silent for the others as well.
+/// Why a node cannot serve an endpoint. A node that only this machine cannot reach still can.
 pub(crate) fn unfit(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> Vec<String> {
     let heard_lately = agreement.report_of(member.id).is_some_and(|(age_ms, _)| age_ms <= PATIENCE.as_ms());
     let mut reasons = against(agreement, member, spec);
@@ -58,35 +57,38 @@ pub(crate) fn unfit(agreement: &Agreement<'_>, member: &Member, spec: &EndpointS
     reasons
 }
 
-/// Everything that speaks against a node as the holder.
+/// All reasons against a node as holder. Callers put "it" or the node's name before each.
 fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> Vec<String> {
     let mut reasons = Vec::new();
     if member.role == Role::Witness {
-        reasons.push("is a witness: it votes and never holds".into());
+        reasons.push("is a witness, which votes but never serves".into());
         return reasons;
     }
     if agreement.state().is_some_and(|state| state.is_isolated(member.id)) {
-        reasons.push("was cut off: `stead cases` says by whom".into());
+        reasons.push("is isolated: `stead cases` shows why".into());
         return reasons;
     }
     if member.standing == Standing::Drained {
-        reasons.push(format!("is drained: `stead undrain {}` lets it hold again", member.name));
+        reasons.push(format!("is drained: `stead undrain {}` lets it serve again", member.name));
     }
     if let Standing::Probation { .. } = member.standing {
-        reasons.push(format!("is on probation: `stead undrain {}` ends that", member.name));
+        reasons.push(format!("is on probation: `stead undrain {}` ends the probation", member.name));
     }
     let Some((age_ms, report)) = agreement.report_of(member.id) else {
-        reasons.push("is not reached, and nobody has heard of it since the agents started".into());
+        reasons.push("is unreachable, and no other agent has heard from it since starting".into());
         return reasons;
     };
     if agreement.status_of(member.id).is_none() {
-        reasons.push(format!("{SILENT}; the others heard it {} ago", crate::words::span(age_ms)));
+        reasons.push(format!(
+            "{SILENT}; the other servers last heard from it {} ago",
+            crate::words::span(age_ms)
+        ));
     }
     reasons.extend(spec.services.iter().filter_map(|service| service_reason(report, service)));
     for unwell in &report.unwell {
         match unwell {
             Unwell::UplinkMissing | Unwell::AddressTaken | Unwell::Stalled => {
-                reasons.push(format!("is unwell: {}", unwell.as_str()));
+                reasons.push(format!("is unhealthy: {}", unwell.as_str()));
             }
             Unwell::DiskFull | Unwell::StoreFailed | Unwell::OutcastLetIn => {}
         }
@@ -97,9 +99,11 @@ fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> V
 fn service_reason(report: &Report, service: &Name) -> Option<String> {
     match report.services.iter().find(|(name, _)| name == service).map(|(_, seen)| seen) {
         Some(ServiceSeen::Healthy) => None,
-        Some(ServiceSeen::Ailing(why)) => Some(format!("{service} fails and is being restarted: {why}")),
-        Some(ServiceSeen::Down(why)) => Some(format!("{service} is down: {why}")),
-        Some(ServiceSeen::Unknown) => Some(format!("{service} was not probed long enough yet")),
-        None => Some(format!("it does not report on {service} yet")),
+        Some(ServiceSeen::Ailing(why)) => {
+            Some(format!("reports that {service} fails and is being restarted: {why}"))
+        }
+        Some(ServiceSeen::Down(why)) => Some(format!("reports that {service} is down: {why}")),
+        Some(ServiceSeen::Unknown) => Some(format!("has not run enough health checks of {service} yet")),
+        None => Some(format!("has not reported the health of {service} yet")),
     }
 }

@@ -1,4 +1,4 @@
-//! Cases and isolations, with names instead of numbers.
+//! Accusations and isolations, with node names instead of IDs.
 
 use crate::agreement::{Agreement, node_name};
 use crate::json::{Accused, Cases, CutOff, Fence, Testimony};
@@ -9,7 +9,6 @@ use stead_proto::id::NodeId;
 use stead_proto::isolation::{self, Sanction};
 use stead_proto::state::{Authority, State};
 
-/// Everything that is said against anybody.
 pub(crate) fn cases(agreement: &Agreement<'_>, state: &State) -> Cases {
     let electorate = state.electorate();
     Cases {
@@ -20,13 +19,13 @@ pub(crate) fn cases(agreement: &Agreement<'_>, state: &State) -> Cases {
     }
 }
 
-/// On whose word a node was cut off, if it was.
+/// A node's isolation, if it is isolated.
 pub(crate) fn cut_off(state: &State, node: NodeId) -> Option<CutOff> {
     let isolation = state.isolations.get(&node)?;
     let (by, reason, testimonies) = match &isolation.by {
         Authority::Operator { name, reason } => (vec![name.to_string()], Some(harmless(reason)), Vec::new()),
         Authority::Peers(certificate) => {
-            // The log holds only what was verified.
+            // Accusations are verified before they enter the log.
             let signed = certificate.testimonies().iter();
             let all: Vec<_> = signed.filter_map(|signed| signed.verify(state.cluster).ok()).collect();
             let by = all.iter().map(|testimony| state.name_of(testimony.by)).collect();
@@ -48,7 +47,7 @@ fn fence(state: &State, fencing: &Fencing) -> Fence {
     Fence { by, attempt, epoch, state: word, why }
 }
 
-/// What the nodes that answered have open, laid together; who is cut off already is no open case.
+/// Merges the open cases of all nodes that answered. Skips isolated nodes.
 fn open(agreement: &Agreement<'_>, state: &State) -> Vec<Accused> {
     let statuses = agreement.answers.keys().filter_map(|node| agreement.status_of(*node));
     let mut open: BTreeMap<NodeId, (u64, bool, BTreeSet<Testimony>)> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! One endpoint.
+//! The state of an endpoint, from the answers of all nodes.
 
 use super::candidates::candidates;
 use crate::agreement::{Agreement, node_name};
@@ -56,7 +56,7 @@ pub(super) fn endpoint(agreement: &Agreement<'_>, name: &Name, spec: &EndpointSp
     }
 }
 
-/// Where visitors look for an endpoint: its address or its name.
+/// The endpoint's public address or host name.
 pub(crate) fn place(spec: &EndpointSpec) -> String {
     match (&spec.driver, &spec.host) {
         (Driver::Dns(_), Some(host)) => host.clone(),
@@ -66,14 +66,14 @@ pub(crate) fn place(spec: &EndpointSpec) -> String {
     }
 }
 
-/// Whether new visitors reach a node that serves an endpoint, as far as that takes a DNS service or a provider.
+/// Whether the DNS service or provider routes new visitors to `node`. Always true for other drivers.
 pub(crate) fn routes_to(agreement: &Agreement<'_>, endpoint: &Name, node: NodeId) -> bool {
     let spec = agreement.state().and_then(|state| state.site.endpoints.get(endpoint));
     let is_local = spec.is_none_or(|spec| matches!(spec.driver, Driver::Vip | Driver::Exec(_)));
     is_local || routing(agreement, node, endpoint).is_some_and(|routing| routing.since_unix_ms.is_some())
 }
 
-/// What the holder reports.
+/// The routing progress that the holder reports.
 fn routing(agreement: &Agreement<'_>, holder: NodeId, endpoint: &Name) -> Option<Routing> {
     let (_, report) = agreement.report_of(holder)?;
     let seen = report.routing.iter().find(|seen| seen.endpoint == *endpoint)?;

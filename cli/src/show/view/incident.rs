@@ -1,16 +1,15 @@
-//! Incidents, with names instead of numbers.
+//! Incidents, with node names instead of IDs.
 
 use crate::json::{Incident, Line};
 use crate::words::harmless;
 use stead_proto::incident::{self, Matter};
 use stead_proto::state::State;
 
-/// All that are remembered, the newest first.
+/// All stored incidents, the newest first.
 pub(crate) fn incidents(state: &State) -> Vec<Incident> {
     state.incidents.iter().rev().map(|one| incident(state, one)).collect()
 }
 
-/// One of them.
 pub(crate) fn incident(state: &State, incident: &incident::Incident) -> Incident {
     Incident {
         id: incident.id,

@@ -1,4 +1,4 @@
-//! From everybody's answers to the values of [`crate::json`]: what is shown, before it is rendered.
+//! Builds [`crate::json`] values from the answers of all nodes.
 //!
 //! **Invariant.** Pure: the same answers give the same view.
 
@@ -28,7 +28,6 @@ pub(crate) use why::why;
 use crate::agreement::{Agreement, node_name};
 use crate::json::{Endpoint, Health, Mesh, Node, Service};
 
-/// The mesh as a whole.
 pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
     let state = agreement.state();
     let voters = state.map_or(0, |state| state.config.voters.len());
@@ -58,7 +57,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
     mesh
 }
 
-/// All nodes, by id.
+/// All nodes, by ID.
 pub(crate) fn nodes(agreement: &Agreement<'_>) -> Vec<Node> {
     agreement.answers.iter().map(|(id, heard)| node::node(agreement, *id, heard)).collect()
 }

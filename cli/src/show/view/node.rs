@@ -1,4 +1,4 @@
-//! One node.
+//! The state of a node, from its own answer and those of its peers.
 
 use super::transport;
 use crate::agreement::{Agreement, Heard, Opinion, node_name};
@@ -58,7 +58,7 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &Heard) -> Node
     }
 }
 
-/// Where a server may be found: where the roster has it, or, if all that are connected with it see it elsewhere, there.
+/// The node's addresses in the roster, or the observed ones if all connected peers see it elsewhere.
 fn addresses(agreement: &Agreement<'_>, member: &Member) -> Vec<String> {
     let statuses = agreement.answers.keys().filter_map(|other| agreement.status_of(*other));
     let reach = statuses.flat_map(|status| &status.own.reach).filter(|(peer, _)| *peer == member.id);
@@ -72,7 +72,7 @@ fn addresses(agreement: &Agreement<'_>, member: &Member) -> Vec<String> {
     }
 }
 
-/// Host keys that others see there and the mesh does not know.
+/// Host keys that peers observe and that differ from the expected one.
 fn other_host_keys(agreement: &Agreement<'_>, id: NodeId) -> Vec<String> {
     let known = agreement.state().and_then(|state| state.host_keys.get(&id));
     let statuses = agreement.answers.keys().filter_map(|other| agreement.status_of(*other));
@@ -89,8 +89,8 @@ fn reach(agreement: &Agreement<'_>, (peer, seen): &(NodeId, Reach)) -> json::Rea
     }
 }
 
-/// What most of the others make of a node, and for how long at least one of them has. Who was cut off hears nobody, and
-/// has no say.
+/// The liveness that most peers report, with the longest reported duration. Isolated peers are ignored,
+/// because they receive nothing.
 fn liveness(agreement: &Agreement<'_>, id: NodeId) -> Option<(Liveness, u64)> {
     let is_trusted = |other: &&NodeId| agreement.state().is_none_or(|state| !state.is_isolated(**other));
     let others = agreement.answers.keys().filter(is_trusted).filter_map(|other| agreement.status_of(*other));

@@ -1,4 +1,4 @@
-//! Who is told of incidents, and whether it arrives.
+//! The recipients of notifications and their delivery state.
 
 use crate::agreement::Agreement;
 use crate::json::Recipient;
@@ -9,7 +9,7 @@ use stead_proto::state::State;
 
 /// All recipients, by name.
 pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipient> {
-    // Only who leads delivers.
+    // Only the leader sends notifications.
     let leader = agreement.leader.and_then(|leader| agreement.status_of(leader));
     let seen = |name: &Name| leader?.recipients.iter().find(|seen: &&RecipientSeen| seen.to == *name);
     state
@@ -37,7 +37,7 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
         .collect()
 }
 
-/// How and where to, without what is secret.
+/// The channel and the destination, without secrets.
 fn way(means: &Means) -> (&'static str, String) {
     match means {
         Means::Webhook { url, style } => {
@@ -58,7 +58,7 @@ fn way(means: &Means) -> (&'static str, String) {
     }
 }
 
-/// The host of a URL, without who signs in there.
+/// The host of a URL, without credentials.
 fn host(url: &str) -> &str {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();

@@ -39,15 +39,15 @@ fn at(agreement: &Agreement<'_>, member: &Member, service: &Name) -> ServiceAt {
         Some(ServiceSeen::Healthy) => ("healthy", None),
         Some(ServiceSeen::Ailing(why)) => ("ailing", Some(why.clone())),
         Some(ServiceSeen::Down(why)) => ("down", Some(why.clone())),
-        Some(ServiceSeen::Unknown) => ("unknown", Some("not probed long enough yet".into())),
-        None if report.is_some() => ("unknown", Some("its node does not report on it".into())),
-        None => ("unknown", Some("its node does not answer".into())),
+        Some(ServiceSeen::Unknown) => ("unknown", Some("not enough health checks yet".into())),
+        None if report.is_some() => ("unknown", Some("the server does not report this service".into())),
+        None => ("unknown", Some("the server does not answer".into())),
     };
     let age_ms = report.map(|(age, _)| age).filter(|age| *age > 0);
-    // Old news say how it was, not how it is.
+    // A stale report does not show the current health.
     let (state, reason) = match age_ms {
         Some(age) if age > PATIENCE.as_ms() => {
-            ("unknown", Some(format!("its node is silent; it was {state}")))
+            ("unknown", Some(format!("the server does not answer; last known state: {state}")))
         }
         Some(_) | None => (state, reason),
     };

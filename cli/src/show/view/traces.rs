@@ -1,19 +1,17 @@
-//! The last rates of each node, for pictures of them.
+//! The recent SYN rates of each node, for sparklines.
 //!
-//! **Invariant.** At most [`SAMPLES_MAX`] of each node, and none of a node that is not shown any more. What is
-//! not known is a gap, never zero.
+//! **Invariant.** At most [`SAMPLES_MAX`] samples per node, and none for a node that is no longer shown. An
+//! unknown rate is a gap, never zero.
 
 use crate::json::Syn;
 use std::collections::BTreeMap;
 use stead_proto::limits::PATIENCE;
 
-/// Samples that are kept of each node.
 pub(crate) const SAMPLES_MAX: usize = 60;
 
 /// The rates of one node, the oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trace {
-    /// What people call it.
     pub(crate) node: String,
     /// SYNs out, per second.
     pub(crate) out: Vec<Option<u32>>,
@@ -21,12 +19,12 @@ pub(crate) struct Trace {
     pub(crate) inbound: Vec<Option<u32>>,
 }
 
-/// Those of all nodes.
+/// The rates of all nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Traces(BTreeMap<String, Trace>);
 
 impl Traces {
-    /// Adds what was just heard. What a silent node said long ago is no sample.
+    /// Adds one sample per node. A stale report becomes a gap.
     pub(crate) fn add(&mut self, syn: &Syn) {
         self.0.retain(|name, _| syn.nodes.iter().any(|node| node.node == *name));
         for node in &syn.nodes {

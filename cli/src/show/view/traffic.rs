@@ -1,4 +1,4 @@
-//! The traffic of all nodes, as each says of itself, or as the others last heard it say.
+//! The traffic of each node, from its answer or from its last report to a peer.
 
 use super::node::node;
 use crate::agreement::{Agreement, Heard, node_name};
@@ -10,7 +10,7 @@ use stead_proto::detect::{Detector, Inbound, Level};
 use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, Posture, TrafficSeen};
 use stead_proto::id::NodeId;
 
-/// All nodes, by id.
+/// All nodes, by ID.
 pub(crate) fn syn(agreement: &Agreement<'_>) -> Syn {
     Syn { nodes: agreement.answers.iter().map(|(id, heard)| traffic(agreement, *id, heard)).collect() }
 }
@@ -71,7 +71,7 @@ const fn incoming(seen: &InSeen) -> Incoming {
 }
 
 fn detectors(seen: &TrafficSeen) -> Vec<DetectorSays> {
-    // A detector that went blind while it spoke goes on speaking, and is told of as lost beside that.
+    // A detector that loses its input while it fires keeps its level, and is also marked as lost.
     let silent = seen.blinded.iter().filter(|lost| seen.alarms.iter().all(|(known, _)| known != *lost));
     let said = seen.alarms.iter().copied().chain(silent.map(|lost| (*lost, Level::Blind)));
     let mut said: Vec<(Detector, Level)> = said.filter(|(_, level)| *level != Level::Calm).collect();

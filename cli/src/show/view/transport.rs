@@ -1,18 +1,19 @@
-//! What became of a node's connections.
+//! A node's connection counters and refused handshakes.
 
 use crate::json::{Refusals, Transport};
 use std::collections::BTreeMap;
 use stead_proto::admin::{HandshakeRefusal, TransportSeen};
 use stead_proto::id::NodeId;
 
-/// A refused node dials again every second; after this long its peers have let it in.
+/// A refused node reconnects every second, so an older refusal is resolved.
 const LATELY_MS: u64 = 30_000;
 
-/// Why peers refuse a node at present, and what to do. Strangers whom it refuses itself are nobody's concern.
+/// Why peers currently refuse the node, and what to do. Unknown hosts that the node itself refuses are not a
+/// problem.
 pub(super) fn refused(seen: &TransportSeen, name_of: impl Fn(NodeId) -> String) -> Option<String> {
     let last = seen.last_refused_by_peer.filter(|last| last.ms_ago < LATELY_MS)?;
     let peer = last.peer.map_or_else(|| "a peer".into(), name_of);
-    last.why.remedy().map(|remedy| format!("{peer} refuses this node: {remedy}"))
+    last.why.remedy().map(|remedy| format!("{peer} refuses this server: {remedy}"))
 }
 
 pub(super) fn transport(seen: &TransportSeen) -> Transport {

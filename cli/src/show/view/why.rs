@@ -1,4 +1,4 @@
-//! Why an endpoint is where it is, and who would be next.
+//! Why a node holds an endpoint, and which node would take over.
 
 use super::candidates::candidates;
 use super::{endpoint, incident};
@@ -9,7 +9,7 @@ use stead_proto::incident::Matter;
 
 const MOVES_MAX: usize = 5;
 
-/// The reasons; nothing if there is no such endpoint, or no state to look it up in.
+/// Returns `None` if the endpoint does not exist or no node answered.
 pub(crate) fn why(agreement: &Agreement<'_>, name: &Name) -> Option<Why> {
     let state = agreement.state()?;
     let spec = state.site.endpoints.get(name)?;
@@ -47,17 +47,24 @@ fn advice(why: &Why, quorum: bool) -> Vec<String> {
     let mut advice = Vec::new();
     if why.endpoint.state == "contested" {
         advice.push(
-            "More than one node says that it serves it: ask again at once; if it stays so, stop all but one."
+            "Several servers report that they serve this endpoint. Run this command again now. If it \
+             shows the same, stop the agent on all but one."
                 .into(),
         );
     }
     if !quorum {
-        advice.push("No majority of the voters agrees: bring voters back first (`stead status`).".into());
+        advice.push(
+            "Less than a majority of the voters agrees. Start the missing voters first; `stead status` \
+             lists them."
+                .into(),
+        );
     }
     if why.endpoint.holder.is_none() && !why.candidates.iter().any(|c| c.verdict == "next") {
-        advice.push(format!("No node can take {name}: mend one of the reasons above."));
+        advice.push(format!("No server can serve {name}. Fix one of the reasons listed for the servers."));
     } else if !why.candidates.iter().any(|c| c.verdict == "next") {
-        advice.push(format!("Nobody could take {name} over now: mend one of the reasons above."));
+        advice.push(format!(
+            "No other server could take {name} over now. Fix one of the reasons listed for the servers."
+        ));
     }
     advice
 }
