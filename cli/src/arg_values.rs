@@ -58,7 +58,7 @@ pub(crate) fn new_node(text: &str) -> Result<(Name, String), String> {
     if fits {
         Ok((name, address))
     } else {
-        Err(format!("{address:?} is no address; write for example 10.0.0.1"))
+        Err(format!("{address:?} is not a valid address; write for example 10.0.0.1"))
     }
 }
 

@@ -20,7 +20,7 @@ Examples:
   stead deploy root@web1 root@web2 --witness root@tiny --upgrade
   stead deploy web1 web2 web3 --ssh 'ssh -F ~/.ssh/mesh' --out ./mesh")]
 pub(crate) struct DeployArgs {
-    /// Servers that vote and may serve the site, as `ssh` reaches them; put NAME= before one to name it
+    /// The ssh destinations of the servers that vote and may serve the site; NAME= sets a server's name
     #[arg(value_name = "[NAME=]DESTINATION", required = true)]
     pub(crate) nodes: Vec<String>,
     /// A server that votes, but never serves the site
@@ -29,13 +29,13 @@ pub(crate) struct DeployArgs {
     /// A server that may serve the site, but has no vote
     #[arg(long = "learner", value_name = "[NAME=]DESTINATION")]
     pub(crate) learners: Vec<String>,
-    /// The address at which the other servers reach a server, if it differs from that for ssh
+    /// The address at which the other servers reach a server, if it differs from its ssh address
     #[arg(long = "address", value_name = "NAME=ADDRESS", value_parser = new_node)]
     pub(crate) addresses: Vec<(Name, String)>,
     /// The site file to start with; you can also apply one later
     #[arg(long, value_name = "FILE")]
     pub(crate) site: Option<PathBuf>,
-    /// The network interface for the site's address [default: that of the default route]
+    /// The network interface for the site's address [default: the default route's interface]
     #[arg(long, value_name = "INTERFACE")]
     pub(crate) uplink: Option<String>,
     /// The directory for your key and the mesh's files [default: ~/.config/stead/mesh]

@@ -1,13 +1,12 @@
-//! How a command ends: the exit codes, and what is said when it could not be carried out.
+//! Exit codes, and the errors of commands.
 //!
-//! **Invariant.** The codes are a promise to scripts; [`CODES`] is their documentation, shown in `--help` and
-//! in the manual page.
+//! **Invariant.** Scripts rely on the codes, so they never change. [`CODES`] documents them in `--help` and
+//! the manual page.
 
 use crate::document::Problem;
 use std::process::ExitCode;
 use stead_node::agent::AgentError;
 
-/// The exit codes, for people.
 pub const CODES: &str = "\
 Exit codes:
   0  done; status: healthy; doctor: nothing to do
@@ -21,22 +20,19 @@ Exit codes:
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Done.
     Ok,
-    /// Could not be done.
     Failed,
     /// Bad input or usage; nothing was changed.
     Input,
-    /// The mesh is degraded, has no quorum, has something to be done to it, or has not carried out yet what it committed.
+    /// The mesh is degraded, has no quorum, needs attention, or has not yet carried out a committed change.
     Degraded,
-    /// An order may or may not be carried out.
+    /// A change may or may not be committed.
     Unknown,
     /// The agent has to be started again.
     Again,
 }
 
 impl Exit {
-    /// The number for it.
     #[must_use]
     pub const fn code(self) -> u8 {
         match self {
@@ -56,34 +52,32 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why a command was not carried out, told so that the operator knows what to do.
+/// Why a command failed. The text tells the operator what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// Could not be done.
     #[error("{0}")]
     Failed(String),
-    /// Files that say what they must not; all of it.
+    /// All problems found in invalid files.
     #[error("{}", lines(.0))]
     Problems(Vec<Problem>),
-    /// Arguments that make no sense.
+    /// Invalid arguments.
     #[error("{0}")]
     Usage(String),
-    /// Nobody, or no majority, answered.
+    /// No majority of the voters answered.
     #[error("{0}")]
     NoQuorum(String),
-    /// Nobody knows whether it was done.
+    /// A change may or may not be committed.
     #[error("{0}")]
     Unknown(String),
     /// Nothing failed, but the agent has to be started again.
     #[error("{0}")]
     Again(String),
-    /// Whoever read our output has gone: nothing is left to say.
+    /// The reader closed standard output; no message is printed.
     #[error("the output was closed")]
     Closed,
 }
 
 impl Failure {
-    /// The exit code for it.
     #[must_use]
     pub const fn exit(&self) -> Exit {
         match self {
@@ -96,7 +90,6 @@ impl Failure {
         }
     }
 
-    /// The problems in files, if it is about them.
     #[must_use]
     pub fn problems(&self) -> &[Problem] {
         match self {

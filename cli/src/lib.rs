@@ -1,8 +1,9 @@
-//! The command line of stead: arguments, files, rendering, and the operator's side of the admin plane.
+//! The `stead` command line: commands, configuration files, output, and the client of the admin protocol.
 //!
-//! A library, so that the lab can make meshes ([`init`]) and the chaos tests can be the same binary ([`main`]).
+//! It is a library so that the lab can create meshes ([`init`]) and the chaos tests can embed the program
+//! ([`main`]).
 //!
-//! **Invariant.** What people read and what `--json` prints are two renderings of one value from [`json`];
+//! **Invariant.** The text and the `--json` output of a command come from the same [`json::Document`];
 //! nothing is computed while printing.
 
 pub mod bundle;
@@ -44,13 +45,13 @@ use output::Output;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// The whole of the `stead` binary, on the arguments of this process.
+/// Runs `stead` with the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
     run(std::env::args_os().collect()).into()
 }
 
-/// The whole of the `stead` binary, on these arguments; the first is the program's name.
+/// Runs `stead` with these arguments; the first is the program's name.
 #[must_use]
 pub fn run(arguments: Vec<OsString>) -> Exit {
     let wants_json = arguments.iter().any(|argument| argument == "--json");
@@ -64,7 +65,7 @@ pub fn run(arguments: Vec<OsString>) -> Exit {
             return usage.exit();
         }
         Err(error) => {
-            // A closed output is the reader's choice.
+            // A closed output is not an error.
             let _ = error.print();
             return if error.use_stderr() { Exit::Input } else { Exit::Ok };
         }

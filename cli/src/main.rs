@@ -1,4 +1,4 @@
-//! The `stead` binary: everything is in the library, so that tests can be the same program.
+//! The `stead` binary. All code is in the library, so that tests can embed it.
 
 use std::process::ExitCode;
 

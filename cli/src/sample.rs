@@ -1,4 +1,4 @@
-//! Hand-made answers of a mesh of three, for the tests of comparing and rendering.
+//! Test fixtures: the answers of a mesh of three nodes.
 #![allow(clippy::as_conversions)]
 
 use crate::agreement::{Answers, Heard};
@@ -28,7 +28,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
 use zeroize::Zeroizing;
 
-/// The hour at which all of this takes place.
 pub(crate) const NOW_UNIX_MS: u64 = 1_800_000_000_000;
 
 pub(crate) const SITE: &str = "[service.web]\ncheck = { http = \"http://127.0.0.1:8080/health\" }\n\
@@ -40,14 +39,14 @@ pub(crate) fn name(text: &str) -> Name {
     text.parse().unwrap()
 }
 
-/// Everybody answers and agrees; a leads and holds.
+/// All nodes answer and agree; a is leader and holder.
 pub(crate) fn healthy() -> Answers {
     let state = state();
     let status = |id: u64| answer(id, &state);
     (1..=3).map(|id| (NodeId(id), heard(id, Ok(Box::new(status(id)))))).collect()
 }
 
-/// These nodes do not answer, and the others have missed them for a while.
+/// These nodes do not answer, and their peers consider them lost.
 pub(crate) fn silent(nodes: &[u64]) -> Answers {
     let mut answers = healthy();
     for id in nodes {
@@ -68,14 +67,14 @@ pub(crate) fn silent(nodes: &[u64]) -> Answers {
     answers
 }
 
-/// One node has another state at the same entry.
+/// One node has a different state at the same log index.
 pub(crate) fn disagreeing(node: u64) -> Answers {
     let mut answers = healthy();
     status(&mut answers, node).state.digest = [0xbb; 32];
     answers
 }
 
-/// The application is dead everywhere: a shows the holding page.
+/// The service is down on all nodes: a shows the holding page.
 pub(crate) fn holding_page() -> Answers {
     let mut answers = healthy();
     for id in [1, 2] {
@@ -88,14 +87,14 @@ pub(crate) fn holding_page() -> Answers {
     answers
 }
 
-/// Two nodes say that they serve the same endpoint.
+/// Two nodes report that they serve the same endpoint.
 pub(crate) fn contested() -> Answers {
     let mut answers = healthy();
     status(&mut answers, 2).endpoints[0].serving = Some((Epoch { plan: 97, rank: 1 }, 200));
     answers
 }
 
-/// Node b runs a version that the others do not speak any more.
+/// Node b uses a protocol version that its peers no longer support.
 pub(crate) fn refused() -> Answers {
     let mut answers = healthy();
     let transport = &mut status(&mut answers, 2).transport;
@@ -145,7 +144,7 @@ pub(crate) fn flooded() -> Answers {
     answers
 }
 
-/// The lease gate of b stands on nft, the witness has no limit, and neither has BPF.
+/// The lease gate of b falls back to nft, the witness has no SYN limit, and neither has BPF.
 pub(crate) fn poor() -> Answers {
     let mut answers = healthy();
     let no_bpf = "the kernel refuses BPF (EPERM); run the agent as root, or give its unit CAP_BPF";
@@ -166,7 +165,7 @@ pub(crate) fn poor() -> Answers {
     answers
 }
 
-/// The others have cut b off, 42 s ago, and a accuses the witness.
+/// Node b was isolated by its peers 42 s ago, and a accuses the witness.
 pub(crate) fn cut_off() -> Answers {
     let mut answers = silent(&[2]);
     let said = |subject: u64, by: u64, grounds: Vec<Ground>| Testimony {
@@ -197,7 +196,6 @@ pub(crate) fn cut_off() -> Answers {
     answers
 }
 
-/// Nobody leads.
 pub(crate) fn leaderless() -> Answers {
     let mut answers = healthy();
     for id in 1..=3 {
@@ -207,7 +205,7 @@ pub(crate) fn leaderless() -> Answers {
     answers
 }
 
-/// What a node answered, to change it.
+/// A node's answer, for a test to modify.
 pub(crate) fn status(answers: &mut Answers, node: u64) -> &mut Status {
     answers.get_mut(&NodeId(node)).unwrap().answer.as_mut().unwrap()
 }
@@ -247,7 +245,7 @@ fn state() -> State {
     state
 }
 
-/// A move that is over, and a refused order that nobody has looked at.
+/// A finished move, and an open incident about a full disk.
 fn incidents() -> Incidents {
     let line = |ago_ms: u64, text: &str| serde_json::json!({ "unix_ms": NOW_UNIX_MS - ago_ms, "text": text });
     let incidents = serde_json::json!({
@@ -265,7 +263,7 @@ fn incidents() -> Incidents {
     serde_json::from_value(incidents).unwrap()
 }
 
-/// Those of floods and of a lost sensor.
+/// Incidents about floods and a lost sensor.
 fn alarms() -> Incidents {
     let open = |id: u64, matter: &str, node: u64, text: &str| {
         let line = serde_json::json!({ "unix_ms": NOW_UNIX_MS - 42_000, "text": text });
@@ -324,7 +322,7 @@ fn lease(id: u64) -> LeaseSeen {
     }
 }
 
-/// A site that calls a few others.
+/// Normal traffic, with a few outbound connections.
 fn calm() -> TrafficSeen {
     let top = Some(("198.51.100.7".parse().unwrap(), 500));
     TrafficSeen {
@@ -335,7 +333,7 @@ fn calm() -> TrafficSeen {
     }
 }
 
-/// A kernel that has everything.
+/// All parts at their best fallback level.
 fn rungs() -> Vec<RungSeen> {
     let best = |part: &str, rung: &str| RungSeen {
         part: part.into(),
@@ -404,7 +402,7 @@ fn answer(id: u64, state: &State) -> Status {
     }
 }
 
-/// An agent on a socket of its own, that answers as it is told to.
+/// A mock agent on a Unix socket.
 pub(crate) struct Agent {
     directory: tempfile::TempDir,
 }
@@ -415,7 +413,7 @@ impl Agent {
     }
 }
 
-/// Starts one on the current runtime; it ends with the runtime.
+/// Starts a mock agent that runs until the current runtime ends.
 pub(crate) fn agent(answer: impl FnMut(Request) -> Answer + Send + 'static) -> Agent {
     let agent = Agent { directory: tempfile::tempdir().unwrap() };
     let listener = UnixListener::bind(agent.directory.path().join("agent.sock")).unwrap();

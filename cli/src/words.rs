@@ -1,4 +1,4 @@
-//! Times and lists as people say them.
+//! Formats times, lists and untrusted text for display.
 
 /// A span: `40 ms`, `12 s`, `5 min`, `3 h`, `2 d`.
 pub(crate) fn span(ms: u64) -> String {
@@ -21,7 +21,7 @@ pub(crate) fn list<T: AsRef<str>>(names: &[T]) -> String {
     }
 }
 
-/// How long ago something was. Clocks of different machines differ: the future is now.
+/// A time in the future counts as now, because the clocks of machines differ.
 pub(crate) fn ago(unix_ms: u64, now_unix_ms: u64) -> String {
     match now_unix_ms.saturating_sub(unix_ms) {
         ms if ms < 1_000 => "just now".into(),
@@ -56,16 +56,17 @@ pub(crate) fn midnight(day: &str) -> Option<u64> {
     let of_year = (153 * ((month + 9) % 12) + 2) / 5 + of_month - 1;
     let days = era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year;
     let unix_ms = days.checked_sub(719_468)? * 86_400_000;
-    // Which refuses 31 April, and days with a digit too few.
+    // The round trip rejects 31 April and missing leading zeros.
     (date(unix_ms).get(..10) == Some(day)).then_some(unix_ms)
 }
 
-/// A text that another machine chose, fit for a terminal: programs and files may be named by an attacker.
+/// Makes text from another machine safe for a terminal: an attacker may choose the names of programs and
+/// files.
 pub(crate) fn harmless(text: &str) -> String {
     text.chars().map(|c| if c.is_control() || is_invisible(c) { '\u{fffd}' } else { c }).collect()
 }
 
-/// Marks that turn the direction of a line, or hide in it (Unicode TR 36, TR 9).
+/// Bidirectional controls and zero-width characters (Unicode TR 36, TR 9).
 const fn is_invisible(c: char) -> bool {
     matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }

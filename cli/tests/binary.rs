@@ -120,7 +120,7 @@ fn every_operator_gets_a_key_and_one_of_them_is_an_admin() {
 #[test]
 fn a_mesh_that_does_not_answer_has_no_quorum() {
     let here = tempfile::tempdir().unwrap();
-    // Nobody listens on the discard port.
+    // Nothing listens on the discard port.
     assert!(
         stead(here.path(), &["init", "--node", "a=127.0.0.1:9", "--uplink", "lo", "out"]).status.success()
     );
@@ -134,7 +134,7 @@ fn a_mesh_that_does_not_answer_has_no_quorum() {
     assert_eq!(ask("syn").status.code(), Some(3));
     let doctor = ask("doctor");
     assert_eq!(doctor.status.code(), Some(3), "{}", err(&doctor));
-    assert!(out(&doctor).contains("\na (silent)\n"), "what could not be asked is said: {}", out(&doctor));
+    assert!(out(&doctor).contains("\na (silent)\n"), "the silent node is listed: {}", out(&doctor));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn without_a_mesh_to_speak_to_one_is_told_where_it_was_looked_for() {
 #[test]
 fn admission_says_what_it_needs_and_makes_nothing_without_a_mesh() {
     let here = tempfile::tempdir().unwrap();
-    // Nobody listens on the discard port.
+    // Nothing listens on the discard port.
     let init = stead(here.path(), &["init", "--node", "a=127.0.0.1:9", "--uplink", "lo", "out"]);
     assert!(init.status.success(), "{}", err(&init));
     let ask = |arguments: &[&str]| {
@@ -165,7 +165,7 @@ fn admission_says_what_it_needs_and_makes_nothing_without_a_mesh() {
         let told = ask(command);
         assert_eq!(told.status.code(), Some(3), "{command:?}: {}", err(&told));
     }
-    assert!(!here.path().join("d").exists(), "no key before the mesh was asked");
+    assert!(!here.path().join("d").exists(), "no key is created before the mesh answers");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What is given to Prometheus and Grafana, judged by Prometheus' own tool: the metrics, the alerts, the dashboard.
+//! Checks the metrics, the alerts and the Grafana dashboard with Prometheus' own tool.
 //!
 //! Needs `promtool` (Debian's package `prometheus` has it).
 #![allow(clippy::panic, clippy::indexing_slicing, clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use stead_test_needs::needs;
 
-/// The metrics of a mesh in which there is something to say of everything, as a unit test keeps them.
+/// A unit test's snapshot that contains every metric.
 const METRICS: &str =
     "src/commands/snapshots/stead__commands__metrics__tests__every_metric_of_a_busy_mesh.snap";
 
@@ -28,7 +28,7 @@ fn metrics() -> String {
     snapshot.splitn(3, "---\n").last().unwrap().into()
 }
 
-/// Runs promtool, if there is one, which has to be content.
+/// Runs promtool, if installed, and asserts that it succeeds.
 fn promtool(arguments: &[&str], directory: &Path, input: &str) {
     needs!("promtool");
     let mut tool = Command::new("promtool");
@@ -75,7 +75,7 @@ fn the_dashboard_asks_what_can_be_answered() {
     let dashboard: Value = serde_json::from_str(&text).unwrap();
     let asked = expressions(&dashboard);
     assert!(asked.len() > 9);
-    // What is the case now, not who served at any time of those that the graphs show.
+    // A stat panel must show the current value, not any value from the graphs' time range.
     let is_instant = |target: &Value| target["instant"] == true && target["range"] == false;
     for panel in dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat") {
         assert!(panel["targets"].as_array().unwrap().iter().all(is_instant), "{}", panel["title"]);
@@ -84,7 +84,7 @@ fn the_dashboard_asks_what_can_be_answered() {
     let unknown =
         asked.iter().flat_map(|expression| named(expression)).filter(|name| !named(&metrics).contains(name));
     assert_eq!(unknown.collect::<Vec<_>>(), Vec::<&str>::new());
-    // The tool knows rules, and a rule is an expression.
+    // promtool checks only rules, so wrap each expression in a recording rule.
     let rules = asked.iter().enumerate().map(
         |(place, expression)| serde_json::json!({ "record": format!("panel:{place}"), "expr": expression }),
     );

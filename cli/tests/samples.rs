@@ -1,6 +1,8 @@
-//! What release 0.1.0 stored and printed, against this program: it opens the stores whole, and prints at least the same fields.
+//! Compatibility with release 0.1.0: this build reads its stores completely, and prints at least the same
+//! JSON fields.
 //!
-//! Needs root: the servers of the samples are network namespaces here. `chaos-tests/samples/README.md` says what the samples are.
+//! Needs root, because the servers are network namespaces. `chaos-tests/samples/README.md` describes the
+//! samples.
 #![allow(clippy::panic, clippy::indexing_slicing, clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use serde::{Deserialize, Serialize};
@@ -15,12 +17,18 @@ use stead_deploy::lab::{Lab, Place, Shape};
 use stead_test_needs::{ROOT, needs};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The voters; the fourth server was cut off.
+/// The voters; the fourth server is isolated.
 const SERVERS: [&str; 3] = ["a", "b", "c"];
-/// A directory with the `stead` of another release: it is asked instead, and what it prints is written there, for new samples.
+/// To record new samples, set this to a directory with another release's `stead`. That binary runs instead,
+/// and its output is written there.
 const RECORD: &str = "STEAD_RECORD";
+/// Sentences as the release printed them, and as this build prints them.
+const REWORDED: &[(&str, &str)] = &[(
+    "what b and c decided since those who are left were started, if still running, cannot be known here, and is lost",
+    "if b and c kept running, any changes made there since the remaining servers started are lost",
+)];
 
-/// A line of shell, and the documents that it printed.
+/// A shell command, and the JSON documents that it printed.
 #[derive(Serialize, Deserialize)]
 struct Said {
     asked: String,
@@ -59,7 +67,7 @@ impl Mesh {
         }
     }
 
-    /// Runs a line of shell as an operator would, on a machine that is no server.
+    /// Runs a shell command as an operator, outside the servers.
     fn ask(&self, line: &str) -> Said {
         let files = self.files.path();
         let script = format!("cd '{}' && PATH=.:$PATH && {{ {line}\n}} > said", files.display());
@@ -75,7 +83,7 @@ impl Mesh {
         Said { asked: line.into(), exit, said }
     }
 
-    /// Asks until the answer is the one that is waited for.
+    /// Repeats a command until its output meets the condition.
     fn until(&self, line: &str, is_so: impl Fn(&Value) -> bool) {
         let begun = Instant::now();
         loop {
@@ -88,7 +96,7 @@ impl Mesh {
         }
     }
 
-    /// Asks what the release was asked. What it said, and what this program says.
+    /// Replays the recorded commands. Returns pairs of recorded and current output.
     fn ask_again(&self, file: &str) -> Vec<(Said, Said)> {
         let before = fs::read_to_string(self.files.path().join(file)).unwrap();
         let again = |line| {
@@ -114,7 +122,7 @@ fn a_server_has_all_that_the_release_stored() {
     needs!(ROOT, "xz");
     let mut mesh = Mesh::unpack();
     mesh.start(0);
-    // Alone it can decide nothing, so all stays as it is.
+    // One node has no quorum, so its state cannot change.
     mesh.until("stead nodes --json", |nodes| nodes["nodes"][0]["applied"] == 200);
     let told = mesh.ask_again("alone.jsonl");
     let changes: Vec<String> =
@@ -151,7 +159,7 @@ fn every_site_of_the_release_is_accepted() {
     }
 }
 
-/// Where a document is not what it was.
+/// The differences between two documents, ignoring new fields.
 fn changes(before: &Value, now: &Value, path: &str) -> Vec<String> {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {
@@ -165,7 +173,7 @@ fn changes(before: &Value, now: &Value, path: &str) -> Vec<String> {
             let both = before.iter().zip(now).enumerate();
             both.flat_map(|(i, (before, now))| changes(before, now, &format!("{path}[{i}]"))).collect()
         }
-        _ if before == now => Vec::new(),
+        _ if before == now || REWORDED.iter().any(|(old, new)| before == old && now == new) => Vec::new(),
         _ => vec![format!("{path} was {before} and is {now}")],
     }
 }
@@ -173,7 +181,7 @@ fn changes(before: &Value, now: &Value, path: &str) -> Vec<String> {
 /// The types that each field has, by its path, which begins with the kind of its document.
 type Fields = BTreeMap<String, BTreeSet<&'static str>>;
 
-/// Whether a field is gone, or has a type that it never had. An empty list tells nothing of its elements.
+/// Whether a field is missing or has a new type. The elements of an empty list cannot be checked.
 fn is_lost(path: &str, before: &Fields, now: &Fields) -> bool {
     let Some(types) = now.get(path) else {
         let parent = path.rsplit_once('.').map(|(parent, _)| now.get(parent));

@@ -1,4 +1,4 @@
-//! `stead accept`: a node's SSH host key was changed by the operator, not by somebody else.
+//! `stead accept`: confirms that the operator, not an attacker, changed a node's SSH host key.
 
 use super::shared::change::{confirm, finish, order};
 use super::shared::lookup::no_such_node;
@@ -12,7 +12,7 @@ use stead_proto::outside::HostKey;
 
 /// Confirm that you changed a server's SSH host key
 ///
-/// Needs the role admin.
+/// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 The servers check each other's SSH host keys and remember the first one that they see. A different key may mean that an attacker
@@ -54,8 +54,8 @@ pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Fa
     }
     let was = known.map_or_else(|| "none was known before".into(), |known| format!("it was {known}"));
     let question = format!(
-        "the mesh will expect the SSH host key {key} from {node} ({was}). Compare it on the server's console first: ssh-keygen \
-         -lf /etc/ssh/ssh_host_ed25519_key.pub"
+        "The mesh will expect the SSH host key {key} from {node} ({was}). First compare it on the \
+         server's console with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub`."
     );
     confirm(&question, yes).await?;
     let text = format!(
@@ -65,7 +65,7 @@ pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Fa
     finish(session, &done)
 }
 
-/// The key that all see who see one.
+/// The host key that the other nodes observe. Fails if they observe none, or several.
 fn the_one_seen(agreement: &Agreement<'_>, name: &Name, node: NodeId) -> Result<HostKey, Failure> {
     let statuses =
         agreement.answers.keys().filter(|other| **other != node).filter_map(|id| agreement.status_of(*id));

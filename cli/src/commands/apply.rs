@@ -23,7 +23,7 @@ use stead_proto::state::State;
 
 /// Apply a site file: endpoints, services, notifications
 ///
-/// Needs the role admin.
+/// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Examples:
@@ -56,11 +56,11 @@ struct Checked {
     newest: Option<u64>,
     /// Whether applying the file would change anything; `null` if no node answered.
     changes: Option<bool>,
-    /// The difference to it, as a unified diff.
+    /// A unified diff from the newest version to the file.
     diff: String,
-    /// What stands in the way outside of the file: of names that endpoints are found by.
+    /// Problems outside the file, for example with the DNS names of endpoints.
     warnings: Vec<String>,
-    /// What is good to know: tokens that were not tested, what else they can do, a driver that fits.
+    /// Hints: untested tokens, tokens with more rights than needed, a suitable driver.
     notes: Vec<String>,
 }
 
@@ -95,7 +95,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     }
     let is_removed = |endpoint: &&Name| !file.site.endpoints.contains_key(*endpoint);
     let removed: Vec<&str> = state.site.endpoints.keys().filter(is_removed).map(Name::as_str).collect();
-    // Scripts have always done so without a question.
+    // Ask only on a terminal: scripts rely on there being no prompt.
     if !removed.is_empty() && std::io::stdin().is_terminal() {
         let question =
             format!("{} will no longer be served, because it is not in the file.", removed.join(", "));
@@ -108,9 +108,11 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
             let answers = session.ask().await;
             Err(match Agreement::of(&answers).state() {
                 Some(state) => stale(base, state, args, file),
-                None => {
-                    Failure::Failed("somebody else has applied a site meanwhile: look and apply again".into())
-                }
+                None => Failure::Failed(
+                    "another operator has just applied a site file. Check it with `stead site show`, \
+                         then apply yours again"
+                        .into(),
+                ),
             })
         }
         Err(error) => Err(failure(error)),
@@ -144,7 +146,7 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     Ok(Exit::Ok)
 }
 
-/// `apply --check` of a file that is sound, where there is no mesh to compare it with.
+/// `apply --check` of a valid file, without a mesh to compare it with.
 fn sound(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
     let Findings { warnings, notes } = preflight::check(&file.site, &args.file, &[]);
     let checked = Checked { newest: None, changes: None, diff: String::new(), warnings, notes };
@@ -152,7 +154,7 @@ fn sound(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Fai
     Ok(Exit::Ok)
 }
 
-/// Whether the nodes that a file prefers are there.
+/// Checks that every node that the file names is a member.
 fn fits(state: &State, file: &SiteFile) -> Result<(), Failure> {
     let names: Vec<&Name> = state.members.values().map(|member| &member.name).collect();
     let problems = file.unknown_nodes(&names);
@@ -160,13 +162,15 @@ fn fits(state: &State, file: &SiteFile) -> Result<(), Failure> {
 }
 
 fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {
-    let (newest, by) = (state.site_version, state.site_history.last().map_or("somebody", |v| v.by.as_str()));
+    let (newest, by) =
+        (state.site_version, state.site_history.last().map_or("another operator", |v| v.by.as_str()));
     let refused = format!(
         "refused: your file is based on version {base}, but {by} has applied version {newest} since. Nothing was changed."
     );
     Failure::Failed(if differs(state, file) {
         format!(
-            "{refused}\nWhat your file would do to it:\n\n{}\nTake over what is missing, then run `stead apply {} --base {newest}`.",
+            "{refused}\nYour file would make these changes:\n\n{}\nAdd what is missing to your file, \
+             then run `stead apply {} --base {newest}`.",
             difference(state, args, file),
             args.file.display()
         )
@@ -180,8 +184,8 @@ fn differs(state: &State, file: &SiteFile) -> bool {
     state.site != file.site || (!text.is_empty() && text != file.text)
 }
 
-/// From the newest version to the file, as a unified diff. A version without a file of its own is compared
-/// by what it says.
+/// A unified diff from the newest version to the file. If that version has no stored text, both are
+/// serialized first.
 fn difference(state: &State, args: &ApplyArgs, file: &SiteFile) -> String {
     let kept = state.site_history.last().map(|version| version.text.as_str()).unwrap_or_default();
     let (old, new) = if kept.is_empty() {
@@ -193,7 +197,6 @@ fn difference(state: &State, args: &ApplyArgs, file: &SiteFile) -> String {
     TextDiff::from_lines(&old, &new).unified_diff().header(&from, &to).to_string()
 }
 
-/// `apply --check`.
 fn render(checked: &Checked) -> String {
     let mut text = compared(checked);
     for (heading, lines) in [("Warnings", &checked.warnings), ("Notes", &checked.notes)] {

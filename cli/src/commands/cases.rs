@@ -14,7 +14,7 @@ use std::fmt::Write;
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 The mesh isolates a server when more than half of the voters accuse it, each with its own evidence, and part of the evidence is
-signed by the accused server itself. Without such a signature the server only loses its endpoints and the lead, as long as
+signed by the accused server itself. Without such a signature the server only loses its endpoints and cannot be leader, as long as
 another server can take over. An accusation that no other server confirms expires after a minute.
 
 Examples:
@@ -32,7 +32,6 @@ pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-/// `stead cases`.
 fn render(cases: &Cases, paint: Paint, now_unix_ms: u64) -> String {
     let mut text = String::new();
     for isolated in &cases.isolated {

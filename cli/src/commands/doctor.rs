@@ -20,7 +20,7 @@ use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
 
 const LEASE_GATE: &str = "lease gate";
-/// The rung of a part that has none.
+/// The fallback level of a part that does not work at all.
 const NONE: &str = "none";
 const LIMIT: &str = "SYN limit";
 
@@ -35,18 +35,18 @@ Examples:
   stead doctor
   stead doctor b
   stead doctor --json | jq -r '.todo[]'
-  stead doctor > /dev/null || mail -s 'stead has something to do' me@example.org")]
+  stead doctor > /dev/null || mail -s 'stead needs attention' me@example.org")]
 pub(super) struct DoctorArgs {
     /// Check only this server
     node: Option<Name>,
 }
 
-/// `doctor`: what every node's machine lets it do, and what else is wrong with it.
+/// `doctor`: the protections and problems of each node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Doctor {
-    /// Whether all parts stand on their best rung, everybody answered, and there is nothing to do.
+    /// Whether all nodes answered, all parts use their best method, and there is nothing to do.
     sound: bool,
-    /// The nodes, by id; only one if one was asked for.
+    /// The nodes by ID, or only the requested one.
     nodes: Vec<Checkup>,
     /// What to do, the most urgent first.
     todo: Vec<String>,
@@ -56,57 +56,57 @@ impl Document for Doctor {
     const KIND: &'static str = "doctor";
 }
 
-/// One node's parts, and what else is wrong with it.
+/// One node's parts and other problems.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Checkup {
-    /// What people call it.
+    /// The node's name.
     node: String,
-    /// `agrees`, `behind`, `differs` or `silent`.
+    /// Its answer compared with the majority: `agrees`, `behind`, `differs` or `silent` (no answer).
     opinion: &'static str,
     /// Its parts; none if it did not answer.
     parts: Vec<Part>,
-    /// What else is wrong with it, in sentences.
+    /// Its other problems, as sentences without a subject.
     wrong: Vec<String>,
 }
 
-/// A part of an agent that does what its machine allows.
+/// A part of the agent whose method depends on what the server supports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Part {
-    /// Which: `lease gate`, `SYN limit`, …
+    /// The part's name: `lease gate`, `SYN limit`, …
     part: String,
-    /// The rung of its ladder on which it stands; `none` if it has none.
+    /// The fallback level in use; `none` if no method works.
     rung: String,
-    /// Whether that is the best there is.
+    /// Whether that is the best level.
     best: bool,
-    /// What it therefore cannot see or do; `null` if nothing.
+    /// The limitations of that level; `null` if there are none.
     cost: Option<String>,
-    /// Why it stands no higher, and what would help; `null` if nothing would.
+    /// Why no better level works, and how to fix that; `null` if no fix is known.
     remedy: Option<String>,
 }
 
-/// How urgent something is, the most urgent first.
+/// Kinds of problems, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     Quorum,
     Silent,
-    /// It harms others.
+    /// The node sends a flood.
     Flood,
-    /// Two machines are one server.
+    /// Two machines use the same key.
     Copied,
-    /// It does not take part as it should.
+    /// The node is disconnected from its peers or disagrees with them.
     Apart,
     Unwell,
-    /// Two nodes might answer at once.
+    /// Two nodes might serve an address at once.
     LeaseGate,
-    /// A flood could not be held.
+    /// An outbound flood could not be limited.
     Limit,
     Attacked,
     /// A sensor was lost.
     Blinded,
-    /// Something is not seen.
+    /// A sensor has limitations.
     Sensor,
     Shortfall,
-    /// It passes by itself.
+    /// The node catches up by itself.
     Behind,
 }
 
@@ -117,13 +117,13 @@ pub(super) async fn run(session: &Session, args: &DoctorArgs) -> Result<Exit, Fa
     let known = || answers.values().map(|heard| heard.name.as_str());
     let doctor = diagnose(&agreement, only).ok_or_else(|| {
         let name = only.map(Name::as_str).unwrap_or_default();
-        Failure::Usage(unknown("node", name, &known().collect::<Vec<_>>()))
+        Failure::Usage(unknown("server", name, &known().collect::<Vec<_>>()))
     })?;
     session.output.document(&doctor, |doctor| render(doctor, session.output.paint))?;
     Ok(if doctor.sound { Exit::Ok } else { Exit::Degraded })
 }
 
-/// All nodes, or only the one called `only`; nothing if there is no such node.
+/// Checks all nodes, or the one named `only`. Returns `None` if there is no such node.
 fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
     let asked =
         |(id, _): &(&NodeId, &Heard)| only.is_none_or(|name| node_name(agreement, **id) == name.as_str());
@@ -153,7 +153,7 @@ fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
         let text = "Less than a majority of the voters answers, so nothing can be changed. `stead status` shows details.";
         todo.insert((Urgency::Quorum, text.into()), Vec::new());
     }
-    // What names its node itself has none in front.
+    // Advice that already names its node gets no prefix.
     let line = |((_, what), names): ((Urgency, String), Vec<String>)| {
         if names.is_empty() { what } else { format!("{}: {what}", names.join(", ")) }
     };
@@ -161,7 +161,7 @@ fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
     Some(Doctor { sound: todo.is_empty(), nodes, todo })
 }
 
-/// Where its kernel lets it stand, with the lease gate, of which every report tells.
+/// A node's parts. If the status does not list the lease gate, it is taken from the node's report.
 fn parts(status: &Status) -> Vec<Part> {
     let told = status.rungs.iter().map(part);
     if status.rungs.iter().any(|rung| rung.part == LEASE_GATE) {
@@ -197,7 +197,7 @@ fn urgency(part: &Part) -> Urgency {
     }
 }
 
-/// What would help its parts: each remedy once, with all that it would help.
+/// Each remedy once, with all the parts that it would fix.
 fn lacking(parts: &[Part]) -> Vec<(Urgency, String)> {
     let mut remedies: BTreeMap<String, (Urgency, Vec<&str>)> = BTreeMap::new();
     for part in parts.iter().filter(|part| !part.best) {
@@ -220,7 +220,8 @@ fn help(part: &Part) -> String {
     }
 }
 
-/// What else is wrong with a node than where its parts stand, the most urgent first.
+/// A node's problems other than fallback levels, the most urgent first. Each text follows "It" or the node's
+/// name.
 fn wrong(
     agreement: &Agreement<'_>,
     node: &Node,
@@ -239,12 +240,12 @@ fn wrong(
     node.waiting
         .iter()
         .for_each(|what| say(Urgency::Apart, format!("has not joined yet: {}", harmless(what))));
-    node.refused.iter().for_each(|why| say(Urgency::Apart, format!("is refused by another server: {why}")));
+    node.refused.iter().for_each(|why| say(Urgency::Apart, format!("cannot connect, because {why}")));
     node.unwell.iter().for_each(|what| say(Urgency::Unwell, format!("is unhealthy: {what}")));
-    // What the gate falls short of stands with the gate already.
+    // Skip limitations that are already listed with the lease gate.
     let known = |what: &str| parts.iter().any(|part| part.remedy.as_ref().is_some_and(|r| r.contains(what)));
     for what in node.shortfalls.iter().map(|what| harmless(what)).filter(|what| !known(what)) {
-        say(Urgency::Shortfall, format!("lacks something: {what}"));
+        say(Urgency::Shortfall, format!("has a limitation: {what}"));
     }
     if let Some(status) = status {
         if matches!(node.liveness, Some("cut" | "lost")) {
@@ -257,7 +258,7 @@ fn wrong(
     wrong
 }
 
-/// Where the others see a second machine with its key.
+/// Reports a second machine that uses the node's key.
 fn copied(agreement: &Agreement<'_>, node: NodeId) -> Option<String> {
     let mut statuses = agreement.answers.keys().filter_map(|id| agreement.status_of(*id));
     let at = statuses.find_map(|status| status.own.reach_of(node)?.copy)?;
@@ -267,7 +268,7 @@ fn copied(agreement: &Agreement<'_>, node: NodeId) -> Option<String> {
     ))
 }
 
-/// Whom it does not hear, though he answers us.
+/// Reports peers that answer this machine, but that the node does not hear from.
 fn unheard(agreement: &Agreement<'_>, status: &Status) -> Option<String> {
     let patience = u32::try_from(PATIENCE.as_ms()).unwrap_or(u32::MAX);
     let deaf = status.own.reach.iter().filter(|(_, reach)| reach.heard_ms_ago > patience);
@@ -291,14 +292,13 @@ fn traffic(seen: &TrafficSeen, say: &mut impl FnMut(Urgency, String)) {
     let lost: Vec<&str> = seen.blinded.iter().map(|detector| detector.code()).collect();
     if !lost.is_empty() {
         let lost = lost.join(", ");
-        say(Urgency::Blinded, format!("has detectors without input ({lost}): see its sensors below"));
+        say(Urgency::Blinded, format!("has detectors without input ({lost}): see the list of its sensors"));
     }
     if let Some(what) = &seen.meddled {
         say(Urgency::Blinded, format!("was tampered with: {}", harmless(what)));
     }
 }
 
-/// `stead doctor`.
 fn render(doctor: &Doctor, paint: Paint) -> String {
     let parts = || doctor.nodes.iter().flat_map(|node| &node.parts);
     let widest = |of: fn(&Part) -> &str| parts().map(|part| of(part).chars().count()).max().unwrap_or(0);

@@ -12,7 +12,7 @@ use stead_proto::order::Act;
 
 /// Move all endpoints off a server, for maintenance
 ///
-/// Needs the role caretaker or admin.
+/// Needs the caretaker or admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Examples:
@@ -28,7 +28,7 @@ pub(super) struct DrainArgs {
 
 /// Allow a drained server to serve endpoints again
 ///
-/// Needs the role caretaker or admin.
+/// Needs the caretaker or admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Examples:

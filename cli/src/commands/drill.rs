@@ -1,8 +1,8 @@
-//! `stead drill`: moves an endpoint to the next node and back, for real, and says what visitors noticed.
+//! `stead drill`: moves an endpoint to its successor and back, and measures how long visitors wait.
 //!
-//! **Invariant.** It begins only if the way back is sure, and once it has begun it ends with the order that brings the
-//! endpoint back, whatever came of the way there, and also when it is interrupted or its terminal is closed. If this machine
-//! dies instead, the incident has the command that does it.
+//! **Invariant.** A drill starts only if the endpoint can return. Once started, it always submits the move
+//! back: also after a failed takeover, an interrupt or a closed terminal. If this machine dies, the incident
+//! shows the command to run.
 
 use super::shared::change::{order, until_within};
 use super::shared::session::{Interruption, Session, ms};
@@ -32,7 +32,7 @@ const RESOLVE_EVERY: Duration = Duration::from_millis(200);
 
 /// Test failover for real: move an endpoint away and back
 ///
-/// Needs the role caretaker or admin.
+/// Needs the caretaker or admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 It moves the endpoint to the next server for a moment, and then back. Meanwhile it connects to the site every 20 ms from this
@@ -66,27 +66,29 @@ pub(super) struct DrillArgs {
 /// `drill`: an endpoint was moved and moved back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Drill {
-    /// Which endpoint.
+    /// The endpoint's name.
     endpoint: String,
-    /// Where it is at home.
+    /// The original holder.
     from: String,
-    /// Where it was moved.
+    /// The temporary holder.
     to: String,
-    /// Until the other one served, from the order on; `null` if it never did.
+    /// The time from the command until `to` served; `null` if it never did.
     there_ms: Option<u64>,
-    /// Until it was served at home again; `null` if that did not come about.
+    /// The time until `from` served again; `null` if it never did.
     back_ms: Option<u64>,
-    /// How long a visitor from here would have waited at most; `null` if the address cannot be reached from here.
+    /// The longest wait of a visitor on this machine; `null` if this machine cannot reach the address.
     visitors_waited_ms: Option<u64>,
-    /// The same, until the end of the drill, for one whose resolver keeps answers for their TTL; `null` without `dns`.
+    /// The same for a visitor whose resolver caches for the TTL, up to the end of the drill; `null` without
+    /// `dns`.
     cached_visitors_waited_ms: Option<u64>,
-    /// Whether a DNS service or a provider routes its visitors: the times above are until new ones reach the server.
+    /// Whether a DNS service or a provider routes visitors. The times then last until new visitors reach the
+    /// server.
     routed: bool,
-    /// For how long nobody served it, as the node saw that saw most of it.
+    /// The longest outage that any node recorded.
     unserved_ms: Option<u64>,
-    /// Whether it went there and back, within the time that was allowed.
+    /// Whether both moves succeeded within the time limit.
     passed: bool,
-    /// Whether it was cut short from outside; it is moved back all the same.
+    /// Whether a signal ended the drill early. The endpoint is still moved back.
     interrupted: bool,
     /// The number of its incident.
     incident: Option<u64>,
@@ -109,7 +111,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     let begun_unix_ms = now_unix_ms();
     let lost = |why: String| {
         Failure::Unknown(format!(
-            "{endpoint} may still be at {}: `stead move {endpoint} --to {}` brings it back ({why})",
+            "{endpoint} may still be on {}. Move it back with `stead move {endpoint} --to {}` ({why})",
             to.1, from.1
         ))
     };
@@ -130,7 +132,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         () = interruption.comes() => true,
     };
     if interrupted {
-        note(&format!("stead: interrupted: {endpoint} goes back to {} first", from.1));
+        note(&format!("stead: interrupted: moving {endpoint} back to {} first", from.1));
     }
     let begun = Instant::now();
     let back = async {
@@ -139,15 +141,15 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     };
     let back_ms = tokio::select! {
         back = back => back.map_err(|failure: Failure| lost(failure.to_string()))?,
-        () = interruption.comes() => return Err(lost("interrupted on the way back".into())),
+        () = interruption.comes() => return Err(lost("interrupted while moving it back".into())),
     };
     if cached_visits.is_some() {
-        // The visitor has to ask the name servers once more to find the way back.
+        // The visitor must resolve the name once more to reach the original holder.
         tokio::time::sleep(3 * RESOLVE_EVERY).await;
     }
     let end = async |visits: Option<Visits>| Some(visits?.end().await);
     let (waited, cached_waited) = tokio::join!(end(visits), end(cached_visits));
-    // By name, or without a visitor, the limit is on the time until new visitors reach the server.
+    // With DNS failover or without a visitor, `--within` limits the time until new visitors reach the server.
     let longest =
         at.and(waited).or_else(|| there_ms.max(back_ms).filter(|_| routed).map(Duration::from_millis));
     let answers = session.ask_again().await;
@@ -171,7 +173,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     Ok(if told.passed { Exit::Ok } else { Exit::Degraded })
 }
 
-/// A visitor whose resolver keeps nothing, and one whose resolver keeps each answer for the whole TTL.
+/// Starts two visitors: one without a DNS cache, and one that caches for the whole TTL.
 async fn visit((dns, host, port): &(Dns, String, u16)) -> Option<(Visits, Visits)> {
     let (ttl, dns) = (Duration::from_secs(dns.ttl_s.into()), dns.clone());
     let authorities = tokio::task::spawn_blocking(move || Authorities::find(&dns)).await.ok()?.ok()?;
@@ -188,7 +190,6 @@ async fn step(
     order(session, Act::Drill { endpoint: endpoint.clone(), step }, answers, String::new()).await.map(drop)
 }
 
-/// Whether `node` comes to serve it in time.
 async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, within: Duration) -> bool {
     let serves = |agreement: &Agreement<'_>| {
         let holding = agreement.holding(endpoint);
@@ -203,33 +204,33 @@ fn incident(answers: &Answers, endpoint: &Name) -> Option<u64> {
     Some(agreement.state()?.incidents.open(&Matter::Drill(endpoint.clone()))?.id)
 }
 
-/// A drill that may begin.
 struct Drilled {
     from: (NodeId, String),
     to: (NodeId, String),
-    /// Where visitors find it, if it has an address and says a port.
+    /// The address to visit, if the endpoint has a fixed address and a port.
     at: Option<SocketAddr>,
-    /// The DNS service, the name and the port, if visitors find it by name alone.
+    /// The DNS service, host name and port, if the endpoint has no fixed address.
     domain: Option<(Dns, String, u16)>,
     /// Whether visitors are routed by a DNS service or a provider.
     routed: bool,
 }
 
-/// Refuses whenever the way there or the way back is not sure.
+/// Chooses the two nodes. Fails unless both can serve the endpoint and the mesh is healthy.
 fn drilled(agreement: &Agreement<'_>, endpoint: &Name) -> Result<Drilled, Failure> {
     let refused =
-        |why: String| Failure::Failed(format!("{}. Nothing was ordered.", why.trim_end_matches('.')));
-    let state = agreement.state().ok_or_else(|| refused("nobody answers".into()))?;
+        |why: String| Failure::Failed(format!("{}. Nothing was changed.", why.trim_end_matches('.')));
+    let state = agreement.state().ok_or_else(|| refused("no server answers".into()))?;
     let spec = state.site.endpoints.get(endpoint);
     let spec = spec.ok_or_else(|| Failure::Usage(format!("there is no endpoint {endpoint}")))?;
     let shown = view::mesh(agreement);
     if shown.health != Health::Ok {
-        let why = shown.advice.first().cloned().unwrap_or_else(|| "`stead status` says why".into());
-        return Err(refused(format!("the mesh is not well, so this is no time for a drill: {why}")));
+        let why = shown.advice.first().cloned().unwrap_or_else(|| "`stead status` shows why".into());
+        return Err(refused(format!("cannot run a drill while the mesh is unhealthy: {why}")));
     }
     let holding = agreement.holding(endpoint);
     let holder = holding.holder.filter(|_| holding.agreed).and_then(|holder| state.members.get(&holder));
-    let holder = holder.ok_or_else(|| refused(format!("nobody serves {endpoint} for sure")))?;
+    let holder = holder
+        .ok_or_else(|| refused(format!("the voters do not confirm that any server serves {endpoint}")))?;
     let against = view::unfit(agreement, holder, spec);
     if !against.is_empty() {
         let why = against.join("; it ");
@@ -240,7 +241,7 @@ fn drilled(agreement: &Agreement<'_>, endpoint: &Name) -> Result<Drilled, Failur
     let next = next.and_then(|next| state.member_named(&next.node));
     let next = next.ok_or_else(|| {
         refused(format!(
-            "nobody could take {endpoint} over from {}: `stead why {endpoint}` says why",
+            "no server could take {endpoint} over from {}: `stead why {endpoint}` shows why",
             holder.name
         ))
     })?;
@@ -258,7 +259,7 @@ fn drilled(agreement: &Agreement<'_>, endpoint: &Name) -> Result<Drilled, Failur
     })
 }
 
-/// The lines, which are also what the incident says.
+/// This text is also stored in the incident.
 fn render(drill: &Drill) -> String {
     let Drill { endpoint, from, to, there_ms, back_ms, visitors_waited_ms, unserved_ms, .. } = drill;
     let mut text = match (there_ms, back_ms) {

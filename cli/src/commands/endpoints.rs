@@ -11,6 +11,13 @@ use serde::Serialize;
 /// List the endpoints and the servers that serve them
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+An endpoint is a public address or name of the site. Its HOLDER serves it while the voters confirm this with
+their PROMISES. NEXT would take over if the holder failed. NEEDS lists the services that must be healthy.
+
+STATE is `served`, `holding page` (a service fails, so visitors see the error page), `unsure` (the holder and
+the voters disagree), `vacant` (no server serves it) or `contested` (several servers report that they serve
+it).
+
 Examples:
   stead endpoints
   stead endpoints --json | jq -r '.endpoints[] | [.name, .holder] | @tsv'")]

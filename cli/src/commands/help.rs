@@ -8,7 +8,7 @@ use clap::{Command, CommandFactory as _};
 /// The groups, in the order of the help.
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Start", &["demo", "deploy", "init"]),
-    ("Look", &["status", "watch", "why", "doctor", "nodes", "endpoints", "services", "syn"]),
+    ("Inspect", &["status", "watch", "why", "doctor", "nodes", "endpoints", "services", "syn"]),
     ("Past events", &["report", "incidents", "cases"]),
     ("Configure", &["apply", "site", "notify"]),
     ("Move the site", &["move", "drill", "drain", "undrain"]),
@@ -18,7 +18,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Operators and monitoring", &["operator", "metrics"]),
 ];
 
-/// The command line, as people are shown it.
+/// The command-line definition, with its help laid out.
 #[must_use]
 pub fn command() -> Command {
     let command = flowing(Cli::command());
@@ -35,7 +35,7 @@ pub fn command() -> Command {
     command.help_template(template)
 }
 
-/// The same with paragraphs in one line each, so that they are broken where the terminal ends.
+/// Unwraps all paragraphs, so that clap wraps them at the terminal's width.
 fn flowing(command: Command) -> Command {
     let help = command.get_after_long_help().map(|help| paragraphs(&help.to_string()));
     let command = match help {
@@ -45,7 +45,7 @@ fn flowing(command: Command) -> Command {
     command.mut_subcommands(flowing)
 }
 
-/// Joins the lines of each paragraph. What is indented, and what stands before it, stays.
+/// Joins the lines of each paragraph. Indented lines keep their line breaks.
 fn paragraphs(text: &str) -> String {
     let mut joined = String::new();
     let mut lines = text.lines().peekable();

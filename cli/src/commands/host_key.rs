@@ -13,14 +13,13 @@ use stead_node::identity::Identity;
     after_long_help = "\
 Examples:
   stead host-key /etc/stead/node.key
-  stead host-key /etc/stead/node.key | cut -c1-8     # the short form that `stead nodes` shows"
+  stead host-key /etc/stead/node.key | cut -c1-8     # only the first eight digits"
 )]
 pub(super) struct HostKeyArgs {
     /// The key file
     file: PathBuf,
 }
 
-/// `host-key`, on a server.
 pub(super) fn run(args: &HostKeyArgs) -> Result<Exit, Failure> {
     let file = &args.file;
     let identity = if file.exists() { Identity::load(file) } else { Identity::create(file) };

@@ -37,7 +37,7 @@ pub(super) struct InitArgs {
     /// The site file to start with; you can also apply one later
     #[arg(long, value_name = "FILE")]
     site: Option<PathBuf>,
-    /// The network interface for the site's address [default: that of the default route]
+    /// The network interface for the site's address [default: the default route's interface]
     #[arg(long, value_name = "INTERFACE")]
     uplink: Option<String>,
     /// An operator and their role: admin, caretaker or viewer [default role: admin]
@@ -62,14 +62,14 @@ fn new_operator(text: &str) -> Result<(Name, OperatorRole), String> {
     let (name, role) = text.split_once('=').unwrap_or((text, "admin"));
     let roles = [OperatorRole::Admin, OperatorRole::Caretaker, OperatorRole::Viewer];
     let role = roles.into_iter().find(|known| known.as_str() == role);
-    let role = role.ok_or("write admin, caretaker or viewer behind the =")?;
+    let role = role.ok_or("write admin, caretaker or viewer after the =")?;
     Ok((name.parse::<Name>().map_err(|error| error.to_string())?, role))
 }
 
 /// `init`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Made {
-    /// The new mesh, 64 hexadecimal digits.
+    /// The mesh ID, 64 hexadecimal digits.
     cluster: String,
     /// The directory of each node.
     nodes: Vec<MadeNode>,
@@ -84,11 +84,11 @@ impl Document for Made {
 /// A node of a new mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct MadeNode {
-    /// What people call it.
+    /// The node's name.
     name: String,
-    /// Its number.
+    /// The node's ID.
     id: u64,
-    /// Where the others find it: `host:port`.
+    /// The `host:port` at which its peers reach it.
     address: String,
     /// Its directory.
     directory: String,
@@ -145,7 +145,7 @@ fn plan(args: &InitArgs) -> Result<Plan, Failure> {
     })
 }
 
-/// The site that a mesh of these nodes begins with: what the file says, or none yet.
+/// The initial site: from the file, or empty.
 pub(super) fn first_site(file: Option<&Path>, names: &[&Name]) -> Result<Site, Failure> {
     let Some(path) = file else { return Ok(Site::default()) };
     let file = SiteFile::load(path).map_err(Failure::Problems)?;
@@ -162,7 +162,6 @@ fn failure(error: InitError) -> Failure {
     }
 }
 
-/// `stead init`.
 fn render(made: &Made) -> String {
     let mut text =
         format!("Created mesh {} with {} servers.\n\nNext:\n", short(&made.cluster), made.nodes.len());

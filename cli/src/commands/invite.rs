@@ -18,7 +18,7 @@ use stead_proto::roster::Role;
 
 /// Create a one-time ticket with which a new server can join
 ///
-/// Needs the role admin.
+/// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 The ticket is valid for one server with this name and role, for one hour unless --for says otherwise. The new server needs
@@ -49,13 +49,13 @@ fn lasting(text: &str) -> Result<Duration, String> {
 /// `invite`: a ticket for one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Invited {
-    /// What the server will be called.
+    /// The new server's name.
     name: String,
-    /// What it is there for: `voter`, `witness` or `learner`.
+    /// `voter`, `witness` or `learner`.
     role: &'static str,
-    /// Until when the ticket is good, in milliseconds since 1970.
+    /// When the ticket expires.
     until_unix_ms: u64,
-    /// The ticket. Whoever has it can use it, once.
+    /// The ticket: a secret that can be used once.
     ticket: String,
 }
 
@@ -81,12 +81,12 @@ pub(super) async fn run(session: &Session, args: &InviteArgs) -> Result<Exit, Fa
     Ok(Exit::Ok)
 }
 
-/// A ticket, and what to do with it.
 fn render(invited: &Invited) -> String {
     let Invited { name, role, until_unix_ms, ticket } = invited;
     format!(
-        "{name} can join as a {role}, once, until {}. On that server, as root:\n\n    stead join {ticket}\n\nKeep this line secret \
-         like a password: any server can join with it. `stead invite {name}` makes a new one, and this one invalid.\n",
+        "{name} can join as a {role}, once, until {}. On that server, as root:\n\n    stead join \
+         {ticket}\n\nKeep this line secret like a password: any server can join with it. `stead invite \
+         {name}` creates a new ticket and revokes this one.\n",
         date(*until_unix_ms)
     )
 }

@@ -11,7 +11,7 @@ use stead_proto::order::Act;
 
 /// Isolate a server that you no longer trust
 ///
-/// Needs the role caretaker or admin.
+/// Needs the caretaker or admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 The other servers close their connections to it, refuse its key, block its addresses, and take over its endpoints. It stays listed
@@ -55,11 +55,11 @@ pub(super) async fn run(session: &Session, args: &IsolateArgs) -> Result<Exit, F
         member.id
     };
     let question = format!(
-        "all other servers refuse {node} ({id}) from now on, for good. It can return only with a new key"
+        "All other servers will permanently refuse {node} ({id}). It can return only with a new key."
     );
     confirm(&question, yes).await?;
     let act = Act::Isolate { node: id, reason: reason.into() };
-    let mut done = order(session, act, &answers, format!("{node} is cut off")).await?;
+    let mut done = order(session, act, &answers, format!("{node} is isolated")).await?;
     if !args.no_wait {
         let all = |agreement: &Agreement<'_>| {
             let others = agreement.answers.keys().filter(|other| **other != id);

@@ -32,7 +32,7 @@ pub(super) struct JoinArgs {
     /// The directory for its key and files
     #[arg(long, value_name = "DIR", default_value = "/etc/stead")]
     out: PathBuf,
-    /// The network interface for the site's address [default: that of the default route]
+    /// The network interface for the site's address [default: the default route's interface]
     #[arg(long, value_name = "INTERFACE")]
     uplink: Option<String>,
 }
@@ -40,15 +40,15 @@ pub(super) struct JoinArgs {
 /// `join`: this server belongs to the mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Joined {
-    /// What it is called.
+    /// The node's name.
     name: String,
-    /// Its number.
+    /// The node's ID.
     id: u64,
-    /// What it is there for.
+    /// `voter`, `witness` or `learner`.
     role: String,
-    /// Where the others find it.
+    /// The address at which its peers reach it.
     address: String,
-    /// Where its key and its files are.
+    /// The directory of its key and files.
     directory: String,
 }
 
@@ -61,7 +61,7 @@ pub(super) fn run(args: &JoinArgs, global: &Global, output: &Output) -> Result<E
     on_runtime(session, async |session| join(session, &ticket, args).await)
 }
 
-/// The session of a ticket.
+/// Opens a session that authenticates with the ticket.
 fn session(output: Output, global: &Global, args: &JoinArgs) -> Result<(Session, Ticket), Failure> {
     let mut typed = String::new();
     let text = match args.ticket.as_str() {
@@ -102,27 +102,27 @@ async fn join(session: &Session, ticket: &Ticket, args: &JoinArgs) -> Result<Exi
     Ok(Exit::Ok)
 }
 
-/// A mesh that does not know the ticket's key does not answer: that is how an old ticket looks from here.
+/// Nodes do not answer an unknown key, so an invalid ticket looks like a lost quorum.
 fn refused(failure: Failure) -> Failure {
     let Failure::NoQuorum(why) = failure else { return failure };
     Failure::Failed(format!(
-        "the mesh does not answer to this ticket: it was used, it is too old, or most servers cannot be reached from here. \
-         `stead invite` makes a new one.\n{why}"
+        "the mesh does not answer: the ticket is used or expired, or this machine cannot reach most \
+         servers. `stead invite` creates a new ticket.\n{why}"
     ))
 }
 
-/// The address by which this machine reaches the mesh: the others find it there, unless something translates it.
+/// This machine's source address towards the mesh. Without NAT, peers reach it there.
 fn own_address(session: &Session) -> Result<IpAddr, Failure> {
     let ask::Way::Network { context, .. } = &session.way else { return Err(no_address()) };
     let to = context.nodes.iter().flat_map(|node| &node.addresses);
     let to = to.filter_map(|address| address.to_socket_addrs().ok()).flatten();
     let from = |to: std::net::SocketAddr| {
         let any: IpAddr = if to.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
-        // No packet is sent: the kernel only looks for the way.
+        // No packet is sent: the kernel only looks up the route.
         let socket = UdpSocket::bind((any, 0)).ok()?;
         socket.connect(to).ok()?;
         let own = Some(socket.local_addr().ok()?.ip());
-        // Behind an address translation the others would look for it in their own network.
+        // A private source address towards a public peer means NAT: the peer could not connect to it.
         own.filter(|own| {
             !own.is_loopback() && !own.is_unspecified() && (!is_private(*own) || is_private(to.ip()))
         })
@@ -130,7 +130,7 @@ fn own_address(session: &Session) -> Result<IpAddr, Failure> {
     to.into_iter().find_map(from).ok_or_else(no_address)
 }
 
-/// Whether an address means something in one network only (RFC 1918, RFC 6598, RFC 4193).
+/// See RFC 1918, RFC 6598 and RFC 4193.
 fn is_private(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(four) => four.is_private() || matches!(four.octets(), [100, 64..=127, ..]),
@@ -140,13 +140,13 @@ fn is_private(address: IpAddr) -> bool {
 
 fn no_address() -> Failure {
     Failure::Usage(
-        "it is not clear where the others find this server (it has no way to them, or its address is translated on the way): say \
-         --address ADDRESS"
+        "cannot determine this server's address: it has no route to the other servers, or is behind NAT. \
+         Add --address ADDRESS"
             .into(),
     )
 }
 
-/// Lets the agent make its store when it starts for the first time, and never again (`stead agent --first-start`).
+/// Allows the agent to create its store once, at its first start (`stead agent --first-start`).
 fn first_start(directory: &Path) -> std::io::Result<()> {
     let started = directory.join("started");
     if !started.exists() {
@@ -156,7 +156,6 @@ fn first_start(directory: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// What is left to do on the new server.
 fn render(joined: &Joined) -> String {
     let Joined { name, id, role, address, directory } = joined;
     format!(

@@ -16,7 +16,7 @@ Examples:
   stead man . && man ./stead.1"
 )]
 pub(super) struct ManArgs {
-    /// The directory for them
+    /// The output directory
     directory: PathBuf,
 }
 

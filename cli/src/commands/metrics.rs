@@ -1,4 +1,4 @@
-//! `stead metrics`: what all nodes know, for collectors that read files.
+//! `stead metrics`: the metrics of all nodes, for collectors that read files.
 
 use super::shared::session::Session;
 use crate::exit::{Exit, Failure};
@@ -42,7 +42,7 @@ impl Document for Metrics {
     const KIND: &'static str = "metrics";
 }
 
-/// That nobody answers is a metric as well: whoever is to be alarmed by it reads the file.
+/// Writes the metrics even if no node answers, so that an alert can fire.
 pub(super) async fn run(session: &Session, args: &MetricsArgs) -> Result<Exit, Failure> {
     let output = args.output.as_deref();
     let answers = session.ask().await;
@@ -59,7 +59,7 @@ pub(super) async fn run(session: &Session, args: &MetricsArgs) -> Result<Exit, F
     };
     let written = if session.output.is_json() { format!("{:#}\n", told.to_json()) } else { told.text };
     file::replace(path, written.as_bytes())
-        .map_err(|error| Failure::Failed(format!("{}: cannot be written: {error}", path.display())))?;
+        .map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())))?;
     Ok(exit)
 }
 
@@ -72,7 +72,7 @@ mod tests {
     use stead_proto::notify::RecipientSeen;
     use stead_proto::report::Unwell;
 
-    /// `tests/monitoring.rs` lets Prometheus judge it, and looks up in it what the alerts name.
+    /// `tests/monitoring.rs` checks this snapshot with promtool, and looks up the alerts' metrics in it.
     #[test]
     fn every_metric_of_a_busy_mesh() {
         let mut answers = sample::flooded();

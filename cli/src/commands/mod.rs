@@ -51,10 +51,8 @@ use shared::session::{Global, Session, on_runtime};
 #[command(name = "stead", version, after_long_help = CODES, max_term_width = 100, infer_subcommands = false)]
 #[command(disable_help_subcommand = true, arg_required_else_help = true)]
 pub struct Cli {
-    /// What to do
     #[command(subcommand)]
     command: Command,
-    /// How to do it
     #[command(flatten)]
     pub(crate) global: Global,
 }
@@ -104,10 +102,6 @@ enum Command {
     Man(man::ManArgs),
 }
 
-/// Carries out a command.
-///
-/// # Errors
-/// [`Failure`], told so that the operator knows what to do.
 pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
     let global = &cli.global;
     let session = || Session::open(global, *output);

@@ -12,7 +12,7 @@ use stead_proto::order::Act;
 
 /// Move an endpoint to a server
 ///
-/// Needs the role caretaker or admin.
+/// Needs the caretaker or admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Examples:

@@ -13,6 +13,12 @@ use serde::Serialize;
 /// List the servers
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+STATE shows how the other servers see a server: `up`, `cut` (only some reach it) or `lost`; or that it is
+`drained`, `isolated` or on `probation`. ANSWER compares its data with the majority: `agrees`, `behind`,
+`differs`, or `silent` if it did not answer. FOLLOWS is its leader, ENTRY the last log entry that it has
+applied, and RTT its longest round trip to another server. GATE is the method with which its kernel stops
+serving an address when the lease expires.
+
 Examples:
   stead nodes
   stead nodes --json | jq '.nodes[] | select(.opinion != \"agrees\")'")]
@@ -21,7 +27,7 @@ pub(super) struct NodesArgs;
 /// `nodes`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Nodes {
-    /// The nodes, by id.
+    /// The nodes, by ID.
     pub(super) nodes: Vec<Node>,
 }
 
@@ -38,7 +44,6 @@ pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-/// `stead nodes`.
 pub(super) fn render(nodes: &[Node], paint: Paint) -> String {
     let mut table = Table::new([
         "node", "id", "role", "state", "answer", "follows", "entry", "serves", "gate", "rtt", "version",

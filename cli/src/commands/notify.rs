@@ -1,4 +1,4 @@
-//! `stead notify`: who is told of incidents, and a test of it.
+//! `stead notify`: lists the recipients of notifications, and tests delivery.
 
 use super::shared::change::{order, until_within};
 use super::shared::session::{Session, state};
@@ -15,10 +15,10 @@ use stead_proto::incident::Matter;
 use stead_proto::order::Act;
 use stead_proto::state::State;
 
-/// How long a test may take to arrive, the time that a name or a mail server takes included.
+/// Timeout for a test notification, including DNS lookups and slow mail servers.
 const ARRIVE_WITHIN: Duration = Duration::from_secs(40);
 
-/// Show who is notified of incidents, and whether it arrives
+/// List the recipients of notifications, or send them a test
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 The recipients are in site.toml, under [notify.NAME]. A notification that cannot be delivered is retried, first after 10 seconds,
@@ -35,7 +35,7 @@ pub(super) struct NotifyArgs {
     test: bool,
 }
 
-/// `notify`: who is told of incidents, and how that stands.
+/// `notify`: the recipients and their delivery state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Recipients {
     /// The recipients, by name.
@@ -67,7 +67,7 @@ async fn test(session: &Session) -> Result<Exit, Failure> {
             "no one is notified: add [notify.NAME] to site.toml, then run `stead apply site.toml`".into(),
         ));
     }
-    let done = order(session, Act::TryNotices, &answers, "a test is on its way".into()).await?;
+    let done = order(session, Act::TryNotices, &answers, "sending a test notification".into()).await?;
     if !session.output.is_json() {
         crate::output::note(&format!("{}; waiting until it has arrived", done.text));
     }
@@ -79,7 +79,7 @@ async fn test(session: &Session) -> Result<Exit, Failure> {
                 .all(|one| !tries(state, &one.name) || one.state == "failing")
     };
     let within = session.timeout().unwrap_or(ARRIVE_WITHIN);
-    until_within(session, within, "waiting until it has arrived", settled).await;
+    until_within(session, within, "waiting until the test notification has arrived", settled).await;
     let answers = session.ask_again().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
@@ -89,13 +89,12 @@ async fn test(session: &Session) -> Result<Exit, Failure> {
     Ok(if arrived { Exit::Ok } else { Exit::Degraded })
 }
 
-/// Whether a test has not arrived there.
+/// Whether a test notification to this recipient is still undelivered.
 fn tries(state: &State, name: &str) -> bool {
     let recipient = state.site.notify.keys().find(|known| known.as_str() == name);
     recipient.is_some_and(|to| state.untold(to).iter().any(|one| one.incident.matter == Matter::Trial))
 }
 
-/// All recipients, and whether notifications arrive.
 fn render(recipients: &[Recipient], paint: Paint) -> String {
     if recipients.is_empty() {
         return "No one is notified of incidents. Add [notify.NAME] to site.toml, then run `stead apply site.toml`.\n".into();

@@ -1,7 +1,7 @@
-//! `stead operator`: who may command the mesh, and with which key.
+//! `stead operator`: manages operators and their keys.
 //!
-//! **Invariant.** A key is on the disk before the mesh hears of it, and each step looks first whether it is done, so that taking
-//! somebody in can be interrupted anywhere and run again.
+//! **Invariant.** A key is on disk before it is sent to the mesh. Every step is idempotent, so `add` can be
+//! interrupted and run again.
 
 use super::shared::change::{confirm, finish, order};
 use super::shared::session::{Global, Session, on_runtime, state};
@@ -26,7 +26,7 @@ use stead_proto::state::State;
 
 const KEY: &str = "operator.key";
 
-/// Manage the people who may control the mesh, and their keys
+/// Manage operators and their keys
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = "\
 Examples:
@@ -39,9 +39,9 @@ Examples:
   stead operator list
   stead operator list --json | jq -r '.operators[] | select(.role == \"admin\") | .name'")]
     List,
-    /// Add an operator, or change the role of one (needs the role admin)
+    /// Add an operator, or change the role of one (needs the admin role)
     #[command(after_long_help = "\
-A viewer can only look. A caretaker can also move endpoints, drain and isolate servers, but cannot change the site or add servers and
+A viewer has read-only access. A caretaker can also move endpoints, drain and isolate servers, but cannot change the site or add servers and
 operators. An admin can do everything. --out creates a key here and writes everything that the new operator needs into a directory:
 hand it over, then delete it. Safer: the new operator runs `stead operator key FILE`, and you pass the printed public key to --key.
 
@@ -49,7 +49,7 @@ Examples:
   stead operator add bob --role caretaker --out ./bob
   stead operator add bob --role viewer     # changes the role if bob exists already")]
     Add(OperatorArgs),
-    /// Revoke an operator's access (needs the role admin)
+    /// Revoke an operator's access (needs the admin role)
     #[command(after_long_help = "\
 Examples:
   stead operator remove bob
@@ -81,7 +81,6 @@ Examples:
     Passphrase,
 }
 
-/// `operator add`.
 #[derive(Debug, Args)]
 pub(super) struct OperatorArgs {
     /// The operator's name
@@ -97,10 +96,10 @@ pub(super) struct OperatorArgs {
     out: Option<PathBuf>,
 }
 
-/// What a person may do.
+/// The role of an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum PersonRole {
-    /// Can only look.
+    /// Has read-only access.
     Viewer,
     /// Can also move endpoints, drain and isolate servers.
     Caretaker,
@@ -118,7 +117,7 @@ impl From<PersonRole> for OperatorRole {
     }
 }
 
-/// `operator list`: who may command the mesh.
+/// `operator list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Operators {
     /// The operators, by name.
@@ -129,27 +128,27 @@ impl Document for Operators {
     const KIND: &'static str = "operators";
 }
 
-/// One person.
+/// One operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Operator {
-    /// What people call him.
+    /// The operator's name.
     name: String,
-    /// What he may do: `admin`, `caretaker` or `viewer`.
+    /// `admin`, `caretaker` or `viewer`.
     role: &'static str,
-    /// His public key.
+    /// The public key.
     key: String,
-    /// Whether it is the one that asks.
+    /// Whether this operator runs the command.
     you: bool,
-    /// When he ordered something last, in milliseconds since 1970; null if he never did.
+    /// When this operator last changed something; `null` if never.
     ordered_unix_ms: Option<u64>,
 }
 
 /// `operator key` and `operator passphrase`: a key of an operator, on this machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct OperatorKey {
-    /// Where it is.
+    /// The key file.
     file: String,
-    /// Its public half.
+    /// The public key.
     key: String,
     /// Whether it has a passphrase.
     passphrase: bool,
@@ -182,7 +181,8 @@ async fn list(session: &Session) -> Result<Exit, Failure> {
         role: operator.role.as_str(),
         key: key.to_string(),
         you: Some(*key) == me,
-        // A serial number is the time of the order, in microseconds, by custom; small ones are none.
+        // By convention a serial number is the command's Unix time in microseconds. Small numbers are not
+        // times.
         ordered_unix_ms: Some(operator.serial / 1_000).filter(|ms| *ms > 1_000_000_000_000),
     };
     let mut all = Operators { operators: state.operators.iter().map(one).collect() };
@@ -218,7 +218,7 @@ async fn add(session: &Session, args: &OperatorArgs) -> Result<Exit, Failure> {
     }
     let (word, there) = (role.as_str(), args.out.as_deref().map(Path::display));
     if state.operators.get(&key).is_some_and(|operator| operator.role == role && operator.name == *name) {
-        return Err(Failure::Failed(format!("{name} is {word} already. Nothing was changed.")));
+        return Err(Failure::Failed(format!("{name} already has the role {word}. Nothing was changed.")));
     }
     let files = there.map(|there| format!("; hand over {there}, and delete it here")).unwrap_or_default();
     let act = Act::SetOperator { key, name: name.clone(), role };
@@ -239,20 +239,20 @@ async fn remove(session: &Session, name: &Name, yes: bool) -> Result<Exit, Failu
     if key == me {
         return Err(Failure::Usage("you cannot remove yourself: ask another admin".into()));
     }
-    confirm(&format!("{name} will lose all access to this mesh"), yes).await?;
+    confirm(&format!("{name} will lose all access to this mesh."), yes).await?;
     let text = format!("{name} has no access any more, and all connections of this operator were closed");
     let done = order(session, Act::DismissOperator(key), &answers, text).await?;
     finish(session, &done)
 }
 
-/// Makes a key, unless there is one.
+/// Creates a key unless the file exists.
 fn key(output: &Output, file: &Path) -> Result<Exit, Failure> {
     let identity = if file.exists() { load(file)? } else { create(file, "this key")? };
     output.document(&told(file, &identity), |told| format!("{}\n", told.key))?;
     Ok(Exit::Ok)
 }
 
-/// Puts the key of a context under another passphrase.
+/// Changes the passphrase of the context's key.
 fn protect(output: &Output, global: &Global) -> Result<Exit, Failure> {
     let context = Session::context(global)?;
     let file = &context.operator_key;
@@ -291,10 +291,10 @@ fn create(file: &Path, what: &str) -> Result<Identity, Failure> {
     operator_key::create(file, passphrase.as_ref()).map_err(|error| Failure::Failed(error.to_string()))
 }
 
-/// The key in a directory that is handed over; made there if it has none.
+/// Loads or creates the key in the new operator's directory.
 fn key_in(out: &Path, name: &Name) -> Result<PublicKey, Failure> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(out);
-    made.map_err(|error| Failure::Failed(format!("cannot make {}: {error}", out.display())))?;
+    made.map_err(|error| Failure::Failed(format!("cannot create {}: {error}", out.display())))?;
     let file = out.join(KEY);
     if file.exists() {
         return Ok(load(&file)?.public());
@@ -311,7 +311,6 @@ fn write_context(session: &Session, state: &State, out: &Path) -> Result<(), Fai
         .map_err(|error| Failure::Failed(format!("cannot write {}: {error}", file.display())))
 }
 
-/// All operators.
 fn render(all: &Operators, paint: Paint) -> String {
     let mut table = Table::new(["operator", "role", "last change", "key"]);
     for one in &all.operators {

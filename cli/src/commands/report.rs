@@ -1,4 +1,4 @@
-//! `stead report`: the page for who comes back.
+//! `stead report`: fetches the nodes' histories for [`crate::report`].
 
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
@@ -18,7 +18,7 @@ use stead_proto::history::{Series, Stretch};
 use stead_proto::id::{Name, NodeId};
 use tokio::task::JoinSet;
 
-/// How long one node may take to tell its history: five weeks of it over a bad line.
+/// Timeout for one node's history: five weeks of data over a slow connection.
 const TELL_WITHIN: Duration = Duration::from_secs(10);
 
 /// Write a report of the last weeks: incidents, outages, what to do
@@ -48,12 +48,12 @@ pub(super) struct ReportArgs {
     output: Option<PathBuf>,
 }
 
-/// Where a report begins.
+/// The start of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Since {
-    /// So many milliseconds ago.
+    /// Milliseconds before now.
     Ago(u64),
-    /// With this day, in milliseconds since 1970.
+    /// Midnight UTC, in Unix milliseconds.
     Day(u64),
 }
 
@@ -113,12 +113,13 @@ pub(super) async fn run(session: &Session, args: &ReportArgs) -> Result<Exit, Fa
         (false, false) => report::markdown(&told),
     };
     file::replace(path, written.as_bytes())
-        .map_err(|error| Failure::Failed(format!("{}: cannot be written: {error}", path.display())))?;
+        .map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())))?;
     text(&format!("{}\n", path.display()))?;
     Ok(exit)
 }
 
-/// What these nodes saw, of which none was cut off; on a server, through the socket, that is what its own agent did.
+/// Fetches the histories of these nodes. Through the local socket, only the local agent's history is
+/// available.
 async fn histories(
     session: &Session,
     nodes: Vec<NodeId>,
@@ -147,7 +148,7 @@ async fn histories(
     seen
 }
 
-/// For how long nobody served an endpoint since then, as the node saw that saw most of it.
+/// The total outage of an endpoint since `since_unix_ms`: the maximum over all nodes' histories.
 pub(super) async fn unserved_ms(
     session: &Session,
     answers: &crate::agreement::Answers,

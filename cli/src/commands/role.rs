@@ -14,7 +14,7 @@ use stead_proto::state::State;
 
 /// Change a server's role: voter, witness or learner
 ///
-/// Needs the role admin.
+/// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Examples:
@@ -57,7 +57,7 @@ pub(super) async fn run(session: &Session, args: &RoleArgs) -> Result<Exit, Fail
     finish(session, &done)
 }
 
-/// Refuses what would leave voters of whom no majority answers.
+/// Fails unless a majority of the remaining voters answers.
 pub(super) fn check_vote_can_go(
     agreement: &Agreement<'_>,
     state: &State,
@@ -87,8 +87,8 @@ pub(super) fn check_vote_can_go(
     )))
 }
 
-/// Waits until a node does not vote any more, and another one leads: who leads and is cut off would take the
-/// orders under way with it.
+/// Waits until the node no longer votes and another node leads. Removing a leader would lose the commands in
+/// flight.
 pub(super) async fn without_vote(session: &Session, node: &Name, id: NodeId) -> bool {
     let free = |agreement: &Agreement<'_>| {
         let led = agreement.leader.is_some_and(|leader| leader != id);
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn a_vote_goes_only_if_most_of_the_others_answer() {
         assert_eq!(check(&sample::healthy(), 2), Ok(()));
-        assert_eq!(check(&sample::silent(&[2]), 2), Ok(()), "the lost one itself");
+        assert_eq!(check(&sample::silent(&[2]), 2), Ok(()), "the lost node itself can be removed");
         let told = check(&sample::silent(&[2]), 1).unwrap_err().to_string();
         assert!(told.contains("1 of the other 2 voters") && told.contains("Start b again"), "{told}");
     }

@@ -13,6 +13,9 @@ use serde::Serialize;
 /// List the services and their health on each server
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+STATE is the result of the health check: `healthy`, `ailing` (it fails and is being restarted), `down` or
+`unknown`.
+
 Examples:
   stead services
   stead services --json | jq '.services[].nodes[] | select(.state == \"down\")'")]
@@ -38,7 +41,6 @@ pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-/// `stead services`.
 pub(super) fn render(services: &[Service], paint: Paint) -> String {
     if services.is_empty() {
         return "The site has no services yet: add [service.NAME] to site.toml and run `stead apply site.toml`.\n".into();

@@ -35,7 +35,7 @@ Examples:
   stead site history
   stead site history --json | jq '.versions[0].text' -r")]
     History,
-    /// Go back to an earlier version (needs the role admin)
+    /// Go back to an earlier version (needs the admin role)
     #[command(after_long_help = "\
 Examples:
   stead site rollback        # to the version before the newest
@@ -49,15 +49,15 @@ Examples:
 /// `site show`: one version of the site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct SiteVersion {
-    /// Its number.
+    /// The version number.
     version: u64,
     /// Whether it is the newest.
     newest: bool,
-    /// Who signed it.
+    /// The operator who applied it.
     by: String,
-    /// When; `null` for the first one.
+    /// When it was applied; `null` for the first version.
     unix_ms: Option<u64>,
-    /// The file as it was applied, or as it would be written, if it never was a file of its own.
+    /// The file as it was applied, or generated text if no file is stored.
     text: String,
 }
 
@@ -120,7 +120,7 @@ async fn rollback(session: &Session, to: Option<u64>) -> Result<Exit, Failure> {
         (state.site_version, to)
     };
     let done =
-        order(session, Act::Rollback { base, to }, &answers, format!("went back to version {to}")).await?;
+        order(session, Act::Rollback { base, to }, &answers, format!("rolled back to version {to}")).await?;
     finish(session, &done)
 }
 
@@ -138,7 +138,7 @@ fn no_such_version(version: u64) -> Failure {
     Failure::Usage(format!("version {version} is not stored; `stead site history` lists all versions"))
 }
 
-/// `stead site show`: the file itself, with where it comes from as a comment.
+/// The file, with its version and author in a leading comment.
 fn render_version(version: &SiteVersion, now_unix_ms: u64) -> String {
     let when = version.unix_ms.map(|ms| format!(", {}", ago(ms, now_unix_ms))).unwrap_or_default();
     let newest = if version.newest { ", the newest" } else { "" };
@@ -146,7 +146,6 @@ fn render_version(version: &SiteVersion, now_unix_ms: u64) -> String {
     format!("# version {}{newest}, by {}{when}\n{}{end}", version.version, version.by, version.text)
 }
 
-/// `stead site history`.
 fn render_history(versions: &[SiteVersion], paint: Paint, now_unix_ms: u64) -> String {
     let mut table = Table::new(["version", "by", "when", ""]);
     for version in versions {

@@ -11,9 +11,15 @@ use clap::Args;
 /// Show the health of the mesh, its servers, endpoints and incidents
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+The first line shows the health: `ok`, `degraded` (something needs attention) or `no quorum` (no majority of
+the voters agrees, so nothing can be changed). The last lines say what to do, the most urgent first. The exit
+code is 0 for `ok`, and 3 otherwise.
+
+`stead nodes --help` and `stead endpoints --help` explain the columns.
+
 Examples:
   stead status
-  stead status --json | jq -r .health     # ok, degraded or no-quorum; the exit code is 0 or 3")]
+  stead status --json | jq -r .health     # ok, degraded or no-quorum")]
 pub(super) struct StatusArgs;
 
 pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {

@@ -1,8 +1,7 @@
-//! `stead syn`: everybody's traffic, once or live.
+//! `stead syn`: the SYN traffic of all nodes, once or live.
 //!
-//! Live on a terminal, the picture is redrawn in place twice a second, also while a silent node keeps the next
-//! answers waiting; elsewhere a new one is printed when something changed that is more than a figure; with `--json`,
-//! one document a line for each time that everybody was asked.
+//! On a terminal, `--watch` redraws twice a second, even while a silent node delays the answers. Without a
+//! terminal it prints again when anything but the rates changes. With `--json` it prints one line per poll.
 
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
@@ -57,7 +56,7 @@ async fn once(session: &Session) -> Result<Exit, Failure> {
 async fn watch(session: &Session) -> Result<Exit, Failure> {
     tokio::select! {
         ended = follow(session) => ended,
-        // The usual way out.
+        // Ctrl-C is the normal exit.
         _ = tokio::signal::ctrl_c() => Ok(Exit::Ok),
     }
 }
@@ -89,7 +88,7 @@ async fn follow(session: &Session) -> Result<Exit, Failure> {
     }
 }
 
-/// What everybody says, not before `at`; and when they were asked.
+/// Queries all nodes at `at`. Also returns when the query started.
 async fn asked(session: &Session, at: Instant) -> (Syn, Instant) {
     sleep_until(at).await;
     let since = Instant::now();
@@ -114,12 +113,12 @@ impl Live {
     fn picture(&self, session: &Session, with_traces: bool) -> String {
         let now = now_unix_ms();
         if self.taken.is_none() {
-            return format!("{}  (Ctrl-C ends)\nasking all servers …\n", date(now));
+            return format!("{}  (Ctrl-C to quit)\nasking all servers …\n", date(now));
         }
         let traces = if with_traces { self.traces.of(&self.syn) } else { Vec::new() };
         let gap = if traces.is_empty() { "" } else { "\n" };
         format!(
-            "{}  (Ctrl-C ends)\n{}{gap}{}",
+            "{}  (Ctrl-C to quit)\n{}{gap}{}",
             date(now),
             render(&self.syn, session.output.paint, now),
             render_charts(&traces)
@@ -127,7 +126,8 @@ impl Live {
     }
 }
 
-/// Home; each line erased behind its end; everything below erased. No flicker, little to send.
+/// Overwrites the screen in place (cursor home, erase line ends, erase below), which avoids flicker and sends
+/// few bytes.
 fn redrawn(picture: &str) -> String {
     let lines: String = picture.lines().map(|line| format!("{line}\x1b[K\r\n")).collect();
     format!("\x1b[H{lines}\x1b[J")
@@ -150,7 +150,7 @@ impl Drop for Screen {
     }
 }
 
-/// What is worth a new picture where nothing is redrawn: all but the figures, by node.
+/// Each node's state without its rates. Without a terminal, a change here triggers new output.
 fn moods(syn: &Syn) -> BTreeMap<String, String> {
     let mood = |node: &Traffic| {
         let flood = node.flood.as_ref().map(|f| (f.began_unix_ms, f.ended_unix_ms, &f.targets, &f.programs));
@@ -162,7 +162,6 @@ fn moods(syn: &Syn) -> BTreeMap<String, String> {
     syn.nodes.iter().map(|node| (node.node.clone(), mood(node))).collect()
 }
 
-/// `stead syn`.
 fn render(syn: &Syn, paint: Paint, now_unix_ms: u64) -> String {
     let mut text = String::from("New connections (SYN packets) per second, from and to each server:\n\n");
     let mut table = Table::new([
@@ -215,14 +214,14 @@ fn row(node: &Traffic) -> [String; 13] {
     ]
 }
 
-/// Old news say how it was, not how it is.
+/// Uses the past tense for a stale report.
 fn posture(node: &Traffic) -> String {
     let word = node.posture.replace('-', " ");
     let is_old = node.age_ms.is_some_and(|age| age > PATIENCE.as_ms());
     if is_old { format!("was {word}") } else { word }
 }
 
-/// Being quiet is not worth a column.
+/// Empty without an alarm, so that the column is omitted.
 fn alarm(word: &'static str) -> &'static str {
     match word {
         "under-attack" => "flooded",
@@ -231,14 +230,14 @@ fn alarm(word: &'static str) -> &'static str {
     }
 }
 
-/// What there is to say of a node, below its name.
+/// A node's findings, below its name.
 fn story(node: &Traffic, paint: Paint, now_unix_ms: u64) -> Option<String> {
     let lines = traffic_story(node, paint, now_unix_ms);
     let lines: String = lines.iter().map(|line| format!("  {line}\n")).collect();
     (!lines.is_empty()).then(|| format!("\n{}\n{lines}", node.node))
 }
 
-/// The last rates as small pictures, out and in, each as high as its own highest.
+/// Sparklines of the recent outbound and inbound rates, each scaled to its own maximum.
 fn render_charts(traces: &[Trace]) -> String {
     let width = traces.iter().map(|trace| trace.node.chars().count()).max().unwrap_or(0);
     let line = |name: &str, side: &str, samples: &[Option<u32>]| {

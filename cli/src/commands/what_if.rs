@@ -1,4 +1,4 @@
-//! `stead what-if`: asks how the mesh is, and has it looked ahead. Orders nothing.
+//! `stead what-if`: predicts the effect of losing or adding nodes. Read-only.
 
 use super::shared::lookup::no_such_node;
 use super::shared::session::{Session, state};
@@ -37,24 +37,24 @@ pub(super) struct WhatIfArgs {
     add: Vec<NodeRole>,
 }
 
-/// `what-if`: how the mesh would stand without some nodes, or with some more.
+/// `what-if`: the mesh after losing or adding nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct WhatIf {
-    /// Who would be lost.
+    /// The nodes assumed lost.
     without: Vec<String>,
-    /// Who does not answer now, and counts as lost already.
+    /// The nodes that do not answer now, and also count as lost.
     silent: Vec<String>,
-    /// Who would be there in addition, by a made-up name.
+    /// The nodes assumed added.
     added: Vec<Added>,
-    /// How it stands.
+    /// The current state.
     now: Prospect,
-    /// How it would stand at once.
+    /// The state right after the loss.
     then: Prospect,
-    /// How it would stand once the voters have changed as far as the charter permits; `null` if nothing would change.
+    /// The state after the voters have changed as the policy allows; `null` if equal to `then`.
     later: Option<Prospect>,
     /// Whether every endpoint would be served.
     served: bool,
-    /// The same in sentences.
+    /// The prediction in sentences.
     sentences: Vec<String>,
 }
 
@@ -62,40 +62,40 @@ impl Document for WhatIf {
     const KIND: &'static str = "what-if";
 }
 
-/// One node more.
+/// An assumed additional node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Added {
-    /// What it is called here.
+    /// A generated name.
     node: String,
     /// `voter`, `witness` or `learner`.
     role: &'static str,
 }
 
-/// How a mesh stands.
+/// The availability of a mesh in one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Prospect {
-    /// How many vote.
+    /// The number of voters.
     voters: usize,
-    /// How many of them are there.
+    /// The number of voters that are up.
     present: usize,
-    /// Whether they can decide anything.
+    /// Whether they form a quorum.
     decides: bool,
-    /// Who would serve each endpoint.
+    /// The holder of each endpoint.
     endpoints: Vec<Served>,
-    /// Whether a hostile node could be cut off by the others, whichever it is.
+    /// Whether any one hostile node could be isolated by the others.
     isolates: bool,
-    /// How many more may be lost at the same moment, whichever they are.
+    /// How many more nodes may fail at once, in the worst case.
     spare: usize,
 }
 
-/// Who would serve an endpoint.
+/// The predicted holder of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Served {
-    /// Which endpoint.
+    /// The endpoint's name.
     endpoint: String,
-    /// Who; `null` if nobody.
+    /// The holder; `null` if there is none.
     by: Option<String>,
-    /// Whether the application is well there; if not, visitors get the holding page.
+    /// Whether its services are healthy; if not, visitors get the holding page.
     ready: bool,
 }
 
@@ -114,7 +114,6 @@ pub(super) async fn run(session: &Session, args: &WhatIfArgs) -> Result<Exit, Fa
     Ok(if told.served { Exit::Ok } else { Exit::Degraded })
 }
 
-/// What would be without some nodes, and with some more.
 fn predict(
     agreement: &Agreement<'_>,
     state: &State,
@@ -129,10 +128,10 @@ fn predict(
     let now = mesh.outlook();
     let mut added = Vec::new();
     for role in add {
-        let name = free_name(mesh.state()).ok_or_else(|| Failure::Usage("too many nodes".into()))?;
+        let name = free_name(mesh.state()).ok_or_else(|| Failure::Usage("too many servers".into()))?;
         let node = name.to_string();
         mesh.add(name, *role)
-            .map_err(|refusal| Failure::Usage(format!("no {}: {refusal}", role.as_str())))?;
+            .map_err(|refusal| Failure::Usage(format!("cannot add a {}: {refusal}", role.as_str())))?;
         added.push(Added { node, role: role.as_str() });
     }
     mesh.lose(without);
@@ -169,48 +168,53 @@ fn sentences(told: &WhatIf) -> Vec<String> {
     let then = &told.then;
     let mut said = Vec::new();
     said.push(if then.decides {
-        format!("{} of {} voters would be there: the mesh goes on deciding.", then.present, then.voters)
+        format!(
+            "{} of {} voters would be up, which is a majority: the mesh would keep working.",
+            then.present, then.voters
+        )
     } else {
         format!(
-            "{} of {} voters would be there, which is no majority: nothing could be decided. If the others were lost for good, \
-             `stead recover` lets the rest go on.",
+            "{} of {} voters would be up, which is not a majority: nothing could be changed. If the \
+             others were lost permanently, `stead recover` would restore the mesh.",
             then.present, then.voters
         )
     });
     for Served { endpoint, by, ready } in &then.endpoints {
         said.push(match (by, ready) {
-            (None, _) => format!("Nobody would serve {endpoint}."),
+            (None, _) => format!("No server would serve {endpoint}."),
             (Some(node), true) => format!("{node} would serve {endpoint}."),
             (Some(node), false) => {
-                format!("{node} would show the holding page for {endpoint}: the application is well nowhere.")
+                format!(
+                    "{node} would show the error page for {endpoint}, because no server has healthy \
+                     services."
+                )
             }
         });
     }
     if then.decides && !then.isolates {
-        said.push("A hostile server could not be cut off by the others alone.".into());
+        said.push("A hostile server could not be isolated automatically.".into());
     }
     if told.served {
         said.push(spare(then, ""));
     }
     if let Some(later) = told.later.as_ref().filter(|later| told.served && later.spare != then.spare) {
-        said.push(spare(later, "Once the voters have changed as the charter permits: "));
+        said.push(spare(later, "After the mesh has adapted its voters: "));
     }
     said
 }
 
 fn spare(prospect: &Prospect, when: &str) -> String {
     match prospect.spare {
-        0 => format!("{when}No other server could be lost without the site."),
-        1 => format!("{when}One more could be lost, whichever it is."),
-        more => format!("{when}{more} more could be lost at once, whichever they are."),
+        0 => format!("{when}One more failure could take the site offline."),
+        1 => format!("{when}The site would survive the loss of any one more server."),
+        more => format!("{when}The site would survive the loss of any {more} more servers at once."),
     }
 }
 
-/// A table, and the same in sentences.
 fn render(told: &WhatIf, paint: Paint) -> String {
     let mut text = String::new();
     if !told.silent.is_empty() {
-        text.push_str(&format!("{} not answer now, and count as lost.\n", does(&told.silent)));
+        text.push_str(&format!("Counted as lost: {} not answer now.\n", does(&told.silent)));
     }
     for added in &told.added {
         text.push_str(&format!("{} stands for an additional healthy {}.\n", added.node, added.role));

@@ -12,6 +12,10 @@ use stead_proto::id::Name;
 /// Explain why a server serves an endpoint, and which would be next
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+It shows the last move of the endpoint and its cause, and lists all servers in takeover order. VERDICT is
+`holds` (serves it now), `next` (would take over first), `able` (could take over after that) or `unable`, with
+the reason.
+
 Examples:
   stead why www
   stead why www --json | jq '.candidates[] | select(.verdict == \"unable\")'")]

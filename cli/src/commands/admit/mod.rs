@@ -1,7 +1,7 @@
-//! `stead admit` and `stead readmit`: a key, the order that admits it, and the files that its server needs.
+//! `stead admit` and `stead readmit`: create a key, add it to the roster, and write the new server's files.
 //!
-//! **Invariant.** Each step looks first whether it is done, so that the command can be interrupted anywhere and
-//! run again. The key is on the disk before the mesh hears of it.
+//! **Invariant.** Every step is idempotent, so the command can be interrupted and run again. The key is on
+//! disk before it is sent to the mesh.
 
 mod output;
 
@@ -25,12 +25,12 @@ use stead_proto::roster::{Member, Role, Standing};
 use stead_proto::seed::Seed;
 use stead_proto::state::State;
 
-/// How long one node may take to say how the mesh began.
+/// Timeout for fetching the genesis from one node.
 const GENESIS_WITHIN: Duration = Duration::from_secs(3);
 
 /// Add a server to the mesh, and create its key and files here
 ///
-/// Needs the role admin.
+/// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 You can run it again at any time; it does only what is missing. To replace a server that lost its disk, run
@@ -41,10 +41,10 @@ Examples:
   stead admit w=10.0.0.5 --role witness --out ./w
   stead admit b=10.0.0.2 --out ./b-new        # after `stead remove b`")]
 pub(super) struct AdmitArgs {
-    /// Its name, and the address at which the other servers reach it
+    /// The server's name, and the address at which the other servers reach it
     #[arg(value_name = "NAME=ADDRESS", value_parser = new_node)]
     pub(super) node: (Name, String),
-    /// Its role
+    /// The server's role
     #[arg(long, value_enum, default_value = "voter")]
     pub(super) role: NodeRole,
     /// The directory for its key and files
@@ -53,14 +53,14 @@ pub(super) struct AdmitArgs {
     /// Its public key, if it has a key already
     #[arg(long, value_name = "PUBLICKEY")]
     pub(super) key: Option<PublicKey>,
-    /// The network interface for the site's address [default: that of the default route]
+    /// The network interface for the site's address [default: the default route's interface]
     #[arg(long, value_name = "INTERFACE")]
     pub(super) uplink: Option<String>,
 }
 
 /// Add an isolated server again, after you reinstalled it
 ///
-/// Needs the role admin.
+/// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Reinstall the server first; cleaning it is not enough. It gets a new key, and starts on probation: it copies the mesh's data, but
@@ -90,7 +90,7 @@ pub(super) async fn run(
     Ok(Exit::Ok)
 }
 
-/// Admits a node; with a `probation`, one that was cut off under that name.
+/// Admits a node. With `probation`, it replaces the isolated node of that name.
 pub(super) async fn admit(
     session: &Session,
     args: &AdmitArgs,
@@ -147,7 +147,7 @@ pub(super) async fn admit(
     })
 }
 
-/// The node's key, if it was named or made before.
+/// The node's key, from `--key` or from an earlier run.
 fn known_key(args: &AdmitArgs) -> Result<Option<PublicKey>, Failure> {
     let made = match &args.out {
         Some(out) => join::key_in(out).map_err(failure)?,
@@ -155,49 +155,48 @@ fn known_key(args: &AdmitArgs) -> Result<Option<PublicKey>, Failure> {
     };
     match (made, args.key) {
         (Some(made), Some(named)) if made != named => Err(Failure::Usage(format!(
-            "the key in {} is {made}, not the one that --key names: leave --key out, or choose another directory",
+            "the key in {} is {made}, which differs from --key. Omit --key, or choose another directory",
             args.out.as_deref().unwrap_or(Path::new("")).display()
         ))),
         (made, named) => Ok(made.or(named)),
     }
 }
 
-/// Whether the node belongs to the mesh already. A name or key that stands for another one is refused here, before
-/// anything is made.
+/// Whether the node is already a member. Refuses another node's name or key before any file is created.
 fn present(state: &State, args: &AdmitArgs, key: Option<PublicKey>) -> Result<bool, Failure> {
     let (name, address) = &args.node;
     let with_key = state.members.values().find(|member| Some(member.key) == key);
     match (with_key, state.member_named(name.as_str())) {
         (Some(one), Some(other)) if one.id == other.id && one.role == args.role.into() => Ok(true),
         (Some(one), Some(other)) if one.id == other.id => Err(Failure::Usage(format!(
-            "{name} belongs to the mesh as a {}: leave --role at that, and `stead role {name}` changes it",
+            "{name} is already in the mesh as a {}. Pass that role to --role, or change it with `stead \
+             role {name} ROLE`",
             one.role.as_str()
         ))),
         (Some(one), _) => Err(Failure::Usage(format!(
-            "this key is that of {}: another node needs another key, and so another directory",
+            "this key belongs to {}. Each server needs its own key: choose another --out DIR, or create \
+             a new key",
             one.name
         ))),
         (None, Some(other)) => Err(Failure::Usage(format!(
-            "there is a node {name} ({}) already. If its server or its disk is lost: `stead remove {name}`, then \
-             `stead admit {name}={address} --out DIR`. A new server beside it needs another name",
+            "there is already a server {name} ({}). To replace it, run `stead remove {name}`, then \
+             `stead admit {name}={address} --out DIR`. To add a server, choose another name",
             other.id
         ))),
-        (None, None) if key.is_some_and(|key| state.former_keys.contains(&key)) => {
-            Err(Failure::Usage(
-                "this key belonged to a node that was removed, and is refused for ever: choose another --out DIR, or \
-                 make a new key"
-                    .into(),
-            ))
-        }
+        (None, None) if key.is_some_and(|key| state.former_keys.contains(&key)) => Err(Failure::Usage(
+            "this key belonged to a removed server, and is refused permanently: choose another --out \
+                 DIR, or create a new key"
+                .into(),
+        )),
         (None, None) => Ok(false),
     }
 }
 
-/// Whether a node that was cut off is back already, under this key.
+/// Whether the isolated node is already readmitted with this key.
 fn back(state: &State, args: &AdmitArgs, key: Option<PublicKey>) -> Result<bool, Failure> {
     let name = &args.node.0;
     let member = state.member_named(name.as_str()).ok_or_else(|| {
-        Failure::Usage(format!("there is no node {name}: `stead admit` takes in who is not in the roster"))
+        Failure::Usage(format!("there is no server {name}. To add a new server, use `stead admit`"))
     })?;
     if Some(member.key) == key && until(member).is_some() {
         return Ok(true);
@@ -227,7 +226,7 @@ const fn until(member: &Member) -> Option<u64> {
     }
 }
 
-/// With a time until which it is on probation, the order that takes a node back.
+/// The operator command: `Readmit` with probation until `until` (Unix ms), else `Admit`.
 fn act(state: &State, args: &AdmitArgs, key: PublicKey, until: Option<u64>) -> Result<Act, Failure> {
     let member = member(state, args, key);
     let Some(until_unix_ms) = until else { return Ok(Act::Admit(Box::new(member))) };
@@ -244,13 +243,13 @@ fn member(state: &State, args: &AdmitArgs, key: PublicKey) -> Member {
         name: name.clone(),
         key,
         role: args.role.into(),
-        // Names are looked up by those who dial; the roster carries what is an address by itself.
+        // The roster stores only IP addresses. Host names are resolved when a peer connects.
         addresses: address.parse().into_iter().collect(),
         standing: Standing::Active,
     }
 }
 
-/// The state that a majority shows once it knows the node, and the term that a majority has come to.
+/// Waits until a majority has the node in its roster. Returns that state and the majority's term.
 async fn showing(session: &Session, key: PublicKey) -> Result<(State, u64), Failure> {
     let knows = |agreement: &Agreement<'_>| {
         let state = agreement.state().filter(|_| agreement.quorum);
@@ -265,7 +264,7 @@ async fn showing(session: &Session, key: PublicKey) -> Result<(State, u64), Fail
     let answers = session.ask_again().await;
     let agreement = Agreement::of(&answers);
     let term = agreement.majority_has(|status| status.own.log.term);
-    // The seed rules until the newcomer has come so far: no single node may say how far that is.
+    // The new node trusts the seed until it has applied this index, so no single node may choose the index.
     let applied = agreement.majority_has(|status| status.state.applied);
     Ok((State { applied, ..settled_state(&agreement)?.clone() }, term))
 }
@@ -286,7 +285,7 @@ async fn write(
         Some(uplink) => node.with("uplink", uplink.as_str()),
         None => node,
     };
-    // Names of hosts that the operator once wrote for the others are worth more than the roster's addresses.
+    // Prefer the host names in the operator's context to the roster's addresses.
     let peers: Vec<NewNode> = session
         .contacts(state)
         .into_iter()
@@ -302,14 +301,14 @@ async fn write(
         .map_err(failure)
 }
 
-/// How the mesh began, from the first node that tells it: its hash is the mesh's identity.
+/// Fetches the genesis from the first node whose copy hashes to the mesh's ID.
 pub(super) async fn genesis(
     session: &Session,
     answers: &Answers,
     cluster: ClusterId,
 ) -> Result<Vec<u8>, Failure> {
     let members = roster(answers);
-    let mut last = "nobody answered".to_string();
+    let mut last = "no server answered".to_string();
     for node in answers.iter().filter(|(_, heard)| heard.answer.is_ok()).map(|(node, _)| *node) {
         let asked = async {
             let link = Link::to_node(&session.way, node, &members, GENESIS_WITHIN).await?;
@@ -323,7 +322,8 @@ pub(super) async fn genesis(
                 if identity == Some(cluster) {
                     return Ok(bytes);
                 }
-                last = format!("the genesis from {node} is not that of this mesh: do not trust that server");
+                last =
+                    format!("{node} sent a genesis that does not match this mesh: do not trust that server");
             }
             Ok(_) => last = format!("{node} sent an unexpected answer"),
             Err(error) => last = error.to_string(),
@@ -368,9 +368,9 @@ mod tests {
         assert_eq!(present(&state, &args("d"), None), Ok(false));
         let told = |found: Result<bool, Failure>| found.unwrap_err().to_string();
         assert!(told(present(&state, &args("b"), Some(fresh))).contains("stead remove b"));
-        assert!(told(present(&state, &args("d"), Some(of_b))).contains("that of b"));
+        assert!(told(present(&state, &args("d"), Some(of_b))).contains("belongs to b"));
         state.former_keys.push(fresh);
-        assert!(told(present(&state, &args("d"), Some(fresh))).contains("refused for ever"));
+        assert!(told(present(&state, &args("d"), Some(fresh))).contains("refused permanently"));
     }
 
     #[test]
@@ -381,7 +381,7 @@ mod tests {
         let (b, fresh) = (state.members[&NodeId(2)].clone(), PublicKey([9; 32]));
         let told = |found: Result<bool, Failure>| found.unwrap_err().to_string();
         assert!(told(back(&state, &args("b"), None)).contains("is not isolated"));
-        assert!(told(back(&state, &args("d"), None)).contains("there is no node d"));
+        assert!(told(back(&state, &args("d"), None)).contains("there is no server d"));
         let by =
             stead_proto::state::Authority::Operator { name: "ann".parse().unwrap(), reason: "coins".into() };
         let isolation = stead_proto::state::Isolation { index: 1, unix_ms: 0, by };

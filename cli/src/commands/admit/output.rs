@@ -6,28 +6,28 @@ use crate::words::span;
 use serde::Serialize;
 use std::fmt::Write;
 
-/// `admit`: a node that belongs to the mesh now, and what its server needs.
+/// `admit`: the new member and its files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Admitted {
-    /// What people call it.
+    /// The node's name.
     pub(crate) name: String,
-    /// Its number.
+    /// The node's ID.
     pub(crate) id: u64,
-    /// What it is there for.
+    /// `voter`, `witness` or `learner`.
     pub(crate) role: String,
-    /// Where the others find it: `host:port`.
+    /// The `host:port` at which its peers reach it.
     pub(crate) address: String,
     /// Its public key, 64 hexadecimal digits.
     pub(crate) key: String,
-    /// Where its files are; `null` if none were wanted.
+    /// The directory of its files; `null` without `--out`.
     pub(crate) directory: Option<String>,
-    /// Whether its secret key is among them.
+    /// Whether that directory contains its secret key.
     pub(crate) has_secret: bool,
     /// The log entry; `null` if it had been admitted before.
     pub(crate) index: Option<u64>,
-    /// For how long it has to be up and caught up before it votes; `null` if it is not to vote.
+    /// How long it must be up to date before it votes; `null` if its role has no vote.
     pub(crate) promote_after_ms: Option<u64>,
-    /// Until when it is on probation, in milliseconds since 1970; `null` if it is not.
+    /// The end of its probation; `null` if it is not on probation.
     pub(crate) probation_until_unix_ms: Option<u64>,
 }
 
@@ -35,7 +35,6 @@ impl Document for Admitted {
     const KIND: &'static str = "admitted";
 }
 
-/// `stead admit`.
 pub(super) fn render(node: &Admitted) -> String {
     let Admitted { name, id, role, address, .. } = node;
     let mut text = match node.index {

@@ -1,4 +1,5 @@
-//! Lines for the journal of systemd: with their level in front, as sd-daemon(3) has it, and without a time, which it knows.
+//! Log format for the systemd journal: a priority prefix (sd-daemon(3)) and no timestamp, which the journal
+//! adds.
 
 use std::fmt;
 use tracing::{Event, Level, Subscriber};
@@ -6,7 +7,6 @@ use tracing_subscriber::fmt::format::{self, Format, Full, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-/// The form of such lines.
 pub(super) struct Journal(Format<Full, ()>);
 
 impl Journal {
@@ -31,14 +31,14 @@ where
     }
 }
 
-/// Whether standard error is the journal itself: `JOURNAL_STREAM` names its device and inode, and is inherited by programs
-/// whose standard error is something else.
+/// Whether standard error is the journal. `JOURNAL_STREAM` is also inherited by processes whose standard
+/// error is redirected, so its device and inode must match.
 pub(super) fn is_stderr() -> bool {
     let Ok(stat) = rustix::fs::fstat(std::io::stderr()) else { return false };
     std::env::var("JOURNAL_STREAM").is_ok_and(|stream| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
 }
 
-/// The number of syslog(3).
+/// The syslog(3) priority.
 fn priority(level: Level) -> u8 {
     match level {
         Level::ERROR => 3,

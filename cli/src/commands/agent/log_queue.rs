@@ -1,6 +1,6 @@
-//! The queue between the agent and its log. If nobody reads the log, the agent still goes on.
+//! A queue in front of the log, so that a slow log reader cannot stall the agent.
 //!
-//! **Invariant.** Logging never waits. Lines that find no room are counted, and the log says so once it goes on.
+//! **Invariant.** Logging never blocks. Lines that do not fit are dropped, and their number is logged later.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -9,12 +9,11 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-/// Lines that wait at most.
 const LINES_MAX: usize = 4_096;
-/// How long the last ones may take at the end.
+/// Timeout for flushing the queue at exit.
 const LAST_LINES_WITHIN: Duration = Duration::from_secs(1);
 
-/// A writer that takes a line at a time; all clones are one.
+/// Each write is one line. Clones share the queue.
 #[derive(Clone)]
 pub(super) struct LogQueue {
     entries: SyncSender<Entry>,
@@ -23,7 +22,7 @@ pub(super) struct LogQueue {
 
 enum Entry {
     Line(Vec<u8>),
-    /// Everything before is written.
+    /// Acknowledged when all earlier lines are written.
     Done(SyncSender<()>),
 }
 
@@ -37,7 +36,7 @@ impl LogQueue {
         Ok(Self { entries, dropped })
     }
 
-    /// Waits a moment for what is still to be written.
+    /// Flushes the queue, with a timeout.
     pub(super) fn finish(&self) {
         let (done, written) = sync_channel(1);
         if self.entries.try_send(Entry::Done(done)).is_ok() {
@@ -59,7 +58,7 @@ impl Write for LogQueue {
     }
 }
 
-/// Until the last writer is gone.
+/// Runs until the last writer is dropped.
 fn write_out(mut log: impl Write, waiting: &Receiver<Entry>, dropped: &AtomicU64) {
     loop {
         let next = match waiting.try_recv() {
@@ -76,7 +75,7 @@ fn write_out(mut log: impl Write, waiting: &Receiver<Entry>, dropped: &AtomicU64
             next => next.ok(),
         };
         match next {
-            // There is nobody to tell that a log cannot be written.
+            // A failure to write the log cannot be reported anywhere.
             Some(Entry::Line(line)) => drop(log.write_all(&line)),
             Some(Entry::Done(done)) => drop(done.send(())),
             None => return,
@@ -101,7 +100,7 @@ mod tests {
             queue.write_all(&line).unwrap();
         }
         let dropped = queue.dropped.load(Ordering::Relaxed);
-        assert!(dropped > 0, "nobody reads");
+        assert!(dropped > 0, "lines are dropped while the log is not read");
         let counted =
             Command::new("wc").arg("-l").stdin(OwnedFd::from(reader)).stdout(Stdio::piped()).spawn();
         queue.finish();

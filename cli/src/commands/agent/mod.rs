@@ -45,8 +45,8 @@ To send them to an OpenTelemetry collector as spans, with one trace for each tak
 
 OTEL_EXPORTER_OTLP_HEADERS (for example for an API key), OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES work too.";
 
-/// What is logged unless `STEAD_LOG` says otherwise.
-/// openraft calls an unreachable peer an error, several times a second; the agent says it once.
+/// The default for `STEAD_LOG`. openraft logs an unreachable peer as an error several times a second; the
+/// agent logs it once.
 const LOG: &str = "info,openraft=off";
 
 /// Run the agent of this server
@@ -72,7 +72,7 @@ pub(super) struct AgentArgs {
     check: bool,
 }
 
-/// The help behind the arguments, with all names.
+/// The long help, with all event names.
 fn help() -> String {
     let line = |(name, meaning): &(&str, &str)| format!("\n  {name:22}{meaning}");
     HELP.to_string() + &log_events::ALL.iter().map(line).collect::<String>() + TRACES
@@ -95,7 +95,7 @@ fn serve(args: &AgentArgs) -> Result<Exit, Failure> {
     let mut config = agent_file::load(&args.config, create).map_err(Failure::Problems)?;
     config.first_start = first;
     if args.check {
-        text(&format!("{} is sound.\n", args.config.display()))?;
+        text(&format!("{} is valid.\n", args.config.display()))?;
         return Ok(Exit::Ok);
     }
     let filter = EnvFilter::try_from_env("STEAD_LOG").unwrap_or_else(|_| EnvFilter::new(LOG));
@@ -122,15 +122,15 @@ fn serve(args: &AgentArgs) -> Result<Exit, Failure> {
     }
 }
 
-/// The same process starts over, so that a mesh comes back where nobody is there to start an agent again.
+/// Re-executes this process, so that the mesh recovers even without a service manager.
 fn begin_anew(error: AgentError) -> Failure {
     let begun =
         std::env::current_exe().map(|program| Process::new(program).args(std::env::args_os().skip(1)).exec());
-    tracing::error!(?begun, "the agent cannot begin anew by itself");
+    tracing::error!(?begun, "the agent cannot restart itself: start it again");
     error.into()
 }
 
-/// A configuration that was sound at the start and is not at a reload.
+/// Logs why a reloaded configuration is invalid.
 fn complain(problems: &Vec<Problem>) {
     for problem in problems {
         tracing::error!("{problem}");

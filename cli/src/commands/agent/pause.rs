@@ -1,7 +1,8 @@
-//! How long an agent that failed waits before it ends.
+//! Exponential backoff for an agent that keeps failing.
 //!
-//! systemd starts it anew after a second, for ever, as nobody may be there to do so. What cannot work by then, such as a
-//! mistake in agent.toml, would fill the log of three weeks. So whoever fails again and again waits twice as long each time.
+//! systemd restarts the agent after one second, without limit, because the operator may be away. A lasting
+//! error, such as one in agent.toml, would fill the log for weeks. So the agent waits before it exits, twice
+//! as long after each failure.
 
 use crate::output::note;
 use std::env;
@@ -14,12 +15,12 @@ use tokio::time::timeout;
 
 /// The longest wait: systemd allows 90 s for a start.
 const MAX: Duration = Duration::from_secs(60);
-/// After this long without a failure, the next one is a new one.
+/// The backoff resets after this long without a failure.
 const OVER_AFTER: Duration = Duration::from_secs(90);
-/// Where the next wait stands, in seconds. The directory is systemd's and survives a restart.
+/// Stores the next wait in seconds, in systemd's runtime directory, which survives a restart.
 const FILE: &str = "next-wait";
 
-/// Waits, if systemd runs this process and it failed just before as well. A signal ends the wait.
+/// Waits if the agent runs under systemd and also failed recently. SIGTERM ends the wait.
 pub(super) fn before_next_start() {
     let Some(directory) = env::var_os("RUNTIME_DIRECTORY") else { return };
     let file = PathBuf::from(directory).join(FILE);
@@ -29,7 +30,7 @@ pub(super) fn before_next_start() {
         return;
     }
     if let Err(error) = sleep(wait) {
-        note(&format!("It does not wait: {error}."));
+        note(&format!("Cannot delay the agent's restart: {error}."));
     }
 }
 
@@ -39,11 +40,10 @@ fn due(file: &Path) -> Option<Duration> {
     (age < OVER_AFTER).then(|| Duration::from_secs(wait_s).min(MAX))
 }
 
-/// Until then, or until systemd wants it to end.
 #[tokio::main(flavor = "current_thread")]
 async fn sleep(wait: Duration) -> io::Result<()> {
     let mut ends = signal(SignalKind::terminate())?;
-    note(&format!("It failed before, too: the next start is in {} s.", wait.as_secs()));
+    note(&format!("The agent failed again: the next start is in {} s.", wait.as_secs()));
     let _ = timeout(wait, ends.recv()).await;
     Ok(())
 }

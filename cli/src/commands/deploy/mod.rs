@@ -1,12 +1,12 @@
-//! `stead deploy`: servers that ssh reaches become a mesh.
+//! `stead deploy`: installs a mesh on servers over ssh.
 //!
 //! ```text
-//! connect ─ look at all ─ anything in the way? stop ─▶ program and key, on all ─▶ genesis, here ─▶ files and start, on all
-//!                                                                                       └─▶ wait until the mesh is well
+//! connect ─▶ check all servers ─▶ install program, create keys ─▶ create genesis locally
+//!         ─▶ copy files, start agents ─▶ wait until healthy
 //! ```
 //!
-//! **Invariant.** Nothing is changed on any server while anything stands in the way on one. The genesis is made once, when
-//! every server has told its key; whoever runs the command again goes on with it.
+//! **Invariant.** No server is changed unless all pass the checks. The genesis is created once, when all
+//! public keys are known; a later run reuses it.
 
 mod output;
 mod server;
@@ -40,7 +40,7 @@ use stead_proto::roster::OperatorRole;
 use stead_proto::site::Site;
 use tokio::time::{Instant, sleep};
 
-/// How long a mesh may take until it is well, once all agents are started.
+/// Counted from when all agents are started.
 const WELL_WITHIN: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
@@ -62,8 +62,8 @@ pub(super) fn run(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
 
 async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     let begun_at = Instant::now();
-    let ssh =
-        Ssh::new(&args.ssh).map_err(|error| Failure::Failed(format!("no room for sockets: {error}")))?;
+    let ssh = Ssh::new(&args.ssh)
+        .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
     let (program, directory) = (Program::load(args.program.as_deref())?, directory(args)?);
     let targets = targets(args, &ssh).await?;
     let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
@@ -77,15 +77,12 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     if args.upgrade {
         let Some(begun) = &begun else {
             return Err(Failure::Usage(format!(
-                "there is no mesh in {} that could be upgraded",
+                "cannot upgrade: there is no mesh in {}",
                 directory.display()
             )));
         };
-        confirm(
-            "This program is installed on one server after the other, and the agent restarted.",
-            args.yes,
-        )
-        .await?;
+        confirm("This will install the program and restart the agent, on one server at a time.", args.yes)
+            .await?;
         let _locks = all(join_all(servers.iter().map(|server| steps::lock(&server.host))).await)?;
         upgrade::run(&mut servers, &program, begun, &directory).await?;
         let cluster = Some(begun.context.cluster.to_string());
@@ -112,7 +109,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         output.document(&done, output::render)?;
         return Ok(if well { Exit::Ok } else { Exit::Degraded });
     }
-    let question = format!("This would be done:\n  {}", todo.join("\n  "));
+    let question = format!("Planned changes:\n  {}", todo.join("\n  "));
     confirm(&question, args.yes).await?;
     let locked = join_all(servers.iter().map(|server| steps::lock(&server.host))).await;
     let _locks = all(locked)?;
@@ -127,8 +124,8 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         let known = begun.genesis.members.iter().find(|member| member.name == server.target.name);
         if known.is_some_and(|member| member.key != *key) {
             return Err(Failure::Failed(format!(
-                "{} has another key than it had when the mesh began: it was set up anew. Take the old one out \
-                 (`stead remove {}`) and admit it again (`stead admit`)",
+                "the key of {} has changed since the mesh was created, so the server was reinstalled. \
+                 Run `stead remove {}`, then add it again with `stead admit`",
                 server.target.name, server.target.name
             )));
         }
@@ -183,16 +180,16 @@ async fn look_for_tokens(site: &Site, servers: &mut [Server]) -> Result<(), Fail
     all(join_all(looked).await).map(drop)
 }
 
-/// Connects to all and looks at them; everything that failed, on whichever server, at once.
+/// Connects to all servers and surveys them. Reports the failures of all servers together.
 async fn look(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Server>, Failure> {
     let mut hosts = Vec::new();
-    // One after the other, for ssh may ask something.
+    // One at a time, because ssh may prompt.
     for target in &targets {
         let connected = Host::connect(ssh.clone(), &target.destination);
         hosts.push(progress::during(&format!("connecting to {}", target.destination), connected).await);
     }
     let mut hosts = untouched(hosts)?;
-    let surveys = progress::during("looking at the servers", join_all(hosts.iter().map(Survey::of))).await;
+    let surveys = progress::during("checking the servers", join_all(hosts.iter().map(Survey::of))).await;
     let surveys = untouched(surveys)?;
     for (host, survey) in hosts.iter_mut().zip(&surveys) {
         if survey.needs_sudo() {
@@ -211,7 +208,7 @@ async fn look(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Server>, Failu
         .collect())
 }
 
-/// What would be done, a line each; or everything that stands in the way.
+/// Returns the planned changes, one line per server, or fails with all blocking problems.
 fn judge(
     args: &DeployArgs,
     servers: &[Server],
@@ -253,14 +250,14 @@ fn missing(server: &Server, program: &Program, genesis: Option<&str>) -> Vec<&'s
     if survey.fact("program") != program.hash {
         match survey.runs_stead() {
             true => note(&format!(
-                "{}: runs another program than this one; --upgrade replaces it",
+                "{}: runs a different build of stead; --upgrade replaces it",
                 server.target.name
             )),
-            false => missing.push("put stead there"),
+            false => missing.push("install stead"),
         }
     }
     if survey.fact("key") != "yes" {
-        missing.push("make a key");
+        missing.push("create a key");
     }
     if genesis.is_none_or(|genesis| survey.fact("genesis") != genesis) {
         missing.push("configure it");
@@ -271,7 +268,7 @@ fn missing(server: &Server, program: &Program, genesis: Option<&str>) -> Vec<&'s
     missing
 }
 
-/// The program and the key of one server.
+/// Installs the program on a server and creates its key.
 async fn prepare(server: &mut Server, program: &Program) -> Result<PublicKey, RemoteError> {
     let host = &server.host;
     if !server.survey.runs_stead() {
@@ -280,7 +277,7 @@ async fn prepare(server: &mut Server, program: &Program) -> Result<PublicKey, Re
             server.changed.push("program");
         }
         let version = steps::try_program(host, PROGRAM).await?;
-        note(&format!("{}: {version} is there", server.target.name));
+        note(&format!("{}: installed {version}", server.target.name));
     }
     let key = steps::key(host).await?;
     if server.survey.fact("key") != "yes" {
@@ -289,12 +286,12 @@ async fn prepare(server: &mut Server, program: &Program) -> Result<PublicKey, Re
     key.parse().map_err(|_| RemoteError {
         destination: host.destination().into(),
         step: "read the node's key".into(),
-        why: format!("{key:?} is none"),
+        why: format!("expected a public key, got {key:?}"),
         advice: None,
     })
 }
 
-/// Makes the mesh: its genesis and the operator's key, here.
+/// Creates the genesis and the operator's key on this machine.
 fn begin(
     args: &DeployArgs,
     servers: &[Server],
@@ -304,7 +301,7 @@ fn begin(
 ) -> Result<Begun, Failure> {
     if let Some(parent) = directory.parent() {
         std::fs::create_dir_all(parent)
-            .map_err(|error| Failure::Failed(format!("cannot make {}: {error}", parent.display())))?;
+            .map_err(|error| Failure::Failed(format!("cannot create {}: {error}", parent.display())))?;
     }
     let node = |(server, key): (&Server, &PublicKey)| {
         let Target { name, role, address, .. } = &server.target;
@@ -321,10 +318,11 @@ fn begin(
         out: directory.into(),
     };
     write(&plan).map_err(|error| Failure::Failed(error.to_string()))?;
-    Begun::load(directory)?.ok_or_else(|| Failure::Failed("what was just written is gone".into()))
+    Begun::load(directory)?
+        .ok_or_else(|| Failure::Failed("the mesh's files disappeared right after they were written".into()))
 }
 
-/// The files of one server, and its agent.
+/// Copies a server's files and starts its agent.
 async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<(), RemoteError> {
     let (host, name) = (&server.host, &server.target.name);
     let own = directory.join(name.as_str()).join("agent.toml");
@@ -349,12 +347,12 @@ async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<
     }
     if steps::start(host, &hash(UNIT_TEXT.as_bytes())).await? == Change::Made {
         server.changed.push("agent");
-        note(&format!("{name}: the agent is started"));
+        note(&format!("{name}: started the agent"));
     }
     Ok(())
 }
 
-/// Waits until a majority agrees, everybody answers, and nothing is wrong.
+/// Waits until all servers answer and the mesh is healthy.
 async fn wait(way: &Way, servers: &[Server], within: Duration) -> Result<(), String> {
     let end = Instant::now() + within;
     loop {
@@ -406,12 +404,12 @@ fn deployed(
     }
 }
 
-/// All values, or everything that failed while something may have been done elsewhere.
+/// Collects the results of a step that may have changed some servers.
 fn all<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
     gather(results, "The other servers are done. Run the same command again to continue.")
 }
 
-/// All values, or everything that failed before anything was done.
+/// Collects the results of a step that precedes any change.
 fn untouched<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
     gather(results, "Nothing was changed.")
 }

@@ -9,17 +9,17 @@ use std::fmt::Write;
 /// `deploy`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Deployed {
-    /// The mesh, 64 hexadecimal digits; `null` if it has not begun.
+    /// The mesh ID, 64 hexadecimal digits; `null` if the mesh is not created yet.
     pub(super) cluster: Option<String>,
     /// The operator's context file.
     pub(super) context: String,
     /// Its servers.
     pub(super) nodes: Vec<DeployedNode>,
-    /// On how many servers there is something to be done; with `--check` only.
+    /// The number of servers that need changes; only with `--check`.
     pub(super) to_do: usize,
     /// Whether the site names a tiebreaker for two voters.
     pub(super) tiebreaker: bool,
-    /// Whether everybody answers and nothing is wrong.
+    /// Whether all servers answer and the mesh is healthy.
     pub(super) well: bool,
     /// How long it took, in milliseconds.
     pub(super) took_ms: u64,
@@ -34,19 +34,18 @@ impl Document for Deployed {
 pub(super) struct DeployedNode {
     /// The node's name.
     pub(super) name: String,
-    /// What it is there for.
+    /// `voter`, `witness` or `learner`.
     pub(super) role: String,
-    /// What ssh is given.
+    /// The ssh destination.
     pub(super) destination: String,
-    /// Where the others find it: `host:port`.
+    /// The `host:port` at which its peers reach it.
     pub(super) address: String,
     /// What this run changed there: `program`, `key`, `configuration`, `agent`.
     pub(super) changed: Vec<String>,
-    /// Tokens that the site needs there, and that are not there yet.
+    /// Token files that the server needs and does not have yet.
     pub(super) missing: Vec<String>,
 }
 
-/// `stead deploy`.
 pub(super) fn render(deployed: &Deployed) -> String {
     let nodes = deployed.nodes.len();
     if deployed.to_do > 0 {

@@ -1,4 +1,4 @@
-//! What `deploy` and its upgrade know of a server, and how they reach the mesh.
+//! The per-server state and the mesh connection that deployment and upgrade share.
 
 use crate::ask::Way;
 use crate::context::Context;
@@ -9,13 +9,12 @@ use std::path::Path;
 use std::sync::Arc;
 use stead_deploy::servers::{Host, Survey};
 
-/// A server at work.
 pub(crate) struct Server {
     pub(crate) target: Target,
     pub(crate) host: Host,
     pub(crate) survey: Survey,
     pub(crate) changed: Vec<&'static str>,
-    /// Tokens that the site needs and that are not there.
+    /// Token files that the server needs and does not have yet.
     pub(crate) missing: Vec<String>,
 }
 

@@ -1,7 +1,7 @@
-//! `stead deploy --upgrade`: another program on every server, one after the other.
+//! `stead deploy --upgrade`: a rolling upgrade.
 //!
-//! **Invariant.** One server at a time, who holds an endpoint last and only after he gave it away. The next one is touched when
-//! this one is well again; one that is not goes back to the program before, and there it ends.
+//! **Invariant.** One server at a time; holders come last, and are drained first. The upgrade continues only
+//! when that server is healthy again. Otherwise the server is rolled back and the upgrade stops.
 
 use super::server::{Server, context};
 use crate::agreement::{Agreement, Answers};
@@ -23,19 +23,17 @@ use stead_proto::id::NodeId;
 use stead_proto::order::Act;
 use tokio::time::{Instant, sleep};
 
-/// How long a server may take until it is well with another program.
+/// How long a server may take to become healthy after its restart.
 const WELL_WITHIN: Duration = Duration::from_secs(30);
-/// How long it has to stay so.
+/// How long it must then stay healthy.
 const STAYS_WELL: Duration = Duration::from_secs(2);
-/// An agent that ended so often with the new program will not get well.
+/// After this many restarts, the upgrade of a server has failed.
 const RESTARTS_MAX: u64 = 3;
-/// How long giving an endpoint away may take.
 const GIVEN_WITHIN: Duration = Duration::from_secs(20);
 const ORDER_WITHIN: Duration = Duration::from_secs(10);
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Rolls the program out.
 pub(crate) async fn run(
     servers: &mut [Server],
     program: &Program,
@@ -53,7 +51,7 @@ pub(crate) async fn run(
     }
     if let Some(packaged) = left.iter().find(|server| server.survey.fact("program").is_empty()) {
         return Err(Failure::Failed(format!(
-            "{} has its program from a package: upgrade that there (`apt install ./stead.deb`)",
+            "stead on {} was installed from a package. Upgrade it there with `apt install ./stead.deb`",
             packaged.target.name
         )));
     }
@@ -74,12 +72,11 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// One server.
 async fn one(server: &mut Server, program: &Program, way: &Way, answers: &Answers) -> Result<(), Failure> {
     let name = server.target.name.clone();
     let agreement = Agreement::of(answers);
-    let node = id(&agreement, server)
-        .ok_or_else(|| Failure::Failed(format!("{name} is not in the roster any more")))?;
+    let node =
+        id(&agreement, server).ok_or_else(|| Failure::Failed(format!("{name} is no longer in the mesh")))?;
     let holds = !holds_nothing(&agreement, node);
     if holds {
         note(&format!(
@@ -137,7 +134,8 @@ async fn drain(way: &Way, node: NodeId, drained: bool) -> Result<(), Failure> {
     ordered.map(drop).map_err(|error| Failure::Failed(error.to_string()))
 }
 
-/// Whether a server comes to agree with the others, and stays so for a while. One that ends again and again does not.
+/// Waits until a server is healthy and agrees with the majority for [`STAYS_WELL`]. Gives up early on a crash
+/// loop.
 async fn is_well(way: &Way, node: NodeId, server: &Server) -> bool {
     let (end, mut since) = (Instant::now() + WELL_WITHIN, None);
     let agrees = |agreement: &Agreement<'_>| {
@@ -162,7 +160,7 @@ async fn is_well(way: &Way, node: NodeId, server: &Server) -> bool {
         }
         false
     };
-    progress::during(&format!("waiting until {} is well", server.target.name), look).await
+    progress::during(&format!("waiting until {} is healthy", server.target.name), look).await
 }
 
 async fn until(way: &Way, within: Duration, holds: impl Fn(&Agreement<'_>) -> bool) -> bool {

@@ -1,6 +1,7 @@
-//! `stead incidents ID --evidence` and `stead incidents --verify`: what a node was cut off for, checked by a second path.
+//! `stead incidents ID --evidence` and `--verify`: the evidence for an isolation, checked by an independent
+//! verifier.
 //!
-//! **Invariant.** Nothing is shown that was not verified, whether it comes from a mesh or from a file.
+//! **Invariant.** Only verified evidence is shown, whether it comes from a mesh or from a file.
 
 use crate::agreement::Agreement;
 use crate::bundle::verify::{Verdict, verify as verify_bundle};
@@ -21,24 +22,25 @@ use stead_proto::id::NodeId;
 use stead_proto::incident::Matter;
 use stead_proto::state::{Authority, State};
 
-/// `evidence`: what speaks against a node that was cut off, verified by another path than the nodes took.
+/// `evidence`: the verified evidence against an isolated node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Evidence {
-    /// The mesh, 64 hexadecimal digits.
+    /// The mesh ID, 64 hexadecimal digits.
     cluster: String,
-    /// Who was cut off.
+    /// The isolated node.
     node: String,
-    /// How many witnesses it takes.
+    /// The number of accusers needed.
     needed: usize,
-    /// Who testified.
+    /// The accusers.
     witnesses: Vec<Witness>,
-    /// What the node's own reports said, a sentence each.
+    /// The isolated node's own reports, one sentence each.
     reports: Vec<String>,
-    /// Reports that testimonies name and that no node had any more, or the file does not hold.
+    /// The number of reports that accusations refer to, but that are missing from the nodes or the file.
     missing: usize,
-    /// Whose keys the genesis does not name: they were admitted later, and are known from the roster alone.
+    /// Nodes that were admitted after the genesis, so their keys are known only from the roster.
     unanchored: Vec<String>,
-    /// Who judges by the genesis and not by this roster: unless an operator took their vote, it takes more witnesses.
+    /// Nodes that may accuse according to the genesis, but not this roster. Unless an operator removed their
+    /// vote, more accusers are needed.
     absent: Vec<String>,
     /// The file that was written, if one was.
     exported: Option<String>,
@@ -48,12 +50,12 @@ impl Document for Evidence {
     const KIND: &'static str = "evidence";
 }
 
-/// One who testified.
+/// A node that signed an accusation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Witness {
-    /// Who.
+    /// The node's name.
     node: String,
-    /// What he found.
+    /// Its evidence.
     grounds: Vec<String>,
 }
 
@@ -68,7 +70,7 @@ pub(super) async fn show(session: &Session, id: u64, export: Option<&Path>) -> R
     let bundle = Bundle::of(state, &genesis, node, &evidence)
         .ok_or_else(|| Failure::Failed(format!("incident {id} has no signed accusations")))?;
     let text = serde_json::to_vec_pretty(&bundle)
-        .map_err(|error| Failure::Failed(format!("the evidence cannot be written: {error}")))?;
+        .map_err(|error| Failure::Failed(format!("cannot encode the evidence: {error}")))?;
     let verdict = verify_bundle(&text, Some(&genesis)).map_err(|why| {
         Failure::Failed(format!("the evidence is invalid: {why}. Do not trust the server that sent it"))
     })?;
@@ -83,12 +85,12 @@ pub(super) async fn show(session: &Session, id: u64, export: Option<&Path>) -> R
 pub(super) fn verify(output: &Output, file: &Path, genesis: Option<&Path>) -> Result<Exit, Failure> {
     let own = genesis.map(read).transpose()?;
     let verdict = verify_bundle(&read(file)?, own.as_deref())
-        .map_err(|why| Failure::Failed(format!("{} does not hold: {why}", file.display())))?;
+        .map_err(|why| Failure::Failed(format!("the evidence in {} is invalid: {why}", file.display())))?;
     output.document(&view(verdict, None), |shown| render(shown, output.paint))?;
     Ok(Exit::Ok)
 }
 
-/// Whom an incident is about, if its peers cut him off.
+/// The node that an incident is about. Fails unless its peers isolated it.
 fn subject(state: &State, id: u64) -> Result<NodeId, Failure> {
     let incident = state
         .incidents
@@ -111,7 +113,7 @@ fn subject(state: &State, id: u64) -> Result<NodeId, Failure> {
     }
 }
 
-/// No more than a bundle can have.
+/// Reads at most one byte more than the size limit of a bundle.
 fn read(file: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let limit = u64::try_from(BYTES_MAX).unwrap_or(u64::MAX).saturating_add(1);
@@ -139,7 +141,6 @@ fn view(verdict: Verdict, exported: Option<&Path>) -> Evidence {
     }
 }
 
-/// `stead incidents ID --evidence` and `--verify`.
 fn render(evidence: &Evidence, paint: Paint) -> String {
     let Evidence { node, needed, witnesses, reports, missing, unanchored, absent, cluster, exported } =
         evidence;

@@ -28,7 +28,7 @@ Examples:
 pub(super) struct IncidentsArgs {
     /// The number of an incident, to show it in detail
     id: Option<u64>,
-    /// Only incidents that are not over
+    /// List only open incidents
     #[arg(long, conflicts_with = "id")]
     open: bool,
     /// Show the evidence against an isolated server

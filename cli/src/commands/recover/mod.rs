@@ -1,7 +1,7 @@
-//! `stead recover`: lets what is left of a mesh go on without its majority.
+//! `stead recover`: restores a mesh that has lost its majority.
 //!
-//! **Invariant.** Nothing is signed before the operator has seen what is lost and what he has to see to. The order goes to the
-//! heir alone; whoever else has to know hears it from there, once it is carried out.
+//! **Invariant.** Nothing is signed before the operator has seen what is lost and what to switch off. The
+//! command goes only to the recovery node, which informs the other nodes after applying it.
 
 mod output;
 mod proposal;
@@ -22,22 +22,22 @@ use stead_proto::order::{Act, Order};
 use stead_proto::recovery::Remains;
 use stead_proto::sign::Signed;
 
-/// How long one survivor may take to look through its log.
+/// How long a surviving node may take to read its log.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
-/// How long it may take until the site is back: the longest lease has to run out first.
+/// Timeout until the site is served again. The longest lease must expire first.
 const SERVED_WITHIN: Duration = Duration::from_secs(20);
 
-/// Restore the mesh after most voters are lost for good
+/// Restore the mesh after most voters are lost permanently
 ///
-/// Needs the role admin.
+/// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Use this only if more than half of the voters are lost for good, for example deleted. The remaining servers then cannot agree on
+Use this only if more than half of the voters are lost permanently, for example deleted. The remaining servers then cannot agree on
 anything, and the site is not served. If enough voters can still come back, start them instead: then no data is lost.
 
 It first shows what data each remaining server has, which servers are given up (all that do not answer), and what could be lost, and
-asks. The server with the newest data continues, and the others copy from it. The mesh refuses the servers that were given up. Switch
-them off for good first: if several of them come back and cannot reach the others, they may serve the site a second time.
+asks for confirmation. The server with the newest data continues, and the others copy from it. The mesh refuses the servers that were given up. Switch
+them off permanently first: if several of them come back and cannot reach the others, they may serve the site a second time.
 
 Examples:
   stead recover --check        # change nothing
@@ -47,7 +47,7 @@ pub(super) struct RecoverArgs {
     /// Show what is left and what would be lost, and change nothing
     #[arg(long, conflicts_with = "yes")]
     check: bool,
-    /// Do not ask for confirmation: the lost servers are switched off for good
+    /// Do not ask for confirmation: the lost servers are switched off permanently
     #[arg(long)]
     yes: bool,
 }
@@ -64,7 +64,11 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
     let orderer = session.orderer()?;
     let heir = recovery.heir;
     crate::output::note(&output::render(&shown, session.output.paint));
-    confirm(&format!("The mesh continues with {}, without the others.", shown.heir), yes).await?;
+    confirm(
+        &format!("The mesh will continue with the data of {}, without the lost servers.", shown.heir),
+        yes,
+    )
+    .await?;
     let signed = orderer.sign(Act::Recover(Box::new(recovery)), &answers, now_unix_ms()).map_err(failure)?;
     tell(session, heir, &signed, &answers).await?;
     let is_done = |agreement: &Agreement<'_>| {
@@ -74,9 +78,9 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
     let what = format!("waiting until the mesh works again on {}", shown.heir);
     if !until_within(session, session.settle_within(), &what, is_done).await {
         return Err(Failure::Unknown(format!(
-            "{} has the order, and does not show yet that it goes on: if nobody starts its agent again by itself, do so there, \
-             and look at `stead status`. Should the others come back before it did: any other order of yours makes this one void, \
-             which could end them otherwise",
+            "the recovery command was sent to {}, but the mesh does not work yet. If that agent has not \
+             restarted, start it, then check `stead status`. If the lost servers come back first, make \
+             any other change to cancel the recovery: otherwise it could still stop their agents",
             shown.heir
         )));
     }
@@ -98,7 +102,8 @@ fn is_served(agreement: &Agreement<'_>) -> bool {
     endpoints.map(|name| agreement.holding(name)).all(|holding| !holding.serving.is_empty())
 }
 
-/// What everybody who answers has. One that cannot tell may have what the others lack: then nothing goes on.
+/// Fetches the log summary of every node that answers. Fails if one is missing, because that node may have
+/// the newest entries.
 async fn remains(session: &Session, answers: &Answers) -> Result<Vec<Remains>, Failure> {
     let mut all = Vec::new();
     for (node, heard) in answers.iter().filter(|(_, heard)| heard.answer.is_ok()) {
@@ -111,7 +116,7 @@ async fn remains(session: &Session, answers: &Answers) -> Result<Vec<Remains>, F
                     heard.name
                 )));
             }
-            Err(why) => return Err(Failure::Failed(format!("{} was asked for its log: {why}", heard.name))),
+            Err(why) => return Err(Failure::Failed(format!("cannot read the log of {}: {why}", heard.name))),
         }
     }
     Ok(all)
@@ -126,7 +131,8 @@ async fn tell(
     match ask(session, heir, &Request::Recover(signed.clone()), answers).await {
         Ok(Answer::Refused(refusal)) => Err(Failure::Failed(format!("refused: {refusal}"))),
         Ok(Answer::Unavailable { why, .. }) => Err(Failure::Failed(why)),
-        // It ends as soon as it has the order, maybe before its answer is here: what it does next shows.
+        // The agent restarts on this command, possibly before its answer arrives. The caller checks the
+        // result.
         Ok(_) | Err(_) => Ok(()),
     }
 }

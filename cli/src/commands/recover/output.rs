@@ -6,20 +6,20 @@ use crate::words::{list, span};
 use serde::Serialize;
 use std::fmt::Write;
 
-/// `recovery`: who goes on without most of the voters, and what that costs.
+/// `recovery`: the nodes that remain, and the possible data loss.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Recovery {
-    /// Who goes on: its log is the one that counts.
+    /// The recovery node: the mesh continues with its log.
     pub(super) heir: String,
-    /// Those who answer, the heir among them.
+    /// The nodes that answer, including the recovery node.
     pub(super) survivors: Vec<Survivor>,
-    /// Those who do not, and are given up.
+    /// The nodes that do not answer, and are removed.
     pub(super) lost: Vec<LostNode>,
-    /// How many log entries count from now on although nobody here knows whether they were committed.
+    /// The number of log entries that are kept although no survivor knows whether they were committed.
     pub(super) kept_unconfirmed: usize,
-    /// What cannot be excluded, a sentence each.
+    /// Possible losses, one sentence each.
     pub(super) risks: Vec<String>,
-    /// Whether it is done: `false` if it was only looked at.
+    /// Whether the recovery was carried out; `false` with `--check`.
     pub(super) done: bool,
     /// Whether every endpoint is served again; `null` if nothing was done.
     pub(super) served: Option<bool>,
@@ -29,41 +29,40 @@ impl Document for Recovery {
     const KIND: &'static str = "recovery";
 }
 
-/// One who answers.
+/// A node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Survivor {
-    /// Which node.
+    /// The node's name.
     pub(super) node: String,
-    /// The last entry of its log, and of which term it is.
+    /// The index of its last log entry.
     pub(super) last_index: u64,
     /// The term of that entry.
     pub(super) last_term: u64,
     /// The last command that it knows to be committed.
     pub(super) committed: u64,
-    /// The digest of its state after all that it holds, 64 hexadecimal digits.
+    /// The digest of its state after applying its whole log, 64 hexadecimal digits.
     pub(super) digest: String,
-    /// How long ago it last heard from enough voters to decide anything; `null` if it did not since its start.
+    /// The time since its last contact with a quorum; `null` if it had none since its start.
     pub(super) quorum_ms_ago: Option<u64>,
-    /// How many of its entries the heir has not: they are dropped.
+    /// The number of its entries that are dropped because the recovery node lacks them.
     pub(super) dropped: usize,
 }
 
-/// One who does not.
+/// A node that does not answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct LostNode {
-    /// Which node.
+    /// The node's name.
     pub(super) node: String,
     /// Its role in the roster.
     pub(super) role: &'static str,
-    /// Where it was, so that it can be switched off for good.
+    /// Its addresses, so that the operator can switch it off.
     pub(super) addresses: Vec<String>,
     /// How long ago a survivor heard from it; `null` if none did since its start.
     pub(super) heard_ms_ago: Option<u64>,
-    /// The last log entry that it told of; `null` if nobody remembers.
+    /// The last log index that it reported; `null` if unknown.
     pub(super) last_index: Option<u64>,
 }
 
-/// Before it is done, and afterwards.
 pub(super) fn render(recovery: &Recovery, paint: Paint) -> String {
     if recovery.done {
         return render_done(recovery);
@@ -106,11 +105,11 @@ pub(super) fn render(recovery: &Recovery, paint: Paint) -> String {
     text
 }
 
-/// What nobody but the operator can prevent.
+/// Warns of split brain, which only the operator can prevent.
 fn warning(recovery: &Recovery) -> String {
     let names: Vec<&str> = recovery.lost.iter().map(|lost| lost.node.as_str()).collect();
     format!(
-        "\nMAKE SURE THAT {} {} OFF FOR GOOD: deleted, or powered off at the provider. If several of them come back and cannot \
+        "\nMAKE SURE THAT {} {} OFF PERMANENTLY: deleted, or powered off at the provider. If several of them come back and cannot \
          reach the others, they may serve the site a second time. If they reach one of the others, they stop.\n",
         list(&names),
         if names.len() == 1 { "IS" } else { "ARE" }
@@ -127,7 +126,7 @@ fn render_done(recovery: &Recovery) -> String {
     }
     text.push_str(
         "It has few servers now. Add new ones with `stead admit NAME=ADDRESS --out DIR`. You can use the old names again; the old \
-         keys are refused for ever.\n",
+         keys are refused permanently.\n",
     );
     text
 }

@@ -1,4 +1,4 @@
-//! What is left of a mesh that lost its majority, who of it goes on, and what cannot be excluded. Pure.
+//! Chooses the recovery node among the survivors, and lists the possible losses. Pure.
 
 use super::output::{LostNode, Recovery, Survivor};
 use crate::agreement::Answers;
@@ -11,18 +11,18 @@ use stead_proto::recovery::{self, Remains, heir_of};
 use stead_proto::roster::Member;
 use stead_proto::state::State;
 
-/// What an admin would sign, and what he has to know before.
+/// The command to sign, and the summary that the admin sees first.
 pub(super) struct Proposal {
     pub(super) recovery: recovery::Recovery,
     pub(super) shown: Recovery,
 }
 
-/// Refuses while most voters answer: then nothing is lost that they could not decide by themselves.
+/// Fails if a majority of the voters answers, or no node does.
 pub(super) fn check_is_needed(answers: &Answers) -> Result<(), Failure> {
     let Some(state) = newest(answers) else {
         return Err(Failure::NoQuorum(
-            "nobody answers, so there is nobody to go on with: start the agent on a server that still has its disk, and look \
-             at `stead status`"
+            "cannot recover: no server answers. Start the agent on a server that still has its data, \
+             then check `stead status`"
                 .into(),
         ));
     };
@@ -30,19 +30,18 @@ pub(super) fn check_is_needed(answers: &Answers) -> Result<(), Failure> {
     let (answering, voters) = (state.config.voters.iter().filter(there).count(), state.config.voters.len());
     if 2 * answering > voters {
         return Err(Failure::Usage(format!(
-            "{answering} of {voters} voters answer, and they decide everything by themselves: nothing has to be recovered. \
-             `stead status` says how the mesh is, `stead remove NODE` takes out a server that is gone for good"
+            "{answering} of {voters} voters answer, which is a majority: no recovery is needed. `stead \
+             status` shows the health of the mesh, and `stead remove NODE` removes a lost server"
         )));
     }
     Ok(())
 }
 
-/// Lays together what the survivors have.
 pub(super) fn proposal(answers: &Answers, remains: &[Remains]) -> Result<Proposal, Failure> {
-    let state = newest(answers).ok_or_else(|| Failure::NoQuorum("nobody answers".into()))?;
+    let state = newest(answers).ok_or_else(|| Failure::NoQuorum("no server answers".into()))?;
     let heir = heir_of(state, remains).ok_or_else(|| {
         Failure::Failed(
-            "nobody who answers can go on alone: those who were cut off or are on probation cannot".into(),
+            "cannot recover: each server that answers is isolated, on probation, or lacks log entries".into(),
         )
     })?;
     let survives = |node: NodeId| remains.iter().any(|one| one.node == node);
@@ -94,7 +93,7 @@ fn survivor(answers: &Answers, state: &State, one: &Remains, heir: &Remains) -> 
     }
 }
 
-/// When so many voters were heard for the last time as are a majority together with this one.
+/// The time since this node last had contact with a majority of the voters, counting itself.
 fn quorum_ms_ago(status: &Status, state: &State) -> Option<u64> {
     let voters: &BTreeSet<NodeId> = &state.config.voters;
     let others = status.peers.iter().filter(|peer| voters.contains(&peer.node));
@@ -123,28 +122,25 @@ fn risks(heir: &Remains, survivors: &[Survivor], lost: &[LostNode]) -> Vec<Strin
         let beyond = node.last_index.unwrap_or_default().saturating_sub(heir.last.1);
         if beyond > 0 {
             risks.push(format!(
-                "{} told of {beyond} log entries that nobody here has: what was ordered in them is lost",
+                "{} reported {beyond} log entries that no remaining server has: those changes are lost",
                 node.node
             ));
         }
     }
     for one in survivors.iter().filter(|one| one.dropped > 0) {
         risks.push(format!(
-            "{} has {} entries that the one who goes on has not, and nobody knows whether they were committed: they are \
-             dropped",
+            "{} has {} log entries that the continuing server lacks: they are dropped, although they may \
+             have been committed",
             one.node, one.dropped
         ));
     }
     let since = survivors.iter().filter_map(|one| one.quorum_ms_ago).min();
     let since = since.map_or_else(
-        || "since those who are left were started".into(),
+        || "since the remaining servers started".into(),
         |ms| format!("in the last {}", span(ms)),
     );
     let names: Vec<&str> = lost.iter().map(|node| node.node.as_str()).collect();
-    risks.push(format!(
-        "what {} decided {since}, if still running, cannot be known here, and is lost",
-        list(&names)
-    ));
+    risks.push(format!("if {} kept running, any changes made there {since} are lost", list(&names)));
     risks
 }
 
@@ -176,7 +172,7 @@ mod tests {
         assert_eq!((recovery.heir, recovery.last, recovery.term), (NodeId(1), (5, 121), 6));
         assert_eq!((recovery.lost, recovery.digest), ([NodeId(2), NodeId(3)].into(), [2; 32]));
         assert_eq!((shown.kept_unconfirmed, shown.survivors[0].committed), (1, 120));
-        assert!(shown.risks[0].contains("b told of 3 log entries"), "{:?}", shown.risks);
+        assert!(shown.risks[0].contains("b reported 3 log entries"), "{:?}", shown.risks);
         assert!(shown.risks[1].contains("in the last 43 s"), "{:?}", shown.risks);
     }
 }

@@ -1,7 +1,7 @@
-//! `stead remove` and `stead role`: who belongs to the mesh, and who votes in it.
+//! `stead remove`: drains a node, removes its vote, and deletes it from the roster.
 //!
-//! **Invariant.** Nothing is ordered that would leave the mesh unable to decide, as far as the answers tell; and each
-//! step looks first whether it is done, so that the command can be interrupted anywhere and run again.
+//! **Invariant.** Nothing is submitted if the answers show that the mesh would lose its quorum. Every step is
+//! idempotent, so the command can be interrupted and run again.
 
 mod wipe;
 
@@ -21,13 +21,13 @@ use stead_proto::roster::{Member, Role, Standing};
 use stead_proto::state::State;
 use wipe::Server;
 
-/// Remove a server from the mesh for good
+/// Remove a server from the mesh permanently
 ///
-/// Needs the role admin.
+/// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 It moves the server's endpoints away, takes its vote, and removes it. If it is interrupted, run it again. Afterwards the name is
-free, and the server's key is refused for ever. --wipe also deletes the agent, its key and its data on that server by ssh, but not
+free, and the server's key is refused permanently. --wipe also deletes the agent, its key and its data on that server by ssh, but not
 the files and programs of your site.
 
 Examples:
@@ -66,7 +66,7 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs) -> Result<Exit, Fa
                 check_vote_can_go(&agreement, state, member)?;
                 (Some(member.clone()), question(state, member))
             }
-            None if server.is_some() => (None, format!("{node} has left the mesh.")),
+            None if server.is_some() => (None, format!("{node} is no longer in the mesh.")),
             None => return Err(no_such_node(state, node)),
         }
     };
@@ -90,7 +90,6 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs) -> Result<Exit, Fa
     }
 }
 
-/// Removes a node, step by step.
 async fn take_out(session: &Session, member: &Member, answers: &Answers) -> Result<Done, Failure> {
     let (node, id) = (&member.name, member.id);
     if member.standing == Standing::Active && member.role.serves() {
@@ -128,7 +127,7 @@ fn question(state: &State, member: &Member) -> String {
     let votes = state.config.voters.contains(&member.id);
     let left = state.config.voters.len() - usize::from(votes);
     let mut text =
-        format!("{} ({}, a {}) leaves the mesh for good", member.name, member.id, member.role.as_str());
+        format!("{} ({}, a {}) will be removed permanently", member.name, member.id, member.role.as_str());
     if votes {
         text.push_str(&format!(
             ", and {left} voter{} {}",
@@ -136,18 +135,18 @@ fn question(state: &State, member: &Member) -> String {
             if left == 1 { "stays" } else { "stay" }
         ));
         if left < 3 {
-            text.push_str(", of whom none may be lost");
+            text.push_str(", so the mesh cannot tolerate another failure");
         }
     }
-    text.push_str(". To come back it needs a new key.");
+    text.push_str(". The server can return only with a new key.");
     text
 }
 
 /// Waits until a drained node holds nothing.
 async fn give_away(session: &Session, node: &Name, id: NodeId) -> Result<(), Failure> {
     let free = |agreement: &Agreement<'_>| {
-        // Silent may be busy: then the voters' promises tell, which run out if it is dead. In two-voter mode it needs
-        // none.
+        // A silent node may only be busy, so rely on the voters' promises, which expire if it is dead. In
+        // two-voter mode it may hold an endpoint without any promise.
         let alone = agreement.state().is_some_and(|state| state.config.may_hold_alone(id));
         let may_hold_unseen = alone && agreement.status_of(id).is_none();
         agreement.quorum && !may_hold_unseen && holds_nothing(agreement, id)
@@ -174,7 +173,8 @@ mod tests {
         let state = agreement.state().unwrap();
         let text = question(state, &state.members[&NodeId(2)]);
         assert!(
-            text.contains("2 voters stay, of whom none may be lost") && text.contains("new key"),
+            text.contains("2 voters stay, so the mesh cannot tolerate another failure")
+                && text.contains("new key"),
             "{text}"
         );
     }

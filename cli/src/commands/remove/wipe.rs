@@ -1,7 +1,7 @@
-//! `stead remove NODE --wipe`: what `stead deploy` has put onto a server comes off it, once its node has left the mesh.
+//! `stead remove NODE --wipe`: deletes what `stead deploy` installed, after the node is removed.
 //!
-//! **Invariant.** A server is known by its node's key, and nothing is deleted where that is not the key of the node meant, or
-//! belongs to a node that is still in the mesh. The key goes last: an interrupted wipe can be run again, and finds it.
+//! **Invariant.** The server is identified by its node key. Nothing is deleted if that key belongs to another
+//! node or to a current member. The key is deleted last, so an interrupted wipe can be run again.
 
 use super::RemoveArgs;
 use crate::exit::{Exit, Failure};
@@ -15,12 +15,12 @@ use stead_proto::id::{Name, PublicKey};
 use stead_proto::roster::Member;
 use stead_proto::state::State;
 
-/// `remove --wipe`: nothing of stead is left on a server.
+/// `remove --wipe`: stead was deleted from a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Wiped {
-    /// The node that it was.
+    /// The removed node's name.
     node: String,
-    /// What ssh was given to reach it.
+    /// The ssh destination.
     destination: String,
 }
 
@@ -31,18 +31,21 @@ impl Document for Wiped {
 /// A server that is to be wiped.
 pub(super) struct Server {
     host: Host,
-    /// That of the node that it was, or none if it is wiped already.
+    /// `None` if the server is already wiped.
     key: Option<PublicKey>,
     _lock: Lock,
 }
 
 impl Server {
-    /// Connects to the server that the arguments name, if they name one, and reads which node it is.
+    /// With `--wipe`, connects to the server and reads its public key.
     pub(super) async fn reach(args: &RemoveArgs) -> Result<Option<Self>, Failure> {
         let Some(destination) = &args.wipe else { return Ok(None) };
         let destination = if destination.is_empty() { args.node.as_str() } else { destination };
-        let ssh = Ssh::new(&args.ssh)
-            .map_err(|error| Failure::Failed(format!("no room for sockets: {error}; nothing was changed")))?;
+        let ssh = Ssh::new(&args.ssh).map_err(|error| {
+            Failure::Failed(format!(
+                "cannot create a directory for ssh sockets: {error}. Nothing was changed."
+            ))
+        })?;
         let reached = async {
             let mut host = Host::connect(ssh, destination).await?;
             if Survey::of(&host).await?.needs_sudo() {
@@ -58,20 +61,19 @@ impl Server {
         })
     }
 
-    /// What it is asked for, as an addition to a question.
+    /// A sentence for the confirmation prompt.
     pub(super) fn question(&self) -> String {
         format!(
-            "The agent on {}, its unit, its key, its configuration and its store are deleted.",
+            "The agent on {} will be deleted, with its systemd unit, key, configuration and data.",
             self.host.destination()
         )
     }
 
-    /// Refuses a server that is not the one meant.
+    /// Fails if the server is not the node to remove.
     pub(super) fn check(&self, state: &State, node: &Name, member: Option<&Member>) -> Result<(), Failure> {
         check(state, node, member, self.key, self.host.destination())
     }
 
-    /// Deletes what is there.
     pub(super) async fn wipe(self, node: &Name, output: &Output) -> Result<Exit, Failure> {
         let destination = self.host.destination().to_string();
         let wiped = progress::during(&format!("wiping {destination}"), steps::wipe(&self.host)).await;
@@ -103,7 +105,6 @@ fn check(
     }
 }
 
-/// `remove --wipe`.
 fn render(wiped: &Wiped) -> String {
     format!("Deleted stead, its key and its data on {} ({}).\n", wiped.destination, wiped.node)
 }

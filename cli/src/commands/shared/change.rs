@@ -16,15 +16,15 @@ use tokio::time::{Instant, sleep, timeout};
 
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Asks on a terminal; without one, only `--yes` will do.
+/// Prompts on a terminal; without one, requires `--yes`.
 pub(crate) async fn confirm(question: &str, yes: bool) -> Result<(), Failure> {
     if yes {
         return Ok(());
     }
     if !std::io::stdin().is_terminal() {
-        return Err(Failure::Usage(format!("{question} Nobody can be asked here: add --yes")));
+        return Err(Failure::Usage(format!("{question} There is no terminal to confirm this: add --yes")));
     }
-    let prompt = format!("{question}\nGo on? [y/N] ");
+    let prompt = format!("{question}\nContinue? [y/N] ");
     let answer = tokio::task::spawn_blocking(move || {
         let mut line = String::new();
         let asked = std::io::stderr()
@@ -38,7 +38,7 @@ pub(crate) async fn confirm(question: &str, yes: bool) -> Result<(), Failure> {
     }
 }
 
-/// Whether a node serves nothing, as itself and the voters' promises have it.
+/// Whether a node serves nothing, according to both its own status and the voters' promises.
 pub(crate) fn holds_nothing(agreement: &Agreement<'_>, node: NodeId) -> bool {
     let endpoints = agreement.state().into_iter().flat_map(|state| state.site.endpoints.keys());
     endpoints
@@ -46,7 +46,7 @@ pub(crate) fn holds_nothing(agreement: &Agreement<'_>, node: NodeId) -> bool {
         .all(|h| h.holder != Some(node) && !h.serving.contains(&node))
 }
 
-/// Submits an order; says what was done in `text`.
+/// Submits an operator command. `text` describes the result to the operator.
 pub(crate) async fn order(
     session: &Session,
     act: Act,
@@ -57,7 +57,7 @@ pub(crate) async fn order(
     Ok(done(&act, text, committed))
 }
 
-/// A committed order, with the time that it took.
+/// A committed command and its latency.
 pub(crate) struct Timed {
     committed: Committed,
     took: Duration,
@@ -101,12 +101,12 @@ pub(crate) fn finish(session: &Session, done: &Done) -> Result<Exit, Failure> {
     Ok(if done.carried_out == Some(false) { Exit::Degraded } else { Exit::Ok })
 }
 
-/// Asks again and again until it is so, or time is up.
+/// [`until_within`] with the timeout for changes.
 pub(crate) async fn until(session: &Session, what: &str, is_so: impl Fn(&Agreement<'_>) -> bool) -> bool {
     until_within(session, session.order_within(), what, is_so).await
 }
 
-/// The same with a time of its own.
+/// Polls all nodes until the condition holds. Returns `false` on timeout.
 pub(crate) async fn until_within(
     session: &Session,
     within: Duration,

@@ -3,21 +3,19 @@
 use crate::exit::Failure;
 use stead_proto::id::Name;
 
-/// The failure for an endpoint that is not in the site.
 pub(crate) fn no_such_endpoint(state: &stead_proto::state::State, endpoint: &Name) -> Failure {
     let known: Vec<&str> = state.site.endpoints.keys().map(Name::as_str).collect();
     Failure::Usage(unknown("endpoint", endpoint.as_str(), &known))
 }
 
-/// The failure for a node that is not in the roster.
 pub(crate) fn no_such_node(state: &stead_proto::state::State, node: &Name) -> Failure {
     let known: Vec<&str> = state.members.values().map(|member| member.name.as_str()).collect();
-    Failure::Usage(unknown("node", node.as_str(), &known))
+    Failure::Usage(unknown("server", node.as_str(), &known))
 }
 
 pub(crate) fn unknown(kind: &str, name: &str, known: &[&str]) -> String {
     if known.is_empty() {
-        return format!("there is no {kind} {name}, and no other");
+        return format!("there is no {kind} {name}: the mesh has no {kind}s");
     }
     match crate::document::nearest(name, &known.iter().copied().collect()) {
         Some(near) => format!("there is no {kind} {name}; did you mean {near}?"),

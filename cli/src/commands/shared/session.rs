@@ -1,4 +1,5 @@
-//! What every command that speaks to a mesh has: a way to it, a deadline, an output.
+//! The global flags, and the session of a command that contacts a mesh: connection, timeouts, output,
+//! signals.
 
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
@@ -17,17 +18,16 @@ use stead_proto::id::NodeId;
 use stead_proto::state::State;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Over the flags that every command takes, below its own.
+/// The help heading of the global flags.
 const EVERYWHERE: &str = "Options of every command";
 
-/// How long everybody may take to answer.
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
-/// How long the others may take to apply what one voter has applied; one that lies about it costs no more.
+/// How long to wait for the majority to catch up with the most advanced voter. Also bounds the delay from a
+/// lying voter.
 const CATCH_UP_WITHIN: Duration = Duration::from_millis(1_000);
 const CATCH_UP_EVERY: Duration = Duration::from_millis(30);
-/// How long voters may take to change.
+/// Timeout for a change of voters.
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);
-/// How long an order may take.
 const ORDER_WITHIN: Duration = Duration::from_secs(10);
 
 /// Flags that every command takes.
@@ -57,14 +57,13 @@ pub(crate) struct Session {
     context_file: Option<PathBuf>,
     timeout: Option<Duration>,
     under_way: AtomicBool,
-    /// Set once an order was committed.
+    /// Set once an operator command is committed.
     changed: AtomicBool,
-    /// Set by a command that sees to its interruption itself.
+    /// Set by a command that handles signals itself.
     has_own_end: AtomicBool,
 }
 
 impl Session {
-    /// Whether there is a mesh to speak to.
     pub(crate) fn has_mesh(global: &Global) -> bool {
         Places::usual(global.context.clone(), |name| std::env::var_os(name)).find().is_ok()
     }
@@ -83,7 +82,7 @@ impl Session {
         Ok(Self { context_file, ..Self::with(way, output, global) })
     }
 
-    /// One that reaches its mesh in this way, whatever the context is.
+    /// A session over the given connection, ignoring `--context`.
     pub(crate) const fn with(way: Way, output: Output, global: &Global) -> Self {
         Self {
             way,
@@ -96,7 +95,7 @@ impl Session {
         }
     }
 
-    /// The context that such a session would have, without its key.
+    /// Loads the context without reading the operator's key.
     pub(crate) fn context(global: &Global) -> Result<Context, Failure> {
         match places(global).find().map_err(Failure::Usage)? {
             Found::Context(path) => Context::load(&path).map_err(Failure::Problems),
@@ -107,10 +106,10 @@ impl Session {
         }
     }
 
-    /// Asks everybody; again for a moment, while a majority shows what is older than what one voter has applied.
+    /// Queries all nodes, and retries briefly while the majority lags behind one voter.
     ///
-    /// An order is acknowledged as soon as the leader has applied it, and the others follow with its next message: who
-    /// looks at once what came of his order would else be shown how it was before.
+    /// A change is acknowledged when the leader has applied it; followers apply it with the leader's next
+    /// message. Without the retry, a query right after a change could show the old state.
     pub(crate) async fn ask(&self) -> Answers {
         let within = self.timeout.unwrap_or(ASK_WITHIN);
         let asked = async {
@@ -123,41 +122,40 @@ impl Session {
                 tokio::time::sleep(CATCH_UP_EVERY).await;
             }
         };
-        progress::during("asking all nodes", asked).await
+        progress::during("asking all servers", asked).await
     }
 
-    /// Asks everybody, while waiting for something to happen.
+    /// Queries all nodes once, for polling.
     pub(crate) async fn ask_again(&self) -> Answers {
         everybody(&self.way, ASK_WITHIN.min(self.timeout.unwrap_or(ASK_WITHIN))).await
     }
 
-    /// Asks everybody, and waits for so long unless the operator said how long.
+    /// Queries all nodes once. `--timeout` overrides `within`.
     pub(crate) async fn ask_within(&self, within: Duration) -> Answers {
         everybody(&self.way, self.timeout.unwrap_or(within)).await
     }
 
-    /// How long an order may take.
     pub(crate) fn order_within(&self) -> Duration {
         self.timeout.unwrap_or(ORDER_WITHIN)
     }
 
-    /// How long to wait for anything, if the operator said so.
+    /// The value of `--timeout`.
     pub(crate) const fn timeout(&self) -> Option<Duration> {
         self.timeout
     }
 
-    /// An order of this command was committed.
+    /// Records that a change was committed, for the message after Ctrl-C.
     pub(crate) fn has_changed(&self) {
         self.changed.store(true, Ordering::Relaxed);
     }
 
-    /// How long something may take that waits for leases to run out and voters to change.
+    /// Timeout for steps that wait for leases to expire or voters to change.
     pub(crate) fn settle_within(&self) -> Duration {
         self.timeout.unwrap_or(SETTLE_WITHIN)
     }
 
-    /// Writes into the operator's context file who belongs to the mesh now; `address` is that of a newcomer.
-    /// A file that cannot be written costs a line, not the command: the nodes in it tell of the others.
+    /// Writes the current members to the operator's context file; `newcomer` has the address of a new node. A
+    /// write error is only a warning, because the listed nodes report the others.
     pub(crate) fn keep_context(&self, state: &State, newcomer: Option<(NodeId, &str)>) {
         let (Way::Network { context, .. }, Some(path)) = (&self.way, &self.context_file) else { return };
         let now = context.following(state, newcomer);
@@ -170,7 +168,7 @@ impl Session {
         }
     }
 
-    /// How the nodes of a state are reached that were not cut off, as far as this operator knows: for whoever is new here.
+    /// The known addresses of all nodes that are not isolated, for a new node or operator.
     pub(crate) fn contacts(&self, state: &State) -> Vec<Contact> {
         let mut contacts = self.all_contacts(state);
         contacts.retain(|contact| !state.is_isolated(contact.id));
@@ -184,7 +182,7 @@ impl Session {
         }
     }
 
-    /// Who orders, if an operator's key is at hand.
+    /// Fails without an operator key.
     pub(crate) fn orderer(&self) -> Result<Orderer<'_>, Failure> {
         match &self.way {
             Way::Network { context, operator } => {
@@ -202,7 +200,7 @@ fn places(global: &Global) -> Places {
     Places::usual(global.context.clone(), |name| std::env::var_os(name))
 }
 
-/// The state to show. Nobody answering is a failure; less than a majority is said beside the output.
+/// The state to show. Fails if no node answers; warns if there is no quorum.
 pub(crate) fn state<'a>(agreement: &Agreement<'a>) -> Result<(&'a State, Exit), Failure> {
     let Some(state) = agreement.state() else {
         return Err(Failure::NoQuorum(crate::view::mesh(agreement).advice.join("\n")));
@@ -211,12 +209,12 @@ pub(crate) fn state<'a>(agreement: &Agreement<'a>) -> Result<(&'a State, Exit), 
         return Ok((state, Exit::Ok));
     }
     crate::output::note(
-        "stead: less than a majority of the voters answers; these are the answers of the others",
+        "stead: less than a majority of the voters answers, so this output may be out of date",
     );
     Ok((state, Exit::Degraded))
 }
 
-/// The state that a majority agrees on; orders that change who votes start from nothing less.
+/// The state that a majority agrees on. Membership changes require it.
 pub(crate) fn settled_state<'a>(agreement: &Agreement<'a>) -> Result<&'a State, Failure> {
     match agreement.state().filter(|_| agreement.quorum) {
         Some(state) => Ok(state),
@@ -233,18 +231,18 @@ pub(crate) fn on_runtime(
     let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
     let ended = runtime.block_on(async {
         tokio::select! {
-            // For some, being interrupted is the usual end: they say so first.
+            // Poll the command first: for some commands Ctrl-C is the normal exit.
             biased;
             ended = command(&session) => ended,
             () = ctrl_c(&session) => Err(interrupted(&session)),
         }
     });
-    // Lookups of names cannot be cancelled; they must not hold up the end.
+    // DNS lookups cannot be cancelled, and must not delay the exit.
     runtime.shutdown_background();
     ended
 }
 
-/// Until Ctrl-C is pressed, unless the command sees to that itself.
+/// Completes on Ctrl-C, unless the command handles signals itself.
 async fn ctrl_c(session: &Session) {
     let _ = tokio::signal::ctrl_c().await;
     if session.has_own_end.load(Ordering::Relaxed) {
@@ -252,11 +250,11 @@ async fn ctrl_c(session: &Session) {
     }
 }
 
-/// Ctrl-C, a terminal that is closed, a machine that is shut down: for commands that have something to put right first.
+/// SIGINT, SIGTERM and SIGHUP, for commands that must clean up before they exit.
 pub(crate) struct Interruption([Signal; 3]);
 
 impl Interruption {
-    /// From now on none of them ends this process by itself.
+    /// After this call the signals no longer terminate the process.
     pub(crate) fn instead_of_the_end(session: &Session) -> Result<Self, Failure> {
         let of =
             |kind| signal(kind).map_err(|error| Failure::Failed(format!("cannot wait for signals: {error}")));
@@ -265,7 +263,6 @@ impl Interruption {
         Ok(Self(signals))
     }
 
-    /// Until one comes.
     pub(crate) async fn comes(&mut self) {
         let [interrupt, terminate, hangup] = &mut self.0;
         tokio::select! {
@@ -288,7 +285,6 @@ fn interrupted(session: &Session) -> Failure {
     Failure::Failed("interrupted; nothing was changed".into())
 }
 
-/// In milliseconds.
 pub(crate) fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,19 +1,19 @@
-//! A mesh as a flat list of facts, and what changed between two of them.
+//! The status as key-value pairs, and the changes between two polls.
 
 use crate::json::{Document, Mesh};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// `watch`: one thing that changed, one document a line.
+/// `watch`: one change, printed as one line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Change {
     /// When it was noticed, by this machine's clock.
     unix_ms: u64,
-    /// What: `endpoint.www.holder`, `node.a.opinion`, `service.web.a`, `incident.17`, `mesh.leader` …
+    /// The key: `endpoint.www.holder`, `node.a.opinion`, `service.web.a`, `incident.17`, `mesh.leader` …
     fact: String,
-    /// What it was; `null` if it is new.
+    /// The old value; `null` if the key is new.
     from: Option<String>,
-    /// What it is; `null` if it is gone.
+    /// The new value; `null` if the key is gone.
     to: Option<String>,
 }
 
@@ -21,7 +21,7 @@ impl Document for Change {
     const KIND: &'static str = "change";
 }
 
-/// What `watch` compares: stable keys, short values; nothing that changes by itself, such as ages.
+/// Stable keys with short values. Omits values that change constantly, such as ages.
 pub(super) fn facts(mesh: &Mesh) -> BTreeMap<String, String> {
     let mut facts = BTreeMap::new();
     let mut say = |key: String, value: &dyn ToString| drop(facts.insert(key, value.to_string()));
@@ -53,7 +53,6 @@ pub(super) fn facts(mesh: &Mesh) -> BTreeMap<String, String> {
     facts
 }
 
-/// What became different, by key.
 pub(super) fn changes(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,

@@ -1,7 +1,7 @@
-//! `stead watch`: the mesh, live.
+//! `stead watch`: the live status of the mesh.
 //!
-//! On a terminal a view with keys ([`crate::live`]); elsewhere a new picture is printed when something changed; with
-//! `--json`, one line per change.
+//! On a terminal it is interactive ([`crate::live`]). Otherwise it prints the status after each change, or
+//! with `--json` one line per change.
 
 mod facts;
 mod screen;
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
-/// How often ages are brought up to date.
+/// How often the displayed ages are refreshed.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Show the health of the mesh live
@@ -53,7 +53,7 @@ pub(super) async fn run(session: &Session, args: &WatchArgs) -> Result<Exit, Fai
     }
     tokio::select! {
         ended = follow(session, every) => ended,
-        // The usual way out.
+        // Ctrl-C is the normal exit.
         _ = tokio::signal::ctrl_c() => Ok(Exit::Ok),
     }
 }
@@ -72,7 +72,7 @@ async fn live(session: &Session, every: Duration, mut screen: Screen) -> Result<
         tokio::select! {
             (answers, asked_at, begun) = &mut asking => {
                 live.take(&answers, asked_at);
-                // A slow line is left free for as long as it was used.
+                // Use a slow connection at most half of the time.
                 let next = begun + every.max(begun.elapsed() * 2);
                 asking = Box::pin(asked(session, next, live.patience()));
             }
@@ -82,7 +82,7 @@ async fn live(session: &Session, every: Duration, mut screen: Screen) -> Result<
                         return Ok(Exit::Ok);
                     }
                 }
-                // It is drawn anew anyhow, as large as the terminal is then.
+                // The next iteration redraws at the current terminal size.
                 Some(Ok(_)) => {}
                 Some(Err(_)) | None => return Ok(Exit::Ok),
             },
@@ -94,7 +94,7 @@ async fn live(session: &Session, every: Duration, mut screen: Screen) -> Result<
     }
 }
 
-/// What everybody says, asked not before `at`.
+/// Queries all nodes at `at`.
 async fn asked(session: &Session, at: Instant, patience: Duration) -> (Answers, Asked, Instant) {
     sleep_until(at).await;
     let (begun, unix_ms) = (Instant::now(), now_unix_ms());
@@ -124,7 +124,7 @@ async fn follow(session: &Session, every: Duration) -> Result<Exit, Failure> {
 
 fn picture(session: &Session, mesh: &Mesh, now_unix_ms: u64) -> String {
     format!(
-        "{}  (Ctrl-C ends)\n{}",
+        "{}  (Ctrl-C to quit)\n{}",
         date(now_unix_ms),
         render::status(mesh, session.output.paint, now_unix_ms)
     )

@@ -1,4 +1,4 @@
-//! The terminal, taken over as a whole and given back as it was: at the end, on an error, and on a panic.
+//! Full-screen mode. The terminal is restored on exit, error and panic.
 
 use crate::exit::Failure;
 use crate::live::{Canvas, Live, draw};
@@ -10,20 +10,20 @@ use ratatui_core::terminal::Terminal;
 use ratatui_crossterm::CrosstermBackend;
 use std::io::{self, IsTerminal, Stdout, Write};
 
-/// A terminal that belongs to us until this is dropped.
+/// Restores the terminal when dropped.
 pub(super) struct Screen {
     terminal: Terminal<CrosstermBackend<Stdout>>,
     paint: Paint,
 }
 
 impl Screen {
-    /// Takes the terminal over; nothing if there is none that can be drawn on and asked for keys.
+    /// Returns `None` without an interactive terminal.
     pub(super) fn open(paint: Paint) -> Option<Self> {
         let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
         if is_dumb || !io::stdout().is_terminal() || enable_raw_mode().is_err() {
             return None;
         }
-        // Before anything can panic; the words of a panic belong on the screen on which they stay.
+        // Install the hook first. A panic message on the alternate screen would disappear.
         let usual = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             give_back();
@@ -34,7 +34,7 @@ impl Screen {
         terminal.inspect_err(|_| give_back()).ok().map(|terminal| Self { terminal, paint })
     }
 
-    /// Sends what is different from what stands there. How large the terminal is now.
+    /// Draws the changed cells, and returns the current terminal size.
     pub(super) fn show(&mut self, live: &Live, now_unix_ms: u64) -> Result<Canvas, Failure> {
         let mut canvas = Canvas { columns: 0, lines: 0, paint: self.paint };
         let drawn = self.terminal.draw(|frame| {
@@ -52,7 +52,7 @@ impl Drop for Screen {
     }
 }
 
-/// Can be done twice. There is nobody to tell if it fails.
+/// Idempotent. Errors cannot be reported anywhere.
 fn give_back() {
     let _ = execute!(io::stdout(), LeaveAlternateScreen, Show);
     let _ = disable_raw_mode();

@@ -1,7 +1,7 @@
-//! Where spans go: OTLP 1.x over HTTP in its JSON form, which every collector takes at `/v1/traces`.
+//! Exports spans as OTLP 1.x JSON over HTTP, which every collector accepts at `/v1/traces`.
 //!
-//! **Invariant.** What the collector could not take for now is kept and sent again, up to a bound: a network that fails is what one
-//! wants to read of afterwards.
+//! **Invariant.** After a temporary failure, a bounded number of spans is kept and retried, because the spans
+//! of a network outage are the most useful ones.
 
 use super::span::{Mesh, Span};
 use super::variables;
@@ -12,23 +12,20 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 use stead_node::web;
 
-/// How long one request may take.
 const WITHIN: Duration = Duration::from_secs(10);
-/// How long a span waits for others that belong to the same event.
+/// How long to wait for related spans before sending a batch.
 const GATHER: Duration = Duration::from_secs(1);
-/// When a collector that did not answer is tried again.
+/// Delay after a temporary failure.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// Spans that are kept for it: some 500 bytes each.
+/// Unsent spans, about 500 bytes each.
 const KEPT_MAX: usize = 1_024;
 
-/// What the thread is told.
 pub(super) enum Message {
     Span(Span),
-    /// Send what there is, and say when that is done.
+    /// Flush, acknowledge, and stop.
     Finish(SyncSender<()>),
 }
 
-/// The collector, and what it has to get.
 pub(super) struct Collector {
     url: String,
     headers: Vec<(String, String)>,
@@ -50,7 +47,7 @@ impl Collector {
         Self { url, headers, resource, kept: Vec::new(), dropped, fails: false }
     }
 
-    /// Sends what comes until it is told to finish.
+    /// Sends batches until [`Message::Finish`].
     pub(super) fn run(mut self, queue: &Receiver<Message>) {
         let mut next: Option<Instant> = None;
         loop {
@@ -58,7 +55,7 @@ impl Collector {
                 self.send();
                 next = (!self.kept.is_empty()).then(|| Instant::now() + AGAIN_AFTER);
             }
-            // Without anything to send there is nothing to wake for but a message.
+            // With nothing to send, wake only for a message.
             let wait = next.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()));
             match queue.recv_timeout(wait) {
                 Ok(Message::Span(span)) => {
@@ -67,7 +64,7 @@ impl Collector {
                 }
                 Ok(Message::Finish(done)) => {
                     self.send();
-                    // Who asked may have given up.
+                    // The caller may have timed out.
                     let _ = done.send(());
                     return;
                 }
@@ -102,19 +99,20 @@ impl Collector {
         self.tell(ended.err());
     }
 
-    /// Once for each time that it begins or ends: a collector may be away for weeks.
+    /// Logs only the start and the end of a failure, because a collector may be down for weeks.
     fn tell(&mut self, refusal: Option<Refusal>) {
         let failed_before = std::mem::replace(&mut self.fails, refusal.is_some());
         match refusal {
             Some(Refusal { why, .. }) if !failed_before => {
                 tracing::warn!(
                     why,
-                    "the collector takes no traces: is the URL of [traces] in agent.toml right, and does it listen there?"
+                    "cannot send traces. Check the URL under [traces] in agent.toml, and that the \
+                     collector listens there"
                 );
             }
             None if failed_before => {
                 let dropped = self.dropped.swap(0, Ordering::Relaxed);
-                tracing::info!(dropped, "the collector takes traces again");
+                tracing::info!(dropped, "the collector accepts traces again");
             }
             Some(_) | None => {}
         }
@@ -133,13 +131,12 @@ impl Collector {
         if status.is_success() {
             return Ok(());
         }
-        // As the specification has it: these may be tried again, all others never.
+        // The OTLP specification allows a retry only for these codes.
         let for_good = !matches!(status.as_u16(), 429 | 502 | 503 | 504);
         Err(Refusal { why: format!("it answered {status}"), for_good })
     }
 }
 
-/// Why spans were not taken.
 struct Refusal {
     why: String,
     for_good: bool,

@@ -1,14 +1,14 @@
-//! Traces for an OpenTelemetry collector: each line of the log that has a name that stays (`stead_node::happening`) is a span, as long
-//! as the line says that it took.
+//! OpenTelemetry traces: each named log event ([`stead_node::log_events`]) becomes a span with the duration
+//! that it logs.
 //!
-//! Nothing is asked of the code that logs, and nothing of the wire: which trace a span belongs to is computed from what all nodes
-//! know of the same takeover, order or isolation.
+//! No trace context is passed in code or on the wire. The trace ID is derived from fields that all nodes log
+//! for the same takeover, operator command or isolation.
 //!
-//! **Invariant.** Who logs never waits for a collector: there is a bounded queue, and a thread of its own behind it. What finds
-//! no room is dropped and counted.
+//! **Invariant.** Logging never waits for the collector: a separate thread reads a bounded queue. Spans that
+//! do not fit are dropped and counted.
 //!
-//! Deliberately absent: the OpenTelemetry SDK. It would be ten more crates, among them a third generator of random numbers, for a
-//! context that is passed from call to call, which nothing here has; what is left of it is one JSON document (`collector`).
+//! Deliberately absent: the OpenTelemetry SDK. It would add ten crates, including a third random number
+//! generator, for context propagation that stead does not use. The rest is one JSON document (`collector`).
 
 mod collector;
 mod span;
@@ -28,12 +28,12 @@ use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::{Layer, Registry};
 
-/// Spans that may wait for the thread, which may wait for the collector.
+/// Capacity of the queue to the exporter thread.
 const SPANS_MAX: usize = 1_024;
-/// How long the end of an agent, which holds nothing any more, may wait for its collector.
+/// Timeout for the flush at exit. The agent has released its endpoints by then.
 const FINISH_WITHIN: Duration = Duration::from_secs(2);
 
-/// The way to the collector.
+/// A handle to the exporter thread.
 #[derive(Clone)]
 pub(super) struct Traces {
     queue: SyncSender<Message>,
@@ -42,10 +42,10 @@ pub(super) struct Traces {
 }
 
 impl Traces {
-    /// Nothing if no collector is configured.
+    /// Returns `None` if no collector is configured.
     pub(super) fn start(config: &Config) -> Result<Option<Self>, Failure> {
         let Some(url) = &config.traces else { return Ok(None) };
-        // An agent without a genesis says so by itself in a moment.
+        // The agent reports a missing genesis itself when it starts.
         let genesis = std::fs::read(&config.genesis_file).ok().and_then(|bytes| Genesis::decode(&bytes).ok());
         let mesh = genesis.and_then(|genesis| genesis.cluster().ok()).map(|id| id.to_string());
         let mesh = Mesh(mesh.unwrap_or_default());
@@ -55,21 +55,23 @@ impl Traces {
         std::thread::Builder::new()
             .name("stead-traces".into())
             .spawn(move || collector.run(&spans))
-            .map_err(|error| Failure::Failed(format!("no thread for the traces: {error}")))?;
+            .map_err(|error| {
+                Failure::Failed(format!("cannot start the thread that sends traces: {error}"))
+            })?;
         Ok(Some(Self { queue, dropped, mesh }))
     }
 
-    /// What listens to the log, whatever `STEAD_LOG` says.
+    /// A layer that receives named events, regardless of `STEAD_LOG`.
     pub(super) fn layer(&self) -> Box<dyn Layer<Registry> + Send + Sync> {
         let named = |line: &Metadata<'_>| line.is_event() && line.fields().field(span::NAME).is_some();
         self.clone().with_filter(filter_fn(named).with_max_level_hint(Level::INFO)).boxed()
     }
 
-    /// Sends what is left, if that can be done soon.
+    /// Flushes the queue, with a timeout.
     pub(super) fn finish(&self) {
         let (done, is_done) = sync_channel(1);
         if self.queue.try_send(Message::Finish(done)).is_ok() {
-            // What could not be sent by then is lost, and nobody is there to do anything about it.
+            // Spans that are still unsent after the timeout are lost.
             let _ = is_done.recv_timeout(FINISH_WITHIN);
         }
     }

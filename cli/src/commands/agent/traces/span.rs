@@ -1,4 +1,4 @@
-//! One line of the log as a span.
+//! Converts a log event to a span.
 
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -9,23 +9,21 @@ use stead_node::log_events;
 use tracing::Level;
 use tracing::field::{Field, Visit};
 
-/// The field that has the name.
 pub(super) const NAME: &str = "event";
-/// The field that says how long it took.
 const TOOK: &str = "took_us";
-/// The words for people.
 const MESSAGE: &str = "message";
-/// What may have a secret in it, since an operator wrote it for his own machines: his fence command.
+/// Fields that are never exported: the operator's fence command may contain a secret.
 const PRIVATE: &[&str] = &["command"];
 /// `SPAN_KIND_INTERNAL` and `STATUS_CODE_ERROR` of the protocol.
 const INTERNAL: u8 = 1;
 const ERROR: u8 = 2;
 
-/// The mesh that a node belongs to, as its id in hexadecimal: two meshes may share a collector, and count alike.
+/// The mesh ID in hexadecimal. It separates the traces of two meshes that share a collector and have equal
+/// epochs.
 #[derive(Clone, Debug)]
 pub(super) struct Mesh(pub(super) String);
 
-/// What a line says.
+/// The fields of a log event.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     name: Option<String>,
@@ -34,7 +32,6 @@ pub(super) struct Line {
     fields: Vec<(&'static str, Value)>,
 }
 
-/// What a collector gets of it.
 #[derive(Clone, Debug)]
 pub(super) struct Span {
     trace: [u8; 16],
@@ -56,7 +53,7 @@ impl Line {
         Some(Span { trace, id: random(), name: name?, end: now, took, message, fields, is_error })
     }
 
-    /// The trace that every node comes to which logs the same, if others have a part in it.
+    /// The trace ID that all nodes derive for the same event; `None` if only this node is involved.
     fn trace(&self, mesh: &Mesh) -> Option<[u8; 16]> {
         let shared = log_events::shared_fields(self.name.as_ref()?);
         let mut text = mesh.0.clone();
@@ -106,7 +103,7 @@ impl Visit for Line {
 }
 
 impl Span {
-    /// As the protocol has it in JSON: ids in hexadecimal, 64-bit numbers as text.
+    /// OTLP JSON: IDs in hexadecimal, 64-bit numbers as strings.
     pub(super) fn to_json(&self) -> Value {
         let ns = |at: SystemTime| at.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().to_string();
         let attribute =
@@ -128,7 +125,6 @@ impl Span {
     }
 }
 
-/// An id that nobody else has.
 fn random<const N: usize>() -> [u8; N] {
     let mut id = [0; N];
     SystemRandom::new().fill(&mut id).expect("the kernel has random numbers once the agent runs");
@@ -137,7 +133,7 @@ fn random<const N: usize>() -> [u8; N] {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a text takes everything");
+        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
         text
     })
 }

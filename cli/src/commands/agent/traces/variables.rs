@@ -1,14 +1,14 @@
-//! The variables that every program with OpenTelemetry knows, as far as agent.toml does not say the same.
+//! The standard OpenTelemetry environment variables that have no equivalent in agent.toml.
 
 use serde_json::{Value, json};
 use std::env;
 
-/// What else a collector wants to be told with each request: its key, mostly.
+/// Extra request headers, usually an API key.
 pub(super) fn headers() -> Vec<(String, String)> {
     pairs(&env::var("OTEL_EXPORTER_OTLP_HEADERS").unwrap_or_default())
 }
 
-/// Who says all this: `own`, but for what the variables say.
+/// The resource attributes: `own`, overridden by the environment.
 pub(super) fn resource(own: &[(&str, &str)]) -> Value {
     let named = env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
     let named = named.map(|name| ("service.name".to_owned(), name));
@@ -17,7 +17,7 @@ pub(super) fn resource(own: &[(&str, &str)]) -> Value {
     merge(named.into_iter().chain(given).chain(own))
 }
 
-/// The first word on each matter counts.
+/// The first value of each key wins.
 fn merge(attributes: impl Iterator<Item = (String, String)>) -> Value {
     let mut all: Vec<(String, String)> = Vec::new();
     for (key, value) in attributes {
