@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_probation_lasts_from_a_minute_to_a_season() {
+    fn a_probation_lasts_from_a_minute_to_90_days() {
         let ms = |text| probation(text).map(|time| time.as_millis()).ok();
         assert_eq!((ms("24h"), ms("7d"), ms("1m")), (Some(86_400_000), Some(604_800_000), Some(60_000)));
         assert_eq!((ms("59s"), ms("91d"), ms("-1d"), ms("a while")), (None, None, None, None));

@@ -118,12 +118,12 @@ mod tests {
     }
 
     #[test]
-    fn no_name_of_a_program_reaches_the_terminal_as_more_than_a_name() {
+    fn control_characters_are_replaced() {
         assert_eq!(harmless("sh\x1b[2J\n[1]\u{202e} é/ü"), "sh\u{fffd}[2J\u{fffd}[1]\u{fffd} é/ü");
     }
 
     #[test]
-    fn names_stand_in_a_sentence() {
+    fn names_are_joined_with_commas_and_and() {
         assert_eq!([list(&["a"]), list(&["a", "b"]), list(&["a", "b", "c"])], ["a", "a and b", "a, b and c"]);
         assert_eq!(list::<&str>(&[]), "");
     }

@@ -39,7 +39,7 @@ fn help_is_no_failure_and_a_wrong_word_is_bad_usage() {
 }
 
 #[test]
-fn a_broken_site_is_told_completely_before_any_mesh_is_looked_for() {
+fn all_errors_of_a_site_are_reported_without_a_mesh() {
     let here = tempfile::tempdir().unwrap();
     fs::write(here.path().join("site.toml"), BROKEN).unwrap();
     let told = stead(here.path(), &["apply", "site.toml"]);
@@ -56,7 +56,7 @@ fn a_broken_site_is_told_completely_before_any_mesh_is_looked_for() {
 }
 
 #[test]
-fn every_example_site_is_sound_and_it_takes_no_mesh_to_say_so() {
+fn every_example_site_passes_the_check_without_a_mesh() {
     let here = tempfile::tempdir().unwrap();
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples");
     let files: Vec<_> = fs::read_dir(examples).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -87,7 +87,7 @@ fn failures_are_json_too() {
 }
 
 #[test]
-fn a_mesh_is_made_once_and_its_files_are_sound() {
+fn init_writes_valid_files_and_never_overwrites_them() {
     let here = tempfile::tempdir().unwrap();
     let init = ["init", "--node", "a=127.0.0.1", "--witness", "w=127.0.0.2", "--uplink", "lo", "out"];
     let made = stead(here.path(), &init);
@@ -138,7 +138,7 @@ fn a_mesh_that_does_not_answer_has_no_quorum() {
 }
 
 #[test]
-fn without_a_mesh_to_speak_to_one_is_told_where_it_was_looked_for() {
+fn an_invalid_context_is_reported_with_its_file() {
     let here = tempfile::tempdir().unwrap();
     fs::write(here.path().join("other.toml"), "").unwrap();
     let named = stead(here.path(), &["status", "--context", "other.toml"]);

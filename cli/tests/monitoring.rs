@@ -56,7 +56,7 @@ fn expressions(dashboard: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn the_metrics_are_as_prometheus_wants_them() {
+fn promtool_accepts_the_metrics() {
     promtool(&["check", "metrics"], Path::new("/"), &metrics());
 }
 
@@ -70,7 +70,7 @@ fn the_alerts_fire_when_they_should_and_name_only_metrics_that_there_are() {
 }
 
 #[test]
-fn the_dashboard_asks_what_can_be_answered() {
+fn the_dashboard_queries_are_valid_and_use_existing_metrics() {
     let text = fs::read_to_string(monitoring("dashboard.json")).unwrap();
     let dashboard: Value = serde_json::from_str(&text).unwrap();
     let asked = expressions(&dashboard);

@@ -16,7 +16,7 @@ use stead_deploy::lab::process::Process;
 use stead_deploy::lab::{Lab, Place, Shape};
 use stead_test_needs::{ROOT, needs};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The voters; the fourth server is isolated.
 const SERVERS: [&str; 3] = ["a", "b", "c"];
 /// To record new samples, set this to a directory with another release's `stead`. That binary runs instead,
@@ -30,7 +30,7 @@ const REWORDED: &[(&str, &str)] = &[(
 
 /// A shell command, and the JSON documents that it printed.
 #[derive(Serialize, Deserialize)]
-struct Said {
+struct Recording {
     asked: String,
     exit: i32,
     said: Value,
@@ -68,19 +68,19 @@ impl Mesh {
     }
 
     /// Runs a shell command as an operator, outside the servers.
-    fn ask(&self, line: &str) -> Said {
+    fn ask(&self, line: &str) -> Recording {
         let files = self.files.path();
         let script = format!("cd '{}' && PATH=.:$PATH && {{ {line}\n}} > said", files.display());
         let here = self.lab.namespace(Place::Visitor).unwrap();
         let context = [("STEAD_CONTEXT", "operator/mesh.toml")];
         let mut shell =
             Process::start(here, &["sh", "-c", &script], &context, &files.join("beside")).unwrap();
-        let exit = shell.wait(PATIENCE).unwrap().code().unwrap();
+        let exit = shell.wait(TIMEOUT).unwrap().code().unwrap();
         let text = fs::read_to_string(files.join("said")).unwrap();
         let documents: Result<Vec<Value>, _> =
             serde_json::Deserializer::from_str(&text).into_iter().collect();
         let said = documents.unwrap_or_else(|error| panic!("{line}: {error}: {text}")).into();
-        Said { asked: line.into(), exit, said }
+        Recording { asked: line.into(), exit, said }
     }
 
     /// Repeats a command until its output meets the condition.
@@ -92,15 +92,15 @@ impl Mesh {
                 return;
             }
             let log = || fs::read_to_string(self.files.path().join("a/log")).unwrap();
-            assert!(begun.elapsed() < PATIENCE, "{line}: {said:#}\n{}", log());
+            assert!(begun.elapsed() < TIMEOUT, "{line}: {said:#}\n{}", log());
         }
     }
 
     /// Replays the recorded commands. Returns pairs of recorded and current output.
-    fn ask_again(&self, file: &str) -> Vec<(Said, Said)> {
+    fn replay(&self, file: &str) -> Vec<(Recording, Recording)> {
         let before = fs::read_to_string(self.files.path().join(file)).unwrap();
         let again = |line| {
-            let before: Said = serde_json::from_str(line).unwrap();
+            let before: Recording = serde_json::from_str(line).unwrap();
             let now = self.ask(&before.asked);
             (before, now)
         };
@@ -124,7 +124,7 @@ fn a_server_has_all_that_the_release_stored() {
     mesh.start(0);
     // One node has no quorum, so its state cannot change.
     mesh.until("stead nodes --json", |nodes| nodes["nodes"][0]["applied"] == 200);
-    let told = mesh.ask_again("alone.jsonl");
+    let told = mesh.replay("alone.jsonl");
     let changes: Vec<String> =
         told.iter().flat_map(|(before, now)| changes(&before.said, &now.said, &now.asked)).collect();
     assert!(changes.is_empty(), "{}", changes.join("\n"));
@@ -140,7 +140,7 @@ fn the_mesh_goes_on_and_prints_every_field_that_the_release_printed() {
         status["agreeing"] == 3 && www["state"] == "served" && www["plan"][2].is_string()
     });
     let (mut before, mut now) = (Fields::new(), Fields::new());
-    for (told, tells) in mesh.ask_again("together.jsonl") {
+    for (told, tells) in mesh.replay("together.jsonl") {
         assert_eq!(told.said[0]["kind"], tells.said[0]["kind"], "{}: {:#}", tells.asked, tells.said);
         fields(&told.said, "", &mut before);
         fields(&tells.said, "", &mut now);

@@ -43,7 +43,7 @@ pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Fa
         let member = state.member_named(node.as_str()).ok_or_else(|| no_such_node(state, node))?;
         let key = match given {
             Some(key) => key,
-            None => the_one_seen(&agreement, node, member.id)?,
+            None => observed_key(&agreement, node, member.id)?,
         };
         (member.id, state.host_keys.get(&member.id).copied(), key)
     };
@@ -66,7 +66,7 @@ pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Fa
 }
 
 /// The host key that the other nodes observe. Fails if they observe none, or several.
-fn the_one_seen(agreement: &Agreement<'_>, name: &Name, node: NodeId) -> Result<HostKey, Failure> {
+fn observed_key(agreement: &Agreement<'_>, name: &Name, node: NodeId) -> Result<HostKey, Failure> {
     let statuses =
         agreement.answers.keys().filter(|other| **other != node).filter_map(|id| agreement.status_of(*id));
     let reach = statuses.flat_map(|status| &status.own.reach).filter(|(peer, _)| *peer == node);

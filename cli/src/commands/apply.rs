@@ -71,7 +71,7 @@ impl Document for Checked {
 pub(super) fn run(args: &ApplyArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
     let file = SiteFile::load(&args.file).map_err(Failure::Problems)?;
     if args.check && !Session::has_mesh(global) {
-        return sound(output, args, &file);
+        return check_offline(output, args, &file);
     }
     on_runtime(Session::open(global, *output)?, async |session| apply(session, args, &file).await)
 }
@@ -84,7 +84,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
-    fits(state, file)?;
+    check_nodes_exist(state, file)?;
     let newest = state.site_version;
     let base = args.base.unwrap_or(newest);
     if base != newest {
@@ -124,7 +124,7 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     let agreement = Agreement::of(&answers);
     let newest = agreement.state();
     if let Some(state) = newest {
-        fits(state, file)?;
+        check_nodes_exist(state, file)?;
     }
     let servers =
         newest.into_iter().flat_map(|state| state.members.values()).map(|member| preflight::Server {
@@ -147,7 +147,7 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
 }
 
 /// `apply --check` of a valid file, without a mesh to compare it with.
-fn sound(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
+fn check_offline(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Failure> {
     let Findings { warnings, notes } = preflight::check(&file.site, &args.file, &[]);
     let checked = Checked { newest: None, changes: None, diff: String::new(), warnings, notes };
     output.document(&checked, render)?;
@@ -155,7 +155,7 @@ fn sound(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<Exit, Fai
 }
 
 /// Checks that every node that the file names is a member.
-fn fits(state: &State, file: &SiteFile) -> Result<(), Failure> {
+fn check_nodes_exist(state: &State, file: &SiteFile) -> Result<(), Failure> {
     let names: Vec<&Name> = state.members.values().map(|member| &member.name).collect();
     let problems = file.unknown_nodes(&names);
     if problems.is_empty() { Ok(()) } else { Err(Failure::Problems(problems)) }

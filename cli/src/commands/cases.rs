@@ -3,7 +3,7 @@
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::{Accused, Cases, CutOff, Fence, Testimony};
+use crate::json::{Accusation, Accused, Cases, CutOff, Fence};
 use crate::render::{Paint, tone};
 use crate::view;
 use crate::words::{ago, list, now_unix_ms, span};
@@ -35,7 +35,7 @@ pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
 fn render(cases: &Cases, paint: Paint, now_unix_ms: u64) -> String {
     let mut text = String::new();
     for isolated in &cases.isolated {
-        text.push_str(&cut_off(isolated, paint, now_unix_ms));
+        text.push_str(&render_isolation(isolated, paint, now_unix_ms));
     }
     for accused in &cases.open {
         text.push_str(&open(accused, cases.needed, paint, now_unix_ms));
@@ -49,7 +49,7 @@ fn render(cases: &Cases, paint: Paint, now_unix_ms: u64) -> String {
     text
 }
 
-fn cut_off(isolated: &CutOff, paint: Paint, now_unix_ms: u64) -> String {
+fn render_isolation(isolated: &CutOff, paint: Paint, now_unix_ms: u64) -> String {
     let CutOff { node, by, reason, unix_ms, incident, .. } = isolated;
     let word = paint.word(tone("cut off"), "isolated");
     let mut text =
@@ -57,7 +57,7 @@ fn cut_off(isolated: &CutOff, paint: Paint, now_unix_ms: u64) -> String {
     if let Some(reason) = reason {
         let _ = writeln!(text, "  reason: {reason}");
     }
-    isolated.testimonies.iter().for_each(|said| text.push_str(&testimony(said, now_unix_ms)));
+    isolated.testimonies.iter().for_each(|said| text.push_str(&render_accusation(said, now_unix_ms)));
     if let Some(Fence { by, attempt, state, why, .. }) = &isolated.fence {
         let why = why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         let _ = writeln!(text, "  fence: {state}, by {by} (attempt {attempt}){why}");
@@ -80,11 +80,11 @@ fn open(accused: &Accused, needed: usize, paint: Paint, now_unix_ms: u64) -> Str
     if *demoted {
         text.push_str("  For now it may neither lead nor serve, if another server can.\n");
     }
-    testimonies.iter().for_each(|said| text.push_str(&testimony(said, now_unix_ms)));
+    testimonies.iter().for_each(|said| text.push_str(&render_accusation(said, now_unix_ms)));
     text
 }
 
-fn testimony(said: &Testimony, now_unix_ms: u64) -> String {
+fn render_accusation(said: &Accusation, now_unix_ms: u64) -> String {
     format!("  {} accuses it ({}): {}\n", said.by, ago(said.unix_ms, now_unix_ms), said.grounds.join("; "))
 }
 
@@ -94,7 +94,7 @@ mod tests {
     use crate::agreement::Answers;
     use crate::sample;
 
-    fn judged(answers: &Answers) -> String {
+    fn rendered(answers: &Answers) -> String {
         let agreement = Agreement::of(answers);
         let found = view::cases(&agreement, agreement.state().unwrap());
         render(&found, Paint::Plain, sample::NOW_UNIX_MS)
@@ -102,11 +102,11 @@ mod tests {
 
     #[test]
     fn cases_of_who_was_cut_off_and_who_is_accused() {
-        insta::assert_snapshot!(judged(&sample::cut_off()));
+        insta::assert_snapshot!(rendered(&sample::cut_off()));
     }
 
     #[test]
     fn cases_when_there_are_none() {
-        assert_eq!(judged(&sample::healthy()), "No server is accused or isolated.\n");
+        assert_eq!(rendered(&sample::healthy()), "No server is accused or isolated.\n");
     }
 }

@@ -94,7 +94,7 @@ enum Urgency {
     /// Two machines use the same key.
     Copied,
     /// The node is disconnected from its peers or disagrees with them.
-    Apart,
+    Disconnected,
     Unwell,
     /// Two nodes might serve an address at once.
     LeaseGate,
@@ -102,7 +102,7 @@ enum Urgency {
     Limit,
     Attacked,
     /// A sensor was lost.
-    Blinded,
+    SensorLost,
     /// A sensor has limitations.
     Sensor,
     Shortfall,
@@ -135,7 +135,7 @@ fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
         let parts: Vec<Part> = status.map(parts).unwrap_or_default();
         let mut wrong = wrong(agreement, &shown, status, &parts);
         wrong.extend(copied(agreement, *id).map(|what| (Urgency::Copied, what)));
-        let mut due = lacking(&parts);
+        let mut due = fixes(&parts);
         match (shown.opinion, view::advice::answer(&shown)) {
             ("silent", Some(what)) => drop(todo.entry((Urgency::Silent, what)).or_default()),
             _ => due.extend(wrong.iter().cloned()),
@@ -198,7 +198,7 @@ fn urgency(part: &Part) -> Urgency {
 }
 
 /// Each remedy once, with all the parts that it would fix.
-fn lacking(parts: &[Part]) -> Vec<(Urgency, String)> {
+fn fixes(parts: &[Part]) -> Vec<(Urgency, String)> {
     let mut remedies: BTreeMap<String, (Urgency, Vec<&str>)> = BTreeMap::new();
     for part in parts.iter().filter(|part| !part.best) {
         let urgency = urgency(part);
@@ -233,14 +233,14 @@ fn wrong(
     let details = node.details.join("; ");
     match node.opinion {
         "silent" => say(Urgency::Silent, format!("does not answer ({details}), so it cannot be checked")),
-        "differs" => say(Urgency::Apart, format!("has data that differs from the others: {details}")),
+        "differs" => say(Urgency::Disconnected, format!("has data that differs from the others: {details}")),
         "behind" => say(Urgency::Behind, format!("is behind: it {details}. It catches up by itself")),
         _ => {}
     }
     node.waiting
         .iter()
-        .for_each(|what| say(Urgency::Apart, format!("has not joined yet: {}", harmless(what))));
-    node.refused.iter().for_each(|why| say(Urgency::Apart, format!("cannot connect, because {why}")));
+        .for_each(|what| say(Urgency::Disconnected, format!("has not joined yet: {}", harmless(what))));
+    node.refused.iter().for_each(|why| say(Urgency::Disconnected, format!("cannot connect, because {why}")));
     node.unwell.iter().for_each(|what| say(Urgency::Unwell, format!("is unhealthy: {what}")));
     // Skip limitations that are already listed with the lease gate.
     let known = |what: &str| parts.iter().any(|part| part.remedy.as_ref().is_some_and(|r| r.contains(what)));
@@ -249,9 +249,12 @@ fn wrong(
     }
     if let Some(status) = status {
         if matches!(node.liveness, Some("cut" | "lost")) {
-            say(Urgency::Apart, "cannot reach most other servers: check UDP port 7832 between them".into());
+            say(
+                Urgency::Disconnected,
+                "cannot reach most other servers: check UDP port 7832 between them".into(),
+            );
         }
-        unheard(agreement, status).into_iter().for_each(|what| say(Urgency::Apart, what));
+        silent_peers(agreement, status).into_iter().for_each(|what| say(Urgency::Disconnected, what));
         traffic(&status.own.traffic, &mut say);
     }
     wrong.sort_by_key(|(urgency, _)| *urgency);
@@ -269,7 +272,7 @@ fn copied(agreement: &Agreement<'_>, node: NodeId) -> Option<String> {
 }
 
 /// Reports peers that answer this machine, but that the node does not hear from.
-fn unheard(agreement: &Agreement<'_>, status: &Status) -> Option<String> {
+fn silent_peers(agreement: &Agreement<'_>, status: &Status) -> Option<String> {
     let patience = u32::try_from(PATIENCE.as_ms()).unwrap_or(u32::MAX);
     let deaf = status.own.reach.iter().filter(|(_, reach)| reach.heard_ms_ago > patience);
     let deaf = deaf.filter(|(peer, _)| agreement.status_of(*peer).is_some());
@@ -292,10 +295,13 @@ fn traffic(seen: &TrafficSeen, say: &mut impl FnMut(Urgency, String)) {
     let lost: Vec<&str> = seen.blinded.iter().map(|detector| detector.code()).collect();
     if !lost.is_empty() {
         let lost = lost.join(", ");
-        say(Urgency::Blinded, format!("has detectors without input ({lost}): see the list of its sensors"));
+        say(
+            Urgency::SensorLost,
+            format!("has detectors without input ({lost}): see the list of its sensors"),
+        );
     }
     if let Some(what) = &seen.meddled {
-        say(Urgency::Blinded, format!("was tampered with: {}", harmless(what)));
+        say(Urgency::SensorLost, format!("was tampered with: {}", harmless(what)));
     }
 }
 
@@ -315,7 +321,7 @@ fn render(doctor: &Doctor, paint: Paint) -> String {
 fn checkup(node: &Checkup, (part_width, rung_width): (usize, usize), paint: Paint) -> String {
     let mut text = format!("{} ({})\n", node.node, paint.word(tone(node.opinion), node.opinion));
     for part in &node.parts {
-        let word = stands(part);
+        let word = rating(part);
         let word = paint.word(tone(word), word);
         let _ = writeln!(text, "  {:part_width$}  {:rung_width$}  {word}", part.part, part.rung);
         if let Some(cost) = &part.cost {
@@ -328,7 +334,7 @@ fn checkup(node: &Checkup, (part_width, rung_width): (usize, usize), paint: Pain
     text
 }
 
-fn stands(part: &Part) -> &'static str {
+fn rating(part: &Part) -> &'static str {
     match (part.best, part.rung.as_str()) {
         (true, _) => "best",
         (false, "none") => "missing",
@@ -378,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn doctor_of_one_node_speaks_of_no_other() {
+    fn doctor_of_one_node_mentions_no_other() {
         let answers = sample::poor();
         let agreement = Agreement::of(&answers);
         let of = |name: &str| diagnose(&agreement, Some(&sample::name(name)));
@@ -389,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_tells_of_no_parts_has_a_lease_gate_all_the_same() {
+    fn the_lease_gate_is_shown_even_if_the_agent_lists_no_parts() {
         let mut answers = sample::healthy();
         let a = sample::status(&mut answers, 1);
         (a.rungs, a.own.gate.shortfalls) = (Vec::new(), vec!["no BPF: EPERM".into()]);

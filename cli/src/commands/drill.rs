@@ -101,7 +101,7 @@ impl Document for Drill {
 pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Failure> {
     session.orderer()?;
     let (endpoint, answers) = (&args.endpoint, session.ask().await);
-    let Drilled { from, to, at, domain, routed } = drilled(&Agreement::of(&answers), endpoint)?;
+    let DrillPlan { from, to, at, domain, routed } = plan(&Agreement::of(&answers), endpoint)?;
     let within = if routed { session.timeout().unwrap_or(ROUTED_WITHIN) } else { session.order_within() };
     let (visits, cached_visits) = match (at, &domain) {
         (Some(at), _) => (Visits::begin(at).await, None),
@@ -115,7 +115,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
             to.1, from.1
         ))
     };
-    let mut interruption = Interruption::instead_of_the_end(session)?;
+    let mut interruption = Interruption::catch_signals(session)?;
     let begun = Instant::now();
     let sent = step(session, endpoint, order::Drill::There(to.0), &answers).await;
     sent.map_err(|failure| if let Failure::Unknown(why) = failure { lost(why) } else { failure })?;
@@ -129,7 +129,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     };
     let interrupted = tokio::select! {
         () = stay => false,
-        () = interruption.comes() => true,
+        () = interruption.received() => true,
     };
     if interrupted {
         note(&format!("stead: interrupted: moving {endpoint} back to {} first", from.1));
@@ -141,7 +141,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     };
     let back_ms = tokio::select! {
         back = back => back.map_err(|failure: Failure| lost(failure.to_string()))?,
-        () = interruption.comes() => return Err(lost("interrupted while moving it back".into())),
+        () = interruption.received() => return Err(lost("interrupted while moving it back".into())),
     };
     if cached_visits.is_some() {
         // The visitor must resolve the name once more to reach the original holder.
@@ -153,7 +153,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     let longest =
         at.and(waited).or_else(|| there_ms.max(back_ms).filter(|_| routed).map(Duration::from_millis));
     let answers = session.ask_again().await;
-    let told = Drill {
+    let result = Drill {
         endpoint: endpoint.to_string(),
         from: from.1,
         to: to.1,
@@ -167,10 +167,10 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         interrupted,
         incident: incident(&answers, endpoint),
     };
-    let over = order::Drill::Over(render(&told).trim_end().into());
+    let over = order::Drill::Over(render(&result).trim_end().into());
     order(session, Act::Drill { endpoint: endpoint.clone(), step: over }, &answers, String::new()).await?;
-    session.output.document(&told, render)?;
-    Ok(if told.passed { Exit::Ok } else { Exit::Degraded })
+    session.output.document(&result, render)?;
+    Ok(if result.passed { Exit::Ok } else { Exit::Degraded })
 }
 
 /// Starts two visitors: one without a DNS cache, and one that caches for the whole TTL.
@@ -204,7 +204,7 @@ fn incident(answers: &Answers, endpoint: &Name) -> Option<u64> {
     Some(agreement.state()?.incidents.open(&Matter::Drill(endpoint.clone()))?.id)
 }
 
-struct Drilled {
+struct DrillPlan {
     from: (NodeId, String),
     to: (NodeId, String),
     /// The address to visit, if the endpoint has a fixed address and a port.
@@ -216,7 +216,7 @@ struct Drilled {
 }
 
 /// Chooses the two nodes. Fails unless both can serve the endpoint and the mesh is healthy.
-fn drilled(agreement: &Agreement<'_>, endpoint: &Name) -> Result<Drilled, Failure> {
+fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure> {
     let refused =
         |why: String| Failure::Failed(format!("{}. Nothing was changed.", why.trim_end_matches('.')));
     let state = agreement.state().ok_or_else(|| refused("no server answers".into()))?;
@@ -250,7 +250,7 @@ fn drilled(agreement: &Agreement<'_>, endpoint: &Name) -> Result<Drilled, Failur
     let at = spec.ports.first().filter(|_| has_address).map(|port| SocketAddr::new(spec.address, *port));
     let domain = spec.domain().filter(|_| !has_address).zip(spec.ports.first());
     let routed = !matches!(spec.driver, Driver::Vip | Driver::Exec(_));
-    Ok(Drilled {
+    Ok(DrillPlan {
         from: (holder.id, holder.name.to_string()),
         to: (next.id, next.name.to_string()),
         at,

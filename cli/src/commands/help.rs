@@ -21,7 +21,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
 /// The command-line definition, with its help laid out.
 #[must_use]
 pub fn command() -> Command {
-    let command = flowing(Cli::command());
+    let command = unwrapped(Cli::command());
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
     for (wanted, names) in GROUPS {
         template.push_str(&format!("\n{wanted}:\n"));
@@ -36,13 +36,13 @@ pub fn command() -> Command {
 }
 
 /// Unwraps all paragraphs, so that clap wraps them at the terminal's width.
-fn flowing(command: Command) -> Command {
+fn unwrapped(command: Command) -> Command {
     let help = command.get_after_long_help().map(|help| paragraphs(&help.to_string()));
     let command = match help {
         Some(help) => command.after_long_help(help),
         None => command,
     };
-    command.mut_subcommands(flowing)
+    command.mut_subcommands(unwrapped)
 }
 
 /// Joins the lines of each paragraph. Indented lines keep their line breaks.
@@ -78,8 +78,8 @@ mod tests {
     #[test]
     fn paragraphs_flow_and_examples_stay() {
         let text = "One that\ngoes on.\n\nTwo:\n  kept\n  as it is\n\nExamples:\n  stead status";
-        let flowing = "One that goes on.\n\nTwo:\n  kept\n  as it is\n\nExamples:\n  stead status";
-        assert_eq!(paragraphs(text), flowing);
+        let unwrapped = "One that goes on.\n\nTwo:\n  kept\n  as it is\n\nExamples:\n  stead status";
+        assert_eq!(paragraphs(text), unwrapped);
     }
 
     #[test]

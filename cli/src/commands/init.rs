@@ -6,7 +6,7 @@ use crate::init::{InitError, NewNode, Plan, write};
 use crate::json::Document;
 use crate::output::Output;
 use crate::preflight;
-use crate::render::{FEW, PACKAGED, short};
+use crate::render::{FEW_VOTERS_WARNING, SYSTEMD_HINT, short};
 use crate::site_file::SiteFile;
 use clap::Args;
 use serde::Serialize;
@@ -68,22 +68,22 @@ fn new_operator(text: &str) -> Result<(Name, OperatorRole), String> {
 
 /// `init`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Made {
+struct CreatedMesh {
     /// The mesh ID, 64 hexadecimal digits.
     cluster: String,
     /// The directory of each node.
-    nodes: Vec<MadeNode>,
+    nodes: Vec<CreatedNode>,
     /// The operator's context file.
     context: String,
 }
 
-impl Document for Made {
+impl Document for CreatedMesh {
     const KIND: &'static str = "init";
 }
 
 /// A node of a new mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct MadeNode {
+struct CreatedNode {
     /// The node's name.
     name: String,
     /// The node's ID.
@@ -106,14 +106,15 @@ pub(super) fn run(args: &InitArgs, output: &Output) -> Result<Exit, Failure> {
         });
         preflight::print(&preflight::check(&plan.site, file, &servers.collect::<Vec<_>>()));
     }
-    let made = |((id, directory), (name, _, address)): (&(NodeId, PathBuf), (&Name, Role, &str))| MadeNode {
-        name: name.to_string(),
-        id: id.0,
-        address: address.into(),
-        directory: directory.display().to_string(),
-    };
+    let made =
+        |((id, directory), (name, _, address)): (&(NodeId, PathBuf), (&Name, Role, &str))| CreatedNode {
+            name: name.to_string(),
+            id: id.0,
+            address: address.into(),
+            directory: directory.display().to_string(),
+        };
     let nodes = written.nodes.iter().zip(args.all()).map(made);
-    let made = Made {
+    let made = CreatedMesh {
         cluster: written.cluster.to_string(),
         nodes: nodes.collect(),
         context: written.contexts.first().map(|path| path.display().to_string()).unwrap_or_default(),
@@ -162,7 +163,7 @@ fn failure(error: InitError) -> Failure {
     }
 }
 
-fn render(made: &Made) -> String {
+fn render(made: &CreatedMesh) -> String {
     let mut text =
         format!("Created mesh {} with {} servers.\n\nNext:\n", short(&made.cluster), made.nodes.len());
     text.push_str("1. Copy each directory to its server, readable by root only:\n");
@@ -173,11 +174,11 @@ fn render(made: &Made) -> String {
     text.push_str(
         "2. Start the agent on each server, the first time with --create:\n     stead agent --config /etc/stead/agent.toml --create\n",
     );
-    text.push_str(PACKAGED);
+    text.push_str(SYSTEMD_HINT);
     text.push_str("3. Check the mesh:\n");
     let _ = writeln!(text, "     stead --context {} status", made.context);
     if made.nodes.len() < 3 {
-        text.push_str(FEW);
+        text.push_str(FEW_VOTERS_WARNING);
     }
     let directory = std::path::Path::new(&made.context).parent().unwrap_or(std::path::Path::new("."));
     let _ = writeln!(
@@ -195,13 +196,13 @@ mod tests {
 
     #[test]
     fn init_says_what_comes_next() {
-        let node = |name: &str, id| MadeNode {
+        let node = |name: &str, id| CreatedNode {
             name: name.into(),
             id,
             address: format!("10.0.0.{id}:7832"),
             directory: format!("mesh/{name}"),
         };
-        let made_mesh = Made {
+        let made_mesh = CreatedMesh {
             cluster: "ab".repeat(32),
             nodes: vec![node("a", 1), node("b", 2)],
             context: "mesh/operator/mesh.toml".into(),

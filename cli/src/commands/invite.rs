@@ -35,11 +35,11 @@ pub(super) struct InviteArgs {
     #[arg(long, value_enum, default_value = "voter")]
     role: NodeRole,
     /// How long the ticket is valid, from 1m to 30d
-    #[arg(long = "for", value_name = "TIME", default_value = "1h", value_parser = lasting)]
+    #[arg(long = "for", value_name = "TIME", default_value = "1h", value_parser = ticket_lifetime)]
     lasts: Duration,
 }
 
-fn lasting(text: &str) -> Result<Duration, String> {
+fn ticket_lifetime(text: &str) -> Result<Duration, String> {
     probation(text)
         .ok()
         .filter(|time| time.as_secs() <= 30 * 86_400)

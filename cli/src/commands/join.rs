@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_of_one_network_is_told_from_one_of_the_world() {
+    fn private_addresses_are_recognized() {
         let private = ["10.0.0.1", "192.168.1.1", "100.64.0.1", "fd00::1", "fe80::1", "::ffff:10.0.0.1"];
         let public = ["192.0.2.1", "100.128.0.1", "2001:db8::1"];
         assert!(private.iter().all(|address| is_private(address.parse().unwrap())));

@@ -48,16 +48,17 @@ pub(super) async fn run(session: &Session, args: &MetricsArgs) -> Result<Exit, F
     let answers = session.ask().await;
     let nodes: Vec<_> =
         answers.values().map(|heard| (heard.name.to_string(), heard.answer.as_deref().ok())).collect();
-    let told = Metrics {
+    let document = Metrics {
         answered: nodes.iter().filter(|(_, status)| status.is_some()).count(),
         text: metrics::of_mesh(&nodes),
     };
-    let exit = if told.answered > 0 { Exit::Ok } else { Exit::Degraded };
+    let exit = if document.answered > 0 { Exit::Ok } else { Exit::Degraded };
     let Some(path) = output else {
-        session.output.document(&told, |told| told.text.clone())?;
+        session.output.document(&document, |document| document.text.clone())?;
         return Ok(exit);
     };
-    let written = if session.output.is_json() { format!("{:#}\n", told.to_json()) } else { told.text };
+    let written =
+        if session.output.is_json() { format!("{:#}\n", document.to_json()) } else { document.text };
     file::replace(path, written.as_bytes())
         .map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())))?;
     Ok(exit)

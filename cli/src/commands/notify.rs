@@ -76,7 +76,7 @@ async fn test(session: &Session) -> Result<Exit, Failure> {
         agreement.quorum
             && view::recipients(agreement, state)
                 .iter()
-                .all(|one| !tries(state, &one.name) || one.state == "failing")
+                .all(|one| !is_test_pending(state, &one.name) || one.state == "failing")
     };
     let within = session.timeout().unwrap_or(ARRIVE_WITHIN);
     until_within(session, within, "waiting until the test notification has arrived", settled).await;
@@ -85,12 +85,12 @@ async fn test(session: &Session) -> Result<Exit, Failure> {
     let (state, _) = state(&agreement)?;
     let all = Recipients { recipients: view::recipients(&agreement, state) };
     session.output.document(&all, |all| render(&all.recipients, session.output.paint))?;
-    let arrived = all.recipients.iter().all(|one| !tries(state, &one.name));
+    let arrived = all.recipients.iter().all(|one| !is_test_pending(state, &one.name));
     Ok(if arrived { Exit::Ok } else { Exit::Degraded })
 }
 
 /// Whether a test notification to this recipient is still undelivered.
-fn tries(state: &State, name: &str) -> bool {
+fn is_test_pending(state: &State, name: &str) -> bool {
     let recipient = state.site.notify.keys().find(|known| known.as_str() == name);
     recipient.is_some_and(|to| state.untold(to).iter().any(|one| one.incident.matter == Matter::Trial))
 }

@@ -87,7 +87,7 @@ pub(super) struct OperatorArgs {
     name: Name,
     /// The operator's role
     #[arg(long, value_enum, default_value = "caretaker")]
-    role: PersonRole,
+    role: RoleArg,
     /// The operator's public key, if there is one already
     #[arg(long, value_name = "PUBLICKEY", conflicts_with = "out")]
     key: Option<PublicKey>,
@@ -98,7 +98,7 @@ pub(super) struct OperatorArgs {
 
 /// The role of an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum PersonRole {
+enum RoleArg {
     /// Has read-only access.
     Viewer,
     /// Can also move endpoints, drain and isolate servers.
@@ -107,12 +107,12 @@ enum PersonRole {
     Admin,
 }
 
-impl From<PersonRole> for OperatorRole {
-    fn from(role: PersonRole) -> Self {
+impl From<RoleArg> for OperatorRole {
+    fn from(role: RoleArg) -> Self {
         match role {
-            PersonRole::Viewer => Self::Viewer,
-            PersonRole::Caretaker => Self::Caretaker,
-            PersonRole::Admin => Self::Admin,
+            RoleArg::Viewer => Self::Viewer,
+            RoleArg::Caretaker => Self::Caretaker,
+            RoleArg::Admin => Self::Admin,
         }
     }
 }
@@ -248,7 +248,7 @@ async fn remove(session: &Session, name: &Name, yes: bool) -> Result<Exit, Failu
 /// Creates a key unless the file exists.
 fn key(output: &Output, file: &Path) -> Result<Exit, Failure> {
     let identity = if file.exists() { load(file)? } else { create(file, "this key")? };
-    output.document(&told(file, &identity), |told| format!("{}\n", told.key))?;
+    output.document(&key_info(file, &identity), |key_info| format!("{}\n", key_info.key))?;
     Ok(Exit::Ok)
 }
 
@@ -263,14 +263,14 @@ fn protect(output: &Output, global: &Global) -> Result<Exit, Failure> {
     }
     operator_key::protect(file, &identity, new.as_ref())
         .map_err(|error| Failure::Failed(error.to_string()))?;
-    output.document(&told(file, &identity), |told| {
-        let now = if told.passphrase { "has a new passphrase" } else { "has no passphrase any more" };
-        format!("{} {now}\n", told.file)
+    output.document(&key_info(file, &identity), |key_info| {
+        let now = if key_info.passphrase { "has a new passphrase" } else { "has no passphrase any more" };
+        format!("{} {now}\n", key_info.file)
     })?;
     Ok(Exit::Ok)
 }
 
-fn told(file: &Path, identity: &Identity) -> OperatorKey {
+fn key_info(file: &Path, identity: &Identity) -> OperatorKey {
     OperatorKey {
         file: file.display().to_string(),
         key: identity.public().to_string(),

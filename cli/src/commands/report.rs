@@ -19,7 +19,7 @@ use stead_proto::id::{Name, NodeId};
 use tokio::task::JoinSet;
 
 /// Timeout for one node's history: five weeks of data over a slow connection.
-const TELL_WITHIN: Duration = Duration::from_secs(10);
+const HISTORY_WITHIN: Duration = Duration::from_secs(10);
 
 /// Write a report of the last weeks: incidents, outages, what to do
 #[derive(Debug, Args)]
@@ -88,10 +88,10 @@ pub(super) async fn run(session: &Session, args: &ReportArgs) -> Result<Exit, Fa
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, exit) = state(&agreement)?;
-    let believed = answers
+    let trusted = answers
         .iter()
         .filter(|(id, heard)| heard.answer.is_ok() && heard.via.is_none() && !state.is_isolated(**id));
-    let observers = believed.map(|(id, _)| *id).collect();
+    let observers = trusted.map(|(id, _)| *id).collect();
     let seen =
         progress::during("reading the histories", histories(session, observers, &answers, since)).await;
     if seen.is_empty() {
@@ -100,17 +100,17 @@ pub(super) async fn run(session: &Session, args: &ReportArgs) -> Result<Exit, Fa
     let name_of = |node: NodeId| harmless(&state.name_of(node));
     let observers = seen.keys().map(|node| name_of(*node)).collect();
     let course = report::course(&seen, name_of);
-    let told = report::account(&agreement, state, course, observers, period);
+    let document = report::account(&agreement, state, course, observers, period);
     let Some(path) = &args.output else {
         let form = if args.html { report::page } else { report::markdown };
-        session.output.document(&told, form)?;
+        session.output.document(&document, form)?;
         return Ok(exit);
     };
     let written = match (session.output.is_json(), args.html || path.extension().is_some_and(|e| e == "html"))
     {
-        (true, _) => format!("{:#}\n", crate::json::Document::to_json(&told)),
-        (false, true) => report::page(&told),
-        (false, false) => report::markdown(&told),
+        (true, _) => format!("{:#}\n", crate::json::Document::to_json(&document)),
+        (false, true) => report::page(&document),
+        (false, false) => report::markdown(&document),
     };
     file::replace(path, written.as_bytes())
         .map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())))?;
@@ -131,12 +131,12 @@ async fn histories(
         let (way, members) = (session.way.clone(), roster(answers));
         tasks.spawn(async move {
             let asked = async {
-                let link = Link::to_node(&way, node, &members, TELL_WITHIN).await?;
-                let answer = link.ask(&Request::History(since_unix_ms), TELL_WITHIN).await;
+                let link = Link::to_node(&way, node, &members, HISTORY_WITHIN).await?;
+                let answer = link.ask(&Request::History(since_unix_ms), HISTORY_WITHIN).await;
                 link.close().await;
                 answer
             };
-            (node, tokio::time::timeout(TELL_WITHIN, asked).await)
+            (node, tokio::time::timeout(HISTORY_WITHIN, asked).await)
         });
     }
     let mut seen = BTreeMap::new();

@@ -40,7 +40,7 @@ pub(super) async fn run(session: &Session, args: &RoleArgs) -> Result<Exit, Fail
         let state = settled_state(&agreement)?;
         let member = state.member_named(node.as_str()).ok_or_else(|| no_such_node(state, node))?;
         if !role.votes() {
-            check_vote_can_go(&agreement, state, member)?;
+            check_quorum_without(&agreement, state, member)?;
         }
         (member.id, state.config.voters.contains(&member.id), state.site.charter.promote_after_ms)
     };
@@ -52,13 +52,13 @@ pub(super) async fn run(session: &Session, args: &RoleArgs) -> Result<Exit, Fail
     };
     let mut done = order(session, Act::SetRole { node: id, role }, &answers, text).await?;
     if !args.no_wait && !role.votes() {
-        done.carried_out = Some(without_vote(session, node, id).await);
+        done.carried_out = Some(wait_until_not_voting(session, node, id).await);
     }
     finish(session, &done)
 }
 
 /// Fails unless a majority of the remaining voters answers.
-pub(super) fn check_vote_can_go(
+pub(super) fn check_quorum_without(
     agreement: &Agreement<'_>,
     state: &State,
     member: &Member,
@@ -89,7 +89,7 @@ pub(super) fn check_vote_can_go(
 
 /// Waits until the node no longer votes and another node leads. Removing a leader would lose the commands in
 /// flight.
-pub(super) async fn without_vote(session: &Session, node: &Name, id: NodeId) -> bool {
+pub(super) async fn wait_until_not_voting(session: &Session, node: &Name, id: NodeId) -> bool {
     let free = |agreement: &Agreement<'_>| {
         let led = agreement.leader.is_some_and(|leader| leader != id);
         led && agreement.state().is_some_and(|state| agreement.quorum && !state.config.voters.contains(&id))
@@ -107,11 +107,11 @@ mod tests {
     fn check(answers: &Answers, node: u64) -> Result<(), Failure> {
         let agreement = Agreement::of(answers);
         let state = agreement.state().unwrap();
-        check_vote_can_go(&agreement, state, &state.members[&NodeId(node)])
+        check_quorum_without(&agreement, state, &state.members[&NodeId(node)])
     }
 
     #[test]
-    fn a_vote_goes_only_if_most_of_the_others_answer() {
+    fn a_voter_is_removed_only_if_most_others_answer() {
         assert_eq!(check(&sample::healthy(), 2), Ok(()));
         assert_eq!(check(&sample::silent(&[2]), 2), Ok(()), "the lost node itself can be removed");
         let told = check(&sample::silent(&[2]), 1).unwrap_err().to_string();
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_vote_can_always_go_and_the_only_voter_never() {
+    fn a_non_voter_can_always_be_removed_and_the_only_voter_never() {
         let mut answers = sample::silent(&[2]);
         for node in [1, 3] {
             sample::status(&mut answers, node).state.config.voters.remove(&NodeId(2));

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn colour_is_on_words_of_state_only() {
+    fn only_status_words_are_coloured() {
         let mesh = view::mesh(&Agreement::of(&sample::silent(&[2])));
         let coloured = render::status(&mesh, Paint::Colour, sample::NOW_UNIX_MS);
         assert!(coloured.contains("\x1b[33mdegraded\x1b[0m") && coloured.contains("\x1b[31msilent\x1b[0m"));

@@ -66,30 +66,30 @@ async fn follow(session: &Session) -> Result<Exit, Failure> {
     let _screen = in_place.then(Screen::open);
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut live, mut told) = (Live::default(), BTreeMap::new());
-    let mut asking = Box::pin(asked(session, Instant::now()));
+    let (mut live, mut printed) = (Live::default(), BTreeMap::new());
+    let mut asking = Box::pin(poll_at(session, Instant::now()));
     loop {
         tokio::select! {
             (syn, since) = &mut asking => {
                 live.take(syn);
-                asking = Box::pin(asked(session, since + EVERY));
+                asking = Box::pin(poll_at(session, since + EVERY));
                 if session.output.is_json() {
                     Output::line(&live.syn)?;
                 } else if !in_place {
-                    let now = moods(&live.syn);
-                    if now != told {
-                        text(&format!("{}\n", live.picture(session, false)))?;
+                    let now = states(&live.syn);
+                    if now != printed {
+                        text(&format!("{}\n", live.frame(session, false)))?;
                     }
-                    told = now;
+                    printed = now;
                 }
             }
-            _ = ticks.tick(), if in_place => text(&redrawn(&live.picture(session, true)))?,
+            _ = ticks.tick(), if in_place => text(&redrawn(&live.frame(session, true)))?,
         }
     }
 }
 
 /// Queries all nodes at `at`. Also returns when the query started.
-async fn asked(session: &Session, at: Instant) -> (Syn, Instant) {
+async fn poll_at(session: &Session, at: Instant) -> (Syn, Instant) {
     sleep_until(at).await;
     let since = Instant::now();
     let answers = session.ask_again().await;
@@ -110,7 +110,7 @@ impl Live {
         (self.syn, self.taken) = (syn, Some(Instant::now()));
     }
 
-    fn picture(&self, session: &Session, with_traces: bool) -> String {
+    fn frame(&self, session: &Session, with_traces: bool) -> String {
         let now = now_unix_ms();
         if self.taken.is_none() {
             return format!("{}  (Ctrl-C to quit)\nasking all servers …\n", date(now));
@@ -128,8 +128,8 @@ impl Live {
 
 /// Overwrites the screen in place (cursor home, erase line ends, erase below), which avoids flicker and sends
 /// few bytes.
-fn redrawn(picture: &str) -> String {
-    let lines: String = picture.lines().map(|line| format!("{line}\x1b[K\r\n")).collect();
+fn redrawn(frame: &str) -> String {
+    let lines: String = frame.lines().map(|line| format!("{line}\x1b[K\r\n")).collect();
     format!("\x1b[H{lines}\x1b[J")
 }
 
@@ -151,15 +151,15 @@ impl Drop for Screen {
 }
 
 /// Each node's state without its rates. Without a terminal, a change here triggers new output.
-fn moods(syn: &Syn) -> BTreeMap<String, String> {
-    let mood = |node: &Traffic| {
+fn states(syn: &Syn) -> BTreeMap<String, String> {
+    let summary = |node: &Traffic| {
         let flood = node.flood.as_ref().map(|f| (f.began_unix_ms, f.ended_unix_ms, &f.targets, &f.programs));
         let attack = node.attack.as_ref().map(|a| (a.began_unix_ms, a.ended_unix_ms));
         let alarm = node.inbound.as_ref().map(|i| (i.alarm, i.shielded));
         let said: Vec<_> = node.detectors.iter().map(|d| (d.code, d.level, d.lost)).collect();
         format!("{:?}", (node.opinion, node.posture, flood, attack, alarm, said, &node.meddled))
     };
-    syn.nodes.iter().map(|node| (node.node.clone(), mood(node))).collect()
+    syn.nodes.iter().map(|node| (node.node.clone(), summary(node))).collect()
 }
 
 fn render(syn: &Syn, paint: Paint, now_unix_ms: u64) -> String {
@@ -183,11 +183,12 @@ fn render(syn: &Syn, paint: Paint, now_unix_ms: u64) -> String {
         table.row(row(node));
     }
     text.push_str(&table.render(paint));
-    let told: Vec<String> = syn.nodes.iter().filter_map(|node| story(node, paint, now_unix_ms)).collect();
-    if told.is_empty() {
+    let printed: Vec<String> =
+        syn.nodes.iter().filter_map(|node| findings(node, paint, now_unix_ms)).collect();
+    if printed.is_empty() {
         text.push_str("\nNo detector reports a problem.\n");
     }
-    text.push_str(&told.concat());
+    text.push_str(&printed.concat());
     text
 }
 
@@ -231,7 +232,7 @@ fn alarm(word: &'static str) -> &'static str {
 }
 
 /// A node's findings, below its name.
-fn story(node: &Traffic, paint: Paint, now_unix_ms: u64) -> Option<String> {
+fn findings(node: &Traffic, paint: Paint, now_unix_ms: u64) -> Option<String> {
     let lines = traffic_story(node, paint, now_unix_ms);
     let lines: String = lines.iter().map(|line| format!("  {line}\n")).collect();
     (!lines.is_empty()).then(|| format!("\n{}\n{lines}", node.node))
@@ -263,7 +264,7 @@ mod tests {
     use stead_proto::id::NodeId;
 
     #[test]
-    fn a_picture_is_redrawn_without_clearing_the_screen_first() {
+    fn a_frame_is_redrawn_without_clearing_the_screen_first() {
         assert_eq!(redrawn("a\nb\n"), "\x1b[Ha\x1b[K\r\nb\x1b[K\r\n\x1b[J");
     }
 
@@ -312,18 +313,18 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_more_than_a_figure_is_worth_a_new_picture_of_traffic() {
-        let moods = |answers: &Answers| moods(&view::syn(&Agreement::of(answers)));
+    fn a_change_of_rates_alone_is_not_printed_again() {
+        let states = |answers: &Answers| states(&view::syn(&Agreement::of(answers)));
         let calm = sample::healthy();
         let mut busier = sample::healthy();
         sample::status(&mut busier, 1).own.traffic.out.syn = 500;
-        assert_eq!(moods(&busier), moods(&calm));
-        let (before, after) = (moods(&calm), moods(&sample::flooded()));
+        assert_eq!(states(&busier), states(&calm));
+        let (before, after) = (states(&calm), states(&sample::flooded()));
         assert!(before.keys().all(|node| before[node] != after[node]), "{after:#?}");
     }
 
     #[test]
-    fn pictures_end_at_the_same_column() {
+    fn sparklines_end_at_the_same_column() {
         let trace = |node: &str, samples: usize| Trace {
             node: node.into(),
             out: vec![Some(1); samples],

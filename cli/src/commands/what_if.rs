@@ -47,11 +47,11 @@ struct WhatIf {
     /// The nodes assumed added.
     added: Vec<Added>,
     /// The current state.
-    now: Prospect,
+    now: Availability,
     /// The state right after the loss.
-    then: Prospect,
+    then: Availability,
     /// The state after the voters have changed as the policy allows; `null` if equal to `then`.
-    later: Option<Prospect>,
+    later: Option<Availability>,
     /// Whether every endpoint would be served.
     served: bool,
     /// The prediction in sentences.
@@ -73,7 +73,7 @@ struct Added {
 
 /// The availability of a mesh in one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Prospect {
+struct Availability {
     /// The number of voters.
     voters: usize,
     /// The number of voters that are up.
@@ -109,9 +109,9 @@ pub(super) async fn run(session: &Session, args: &WhatIfArgs) -> Result<Exit, Fa
         .iter()
         .map(|name| Ok(state.member_named(name.as_str()).ok_or_else(|| no_such_node(state, name))?.id))
         .collect();
-    let told = predict(&agreement, state, &without?, &add)?;
-    session.output.document(&told, |told| render(told, session.output.paint))?;
-    Ok(if told.served { Exit::Ok } else { Exit::Degraded })
+    let prediction = predict(&agreement, state, &without?, &add)?;
+    session.output.document(&prediction, |prediction| render(prediction, session.output.paint))?;
+    Ok(if prediction.served { Exit::Ok } else { Exit::Degraded })
 }
 
 fn predict(
@@ -139,22 +139,22 @@ fn predict(
     mesh.settle();
     let later = mesh.outlook();
     let names = mesh.state();
-    let [now, then, later] = [now, then, later].map(|outlook| prospect(names, &outlook));
+    let [now, then, later] = [now, then, later].map(|outlook| availability(names, &outlook));
     let later = (later != then).then_some(later);
     let served = then.endpoints.iter().all(|one| one.by.is_some());
     let without = without.iter().map(|id| node_name(agreement, *id)).collect();
-    let mut told = WhatIf { without, silent, added, now, then, later, served, sentences: Vec::new() };
-    told.sentences = sentences(&told);
-    Ok(told)
+    let mut prediction = WhatIf { without, silent, added, now, then, later, served, sentences: Vec::new() };
+    prediction.sentences = sentences(&prediction);
+    Ok(prediction)
 }
 
-fn prospect(names: &State, outlook: &Outlook) -> Prospect {
+fn availability(names: &State, outlook: &Outlook) -> Availability {
     let served = |(endpoint, server): (&Name, &Option<stead_proto::foresight::Server>)| Served {
         endpoint: endpoint.to_string(),
         by: server.map(|server| names.name_of(server.node)),
         ready: server.is_some_and(|server| server.ready),
     };
-    Prospect {
+    Availability {
         voters: outlook.voters.len(),
         present: outlook.present.len(),
         decides: outlook.decides,
@@ -164,8 +164,8 @@ fn prospect(names: &State, outlook: &Outlook) -> Prospect {
     }
 }
 
-fn sentences(told: &WhatIf) -> Vec<String> {
-    let then = &told.then;
+fn sentences(prediction: &WhatIf) -> Vec<String> {
+    let then = &prediction.then;
     let mut said = Vec::new();
     said.push(if then.decides {
         format!(
@@ -194,53 +194,55 @@ fn sentences(told: &WhatIf) -> Vec<String> {
     if then.decides && !then.isolates {
         said.push("A hostile server could not be isolated automatically.".into());
     }
-    if told.served {
+    if prediction.served {
         said.push(spare(then, ""));
     }
-    if let Some(later) = told.later.as_ref().filter(|later| told.served && later.spare != then.spare) {
+    if let Some(later) =
+        prediction.later.as_ref().filter(|later| prediction.served && later.spare != then.spare)
+    {
         said.push(spare(later, "After the mesh has adapted its voters: "));
     }
     said
 }
 
-fn spare(prospect: &Prospect, when: &str) -> String {
-    match prospect.spare {
+fn spare(availability: &Availability, when: &str) -> String {
+    match availability.spare {
         0 => format!("{when}One more failure could take the site offline."),
         1 => format!("{when}The site would survive the loss of any one more server."),
         more => format!("{when}The site would survive the loss of any {more} more servers at once."),
     }
 }
 
-fn render(told: &WhatIf, paint: Paint) -> String {
+fn render(prediction: &WhatIf, paint: Paint) -> String {
     let mut text = String::new();
-    if !told.silent.is_empty() {
-        text.push_str(&format!("Counted as lost: {} not answer now.\n", does(&told.silent)));
+    if !prediction.silent.is_empty() {
+        text.push_str(&format!("Counted as lost: {} not answer now.\n", does(&prediction.silent)));
     }
-    for added in &told.added {
+    for added in &prediction.added {
         text.push_str(&format!("{} stands for an additional healthy {}.\n", added.node, added.role));
     }
     if !text.is_empty() {
         text.push('\n');
     }
-    let mut columns = vec![&told.now, &told.then];
-    columns.extend(&told.later);
-    let cell = |column: usize, of: &dyn Fn(&Prospect) -> String| {
-        columns.get(column).map(|prospect| of(prospect)).unwrap_or_default()
+    let mut columns = vec![&prediction.now, &prediction.then];
+    columns.extend(&prediction.later);
+    let cell = |column: usize, of: &dyn Fn(&Availability) -> String| {
+        columns.get(column).map(|availability| of(availability)).unwrap_or_default()
     };
     let mut table = Table::new(["", "now", "then", "later"]);
-    let mut row = |name: &str, of: &dyn Fn(&Prospect) -> String| {
+    let mut row = |name: &str, of: &dyn Fn(&Availability) -> String| {
         table.row([name.to_string(), cell(0, of), cell(1, of), cell(2, of)]);
     };
     row("voters up", &|p| format!("{} of {}", p.present, p.voters));
     row("can change", &|p| yes(p.decides));
-    for (place, Served { endpoint, .. }) in told.now.endpoints.iter().enumerate() {
+    for (place, Served { endpoint, .. }) in prediction.now.endpoints.iter().enumerate() {
         row(endpoint, &|p| p.endpoints.get(place).map(server).unwrap_or_default());
     }
     row("can isolate", &|p| yes(p.isolates));
     row("may lose next", &|p| p.spare.to_string());
     text.push_str(&table.render(paint));
     text.push('\n');
-    for sentence in &told.sentences {
+    for sentence in &prediction.sentences {
         text.push_str(sentence);
         text.push('\n');
     }

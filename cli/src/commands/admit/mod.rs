@@ -85,8 +85,8 @@ pub(super) async fn run(
     args: &AdmitArgs,
     probation: Option<Duration>,
 ) -> Result<Exit, Failure> {
-    let told = admit(session, args, probation).await?;
-    session.output.document(&told, output::render)?;
+    let admitted = admit(session, args, probation).await?;
+    session.output.document(&admitted, output::render)?;
     Ok(Exit::Ok)
 }
 
@@ -100,12 +100,12 @@ pub(super) async fn admit(
     let (name, address) = &args.node;
     let answers = session.ask().await;
     let known = known_key(args)?;
-    let present = {
+    let is_member = {
         let agreement = Agreement::of(&answers);
         let state = settled_state(&agreement)?;
         match probation {
-            None => present(state, args, known)?,
-            Some(_) => back(state, args, known)?,
+            None => is_member(state, args, known)?,
+            Some(_) => is_readmitted(state, args, known)?,
         }
     };
     let key = match (known, &args.out) {
@@ -114,7 +114,7 @@ pub(super) async fn admit(
         (_, Some(out)) => join::begin(out, args.key).map_err(failure)?,
         (None, None) => return Err(Failure::Usage("add --out DIR or --key PUBLICKEY".into())),
     };
-    let index = if present {
+    let index = if is_member {
         None
     } else {
         let act = {
@@ -125,10 +125,10 @@ pub(super) async fn admit(
         let done = order(session, act, &answers, String::new()).await?;
         Some(done.index.unwrap_or_default())
     };
-    let (state, term) = showing(session, key).await?;
+    let (state, term) = confirmed_state(session, key).await?;
     let admitted = state.members.values().find(|member| member.key == key);
     let admitted = admitted.ok_or_else(|| Failure::Failed(format!("{name} was removed again meanwhile")))?;
-    session.keep_context(&state, Some((admitted.id, address)));
+    session.update_context(&state, Some((admitted.id, address)));
     if let Some(out) = &args.out {
         write(session, args, out, &state, term).await?;
     }
@@ -163,7 +163,7 @@ fn known_key(args: &AdmitArgs) -> Result<Option<PublicKey>, Failure> {
 }
 
 /// Whether the node is already a member. Refuses another node's name or key before any file is created.
-fn present(state: &State, args: &AdmitArgs, key: Option<PublicKey>) -> Result<bool, Failure> {
+fn is_member(state: &State, args: &AdmitArgs, key: Option<PublicKey>) -> Result<bool, Failure> {
     let (name, address) = &args.node;
     let with_key = state.members.values().find(|member| Some(member.key) == key);
     match (with_key, state.member_named(name.as_str())) {
@@ -193,7 +193,7 @@ fn present(state: &State, args: &AdmitArgs, key: Option<PublicKey>) -> Result<bo
 }
 
 /// Whether the isolated node is already readmitted with this key.
-fn back(state: &State, args: &AdmitArgs, key: Option<PublicKey>) -> Result<bool, Failure> {
+fn is_readmitted(state: &State, args: &AdmitArgs, key: Option<PublicKey>) -> Result<bool, Failure> {
     let name = &args.node.0;
     let member = state.member_named(name.as_str()).ok_or_else(|| {
         Failure::Usage(format!("there is no server {name}. To add a new server, use `stead admit`"))
@@ -250,7 +250,7 @@ fn member(state: &State, args: &AdmitArgs, key: PublicKey) -> Member {
 }
 
 /// Waits until a majority has the node in its roster. Returns that state and the majority's term.
-async fn showing(session: &Session, key: PublicKey) -> Result<(State, u64), Failure> {
+async fn confirmed_state(session: &Session, key: PublicKey) -> Result<(State, u64), Failure> {
     let knows = |agreement: &Agreement<'_>| {
         let state = agreement.state().filter(|_| agreement.quorum);
         state.is_some_and(|state| state.members.values().any(|member| member.key == key))
@@ -364,32 +364,32 @@ mod tests {
         let agreement = Agreement::of(&answers);
         let mut state = settled_state(&agreement).unwrap().clone();
         let [of_b, fresh] = [state.members[&NodeId(2)].key, PublicKey([9; 32])];
-        assert_eq!(present(&state, &args("b"), Some(of_b)), Ok(true), "run again");
-        assert_eq!(present(&state, &args("d"), None), Ok(false));
-        let told = |found: Result<bool, Failure>| found.unwrap_err().to_string();
-        assert!(told(present(&state, &args("b"), Some(fresh))).contains("stead remove b"));
-        assert!(told(present(&state, &args("d"), Some(of_b))).contains("belongs to b"));
+        assert_eq!(is_member(&state, &args("b"), Some(of_b)), Ok(true), "run again");
+        assert_eq!(is_member(&state, &args("d"), None), Ok(false));
+        let message = |found: Result<bool, Failure>| found.unwrap_err().to_string();
+        assert!(message(is_member(&state, &args("b"), Some(fresh))).contains("stead remove b"));
+        assert!(message(is_member(&state, &args("d"), Some(of_b))).contains("belongs to b"));
         state.former_keys.push(fresh);
-        assert!(told(present(&state, &args("d"), Some(fresh))).contains("refused permanently"));
+        assert!(message(is_member(&state, &args("d"), Some(fresh))).contains("refused permanently"));
     }
 
     #[test]
-    fn only_who_is_cut_off_comes_back_and_under_another_key() {
+    fn only_an_isolated_node_is_readmitted_and_only_with_a_new_key() {
         let answers = sample::healthy();
         let agreement = Agreement::of(&answers);
         let mut state = settled_state(&agreement).unwrap().clone();
         let (b, fresh) = (state.members[&NodeId(2)].clone(), PublicKey([9; 32]));
-        let told = |found: Result<bool, Failure>| found.unwrap_err().to_string();
-        assert!(told(back(&state, &args("b"), None)).contains("is not isolated"));
-        assert!(told(back(&state, &args("d"), None)).contains("there is no server d"));
+        let message = |found: Result<bool, Failure>| found.unwrap_err().to_string();
+        assert!(message(is_readmitted(&state, &args("b"), None)).contains("is not isolated"));
+        assert!(message(is_readmitted(&state, &args("d"), None)).contains("there is no server d"));
         let by =
             stead_proto::state::Authority::Operator { name: "ann".parse().unwrap(), reason: "coins".into() };
         let isolation = stead_proto::state::Isolation { index: 1, unix_ms: 0, by };
         state.isolations.insert(b.id, isolation);
-        assert!(told(back(&state, &args("b"), None)).contains("still votes"));
+        assert!(message(is_readmitted(&state, &args("b"), None)).contains("still votes"));
         state.config.voters.remove(&b.id);
-        assert!(told(back(&state, &args("b"), Some(b.key))).contains("another --out"));
-        assert_eq!(back(&state, &args("b"), None), Ok(false));
+        assert!(message(is_readmitted(&state, &args("b"), Some(b.key))).contains("another --out"));
+        assert_eq!(is_readmitted(&state, &args("b"), None), Ok(false));
         let ordered = act(&state, &args("b"), fresh, Some(60_000)).unwrap();
         let Act::Readmit { old, member } = ordered else { panic!("{ordered:?}") };
         assert_eq!((old, member.role), (b.id, Role::Learner));
@@ -397,11 +397,11 @@ mod tests {
         state.isolations.clear();
         state.members.remove(&old);
         state.members.insert(member.id, *member);
-        assert_eq!(back(&state, &args("b"), Some(fresh)), Ok(true), "run again");
+        assert_eq!(is_readmitted(&state, &args("b"), Some(fresh)), Ok(true), "run again");
     }
 
     #[test]
-    fn a_newcomer_gets_an_id_that_nobody_ever_had() {
+    fn a_new_node_gets_an_unused_id() {
         let answers = sample::healthy();
         let mut state = settled_state(&Agreement::of(&answers)).unwrap().clone();
         state.node_id_max = NodeId(17);

@@ -1,7 +1,7 @@
 //! The JSON and text output of `stead admit` and `stead readmit`.
 
 use crate::json::Document;
-use crate::render::PACKAGED;
+use crate::render::SYSTEMD_HINT;
 use crate::words::span;
 use serde::Serialize;
 use std::fmt::Write;
@@ -70,7 +70,7 @@ pub(super) fn render(node: &Admitted) -> String {
         "2. If that server has old data in /var/lib/stead, move it away.\n\
          3. Start its agent, the first time with --create:\n     stead agent --config /etc/stead/agent.toml --create\n",
     );
-    text.push_str(PACKAGED);
+    text.push_str(SYSTEMD_HINT);
     text.push_str("4. Wait until it has joined:\n     stead nodes\n");
     match (node.probation_until_unix_ms, node.promote_after_ms) {
         (Some(_), _) => {

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_journal_learns_the_level_and_operators_find_the_name() {
+    fn a_journal_line_has_the_priority_and_the_event_name() {
         let lines = Lines::default();
         let writer = lines.clone();
         let log = tracing_subscriber::fmt()

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const LINES_MAX: usize = 4_096;
 /// Timeout for flushing the queue at exit.
-const LAST_LINES_WITHIN: Duration = Duration::from_secs(1);
+const FLUSH_WITHIN: Duration = Duration::from_secs(1);
 
 /// Each write is one line. Clones share the queue.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ impl LogQueue {
     pub(super) fn finish(&self) {
         let (done, written) = sync_channel(1);
         if self.entries.try_send(Entry::Done(done)).is_ok() {
-            let _ = written.recv_timeout(LAST_LINES_WITHIN);
+            let _ = written.recv_timeout(FLUSH_WITHIN);
         }
     }
 }
@@ -91,7 +91,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn a_log_that_nobody_reads_delays_nobody_and_goes_on_when_somebody_does() {
+    fn an_unread_log_never_blocks_and_resumes_when_read() {
         let (log, reader) = UnixStream::pair().unwrap();
         let mut queue = LogQueue::start(log).unwrap();
         let line = [[b'x'; 199].as_slice(), b"\n"].concat();

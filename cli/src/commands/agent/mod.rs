@@ -1,8 +1,8 @@
 //! `stead agent`.
 
+mod backoff;
 mod journal;
 mod log_queue;
-mod pause;
 mod traces;
 
 use crate::agent_file;
@@ -84,7 +84,7 @@ pub(super) fn run(args: &AgentArgs, output: &Output) -> Result<Exit, Failure> {
             return Err(failure);
         }
         output.failure(&failure);
-        pause::before_next_start();
+        backoff::before_next_start();
         Ok(failure.exit())
     })
 }
@@ -111,19 +111,19 @@ fn serve(args: &AgentArgs) -> Result<Exit, Failure> {
     let log: Vec<_> = [Some(log), traces.as_ref().map(Traces::layer)].into_iter().flatten().collect();
     tracing_subscriber::registry().with(log).init();
     let file = args.config.clone();
-    let reload = move || agent_file::load(&file, create).inspect_err(complain).ok();
+    let reload = move || agent_file::load(&file, create).inspect_err(log_problems).ok();
     let ended = stead_node::agent::run(&config, Box::new(reload));
     traces.iter().for_each(Traces::finish);
     queue.finish();
     match ended {
         Ok(()) => Ok(Exit::Ok),
-        Err(error @ (AgentError::Recovers | AgentError::Rejoins)) => Err(begin_anew(error)),
+        Err(error @ (AgentError::Recovers | AgentError::Rejoins)) => Err(restart_process(error)),
         Err(error) => Err(error.into()),
     }
 }
 
 /// Re-executes this process, so that the mesh recovers even without a service manager.
-fn begin_anew(error: AgentError) -> Failure {
+fn restart_process(error: AgentError) -> Failure {
     let begun =
         std::env::current_exe().map(|program| Process::new(program).args(std::env::args_os().skip(1)).exec());
     tracing::error!(?begun, "the agent cannot restart itself: start it again");
@@ -131,7 +131,7 @@ fn begin_anew(error: AgentError) -> Failure {
 }
 
 /// Logs why a reloaded configuration is invalid.
-fn complain(problems: &Vec<Problem>) {
+fn log_problems(problems: &Vec<Problem>) {
     for problem in problems {
         tracing::error!("{problem}");
     }

@@ -41,8 +41,8 @@ use stead_proto::site::Site;
 use tokio::time::{Instant, sleep};
 
 /// Counted from when all agents are started.
-const WELL_WITHIN: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
 
 pub(super) fn run(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
@@ -72,8 +72,8 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     if let Some(begun) = &begun {
         begun.fits(&targets, &directory)?;
     }
-    let mut servers = look(&ssh, targets).await?;
-    let todo = judge(args, &servers, &program, begun.as_ref())?;
+    let mut servers = survey_servers(&ssh, targets).await?;
+    let todo = plan_changes(args, &servers, &program, begun.as_ref())?;
     if args.upgrade {
         let Some(begun) = &begun else {
             return Err(Failure::Usage(format!(
@@ -118,7 +118,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     let keys = all(keys)?;
     let begun = match begun {
         Some(begun) => begun,
-        None => begin(args, &servers, &keys, site.clone(), &directory)?,
+        None => create_mesh(args, &servers, &keys, site.clone(), &directory)?,
     };
     for (server, key) in servers.iter().zip(&keys) {
         let known = begun.genesis.members.iter().find(|member| member.name == server.target.name);
@@ -133,7 +133,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     let started = join_all(servers.iter_mut().map(|server| start(server, &begun.bytes, &directory))).await;
     all(started)?;
     let way = context(&begun, &directory)?;
-    let waited = wait(&way, &servers, WELL_WITHIN);
+    let waited = wait(&way, &servers, HEALTHY_WITHIN);
     let waited = progress::during("waiting until the mesh is healthy", waited).await;
     if let Err(why) = waited {
         let logs =
@@ -144,7 +144,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         return Err(Failure::Failed(format!(
             "all agents run, but the mesh is still unhealthy after {} s: {why}. Does a firewall block UDP port 7832 between the \
              servers, or from here?\n{}",
-            WELL_WITHIN.as_secs(),
+            HEALTHY_WITHIN.as_secs(),
             logs.join("\n")
         )));
     }
@@ -181,16 +181,16 @@ async fn look_for_tokens(site: &Site, servers: &mut [Server]) -> Result<(), Fail
 }
 
 /// Connects to all servers and surveys them. Reports the failures of all servers together.
-async fn look(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Server>, Failure> {
+async fn survey_servers(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Server>, Failure> {
     let mut hosts = Vec::new();
     // One at a time, because ssh may prompt.
     for target in &targets {
         let connected = Host::connect(ssh.clone(), &target.destination);
         hosts.push(progress::during(&format!("connecting to {}", target.destination), connected).await);
     }
-    let mut hosts = untouched(hosts)?;
+    let mut hosts = all_before_changes(hosts)?;
     let surveys = progress::during("checking the servers", join_all(hosts.iter().map(Survey::of))).await;
-    let surveys = untouched(surveys)?;
+    let surveys = all_before_changes(surveys)?;
     for (host, survey) in hosts.iter_mut().zip(&surveys) {
         if survey.needs_sudo() {
             host.use_sudo();
@@ -209,7 +209,7 @@ async fn look(ssh: &Arc<Ssh>, targets: Vec<Target>) -> Result<Vec<Server>, Failu
 }
 
 /// Returns the planned changes, one line per server, or fails with all blocking problems.
-fn judge(
+fn plan_changes(
     args: &DeployArgs,
     servers: &[Server],
     program: &Program,
@@ -292,7 +292,7 @@ async fn prepare(server: &mut Server, program: &Program) -> Result<PublicKey, Re
 }
 
 /// Creates the genesis and the operator's key on this machine.
-fn begin(
+fn create_mesh(
     args: &DeployArgs,
     servers: &[Server],
     keys: &[PublicKey],
@@ -372,7 +372,7 @@ async fn wait(way: &Way, servers: &[Server], within: Duration) -> Result<(), Str
                 false => format!("no answer from {}", silent.join(", ")),
             });
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
     }
 }
 
@@ -410,7 +410,7 @@ fn all<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
 }
 
 /// Collects the results of a step that precedes any change.
-fn untouched<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
+fn all_before_changes<T>(results: Vec<Result<T, RemoteError>>) -> Result<Vec<T>, Failure> {
     gather(results, "Nothing was changed.")
 }
 

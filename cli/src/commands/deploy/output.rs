@@ -1,7 +1,7 @@
 //! The JSON and text output of `stead deploy`.
 
 use crate::json::Document;
-use crate::render::{FEW, short};
+use crate::render::{FEW_VOTERS_WARNING, short};
 use crate::words::span;
 use serde::Serialize;
 use std::fmt::Write;
@@ -79,7 +79,7 @@ pub(super) fn render(deployed: &Deployed) -> String {
     }
     let _ = writeln!(text, "\nNext:\n  stead --context {} status", deployed.context);
     if nodes + usize::from(deployed.tiebreaker) < 3 {
-        text.push_str(FEW);
+        text.push_str(FEW_VOTERS_WARNING);
     }
     let directory = std::path::Path::new(&deployed.context).parent().unwrap_or(std::path::Path::new("."));
     let _ = writeln!(

@@ -24,15 +24,15 @@ use stead_proto::order::Act;
 use tokio::time::{Instant, sleep};
 
 /// How long a server may take to become healthy after its restart.
-const WELL_WITHIN: Duration = Duration::from_secs(30);
+const HEALTHY_WITHIN: Duration = Duration::from_secs(30);
 /// How long it must then stay healthy.
-const STAYS_WELL: Duration = Duration::from_secs(2);
+const HEALTHY_FOR: Duration = Duration::from_secs(2);
 /// After this many restarts, the upgrade of a server has failed.
 const RESTARTS_MAX: u64 = 3;
-const GIVEN_WITHIN: Duration = Duration::from_secs(20);
+const DRAIN_WITHIN: Duration = Duration::from_secs(20);
 const ORDER_WITHIN: Duration = Duration::from_secs(10);
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(
     servers: &mut [Server],
@@ -67,12 +67,17 @@ pub(crate) async fn run(
             .iter()
             .position(|server| id(&agreement, server).is_some_and(|id| holds_nothing(&agreement, id)));
         let server = left.remove(idle.unwrap_or(0));
-        one(server, program, &way, &answers).await?;
+        upgrade_server(server, program, &way, &answers).await?;
     }
     Ok(())
 }
 
-async fn one(server: &mut Server, program: &Program, way: &Way, answers: &Answers) -> Result<(), Failure> {
+async fn upgrade_server(
+    server: &mut Server,
+    program: &Program,
+    way: &Way,
+    answers: &Answers,
+) -> Result<(), Failure> {
     let name = server.target.name.clone();
     let agreement = Agreement::of(answers);
     let node =
@@ -83,7 +88,7 @@ async fn one(server: &mut Server, program: &Program, way: &Way, answers: &Answer
             "{name}: moving its endpoints away; if this is interrupted, run `stead undrain {name}`"
         ));
         drain(way, node, true).await?;
-        let given = until(way, GIVEN_WITHIN, |agreement| holds_nothing(agreement, node)).await;
+        let given = until(way, DRAIN_WITHIN, |agreement| holds_nothing(agreement, node)).await;
         if !given {
             drain(way, node, false).await?;
             return Err(Failure::Failed(format!(
@@ -94,7 +99,7 @@ async fn one(server: &mut Server, program: &Program, way: &Way, answers: &Answer
     let file = File { path: PROGRAM_NEW, bytes: &program.bytes, hash: &program.hash, mode: "755" };
     let put = steps::upgrade(&server.host, &file, &hash(UNIT_TEXT.as_bytes())).await;
     let well = match &put {
-        Ok(()) => is_well(way, node, server).await,
+        Ok(()) => becomes_healthy(way, node, server).await,
         Err(_) => false,
     };
     if well {
@@ -112,7 +117,7 @@ async fn one(server: &mut Server, program: &Program, way: &Way, answers: &Answer
     let back = steps::go_back(&server.host, server.survey.fact("program")).await;
     let back = match back {
         Err(error) => format!("the rollback failed, too: {error}"),
-        Ok(()) if is_well(way, node, server).await => {
+        Ok(()) if becomes_healthy(way, node, server).await => {
             if holds {
                 drain(way, node, false).await?;
             }
@@ -134,10 +139,10 @@ async fn drain(way: &Way, node: NodeId, drained: bool) -> Result<(), Failure> {
     ordered.map(drop).map_err(|error| Failure::Failed(error.to_string()))
 }
 
-/// Waits until a server is healthy and agrees with the majority for [`STAYS_WELL`]. Gives up early on a crash
+/// Waits until a server is healthy and agrees with the majority for [`HEALTHY_FOR`]. Gives up early on a crash
 /// loop.
-async fn is_well(way: &Way, node: NodeId, server: &Server) -> bool {
-    let (end, mut since) = (Instant::now() + WELL_WITHIN, None);
+async fn becomes_healthy(way: &Way, node: NodeId, server: &Server) -> bool {
+    let (end, mut since) = (Instant::now() + HEALTHY_WITHIN, None);
     let agrees = |agreement: &Agreement<'_>| {
         let unwell =
             |status: &stead_proto::admin::Status| !status.own.unwell.is_empty() || status.waiting.is_some();
@@ -153,10 +158,10 @@ async fn is_well(way: &Way, node: NodeId, server: &Server) -> bool {
                 if steps::restarts(&server.host).await >= RESTARTS_MAX {
                     return false;
                 }
-            } else if since.get_or_insert_with(Instant::now).elapsed() >= STAYS_WELL {
+            } else if since.get_or_insert_with(Instant::now).elapsed() >= HEALTHY_FOR {
                 return true;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_EVERY).await;
         }
         false
     };
@@ -173,7 +178,7 @@ async fn until(way: &Way, within: Duration, holds: impl Fn(&Agreement<'_>) -> bo
         if Instant::now() >= end {
             return false;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
     }
 }
 

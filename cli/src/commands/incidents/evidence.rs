@@ -32,7 +32,7 @@ struct Evidence {
     /// The number of accusers needed.
     needed: usize,
     /// The accusers.
-    witnesses: Vec<Witness>,
+    witnesses: Vec<Accuser>,
     /// The isolated node's own reports, one sentence each.
     reports: Vec<String>,
     /// The number of reports that accusations refer to, but that are missing from the nodes or the file.
@@ -52,7 +52,7 @@ impl Document for Evidence {
 
 /// A node that signed an accusation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Witness {
+struct Accuser {
     /// The node's name.
     node: String,
     /// Its evidence.
@@ -127,12 +127,12 @@ fn at(file: &Path, error: &std::io::Error) -> Failure {
 }
 
 fn view(verdict: Verdict, exported: Option<&Path>) -> Evidence {
-    let witness = |(node, grounds)| Witness { node, grounds };
+    let accuser = |(node, grounds)| Accuser { node, grounds };
     Evidence {
         cluster: verdict.cluster,
         node: verdict.subject,
         needed: verdict.needed,
-        witnesses: verdict.witnesses.into_iter().map(witness).collect(),
+        witnesses: verdict.witnesses.into_iter().map(accuser).collect(),
         reports: verdict.reports,
         missing: verdict.missing,
         unanchored: verdict.unanchored,
@@ -149,8 +149,8 @@ fn render(evidence: &Evidence, paint: Paint) -> String {
         "The evidence against {node} {word}: {} servers accuse it, and {needed} are needed.\n\n",
         witnesses.len()
     );
-    for witness in witnesses {
-        let _ = writeln!(text, "{} signed: {}", witness.node, witness.grounds.join("; "));
+    for accuser in witnesses {
+        let _ = writeln!(text, "{} signed: {}", accuser.node, accuser.grounds.join("; "));
     }
     for report in reports {
         let _ = writeln!(text, "{node} signed: {}", harmless(report));

@@ -23,7 +23,7 @@ use stead_proto::recovery::Remains;
 use stead_proto::sign::Signed;
 
 /// How long a surviving node may take to read its log.
-const LOOK_WITHIN: Duration = Duration::from_secs(5);
+const READ_LOG_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout until the site is served again. The longest lease must expire first.
 const SERVED_WITHIN: Duration = Duration::from_secs(20);
 
@@ -70,7 +70,7 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
     )
     .await?;
     let signed = orderer.sign(Act::Recover(Box::new(recovery)), &answers, now_unix_ms()).map_err(failure)?;
-    tell(session, heir, &signed, &answers).await?;
+    send_recovery(session, heir, &signed, &answers).await?;
     let is_done = |agreement: &Agreement<'_>| {
         let latest = agreement.state().and_then(|state| state.recoveries.last());
         agreement.quorum && agreement.leader.is_some() && latest.is_some_and(|it| it.order == signed)
@@ -84,10 +84,10 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
             shown.heir
         )));
     }
-    session.has_changed();
+    session.mark_changed();
     let served = until_within(session, SERVED_WITHIN, "waiting until the site is served", is_served).await;
     if let Some(state) = Agreement::of(&session.ask_again().await).state() {
-        session.keep_context(state, None);
+        session.update_context(state, None);
     }
     print(session, &Recovery { done: true, served: Some(served), ..shown })?;
     Ok(if served { Exit::Ok } else { Exit::Degraded })
@@ -122,7 +122,7 @@ async fn remains(session: &Session, answers: &Answers) -> Result<Vec<Remains>, F
     Ok(all)
 }
 
-async fn tell(
+async fn send_recovery(
     session: &Session,
     heir: NodeId,
     signed: &Signed<Order>,
@@ -143,9 +143,9 @@ async fn ask(
     request: &Request,
     answers: &Answers,
 ) -> Result<Answer, String> {
-    let link = Link::to_node(&session.way, node, &roster(answers), LOOK_WITHIN).await;
+    let link = Link::to_node(&session.way, node, &roster(answers), READ_LOG_WITHIN).await;
     let link = link.map_err(|error| error.to_string())?;
-    let answer = link.ask(request, LOOK_WITHIN).await;
+    let answer = link.ask(request, READ_LOG_WITHIN).await;
     link.close().await;
     answer.map_err(|error| error.to_string())
 }

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn all_who_are_silent_are_given_up_and_what_they_had_is_named() {
+    fn silent_nodes_are_removed_and_their_lost_entries_are_listed() {
         let mut answers = sample::silent(&[2, 3]);
         let peers = &mut sample::status(&mut answers, 1).peers;
         peers[0].report.as_mut().unwrap().1.log.durable = (5, 124);

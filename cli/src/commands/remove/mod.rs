@@ -5,7 +5,7 @@
 
 mod wipe;
 
-use super::role::{check_vote_can_go, without_vote};
+use super::role::{check_quorum_without, wait_until_not_voting};
 use super::shared::change::{confirm, finish, holds_nothing, order, until_within};
 use super::shared::lookup::no_such_node;
 use super::shared::session::{Session, settled_state};
@@ -63,7 +63,7 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs) -> Result<Exit, Fa
         }
         match member {
             Some(member) => {
-                check_vote_can_go(&agreement, state, member)?;
+                check_quorum_without(&agreement, state, member)?;
                 (Some(member.clone()), question(state, member))
             }
             None if server.is_some() => (None, format!("{node} is no longer in the mesh.")),
@@ -75,7 +75,7 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs) -> Result<Exit, Fa
     }
     confirm(&question, args.yes).await?;
     let done = match &member {
-        Some(member) => Some(take_out(session, member, &answers).await?),
+        Some(member) => Some(remove_member(session, member, &answers).await?),
         None => None,
     };
     match (server, done) {
@@ -90,16 +90,16 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs) -> Result<Exit, Fa
     }
 }
 
-async fn take_out(session: &Session, member: &Member, answers: &Answers) -> Result<Done, Failure> {
+async fn remove_member(session: &Session, member: &Member, answers: &Answers) -> Result<Done, Failure> {
     let (node, id) = (&member.name, member.id);
     if member.standing == Standing::Active && member.role.serves() {
         order(session, Act::Drain { node: id, drained: true }, answers, String::new()).await?;
     }
-    give_away(session, node, id).await?;
+    wait_until_drained(session, node, id).await?;
     if member.role.votes() {
         order(session, Act::SetRole { node: id, role: Role::Learner }, answers, String::new()).await?;
     }
-    if !without_vote(session, node, id).await {
+    if !wait_until_not_voting(session, node, id).await {
         return Err(Failure::Unknown(format!(
             "{node} is a learner now, but still votes; `stead status` shows why. Run the same command again to continue"
         )));
@@ -118,7 +118,7 @@ async fn take_out(session: &Session, member: &Member, answers: &Answers) -> Resu
     until_within(session, session.order_within(), "waiting until a majority confirms the change", gone).await;
     let answers = session.ask_again().await;
     if let Ok(state) = settled_state(&Agreement::of(&answers)) {
-        session.keep_context(state, None);
+        session.update_context(state, None);
     }
     Ok(done)
 }
@@ -143,7 +143,7 @@ fn question(state: &State, member: &Member) -> String {
 }
 
 /// Waits until a drained node holds nothing.
-async fn give_away(session: &Session, node: &Name, id: NodeId) -> Result<(), Failure> {
+async fn wait_until_drained(session: &Session, node: &Name, id: NodeId) -> Result<(), Failure> {
     let free = |agreement: &Agreement<'_>| {
         // A silent node may only be busy, so rely on the voters' promises, which expire if it is dead. In
         // two-voter mode it may hold an endpoint without any promise.

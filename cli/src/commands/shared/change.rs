@@ -68,7 +68,7 @@ pub(crate) async fn submit(session: &Session, act: Act, answers: &Answers) -> Re
     let begun = Instant::now();
     let submitted = orderer.submit(act, answers, now_unix_ms(), session.order_within());
     let committed = progress::during("waiting until the mesh has stored the change", submitted).await?;
-    session.has_changed();
+    session.mark_changed();
     Ok(Timed { committed, took: begun.elapsed() })
 }
 

@@ -19,7 +19,7 @@ use stead_proto::state::State;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The help heading of the global flags.
-const EVERYWHERE: &str = "Options of every command";
+const GLOBAL_HEADING: &str = "Options of every command";
 
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
 /// How long to wait for the majority to catch up with the most advanced voter. Also bounds the delay from a
@@ -34,20 +34,20 @@ const ORDER_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Global {
     /// Print JSON; its fields stay the same in later releases
-    #[arg(long, global = true, help_heading = EVERYWHERE)]
+    #[arg(long, global = true, help_heading = GLOBAL_HEADING)]
     pub(crate) json: bool,
     /// The mesh to use: its mesh.toml, or the name of its directory in ~/.config/stead
     ///
     /// By default the first one found of ./mesh.toml, ~/.config/stead/mesh.toml and /etc/stead/mesh.toml; as root on a
     /// server, the socket of its agent.
-    #[arg(long, global = true, value_name = "FILE", env = "STEAD_CONTEXT", help_heading = EVERYWHERE)]
+    #[arg(long, global = true, value_name = "FILE", env = "STEAD_CONTEXT", help_heading = GLOBAL_HEADING)]
     pub(crate) context: Option<PathBuf>,
     /// Use colours: auto, always or never; NO_COLOR is respected
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto", hide_possible_values = true)]
-    #[arg(help_heading = EVERYWHERE)]
+    #[arg(help_heading = GLOBAL_HEADING)]
     pub(crate) color: Color,
     /// How long to wait for answers, for example 3s [default: 1500ms; 10s for changes]
-    #[arg(long, global = true, value_name = "TIME", value_parser = time, help_heading = EVERYWHERE)]
+    #[arg(long, global = true, value_name = "TIME", value_parser = time, help_heading = GLOBAL_HEADING)]
     pub(crate) timeout: Option<Duration>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Session {
     /// Set once an operator command is committed.
     changed: AtomicBool,
     /// Set by a command that handles signals itself.
-    has_own_end: AtomicBool,
+    handles_signals: AtomicBool,
 }
 
 impl Session {
@@ -91,7 +91,7 @@ impl Session {
             timeout: global.timeout,
             under_way: AtomicBool::new(false),
             changed: AtomicBool::new(false),
-            has_own_end: AtomicBool::new(false),
+            handles_signals: AtomicBool::new(false),
         }
     }
 
@@ -145,7 +145,7 @@ impl Session {
     }
 
     /// Records that a change was committed, for the message after Ctrl-C.
-    pub(crate) fn has_changed(&self) {
+    pub(crate) fn mark_changed(&self) {
         self.changed.store(true, Ordering::Relaxed);
     }
 
@@ -156,7 +156,7 @@ impl Session {
 
     /// Writes the current members to the operator's context file; `newcomer` has the address of a new node. A
     /// write error is only a warning, because the listed nodes report the others.
-    pub(crate) fn keep_context(&self, state: &State, newcomer: Option<(NodeId, &str)>) {
+    pub(crate) fn update_context(&self, state: &State, newcomer: Option<(NodeId, &str)>) {
         let (Way::Network { context, .. }, Some(path)) = (&self.way, &self.context_file) else { return };
         let now = context.following(state, newcomer);
         if now == *context {
@@ -245,7 +245,7 @@ pub(crate) fn on_runtime(
 /// Completes on Ctrl-C, unless the command handles signals itself.
 async fn ctrl_c(session: &Session) {
     let _ = tokio::signal::ctrl_c().await;
-    if session.has_own_end.load(Ordering::Relaxed) {
+    if session.handles_signals.load(Ordering::Relaxed) {
         std::future::pending().await
     }
 }
@@ -255,15 +255,15 @@ pub(crate) struct Interruption([Signal; 3]);
 
 impl Interruption {
     /// After this call the signals no longer terminate the process.
-    pub(crate) fn instead_of_the_end(session: &Session) -> Result<Self, Failure> {
+    pub(crate) fn catch_signals(session: &Session) -> Result<Self, Failure> {
         let of =
             |kind| signal(kind).map_err(|error| Failure::Failed(format!("cannot wait for signals: {error}")));
         let signals = [of(SignalKind::interrupt())?, of(SignalKind::terminate())?, of(SignalKind::hangup())?];
-        session.has_own_end.store(true, Ordering::Relaxed);
+        session.handles_signals.store(true, Ordering::Relaxed);
         Ok(Self(signals))
     }
 
-    pub(crate) async fn comes(&mut self) {
+    pub(crate) async fn received(&mut self) {
         let [interrupt, terminate, hangup] = &mut self.0;
         tokio::select! {
             _ = interrupt.recv() => {}

@@ -66,7 +66,7 @@ async fn live(session: &Session, every: Duration, mut screen: Screen) -> Result<
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut live, mut events) = (Live::default(), EventStream::new());
-    let mut asking = Box::pin(asked(session, Instant::now(), live.patience()));
+    let mut asking = Box::pin(poll_at(session, Instant::now(), live.patience()));
     loop {
         let canvas = screen.show(&live, now_unix_ms())?;
         tokio::select! {
@@ -74,7 +74,7 @@ async fn live(session: &Session, every: Duration, mut screen: Screen) -> Result<
                 live.take(&answers, asked_at);
                 // Use a slow connection at most half of the time.
                 let next = begun + every.max(begun.elapsed() * 2);
-                asking = Box::pin(asked(session, next, live.patience()));
+                asking = Box::pin(poll_at(session, next, live.patience()));
             }
             event = events.next() => match event {
                 Some(Ok(Event::Key(key))) => {
@@ -95,7 +95,7 @@ async fn live(session: &Session, every: Duration, mut screen: Screen) -> Result<
 }
 
 /// Queries all nodes at `at`.
-async fn asked(session: &Session, at: Instant, patience: Duration) -> (Answers, Asked, Instant) {
+async fn poll_at(session: &Session, at: Instant, patience: Duration) -> (Answers, Asked, Instant) {
     sleep_until(at).await;
     let (begun, unix_ms) = (Instant::now(), now_unix_ms());
     let answers = session.ask_within(patience).await;
@@ -116,13 +116,13 @@ async fn follow(session: &Session, every: Duration) -> Result<Exit, Failure> {
         if session.output.is_json() {
             changes.iter().try_for_each(Output::line)?;
         } else if !changes.is_empty() {
-            text(&format!("{}\n", picture(session, &mesh, now)))?;
+            text(&format!("{}\n", frame(session, &mesh, now)))?;
         }
         before = facts;
     }
 }
 
-fn picture(session: &Session, mesh: &Mesh, now_unix_ms: u64) -> String {
+fn frame(session: &Session, mesh: &Mesh, now_unix_ms: u64) -> String {
     format!(
         "{}  (Ctrl-C to quit)\n{}",
         date(now_unix_ms),

@@ -26,12 +26,12 @@ impl Screen {
         // Install the hook first. A panic message on the alternate screen would disappear.
         let usual = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            give_back();
+            restore();
             usual(panic);
         }));
         let begun = execute!(io::stdout(), EnterAlternateScreen, Hide);
         let terminal = begun.and_then(|()| Terminal::new(CrosstermBackend::new(io::stdout())));
-        terminal.inspect_err(|_| give_back()).ok().map(|terminal| Self { terminal, paint })
+        terminal.inspect_err(|_| restore()).ok().map(|terminal| Self { terminal, paint })
     }
 
     /// Draws the changed cells, and returns the current terminal size.
@@ -48,12 +48,12 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        give_back();
+        restore();
     }
 }
 
 /// Idempotent. Errors cannot be reported anywhere.
-fn give_back() {
+fn restore() {
     let _ = execute!(io::stdout(), LeaveAlternateScreen, Show);
     let _ = disable_raw_mode();
     let _ = io::stdout().flush();

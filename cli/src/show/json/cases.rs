@@ -25,12 +25,12 @@ pub struct Accused {
     /// Whether it is demoted: for now it may neither lead nor serve.
     pub demoted: bool,
     /// The accusations.
-    pub testimonies: Vec<Testimony>,
+    pub testimonies: Vec<Accusation>,
 }
 
 /// A signed accusation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Testimony {
+pub struct Accusation {
     /// The accuser.
     pub by: String,
     /// The requested sanction: `demote` or `isolate`.
@@ -51,7 +51,7 @@ pub struct CutOff {
     /// The operator's reason; `null` if peers isolated it.
     pub reason: Option<String>,
     /// The accusations; empty if an operator isolated it.
-    pub testimonies: Vec<Testimony>,
+    pub testimonies: Vec<Accusation>,
     /// When it was recorded.
     pub unix_ms: u64,
     /// The progress of fencing; `null` if none was requested.

@@ -12,12 +12,12 @@ mod recipients;
 mod report;
 mod traffic;
 
-pub use cases::{Accused, Cases, CutOff, Fence, Testimony};
+pub use cases::{Accusation, Accused, Cases, CutOff, Fence};
 pub use endpoint::{Endpoint, Routing, Trouble};
 pub use recipients::Recipient;
 pub use report::{Course, CourseStretch, Outage, Report, ReportedEndpoint, ReportedNode, SeenNode, Unserved};
 pub use traffic::{
-    DetectorSays, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
+    DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };
 
 use serde::Serialize;

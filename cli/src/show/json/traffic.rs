@@ -30,7 +30,7 @@ pub struct Traffic {
     /// Inbound SYNs; `null` if unknown.
     pub inbound: Option<Incoming>,
     /// The detectors that fire or have no input, by code.
-    pub detectors: Vec<DetectorSays>,
+    pub detectors: Vec<DetectorState>,
     /// How its sensors or rules were tampered with in the last minute.
     pub meddled: Option<String>,
     /// An outbound flood, ongoing or within the last minute.
@@ -80,7 +80,7 @@ pub struct Incoming {
 
 /// The state of a detector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct DetectorSays {
+pub struct DetectorState {
     /// `D1` to `D8`, or `D4-slow`.
     pub code: &'static str,
     /// `suspect` (reason to throttle the node), `convict` (proof that it is hostile) or `blind` (it lacks its input).

@@ -3,10 +3,10 @@
 use crate::json::Done;
 use std::fmt::Write;
 
-pub(crate) const FEW: &str = "\nWith fewer than three voters, the loss of one server can take the site offline. Add a small third server with \
+pub(crate) const FEW_VOTERS_WARNING: &str = "\nWith fewer than three voters, the loss of one server can take the site offline. Add a small third server with \
                    --witness.\n";
 
-pub(crate) const PACKAGED: &str =
+pub(crate) const SYSTEMD_HINT: &str =
     "   or, with the systemd unit:\n     touch /etc/stead/first-start && systemctl start stead\n";
 
 /// The result of a committed operator command.

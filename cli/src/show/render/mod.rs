@@ -9,7 +9,7 @@ mod table;
 mod traffic;
 mod why;
 
-pub(crate) use change::{FEW, PACKAGED, done, short};
+pub(crate) use change::{FEW_VOTERS_WARNING, SYSTEMD_HINT, done, short};
 pub(crate) use mesh::{advice, endpoints, incident, incidents, node_answer, node_role, node_state, status};
 pub(crate) use paint::{Paint, Tone, tone};
 pub(crate) use table::Table;

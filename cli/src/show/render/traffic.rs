@@ -1,7 +1,7 @@
 //! Floods and detector findings as text, and sparklines of rates.
 
 use super::paint::{Paint, tone};
-use crate::json::{DetectorSays, InboundFlood, OutboundFlood, Traffic};
+use crate::json::{DetectorState, InboundFlood, OutboundFlood, Traffic};
 use crate::words::{ago, span};
 
 /// The minimum scale of a sparkline, so that single connections do not look like peaks.
@@ -35,9 +35,19 @@ pub(crate) fn traffic_story(node: &Traffic, paint: Paint, now_unix_ms: u64) -> V
     lines.extend(node.flood.iter().flat_map(|flood| outbound(flood, now_unix_ms)));
     lines.extend(node.attack.iter().map(|attack| inbound(attack, now_unix_ms)));
     lines.extend(node.meddled.iter().map(|what| format!("It was tampered with: {what}.")));
-    lines.extend(node.detectors.iter().filter(|says| says.level != "blind").map(|says| speaks(says, paint)));
-    lines.extend(blind(&node.detectors, |says| says.lost, "has lost its input", "have lost their input"));
-    lines.extend(blind(&node.detectors, |says| !says.lost, "has no input", "have no input"));
+    lines.extend(
+        node.detectors
+            .iter()
+            .filter(|detector| detector.level != "blind")
+            .map(|detector| detector_line(detector, paint)),
+    );
+    lines.extend(without_input(
+        &node.detectors,
+        |detector| detector.lost,
+        "has lost its input",
+        "have lost their input",
+    ));
+    lines.extend(without_input(&node.detectors, |detector| !detector.lost, "has no input", "have no input"));
     lines
 }
 
@@ -76,22 +86,22 @@ fn lasted(began_unix_ms: u64, ended_unix_ms: Option<u64>, now_unix_ms: u64) -> S
     }
 }
 
-fn speaks(says: &DetectorSays, paint: Paint) -> String {
-    let word = if says.level == "convict" { "convicts" } else { "suspects" };
-    let lost = if says.lost { " (it has since lost its input)" } else { "" };
-    format!("{} {}: {}{lost}", says.code, paint.word(tone(word), word), says.finds)
+fn detector_line(detector: &DetectorState, paint: Paint) -> String {
+    let word = if detector.level == "convict" { "convicts" } else { "suspects" };
+    let lost = if detector.lost { " (it has since lost its input)" } else { "" };
+    format!("{} {}: {}{lost}", detector.code, paint.word(tone(word), word), detector.finds)
 }
 
 /// One line for the detectors without input.
-fn blind(
-    detectors: &[DetectorSays],
-    which: impl Fn(&&DetectorSays) -> bool,
+fn without_input(
+    detectors: &[DetectorState],
+    which: impl Fn(&&DetectorState) -> bool,
     one: &str,
     several: &str,
 ) -> Option<String> {
-    let blind: Vec<&DetectorSays> =
-        detectors.iter().filter(|says| says.level == "blind").filter(which).collect();
-    let codes: Vec<&str> = blind.iter().map(|says| says.code).collect();
+    let without_input: Vec<&DetectorState> =
+        detectors.iter().filter(|detector| detector.level == "blind").filter(which).collect();
+    let codes: Vec<&str> = without_input.iter().map(|detector| detector.code).collect();
     let verb = if codes.len() == 1 { one } else { several };
     (!codes.is_empty()).then(|| format!("{} {verb}: `stead doctor` shows why.", codes.join(", ")))
 }
@@ -114,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_picture_is_as_high_as_its_highest_and_leaves_gaps() {
+    fn a_sparkline_scales_to_its_maximum_and_keeps_gaps() {
         assert_eq!(bars(&[Some(0), Some(1), None, Some(500), Some(1_000)]), "▁▂ ▅█");
         assert_eq!(bars(&[Some(0), Some(1), Some(5)]), "▁▂▅", "low rates do not fill the scale");
         assert_eq!(bars(&[Some(u32::MAX)]), "█");

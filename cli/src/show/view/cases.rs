@@ -1,7 +1,7 @@
 //! Accusations and isolations, with node names instead of IDs.
 
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Accused, Cases, CutOff, Fence, Testimony};
+use crate::json::{Accusation, Accused, Cases, CutOff, Fence};
 use crate::words::harmless;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::fence::Fencing;
@@ -50,22 +50,22 @@ fn fence(state: &State, fencing: &Fencing) -> Fence {
 /// Merges the open cases of all nodes that answered. Skips isolated nodes.
 fn open(agreement: &Agreement<'_>, state: &State) -> Vec<Accused> {
     let statuses = agreement.answers.keys().filter_map(|node| agreement.status_of(*node));
-    let mut open: BTreeMap<NodeId, (u64, bool, BTreeSet<Testimony>)> = BTreeMap::new();
+    let mut open: BTreeMap<NodeId, (u64, bool, BTreeSet<Accusation>)> = BTreeMap::new();
     for case in statuses.flat_map(|status| &status.cases).filter(|case| !state.is_isolated(case.subject)) {
         let (open_ms, demoted, testimonies) = open.entry(case.subject).or_default();
         *open_ms = (*open_ms).max(case.open_ms);
         *demoted |= case.demoted;
         testimonies.extend(case.testimonies.iter().map(|t| view(t, node_name(agreement, t.by))));
     }
-    let accused = |(node, (open_ms, demoted, testimonies)): (NodeId, (u64, bool, BTreeSet<Testimony>))| {
+    let accused = |(node, (open_ms, demoted, testimonies)): (NodeId, (u64, bool, BTreeSet<Accusation>))| {
         let node = node_name(agreement, node);
         Accused { node, open_ms, demoted, testimonies: testimonies.into_iter().collect() }
     };
     open.into_iter().map(accused).collect()
 }
 
-fn view(testimony: &isolation::Testimony, by: String) -> Testimony {
-    Testimony {
+fn view(testimony: &isolation::Testimony, by: String) -> Accusation {
+    Accusation {
         by,
         sanction: match testimony.sanction {
             Sanction::Demote => "demote",

@@ -118,10 +118,10 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn who_was_cut_off_has_no_say_in_who_is_up() {
+    fn liveness_ignores_reports_of_isolated_nodes() {
         let mut answers = sample::cut_off();
-        let outcast = sample::healthy().remove(&NodeId(2)).unwrap();
-        answers.insert(NodeId(2), outcast);
+        let isolated_node = sample::healthy().remove(&NodeId(2)).unwrap();
+        answers.insert(NodeId(2), isolated_node);
         for peer in &mut sample::status(&mut answers, 2).peers {
             peer.liveness = Liveness::Lost;
         }

@@ -19,7 +19,7 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
         .map(|(name, means)| {
             let waiting = state.untold(name).len();
             let failing = seen(name).and_then(|seen| seen.failing.as_ref());
-            let (by, to) = way(means);
+            let (by, to) = channel(means);
             Recipient {
                 name: name.to_string(),
                 by,
@@ -38,7 +38,7 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
 }
 
 /// The channel and the destination, without secrets.
-fn way(means: &Means) -> (&'static str, String) {
+fn channel(means: &Means) -> (&'static str, String) {
     match means {
         Means::Webhook { url, style } => {
             let by = match style {

@@ -3,7 +3,7 @@
 use super::node::node;
 use crate::agreement::{Agreement, Heard, node_name};
 use crate::json::{
-    DetectorSays, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
+    DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };
 use crate::words::harmless;
 use stead_proto::detect::{Detector, Inbound, Level};
@@ -70,13 +70,13 @@ const fn incoming(seen: &InSeen) -> Incoming {
     }
 }
 
-fn detectors(seen: &TrafficSeen) -> Vec<DetectorSays> {
+fn detectors(seen: &TrafficSeen) -> Vec<DetectorState> {
     // A detector that loses its input while it fires keeps its level, and is also marked as lost.
     let silent = seen.blinded.iter().filter(|lost| seen.alarms.iter().all(|(known, _)| known != *lost));
     let said = seen.alarms.iter().copied().chain(silent.map(|lost| (*lost, Level::Blind)));
     let mut said: Vec<(Detector, Level)> = said.filter(|(_, level)| *level != Level::Calm).collect();
     said.sort_unstable();
-    let says = |(detector, level): (Detector, Level)| DetectorSays {
+    let says = |(detector, level): (Detector, Level)| DetectorState {
         code: detector.code(),
         level: word(level),
         lost: seen.blinded.contains(&detector),

@@ -6,12 +6,12 @@ use stead_proto::admin::{HandshakeRefusal, TransportSeen};
 use stead_proto::id::NodeId;
 
 /// A refused node reconnects every second, so an older refusal is resolved.
-const LATELY_MS: u64 = 30_000;
+const RECENT_MS: u64 = 30_000;
 
 /// Why peers currently refuse the node, and what to do. Unknown hosts that the node itself refuses are not a
 /// problem.
 pub(super) fn refused(seen: &TransportSeen, name_of: impl Fn(NodeId) -> String) -> Option<String> {
-    let last = seen.last_refused_by_peer.filter(|last| last.ms_ago < LATELY_MS)?;
+    let last = seen.last_refused_by_peer.filter(|last| last.ms_ago < RECENT_MS)?;
     let peer = last.peer.map_or_else(|| "a peer".into(), name_of);
     last.why.remedy().map(|remedy| format!("{peer} refuses this server: {remedy}"))
 }
@@ -54,16 +54,16 @@ mod tests {
     use stead_proto::admin::PeerRefusal;
 
     #[test]
-    fn a_node_is_refused_only_while_its_peers_do_it_and_never_for_the_strangers_that_it_refuses() {
+    fn only_recent_refusals_by_peers_are_reported() {
         let refused = |seen: &TransportSeen| refused(seen, |peer| peer.to_string());
-        let strangers = [(HandshakeRefusal::UnknownKey, 9)].into();
-        let mut seen = TransportSeen { refused: strangers, ..TransportSeen::default() };
+        let unknown_hosts = [(HandshakeRefusal::UnknownKey, 9)].into();
+        let mut seen = TransportSeen { refused: unknown_hosts, ..TransportSeen::default() };
         assert_eq!(refused(&seen), None);
-        let last = PeerRefusal { peer: None, why: HandshakeRefusal::WrongMesh, ms_ago: LATELY_MS - 1 };
+        let last = PeerRefusal { peer: None, why: HandshakeRefusal::WrongMesh, ms_ago: RECENT_MS - 1 };
         seen.last_refused_by_peer = Some(last);
         assert!(refused(&seen).is_some_and(|text| text.contains("compare genesis.bin")));
         for passed in [
-            PeerRefusal { ms_ago: LATELY_MS, ..last },
+            PeerRefusal { ms_ago: RECENT_MS, ..last },
             PeerRefusal { why: HandshakeRefusal::Crowded, ..last },
         ] {
             seen.last_refused_by_peer = Some(passed);

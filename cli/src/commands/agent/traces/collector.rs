@@ -14,9 +14,9 @@ use stead_node::web;
 
 const WITHIN: Duration = Duration::from_secs(10);
 /// How long to wait for related spans before sending a batch.
-const GATHER: Duration = Duration::from_secs(1);
+const BATCH_DELAY: Duration = Duration::from_secs(1);
 /// Delay after a temporary failure.
-const AGAIN_AFTER: Duration = Duration::from_secs(5);
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Unsent spans, about 500 bytes each.
 const KEPT_MAX: usize = 1_024;
 
@@ -53,14 +53,14 @@ impl Collector {
         loop {
             if next.is_some_and(|at| at <= Instant::now()) {
                 self.send();
-                next = (!self.kept.is_empty()).then(|| Instant::now() + AGAIN_AFTER);
+                next = (!self.kept.is_empty()).then(|| Instant::now() + RETRY_AFTER);
             }
             // With nothing to send, wake only for a message.
             let wait = next.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()));
             match queue.recv_timeout(wait) {
                 Ok(Message::Span(span)) => {
                     self.keep(&span);
-                    next.get_or_insert_with(|| Instant::now() + GATHER);
+                    next.get_or_insert_with(|| Instant::now() + BATCH_DELAY);
                 }
                 Ok(Message::Finish(done)) => {
                     self.send();
@@ -89,21 +89,21 @@ impl Collector {
         let ended = self.post();
         match &ended {
             Ok(()) => self.kept.clear(),
-            Err(Refusal { for_good: true, .. }) => {
+            Err(ExportError { permanent: true, .. }) => {
                 let lost = u64::try_from(self.kept.len()).unwrap_or(u64::MAX);
                 self.dropped.fetch_add(lost, Ordering::Relaxed);
                 self.kept.clear();
             }
-            Err(Refusal { for_good: false, .. }) => {}
+            Err(ExportError { permanent: false, .. }) => {}
         }
-        self.tell(ended.err());
+        self.log_transition(ended.err());
     }
 
     /// Logs only the start and the end of a failure, because a collector may be down for weeks.
-    fn tell(&mut self, refusal: Option<Refusal>) {
+    fn log_transition(&mut self, refusal: Option<ExportError>) {
         let failed_before = std::mem::replace(&mut self.fails, refusal.is_some());
         match refusal {
-            Some(Refusal { why, .. }) if !failed_before => {
+            Some(ExportError { why, .. }) if !failed_before => {
                 tracing::warn!(
                     why,
                     "cannot send traces. Check the URL under [traces] in agent.toml, and that the \
@@ -118,7 +118,7 @@ impl Collector {
         }
     }
 
-    fn post(&self) -> Result<(), Refusal> {
+    fn post(&self) -> Result<(), ExportError> {
         let scope = json!({ "name": "stead", "version": env!("CARGO_PKG_VERSION") });
         let spans = json!([{ "scope": scope, "spans": self.kept }]);
         let body = json!({ "resourceSpans": [{ "resource": self.resource, "scopeSpans": spans }] });
@@ -127,17 +127,18 @@ impl Collector {
             request = request.header(name, value);
         }
         let answer = request.send(body.to_string());
-        let status = answer.map_err(|error| Refusal { why: web::reason(&error), for_good: false })?.status();
+        let status =
+            answer.map_err(|error| ExportError { why: web::reason(&error), permanent: false })?.status();
         if status.is_success() {
             return Ok(());
         }
         // The OTLP specification allows a retry only for these codes.
-        let for_good = !matches!(status.as_u16(), 429 | 502 | 503 | 504);
-        Err(Refusal { why: format!("it answered {status}"), for_good })
+        let permanent = !matches!(status.as_u16(), 429 | 502 | 503 | 504);
+        Err(ExportError { why: format!("it answered {status}"), permanent })
     }
 }
 
-struct Refusal {
+struct ExportError {
     why: String,
-    for_good: bool,
+    permanent: bool,
 }

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_with_a_name_is_a_span_as_long_as_it_took() {
+    fn a_named_event_becomes_a_span_with_its_duration() {
         let spans = spans("m", || {
             takeover("20.1");
             tracing::info!("no name");
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_one_mesh_come_to_the_same_trace_and_no_others_do() {
+    fn only_nodes_of_one_mesh_derive_the_same_trace_id() {
         let trace = |mesh, log: &dyn Fn()| spans(mesh, log)[0]["traceId"].clone();
         let agreed =
             || tracing::info!(event = %"endpoint-agreed", holder = 2, endpoint = %"www", epoch = %"20.1");
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_wants_attention_is_an_error_and_no_command_leaves_the_machine() {
+    fn a_warning_is_an_error_span_and_commands_are_not_exported() {
         let fenced =
             || tracing::warn!(event = %"node-fenced", node = 3, command = ?["off", "TOKEN"], "fencing");
         let spans = spans("m", fenced);

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_speaks_first_names_the_service() {
+    fn the_first_value_of_an_attribute_wins() {
         let all = [("service.name", "shop"), ("service.name", "stead"), ("host.name", "a")];
         let merged = merge(all.into_iter().map(|(key, value)| (key.into(), value.into())));
         assert_eq!(merged["attributes"].as_array().unwrap().len(), 2);

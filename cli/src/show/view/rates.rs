@@ -56,7 +56,7 @@ mod tests {
     use crate::{sample, view};
 
     #[test]
-    fn samples_are_bounded_gaps_stay_gaps_and_who_is_gone_is_forgotten() {
+    fn samples_are_bounded_keep_gaps_and_drop_removed_nodes() {
         let shown = |answers| view::syn(&Agreement::of(&answers));
         let (healthy, silent) = (shown(sample::healthy()), shown(sample::silent(&[2])));
         let mut traces = Traces::default();

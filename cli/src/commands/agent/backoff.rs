@@ -16,7 +16,7 @@ use tokio::time::timeout;
 /// The longest wait: systemd allows 90 s for a start.
 const MAX: Duration = Duration::from_secs(60);
 /// The backoff resets after this long without a failure.
-const OVER_AFTER: Duration = Duration::from_secs(90);
+const RESET_AFTER: Duration = Duration::from_secs(90);
 /// Stores the next wait in seconds, in systemd's runtime directory, which survives a restart.
 const FILE: &str = "next-wait";
 
@@ -37,7 +37,7 @@ pub(super) fn before_next_start() {
 fn due(file: &Path) -> Option<Duration> {
     let age = fs::metadata(file).ok()?.modified().ok()?.elapsed().ok()?;
     let wait_s = fs::read_to_string(file).ok()?.parse().ok()?;
-    (age < OVER_AFTER).then(|| Duration::from_secs(wait_s).min(MAX))
+    (age < RESET_AFTER).then(|| Duration::from_secs(wait_s).min(MAX))
 }
 
 #[tokio::main(flavor = "current_thread")]
