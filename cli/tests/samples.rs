@@ -23,10 +23,15 @@ const SERVERS: [&str; 3] = ["a", "b", "c"];
 /// and its output is written there.
 const RECORD: &str = "STEAD_RECORD";
 /// Sentences as the release printed them, and as this build prints them.
-const REWORDED: &[(&str, &str)] = &[(
-    "what b and c decided since those who are left were started, if still running, cannot be known here, and is lost",
-    "if b and c kept running, any changes made there since the remaining servers started are lost",
-)];
+const REWORDED: &[(&str, &str)] = &[
+    ("d was cut off", "d was isolated"),
+    ("roster changed", "servers or operators changed"),
+    ("order of director refused", "command of operator director refused"),
+    (
+        "what b and c decided since those who are left were started, if still running, cannot be known here, and is lost",
+        "if b and c kept running, any changes made there since the remaining servers started are lost",
+    ),
+];
 
 /// A shell command, and the JSON documents that it printed.
 #[derive(Serialize, Deserialize)]
