@@ -1,10 +1,10 @@
-//! Everything the stead mesh says and decides, with no I/O.
+//! The protocol and all decisions of the stead mesh, without I/O.
 //!
-//! Ids, wire messages and their codec, signed statements, the replicated state and its `apply`, and
-//! the pure deciders: lease arithmetic, failure detection, endpoint placement, elections.
+//! Ids, wire messages and their codec, signed statements, the replicated state and its `apply`, and the pure
+//! state machines: leases, failure detection, endpoint placement, elections.
 //!
 //! **Invariant.** No clock, socket, thread, file or random source is reachable from here: the crate is
-//! `no_std`. Time, seeds and configuration are arguments; what shall happen comes back as an effect.
+//! `no_std`. Time, seeds and configuration are arguments; actions are returned as effects.
 #![no_std]
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::as_conversions))]

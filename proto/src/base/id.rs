@@ -1,12 +1,12 @@
-//! Identities: who somebody is. Addresses are hints and live elsewhere.
+//! Identities of nodes, operators and meshes. Addresses are only hints and are kept elsewhere.
 
 use crate::limits::NAME_BYTES_MAX;
 use alloc::{string::String, vec::Vec};
 use core::{fmt, str::FromStr};
 use serde::{Deserialize, Serialize};
 
-/// A node's number in the roster. Never used twice in one mesh, not even for the same machine: a node
-/// that lost its store comes back under a new one.
+/// A node's number in the roster. Never reused in a mesh, not even for the same machine: a node that lost its
+/// store rejoins with a new id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
@@ -16,22 +16,19 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// The mesh: SHA-256 of its genesis. Part of every signed statement, so that nothing said in one mesh
-/// can be replayed in another.
+/// The id of a mesh: the SHA-256 of its genesis. Every signature covers it, so a statement cannot be replayed
+/// in another mesh.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(pub [u8; 32]);
 
-/// An Ed25519 public key (RFC 8032, 32 bytes): what a node or an operator is known by.
+/// The Ed25519 public key (RFC 8032) that identifies a node or an operator.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PublicKey(pub [u8; 32]);
 
-/// Why a key or name could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// Not 64 hexadecimal digits.
     #[error("{0:?} is not a key: write 64 hexadecimal digits")]
     Key(String),
-    /// Not a name.
     #[error(
         "{0:?} is not a name: write 1 to {NAME_BYTES_MAX} of the letters a-z, digits, '-', '_' and '.', beginning with a letter or digit"
     )]
@@ -77,13 +74,12 @@ pub fn parse_hex(text: &str) -> Option<[u8; 32]> {
     bytes.try_into().ok()
 }
 
-/// A short, printable, case-less name of a node, service or endpoint.
+/// A short lowercase name of a node, service or endpoint.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Name(String);
 
 impl Name {
-    /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -1,122 +1,118 @@
-//! Every bound in one place: what a peer, an operator or a disk can make this node hold, send or wait for.
+//! All limits on what a peer, an operator or a disk can make this node store, send or wait for.
 
 use crate::time::Span;
 
 /// Nodes in one roster.
 pub const NODES_MAX: usize = 32;
-/// How far above the highest id so far a new node's may be, so that nobody can use them all up.
+/// How far a new node id may exceed the highest so far, so that the ids cannot be exhausted.
 pub const NODE_ID_JUMP_MAX: u64 = 1_000;
-/// The highest serial number of an order: far above every clock, and far below the end of numbers.
+/// The highest serial number of an operator command: far above any timestamp, far below overflow.
 pub const SERIAL_MAX: u64 = 1 << 62;
-/// Keys of removed nodes that the roster remembers, to refuse them for ever.
+/// Keys of removed nodes that the roster keeps in order to refuse them.
 pub const FORMER_KEYS_MAX: usize = 256;
-/// For how long a drill that nobody ends is in the way of the next one, in milliseconds.
+/// How long an unfinished drill blocks the next one.
 pub const DRILL_MS_MAX: u64 = 600_000;
-/// Recoveries of which the state tells those who were given up.
+/// Recoveries that the state keeps, to inform the nodes that they removed.
 pub const RECOVERIES_MAX: usize = 4;
-/// States that a node remembers to have been in, to tell that another one went the same way.
+/// Past states that a node remembers, to check that another node has the same history.
 pub const TRAIL_MAX: usize = 64;
-/// How long the heir of a recovery may take until it begins, in milliseconds.
+/// How long the recovery node may take to start a recovery.
 pub const RECOVERY_BEGINS_MS_MAX: u64 = 900_000;
-/// For how many entries a node's word counts that it reads a mesh version; it is given anew every [`READY_EVERY`].
+/// For how many log entries a node's statement that it can read a mesh version is valid. It is renewed every
+/// [`READY_EVERY`].
 pub const READY_ENTRIES_MAX: u64 = 1_000;
-/// How often it is given, as long as the mesh has an older version.
+/// How often that statement is sent while the mesh has an older version.
 pub const READY_EVERY: Span = Span::from_ms(5_000);
-/// Nodes that vote.
 pub const VOTERS_MAX: usize = 9;
 /// Grants of one election: while one set of voters replaces another, both vote.
 pub const GRANTS_MAX: usize = 2 * VOTERS_MAX;
-/// Bytes of one grant.
 pub const GRANT_BYTES_MAX: usize = 80;
-/// No mesh ever comes to this term; it keeps arithmetic on terms far from its end.
+/// No real mesh reaches this term. The limit keeps arithmetic on terms far from overflow.
 pub const TERM_MAX: u64 = u64::MAX / 4;
 /// Operators of one mesh.
 pub const OPERATORS_MAX: usize = 32;
-/// How long a ticket may be good for, in milliseconds: 30 days.
+/// The longest validity of a ticket: 30 days.
 pub const INVITED_MS_MAX: u64 = 30 * 86_400_000;
-/// How long a ticket may still look after its server came, in milliseconds.
+/// How long a ticket keeps read access after its server has joined.
 pub const LEAVES_AFTER_MS: u64 = 600_000;
 /// Services of one site.
 pub const SERVICES_MAX: usize = 32;
 /// Endpoints of one site.
 pub const ENDPOINTS_MAX: usize = 16;
-/// Addresses under which one node may be reached.
+/// Addresses of one node.
 pub const ADDRESSES_MAX: usize = 8;
 /// Versions of the site that are kept for `site history` and `site rollback`.
 pub const SITE_HISTORY_MAX: usize = 16;
-/// Complaints about one site that an order's outcome tells.
+/// Site validation errors in the outcome of one operator command.
 pub const COMPLAINTS_MAX: usize = 64;
-/// Those of them that it names from mesh version 2 on: an incident's line has room for as many.
+/// The same from mesh version 2 on: as many as fit an incident line.
 pub const COMPLAINTS_NAMED_MAX: usize = 5;
-/// Incidents that the replicated state keeps; the oldest closed one goes first.
+/// Incidents in the replicated state. The oldest closed one is dropped first.
 pub const INCIDENTS_MAX: usize = 256;
-/// Recipients of notices in one site.
+/// Notification recipients of one site.
 pub const NOTIFY_MAX: usize = 8;
 /// Addresses of one recipient.
 pub const MAILBOXES_MAX: usize = 8;
 /// Bytes of an address, a name or a password of a recipient.
 pub const NOTIFY_TEXT_BYTES_MAX: usize = 500;
-/// How long an incident has before it is told: one that is over by then takes one notice.
+/// The delay before a notification. An incident that is over by then causes only one.
 pub const NOTICE_AFTER: Span = Span::from_ms(3_000);
-/// For how long the same matter is not told again.
+/// How long notifications about the same problem are suppressed.
 pub const NOTICE_QUIET: Span = Span::from_ms(600_000);
-/// How soon a notice is tried again the first time.
+/// The first retry delay of a notification.
 pub const NOTICE_RETRY_MIN: Span = Span::from_ms(10_000);
-/// How long it waits at most.
+/// The longest retry delay of a notification.
 pub const NOTICE_RETRY_MAX: Span = Span::from_ms(3_600_000);
 /// Lines in one incident.
 pub const INCIDENT_LINES_MAX: usize = 32;
 
-/// Ended fence commands in one report.
+/// Fence results in one report.
 pub const FENCED_TOLD_MAX: usize = 2;
-/// Grounds of one testimony.
+/// Pieces of evidence in one accusation.
 pub const GROUNDS_MAX: usize = 10;
-/// Bytes of one testimony; signed, it has to fit a datagram.
+/// Bytes of one accusation. With its signature it must fit a datagram.
 pub const TESTIMONY_BYTES_MAX: usize = LEASE_FRAME_BYTES_MAX - 200;
-/// Testimonies of one session that a node verifies in a second: each costs a signature.
+/// Accusations that a node accepts per session and second: each costs a signature check.
 pub const TESTIMONIES_PER_SECOND_MAX: u32 = 40;
 
 /// Bytes of a name (node, service, endpoint).
 pub const NAME_BYTES_MAX: usize = 40;
 /// Bytes of a free text (a reason, an incident's line).
 pub const TEXT_BYTES_MAX: usize = 300;
-/// Bytes of what an incident's line says as a code: a free text, two names and a little more.
+/// Bytes of an encoded incident line: a free text, two names and a little more.
 pub const REMARK_BYTES_MAX: usize = 400;
 /// Bytes of a command line in the site or the configuration.
 pub const COMMAND_BYTES_MAX: usize = 1_000;
 
-/// How often a check may run, in milliseconds: more often would cost more than it tells.
+/// The shortest health check interval. A shorter one adds load for little gain.
 pub const CHECK_EVERY_MS_MIN: u32 = 20;
-/// How seldom a check may run, in milliseconds.
+/// The longest health check interval.
 pub const CHECK_EVERY_MS_MAX: u32 = 60_000;
-/// The shortest time in which a check may be expected to answer, in milliseconds.
 pub const CHECK_TIMEOUT_MS_MIN: u32 = 10;
-/// The longest time that a check may take, in milliseconds.
 pub const CHECK_TIMEOUT_MS_MAX: u32 = 60_000;
-/// Successes or failures in a row that a service may ask for before its state changes.
+/// The largest `rise` or `fall` of a service.
 pub const CHECK_STREAK_MAX: u8 = 20;
 /// Bytes of the path of an http check.
 pub const CHECK_PATH_BYTES_MAX: usize = 1_000;
 /// Bytes of the host name of an http check (RFC 1035).
 pub const CHECK_HOST_BYTES_MAX: usize = 253;
-/// Arguments of a command, the program among them.
+/// Arguments of a command, including the program.
 pub const COMMAND_WORDS_MAX: usize = 64;
 /// Bytes of the name of a systemd unit (`systemd.unit(5)`).
 pub const UNIT_BYTES_MAX: usize = 255;
-/// Bytes of the path of a Unix socket (`unix(7)`: 108 with the zero behind them).
+/// Bytes of the path of a Unix socket (`unix(7)`: 108 with the trailing zero).
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
-/// How long an endpoint may wait for a restart before it is given away, in milliseconds.
+/// How long a holder may wait for a service restart before it hands the endpoint over.
 pub const PATIENCE_MS_MAX: u32 = 60_000;
-/// The shortest time between two restarts of a service, in milliseconds.
+/// The shortest time between two restarts of a service.
 pub const BACKOFF_MS_MIN: u32 = 100;
-/// The longest time between two restarts of a service, in milliseconds.
+/// The longest time between two restarts of a service.
 pub const BACKOFF_MS_MAX: u32 = 3_600_000;
-/// A service that was healthy for this long has earned a quick restart again.
+/// The restart back-off is reset after a service was healthy for this long.
 pub const STABLE_AFTER: Span = Span::from_ms(60_000);
 
 /// Bytes of one replicated command.
 pub const COMMAND_FRAME_BYTES_MAX: usize = 256 * 1024;
-/// Bytes of one report.
 pub const REPORT_FRAME_BYTES_MAX: usize = 24 * 1024;
 /// Bytes of one lease message; it has to fit a datagram.
 pub const LEASE_FRAME_BYTES_MAX: usize = 1_000;
@@ -124,75 +120,77 @@ pub const LEASE_FRAME_BYTES_MAX: usize = 1_000;
 pub const RAFT_FRAME_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Bytes of one admin request or answer; a status holds the whole state.
 pub const ADMIN_FRAME_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + 256 * 1024;
-/// Bytes of a node's history: every stretch with as many nodes and endpoints as there may be.
+/// Bytes of a node's history, with the maximum of nodes and endpoints in every bucket.
 pub const HISTORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of a snapshot: the history of the site and the incidents at their limits fit.
 pub const SNAPSHOT_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Bytes of one frame on the Raft plane: a snapshot and what says that it is consensus.
+/// Bytes of one frame on the Raft plane: a snapshot and the tag that marks it as consensus.
 pub const RAFT_PLANE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + 1;
 
 /// How far the rates of two nodes' clocks may differ from true time, in parts per million (1 %).
 pub const CLOCK_DRIFT_PPM: u64 = 10_000;
-/// The longest lease that any site may ask for. A restarted voter stays silent for this long (DESIGN P7).
+/// The longest lease of any site. A restarted voter stays silent for this long (rule P7).
 pub const LEASE_MAX: Span = Span::from_ms(3_000);
-/// The shortest lease that any site may ask for.
+/// The shortest lease of any site.
 pub const LEASE_MIN: Span = Span::from_ms(60);
-/// The most that a gate may need to close after the lease ran out (address lifetimes count in seconds).
+/// The longest time that a gate may need to close after the lease expired (address lifetimes count in
+/// seconds).
 pub const GATE_SLACK_MAX: Span = Span::from_ms(2_500);
-/// The time between an old lease's end and a new holder's first announcement, for frames under way.
+/// The gap between the end of a lease and the new holder's first announcement, for frames in flight.
 pub const HANDOVER_GUARD: Span = Span::from_ms(20);
 /// How far a term may jump without an election certificate.
 pub const TERM_JUMP_MAX: u64 = 64;
-/// How long a leader has for what has to be committed, before a node forsakes it.
+/// How long a leader may take to commit required entries before a node rejects it.
 pub const NEGLECT_AFTER: Span = Span::from_ms(3_000);
-/// How often a leader plans an endpoint anew within [`REPLANNED_WITHIN`], for the same holder. One that does so more than
-/// twice as often is forsaken.
+/// How often a leader replans an endpoint for the same holder within [`REPLANNED_WITHIN`]. A leader that does
+/// so more than twice as often is rejected.
 pub const REPLANNED_MAX: usize = 5;
 /// See [`REPLANNED_MAX`].
 pub const REPLANNED_WITHIN: Span = Span::from_ms(10_000);
-/// For how long nothing is taken from a leader that was forsaken for the first time; twice as long at each further one.
+/// How long a leader is ignored after its first rejection. Doubles with each further rejection.
 pub const FORSAKEN: Span = Span::from_ms(15_000);
-/// A forsaken leader that nobody was elected in place of for so long gets another chance: an election takes a few seconds.
+/// A rejected leader is accepted again if no other node is elected within this time. An election takes a few
+/// seconds.
 pub const FORSAKEN_IN_VAIN: Span = Span::from_ms(10_000);
-/// The longest such time.
+/// The longest time that a rejected leader is ignored.
 pub const FORSAKEN_MAX: Span = Span::from_ms(600_000);
-/// For how long an order is waited for; its operator has been told by then that it is not carried out.
+/// How long a node waits for an operator command to be committed. By then the operator has received an error.
 pub const ORDER_WAITS_MAX: Span = Span::from_ms(20_000);
-/// Orders that a node waits for at once; any more are not waited for.
+/// Operator commands that a node waits for at once. Further ones are not tracked.
 pub const ORDERS_WAITING_MAX: usize = 8;
 /// Commands that a leader proposes at once.
 pub const PROPOSALS_MAX: usize = 8;
-/// For how long a successor has to be unable before another one is put in its place.
+/// How long a successor must be unable to serve before it is replaced.
 pub const REORDER_AFTER: Span = Span::from_ms(3_000);
-/// How long something has to last before an incident is opened for it.
+/// How long a problem must last before an incident is opened.
 pub const NOTE_AFTER: Span = Span::from_ms(2_000);
 /// How often a node reports when nothing changes.
 pub const REPORT_EVERY: Span = Span::from_ms(500);
-/// The least time between two reports.
+/// The shortest time between two reports.
 pub const REPORT_GAP_MIN: Span = Span::from_ms(20);
-/// How long a sign of life counts.
+/// How long a node counts as alive after it was last heard.
 pub const PATIENCE: Span = Span::from_ms(1_600);
-/// How often a node asks again what the others remember of it.
+/// How often a node repeats the requests of its rollback check.
 pub const RECALL_EVERY: Span = Span::from_ms(200);
-/// For how long it waits, once most have said, for those who have not.
+/// How long the rollback check waits for the remaining peers after most have answered.
 pub const RECALL_PATIENCE: Span = Span::from_ms(1_000);
-/// How long a voter that hears too few others for a majority still takes part. Longer than any lease lasts.
+/// How long a voter without contact to a majority stays joined. Longer than any lease.
 pub const LONE_AFTER: Span = Span::from_ms(4_000);
-/// How long the others must have had no connection with a node before another machine may be it. Longer than [`LONE_AFTER`], and
-/// what it takes both sides to notice.
+/// How long the peers must have had no connection to a node before another machine may use its key. Longer
+/// than [`LONE_AFTER`] plus the time that both sides need to notice.
 pub const COPY_PATIENCE: Span = Span::from_ms(10_000);
-/// For how long it counts that two machines with one key were seen.
+/// How long it is remembered that two machines used one key.
 pub const COPY_SEEN_FOR: Span = Span::from_ms(60_000);
-/// How often a leader looks at everything when nothing seems to change.
+/// How often the leader loop runs when nothing changes.
 pub const DUTIES_EVERY: Span = Span::from_ms(500);
-/// How often a node whose state is another one than that of the others tries to take theirs.
+/// How often a node whose state has diverged tries to fetch the state of its peers.
 pub const REBUILD_EVERY: Span = Span::from_ms(10_000);
-/// The least time between two such looks.
+/// The shortest time between two runs of the leader loop.
 pub const DUTIES_GAP_MIN: Span = Span::from_ms(10);
 /// How long a leader waits after a proposal that failed.
 pub const RETRY_AFTER: Span = Span::from_ms(300);
-/// By how much a timer may be late before a node calls itself stalled.
+/// How late a timer may fire before the node reports itself as stalled.
 pub const STALL_MIN: Span = Span::from_ms(200);
 /// How many entries a node may lack and still count as caught up.
 pub const CAUGHT_UP_ENTRIES: u64 = 1_000;

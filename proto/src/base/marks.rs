@@ -1,12 +1,12 @@
-//! Rare turns of the decisions, counted while a mesh is simulated: one that no run ever takes is one that no run has tried.
+//! Coverage marks: rare branches that are counted in simulations, to find those that no run reaches.
 //!
-//! What is asserted of them is that they happen sometimes, as against an invariant, which holds always.
+//! Tests assert that each mark is hit sometimes, whereas an invariant must always hold.
 //!
 //! **Invariant.** Without the crate feature `weaken` nothing is counted; nothing ever depends on a count.
 
 macro_rules! marks {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// A rare turn.
+        /// A rare branch.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[cfg_attr(not(feature = "weaken"), allow(unreachable_pub, reason = "only simulations read it"))]
         pub enum Mark {
@@ -15,48 +15,47 @@ macro_rules! marks {
 
         #[cfg(feature = "weaken")]
         impl Mark {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
         }
     };
 }
 
 marks! {
-    /// A holder's lease lapsed, and it got the same epoch again because nobody had asked for the next.
+    /// A promise expired and was renewed under the same epoch, because no node had requested the next.
     RenewedAfterTheEnd,
-    /// A holder that does not know that its endpoint went elsewhere asks in vain for the old address.
+    /// A renewal was refused because the endpoint has a new address that the holder does not know yet.
     NotRenewedElsewhere,
-    /// An address is not given out yet, for it may still be served under another endpoint's name.
+    /// A lease was refused because the address may still be served as another endpoint.
     AddressNotFreeYet,
-    /// A holder steps aside for the one that a newer plan wants.
+    /// A holder stepped down for the node that a newer plan names.
     SteppedAside,
     /// A node serves alone, in two-voter mode.
     HoldsAlone,
-    /// A leader made way for a voter that hears more of the others.
+    /// A leader transferred leadership to a voter that reaches more peers.
     GaveWay,
-    /// A leader was forsaken for what it left undone.
+    /// A stalled leader was rejected.
     Forsaken,
-    /// Whoever forsook a leader came back to it, since nobody else led.
+    /// A rejected leader was accepted again because no other node was elected.
     ForsakenInVain,
-    /// A node is no leader for being demoted.
+    /// A node was refused as leader because it is demoted.
     DemotedLeader,
-    /// Two reports that cannot both be honest were put side by side.
+    /// Two conflicting reports of one node were found (equivocation).
     Contradicted,
-    /// A node answered why it had been silent.
+    /// A node answered a challenge about its missing reports.
     Rebutted,
-    /// Somebody accused another one, and nobody else saw anything.
+    /// An accusation could not be confirmed.
     AccusedInVain,
-    /// Somebody had accused in vain so often that nobody looks any more.
+    /// An accusation was not checked because its sender made too many false ones.
     NotFollowed,
-    /// A node that was not well itself kept to itself what it saw.
+    /// An unhealthy node discarded its own evidence.
     Abstained,
-    /// So many looked bad at once that it is rather the network.
+    /// So many nodes looked faulty at once that the network is the likelier cause.
     BlamedNetwork,
-    /// More nodes were demoted than a majority can bear, so that some are not.
+    /// Some demotions were cancelled because they would have left no majority.
     DemotionsVoid,
-    /// The words of a witness ended with his isolation.
+    /// Accusations were dropped because their sender was isolated.
     WitnessIsolated,
-    /// A node heard of its own isolation, and stopped.
+    /// A node learned of its own isolation and stopped.
     Quarantined,
     /// A server that was restored from an old image rejoined.
     Rejoined,
@@ -76,7 +75,7 @@ mod counts {
             }
         }
 
-        /// How often this turn was taken in this process.
+        /// How often this branch was taken in this process.
         #[must_use]
         pub fn hits(self) -> u64 {
             self.count().map_or(0, |hits| hits.load(Ordering::Relaxed))
@@ -90,6 +89,6 @@ mod counts {
 
 #[cfg(not(feature = "weaken"))]
 impl Mark {
-    #[expect(clippy::unused_self, reason = "with the feature it matters which one")]
+    #[expect(clippy::unused_self, reason = "`self` is used with the feature `weaken`")]
     pub(crate) const fn hit(self) {}
 }

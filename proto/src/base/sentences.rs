@@ -1,9 +1,9 @@
-//! Codes with fields in place of sentences, for what nodes store and compare.
+//! Message codes with fields, which nodes store and compare instead of English text.
 //!
-//! Release 0.1.0 stored English: in a mesh of version 1 each code is still written as that sentence, letter by letter. From
-//! version 2 on the code itself is stored, and its words may change with any release.
+//! Release 0.1.0 stored English, so a mesh of version 1 still stores each code as exactly that sentence, its
+//! *first wording*. From version 2 on the code itself is stored, and its wording may change with any release.
 //!
-//! **Invariant.** The first wording of a row never changes, nor do its fields; new rows stand last.
+//! **Invariant.** The first wording and the fields of a row never change. New rows go last.
 
 use crate::codec::versions::MeshVersion;
 use alloc::{format, string::String, vec::Vec};
@@ -13,17 +13,17 @@ use serde::{Deserialize, Serialize};
 /// The first version in which the codes themselves are stored.
 const CODES: MeshVersion = MeshVersion(2);
 
-/// Whether a mesh of this version stores codes, and no sentences.
+/// Whether a mesh of this version stores codes instead of sentences.
 pub(crate) fn has_codes(version: MeshVersion) -> bool {
     version >= CODES
 }
 
-/// What a mesh of this version stores: the first wording alone, or the code alone.
+/// The form that a mesh of this version stores: either the first wording or the code.
 pub(crate) fn stored<T: Display>(version: MeshVersion, code: T) -> (String, Option<T>) {
     if has_codes(version) { (String::new(), Some(code)) } else { (format!("{code:#}"), None) }
 }
 
-/// Several codes that are said in one breath.
+/// Several codes, displayed with semicolons between them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listed<T>(pub Vec<T>);
 
@@ -37,7 +37,7 @@ impl<T: Display> Display for Listed<T> {
     }
 }
 
-/// A field in a first wording: if it is a code itself, it is said in its first wording, too.
+/// A field of a first wording. A nested code is displayed in its first wording, too.
 pub(crate) struct First<'a, T>(pub(crate) &'a T);
 
 impl<T: Display> Display for First<'_, T> {
@@ -97,7 +97,6 @@ mod tests {
     use alloc::string::ToString as _;
 
     sentences! {
-        /// What these tests say.
         enum Said {
             Quiet = "nothing is wrong";
             Full { disk: String, percent: u8 } = "{disk} is {percent} % full" => "The disk {disk} is {percent} % full.";

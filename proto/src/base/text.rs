@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-/// A free text for people, cut to what the mesh keeps.
+/// Truncates a free text to the length that the mesh stores.
 #[must_use]
 pub fn bounded_text(text: &str) -> String {
     let mut end = text.len().min(crate::limits::TEXT_BYTES_MAX);

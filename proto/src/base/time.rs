@@ -1,4 +1,4 @@
-//! Time as the mesh sees it: a local clock that counts nanoseconds since boot, and spans of it.
+//! Instants and durations of the local clock, which counts nanoseconds since boot.
 //!
 //! **Invariant.** An [`Instant`] never leaves the node that read it. Clocks of different nodes are never
 //! compared; only spans cross the wire, and only their *rates* are assumed alike, within
@@ -22,7 +22,6 @@ impl Instant {
     /// Later than anything that happens.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// A reading of the clock, in nanoseconds since boot.
     #[must_use]
     pub const fn from_ns(ns: u64) -> Self {
         Self(ns)
@@ -54,22 +53,18 @@ impl Instant {
 }
 
 impl Span {
-    /// No time at all.
     pub const ZERO: Self = Self(0);
 
-    /// A span of `ns` nanoseconds.
     #[must_use]
     pub const fn from_ns(ns: u64) -> Self {
         Self(ns)
     }
 
-    /// A span of `ms` milliseconds.
     #[must_use]
     pub const fn from_ms(ms: u64) -> Self {
         Self(ms.saturating_mul(1_000_000))
     }
 
-    /// Nanoseconds.
     #[must_use]
     pub const fn as_ns(self) -> u64 {
         self.0
@@ -93,7 +88,7 @@ impl Span {
         Self(self.0.saturating_mul(n))
     }
 
-    /// An `n`-th of it; the whole for `n = 0`.
+    /// Divides by `n`; returns `self` for `n = 0`.
     #[must_use]
     pub const fn part(self, n: u64) -> Self {
         Self(match self.0.checked_div(n) {

@@ -1,14 +1,14 @@
-//! An election certificate: the grants by which a majority made one candidate the leader of one term.
+//! An election certificate: the signed votes (grants) with which a majority elected the leader of one term.
 //!
 //! **Invariant.** A certificate counts only if every grant in it is for one candidate in one term, no voter
 //! is counted twice, and each counted grant was signed under its voter's key in the roster. It needs more
 //! than half of *each* set of voters of a membership that the verifier knows.
 //!
-//! **Liveness fallback.** A verifier whose membership lags cannot know all voters. It believes grants that
-//! carry a newer membership than its own if at least ⌊(n−1)/2⌋+1 members of its own roster signed them, and at
-//! least two (n is the size of its own largest set of voters): with at most ⌊(n−1)/2⌋ liars, one honest node that it knows
-//! vouches. This proves less than a majority does, and stands in for a chain of configurations, each signed
-//! by its predecessor, which does not exist.
+//! **Liveness fallback.** A verifier whose membership lags cannot know all voters. It accepts grants that
+//! carry a newer membership than its own if at least ⌊(n−1)/2⌋+1 members of its own roster signed them, and
+//! at least two (n is the size of its own largest set of voters). With at most ⌊(n−1)/2⌋ hostile nodes, one
+//! of these signers is honest. This proves less than a majority does. A full proof would need a chain of
+//! configurations, each signed by its predecessor, and the mesh keeps none.
 
 use super::Grant;
 use crate::id::{ClusterId, NodeId, PublicKey};
@@ -27,62 +27,51 @@ pub struct ElectionCertificate {
     grants: Vec<Signed<Grant>>,
 }
 
-/// Who was elected, and when.
+/// The result that a certificate proves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Elected {
-    /// The term.
     pub term: u64,
-    /// Its leader.
     pub leader: NodeId,
 }
 
-/// What a verifier knows of the voters.
+/// The voters and keys that a verifier knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Electorate {
     /// The keys of all members in its roster.
     pub keys: BTreeMap<NodeId, PublicKey>,
-    /// Memberships under any of which an election may have been held, each with one set of voters or, while
-    /// one set replaces another, two.
+    /// The memberships under which the election may have been held. Each has one set of voters, or two during
+    /// a membership change.
     pub memberships: Vec<Vec<BTreeSet<NodeId>>>,
     /// The log index of the newest of them.
     pub membership: Option<u64>,
 }
 
-/// Why a certificate was not believed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// None, or more than there can be voters.
-    #[error("{0} grants: 1 to {GRANTS_MAX} make a certificate")]
+    #[error("the certificate has {0} votes, expected 1 to {GRANTS_MAX}")]
     Count(usize),
     /// A grant that is forged, of another mesh, or unreadable.
-    #[error("a grant: {0}")]
+    #[error("invalid vote: {0}")]
     Grant(#[from] SignError),
-    /// Grants that are not for the same candidate in the same term.
-    #[error("grants for different candidates or terms")]
+    #[error("the votes are for different candidates or terms")]
     Mixed,
-    /// A voter's grant under a key that is not his.
-    #[error("a grant of {0} under a key that the roster does not have for it")]
+    #[error("the vote of {0} is not signed with its key from the roster")]
     Key(NodeId),
-    /// A voter counted twice.
-    #[error("two grants of {0}")]
+    #[error("two votes from {0}")]
     Repeated(NodeId),
-    /// A term that no honest mesh comes to.
-    #[error("term {0} is too high to be true")]
+    #[error("term {0} is too high")]
     Term(u64),
-    /// Too few of the voters.
-    #[error("{0} grants of voters known here are no majority")]
+    #[error("{0} votes from known voters are not a majority")]
     TooFew(usize),
 }
 
 impl ElectionCertificate {
-    /// The certificate made of `grants`.
     #[must_use]
     pub const fn of(grants: Vec<Signed<Grant>>) -> Self {
         Self { grants }
     }
 
-    /// The same with the newest word of one voter, instead of what those said who are no members any more if there is no
-    /// room for both.
+    /// Adds or replaces one voter's grant. If the certificate is full, drops the grants of former members.
     #[must_use]
     pub fn with(mut self, signed: Signed<Grant>, members: &BTreeMap<NodeId, PublicKey>) -> Self {
         let is_member = |key: PublicKey| members.values().any(|member| *member == key);
@@ -94,10 +83,10 @@ impl ElectionCertificate {
         self
     }
 
-    /// Whether, by `electorate`, a majority elected somebody; and whom.
+    /// Returns the leader that a majority of `electorate` elected.
     ///
     /// # Errors
-    /// [`CertificateError`] says what is wrong; whoever made it is broken or hostile.
+    /// [`CertificateError`]: the node that made the certificate is faulty or hostile.
     pub fn verify(&self, cluster: ClusterId, electorate: &Electorate) -> Result<Elected, CertificateError> {
         if self.grants.is_empty() || self.grants.len() > GRANTS_MAX {
             return Err(CertificateError::Count(self.grants.len()));
@@ -119,7 +108,7 @@ impl ElectionCertificate {
                     known.insert(grant.voter, grant.membership);
                 }
                 Some(_) => return Err(CertificateError::Key(grant.voter)),
-                // A voter that joined since: it counts for nothing here.
+                // A voter that joined later: its grant is not counted.
                 None => {}
             }
         }
@@ -132,9 +121,9 @@ impl ElectionCertificate {
 }
 
 impl Electorate {
-    /// The same, one step ahead of the log. A voter whom its leader has just taken in may hear of the next election before
-    /// it hears of that: by the roster, `joining` is to vote. Sets that differ by one voter always meet in their
-    /// majorities, so nobody can be elected against the old set.
+    /// Adds the next membership, in which `joining` votes, as the roster already says. A new voter may learn
+    /// of the next election before it learns of its own promotion. Majorities of sets that differ by one
+    /// voter always overlap, so no leader can be elected against the old set.
     #[must_use]
     pub fn looking_ahead(mut self, joining: Option<NodeId>) -> Self {
         if let Some(mut next) = self.memberships.last().and_then(|sets| sets.last()).cloned() {

@@ -1,4 +1,4 @@
-//! Certificates that elect, and such that do not.
+//! Valid and invalid election certificates.
 
 use super::{CertificateError, Elected, ElectionCertificate, Electorate, Grant};
 use crate::id::{ClusterId, NodeId};
@@ -102,10 +102,10 @@ fn who_was_just_taken_in_believes_whom_it_elected_itself() {
     let newcomer = || electorate(2);
     assert_eq!(judge(of([2, 3]), &newcomer()), Err(CertificateError::TooFew(2)));
     assert!(judge(of([2, 3]), &newcomer().looking_ahead(Some(NodeId(3)))).is_ok());
-    assert!(judge(of([2, 3]), &newcomer().looking_ahead(None)).is_err(), "nobody gave it a vote");
+    assert!(judge(of([2, 3]), &newcomer().looking_ahead(None)).is_err(), "it is not a voter");
     assert!(
         judge(of([2]), &newcomer().looking_ahead(Some(NodeId(3)))).is_err(),
-        "one is no majority of three"
+        "one is not a majority of three"
     );
     let mut joint = electorate(0);
     joint.memberships = vec![vec![set(1..=2), set(1..=3)]];
@@ -113,7 +113,7 @@ fn who_was_just_taken_in_believes_whom_it_elected_itself() {
     assert!(judge(of([2, 3]), &joint.looking_ahead(Some(NodeId(3)))).is_ok());
 }
 
-/// #1 and #2 elected #2; then #1 left, and #3, which followed, gave its word, too.
+/// #1 and #2 elected #2. Then #1 left, and the follower #3 added its grant.
 #[test]
 fn who_joins_late_goes_by_the_word_of_those_who_stayed() {
     let mut late = electorate(0);
@@ -125,7 +125,7 @@ fn who_joins_late_goes_by_the_word_of_those_who_stayed() {
     assert!(confirmed.verify(HERE, &late).is_ok());
     assert_eq!(confirmed.clone().with(signed(grant(3)), &late.keys), confirmed, "each counts once");
     let crowd = ElectionCertificate::of(of(1..=18)).with(signed(grant(19)), &electorate(9).keys);
-    assert!(crowd.verify(HERE, &electorate(9)).is_ok(), "who is no member any more makes room");
+    assert!(crowd.verify(HERE, &electorate(9)).is_ok(), "grants of former members are dropped");
 }
 
 proptest! {

@@ -1,18 +1,18 @@
-//! Elections: when this node may try to become the Raft leader (DESIGN §11 P6).
+//! Elections: when this node may try to become the Raft leader (rule P6).
 //!
-//! openraft's own election timer is off, because each of its attempts raises the term, also in a
-//! partition. Instead a node that misses its leader first asks the other voters whether they miss him too
-//! and whether its log is recent enough (the pre-vote of Ongaro's thesis, §9.6); only a majority of such
-//! grants lets it campaign. Nothing of the pre-vote is durable, and it decides no election: votes do, and
-//! [`ElectionCertificate`] proves them.
+//! openraft's own election timer is off, because each of its attempts raises the term, even in a partition.
+//! Instead, a node that has lost its leader first asks the other voters whether they have lost it too and
+//! whether its log is recent enough (the pre-vote of Ongaro's thesis, §9.6). It campaigns only if a majority
+//! agrees. The pre-vote is not durable and decides no election: votes do, and [`ElectionCertificate`] proves
+//! them.
 //!
 //! | state | event | next |
 //! |---|---|---|
-//! | calm | leader heard | calm, timer restarted |
-//! | calm | timer | asking: a new round, questions to all voters |
-//! | asking | majority of grants | calm, **campaign**, timer restarted |
-//! | asking | leader heard | calm |
-//! | asking | timer | asking: the next round |
+//! | idle | leader heard | idle, timer restarted |
+//! | idle | timer | pre-vote: a new round, requests to all voters |
+//! | pre-vote | majority of grants | idle, **campaign**, timer restarted |
+//! | pre-vote | leader heard | idle |
+//! | pre-vote | timer | pre-vote: the next round |
 
 mod certificate;
 mod grant;
@@ -28,42 +28,37 @@ use serde::{Deserialize, Serialize};
 /// A last log entry: (term, index), compared like Raft does.
 pub type LogPosition = (u64, u64);
 
-/// A question or an answer of the pre-vote.
+/// A pre-vote message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// Would you elect me?
+    /// Requests a pre-vote.
     Ask {
-        /// Tells rounds apart.
         round: u64,
-        /// Where my log ends.
+        /// The sender's last log entry.
         last: LogPosition,
     },
-    /// Yes: I miss the leader too, and your log is no older than mine.
+    /// The sender has lost the leader too, and its log is not newer than the requester's.
     Grant {
-        /// The round that it answers.
         round: u64,
     },
 }
 
-/// What an election has to know about the rest of the node.
+/// The node state that an election depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
-    /// This node.
     pub me: NodeId,
-    /// Who votes.
     pub voters: &'a BTreeSet<NodeId>,
-    /// Where this node's log ends.
+    /// This node's last log entry.
     pub last: LogPosition,
-    /// Whether this node leads, with a fresh quorum behind it.
+    /// Whether this node is the leader and has recent contact with a quorum.
     pub leading: bool,
-    /// Whether its store takes writes.
+    /// Whether its store accepts writes.
     pub able: bool,
 }
 
-/// What an election wants done.
+/// An action for the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send this.
     Send(NodeId, Message),
     /// Become a candidate.
     Campaign,
@@ -81,7 +76,7 @@ pub struct Election {
 }
 
 impl Election {
-    /// An election that waits `timeout`, plus up to as much again by chance (from `seed`), for a leader.
+    /// Waits for a leader for `timeout` plus a random jitter of up to `timeout`, derived from `seed`.
     #[must_use]
     pub fn new(now: Instant, timeout: Span, seed: u64) -> Self {
         let mut election = Self {
@@ -96,7 +91,7 @@ impl Election {
         election
     }
 
-    /// When [`Election::tick`] wants to be called next.
+    /// When [`Election::tick`] is due.
     #[must_use]
     pub const fn deadline(&self) -> Instant {
         self.deadline
@@ -109,13 +104,13 @@ impl Election {
         self.restart(now);
     }
 
-    /// Whether a leader that counts was heard no longer than `lately` ago.
+    /// Whether an accepted leader was heard within `lately`.
     #[must_use]
     pub fn has_heard_leader(&self, now: Instant, lately: Span) -> bool {
         self.leader_heard.is_some_and(|at| now.since(at) < lately)
     }
 
-    /// The leader does not count any more: what was heard of him neither, and soon somebody should try.
+    /// Forgets a rejected leader and shortens the timer, so that an election starts soon.
     pub fn forsake_leader(&mut self, now: Instant) {
         self.leader_heard = None;
         self.grants.clear();
@@ -124,7 +119,7 @@ impl Election {
         self.deadline = now.after(Span::from_ns(wait / 2));
     }
 
-    /// The timer: starts a round if nobody leads.
+    /// Starts a pre-vote round if the timer has expired.
     pub fn tick(&mut self, now: Instant, facts: &Facts<'_>, out: &mut Vec<Output>) {
         if now < self.deadline {
             return;
@@ -141,7 +136,7 @@ impl Election {
         self.count(now, facts, out);
     }
 
-    /// A message of the pre-vote came in.
+    /// Handles a pre-vote message.
     pub fn message(
         &mut self,
         now: Instant,
@@ -176,7 +171,7 @@ impl Election {
         }
     }
 
-    /// Whether the leader was heard lately.
+    /// Whether the leader was heard within the election timeout.
     #[must_use]
     pub fn hears_leader(&self, now: Instant) -> bool {
         self.leader_heard.is_some_and(|heard| now.since(heard) < self.timeout)
@@ -187,7 +182,7 @@ impl Election {
     }
 
     fn restart(&mut self, now: Instant) {
-        // SplitMix64 (Steele et al., OOPSLA 2014): enough to tell nodes apart.
+        // SplitMix64 (Steele et al., OOPSLA 2014): good enough for jitter.
         self.jitter = self.jitter.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.jitter;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

@@ -1,11 +1,12 @@
-//! The one place where values become bytes and bytes become values.
+//! Encoding and decoding of all values that are sent or stored.
 //!
-//! A frame is one version byte followed by bincode (variable-width integers, little endian). Nothing is self-describing, but
-//! structs and enums grow: [`versions`] says what each version added. A value is written in the lowest version that has words for
-//! all of it, so an older node reads whatever uses nothing new.
+//! A frame is one version byte followed by bincode (variable-width integers, little endian). The format is
+//! not self-describing, but structs and enums can grow: [`versions`] lists what each version added. A value
+//! is written in the lowest version that can represent it, so an older node can read every value that uses
+//! nothing new.
 //!
-//! **Invariant.** A limit is checked before anything is allocated, when writing as well as when reading; left-over bytes are
-//! refused; a newer version is refused, never guessed.
+//! **Invariant.** Limits are checked before allocation, for writing and for reading. Trailing bytes and newer
+//! versions are refused.
 
 mod read;
 pub mod versions;
@@ -19,36 +20,32 @@ use serde::{Serialize, de::DeserializeOwned};
 use versions::FIRST;
 use write::Written;
 
-/// Why a value could not be written or read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// Longer than its kind of frame may be.
-    #[error("{bytes} bytes, where at most {bytes_max} are allowed")]
+    #[error("{bytes} bytes, but the limit is {bytes_max}")]
     TooLong {
-        /// The size.
         bytes: usize,
-        /// The limit.
         bytes_max: usize,
     },
     /// A newer version, or not a frame at all.
-    #[error("protocol version {0}, where this build speaks {VERSION}: upgrade the older node")]
+    #[error("protocol version {0}, but this build supports up to {VERSION}: upgrade the older node")]
     Version(u8),
-    /// Truncated, padded, or not what was expected.
+    /// Truncated, padded, or of another type.
     #[error("malformed")]
     Malformed,
 }
 
-/// The hard ceiling for any frame; each kind has its own, lower limit beside it.
+/// The hard limit for any frame. Each kind of frame also has its own, lower limit.
 const ANY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 type Config = Configuration<LittleEndian, Varint, Limit<ANY_BYTES_MAX>>;
 const CONFIG: Config = bincode::config::standard().with_limit::<ANY_BYTES_MAX>();
 
-/// Up to here a body is read under [`SMALL`]: datagrams, reports and most commands.
+/// Bodies up to this size are read with [`SMALL`]: datagrams, reports and most commands.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
 
-/// A text claims its whole length before it is read, so the limit of a datagram may not be that of a snapshot.
-/// A number counts with its width in memory, which is at most eight times the byte that it is written as.
+/// A string allocates its declared length before it is read, so a datagram needs a lower limit than a
+/// snapshot. A number counts with its size in memory, at most eight times its encoded size.
 const SMALL: Configuration<LittleEndian, Varint, Limit<{ 8 * SMALL_BYTES_MAX }>> =
     bincode::config::standard().with_limit::<{ 8 * SMALL_BYTES_MAX }>();
 
@@ -60,7 +57,7 @@ pub fn encode<T: Serialize>(value: &T, bytes_max: usize) -> Result<Vec<u8>, Code
     encode_for(VERSION, value, bytes_max)
 }
 
-/// The same for a reader who knows no version above `version_max`: fields that are newer are left out.
+/// Like [`encode`], for a reader that supports versions up to `version_max`: newer fields are omitted.
 ///
 /// # Errors
 /// [`CodecError::TooLong`] if it does not fit, [`CodecError::Version`] if a variant in it is newer.
@@ -76,7 +73,8 @@ pub fn encode_for<T: Serialize>(version_max: u8, value: &T, bytes_max: usize) ->
     }
 }
 
-/// The same in exactly `version`, also where an earlier one would do: tells the other side what this one reads.
+/// Encodes in exactly `version`, even if an earlier one would do. This shows the peer which version this node
+/// can read.
 ///
 /// # Errors
 /// As [`encode_for`].
@@ -93,10 +91,10 @@ fn finish(written: Written, version: u8, bytes_max: usize) -> Result<Vec<u8>, Co
     Ok(written.frame)
 }
 
-/// Reads a frame of at most `bytes_max` bytes, all of it.
+/// Decodes a whole frame of at most `bytes_max` bytes.
 ///
 /// # Errors
-/// [`CodecError`] for whatever a peer or a disk may have done to it.
+/// [`CodecError`] if it is too long, malformed, or of an unknown version.
 pub fn decode<T: DeserializeOwned>(frame: &[u8], bytes_max: usize) -> Result<T, CodecError> {
     check_length(frame.len(), bytes_max)?;
     let (&version, body) = frame.split_first().ok_or(CodecError::Malformed)?;
@@ -128,7 +126,7 @@ mod tests {
     use serde::Deserialize;
     use versions::{Added, is_default};
 
-    /// What was added to the types of these tests.
+    /// Additions to the test types.
     pub(super) const ADDED: [Added; 5] = [
         Added { version: 2, to: "Grown", name: "second" },
         Added { version: 3, to: "Grown", name: "third" },
@@ -157,7 +155,7 @@ mod tests {
         Third,
     }
 
-    /// Writes as the last build would that knew `version`.
+    /// Encodes like a build whose newest version is `version`.
     fn written<T: Serialize>(value: &T, version: u8) -> Vec<u8> {
         encode_for(version, value, 100).unwrap()
     }

@@ -1,6 +1,6 @@
-//! Bytes become values: what a frame's version does not have gets its default.
+//! The deserializer. Fields that are newer than the frame get their default.
 //!
-//! **Invariant.** What the first version had is read as bincode's own deserializer reads it.
+//! **Invariant.** Everything in the first version is read exactly as bincode's deserializer reads it.
 
 use super::versions::{Field, Place};
 use bincode::config::Config;
@@ -14,16 +14,15 @@ use serde::de::{
     VariantAccess, Visitor,
 };
 
-/// The body of a frame that is being read.
 struct Reading<'b, C: Config> {
     from: DecoderImpl<SliceReader<'b>, C, ()>,
     version: u8,
 }
 
-/// The value that all of `body` is in the words of `version`.
+/// Decodes the whole `body` in the format of `version`.
 ///
 /// # Errors
-/// What is truncated or padded, claims more than the limit of `config`, or is not a `T` of that version.
+/// If it is truncated or padded, exceeds the limit of `config`, or is not a `T` of that version.
 pub(super) fn body<T: DeserializeOwned, C: Config>(
     body: &[u8],
     version: u8,
@@ -33,7 +32,7 @@ pub(super) fn body<T: DeserializeOwned, C: Config>(
     let value = T::deserialize(&mut reading)?;
     match reading.from.reader().peek_read(1) {
         None => Ok(value),
-        Some(_) => Err(DecodeError::Other("left-over bytes")),
+        Some(_) => Err(DecodeError::Other("trailing bytes")),
     }
 }
 
@@ -54,7 +53,7 @@ macro_rules! take {
 macro_rules! not_written {
     ($($method:ident),+) => {
         $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, DecodeError> {
-            Err(DecodeError::Other("a frame does not say what is in it"))
+            Err(DecodeError::Other("the format is not self-describing"))
         })+
     };
 }
@@ -142,7 +141,6 @@ impl<'de, C: Config> Deserializer<'de> for &mut Reading<'_, C> {
     }
 }
 
-/// The elements of a sequence or of a map, of which so many are left.
 struct Elements<'r, 'b, C: Config> {
     reading: &'r mut Reading<'b, C>,
     left: usize,
@@ -206,7 +204,7 @@ impl<'de, C: Config> SeqAccess<'de> for Fields<'_, '_, C> {
     }
 }
 
-/// The variants of an enum; after the first one was read, that one.
+/// The variants of an enum.
 struct Variants<'r, 'b, C: Config> {
     reading: &'r mut Reading<'b, C>,
     of: &'static str,
@@ -224,7 +222,7 @@ impl<'de, 'r, 'b, C: Config> EnumAccess<'de> for Variants<'r, 'b, C> {
         let index: u32 = self.reading.take()?;
         let name = usize::try_from(index).ok().and_then(|index| self.names.get(index));
         let known = name.filter(|name| Place::new(self.of).since(name) <= self.reading.version);
-        let name = known.ok_or(DecodeError::Other("a variant that this version does not have"))?;
+        let name = known.ok_or(DecodeError::Other("unknown variant for this version"))?;
         let place = Place::variant(self.of, name);
         let variant = seed.deserialize(index.into_deserializer())?;
         Ok((variant, Fields { reading: self.reading, place, names: [].iter() }))

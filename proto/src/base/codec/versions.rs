@@ -1,9 +1,10 @@
-//! What each version of the format added to the first one: the one place where fields and variants are dated.
+//! The fields and variants that each format version added.
 //!
-//! A new field stands last in its struct, with `#[serde(default, skip_serializing_if = "is_default")]`; a new variant stands last
-//! in its enum. Each has a row here. A value that uses nothing new is written as the first version wrote it.
+//! A new field goes last in its struct, with `#[serde(default, skip_serializing_if = "is_default")]`; a new
+//! variant goes last in its enum. Each needs a row here. A value that uses nothing new is written as in the
+//! first version.
 //!
-//! **Invariant.** A version that was released is closed: its rows never change, and new ones go to the next version.
+//! **Invariant.** The rows of a released version never change. New rows go into the next version.
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
@@ -11,13 +12,13 @@ use serde::{Deserialize, Serialize};
 /// The newest version of this release.
 const NEWEST: u8 = 4;
 
-/// The newest version that this build reads and writes; with the feature `next` it is that of an imagined later release.
+/// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
 
-/// The first one, in which everything is written that needs no later one.
+/// Used for every value that needs no later version.
 pub const FIRST: u8 = 1;
 
-/// The version that a mesh writes: the newest that all of its members can read. It never falls.
+/// The version that a mesh writes: the newest that all members can read. It never decreases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MeshVersion(pub u8);
 
@@ -25,13 +26,13 @@ impl MeshVersion {
     /// The newest that this build knows.
     pub const NEWEST: Self = Self(VERSION);
 
-    /// The version in which a frame is written, as far as this build knows it: who wrote it reads that.
+    /// The version of `frame`, capped at this build's. Its sender can read that version.
     #[must_use]
     pub fn of(frame: &[u8]) -> Self {
         Self(frame.first().copied().unwrap_or(FIRST).clamp(FIRST, VERSION))
     }
 
-    /// Whether a mesh of this version writes such frames: a member may be unable to read a newer one.
+    /// Whether every member of a mesh of this version can read `frame`.
     #[must_use]
     pub fn has(self, frame: &[u8]) -> bool {
         frame.first().is_none_or(|version| *version <= self.0)
@@ -53,7 +54,6 @@ impl fmt::Display for MeshVersion {
 /// A field or a variant that the first version did not have.
 #[derive(Clone, Copy, Debug)]
 pub struct Added {
-    /// The version that brought it.
     pub version: u8,
     /// The struct, enum, or `Enum::Variant` that it was added to, by its name in Rust.
     pub to: &'static str,
@@ -61,7 +61,7 @@ pub struct Added {
     pub name: &'static str,
 }
 
-/// Everything that was added, the oldest first.
+/// All additions, oldest first.
 pub const ADDED: &[Added] = &[
     Added { version: 2, to: "State", name: "version" },
     Added { version: 2, to: "Command", name: "Raise" },
@@ -110,17 +110,17 @@ pub const ADDED: &[Added] = &[
     Added { version: VERSION, to: "Command::Plan", name: "next" },
 ];
 
-/// Whether a field that was added says nothing, so that it need not be written.
+/// Whether an added field has its default value and can be omitted.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Where fields and variants are: a struct or an enum, or one variant of it.
+/// A container of fields or variants: a struct, an enum, or an enum variant.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
     of: &'static str,
     variant: Option<&'static str>,
-    /// Whether anything was added here; nearly nowhere was.
+    /// Whether anything was added here. Most types have no additions.
     grew: bool,
 }
 
@@ -145,7 +145,7 @@ impl Place {
         }
     }
 
-    /// The version since which this field or variant is there.
+    /// The version that added this field or variant.
     pub(super) fn since(&self, name: &str) -> u8 {
         if !self.grew {
             return FIRST;
@@ -165,13 +165,13 @@ impl Place {
 
 /// How a field is written in a frame.
 pub(super) enum Field {
-    /// By itself, as the first version does.
+    /// Without a marker, as in the first version.
     Always,
-    /// After a byte that says whether it is there.
+    /// After a presence byte.
     Marked,
-    /// Not at all.
+    /// Omitted.
     Absent {
-        /// The version that it takes.
+        /// The version that added the field.
         since: u8,
     },
 }

@@ -1,6 +1,6 @@
-//! Values become bytes: bincode's numbers and texts, and around them what this version may say.
+//! The serializer: bincode's numbers and strings, with the fields and variants of one version.
 //!
-//! **Invariant.** What the first version had is written as bincode's own serializer writes it.
+//! **Invariant.** Everything in the first version is written exactly as bincode's serializer writes it.
 
 use super::versions::{FIRST, Field, Place};
 use super::{CONFIG, Config};
@@ -9,16 +9,15 @@ use bincode::enc::{Encode, EncoderImpl, write::Writer};
 use bincode::error::EncodeError;
 use serde::ser::{self, Serialize, Serializer};
 
-/// A frame, and what it could not say.
+/// A frame, and the versions that its value requires.
 pub(super) struct Written {
     pub(super) frame: Vec<u8>,
-    /// The lowest version that would leave out nothing of the value.
+    /// The lowest version that represents the whole value.
     pub(super) needed: u8,
     /// The lowest version that has all of its variants.
     pub(super) variants_need: u8,
 }
 
-/// The frame that is being written.
 pub(super) struct Writing {
     to: EncoderImpl<Bytes, Config>,
     version: u8,

@@ -1,14 +1,14 @@
-//! Signatures of simulations: a hash in place of a curve, a thousandth of the work.
+//! Mock signatures for simulations: a hash instead of Ed25519, at a thousandth of the cost.
 //!
-//! **Invariant.** They prove nothing: anybody can make them. A simulated node says only what its own key signs, hostile or
-//! not; forgeries are the matter of tests with real signatures.
+//! **Invariant.** They can be forged and prove nothing. A simulated node, even a hostile one, signs only with
+//! its own key. Forgeries are tested with real signatures.
 
 use crate::id::PublicKey;
 use core::sync::atomic::{AtomicBool, Ordering};
 
 static IS_ON: AtomicBool = AtomicBool::new(false);
 
-/// From now on, this process makes and believes no others.
+/// From now on, this process creates and accepts only mock signatures.
 pub fn switch_on() {
     IS_ON.store(true, Ordering::Relaxed);
 }
@@ -23,7 +23,7 @@ pub(super) fn signature(by: &PublicKey, covered: &[u8]) -> [u8; 64] {
         word.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
         u64::from_le_bytes(word)
     });
-    // The hash of Firefox, whose multiplier this is; a last byte of zero counts by the length.
+    // FxHash, as in Firefox. It starts from the length so that trailing zeros change the hash.
     let length = u64::try_from(covered.len()).unwrap_or(u64::MAX);
     let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
     let hash = words.fold(length, mix).to_le_bytes();

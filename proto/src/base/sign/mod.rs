@@ -1,9 +1,9 @@
-//! Signed statements: bytes that one key answers for.
+//! Signed statements.
 //!
-//! A signature covers a *context* (what kind of statement it is), the mesh, and the encoded statement, so
-//! that no statement can pass for another kind, or be carried into another mesh.
+//! A signature covers a *context* (the kind of statement), the mesh id, and the encoded statement, so a
+//! statement cannot be reused as another kind or in another mesh.
 //!
-//! **Invariant.** A [`Signed`] value's content is out of reach until its signature was verified.
+//! **Invariant.** The content of a [`Signed`] value is accessible only after its signature was verified.
 
 #[cfg(feature = "weaken")]
 pub mod mock;
@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 
 /// A kind of statement that can be signed.
 pub trait Statement: Serialize + DeserializeOwned {
-    /// Tells this kind of statement from all others, for ever.
+    /// The domain separator: unique for each kind of statement, and never changed.
     const CONTEXT: &'static str;
     /// The largest encoded statement.
     const BYTES_MAX: usize;
@@ -36,16 +36,14 @@ pub struct Signed<T> {
     kind: PhantomData<T>,
 }
 
-/// Why a signed statement was not believed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignError {
     /// Not a point on the curve.
     #[error("not a public key")]
     Key,
     /// Forged, altered, of another kind or of another mesh.
-    #[error("the signature does not cover this statement")]
+    #[error("the signature does not match the statement")]
     Signature,
-    /// Signed, but unreadable.
     #[error("unreadable statement: {0}")]
     Statement(#[from] CodecError),
 }
@@ -54,13 +52,12 @@ pub enum SignError {
 pub struct SecretKey(SigningKey);
 
 impl SecretKey {
-    /// The key that grows from `seed` (RFC 8032, 32 bytes).
+    /// Derives the key from `seed` (RFC 8032).
     #[must_use]
     pub fn from_seed(seed: &Zeroizing<[u8; 32]>) -> Self {
         Self(SigningKey::from_bytes(seed))
     }
 
-    /// Its public half.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.verifying_key().to_bytes())
@@ -74,7 +71,7 @@ impl SecretKey {
         self.sign_for(cluster, MeshVersion::NEWEST, statement)
     }
 
-    /// The same for members that may know no newer version: what they have no words for is left out.
+    /// Like [`SecretKey::sign`], for members that support only `version`: newer fields are omitted.
     ///
     /// # Errors
     /// [`CodecError`] if the statement exceeds its limit, or has a variant that is newer.
@@ -98,7 +95,7 @@ impl SecretKey {
     }
 }
 
-/// Whether signatures can be made under a key at all: a point on the curve, and none that anybody can sign for.
+/// Whether `key` is a point on the curve, and not a weak key whose signatures can be forged.
 #[must_use]
 pub fn is_key(key: &PublicKey) -> bool {
     VerifyingKey::from_bytes(&key.0).is_ok_and(|key| !key.is_weak())
@@ -111,7 +108,7 @@ impl fmt::Debug for SecretKey {
 }
 
 impl<T: Statement> Signed<T> {
-    /// Who claims to have signed; nothing is proven before [`Signed::verify`].
+    /// Not authenticated until [`Signed::verify`] succeeds.
     #[must_use]
     pub const fn claimed_signer(&self) -> PublicKey {
         self.by
@@ -123,16 +120,17 @@ impl<T: Statement> Signed<T> {
         &self.statement
     }
 
-    /// The signature, for whoever verifies it by himself.
+    /// The raw signature, for independent verifiers.
     #[must_use]
     pub fn signature(&self) -> &[u8] {
         &self.signature
     }
 
-    /// The same for a mesh of `version`: what some members cannot read counts for nobody.
+    /// Like [`Signed::verify`], for a mesh of `version`: all members refuse a statement that some of them
+    /// cannot read.
     ///
     /// # Errors
-    /// [`SignError`], as a member of the oldest release would come to it.
+    /// The [`SignError`] that a member with the oldest release would return.
     pub fn verify_in(&self, cluster: ClusterId, version: MeshVersion) -> Result<T, SignError> {
         self.check_signature(cluster)?;
         match self.statement.first() {
@@ -141,10 +139,10 @@ impl<T: Statement> Signed<T> {
         }
     }
 
-    /// Verifies signature and size, and gives out the statement.
+    /// Verifies signature and size, and returns the statement.
     ///
     /// # Errors
-    /// [`SignError`], which says whether key, signature or content is wrong.
+    /// [`SignError`] if the key, the signature or the content is invalid.
     pub fn verify(&self, cluster: ClusterId) -> Result<T, SignError> {
         self.check_signature(cluster)?;
         Ok(codec::decode(&self.statement, T::BYTES_MAX)?)
@@ -175,7 +173,7 @@ impl<T> fmt::Debug for Signed<T> {
     }
 }
 
-/// The bytes under a signature: each part is preceded by its length or has a fixed one.
+/// The bytes that are signed. Each part before the statement has a length prefix or a fixed length.
 fn covered<T: Statement>(cluster: ClusterId, statement: &[u8]) -> Vec<u8> {
     let context = T::CONTEXT.as_bytes();
     let context_length = u8::try_from(context.len()).expect("contexts are short literals");
