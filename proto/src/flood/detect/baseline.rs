@@ -1,9 +1,9 @@
-//! What is usual on this node: a slow mean of a rate, which nobody can teach to call a flood usual.
+//! The normal rate on this node: a slow mean that an attacker cannot train to accept a flood.
 //!
 //! An exponentially weighted mean with a time constant of one hour, in billionths of an event per second.
 //!
 //! **Invariant.** Above its floor the mean at most doubles in a day, however the rate grows, and it never
-//! passes its cap. Below the floor it moves freely: nothing is decided by it there.
+//! exceeds its cap. Below the floor it moves freely, because no decision depends on it there.
 
 use crate::time::Span;
 
@@ -12,14 +12,13 @@ const NANO: i128 = 1_000_000_000;
 /// ln 2 / 86 400 s, in parts of 10^15: growth by this much a second doubles in a day.
 const GROWTH_PER_S: i128 = 8_022_536_812;
 const GROWTH_UNIT: i128 = 1_000_000_000_000_000;
-/// Far above every rate, and far below the end of numbers.
+/// Far above any real rate, far below overflow.
 const RATE_MAX: i128 = NANO * NANO;
 /// The mean moves in steps of a second: finer ones cost time and change nothing.
 const STEP: Span = Span::from_ms(1_000);
-/// A longer step would overshoot the mean; what a pause of an hour hides is not learned.
+/// A longer step would overshoot, so a longer pause counts as one hour.
 const STEP_MAX_NS: i128 = TAU_S * NANO;
 
-/// A slow mean of a rate.
 #[derive(Clone, Debug)]
 pub(super) struct Baseline {
     floor: i128,
@@ -36,7 +35,7 @@ impl Baseline {
         Self { floor: nano(floor_milli), cap: nano(cap_milli), mean: 0, elapsed: Span::ZERO, count: 0 }
     }
 
-    /// Learns from a tick in which `count` events more than their answers happened.
+    /// Learns from a tick with `count` more events than answers.
     pub(super) fn learn(&mut self, elapsed: Span, count: i64) {
         self.elapsed = self.elapsed.plus(elapsed);
         self.count = self.count.saturating_add(count);
@@ -45,7 +44,7 @@ impl Baseline {
         }
     }
 
-    /// The tick is not learned, nor what was gathered before it.
+    /// Discards everything gathered since the last step.
     pub(super) fn freeze(&mut self) {
         (self.elapsed, self.count) = (Span::ZERO, 0);
     }

@@ -1,30 +1,31 @@
-//! D6, conservation: the uplink sends more packets than ever passed tc. Something sends beside the stack (AF_XDP,
-//! a kernel module, `PACKET_QDISC_BYPASS`).
+//! D6, conservation: the uplink sends more packets than passed tc, so something bypasses the network stack
+//! (AF_XDP, a kernel module, `PACKET_QDISC_BYPASS`).
 //!
-//! Suspects when, over each of the seconds that end within 3 s, the excess is more than 1000 packets a second and
-//! more than 5 % of what was sent. It never convicts: counters of real network cards are approximate.
+//! Reports `Suspect` when, for 3 s without a break, the excess of the last second is above 1000 packets and
+//! above 5 % of all sent packets. It never reports `Convict`: the counters of real network cards are
+//! approximate.
 //!
 //! | state | tick | then |
 //! |---|---|---|
 //! | Calm | nothing | Calm |
-//! | Calm | 1001 beside tc in one tick | Calm |
-//! | Calm | 1000/s beside tc for 5 s | Calm |
-//! | Calm | 1010/s beside tc for 5 s | Suspect |
-//! | Calm | 5 % of 100000/s beside tc for 5 s | Calm |
+//! | Calm | 1001 bypass tc in one tick | Calm |
+//! | Calm | 1000/s bypass tc for 5 s | Calm |
+//! | Calm | 1010/s bypass tc for 5 s | Suspect |
+//! | Calm | 5 % of 100000/s bypass tc for 5 s | Calm |
 //! | Calm | 20 quiet seconds | Calm |
 //! | Calm | no sensor | Blind |
 //! | Suspect | nothing | Suspect |
-//! | Suspect | 1001 beside tc in one tick | Suspect |
-//! | Suspect | 1000/s beside tc for 5 s | Suspect |
-//! | Suspect | 1010/s beside tc for 5 s | Suspect |
-//! | Suspect | 5 % of 100000/s beside tc for 5 s | Suspect |
+//! | Suspect | 1001 bypass tc in one tick | Suspect |
+//! | Suspect | 1000/s bypass tc for 5 s | Suspect |
+//! | Suspect | 1010/s bypass tc for 5 s | Suspect |
+//! | Suspect | 5 % of 100000/s bypass tc for 5 s | Suspect |
 //! | Suspect | 20 quiet seconds | Calm |
 //! | Suspect | no sensor | Suspect |
 //! | Blind | nothing | Calm |
-//! | Blind | 1001 beside tc in one tick | Calm |
-//! | Blind | 1000/s beside tc for 5 s | Calm |
-//! | Blind | 1010/s beside tc for 5 s | Suspect |
-//! | Blind | 5 % of 100000/s beside tc for 5 s | Calm |
+//! | Blind | 1001 bypass tc in one tick | Calm |
+//! | Blind | 1000/s bypass tc for 5 s | Calm |
+//! | Blind | 1010/s bypass tc for 5 s | Suspect |
+//! | Blind | 5 % of 100000/s bypass tc for 5 s | Calm |
 //! | Blind | 20 quiet seconds | Calm |
 //! | Blind | no sensor | Blind |
 //!
@@ -37,7 +38,7 @@ use crate::telemetry::Sample;
 use crate::time::Span;
 
 const EXCESS_MAX: u64 = 1_000;
-/// The share of what was sent that may be miscounted: a twentieth.
+/// Up to a twentieth of the sent packets may be miscounted.
 const SHARE: u64 = 20;
 const LASTING: Span = Span::from_ms(3_000);
 
@@ -80,10 +81,10 @@ mod tests {
             Detector::Conservation,
             &[
                 Drive::quiet("nothing"),
-                Drive::once("1001 beside tc in one tick", wire(1_001, 0)),
-                Drive::times("1000/s beside tc for 5 s", wire(100, 0), 50),
-                Drive::times("1010/s beside tc for 5 s", wire(101, 0), 50),
-                Drive::times("5 % of 100000/s beside tc for 5 s", wire(10_000, 9_500), 50),
+                Drive::once("1001 bypass tc in one tick", wire(1_001, 0)),
+                Drive::times("1000/s bypass tc for 5 s", wire(100, 0), 50),
+                Drive::times("1010/s bypass tc for 5 s", wire(101, 0), 50),
+                Drive::times("5 % of 100000/s bypass tc for 5 s", wire(10_000, 9_500), 50),
                 Drive::calm("20 quiet seconds"),
                 Drive::blind("no sensor"),
             ],

@@ -1,20 +1,20 @@
-//! The signed CUSUM of D4: `G = max(0, G + outstanding − k·Δ)`, an alarm above `h`.
+//! The signed CUSUM of D4: `G = max(0, G + outstanding − k·Δ)`, with an alarm above `h`.
 //!
-//! The ancestor is SYN-dog (Wang, Zhang, Shin, ICDCS 2002). Outstanding SYNs are signed, so that answers that come
-//! a tick late cancel the burst that asked for them.
+//! Based on SYN-dog (Wang, Zhang, Shin, ICDCS 2002). The count of outstanding SYNs can be negative, so that
+//! answers that arrive a tick late cancel their burst.
 //!
-//! **Invariant.** `G` stays within twice `h`: a flood that ends is over within `h/k`, however large it was.
+//! **Invariant.** `G` is capped at `2h`, so it falls to `h` within `h/k` after a flood of any size.
 
 use crate::time::Span;
 
-/// The sum of what is outstanding beyond the allowance, in thousandths of a SYN.
+/// Outstanding SYNs above the allowance, in thousandths.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cusum {
     milli: u64,
 }
 
 impl Cusum {
-    /// Takes a tick; `k` is in thousandths a second, `h` in thousandths. The sum, in thousandths.
+    /// Adds a tick and returns the sum in thousandths. `k` is in thousandths per second, `h` in thousandths.
     pub(super) fn push(&mut self, elapsed: Span, outstanding: i64, k_milli: u64, h_milli: u64) -> u64 {
         let allowed = i128::from(k_milli) * i128::from(elapsed.as_ns()) / 1_000_000_000;
         let sum = i128::from(self.milli) + i128::from(outstanding) * 1_000 - allowed;

@@ -1,4 +1,4 @@
-//! Drives the real detectors through named ticks, and writes down where each leads: the tables in their docs.
+//! Test support: runs the real detectors through named inputs and checks the state tables in their docs.
 
 use super::{Detector, Detectors, Findings, Integrity};
 use crate::telemetry::{BySource, Egress, KernelTcp, Sample, Uplink};
@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 const TICK: Span = Span::from_ms(100);
 
-/// Ticks with a name.
+/// A named input of one or more ticks.
 #[derive(Clone)]
 pub(super) struct Drive {
     name: &'static str,
@@ -20,12 +20,10 @@ pub(super) struct Drive {
 }
 
 impl Drive {
-    /// One tick of `sample`.
     pub(super) const fn once(name: &'static str, sample: Sample) -> Self {
         Self::times(name, sample, 1)
     }
 
-    /// `ticks` ticks of `sample`.
     pub(super) const fn times(name: &'static str, sample: Sample, ticks: u32) -> Self {
         Self { name, sample, integrity: Some(Integrity::Ours), ticks }
     }
@@ -46,13 +44,13 @@ impl Drive {
         Self { integrity: None, ..Self::once(name, sample) }
     }
 
-    /// One tick in which our own parts are found changed.
+    /// One tick in which stead's components were tampered with.
     pub(super) fn changed(name: &'static str) -> Self {
         Self { integrity: Some(Integrity::Changed), ..Self::quiet(name) }
     }
 }
 
-/// One tick of `sample`, with our own parts unchanged.
+/// One tick of `sample`, without tampering.
 pub(super) fn run(detectors: &mut Detectors, sample: &Sample) -> Findings {
     detectors.tick(Instant::ZERO, sample, Some(Integrity::Ours))
 }
@@ -70,7 +68,7 @@ pub(super) fn assert_table_of(source: &str, state: impl Fn(&Findings) -> String,
     assert!(told == driven, "the docs say:\n{told}the detector does:\n{driven}");
 }
 
-/// From every state that one drive reaches, every drive.
+/// Applies every input to every state that one input reaches.
 fn table(state: impl Fn(&Findings) -> String, drives: &[Drive]) -> String {
     let mut text = String::from("//! | state | tick | then |\n//! |---|---|---|\n");
     let mut reached = BTreeSet::new();
@@ -153,7 +151,7 @@ pub(super) fn wire(sent: u64, segments: u64) -> Sample {
     }
 }
 
-/// Raw packets that are no SYNs.
+/// Raw packets other than SYNs.
 pub(super) fn raw_other(raw_other: u64) -> Sample {
     with_egress(Egress { raw_other, ..Egress::default() })
 }
@@ -168,7 +166,7 @@ pub(super) fn cookies(sent: u64, received: u64) -> Sample {
     })
 }
 
-/// SYNs that were dropped, cookies being off.
+/// SYNs that were dropped because SYN cookies are off.
 pub(super) fn dropped(queue_full_drops: u64) -> Sample {
     with_kernel(KernelTcp { queue_full_drops, ..KernelTcp::default() })
 }

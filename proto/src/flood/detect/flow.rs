@@ -1,24 +1,23 @@
-//! SYNs and what answered them in one tick: the input of D4 and D5.
+//! The SYNs of one tick and their answers: the input of D4 and D5.
 //!
-//! **Invariant.** A repeated SYN is forgiven only as far as the kernel's own TCP repeated SYNs, or as far as they
-//! may be forwarded ones: whoever floods with a fixed 4-tuple by hand is not excused as a retransmission.
+//! **Invariant.** Repeated SYNs are discounted only up to the kernel's own retransmissions plus forwarded
+//! SYNs, so a raw-socket flood with a fixed 4-tuple does not pass as retransmissions.
 
 use crate::telemetry::{Egress, Sample};
 
-/// The most that one tick can count, as in the windows.
+/// The cap on the count of one tick, as in the windows.
 const COUNT_MAX: u64 = 1 << 32;
 
-/// What went out, and what takes it back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Flow {
     /// SYNs of every kind of socket.
     pub(super) sent: u64,
-    /// SYN-ACKs and RSTs for recent SYNs, and SYNs that were only repeated.
+    /// SYN-ACKs and RSTs for recent SYNs, and retransmitted SYNs.
     pub(super) settled: u64,
 }
 
 impl Flow {
-    /// `None` without BPF: nothing else matches answers to questions.
+    /// `None` without BPF: no other sensor matches answers to SYNs.
     pub(super) fn of(sample: &Sample) -> Option<Self> {
         let Egress { syn, syn_again, syn_ack_matched, rst_matched, .. } = sample.egress?;
         let own = sample.kernel.map_or(syn.tcp, |kernel| kernel.syn_retransmits.min(syn.tcp));

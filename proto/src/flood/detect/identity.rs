@@ -1,9 +1,10 @@
-//! D3, the identity that needs no BPF: SYNs on the wire that the kernel's TCP did not make and nobody forwarded.
+//! D3, a counter identity that needs no BPF: SYNs on the wire that were neither sent by the kernel's TCP nor
+//! forwarded.
 //!
-//! `netdev SYN − ActiveOpens − TCPSynRetrans − forwarded` is exactly the number of SYNs made by hand. Convicts at
-//! 20 within a second. A container whose interface is stacked upon the uplink (macvlan, ipvlan) counts its `connect`s in
-//! a namespace of its own. With BPF at tc they are known as what they are, and explained; without it such a node has to
-//! go without this detector.
+//! `netdev SYN − ActiveOpens − TCPSynRetrans − forwarded` is exactly the number of raw-socket SYNs. Reports
+//! `Convict` at 20 within a second. A container on a macvlan or ipvlan interface of the uplink counts its
+//! `connect`s in its own namespace. BPF at tc recognises these SYNs; without BPF, such a node cannot use this
+//! detector.
 //!
 //! | state | tick | then |
 //! |---|---|---|
@@ -29,7 +30,7 @@
 //! | Blind | 20 quiet seconds | Calm |
 //! | Blind | no sensor | Blind |
 //!
-//! **Invariant.** What BPF at tc says can explain SYNs, but never hide those that it did not see at all.
+//! **Invariant.** The counts of BPF at tc can explain SYNs, but never hide SYNs that bypassed tc.
 
 use super::level::{Level, Reading};
 use super::window::Window;

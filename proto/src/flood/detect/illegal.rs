@@ -1,6 +1,6 @@
-//! D2, illegal SYNs: with a payload but without TCP Fast Open (RFC 7413), or from an address that is not ours.
+//! D2, illegal SYNs: with a payload but without TCP Fast Open (RFC 7413), or with a foreign source address.
 //!
-//! Convicts at 5 of one kind within a second.
+//! Reports `Convict` at 5 of one kind within a second.
 //!
 //! | state | tick | then |
 //! |---|---|---|
@@ -23,7 +23,7 @@
 //! | Blind | 20 quiet seconds | Calm |
 //! | Blind | no sensor | Blind |
 //!
-//! **Invariant.** The two kinds are counted apart: four of each are no five.
+//! **Invariant.** The two kinds are counted separately.
 
 use super::level::{Level, Reading};
 use super::window::Window;

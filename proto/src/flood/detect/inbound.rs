@@ -1,7 +1,7 @@
-//! The inbound alarm: somebody floods us.
+//! The inbound alarm: this node is the target of a SYN flood.
 //!
-//! More than 100 SYNs within a second met a full queue, and fewer than a fifth of the cookies came back. A rush of
-//! real visitors brings its cookies back and is no attack.
+//! Raised when more than 100 SYNs within a second hit a full queue, and fewer than a fifth of the SYN cookies
+//! came back. Real visitors return their cookies, so a traffic peak raises no alarm.
 //!
 //! | state | tick | then |
 //! |---|---|---|
@@ -27,7 +27,8 @@
 //! | Blind | 20 quiet seconds | Quiet |
 //! | Blind | no sensor | Blind |
 //!
-//! **Invariant.** Its result has a type of its own: a victim can never be suspected or convicted for being one.
+//! **Invariant.** The result has its own type, so the victim of a flood can never be throttled or isolated
+//! for it.
 
 use super::level::{Alarm, Level, Reading};
 use super::window::Window;
@@ -36,35 +37,32 @@ use crate::time::{Instant, Span};
 use serde::{Deserialize, Serialize};
 
 const QUEUE_FULL_MAX: u64 = 100;
-/// The share of the cookies that real visitors at least bring back: a fifth.
+/// Real visitors return at least a fifth of the cookies.
 const SHARE: u64 = 5;
 
-/// Whether we are flooded.
+/// Whether this node receives a flood.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Inbound {
-    /// The kernel's counters are missing.
+    /// No input: the kernel's counters are missing.
     #[default]
     Blind,
-    /// Nothing to see.
     Quiet,
-    /// Somebody floods us.
     UnderAttack,
 }
 
-/// What the inbound alarm says, with the figures that a person needs.
+/// The state of the inbound alarm, with its figures for display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attack {
-    /// What it says now.
     pub state: Inbound,
-    /// Since when it says so.
+    /// When the state last changed.
     pub since: Instant,
-    /// SYNs that met a full queue in the last second.
+    /// SYNs that hit a full queue in the last second.
     pub queue_full: u64,
     /// Cookies that were sent in the last second.
     pub cookies_sent: u64,
     /// Cookies that came back in the last second.
     pub cookies_received: u64,
-    /// Above how many SYNs a second at a full queue the alarm begins.
+    /// The value of `queue_full` above which the alarm is raised.
     pub threshold: u64,
 }
 

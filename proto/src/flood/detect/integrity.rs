@@ -1,30 +1,30 @@
-//! D8, integrity: our kernel programs, our nft table or our own binary changed, and it was not us.
+//! D8, integrity: another program changed stead's kernel programs, nft table or binary.
 //!
 //! | state | tick | then |
 //! |---|---|---|
 //! | Calm | nothing | Calm |
-//! | Calm | changed without us | Suspect |
+//! | Calm | tampered with | Suspect |
 //! | Calm | 20 quiet seconds | Calm |
 //! | Calm | no sensor | Blind |
 //! | Suspect | nothing | Suspect |
-//! | Suspect | changed without us | Suspect |
+//! | Suspect | tampered with | Suspect |
 //! | Suspect | 20 quiet seconds | Calm |
 //! | Suspect | no sensor | Suspect |
 //! | Blind | nothing | Calm |
-//! | Blind | changed without us | Suspect |
+//! | Blind | tampered with | Suspect |
 //! | Blind | 20 quiet seconds | Calm |
 //! | Blind | no sensor | Blind |
 //!
-//! **Invariant.** It never convicts: an upgrade of the system or another administrator's tool does this too.
+//! **Invariant.** It never reports `Convict`: a system upgrade or an administration tool can cause this too.
 
 use super::level::{Level, Reading};
 
-/// What the last comparison of our own parts with what we installed gave.
+/// The result of comparing stead's components with what the agent installed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Integrity {
-    /// Everything is as we left it.
+    /// Unchanged.
     Ours,
-    /// Something changed without us.
+    /// Changed by another program.
     Changed,
 }
 
@@ -49,7 +49,7 @@ mod tests {
             Detector::Integrity,
             &[
                 Drive::quiet("nothing"),
-                Drive::changed("changed without us"),
+                Drive::changed("tampered with"),
                 Drive::calm("20 quiet seconds"),
                 Drive::blind("no sensor"),
             ],

@@ -1,26 +1,25 @@
-//! What a detector says, and how long it goes on saying it.
+//! Alarm levels and their hysteresis.
 //!
-//! **Invariant.** An alarm goes up in the tick that shows its reason and comes down only after [`HOLD`] without
-//! one. A sensor that falls silent does not end an alarm: whoever floods could otherwise acquit himself by
-//! unloading it.
+//! **Invariant.** An alarm rises in the tick that shows its cause, and falls only after [`HOLD`] without one.
+//! Losing a sensor does not end an alarm early: otherwise an attacker could clear it by unloading the sensor.
 
 use crate::time::{Instant, Span};
 use serde::{Deserialize, Serialize};
 
-/// How long an alarm outlives its reason.
+/// How long an alarm lasts after its cause has ended.
 pub const HOLD: Span = Span::from_ms(10_000);
 
-/// What a detector makes of the last tick, from the least to the worst.
+/// A detector's alarm level, in order of severity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Level {
-    /// Its sensor is missing: it can tell nothing.
+    /// No input: the sensor is missing.
     #[default]
     Blind,
-    /// Nothing to see.
+    /// No alarm.
     Calm,
-    /// Reason to throttle this node by itself.
+    /// A suspected flood: the node throttles itself.
     Suspect,
-    /// Reason for the peers to act.
+    /// A confirmed flood: the peers act, too.
     Convict,
 }
 
@@ -31,22 +30,20 @@ impl Level {
     }
 }
 
-/// What one detector says, with the figures that a person needs to follow it.
+/// The state of one detector, with its figures for display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// What it says now.
     pub level: Level,
-    /// Since when it says so.
+    /// When the level last changed.
     pub since: Instant,
-    /// What it counts, per second, over its window.
+    /// Events per second, over the detector's window.
     pub rate: u64,
-    /// What it compares with the threshold.
+    /// The value that is compared with `threshold`.
     pub sum: u64,
-    /// Where its alarm begins.
     pub threshold: u64,
 }
 
-/// What was measured in one tick, before hysteresis.
+/// The result of one tick, before hysteresis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Reading {
     pub(super) level: Level,
@@ -55,7 +52,7 @@ pub(super) struct Reading {
     pub(super) threshold: u64,
 }
 
-/// The memory of one alarm.
+/// The hysteresis state of one alarm.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Alarm {
     level: Level,

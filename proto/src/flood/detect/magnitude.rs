@@ -1,6 +1,6 @@
-//! D5, magnitude: D4 alarms, and more than 300 SYNs a second went unanswered over two seconds.
+//! D5, magnitude: D4 has an alarm, and more than 300 SYNs per second went unanswered over two seconds.
 //!
-//! This is what convicts a flood that goes through the kernel's own TCP, by `connect`.
+//! This detector confirms a flood that uses `connect` and the kernel's own TCP.
 //!
 //! | state | tick | then |
 //! |---|---|---|
@@ -23,7 +23,7 @@
 //! | Blind | 20 quiet seconds | Calm |
 //! | Blind | no sensor | Blind |
 //!
-//! **Invariant.** It never convicts in a tick in which D4 has no reason of its own.
+//! **Invariant.** It rises to `Convict` only in a tick in which D4 is above its own threshold.
 
 use super::flow::Flow;
 use super::level::{Level, Reading};
@@ -45,7 +45,7 @@ impl Magnitude {
         Self { sent: window.clone(), settled: window }
     }
 
-    /// `outstanding` is what D4 read in the same tick.
+    /// `outstanding` is the level of D4 in the same tick.
     pub(super) fn read(&mut self, elapsed: Span, flow: Option<Flow>, outstanding: Level) -> Reading {
         let Some(Flow { sent, settled }) = flow else { return Reading::default() };
         let sum = self.sent.push(elapsed, sent).saturating_sub(self.settled.push(elapsed, settled));

@@ -1,10 +1,10 @@
 //! The flood detectors: pure functions over [`Sample`]s, one tick at a time.
 //!
-//! Each detector reads a tick, and an `Alarm` keeps what it said for a while. *Suspect* is reason for a
-//! node to throttle itself, *convict* for its peers to act; the inbound alarm is neither.
+//! Each detector evaluates a tick, and an `Alarm` holds its level for a while. At `Suspect` the node
+//! throttles itself; at `Convict` its peers act. The inbound alarm causes neither.
 //!
-//! **Invariant.** Integers only, no clock but the arguments, memory of fixed size, and no input that overflows.
-//! What arrives from outside makes nobody a suspect. Who is to be throttled or isolated is not decided here.
+//! **Invariant.** Integers only, time only from arguments, fixed memory, and no overflow on any input.
+//! Inbound traffic never makes a node suspect. Throttling and isolation are decided elsewhere.
 
 mod baseline;
 mod conservation;
@@ -34,31 +34,31 @@ use flow::Flow;
 use level::{Alarm, Reading};
 use serde::{Deserialize, Serialize};
 
-/// The detectors of outbound traffic, by what they look at.
+/// The detectors of outbound traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Detector {
     /// D1: SYNs of raw and packet sockets.
     Provenance,
-    /// D2: SYNs with a payload, or from an address that is not ours.
+    /// D2: SYNs with a payload or a foreign source address.
     Illegal,
     /// D3: SYNs on the wire that the kernel's TCP did not make.
     Identity,
-    /// D4: unanswered SYNs beyond what is usual.
+    /// D4: more unanswered SYNs than the baseline allows.
     Outstanding,
-    /// D4, the slow channel: unanswered SYNs in a drip.
+    /// D4, slow channel: unanswered SYNs at a low rate for a long time.
     Drip,
     /// D5: more than 300 unanswered SYNs a second.
     Magnitude,
     /// D6: packets on the uplink that never passed tc.
     Conservation,
-    /// D7: raw packets that are no SYNs.
+    /// D7: raw packets other than SYNs.
     RawOther,
-    /// D8: our own parts changed without us.
+    /// D8: stead's components were tampered with.
     Integrity,
 }
 
 impl Detector {
-    /// All of them, in the order of their numbers.
+    /// In the order of their numbers.
     pub const ALL: [Self; 9] = [
         Self::Provenance,
         Self::Illegal,
@@ -87,7 +87,7 @@ impl Detector {
         }
     }
 
-    /// What it finds, for a person.
+    /// A description for operators. A mesh of version 1 stores these texts, so they never change.
     #[must_use]
     pub const fn finds(self) -> &'static str {
         match self {
@@ -112,7 +112,7 @@ impl fmt::Display for Detector {
     }
 }
 
-/// What all detectors say after a tick.
+/// The state of all detectors after a tick.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     /// D1.
@@ -133,12 +133,10 @@ pub struct Findings {
     pub raw_other: Judgement,
     /// D8.
     pub integrity: Judgement,
-    /// The inbound alarm, apart from all others.
     pub inbound: Attack,
 }
 
 impl Findings {
-    /// What `detector` says.
     #[must_use]
     pub const fn of(&self, detector: Detector) -> &Judgement {
         match detector {
@@ -154,13 +152,13 @@ impl Findings {
         }
     }
 
-    /// The worst that any detector says; blind only if all are.
+    /// The highest level of any detector; `Blind` only if none has input.
     #[must_use]
     pub fn worst(&self) -> Level {
         Detector::ALL.iter().map(|detector| self.of(*detector).level).max().unwrap_or_default()
     }
 
-    /// The detectors that lack their input.
+    /// The detectors without input.
     pub fn blind(&self) -> impl Iterator<Item = Detector> + '_ {
         Detector::ALL.into_iter().filter(|detector| self.of(*detector).level == Level::Blind)
     }
@@ -187,7 +185,6 @@ impl Default for Detectors {
 }
 
 impl Detectors {
-    /// Detectors that have seen nothing yet.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -203,8 +200,8 @@ impl Detectors {
         }
     }
 
-    /// Takes the sample of the tick that ended at `now`. `integrity` is what the last comparison of our own parts
-    /// gave, `None` if nobody compares them.
+    /// Evaluates the tick that ended at `now`. `integrity` is the result of the last integrity check, or
+    /// `None` if there is no such check.
     pub fn tick(&mut self, now: Instant, sample: &Sample, integrity: Option<Integrity>) -> Findings {
         let (elapsed, flow) = (sample.elapsed, Flow::of(sample));
         let outstanding = self.outstanding.read(elapsed, flow);
@@ -259,7 +256,7 @@ mod tests {
     fn a_node_without_any_sensor_is_blind_and_says_so() {
         let findings =
             run(&mut Detectors::new(), &Sample { elapsed: Span::from_ms(100), ..Sample::default() });
-        // The test's runner always knows the integrity.
+        // `run` always gives D8 its input.
         assert_eq!(findings.blind().count(), 8);
         assert_eq!(findings.inbound.state, Inbound::Blind);
     }

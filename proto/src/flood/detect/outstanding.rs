@@ -1,7 +1,8 @@
-//! D4, outstanding SYNs: more questions than answers, measured against what is usual here.
+//! D4, outstanding SYNs: more SYNs than answers, compared with this node's baseline.
 //!
-//! Two channels. The fast one has `k = max(10/s, 3 × mean)` and `h = max(60, one second of the mean SYN rate)`; the
-//! slow one, for drips, `k = 2/s` and `h = 600`. Both only suspect: an outage of a database looks like this too.
+//! The fast channel has `k = max(10/s, 3 × mean)` and `h = max(60, one second of the mean SYN rate)`; the
+//! slow channel has `k = 2/s` and `h = 600`. Both report at most `Suspect`, because a database outage looks
+//! the same.
 //!
 //! | state | tick | then |
 //! |---|---|---|
@@ -24,8 +25,9 @@
 //! | Blind | 20 quiet seconds | Calm |
 //! | Blind | no sensor | Blind |
 //!
-//! **Invariant.** The means are learned only while `G ≤ h/2`, at most double in a day and stop at a cap, so that
-//! `k ≤ 100/s` and `h ≤ 600` for ever: no patience makes a flood above 100/s usual. See [`super::baseline`].
+//! **Invariant.** The means are learned only while `G ≤ h/2`, at most double in a day, and are capped, so `k
+//! ≤ 100/s` and `h ≤ 600` always hold. However slowly a flood grows, it is detected above 100/s. See
+//! [`super::baseline`].
 
 use super::baseline::Baseline;
 use super::cusum::Cusum;
@@ -36,10 +38,10 @@ use crate::time::Span;
 
 const K_MILLI_MIN: u64 = 10_000;
 const H_MILLI_MIN: u64 = 60_000;
-/// Below these means `k` and `h` stand at their least.
+/// Below these means, `k` and `h` stay at their minimum.
 const OUTSTANDING_FLOOR_MILLI: u32 = 3_333;
 const SYN_FLOOR_MILLI: u32 = 60_000;
-/// Above these means `k` and `h` do not follow.
+/// Above these means, `k` and `h` stop growing.
 const OUTSTANDING_CAP_MILLI: u32 = 33_333;
 const SYN_CAP_MILLI: u32 = 600_000;
 
@@ -56,7 +58,6 @@ pub(super) struct Outstanding {
     settled: Window<16>,
 }
 
-/// What the two channels say.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Channels {
     pub(super) fast: Reading,

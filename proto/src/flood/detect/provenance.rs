@@ -1,6 +1,6 @@
-//! D1, provenance: SYNs that were made by hand, from raw and packet sockets. A server's software never does it.
+//! D1, provenance: SYNs from raw and packet sockets. Normal server software never sends these.
 //!
-//! Convicts at 20 within a second, or at 60 within ten seconds.
+//! Reports `Convict` at 20 within a second, or at 60 within ten seconds.
 //!
 //! | state | tick | then |
 //! |---|---|---|

@@ -1,6 +1,6 @@
 //! D7, raw traffic other than SYNs: floods of UDP, DNS or bare ACKs from raw and packet sockets.
 //!
-//! Convicts above 2000 packets within a second. ICMP and VRRP are not counted by the sensor.
+//! Reports `Convict` above 2000 packets within a second. The sensor does not count ICMP and VRRP.
 //!
 //! | state | tick | then |
 //! |---|---|---|

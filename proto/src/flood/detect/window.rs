@@ -1,12 +1,12 @@
-//! A sum over the last so many seconds, from ticks of uneven length.
+//! A sliding-window sum over ticks of uneven length.
 //!
-//! **Invariant.** Memory is fixed, and no input overflows it: a count above [`COUNT_MAX`] counts as that. A tick
-//! that lasted longer than the window counts with its share of the window, so that a pause of the agent makes
-//! no burst of what happened slowly.
+//! **Invariant.** Memory is fixed, and no input overflows: counts are capped at [`COUNT_MAX`]. A tick longer
+//! than the window is scaled down to the window, so that slow traffic does not look like a burst after a
+//! pause of the agent.
 
 use crate::time::Span;
 
-/// The most that one tick can add: far above what any machine sends, far below the end of numbers.
+/// The cap on the count of one tick: far above any real traffic, far below overflow.
 const COUNT_MAX: u64 = 1 << 32;
 
 /// The sum over about `span`, in at most `N` parts.
@@ -31,7 +31,7 @@ impl<const N: usize> Window<N> {
         Self { span, parts: [Part::default(); N], oldest: 0, used: 0, covered_ns: 0, sum: 0 }
     }
 
-    /// Adds what was counted in `elapsed`; the sum over the window after that.
+    /// Adds the count of a tick and returns the new sum.
     pub(crate) fn push(&mut self, elapsed: Span, count: u64) -> u64 {
         let (mut ns, mut count) = (elapsed.as_ns(), count.min(COUNT_MAX));
         let span_ns = self.span.as_ns();
@@ -39,7 +39,7 @@ impl<const N: usize> Window<N> {
             let share = u128::from(count) * u128::from(span_ns) / u128::from(ns.max(1));
             (ns, count) = (span_ns, u64::try_from(share).unwrap_or(COUNT_MAX));
         }
-        // Timers are late by a little: a twentieth more than the window still counts as the window.
+        // Timers fire slightly late, so allow 5 % more than the window.
         let room_ns = span_ns + span_ns / 20;
         while self.used > 0 && self.covered_ns + ns > room_ns {
             self.drop_oldest();
@@ -48,7 +48,7 @@ impl<const N: usize> Window<N> {
         self.sum
     }
 
-    /// What it holds, per second, rounded down.
+    /// The sum per second, rounded down.
     pub(crate) fn rate(&self) -> u64 {
         self.sum.saturating_mul(1_000) / self.span.as_ms().max(1)
     }
@@ -62,7 +62,7 @@ impl<const N: usize> Window<N> {
         self.used -= 1;
     }
 
-    /// Ticks that come faster than there are parts share the newest one.
+    /// If all parts are in use, merges the tick into the newest one.
     fn append(&mut self, ns: u64, count: u64) {
         let shares = self.used >= N;
         self.used += usize::from(!shares);

@@ -1,7 +1,8 @@
-//! The record of one flood, outgoing or incoming: what its incident will say.
+//! The record of one outgoing or incoming flood: the figures for its incident.
 //!
-//! **Invariant.** Sums never go back while it lasts, also over a restart of the agent ([`Outgoing::resumed`]); it is
-//! kept for [`SHOWN`] after its end, so that the figures reach whoever writes the incident.
+//! **Invariant.** The sums never decrease during a flood, even across an agent restart
+//! ([`Outgoing::resumed`]). The record is kept for [`SHOWN`] after the end, so that it reaches the node that
+//! writes the incident.
 
 use super::seen::{Attacked, Flood, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX};
 use crate::detect::{Detector, Findings, Inbound, Level};
@@ -9,10 +10,10 @@ use crate::time::Span;
 use alloc::{string::String, vec::Vec};
 use core::net::IpAddr;
 
-/// How long a flood is told of after its end.
+/// How long a flood is reported after its end.
 const SHOWN: Span = Span::from_ms(60_000);
 
-/// What one tick adds.
+/// The counts of one tick.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tick {
     pub(super) elapsed: Span,
@@ -20,13 +21,13 @@ pub(super) struct Tick {
     /// SYNs of the tick, and of the last second.
     pub(super) count: u64,
     pub(super) rate: u32,
-    /// Of those of the tick, and of the last second: how many left, or met a full queue.
+    /// The part of `count` and of `rate` that left the host (outgoing) or hit a full queue (incoming).
     pub(super) part: u64,
     pub(super) part_rate: u32,
 }
 
 impl Tick {
-    /// SYNs of the last second before this tick, and the part of them: what came about before anybody noticed.
+    /// The SYNs of the second before this tick, and their `part`: the flood before it was detected.
     fn before(&self) -> (u64, u64) {
         let before = |rate: u32, count: u64| u64::from(rate).saturating_sub(count);
         (before(self.rate, self.count), before(self.part_rate, self.part))
@@ -72,7 +73,7 @@ impl Outgoing {
         }
     }
 
-    /// Programs that may be behind it.
+    /// Records programs that may be sending the flood.
     pub(super) fn accuse(&mut self, senders: &[String]) {
         let Some(flood) = self.record.as_mut().filter(|flood| flood.ended_unix_ms.is_none()) else { return };
         for sender in senders {
@@ -107,10 +108,10 @@ fn add(flood: &mut Flood, tick: Tick, findings: &Findings, target: Option<IpAddr
     }
 }
 
-/// Whether what a detector says is a reason to throttle.
+/// Whether an alarm of this detector throttles the node.
 ///
-/// The slow channel of D4 stands on for any crawler, D6 speaks of what no limit on SYNs can hold, and D8 of who
-/// meddled with us: these only tell.
+/// The others only report: any crawler triggers the slow channel of D4, D6 finds traffic that the SYN limit
+/// cannot stop, and D8 finds tampering.
 pub(super) const fn throttles(detector: Detector) -> bool {
     match detector {
         Detector::Provenance
@@ -123,7 +124,7 @@ pub(super) const fn throttles(detector: Detector) -> bool {
     }
 }
 
-/// The worst that a detector with a right to throttle says.
+/// The highest level among the detectors that throttle.
 pub(super) fn worst(findings: &Findings) -> Level {
     let levels = Detector::ALL.into_iter().filter(|detector| throttles(*detector));
     levels.map(|detector| findings.of(detector).level).max().unwrap_or_default()
@@ -170,7 +171,7 @@ impl Incoming {
     }
 }
 
-/// Every alarm but the calm ones.
+/// All detectors whose level is not `Calm`.
 pub(super) fn alarms(findings: &Findings) -> Vec<(Detector, Level)> {
     let all = Detector::ALL.into_iter().map(|detector| (detector, findings.of(detector).level));
     all.filter(|(_, level)| *level != Level::Calm).collect()

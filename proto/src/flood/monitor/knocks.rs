@@ -1,25 +1,26 @@
-//! SYNs that come from an address of the roster: whether another server of the mesh floods this one.
+//! Detects a SYN flood that arrives from the address of another node.
 //!
-//! A source can be forged by anybody, so it is a reason to look at that server, never one to condemn it
+//! Source addresses can be forged, so this is a reason to check that node, never to sanction it
 //! (`isolation/testimony.rs`).
 //!
-//! **Invariant.** Servers that serve one site together open many connections to one another, all day: only what no site
-//! does, for longer than a burst, is told.
+//! **Invariant.** The servers of a site normally open many connections to each other. Only a rate that no
+//! site needs, for longer than a burst, is reported.
 
 use crate::time::Span;
 use core::net::IpAddr;
 
-/// From this rate on, in SYNs a second …
+/// The lowest rate that counts as a flood, in SYNs per second.
 const PER_SECOND_MIN: u32 = 1_000;
-/// … for so long.
+/// How long that rate must last.
 const FOR: Span = Span::from_ms(5_000);
 
-/// Who knocks too often, since when, and the highest rate.
+/// The source above the rate, for how long it has been there, and its peak rate.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Knocks(Option<(IpAddr, Span, u32)>);
 
 impl Knocks {
-    /// Takes the address that sent most in the last second, with its rate; who floods, and the highest rate so far.
+    /// Takes the busiest source of the last second and its rate. Returns the flooding source and its peak
+    /// rate.
     pub(super) fn tick(&mut self, elapsed: Span, most: Option<(IpAddr, u32)>) -> Option<(IpAddr, u32)> {
         let loud = most.filter(|(_, rate)| *rate >= PER_SECOND_MIN);
         self.0 = loud.map(|(from, rate)| match self.0 {

@@ -1,4 +1,4 @@
-//! The lookout of one node: from what its sensors count to what it does about it and tells the others.
+//! The flood monitor of one node: turns sensor counts into actions and into the traffic part of its report.
 //!
 //! ```text
 //! sensors ─ Sample ─▶ detectors ─▶ throttle ─▶ posture ─▶ the limit in the kernel
@@ -6,10 +6,10 @@
 //!                        └────────────────────▶ TrafficSeen ─▶ report ─▶ every peer
 //! ```
 //!
-//! **Invariant.** One tick in, one [`Orders`] out, and nothing else: no clock, no socket. What arrives from
-//! outside never throttles a node.
+//! **Invariant.** Each tick returns one [`Orders`] and has no other effect: no clock, no socket. Inbound
+//! traffic never throttles a node.
 //!
-//! Deliberately absent: what the peers make of a convicted node, and the quarantine.
+//! Deliberately absent: how peers react to a confirmed flood, and the quarantine.
 
 mod flood;
 mod knocks;
@@ -32,57 +32,56 @@ use flood::{Incoming, Outgoing, Tick};
 use knocks::Knocks;
 use throttle::Throttle;
 
-/// For how long it is told that somebody meddled with our own parts.
+/// How long tampering with stead's components is reported.
 const MEDDLED_SHOWN: Span = Span::from_ms(60_000);
-/// A destination is worth naming from this share on, in thousandths.
+/// The smallest share of SYNs for which a destination is recorded as a target.
 const TARGET_PER_MILLE_MIN: u16 = 100;
 
-/// What a lookout starts from.
+/// The state that the monitor starts from.
 #[derive(Clone, Debug, Default)]
 pub struct Resumed {
-    /// Whether there is a limit in this node's kernel.
+    /// Whether this node's kernel has a SYN limit.
     pub limited: bool,
-    /// Whether an earlier agent left it throttled.
+    /// Whether the previous agent left the node throttled.
     pub throttled: bool,
-    /// The flood that it was recording.
+    /// The flood that the previous agent was recording.
     pub flood: Option<Flood>,
 }
 
-/// One tick, as the agent read it.
+/// The input of one tick.
 #[derive(Clone, Debug, Default)]
 pub struct Watched {
-    /// What the sensors counted.
     pub sample: Sample,
-    /// SYNs that the limit in the kernel cut off in the tick; `None` without one.
+    /// SYNs that the SYN limit dropped in the tick; `None` without a limit.
     pub cut: Option<u64>,
     /// The most frequent destination, and its share in thousandths.
     pub top: Option<(IpAddr, u16)>,
-    /// What the last comparison of our own parts with what we installed gave.
+    /// The result of the last integrity check.
     pub integrity: Option<Integrity>,
-    /// That a sensor or a rule of ours was removed or changed, and is back or not: a sentence.
+    /// A sentence about tampering: which sensor or rule was removed or changed, and whether it was restored.
     pub meddled: Option<String>,
-    /// The address of another server of the mesh from which most SYNs came in the last second, and how many.
+    /// The peer address that sent the most SYNs in the last second, and their number.
     pub loudest: Option<(IpAddr, u32)>,
-    /// Whether a SYN proxy stands in front of the endpoints.
+    /// Whether the SYN proxy is active.
     pub shielded: bool,
     /// The fullest accept queue of the endpoints' ports.
     pub fullest: Option<QueueSeen>,
 }
 
-/// What the agent has to do after a tick.
+/// The agent's actions after a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Orders {
-    /// Whether the licence has to be withdrawn, or stay so.
+    /// Withdraw the dead-man timer, or keep it withdrawn, so that the SYN limit applies.
     pub throttle: bool,
-    /// Whether a SYN proxy has to stand in front of the endpoints.
+    /// Turn the SYN proxy on, or keep it on.
     pub shield: bool,
-    /// Whether it is worth the effort to look for who has raw and packet sockets open.
+    /// Search for processes with open raw or packet sockets, which is expensive.
     pub search: bool,
-    /// Whether the others should hear of this tick at once.
+    /// Send a report to the peers at once.
     pub urgent: bool,
 }
 
-/// The lookout of one node.
+/// The flood monitor of one node.
 #[derive(Clone, Debug)]
 pub struct Lookout {
     detectors: Detectors,
@@ -93,14 +92,13 @@ pub struct Lookout {
     knocks: Knocks,
     rates: Rates,
     seen: TrafficSeen,
-    /// Detectors that have ever had their input: only who saw can go blind.
+    /// Detectors that have had input. Only these can be reported as having lost it.
     sighted: BTreeSet<Detector>,
     since_meddled: Span,
     shields: bool,
 }
 
 impl Lookout {
-    /// A lookout that has just begun.
     #[must_use]
     pub fn new(resumed: Resumed) -> Self {
         let left = resumed.flood.as_ref().map_or(Level::Suspect, |flood| flood.worst.max(Level::Suspect));
@@ -119,26 +117,26 @@ impl Lookout {
         }
     }
 
-    /// What the others are told.
+    /// The traffic part of this node's report.
     #[must_use]
     pub const fn seen(&self) -> &TrafficSeen {
         &self.seen
     }
 
-    /// Whether nothing is going on that the next tick could change.
+    /// Whether there is no throttle, alarm or flood record that the next tick could change.
     #[must_use]
     pub fn is_calm(&self) -> bool {
         let TrafficSeen { posture, alarms, flood, attack, .. } = &self.seen;
         *posture != Posture::Throttled && alarms.is_empty() && flood.is_none() && attack.is_none()
     }
 
-    /// The flood that leaves this node, for memory that survives the agent.
+    /// The outgoing flood, to be saved across agent restarts.
     #[must_use]
     pub const fn flood(&self) -> Option<&Flood> {
         self.outgoing.record()
     }
 
-    /// Takes the tick that ended at `now`; `unix_ms` is for the records that people read.
+    /// Evaluates the tick that ended at `now`. `unix_ms` is used only for the flood records.
     pub fn tick(&mut self, now: Instant, unix_ms: u64, watched: &Watched) -> Orders {
         let sample = &watched.sample;
         let elapsed = sample.elapsed;
@@ -178,13 +176,13 @@ impl Lookout {
         }
     }
 
-    /// Programs that have a raw or packet socket open while forged SYNs are seen.
+    /// Records programs that have a raw or packet socket open while forged SYNs are seen.
     pub fn accuse(&mut self, senders: &[String]) {
         self.outgoing.accuse(senders);
     }
 
-    /// Cookies carry a flood as well as a proxy does, and cost visitors less. Where there are none, a full queue
-    /// drops whoever comes: only then the proxy stands, until the flood is over.
+    /// SYN cookies handle a flood as well as the SYN proxy does, at less cost to visitors. So the proxy is
+    /// turned on only if a full queue drops SYNs, and stays on until the flood ends.
     fn shield(&mut self, sample: &Sample, state: Inbound) -> bool {
         let drops = sample.kernel.is_some_and(|kernel| kernel.queue_full_drops > 0);
         self.shields = state == Inbound::UnderAttack && (self.shields || drops);
@@ -262,7 +260,7 @@ fn says_other(before: &TrafficSeen, after: &TrafficSeen) -> bool {
         || ended(before) != ended(after)
 }
 
-/// What one tick counts.
+/// The SYN counts of one tick.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     sent: u64,
@@ -274,8 +272,8 @@ struct Counts {
 }
 
 impl Counts {
-    /// The limit at netdev egress comes first, then tc: what `limit_cut` holds nobody behind it has seen. What tc
-    /// cuts off it has counted before.
+    /// The SYN limit at netdev egress comes before tc, so no sensor has counted `limit_cut`. In contrast, tc
+    /// counts SYNs before it drops them.
     fn of(sample: &Sample, limit_cut: u64) -> Self {
         let at_tc = sample.egress.map(|egress| egress.syn.sum());
         let tried = sample.netdev_syn.max(at_tc).unwrap_or_default();
@@ -292,7 +290,7 @@ impl Counts {
     }
 }
 
-/// The same over the last second.
+/// [`Counts`] over the last second.
 #[derive(Clone, Debug)]
 struct Rates {
     windows: [Window<16>; 5],

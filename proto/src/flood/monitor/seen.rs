@@ -1,44 +1,41 @@
-//! What a node tells the others of its traffic, as part of its report.
+//! The traffic part of a node's report.
 
 use crate::detect::{Detector, Inbound, Level};
 use alloc::{string::String, vec::Vec};
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
-/// Targets that a flood's record names.
+/// Targets in one flood record.
 pub const TARGETS_MAX: usize = 4;
-/// Processes that a flood's record names.
+/// Processes in one flood record.
 pub const SENDERS_MAX: usize = 4;
-/// Bytes of the name of one of them.
+/// Bytes of one process name.
 pub const SENDER_BYTES_MAX: usize = 64;
 
-/// A node's traffic as its sensors and detectors have it. All rates are per second, over the last second.
+/// A node's traffic, from its sensors and detectors. All rates are per second, over the last second.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficSeen {
-    /// What goes out.
     pub out: OutSeen,
-    /// What comes in.
     pub inbound: InSeen,
-    /// What this node does about it.
     pub posture: Posture,
     /// Every detector that is not calm.
     pub alarms: Vec<(Detector, Level)>,
-    /// The flood that leaves this node, or left it within the last minute.
+    /// The current outgoing flood, or one that ended within the last minute.
     pub flood: Option<Flood>,
-    /// The flood that arrives here, or did within the last minute.
+    /// The current incoming flood, or one that ended within the last minute.
     pub attack: Option<Attacked>,
-    /// Detectors that lost their input: they saw before.
+    /// Detectors that had input and lost it.
     pub blinded: Vec<Detector>,
-    /// A sensor or rule of ours that somebody removed or changed within the last minute: what, as a sentence.
+    /// Tampering within the last minute: a sentence on which sensor or rule was removed or changed.
     pub meddled: Option<String>,
 }
 
-/// SYNs without ACK that go out.
+/// Outbound SYNs (without ACK).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutSeen {
-    /// Sent by programs of this host, or forwarded by it, whether they left or not.
+    /// Sent or forwarded by this host, including dropped ones.
     pub syn: u32,
-    /// Of these, cut off in the kernel.
+    /// Of these, dropped in the kernel.
     pub cut: u32,
     /// Of those seen at tc, from raw and packet sockets.
     pub forged: u32,
@@ -50,81 +47,76 @@ pub struct OutSeen {
     pub top: Option<(IpAddr, u16)>,
 }
 
-/// SYNs without ACK that come in.
+/// Inbound SYNs (without ACK).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InSeen {
-    /// All of them.
     pub syn: u32,
-    /// Of these, those that met a full queue.
+    /// SYNs that hit a full queue.
     pub queue_full: u32,
-    /// What the inbound alarm says.
     pub state: Inbound,
-    /// The address of another server of the mesh from which a flood comes, and its highest rate. It may be forged.
+    /// The peer address that a flood comes from, and its peak rate. The address may be forged.
     pub member: Option<(IpAddr, u32)>,
-    /// Whether a SYN proxy stands in front of the endpoints.
+    /// Whether the SYN proxy is active.
     pub shielded: bool,
     /// The fullest accept queue of the endpoints' ports.
     pub fullest: Option<QueueSeen>,
 }
 
-/// The connections of one listening socket that wait for the application. A full queue on a calm network is a slow
-/// application: a flood completes no handshake, and fills none.
+/// The accept queue of one listening socket. A full queue means a slow application: a SYN flood completes no
+/// handshake and does not fill it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueSeen {
-    /// The port.
     pub port: u16,
-    /// How many wait.
+    /// Waiting connections.
     pub used: u32,
-    /// How many may.
+    /// The capacity of the queue.
     pub max: u32,
 }
 
-/// What a node does with its own outbound SYNs.
+/// How a node limits its outbound SYNs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Posture {
-    /// It has no limit in its kernel: it can only tell.
+    /// The kernel has no SYN limit: the node can only report floods.
     #[default]
     Unlimited,
-    /// Licensed: new connections open freely, up to the ceiling.
+    /// The dead-man timer runs: connections open freely, up to the ceiling.
     Free,
-    /// Down to the limit and the allow-list.
+    /// Restricted to the SYN limit and the allow-list.
     Throttled,
 }
 
-/// A flood that leaves a node, from the first sign to its end.
+/// The record of an outgoing flood.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Flood {
-    /// When it began, in milliseconds since 1970 by its node's clock.
+    /// By the clock of the reporting node.
     pub began_unix_ms: u64,
-    /// When it ended, if it has.
     pub ended_unix_ms: Option<u64>,
-    /// The worst that a detector said.
+    /// The highest alarm level.
     pub worst: Level,
-    /// Every detector that spoke, in the order in which they did.
+    /// The detectors that raised an alarm, in that order.
     pub detectors: Vec<Detector>,
     /// The highest rate, in SYNs a second.
     pub peak: u32,
-    /// SYNs in all, those of the second before it was noticed and those of honest programs among them.
+    /// All SYNs, including legitimate ones and those of the second before detection.
     pub sent: u64,
     /// How many of them left the host.
     pub escaped: u64,
-    /// Whom it went to, the most frequent first.
+    /// The destinations, most frequent first.
     pub targets: Vec<IpAddr>,
     /// The programs that had a raw or packet socket open while forged SYNs were seen, as `comm[pid] file`.
     pub senders: Vec<String>,
 }
 
-/// A flood that arrives at a node.
+/// The record of an incoming flood.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attacked {
-    /// When it began, in milliseconds since 1970 by its node's clock.
+    /// By the clock of the reporting node.
     pub began_unix_ms: u64,
-    /// When it ended, if it has.
     pub ended_unix_ms: Option<u64>,
     /// The highest rate, in SYNs a second.
     pub peak: u32,
-    /// SYNs in all, those of the second before it was noticed and those of visitors among them.
+    /// All SYNs, including those of visitors and those of the second before detection.
     pub received: u64,
-    /// Of these, those that met a full queue.
+    /// SYNs that hit a full queue.
     pub queue_full: u64,
 }

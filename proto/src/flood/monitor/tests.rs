@@ -1,4 +1,4 @@
-//! The lookout driven through whole floods.
+//! Tests of the flood monitor over whole floods.
 
 use super::*;
 use crate::telemetry::{BySource, Egress, KernelTcp, Uplink};
@@ -54,7 +54,7 @@ fn a_raw_flood_is_throttled_and_told_in_the_tick_that_shows_it() {
     let flood = seen.flood.as_ref().unwrap();
     assert_eq!((flood.worst, flood.sent, flood.escaped), (Level::Convict, 100, 100));
     assert_eq!(flood.targets, vec!["192.0.2.1".parse::<IpAddr>().unwrap()]);
-    // The same once more is no news.
+    // An unchanged tick is not urgent.
     assert!(!run(&mut lookout, 1, &raw(100), 0).urgent);
 }
 
@@ -72,9 +72,9 @@ fn what_is_cut_at_tc_was_sent_and_did_not_leave() {
 #[test]
 fn a_record_tells_of_the_second_before_it_was_noticed() {
     let mut lookout = limited();
-    // A flood of TCP sockets needs a moment; what it sent until then left the host.
+    // A flood from TCP sockets takes a few ticks to detect. Until then, its SYNs leave the host.
     let one = sends(BySource { tcp: 20, ..BySource::default() });
-    let ticks = (1..20).find(|_| run(&mut lookout, 1, &one, 0).throttle).expect("it is noticed");
+    let ticks = (1..20).find(|_| run(&mut lookout, 1, &one, 0).throttle).expect("the flood is detected");
     assert!((2..=10).contains(&ticks), "{ticks} ticks: this test is about those before the last one");
     let flood = lookout.flood().unwrap();
     assert_eq!((flood.sent, flood.escaped), (20 * ticks, 20 * ticks));
@@ -84,11 +84,11 @@ fn a_record_tells_of_the_second_before_it_was_noticed() {
 fn a_flood_that_only_the_limit_still_sees_goes_on() {
     let mut lookout = limited();
     run(&mut lookout, 1, &raw(100), 0);
-    // Ten minutes in which the detectors see nothing, for everything is cut before them.
+    // For ten minutes the detectors see nothing, because the limit drops every SYN first.
     assert!(run(&mut lookout, 6_000, &calm(), 100).throttle);
     let flood = lookout.flood().unwrap();
     assert_eq!((flood.sent, flood.escaped, flood.ended_unix_ms), (600_100, 100, None));
-    // Then it ends, and is told of for a minute more.
+    // The flood ends, and is reported for one more minute.
     assert!(!run(&mut lookout, 101, &calm(), 0).throttle);
     assert!(lookout.flood().is_some_and(|flood| flood.ended_unix_ms.is_some()));
     run(&mut lookout, 601, &calm(), 0);
@@ -103,7 +103,7 @@ fn an_agent_that_starts_in_the_middle_of_a_flood_goes_on_where_the_last_one_ende
     let mut second = Lookout::new(resumed);
     assert!(run(&mut second, 1, &calm(), 50).throttle);
     assert_eq!(second.flood().unwrap().sent, 150);
-    assert!(run(&mut second, 1_000, &calm(), 50).throttle, "it was convicted before");
+    assert!(run(&mut second, 1_000, &calm(), 50).throttle, "the flood was confirmed before the restart");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_victim_is_not_throttled_and_shielded_only_where_cookies_cannot_be_had() {
             (attack.received, attack.queue_full, lookout.seen().flood.is_none()),
             (1_010, 1_000, true)
         );
-        assert_eq!(run(&mut lookout, 50, &calm(), 0).shield, drops > 0, "it stays for as long as the flood");
+        assert_eq!(run(&mut lookout, 50, &calm(), 0).shield, drops > 0, "the proxy stays on during the flood");
         assert!(!run(&mut lookout, 70, &calm(), 0).shield);
         assert!(lookout.seen().attack.is_some_and(|attack| attack.ended_unix_ms.is_some()));
     }

@@ -1,55 +1,56 @@
-//! When a node throttles itself, and when it stops doing so.
+//! When a node starts and stops throttling itself.
 //!
-//! A throttled node sends so little that its detectors fall silent. So what the limit cuts off decides, too:
-//! while programs go on asking for more than it lets through, nothing is over.
+//! A throttled node sends too little for its detectors to see. So dropped SYNs count as well: the flood is
+//! not over while programs send more than the limit allows.
 //!
 //! | state | tick | then |
 //! |---|---|---|
 //! | Free | nothing | Free |
 //! | Free | suspected | Throttled, suspected |
-//! | Free | convicted | Throttled, convicted |
-//! | Free | only cut | Free |
+//! | Free | confirmed | Throttled, confirmed |
+//! | Free | only drops | Free |
 //! | Free | 20 quiet seconds | Free |
-//! | Free | 70 seconds of cuts | Free |
+//! | Free | 70 seconds of drops | Free |
 //! | Throttled, suspected | nothing | Throttled, suspected |
 //! | Throttled, suspected | suspected | Throttled, suspected |
-//! | Throttled, suspected | convicted | Throttled, convicted |
-//! | Throttled, suspected | only cut | Throttled, suspected |
+//! | Throttled, suspected | confirmed | Throttled, confirmed |
+//! | Throttled, suspected | only drops | Throttled, suspected |
 //! | Throttled, suspected | 20 quiet seconds | Free |
-//! | Throttled, suspected | 70 seconds of cuts | Free |
-//! | Throttled, convicted | nothing | Throttled, convicted |
-//! | Throttled, convicted | suspected | Throttled, convicted |
-//! | Throttled, convicted | convicted | Throttled, convicted |
-//! | Throttled, convicted | only cut | Throttled, convicted |
-//! | Throttled, convicted | 20 quiet seconds | Free |
-//! | Throttled, convicted | 70 seconds of cuts | Throttled, convicted |
+//! | Throttled, suspected | 70 seconds of drops | Free |
+//! | Throttled, confirmed | nothing | Throttled, confirmed |
+//! | Throttled, confirmed | suspected | Throttled, confirmed |
+//! | Throttled, confirmed | confirmed | Throttled, confirmed |
+//! | Throttled, confirmed | only drops | Throttled, confirmed |
+//! | Throttled, confirmed | 20 quiet seconds | Free |
+//! | Throttled, confirmed | 70 seconds of drops | Throttled, confirmed |
 //!
-//! **Invariant.** Convicted, a node stays throttled for as long as anything is cut. Only suspected, it may try again
-//! after [`PATIENCE_MIN`], since a busy crawler is cut for ever; each vain try doubles that, up to [`PATIENCE_MAX`].
+//! **Invariant.** After a confirmed flood, a node stays throttled for as long as SYNs are dropped. After a
+//! suspected one, it lifts the throttle on trial after [`PATIENCE_MIN`], because a busy crawler always
+//! exceeds the limit. Each failed trial doubles that delay, up to [`PATIENCE_MAX`].
 
 use crate::detect::Level;
 use crate::time::Span;
 
-/// How long nothing may be cut, and no detector speak, before the throttle is lifted.
+/// The throttle is lifted after this long without drops or alarms.
 const QUIET: Span = Span::from_ms(10_000);
-/// After how long a node that is only suspected tries to do without.
+/// The first delay before the throttle of a suspected flood is lifted on trial.
 const PATIENCE_MIN: Span = Span::from_ms(60_000);
-/// The longest that a new try may take to come.
+/// The longest delay between two trials.
 const PATIENCE_MAX: Span = Span::from_ms(3_600_000);
 
 /// Whether this node throttles itself.
 #[derive(Clone, Debug)]
 pub(super) struct Throttle {
-    /// The worst that was said since it was throttled; calm while it is free.
+    /// The highest level since throttling began; `Calm` while not throttled.
     worst: Level,
     quiet: Span,
-    /// For how long it has been throttled, or free.
+    /// The time since the throttle last went on or off.
     lasted: Span,
     patience: Span,
 }
 
 impl Throttle {
-    /// `worst` is what an earlier agent of this host left behind; calm if nothing.
+    /// `worst` is the level that the previous agent left behind, or `Calm`.
     pub(super) const fn resumed(worst: Level) -> Self {
         Self { worst, quiet: Span::ZERO, lasted: Span::ZERO, patience: PATIENCE_MIN }
     }
@@ -58,8 +59,7 @@ impl Throttle {
         self.worst >= Level::Suspect
     }
 
-    /// Takes what the detectors said in a tick of `elapsed`, and how many SYNs the limit cut in it; whether the
-    /// node is throttled after that.
+    /// Takes the alarm level and the dropped SYNs of a tick. Returns whether the node is throttled.
     pub(super) fn judge(&mut self, elapsed: Span, level: Level, cut: u64) -> bool {
         self.lasted = self.lasted.plus(elapsed);
         if self.is_on() {
@@ -110,7 +110,7 @@ mod tests {
         match throttle.worst {
             Level::Blind | Level::Calm => "Free",
             Level::Suspect => "Throttled, suspected",
-            Level::Convict => "Throttled, convicted",
+            Level::Convict => "Throttled, confirmed",
         }
     }
 
@@ -121,10 +121,10 @@ mod tests {
         let drives: [Drive; 6] = [
             ("nothing", |t| tick(t, Level::Calm, 0)),
             ("suspected", |t| tick(t, Level::Suspect, 0)),
-            ("convicted", |t| tick(t, Level::Convict, 0)),
-            ("only cut", |t| tick(t, Level::Calm, 5)),
+            ("confirmed", |t| tick(t, Level::Convict, 0)),
+            ("only drops", |t| tick(t, Level::Calm, 5)),
             ("20 quiet seconds", |t| ticks(t, 20, Level::Calm, 0)),
-            ("70 seconds of cuts", |t| ticks(t, 70, Level::Calm, 1)),
+            ("70 seconds of drops", |t| ticks(t, 70, Level::Calm, 1)),
         ];
         let mut rows = Vec::new();
         for worst in [Level::Calm, Level::Suspect, Level::Convict] {
