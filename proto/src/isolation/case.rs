@@ -1,7 +1,7 @@
-//! The course of one case: what was said against one node, and what this node found itself.
+//! One case: the accusations against one node, and this node's own evidence.
 //!
-//! **Invariant.** A case holds at most one testimony of each witness and sanction, and ends [`LASTS`] after the last
-//! word or finding: whoever wants it to go on has to look again.
+//! **Invariant.** A case holds at most one accusation per accuser and sanction. It ends [`LASTS`] after the
+//! last accusation or evidence, so only a new check can keep it open.
 
 use super::testimony::{Ground, Sanction, Testimony};
 use crate::id::NodeId;
@@ -9,28 +9,27 @@ use crate::sign::Signed;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, vec::Vec};
 
-/// How long a case waits for one more word.
+/// How long a case stays open without new accusations or evidence.
 pub const LASTS: Span = Span::from_ms(60_000);
-/// How long a node that is charged with silence may take to answer.
+/// How long a node has to answer a challenge about its missing reports.
 pub const REBUTTAL: Span = Span::from_ms(2_000);
-/// How long what this node found counts.
+/// How long this node's own evidence is valid.
 const FRESH: Span = Span::from_ms(10_000);
 
-/// One case.
 #[derive(Clone, Debug)]
 pub(super) struct Case {
     pub(super) opened: Instant,
     pub(super) stirred: Instant,
-    /// Who spoke first; this node, if it found something before anybody said so.
+    /// The first accuser; this node if it found evidence before any accusation arrived.
     pub(super) accuser: NodeId,
     pub(super) testimonies: BTreeMap<(NodeId, Sanction), (Testimony, Signed<Testimony>)>,
-    /// Whether it has ever come back from a look, and what it found last.
+    /// The time and the result of this node's last check.
     pub(super) found: Option<(Instant, Vec<Ground>)>,
-    /// When what this node found was last enough to isolate.
+    /// When this node last had enough evidence to isolate.
     pub(super) deserved: Option<Instant>,
-    /// Since when the subject owes an answer.
+    /// When the unanswered challenge was sent.
     pub(super) challenged: Option<Instant>,
-    /// Whether the accusers have paid for it.
+    /// Whether the case was counted as a false accusation against its accusers.
     pub(super) struck: bool,
 }
 
@@ -48,10 +47,11 @@ impl Case {
         }
     }
 
-    /// Takes a testimony that was verified; whether it is news.
+    /// Adds a verified accusation. Returns whether it is new.
     pub(super) fn hear(&mut self, now: Instant, testimony: Testimony, signed: Signed<Testimony>) -> bool {
         let place = (testimony.by, testimony.sanction);
-        // A later word of the same witness replaces the earlier one: it may be what brings the others together.
+        // A later accusation by the same node replaces the earlier one: it may be close enough in time to
+        // complete a quorum.
         let news = self.testimonies.get(&place).is_none_or(|(known, _)| known.unix_ms < testimony.unix_ms);
         if news {
             self.stirred = now;
@@ -60,7 +60,8 @@ impl Case {
         news
     }
 
-    /// What this node can swear to at present: without silence, for as long as the subject may still answer.
+    /// The evidence that this node can sign now. Missing reports count only after the time to answer has
+    /// passed.
     pub(super) fn grounds(&self, now: Instant, rebuttal: bool) -> Vec<Ground> {
         let Some((at, found)) = &self.found else { return Vec::new() };
         if now.since(*at) > FRESH {

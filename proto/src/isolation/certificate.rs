@@ -1,10 +1,10 @@
-//! Certificates: so many testimonies against one node that it is not one liar's word.
+//! Certificates: a quorum of signed accusations against one node.
 //!
-//! Anybody may put one together, and anybody verifies it alone, from its bytes and the electorate: no leader, no
-//! order, no clock of one's own. Certificates make a grow-only set.
+//! Any node may assemble a certificate, and each node verifies it from its bytes and the electorate alone,
+//! without a leader, an ordering or a local clock. Certificates form a grow-only set.
 //!
-//! **Invariant.** With at most ⌊(n−1)/2⌋ liars, each certificate that [`Certificate::verify`] believes holds the word
-//! of an honest node that has looked for itself.
+//! **Invariant.** With at most ⌊(n−1)/2⌋ hostile nodes, each certificate that [`Certificate::verify`] accepts
+//! contains the accusation of an honest node that checked the evidence itself.
 
 use super::{
     rules::Rules,
@@ -21,30 +21,32 @@ use alloc::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How far apart testimonies may be that count together: rare mistakes of months must not add up.
+/// The longest time between the accusations of one certificate, so that rare mistakes do not add up over
+/// months.
 pub const SPREAD_MS_MAX: u64 = 60_000;
-/// The same by the subject's own reports, for judges whose clocks differ: a minute's worth of them.
+/// The same limit counted in reports of the accused (about a minute), for accusers whose clocks differ.
 pub const SPREAD_REPORTS_MAX: u64 = 300;
-/// How far apart clocks may be for that: a subject that is silent for long has no such time.
+/// The largest clock difference that the count of reports can override: a silent node's count does not
+/// advance.
 pub const CLOCKS_APART_MS_MAX: u64 = 86_400_000;
 
-/// Who may judge whom: what the operators signed, never what was left of it by demotions (DESIGN §11 P5).
+/// The nodes that may accuse and be accused, as signed by the operators. Demotions never shrink it (rule P5).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Electorate {
-    /// The log index of the operators' last word on it.
+    /// The log index of the last change by an operator.
     pub index: u64,
-    /// The voters and witnesses that they named, with their keys.
+    /// The voters and witnesses that the operators named.
     pub voters: BTreeMap<NodeId, PublicKey>,
-    /// Everybody else in the roster: may be judged, does not judge.
+    /// The other nodes of the roster: they can be accused, but cannot accuse.
     pub others: BTreeMap<NodeId, PublicKey>,
-    /// Whether the charter lets them judge at all.
+    /// Whether the policy (`[charter]`) allows automatic sanctions.
     pub judges: bool,
-    /// What all of them read.
+    /// The version that all nodes can read.
     pub version: MeshVersion,
 }
 
 impl Electorate {
-    /// How many have to agree for a sanction: always one more than there may be liars, and never one alone.
+    /// The quorum for a sanction: more than the tolerated number of hostile nodes, and never one node alone.
     #[must_use]
     pub fn threshold(&self, sanction: Sanction) -> usize {
         match sanction {
@@ -53,13 +55,13 @@ impl Electorate {
         }
     }
 
-    /// How many may be isolated at once, and how many demoted.
+    /// How many nodes may be isolated at once, and how many demoted.
     #[must_use]
     pub fn budget(&self) -> usize {
         self.voters.len().saturating_sub(1) / 2
     }
 
-    /// The node as it stands in the roster.
+    /// The node with its key from the roster.
     #[must_use]
     pub fn subject(&self, node: NodeId) -> Option<Subject> {
         let key = self.voters.get(&node).or_else(|| self.others.get(&node))?;
@@ -67,70 +69,64 @@ impl Electorate {
     }
 }
 
-/// Why a testimony or a certificate was not believed. A mesh of version 1 stores these words: they never change.
+/// Why an accusation or a certificate is invalid. A mesh of version 1 stores these texts, so they never
+/// change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Disbelief {
-    /// By no key at all.
     #[error("not a public key")]
     Key,
     /// Forged, altered, or of another mesh.
     #[error("the signature does not cover this statement")]
     Signature,
-    /// Signed, and longer than a testimony may be.
+    /// Correctly signed, but too long.
     #[error("unreadable statement: {bytes} bytes, where at most {bytes_max} are allowed")]
     TooLong {
-        /// Its size.
         bytes: usize,
-        /// The limit.
         bytes_max: usize,
     },
-    /// Signed, in a version that not all members read.
+    /// Correctly signed, but in a version that not all members can read.
     #[error("unreadable statement: protocol version {0}, where this build speaks 1: upgrade the older node")]
     Newer(u8),
-    /// Signed, and no testimony.
+    /// Correctly signed, but not an accusation.
     #[error("unreadable statement: malformed")]
     Malformed,
-    /// Not by a voter, or signed with another key than his.
+    /// The accuser is not a voter, or signed with the wrong key.
     #[error("node #{0} does not judge here, or not with this key")]
     Witness(NodeId),
-    /// By the accused, or by a node that is isolated itself.
+    /// The accuser is isolated, or is the accused.
     #[error("the word of node #{0} does not count")]
     Void(NodeId),
-    /// Against nobody in this roster.
+    /// The accused is not in the roster.
     #[error("against node #{0}, which is not in the roster under this key")]
     Stranger(NodeId),
-    /// Of another electorate than ours.
+    /// Made under a different electorate.
     #[error("of the electorate at {theirs}, ours is at {ours}")]
     Electorate {
-        /// Theirs.
         theirs: u64,
-        /// Ours.
         ours: u64,
     },
-    /// What the witness found does not carry the sanction.
+    /// The evidence does not justify the sanction.
     #[error("what node #{0} found does not carry the sanction")]
     Grounds(NodeId),
-    /// The testimonies are not about one thing.
+    /// The accusations differ in subject, sanction or electorate.
     #[error("its testimonies do not belong together")]
     Mixed,
-    /// The operators keep judging to themselves.
+    /// The policy forbids automatic sanctions.
     #[error("the charter lets nobody be judged without an operator")]
     Charter,
-    /// Somebody testifies twice.
+    /// Two accusations from one node.
     #[error("node #{0} testifies twice")]
     Twice(NodeId),
     /// More than a minute apart, by clocks and by the subject's reports.
     #[error("its testimonies are more than a minute apart")]
     Spread,
-    /// Too few witnesses, or more than there can be.
+    /// Too few or too many accusers.
     #[error("{given} witnesses where it takes {needed}")]
     Witnesses {
-        /// How many.
         given: usize,
-        /// How many it takes.
         needed: usize,
     },
-    /// As many nodes are isolated as may be.
+    /// The maximum number of nodes is already isolated.
     #[error("{0} nodes are isolated already; one more and too few would be left")]
     Budget(usize),
 }
@@ -149,24 +145,21 @@ impl From<SignError> for Disbelief {
     }
 }
 
-/// What testimonies are judged against.
+/// The context in which accusations are verified.
 #[derive(Clone, Copy, Debug)]
 pub struct Court<'a> {
-    /// Which mesh.
     pub cluster: ClusterId,
-    /// Who judges.
     pub electorate: &'a Electorate,
-    /// Whose word does not count any more.
+    /// Accusations from these nodes do not count.
     pub isolated: &'a BTreeSet<NodeId>,
-    /// The rules in force.
     pub rules: Rules,
 }
 
 impl Court<'_> {
-    /// One testimony of today, if it counts.
+    /// Verifies an accusation of the current electorate.
     ///
     /// # Errors
-    /// [`Disbelief`] says why not.
+    /// [`Disbelief`] if it is invalid.
     pub fn hear(&self, signed: &Signed<Testimony>) -> Result<Testimony, Disbelief> {
         let testimony = self.weigh(signed)?;
         if testimony.electorate != self.electorate.index {
@@ -176,7 +169,7 @@ impl Court<'_> {
         Ok(testimony)
     }
 
-    /// One testimony, if it counts, of whichever electorate.
+    /// Verifies an accusation, except for its electorate index.
     fn weigh(&self, signed: &Signed<Testimony>) -> Result<Testimony, Disbelief> {
         if !self.electorate.judges {
             return Err(Disbelief::Charter);
@@ -199,45 +192,42 @@ impl Court<'_> {
     }
 }
 
-/// Testimonies that together convict.
+/// A quorum of signed accusations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     testimonies: Vec<Signed<Testimony>>,
 }
 
-/// What a believed certificate says.
+/// The content of a verified certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// Who is convicted.
     pub subject: Subject,
-    /// To what.
     pub sanction: Sanction,
-    /// By whom, and what each found.
+    /// The accusations, with their evidence.
     pub testimonies: Vec<Testimony>,
 }
 
 impl Certificate {
-    /// Puts testimonies together; nothing is verified.
+    /// Assembles a certificate without verifying it.
     #[must_use]
     pub const fn of(testimonies: Vec<Signed<Testimony>>) -> Self {
         Self { testimonies }
     }
 
-    /// The testimonies, as they came.
     #[must_use]
     pub fn testimonies(&self) -> &[Signed<Testimony>] {
         &self.testimonies
     }
 
-    /// Verifies every signature and every rule. All testimonies have to be of one electorate; it takes as many of
-    /// today's judges as today's electorate asks for, so that an operator who changes the roster meanwhile neither
-    /// frees the convicted nor convicts anybody.
+    /// Verifies every signature and every rule. All accusations must name the same electorate. Signers and
+    /// quorum are checked against the current electorate, so that a concurrent roster change neither cancels
+    /// nor causes a sanction.
     ///
     /// # Errors
-    /// [`Disbelief`] says what the first fault is.
+    /// The first [`Disbelief`] found.
     pub fn verify(&self, court: &Court<'_>) -> Result<Verdict, Disbelief> {
         let given = self.testimonies.len();
-        // The bound first: verifying signatures is what costs.
+        // Check the count first, because verifying signatures is expensive.
         if given > VOTERS_MAX {
             return Err(Disbelief::Witnesses { given, needed: VOTERS_MAX });
         }
@@ -276,8 +266,8 @@ impl Certificate {
     }
 }
 
-/// Within a minute by the witnesses' clocks; or, if those are wrong, by the subject's reports. It can hold the second up
-/// by skipping numbers, never the first.
+/// Whether the accusations lie within a minute, by the accusers' clocks or else by the reports of the
+/// accused. The accused can defeat the second test by skipping sequence numbers, but never the first.
 fn is_of_one_time(testimonies: &[Testimony]) -> bool {
     let spread = |of: &mut dyn Iterator<Item = u64>| {
         let (least, most) = of.fold((u64::MAX, 0), |(least, most), one| (least.min(one), most.max(one)));

@@ -1,4 +1,4 @@
-//! Certificates that hold, and every way in which one does not.
+//! Valid certificates, and every kind of invalid one.
 
 use super::*;
 use crate::isolation::testimony::{Ground, Place};
@@ -63,7 +63,7 @@ fn more_than_half_convict_and_the_accused_is_among_the_n() {
         let fewer = judge(n, &[], &certificate(1, &enough[1..]));
         assert_eq!(fewer, Err(Disbelief::Witnesses { given: needed - 1, needed }));
     }
-    assert_eq!(electorate(2).threshold(Sanction::Isolate), 2, "of two, one cannot convict the other");
+    assert_eq!(electorate(2).threshold(Sanction::Isolate), 2, "of two nodes, one cannot isolate the other");
 }
 
 #[test]
@@ -112,9 +112,9 @@ fn nobody_speaks_twice_for_another_or_against_himself() {
 #[test]
 fn the_word_of_the_isolated_is_void_and_never_too_many_are_isolated() {
     assert_eq!(judge(5, &[2], &certificate(1, &[2, 3, 4])), Err(Disbelief::Void(NodeId(2))));
-    assert!(judge(5, &[2], &certificate(1, &[3, 4, 5])).is_ok(), "two of five may be out");
+    assert!(judge(5, &[2], &certificate(1, &[3, 4, 5])).is_ok(), "two of five may be isolated");
     assert_eq!(judge(3, &[9], &certificate(1, &[2, 3])), Err(Disbelief::Budget(1)));
-    assert!(judge(3, &[1], &certificate(1, &[2, 3])).is_ok(), "the same once more is no further one");
+    assert!(judge(3, &[1], &certificate(1, &[2, 3])).is_ok(), "the same node does not count twice");
 }
 
 #[test]

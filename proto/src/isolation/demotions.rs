@@ -1,24 +1,26 @@
-//! Who may neither lead nor serve for a while, and how many at most.
+//! Demotions: nodes that may neither lead nor serve for a while, and the limit on their number.
 //!
-//! Anybody on the wire can make honest nodes look bad to one another, all of them if he likes, and a mesh in which nobody may
-//! lead or serve is what he wants. So there are never more demotions in force than a majority can bear:
+//! An attacker on the network can make all honest nodes look faulty to each other, with the aim that none may
+//! lead or serve. So the demotions in force always leave a majority:
 //!
-//! | have been sworn to | in force |
+//! | certified demotions | in force |
 //! |---|---|
-//! | as many as may be, or fewer | all |
-//! | more | those that the subjects' own keys or sessions speak for |
-//! | more of those alone | none |
+//! | within the limit | all |
+//! | above the limit | those with unforgeable evidence, from the node's own key or session |
+//! | above the limit with unforgeable evidence alone | none |
 //!
-//! What was not in force beside too many others never is, unless it is sworn to again: once the others have run out, the night
-//! that all of it was about is over, and a site that works would move for nothing.
+//! A demotion that was cancelled by the limit stays cancelled until it is certified again. By the time the
+//! others expire, the incident is over, and a working site would move for no reason.
 //!
-//! So one liar on the wire of three nodes shields himself by framing another: both are charged with what can be forged, and
-//! neither is demoted. No rule can do better. The honest third sees the same in the two and hears each accuse the other; were
-//! the roles exchanged, it would see and hear the same, so whatever demotes the liar here demotes the honest one there. Nor does
-//! it help who was charged first, since the liar may begin. What tells them apart is what only one's own key or session can say.
+//! So among three nodes, a hostile one with access to the network can protect itself by framing another: both
+//! are accused on forgeable evidence, and neither is demoted. No rule can do better. The honest third node
+//! sees the same evidence against both, and each accuses the other. It would see exactly the same with the
+//! roles swapped, so a rule that demotes the hostile node in one case demotes the honest node in the other.
+//! The order does not help either, because the hostile node can accuse first. Only unforgeable evidence
+//! distinguishes them.
 //!
-//! **Invariant.** It depends on the certificates alone, not on the order in which they came: otherwise two honest nodes could
-//! each refuse the other, and nobody would get a majority.
+//! **Invariant.** The result depends only on the certificates, not on their order of arrival. Otherwise two
+//! honest nodes could refuse each other, and no node would get a majority.
 
 use super::certificate::Verdict;
 use super::testimony::{Ground, Subject, Testimony};
@@ -33,14 +35,14 @@ pub(super) struct Demotions(BTreeMap<Subject, Demotion>);
 #[derive(Clone, Copy, Debug)]
 struct Demotion {
     until: Instant,
-    /// Whether each witness found something that nobody else can forge.
+    /// Whether every accuser has unforgeable evidence.
     its_own: bool,
-    /// Whether there were too many others beside it.
+    /// Whether the limit cancelled it.
     void: bool,
 }
 
 impl Demotions {
-    /// Takes what was sworn, where `most` may be demoted; whether it is news.
+    /// Adds a certified demotion, with a limit of `most`. Returns whether it is new.
     pub(super) fn insert(&mut self, now: Instant, verdict: &Verdict, until: Instant, most: usize) -> bool {
         let charge = |ground: &Ground| ground.is_its_own() && *ground != Ground::AtHome;
         let its_own = verdict.testimonies.iter().all(|said: &Testimony| said.grounds.iter().any(charge));
@@ -55,7 +57,7 @@ impl Demotions {
         before.is_none_or(|before| now >= before.until || before.its_own != its_own)
     }
 
-    /// Who is demoted, where `most` may be.
+    /// The demoted nodes, with a limit of `most`.
     pub(super) fn in_force(&self, now: Instant, most: usize) -> BTreeSet<NodeId> {
         let all = self.standing(now).count();
         let its_own = self.standing(now).filter(|(_, demotion)| demotion.its_own).count();
@@ -103,7 +105,7 @@ mod tests {
         Verdict { subject, sanction: Sanction::Demote, testimonies }
     }
 
-    /// Who is demoted when all this was sworn, in whichever order.
+    /// The nodes that these certificates demote, in either order.
     fn demoted(sworn: &[(u64, [Ground; 2])], most: usize) -> Vec<u64> {
         let until = Instant::ZERO.after(Span::from_ms(1_000));
         let both = [false, true].map(|backwards| {
@@ -114,7 +116,7 @@ mod tests {
             }
             for verdict in &verdicts {
                 assert!(demotions.insert(Instant::ZERO, verdict, until, most));
-                assert!(!demotions.insert(Instant::ZERO, verdict, until, most), "no news");
+                assert!(!demotions.insert(Instant::ZERO, verdict, until, most), "not new");
             }
             assert!(demotions.in_force(until, most).is_empty() && !demotions.any(until));
             demotions.in_force(Instant::ZERO, most).into_iter().map(|node| node.0).collect::<Vec<_>>()
@@ -151,7 +153,7 @@ mod tests {
         assert_eq!(
             demoted(&[(1, [OWN, FORGED]), (2, [FORGED, FORGED])], 1),
             [],
-            "one liar may have sworn it"
+            "one hostile accuser may have invented it"
         );
         assert_eq!(demoted(&[(1, [OWN, OWN]), (2, [OWN, OWN])], 1), []);
     }

@@ -1,28 +1,28 @@
-//! The tribunal: how a mesh convicts one of its own without a leader (DESIGN §8).
+//! The isolation quorum: how a mesh demotes or isolates one of its nodes without a leader.
 //!
 //! ```text
-//! what a node finds by itself ─▶ Testimony ─▶ every peer, which looks for itself ─▶ Testimony …
-//!                                                 A of them, in any order ─▶ Certificate ─▶ every peer acts
+//! local evidence ─▶ signed accusation ─▶ every peer, which runs its own checks ─▶ signed accusation …
+//!                                        A accusations, in any order ─▶ certificate ─▶ every peer acts
 //! ```
 //!
-//! A = ⌊n/2⌋ + 1 of the electorate that the operators signed; the accused is among the n and never among the A. Nothing
-//! here is ordered and nothing goes through Raft, so a hostile leader cannot hold up its own conviction.
+//! A = ⌊n/2⌋ + 1 of the electorate that the operators signed; the accused counts in n but never in A. Nothing
+//! here is ordered or goes through Raft, so a hostile leader cannot delay its own isolation.
 //!
-//! | this node | hears or finds | does |
-//! |---|---|---|
-//! | has nothing against X | a testimony against X, of one who is not struck out | looks for itself |
-//! | is looking | nothing, for ten seconds, and there is no certificate | strikes the accusers |
-//! | is looking | enough | testifies |
-//! | found only silence beside it | | asks X; testifies if it has no answer in two seconds |
-//! | is unwell, or half of the mesh looks bad, or it is another one's turn | enough | waits |
-//! | found only what anybody on the wire can forge | enough | asks to demote, never to isolate ([`testimony::suffices`]) |
-//! | has A testimonies | | certificate: acts, and tells everybody |
-//! | hears a certificate | | verifies: acts, and tells everybody |
+//! | situation | action |
+//! |---|---|
+//! | an accusation arrives, from a node without too many false ones | run the checks |
+//! | no evidence and no certificate after ten seconds | count a false accusation for each accuser |
+//! | enough evidence | sign an accusation |
+//! | enough only if missing reports count | challenge the node; accuse after two seconds without an answer |
+//! | enough, but this node is unhealthy, half the mesh looks faulty, or another case goes first | wait |
+//! | only forgeable evidence | ask to demote, never to isolate ([`testimony::suffices`]) |
+//! | A accusations collected | assemble a certificate, enforce and broadcast it |
+//! | a certificate arrives | verify, enforce and broadcast it |
 //!
-//! **Invariant.** Pure and deterministic. This node never swears to what it has not seen itself. Isolations are never
-//! taken back here: who returns has another id and another key.
+//! **Invariant.** Pure and deterministic. A node signs only evidence that it observed itself. An isolation is
+//! never undone here: a readmitted node has a new id and a new key.
 //!
-//! Deliberately absent: how to look, and how to act.
+//! Deliberately absent: how evidence is collected, and how sanctions are enforced.
 
 mod case;
 pub mod certificate;
@@ -49,53 +49,51 @@ use certificate::{SPREAD_MS_MAX, SPREAD_REPORTS_MAX};
 use demotions::Demotions;
 use strikes::Strikes;
 
-/// How often a node looks for itself while others accuse.
+/// How often a node runs its own checks while accusations are open.
 pub const LOOK_EVERY: Span = Span::from_ms(1_000);
-/// How long accusers may wait for a node that finds nothing.
+/// An accusation that this node cannot confirm within this time counts as false.
 const IN_VAIN: Span = Span::from_ms(10_000);
-/// How long a demotion lasts unless it is testified to again.
+/// How long a demotion lasts unless it is certified again.
 pub const DEMOTED: Span = Span::from_ms(600_000);
-/// How old a word may be that asks for one.
+/// The maximum age of an accusation that asks for a demotion.
 const RECENT_MS_MAX: u64 = 2 * SPREAD_MS_MAX;
-/// After how long this node says again what it still sees.
+/// How often this node renews its accusation while the evidence lasts.
 const AGAIN: Span = Span::from_ms(30_000);
 
-/// What the tribunal has to know of the rest of the node.
+/// The node state that the isolation quorum depends on.
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
-    /// The time.
     pub now: Instant,
-    /// The wall clock, for what is signed.
+    /// The wall clock, for signed accusations.
     pub unix_ms: u64,
-    /// Whether this node trusts itself: not stalled, not starved, not cut off from most of the others.
+    /// Whether this node is healthy: not stalled, not starved, and connected to most peers.
     pub well: bool,
-    /// Who leads.
     pub leader: Option<NodeId>,
-    /// Who votes in the log now: more than half of them have to stay.
+    /// The current Raft voters. More than half of them must remain.
     pub voters: &'a BTreeSet<NodeId>,
-    /// The last report that this node heard of each.
+    /// The position of the last report received from each node.
     pub heard: &'a dyn Fn(NodeId) -> Option<Place>,
-    /// What this node signs with.
+    /// This node's signing key.
     pub key: &'a SecretKey,
 }
 
-/// What the tribunal wants done.
+/// An action for the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Look at everybody, by every probe there is, and say what was [found](Tribunal::found): who looks at the accused
-    /// alone cannot tell a bad node from a bad network.
+    /// Run every probe on every node, and pass the results to [`Tribunal::found`]. Probing only the accused
+    /// could not distinguish a faulty node from a faulty network.
     Look,
-    /// Ask this node on its own session why it is silent.
+    /// Ask this node, on its own session, why its reports are missing.
     Challenge(NodeId),
-    /// Tell everybody.
+    /// Broadcast an accusation.
     Tell(Signed<Testimony>),
-    /// Tell everybody, for ever.
+    /// Broadcast a certificate, and keep offering it.
     Publish(Certificate),
-    /// Act on this.
+    /// Enforce a sanction.
     Enforce(Verdict),
 }
 
-/// One node's part in the tribunal.
+/// One node's state in the isolation quorum.
 #[derive(Clone, Debug)]
 pub struct Tribunal {
     me: NodeId,
@@ -104,20 +102,20 @@ pub struct Tribunal {
     rules: Rules,
     cases: BTreeMap<Subject, Case>,
     isolated: BTreeMap<Subject, Certificate>,
-    /// Whose isolation is in the log, by a certificate or by an operator's word.
+    /// Nodes whose isolation is in the log, by a certificate or an operator command.
     recorded: BTreeSet<NodeId>,
     demotions: Demotions,
     strikes: Strikes,
-    /// The last words in cases that are over: said again by whoever was later to close them, they open none.
+    /// The last accusations of closed cases. If a slower peer repeats them, they do not reopen the case.
     spent: BTreeMap<(Subject, NodeId, Sanction), (u64, Instant)>,
-    /// Against whom this node swore that they belong out, and when last.
+    /// The nodes whose isolation this node asked for, and when it last did.
     sworn: BTreeMap<Subject, Instant>,
-    /// When this node was told to look last.
+    /// When [`Output::Look`] was last emitted.
     looked: Option<Instant>,
 }
 
 impl Tribunal {
-    /// A tribunal that knows of no case. Certificates of before are [heard](Self::certified) anew.
+    /// Starts without cases. Pass stored certificates to [`Self::certified`] again.
     #[must_use]
     pub fn new(me: NodeId, cluster: ClusterId, electorate: Electorate, rules: Rules) -> Self {
         Self {
@@ -136,55 +134,52 @@ impl Tribunal {
         }
     }
 
-    /// Who is isolated.
     #[must_use]
     pub fn isolated(&self) -> BTreeSet<NodeId> {
         self.isolated.keys().map(|subject| subject.node).chain(self.recorded.iter().copied()).collect()
     }
 
-    /// The certificate against a node, if there is one.
     #[must_use]
     pub fn certificate(&self, node: NodeId) -> Option<&Certificate> {
         self.isolated.iter().find(|(subject, _)| subject.node == node).map(|(_, certificate)| certificate)
     }
 
-    /// Who is demoted at present.
     #[must_use]
     pub fn demoted(&self, now: Instant) -> BTreeSet<NodeId> {
         self.demotions.in_force(now, self.most())
     }
 
-    /// How many may be demoted at a time: most of those that are left have to be free to lead.
+    /// The limit on demotions: a majority of the remaining voters must be able to lead.
     fn most(&self) -> usize {
         let left = self.electorate.voters.keys().filter(|node| !self.is_out(**node)).count();
         if self.rules.has(Rule::Budget) { left.saturating_sub(1) / 2 } else { usize::MAX }
     }
 
-    /// Whether any demotion has not run out, in force or not.
+    /// Whether there is an unexpired demotion, in force or not.
     #[must_use]
     pub fn has_demotions(&self, now: Instant) -> bool {
         self.demotions.any(now)
     }
 
-    /// Every isolation, for whoever does not know of it, and for memory that survives the agent.
+    /// All isolation certificates, to inform peers and to save across agent restarts.
     pub fn certificates(&self) -> impl Iterator<Item = &Certificate> {
         self.isolated.values()
     }
 
-    /// The open cases: against whom, since when, and who said what.
+    /// The open cases: the accused, the start time, and the accusations.
     pub fn cases(&self) -> impl Iterator<Item = (Subject, Instant, impl Iterator<Item = &Testimony>)> {
         self.cases.iter().map(|(subject, case)| {
             (*subject, case.opened, case.testimonies.values().map(|(testimony, _)| testimony))
         })
     }
 
-    /// Every testimony of an open case, for whoever missed one.
+    /// All accusations of open cases, for peers that missed one.
     pub fn testimonies(&self) -> impl Iterator<Item = &Signed<Testimony>> {
         self.cases.values().flat_map(|case| case.testimonies.values().map(|(_, signed)| signed))
     }
 
-    /// The operators changed who judges. What was said under another electorate is void; whom they took out of the roster
-    /// counts for nothing any more, not even as isolated.
+    /// Applies a new electorate. Drops all accusations of the previous one, and the sanctions of nodes that
+    /// were removed from the roster.
     pub fn elect(&mut self, electorate: Electorate) {
         if electorate != self.electorate {
             self.electorate = electorate;
@@ -197,7 +192,7 @@ impl Tribunal {
         }
     }
 
-    /// This node has looked: at everybody, with nothing for those with whom nothing is wrong.
+    /// Takes the results of checking all nodes. A node without faults has an empty list.
     pub fn found(
         &mut self,
         facts: &Facts<'_>,
@@ -205,7 +200,7 @@ impl Tribunal {
         out: &mut Vec<Output>,
     ) {
         if self.rules.has(Rule::Abstain) && !facts.well {
-            // What it saw it may have seen wrong, also once it is well again.
+            // An unhealthy node's observations may be wrong, so they are not kept for later.
             Mark::Abstained.hit();
             return;
         }
@@ -217,7 +212,7 @@ impl Tribunal {
                 seen.push(subject);
             }
         }
-        // Only now is known whether it is one of them or most of them.
+        // Only the complete results show whether one node or most nodes look faulty.
         self.line_up(facts.now);
         for subject in seen {
             self.speak(facts, subject, out);
@@ -238,7 +233,7 @@ impl Tribunal {
         case.found = Some((now, grounds));
     }
 
-    /// A node answered, on its own session, why it had been silent.
+    /// A node answered the challenge about its missing reports, on its own session.
     pub fn rebutted(&mut self, node: NodeId) {
         for (_, case) in self.cases.iter_mut().filter(|(subject, _)| subject.node == node) {
             if case.challenged.take().is_some() {
@@ -250,17 +245,17 @@ impl Tribunal {
         }
     }
 
-    /// A testimony came in.
+    /// Handles a received accusation.
     ///
     /// # Errors
-    /// [`Disbelief`] if it does not count; the sender is broken or hostile, or knows another electorate.
+    /// [`Disbelief`] if it is invalid: the sender is faulty or hostile, or has a different electorate.
     pub fn heard(
         &mut self,
         facts: &Facts<'_>,
         signed: Signed<Testimony>,
         out: &mut Vec<Output>,
     ) -> Result<(), Disbelief> {
-        // Everybody repeats what others may have missed: what is known costs no signature.
+        // Peers repeat accusations, so skip the signature check for known ones.
         let mut concluded = self.isolated.values().flat_map(Certificate::testimonies);
         if self.testimonies().any(|known| *known == signed) || concluded.any(|known| *known == signed) {
             return Ok(());
@@ -272,7 +267,7 @@ impl Tribunal {
             return Ok(());
         }
         let by = testimony.by;
-        // What this node said before a restart convicts as before; it demotes nobody anew.
+        // This node's own accusations from before a restart still count for isolation, but renew no demotion.
         if testimony.sanction == Sanction::Demote && (by == self.me || !is_recent(facts, &testimony)) {
             return Ok(());
         }
@@ -290,7 +285,7 @@ impl Tribunal {
         if !self.rules.has(Rule::Look) {
             case.found = Some((facts.now, grounds));
         }
-        // A charge against this node itself: its word would not count, but it wants to know when it is convicted.
+        // A node does not check itself, but keeps the case to learn of its own sanction.
         if looks && subject.node != self.me && self.is_worth_a_look(facts.now, subject) {
             self.look(facts.now, out);
         }
@@ -299,10 +294,10 @@ impl Tribunal {
         Ok(())
     }
 
-    /// A certificate came in.
+    /// Handles a received certificate.
     ///
     /// # Errors
-    /// [`Disbelief`] if it does not hold.
+    /// [`Disbelief`] if it is invalid.
     pub fn certified(
         &mut self,
         facts: &Facts<'_>,
@@ -312,21 +307,21 @@ impl Tribunal {
         if self.isolated.values().any(|known| *known == certificate) {
             return Ok(());
         }
-        // What the log has on record was verified there, whoever was isolated since.
+        // An isolation in the log was verified there, even if one of its accusers was isolated since.
         let isolated = self.isolated();
         let verdict = certificate.verify(&self.court(&isolated))?;
         self.convict(facts, verdict, certificate, out);
         Ok(())
     }
 
-    /// The log follows: these are all whose isolation is on record. It may be said before a certificate is heard of.
+    /// Sets the nodes whose isolation is in the log. This may happen before their certificate arrives.
     pub fn recorded(&mut self, nodes: BTreeSet<NodeId>) {
         self.recorded = nodes;
         let recorded = &self.recorded;
         self.cases.retain(|subject, _| !recorded.contains(&subject.node));
     }
 
-    /// Time passes: answers are overdue, accusers stay alone, cases end.
+    /// Handles timeouts: unanswered challenges, unconfirmed accusations and expired cases.
     pub fn tick(&mut self, facts: &Facts<'_>, out: &mut Vec<Output>) {
         let now = facts.now;
         self.close(now);
@@ -352,8 +347,8 @@ impl Tribunal {
         }
     }
 
-    /// Ends what is over. Words of before are remembered for as long as others may still say them again, and no longer:
-    /// their author's clock may be set back.
+    /// Closes expired cases. Their accusations are remembered only while peers may still repeat them, because
+    /// the accuser's clock may be set back.
     fn close(&mut self, now: Instant) {
         self.spent.retain(|_, (_, at)| now.since(*at) <= LASTS);
         for (subject, case) in self.cases.iter().filter(|(_, case)| case.is_over(now)) {
@@ -383,7 +378,7 @@ impl Tribunal {
         self.recorded.contains(&node) || self.isolated.keys().any(|subject| subject.node == node)
     }
 
-    /// Whether a case is worth a look: not if all who speak in it were wrong too often.
+    /// Whether to check a case: not if all its accusers made too many false accusations.
     fn is_worth_a_look(&self, now: Instant, subject: Subject) -> bool {
         let is_out = |by: NodeId| self.rules.has(Rule::Strikes) && self.strikes.is_out(now, by);
         let case = self.cases.get(&subject);
@@ -394,7 +389,7 @@ impl Tribunal {
         worth
     }
 
-    /// Testifies, if what this node found is enough and nothing holds it back.
+    /// Signs an accusation if this node has enough evidence and no rule forbids it.
     fn speak(&mut self, facts: &Facts<'_>, subject: Subject, out: &mut Vec<Output>) {
         let Some(case) = self.cases.get(&subject) else { return };
         let votes = self.electorate.judges && self.electorate.voters.contains_key(&self.me);
@@ -426,7 +421,7 @@ impl Tribunal {
             unix_ms: facts.unix_ms,
             heard: (facts.heard)(subject.node),
         };
-        // It cannot be too long: its grounds are bounded by what there is to find.
+        // This cannot fail on length: the kinds of evidence are limited.
         let Ok(signed) = facts.key.sign_for(self.cluster, self.electorate.version, &testimony) else {
             return;
         };
@@ -440,9 +435,10 @@ impl Tribunal {
         self.conclude(facts, subject, out);
     }
 
-    /// What this node found in a case, as far as it believes its eyes. If half of the mesh looks bad at once, it is rather the
-    /// network, or somebody on it, or this node; but what can be forged takes no weight from what cannot: a neighbour who
-    /// answers for the honest would shield the guilty.
+    /// The credible part of this node's evidence in a case. If half the mesh looks faulty at once, the
+    /// likelier cause is the network, an attacker on it, or this node. Forgeable evidence never cancels
+    /// unforgeable evidence: otherwise an attacker could protect a hostile node by impersonating the honest
+    /// ones.
     fn credible(&self, now: Instant, case: &Case) -> Vec<Ground> {
         let mut grounds = case.grounds(now, self.rules.has(Rule::Rebuttal));
         let its_own = |ground: &Ground| ground.is_its_own();
@@ -455,7 +451,7 @@ impl Tribunal {
         grounds
     }
 
-    /// Whether half of the mesh looks bad by these grounds.
+    /// Whether half the mesh looks faulty, by the evidence that `by` selects.
     fn blames_the_network(&self, now: Instant, by: impl Fn(&Ground) -> bool) -> bool {
         let looks_bad = |case: &&Case| {
             let mut grounds = case.grounds(now, false);
@@ -466,7 +462,7 @@ impl Tribunal {
         self.rules.has(Rule::Group) && bad >= 2 && 2 * bad >= self.electorate.voters.len()
     }
 
-    /// Puts a certificate together if there are enough testimonies of one time.
+    /// Assembles a certificate if enough accusations are close together in time.
     fn conclude(&mut self, facts: &Facts<'_>, subject: Subject, out: &mut Vec<Output>) {
         for sanction in [Sanction::Isolate, Sanction::Demote] {
             let Some(case) = self.cases.get(&subject) else { return };
@@ -526,9 +522,9 @@ impl Tribunal {
     }
 }
 
-/// Whether a word is of these minutes, by this node's clock or, if one of the two is wrong, by the subject's reports. A demotion
-/// runs out: who kept an old word of an honest witness could else renew it whenever he likes. What isolates is true for ever, and
-/// who was away learns of it by the words of then.
+/// Whether an accusation is recent, by this node's clock or, if a clock is wrong, by the reports of the
+/// accused. Otherwise an attacker could replay an old honest accusation to renew a demotion at will.
+/// Accusations for isolation never expire: a node that was offline learns of the isolation from them.
 fn is_recent(facts: &Facts<'_>, testimony: &Testimony) -> bool {
     let by_clock = facts.unix_ms.abs_diff(testimony.unix_ms) <= RECENT_MS_MAX;
     let places = testimony.heard.zip((facts.heard)(testimony.subject.node));

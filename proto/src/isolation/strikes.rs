@@ -1,11 +1,11 @@
-//! Accusations that nobody could confirm, held against the accuser.
+//! Counts each node's false accusations: those that this node could not confirm.
 //!
-//! | strikes in a day | then |
+//! | false accusations in a day | effect on the next accusation |
 //! |---|---|
-//! | 0 to 2 | whom he accuses the others look at |
-//! | 3, the last within the hour | nobody looks for his word alone; it counts beside others' |
+//! | 0 to 2 | it triggers a check |
+//! | 3, the last within an hour | it triggers no check, but still counts towards a quorum |
 //!
-//! **Invariant.** Bounded: three moments for each node of the electorate.
+//! **Invariant.** Bounded: three timestamps per node of the electorate.
 
 use crate::id::NodeId;
 use crate::time::{Instant, Span};
@@ -51,10 +51,10 @@ mod tests {
         assert!(!strikes.is_out(at(10), node));
         strikes.add(at(20), node);
         assert!(strikes.is_out(at(20), node) && !strikes.is_out(at(20), NodeId(4)));
-        assert!(!strikes.is_out(at(21), node), "after an hour he is heard again");
+        assert!(!strikes.is_out(at(21), node), "its accusations are checked again after an hour");
         strikes.add(at(30), node);
         assert!(strikes.is_out(at(30), node), "and the next one counts with the last two");
         strikes.add(at(55), node);
-        assert!(!strikes.is_out(at(55), node), "what was yesterday is forgotten");
+        assert!(!strikes.is_out(at(55), node), "false accusations expire after a day");
     }
 }

@@ -1,7 +1,7 @@
-//! What one node says against another after it has looked for itself.
+//! Accusations: one node's signed evidence against another.
 //!
-//! **Invariant.** A testimony is about one [`Subject`], under one electorate, and commits to its evidence by
-//! digest. It says what its witness found, never what it heard.
+//! **Invariant.** An accusation names one [`Subject`] and one electorate, and commits to its evidence by
+//! digest. It contains only the accuser's own observations.
 
 use crate::id::{NodeId, PublicKey};
 use crate::limits::{GROUNDS_MAX, TESTIMONY_BYTES_MAX};
@@ -10,72 +10,74 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// Who is judged: a node under one key. A node that is readmitted has another id and another key, so nobody is
-/// judged twice.
+/// The accused: a node with one key. A readmitted node has a new id and a new key, so old accusations do not
+/// apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Subject {
-    /// Its number.
     pub node: NodeId,
-    /// Its key.
     pub key: PublicKey,
 }
 
-/// What a certificate does to its subject.
+/// The effect of a certificate on the accused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Sanction {
     /// No endpoint and no leadership, for a while.
     Demote,
-    /// Out of the mesh: nobody talks to it any more.
+    /// Excluded from the mesh: all nodes refuse its connections.
     Isolate,
 }
 
-/// Something that any peer can look at again, from where it is.
+/// An external check that any peer can repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Probe {
-    /// The host key of its SSH server is another one.
+    /// Its SSH host key has changed.
     HostKey,
     /// A port of the site is closed that was open, or is open on the other nodes.
     Ports,
-    /// The site answers with something else than before, or than on the other nodes.
+    /// The site's response differs from before, or from that of the other nodes.
     Content,
-    /// The site shows a TLS certificate that browsers refuse, where it had a good one.
+    /// The site had a valid TLS certificate and now presents one that browsers refuse.
     Certificate,
 }
 
-/// What a witness found. Evidence that others can verify is named by the SHA-256 of its signed bytes.
+/// One piece of evidence. Signed evidence is referenced by the SHA-256 of its bytes.
+///
+/// A mesh of version 1 stores the `Display` texts, so they never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Ground {
-    /// The subject signed two statements for one place of its chain (DESIGN §11 P4): a proof that needs no trust.
+    /// Equivocation: the accused signed two statements for one position in its chain (rule P4). This proof
+    /// needs no trust.
     Contradiction {
-        /// The one.
         one: [u8; 32],
-        /// The other.
         other: [u8; 32],
     },
-    /// In a report that came on its own live session, in its current incarnation, its detectors convict it.
+    /// Self-report: its own detectors confirm a flood, in a report of its current incarnation, received on
+    /// its own live session.
     Confession {
-        /// The report.
         report: [u8; 32],
     },
-    /// That session stands at an address that the roster knows, and answered there just now: whoever stole a key
-    /// elsewhere cannot confess with it (§11 P11).
+    /// That session comes from an address in the roster and has just answered there, so a key that is stolen
+    /// and used elsewhere cannot produce this (rule P11).
     AtHome,
-    /// A probe, three times in a row.
+    /// A probe failed three times in a row.
     Probed(Probe),
     /// A flood of SYNs from its addresses arrived here.
     Flooded {
-        /// The highest rate, a second.
+        /// The peak rate.
         per_second: u32,
     },
-    /// Its reports stopped or stand still, though its host answers; it was asked why, and did not say.
+    /// Its reports are missing or do not advance although its host responds, and it did not answer a
+    /// challenge.
     Silence,
-    /// It keeps the lease of an endpoint that it does not serve by its own reports, though another node is ready to.
+    /// Holder not serving: by its own reports it keeps the lease of an endpoint without serving it, although
+    /// another node is ready.
     Withholding,
 }
 
 impl Ground {
-    /// Whether it takes the subject's key or session. The rest is made by anybody on the wire between, who answers for the
-    /// subject's addresses, sends in its name, or lets no packet through that is longer than a lease message.
+    /// Whether this evidence requires the key or session of the accused. An attacker on the network path can
+    /// forge the other kinds: by answering for its addresses, spoofing them, or dropping every packet longer
+    /// than a lease message.
     #[must_use]
     pub const fn is_its_own(self) -> bool {
         match self {
@@ -85,31 +87,30 @@ impl Ground {
     }
 }
 
-/// Where the reports of a node stand: a time that its witnesses have in common, whatever their clocks say.
+/// A position in a node's chain of reports: a logical time that all accusers share, whatever their clocks
+/// show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Place {
-    /// How often it had started.
+    /// How often the node had started.
     pub incarnation: u64,
-    /// How many reports it had made since.
+    /// The number of reports since that start.
     pub sequence: u64,
 }
 
-/// One node's word against another.
+/// One node's accusation against another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Testimony {
-    /// Against whom.
     pub subject: Subject,
-    /// What it asks for.
     pub sanction: Sanction,
     /// The log index of the electorate under which it counts.
     pub electorate: u64,
-    /// Who speaks; the key that signs has to be his.
+    /// The accuser, whose key must sign it.
     pub by: NodeId,
-    /// What he found, without repetition.
+    /// The evidence, without duplicates.
     pub grounds: Vec<Ground>,
-    /// When, in milliseconds since 1970 by his clock: testimonies of different times do not add up.
+    /// By the accuser's clock. Accusations far apart in time do not form a quorum.
     pub unix_ms: u64,
-    /// The last report of the subject that he had heard.
+    /// The last report that the accuser had received from the accused.
     pub heard: Option<Place>,
 }
 
@@ -119,19 +120,20 @@ impl Statement for Testimony {
 }
 
 impl Testimony {
-    /// Whether what it says carries its sanction, as far as one witness can: see [`suffices`].
+    /// Whether the evidence justifies the sanction: see [`suffices`].
     #[must_use]
     pub fn suffices(&self) -> bool {
         self.grounds.len() <= GROUNDS_MAX && suffices(self.sanction, &self.grounds)
     }
 }
 
-/// Whether grounds carry a sanction, as far as one witness can.
+/// Whether one accuser's evidence justifies a sanction.
 ///
-/// One ground is enough to demote, but for [`Ground::AtHome`], which is no charge, and [`Ground::Flooded`], whose source
-/// strangers forge from anywhere. To isolate it takes what the subject signed against itself: a proof; or a confession and
-/// something beside it, so that a stolen key alone is not enough (DESIGN §11 P11). Whatever is only seen of a node isolates
-/// nobody, however much it is: all of it can be shown by a neighbour who answers for an honest server.
+/// Any evidence is enough to demote, except [`Ground::AtHome`], which is not a fault, and
+/// [`Ground::Flooded`], whose source any host can forge. Isolation needs evidence that the accused signed: an
+/// equivocation, or a self-report plus further evidence, so that a stolen key alone is not enough (rule P11).
+/// External observations alone never isolate a node: a host on the same network can fake all of them by
+/// impersonating an honest server.
 #[must_use]
 pub fn suffices(sanction: Sanction, grounds: &[Ground]) -> bool {
     let (mut proven, mut confessed, mut charged, mut at_home) = (false, false, false, false);

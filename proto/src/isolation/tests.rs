@@ -5,7 +5,7 @@ use alloc::{collections::VecDeque, vec};
 use zeroize::Zeroizing;
 
 const CLUSTER: ClusterId = ClusterId([7; 32]);
-/// What its own report says, and that it came from home: enough to isolate.
+/// A self-report from a registered address: enough to isolate.
 const GUILTY: [Ground; 2] = [TOLD, Ground::AtHome];
 const TOLD: Ground = Ground::Confession { report: [1; 32] };
 const KEY: Ground = Ground::Probed(Probe::HostKey);
@@ -16,7 +16,7 @@ fn key(node: u64) -> SecretKey {
     SecretKey::from_seed(&Zeroizing::new([low; 32]))
 }
 
-/// What an observer finds when it looks at a node.
+/// The evidence that an observer finds against a node.
 type Eyes = dyn Fn(u64, u64) -> Vec<Ground>;
 
 struct World {
@@ -74,7 +74,7 @@ impl World {
         (done, out)
     }
 
-    /// Carries out everything that follows from it; liars look away, and pass nothing on.
+    /// Carries out the outputs and all that follow. Hostile nodes check nothing and forward nothing.
     fn carry(&mut self, node: u64, out: Vec<Output>, eyes: &Eyes) {
         let mut queue: VecDeque<_> = out.into_iter().map(|output| (node, output)).collect();
         while let Some((from, output)) = queue.pop_front() {
@@ -95,7 +95,7 @@ impl World {
                     for to in honest.into_iter().filter(|to| *to != from) {
                         let (heard, more) =
                             self.with(to, |t, facts, out| t.heard(facts, signed.clone(), out));
-                        heard.expect("an honest word counts");
+                        heard.expect("an honest accusation is valid");
                         queue.extend(more.into_iter().map(|o| (to, o)));
                     }
                 }
@@ -119,7 +119,7 @@ impl World {
         self.carry(node, out, eyes);
     }
 
-    /// A liar swears to whatever serves him.
+    /// A hostile node signs a false accusation.
     fn lie(&mut self, liar: u64, subject: u64, eyes: &Eyes) {
         self.liars.insert(liar);
         let testimony = Testimony {
@@ -183,9 +183,9 @@ fn a_liar_finds_no_second_and_after_three_tries_nobody_looks() {
     assert!(looks > 0);
     world.lie(1, 2, &nobody_sees);
     world.pass(30_000, &nobody_sees);
-    assert_eq!(world.looks, looks, "nobody looks any more");
+    assert_eq!(world.looks, looks, "its accusations trigger no more checks");
     assert_eq!(world.enforced, BTreeMap::new());
-    // What an honest node finds is followed all the same, and the liar's own isolation, too.
+    // An honest node's accusation is still checked, and isolates the hostile node.
     world.found(2, 1, &GUILTY, &all_see(1));
     assert_eq!((world.isolated_by(2), world.isolated_by(3)), (vec![1], vec![1]));
 }
@@ -193,7 +193,7 @@ fn a_liar_finds_no_second_and_after_three_tries_nobody_looks() {
 #[test]
 fn who_were_wrong_before_are_right_together() {
     let mut world = World::of(5);
-    // A fault that is over before the others look: all of them have accused in vain.
+    // A fault that ends before the peers check it, so every accusation counts as false.
     for _ in 0..3 {
         for grounds in [&[KEY][..], &[]] {
             (2..=5).for_each(|node| world.found(node, 1, grounds, &nobody_sees));
@@ -203,7 +203,7 @@ fn who_were_wrong_before_are_right_together() {
     world.liars.insert(1);
     (2..=4).for_each(|node| world.found(node, 1, &GUILTY, &nobody_sees));
     assert_eq!(world.isolated_by(2), [1]);
-    assert_eq!(world.isolated_by(5), [1], "who saw nothing believes a majority");
+    assert_eq!(world.isolated_by(5), [1], "a node without evidence accepts the certificate");
 }
 
 #[test]
@@ -236,14 +236,14 @@ fn who_is_unwell_or_sees_half_of_the_mesh_fail_holds_his_tongue() {
     let mut world = World::of(3);
     world.unwell.insert(2);
     world.found(2, 1, &GUILTY, &nobody_sees);
-    assert_eq!(world.looks, 0, "it said nothing");
+    assert_eq!(world.looks, 0, "it sent no accusation");
 
     let mut world = World::of(4);
     let all_bad = |_, _| GUILTY.to_vec();
     world.carry(1, vec![Output::Look], &all_bad);
     world.lie(4, 2, &all_bad);
     world.pass(5_000, &all_bad);
-    assert_eq!(world.enforced, BTreeMap::new(), "when everybody confesses, the detectors are wrong");
+    assert_eq!(world.enforced, BTreeMap::new(), "if all nodes report floods, the detectors are wrong");
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn one_after_the_other_but_for_the_leader() {
         }
         world.pass(1_000, &bad);
         let both: BTreeSet<u64> = world.isolated_by(5).into_iter().collect();
-        assert_eq!(both, [1, 2].into(), "once the roster has followed");
+        assert_eq!(both, [1, 2].into(), "once the first isolation is in the log");
     }
 }
 
@@ -270,7 +270,8 @@ fn one_after_the_other_but_for_the_leader() {
 fn two_hostile_nodes_do_not_shield_each_other() {
     let mut world = World::of(5);
     world.liars.extend([1, 2]);
-    // It takes all three honest nodes, and at first one of them sees another one than the others see.
+    // The quorum needs all three honest nodes, and at first one of them has evidence against a different
+    // node.
     let split = |by, subject| if subject == (if by == 5 { 2 } else { 1 }) { GUILTY.to_vec() } else { vec![] };
     world.found(3, 1, &GUILTY, &split);
     assert_eq!(world.enforced.values().flatten().filter(|(_, s)| *s == Sanction::Isolate).count(), 0);
@@ -309,9 +310,9 @@ fn a_certificate_convinces_who_saw_nothing_and_lives_on() {
     let certificate = world.nodes[&2].certificates().next().unwrap().clone();
     world.liars.remove(&5);
     let (done, out) = world.with(5, |t, facts, out| t.certified(facts, certificate.clone(), out));
-    assert_eq!((done, out.len()), (Ok(()), 2), "it acts and tells");
+    assert_eq!((done, out.len()), (Ok(()), 2), "it enforces and broadcasts");
     let (done, out) = world.with(5, |t, facts, out| t.certified(facts, certificate, out));
-    assert_eq!((done, out), (Ok(()), vec![]), "the same once more is no news");
+    assert_eq!((done, out), (Ok(()), vec![]), "a duplicate has no effect");
 }
 
 #[test]

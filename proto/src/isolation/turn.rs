@@ -1,18 +1,18 @@
-//! Whose turn it is, when more than one deserves to be isolated (DESIGN §11 P10).
+//! Which node goes first when several should be isolated (rule P10).
 //!
-//! A node swears against a second one only after the first is out, or when its word against the first is so old that it
-//! adds up with nobody's any more. So that two hostile nodes cannot shield each other — half of the judges sworn against
-//! the one, half against the other, each waiting for ever — every judge takes the same one of those it could swear
-//! against, by a lot that is drawn anew every [`SLOT_MS`] and that nobody's words have a part in.
+//! A node asks for a second isolation only after the first is complete, or after its first accusation is too
+//! old to join a quorum. Two hostile nodes could then protect each other: half the voters accuse one, half
+//! the other, and all wait for ever. To prevent this, every voter picks the same candidate, by a hash that
+//! changes every [`SLOT_MS`] and that no message can influence.
 //!
-//! | contenders of the last minute | sworn against | then |
+//! | candidates of the last minute | already accused | action |
 //! |---|---|---|
-//! | X | nobody, or X | swears, and again while it lasts |
-//! | X, Y, the lot says X | nobody, or X | the same; Y waits |
-//! | | Y | waits until its word on Y is [`SPREAD_MS_MAX`] old, then swears against X |
-//! | the leader | anybody | swears: it waits for nobody |
+//! | X | none, or X | accuse X, and renew while the evidence lasts |
+//! | X and Y, the hash picks X | none, or X | the same; Y waits |
+//! | | Y | wait until that accusation is [`SPREAD_MS_MAX`] old, then accuse X |
+//! | the leader | any | accuse it without waiting |
 //!
-//! Of the last minute, because a probe that times out once would change the order each time.
+//! Candidates count for a minute, because otherwise every probe timeout would change the order.
 
 use super::case::Case;
 use super::certificate::SPREAD_MS_MAX;
@@ -23,12 +23,13 @@ use crate::time::{Instant, Span};
 use alloc::vec::Vec;
 use sha2::{Digest, Sha256};
 
-/// How long a lot holds: the word of before has to lapse in it, and everybody to look and swear anew.
+/// How long one order holds: enough for earlier accusations to expire, and for all nodes to check and accuse
+/// again.
 const SLOT_MS: u64 = 2 * SPREAD_MS_MAX;
 
 impl Tribunal {
-    /// Whether this node may swear that a subject belongs out: nobody else is being isolated, it is this one's turn, and
-    /// as many stay as have to.
+    /// Whether this node may ask to isolate `subject`: no other isolation is in progress, the subject goes
+    /// first, and enough voters remain.
     pub(super) fn may_isolate(&self, facts: &Facts<'_>, subject: Subject) -> bool {
         let leads = facts.leader == Some(subject.node);
         self.leaves_enough(facts, subject)
@@ -56,7 +57,7 @@ impl Tribunal {
         !pending && !bound && !contended
     }
 
-    /// Takes note of whom this node could swear against by what it found just now.
+    /// Records the nodes against which the latest evidence is enough to isolate.
     pub(super) fn line_up(&mut self, now: Instant) {
         let deserves = |case: &Case| testimony::suffices(Sanction::Isolate, &self.credible(now, case));
         let deserving: Vec<Subject> =
@@ -68,7 +69,7 @@ impl Tribunal {
         }
     }
 
-    /// Remembers that this node swore just now that a subject belongs out.
+    /// Records that this node has just asked to isolate `subject`.
     pub(super) fn swore(&mut self, now: Instant, subject: Subject) {
         self.sworn.retain(|_, at| !is_lapsed(now, *at));
         self.sworn.insert(subject, now);

@@ -1,7 +1,7 @@
-//! One epoch that this node asks for, and what the voters said: the arithmetic of a majority.
+//! This node's lease request for one epoch, and the count of the voters' answers.
 //!
-//! **Invariant.** Only agreements of the configuration that this node applied count, and each counts from the
-//! moment its question was sent. Bounded by the number of voters.
+//! **Invariant.** Only agreements under this node's applied configuration count, each from the time its
+//! request was sent. Bounded by the number of voters.
 
 use super::{Rules, View};
 use crate::config::Config;
@@ -19,9 +19,9 @@ pub(crate) struct Bid {
     pub(crate) begun: Instant,
     pub(crate) ask_at: Instant,
     pub(crate) asked_at: Option<Instant>,
-    /// Only the present holder is asked: to step aside, as the newer plan wants.
+    /// A step-down request: sent only to the current holder, which a newer plan replaces.
     pub(crate) knocks: bool,
-    /// Refusals of what was asked before no longer matter.
+    /// Refusals of requests sent before this time are ignored.
     refused_from: Instant,
     agreed: BTreeMap<NodeId, Agreement>,
     refused: BTreeMap<NodeId, Refusal>,
@@ -33,7 +33,6 @@ struct Agreement {
     sent: Instant,
 }
 
-/// What a voter that refused said.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Refusal {
     pub(crate) highest: Epoch,
@@ -41,14 +40,14 @@ pub(crate) struct Refusal {
     pub(crate) promised_to: Option<NodeId>,
 }
 
-/// What a candidate can still hope for.
+/// Whether a request can still succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outlook {
     /// A majority may agree soon.
     Open,
-    /// Too many are done with this epoch for ever.
+    /// Too many voters will never agree to this epoch.
     UsedUp,
-    /// Too many are bound, until about then.
+    /// Too many voters are bound by promises, until about this time.
     Bound(Instant),
 }
 
@@ -67,7 +66,7 @@ impl Bid {
         }
     }
 
-    /// How often to ask.
+    /// The interval between retries.
     pub(crate) const fn period(&self) -> Span {
         self.lease.part(4)
     }
@@ -77,12 +76,12 @@ impl Bid {
         self.agreed.keys().any(|&voter| voter != me)
     }
 
-    /// Whether another node has said anything to it.
+    /// Whether another node has answered.
     pub(crate) fn was_answered(&self, me: NodeId) -> bool {
         self.has_supporters(me) || self.refused.keys().any(|&voter| voter != me)
     }
 
-    /// A voter agreed to what was asked at `sent`. Others' agreements do not count and are not kept.
+    /// Records an agreement to the request sent at `sent`. Agreements of non-voters are dropped.
     pub(crate) fn agreed(&mut self, config: &Config, voter: NodeId, config_index: u64, sent: Instant) {
         if !config.voters.contains(&voter) {
             return;
@@ -95,24 +94,23 @@ impl Bid {
         }
     }
 
-    /// Whether a refusal of what was asked at `sent` still means something.
+    /// Whether a refusal of the request sent at `sent` is still relevant.
     pub(crate) fn heeds(&self, sent: Instant) -> bool {
         sent >= self.refused_from
     }
 
-    /// A voter refused.
     pub(crate) fn refused(&mut self, config: &Config, voter: NodeId, refusal: Refusal) {
         if config.voters.contains(&voter) {
             self.refused.insert(voter, refusal);
         }
     }
 
-    /// Whether some voter is done with this epoch for ever, and none has agreed.
+    /// Whether some voter has a higher epoch, and no other node has agreed.
     pub(crate) fn is_outbid(&self, me: NodeId) -> bool {
         self.refused.values().any(|refusal| refusal.highest > self.epoch) && !self.has_supporters(me)
     }
 
-    /// Whom most of the refusing voters have promised to: a few liars cannot name somebody else.
+    /// The node that most refusing voters have promised to, so that a few hostile voters cannot name another.
     pub(crate) fn named_holder(&self, me: NodeId) -> Option<NodeId> {
         let mut votes: BTreeMap<NodeId, usize> = BTreeMap::new();
         for holder in self.refused.values().filter_map(|refusal| refusal.promised_to) {
@@ -122,7 +120,7 @@ impl Bid {
         votes.into_iter().max_by_key(|&(_, votes)| votes).map(|(holder, _)| holder)
     }
 
-    /// What stood in the way is gone: asks everybody again, at once.
+    /// Clears the refusals and asks all voters again at once.
     pub(crate) fn press_on(&mut self, now: Instant) {
         if self.knocks {
             self.begun = now;
@@ -131,12 +129,12 @@ impl Bid {
         (self.knocks, self.ask_at, self.refused_from) = (false, now, now);
     }
 
-    /// Until when the agreements back a lease, if they do.
+    /// The end of the lease that the agreements support, if any.
     pub(crate) fn backed_until(&self, rules: Rules, view: &View<'_>) -> Option<Instant> {
         self.backed_with(rules, view, None)
     }
 
-    /// The same without the third vote; [`Instant::ZERO`] if they do not.
+    /// The same without the third vote; [`Instant::ZERO`] if there is no majority.
     pub(crate) fn majority_until(&self, rules: Rules, view: &View<'_>) -> Instant {
         self.backed_until(rules, &View { third_vote: None, ..*view }).unwrap_or(Instant::ZERO)
     }

@@ -1,11 +1,11 @@
-//! When, and under which epoch, a node that does not hold asks for the lease.
+//! Candidacy timing: when, and under which epoch, a node other than the holder requests the lease.
 //!
-//! Pure timing: nothing here can make two holders, it only decides how soon there is one again. The first
-//! seat after the last epoch asks as soon as its own promise has run out, each later seat a stagger later, so
-//! that they do not split the votes.
+//! Nothing here can cause two holders; it only decides how fast a takeover is. The first successor asks as
+//! soon as its own promise has expired. Each further successor waits one step longer, so that they do not
+//! split the votes.
 //!
-//! **Invariant.** A candidate asks only under an epoch of its own seat, above everything that it has agreed
-//! to, burned, or heard of.
+//! **Invariant.** A candidate requests only epochs that the plan assigns to it, above every epoch that it has
+//! agreed to, burned, or heard of.
 
 use super::tiebreaker::HEAD_START;
 use super::voter::{RANK_JUMP_MAX, Voter};
@@ -16,42 +16,42 @@ use crate::rules::Rule;
 use crate::time::{Instant, Span};
 
 const STAGGER_MIN: Span = Span::from_ms(20);
-/// How many ranks above its own knowledge a node believes; well below what voters accept.
+/// How many ranks above its own highest epoch a node accepts from a peer; well below the voters' limit.
 const HEARSAY_MAX: u32 = RANK_JUMP_MAX / 16;
 const ATTEMPTS_COUNTED_MAX: u64 = 16;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Candidacy {
     plan_index: u64,
-    /// Since when nothing but the order of seats keeps this node from asking.
+    /// Since when only the order of successors delays this node's request.
     since: Instant,
-    /// The highest epoch of the current plan that anybody was heard to use.
+    /// The highest epoch of the current plan that a peer is known to use.
     heard: Epoch,
-    /// Not before, as refusals said.
+    /// The earliest retry, according to the refusals.
     retry_at: Instant,
     /// Failed attempts in a row.
     attempts: u64,
-    /// Failed attempts under this plan. Candidates whose requests cross on the way could refuse one another for ever, so the later
-    /// seats wait longer each time.
+    /// Failed attempts under this plan. Candidates whose requests cross could refuse each other for ever, so
+    /// later successors wait longer each time.
     duels: u64,
-    /// Whom the last release named.
+    /// The successor that the last release named.
     named: Option<NodeId>,
-    /// Who holds, as voters said, and until when that may be.
+    /// The holder according to the voters, and the end of their promises.
     holder: Option<(NodeId, Instant)>,
-    /// Somebody else is asking: since when, and until when to let him.
+    /// Another node is requesting the lease: since when, and until when this node waits for it.
     others_turn: Option<(Instant, Instant)>,
-    /// The last attempt met with silence at that time: nothing more is asked before somebody is heard again.
+    /// The time of the last attempt, if it got no answer. No request is sent until a voter is heard again.
     unanswered: Option<Instant>,
-    /// This node held last, and its lease ran out.
+    /// This node was the last holder, and its lease expired.
     lapsed: bool,
 }
 
-/// A claim to make.
+/// The next lease request and its start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
     pub(crate) epoch: Epoch,
     pub(crate) at: Instant,
-    /// Ask the holder to step aside instead of asking the voters.
+    /// Send a step-down request to the holder instead of asking the voters.
     pub(crate) knocks: bool,
 }
 
@@ -72,7 +72,7 @@ impl Candidacy {
         }
     }
 
-    /// Takes note of a newly applied plan.
+    /// Starts over when a newer plan is applied.
     pub(crate) fn observe(&mut self, plan_index: u64, now: Instant) {
         if plan_index > self.plan_index {
             let Self { holder, unanswered, .. } = *self;
@@ -80,8 +80,8 @@ impl Candidacy {
         }
     }
 
-    /// Somebody uses `epoch`. Believed only within reach of what this node agreed to itself, so that no liar can
-    /// talk the candidates out of the voters' reach.
+    /// Records that a peer uses `epoch`. Ignored if it is far above this node's own highest epoch, so that a
+    /// hostile node cannot push candidates beyond the ranks that voters accept.
     pub(crate) fn hear(&mut self, view: &View<'_>, voter: &Voter, epoch: Epoch) {
         let current = view.plan.is_some_and(|plan| plan.index == epoch.plan);
         let own = voter.highest();
@@ -91,7 +91,7 @@ impl Candidacy {
         }
     }
 
-    /// Another seat is asking right now: lets it, for a while, instead of splitting the votes.
+    /// Waits for a while because another successor is requesting the lease, to avoid a split vote.
     pub(crate) fn hold_back(&mut self, view: &View<'_>, now: Instant) {
         let Some(plan) = view.plan else { return };
         let begun = self.others_turn.filter(|&(_, until)| now <= until).map_or(now, |(begun, _)| begun);
@@ -99,7 +99,7 @@ impl Candidacy {
         self.others_turn = Some((begun, until));
     }
 
-    /// The voters named the holder, and are bound until then.
+    /// Records the holder that the voters named, and the end of their promises.
     pub(crate) fn hear_holder(&mut self, holder: NodeId, until: Instant) {
         self.holder = Some((holder, until));
     }
@@ -109,34 +109,35 @@ impl Candidacy {
         self.holder.is_some_and(|(holder, _)| holder == node)
     }
 
-    /// This node's own lease ran out, so too few answered.
+    /// This node's lease expired because too few voters answered.
     pub(crate) fn lapsed(&mut self, now: Instant) {
         (self.since, self.unanswered, self.duels) = (now, Some(now), 0);
         self.lapsed = true;
     }
 
-    /// Nobody answered what was asked. Who only sends would bind the voters again and again, and never know.
+    /// The request got no answer. A node that can send but not receive must stop, or it would keep binding
+    /// the voters without knowing.
     pub(crate) fn met_with_silence(&mut self, now: Instant) {
         self.unanswered = Some(now);
     }
 
-    /// Takes note of when another voter was heard last.
+    /// Allows requests again once another voter was heard, or this node's vote is enough.
     pub(crate) fn listen(&mut self, rules: Rules, view: &View<'_>) {
         self.unanswered = self.unanswered.filter(|&since| view.heard <= since && !view.is_enough(rules));
     }
 
-    /// Whether the word of any voter is what this node waits for.
+    /// Whether this node waits for a message from any voter.
     pub(crate) const fn awaits_word(&self) -> bool {
         self.unanswered.is_some()
     }
 
-    /// An agreement was given to somebody else: what was tried before no longer matters.
+    /// An agreement was given: resets the back-off.
     pub(crate) fn settle(&mut self) {
         (self.attempts, self.named, self.lapsed) = (0, None, false);
         self.retry_at = Instant::ZERO;
     }
 
-    /// Somebody released, and named his successor.
+    /// `from` released the lease and may have named a successor.
     pub(crate) fn released(&mut self, from: NodeId, next: Option<NodeId>, now: Instant) {
         if self.holder.is_some_and(|(holder, _)| holder == from) {
             self.holder = None;
@@ -144,7 +145,7 @@ impl Candidacy {
         (self.since, self.named, self.retry_at, self.others_turn) = (now, next, now, None);
     }
 
-    /// An attempt failed: not again before `at`, and later each time.
+    /// An attempt failed: retries after `at`, with a growing back-off.
     pub(crate) fn failed(&mut self, view: &View<'_>, at: Instant) {
         self.attempts = self.attempts.saturating_add(1).min(ATTEMPTS_COUNTED_MAX);
         self.duels = self.duels.saturating_add(1).min(ATTEMPTS_COUNTED_MAX);
@@ -153,7 +154,8 @@ impl Candidacy {
         self.named = None;
     }
 
-    /// From when on a node that does not hold asks for the third vote. One that could not use it leaves it to the other.
+    /// When a node other than the holder asks for the third vote. A node that could not use it leaves it to
+    /// the other voter.
     pub(crate) fn needs_third_vote_at(&self, rules: Rules, view: &View<'_>, voter: &Voter) -> Instant {
         if self
             .first_rank(rules, view, voter)
@@ -181,7 +183,7 @@ impl Candidacy {
         }
     }
 
-    /// The claim that this node would make next, if it would.
+    /// This node's next request, if it may make one.
     pub(crate) fn claim(&self, rules: Rules, view: &View<'_>, voter: &Voter, now: Instant) -> Option<Claim> {
         let first = self.first_rank(rules, view, voter).filter(|_| !self.awaits_word())?;
         let plan = view.plan?;
@@ -207,7 +209,7 @@ impl Candidacy {
         Some(Claim { epoch, at: at.max(self.retry_at), knocks: false })
     }
 
-    /// The holder that has to step aside, if the current plan wants this node in his place.
+    /// The holder to send a step-down request to, if the current plan replaces it with this node.
     pub(crate) fn knock(&self, view: &View<'_>, voter: &Voter, epoch: Epoch, now: Instant) -> Option<NodeId> {
         if epoch.rank != 0 || view.readiness != Readiness::Ready {
             return None;

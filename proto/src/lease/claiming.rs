@@ -1,7 +1,7 @@
-//! The way to the lease: answering others, asking for oneself, giving up in time.
+//! Acquiring the lease: answering the requests of peers, sending this node's own, and giving up in time.
 //!
-//! **Invariant.** A candidate casts its own vote last, together with opening, so that it stays free to support
-//! others for as long as it cannot win.
+//! **Invariant.** A candidate casts its own vote last, when it opens the gate, so it can vote for others
+//! until it has won.
 
 use super::bid::{Bid, Outlook, Refusal};
 use super::holding::{Tenure, audience, send_all};
@@ -12,11 +12,11 @@ use crate::plan::Epoch;
 use crate::time::{Instant, Span};
 use alloc::vec::Vec;
 
-/// No two rounds of asking follow each other faster.
+/// The shortest time between two rounds of requests.
 const ASK_AGAIN_MIN: Span = Span::from_ms(4);
 
 impl Lease {
-    /// Somebody asks for this node's agreement.
+    /// Handles a peer's lease request.
     pub(super) fn on_ask(
         &mut self,
         now: Instant,
@@ -46,7 +46,7 @@ impl Lease {
         }
     }
 
-    /// The voter's verdict, after the candidate on the same node stood back or insisted.
+    /// The voter's answer, after this node has either withdrawn or kept its own request.
     fn verdict(
         &mut self,
         now: Instant,
@@ -58,7 +58,7 @@ impl Lease {
         let Question { epoch, config_index, .. } = ask;
         let bids = self.bid.as_ref().filter(|bid| self.tenure.is_none() && !bid.knocks);
         if let Some(bid) = bids {
-            // The holder is alive after all, or a higher claim: two candidates may not split the votes.
+            // Yield to a holder that is still alive, or to a higher epoch, to avoid a split vote.
             let gives_way = if self.voter.renews(now, view, from, epoch) {
                 !bid.has_supporters(view.me)
             } else {
@@ -74,7 +74,6 @@ impl Lease {
         self.voter.judge(now, view, from, epoch, config_index)
     }
 
-    /// A voter agreed.
     pub(super) fn on_agreed(
         &mut self,
         now: Instant,
@@ -92,20 +91,20 @@ impl Lease {
         } else if let Some(bid) = self.bid.as_mut().filter(asked) {
             bid.agreed(view.config, from, config_index, sent);
             if bid.knocks {
-                // He agrees, so he does not hold.
+                // The supposed holder agreed, so it does not hold the lease.
                 bid.press_on(now);
             }
             self.open(now, view, out);
         } else if self.tenure.is_none() && self.bid.is_none() && epoch <= self.asked.max(self.voter.highest())
         {
-            // Nobody needs this promise any more: burned first, given back then.
+            // This promise is no longer needed: burn the epoch, then release it.
             self.voter.burn(epoch);
             self.remember(out);
             out.push(Output::Send { to: from, message: Message::Release { epoch, next: None } });
         }
     }
 
-    /// A voter refused: learn from it, and give up in time.
+    /// Records a refusal, and gives up if no majority can agree soon.
     pub(super) fn on_refused(
         &mut self,
         now: Instant,
@@ -140,7 +139,7 @@ impl Lease {
         }
     }
 
-    /// Somebody gave back what he held or asked for.
+    /// A peer released its lease or withdrew its request.
     pub(super) fn on_release(
         &mut self,
         now: Instant,
@@ -163,7 +162,7 @@ impl Lease {
         }
     }
 
-    /// Starts to ask, if it is this node's turn.
+    /// Starts a request, if it is this node's turn.
     pub(super) fn claim(&mut self, now: Instant, view: &View<'_>) {
         if self.tenure.is_some() || self.bid.is_some() {
             return;
@@ -175,7 +174,7 @@ impl Lease {
         }
     }
 
-    /// Asks under the bid, if that is due.
+    /// Sends the current request, if it is due.
     pub(super) fn press(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         let Some(bid) = self.bid.as_mut().filter(|bid| bid.ask_at <= now) else { return };
         let knock = if bid.knocks { self.candidacy.knock(view, &self.voter, bid.epoch, now) } else { None };
@@ -201,7 +200,8 @@ impl Lease {
         self.open(now, view, out);
     }
 
-    /// Opens, or goes on under a newer epoch, once the bid has a majority with this node's own vote.
+    /// Opens the gate, or continues under a newer epoch, once the request has a majority including this
+    /// node's vote.
     fn open(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         let Some(bid) = self.bid.as_ref().filter(|bid| !bid.knocks) else { return };
         let epoch = bid.epoch;
@@ -226,7 +226,7 @@ impl Lease {
         });
     }
 
-    /// A bid ends with its plan, and with the wish to hold.
+    /// Drops the request if its plan was replaced or this node may no longer hold the lease.
     pub(super) fn drop_outdated_bid(&mut self, view: &View<'_>, out: &mut Vec<Output>) {
         let Some(bid) = &self.bid else { return };
         let current = view.sound_plan().is_some_and(|plan| plan.index == bid.epoch.plan);
@@ -246,7 +246,7 @@ impl Lease {
         self.candidacy.failed(view, again_at);
     }
 
-    /// Gives back what the bid got. An epoch that nobody agreed to stays usable.
+    /// Releases the promises that the request got. An epoch without any agreement stays usable.
     fn withdraw(&mut self, view: &View<'_>, out: &mut Vec<Output>) {
         let Some(bid) = self.bid.take() else { return };
         if !bid.has_supporters(view.me) {
@@ -257,14 +257,14 @@ impl Lease {
         send_all(&audience(view, None), Message::Release { epoch: bid.epoch, next: None }, out);
     }
 
-    /// When this node's own vote is free for itself.
+    /// When this node can vote for itself.
     fn own_ready_at(&self, view: &View<'_>, now: Instant) -> Instant {
         let bound = self.voter.bound(view.me, now).map_or(now, |promise| promise.end());
         bound.max(self.voter.silent_until(view))
     }
 }
 
-/// A refusal that tells the asker to go above this node's own bid.
+/// A refusal that makes the requester go above the epoch of this node's own request.
 fn insist(refusal: Verdict, bid: Epoch) -> Verdict {
     match refusal {
         Verdict::Agreed => Verdict::Agreed,

@@ -1,20 +1,20 @@
-//! Who votes: the configuration of leases, and the only ways from one to the next.
+//! The voter configuration of leases, and the allowed changes to it.
 //!
-//! **Invariant (P2).** Adjacent configurations differ by one voter, so their majorities meet; and the next one
-//! is accepted only after a majority of the present voters applied the present one so long ago that no lease
-//! of an earlier one can be alive. So leases that are alive at the same instant come from the same or from
-//! adjacent configurations, and share a voter.
+//! **Invariant (P2).** Adjacent configurations differ by one voter, so their majorities overlap. The next one
+//! is accepted only after a majority of the current voters applied the current one so long ago that every
+//! lease of an earlier one has expired. So leases that are valid at the same instant come from the same or
+//! from adjacent configurations, and share a voter.
 //!
-//! **Invariant (P1).** In two-voter mode one node may hold by its own agreement alone. The mode starts on a
-//! configuration of two voters, where this node's agreement is part of every majority anyway, and while it
-//! may be on, no change is accepted that would give others a majority without this node: the restriction
-//! binds everybody from the moment of applying it, the permission waits for everybody's confirmation.
+//! **Invariant (P1).** In two-voter mode one node may hold by its own agreement alone. The mode starts in a
+//! configuration of two voters, where that node is part of every majority anyway. While the mode may be on,
+//! no change is accepted that would allow a majority without that node. The restriction binds each node as
+//! soon as it applies the change; the permission starts only after all nodes have confirmed it.
 //!
-//! **Invariant (P14).** While a tiebreaker counts, either of the two voters may hold without the other. The only change
-//! then is to leave the mode, and by P2 the one after it waits until both have done so.
+//! **Invariant (P14).** While a tiebreaker is in use, either of the two voters may hold without the other.
+//! The only allowed change is to leave the mode, and by P2 the change after that waits until both have left.
 //!
 //! Deliberately absent: signatures. The caller has verified the reports that confirmations come from, and
-//! whether the charter permits the change.
+//! that the policy permits the change.
 
 use crate::codec::versions::is_default;
 use crate::id::NodeId;
@@ -27,15 +27,14 @@ use serde::{Deserialize, Serialize};
 /// A set of voters, as committed at one log index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Config {
-    /// The log index of the entry that made it.
+    /// The log index of its entry.
     pub index: u64,
-    /// Who votes.
     pub voters: BTreeSet<NodeId>,
-    /// Two-voter mode: this node alone may hold, by itself, once everybody has confirmed.
+    /// Two-voter mode: only this node may hold by itself, once all voters have confirmed.
     pub pair: Option<NodeId>,
-    /// The voters of the configuration before.
+    /// The voters of the previous configuration.
     pub before: BTreeSet<NodeId>,
-    /// The log index of the configuration before, 0 for the founding one.
+    /// The log index of the previous configuration; 0 for the first one.
     pub before_index: u64,
     /// The node for which this configuration ended two-voter mode: it has to confirm that it left.
     pub leaving: Option<NodeId>,
@@ -47,40 +46,35 @@ pub struct Config {
 /// One step from a configuration to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Change {
-    /// One voter more.
     Add(NodeId),
-    /// One voter less.
     Remove(NodeId),
     /// Two-voter mode with this node as the one that may hold alone.
     EnterPair(NodeId),
-    /// Majorities only, again.
+    /// Ends two-voter mode.
     LeavePair,
     /// Two-voter mode in which the record with this fingerprint decides who may hold alone.
     EnterTiebreak(u64),
 }
 
-/// What a node said about itself in a signed report; see [`crate::lease::Lease::confirmation`].
+/// A node's confirmation of a configuration, from its signed report; see
+/// [`crate::lease::Lease::confirmation`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Confirmation {
-    /// Who said it.
     pub node: NodeId,
     /// The configuration that it applied last.
     pub config_index: u64,
-    /// For how long it had applied it, by its own clock, in ms.
+    /// The time since it applied that configuration, by its own clock.
     pub age_ms: u64,
-    /// It is not in two-voter mode, and no lease that it got by itself can be alive.
+    /// It is not in two-voter mode, and every lease that it held alone has expired.
     pub pair_left: bool,
 }
 
-/// Why a change is refused. A mesh of version 1 stores these words: they never change.
+/// Why a change is refused. A mesh of version 1 stores these texts, so they never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ChangeError {
-    /// Not after the configuration that it follows.
     #[error("entry {index} cannot follow the configuration of entry {current}")]
     Index {
-        /// Of the change.
         index: u64,
-        /// Of the configuration.
         current: u64,
     },
     /// P2: too early.
@@ -88,9 +82,7 @@ pub enum ChangeError {
         "{confirmed} of {needed} voters have applied the last change long enough ({OUTLIVED}): try again later"
     )]
     Unsettled {
-        /// How many have.
         confirmed: usize,
-        /// A majority.
         needed: usize,
     },
     /// P1: two-voter mode is on.
@@ -99,25 +91,19 @@ pub enum ChangeError {
     /// P1: two-voter mode may still be on at its node.
     #[error("node {0} has not confirmed that it left two-voter mode: wait for its report")]
     PairNotLeft(NodeId),
-    /// Adding a voter.
     #[error("node {0} votes already")]
     AlreadyVotes(NodeId),
-    /// Removing somebody else, or making him hold alone.
     #[error("node {0} does not vote")]
     NoVoter(NodeId),
-    /// Removing the last voter.
     #[error("node {0} is the only voter: add another one first")]
     LastVoter(NodeId),
-    /// Adding one too many.
     #[error("there are {VOTERS_MAX} voters already: remove one first")]
     TooManyVoters,
-    /// Two-voter mode among more or fewer.
     #[error("two-voter mode needs exactly two voters, not {0}")]
     NotTwo(usize),
-    /// Leaving a mode that is off.
     #[error("two-voter mode is off already")]
     NotPaired,
-    /// P14: a tiebreaker counts.
+    /// P14: a tiebreaker is in use.
     #[error("a tiebreaker is in use: leave two-voter mode first")]
     Tiebreaker,
 }
@@ -143,7 +129,7 @@ impl Config {
         self.voters.len() / 2 + 1
     }
 
-    /// Whether `node` may come to hold an endpoint without the other one of two voters.
+    /// Whether `node` may hold an endpoint without the other of two voters.
     #[must_use]
     pub fn may_hold_alone(&self, node: NodeId) -> bool {
         self.pair == Some(node) || (self.tiebreaker.is_some() && self.voters.contains(&node))
@@ -155,20 +141,20 @@ impl Config {
         if self.tiebreaker.is_some() { 1 } else { self.majority() }
     }
 
-    /// Whether epochs of the plan of entry `plan_index` may be agreed to anew. A tenure two configurations ago may
-    /// have shared no voter with this one, so nobody here need know its epoch; but its plan was older than
-    /// the configuration before, for its holder had not applied that one. So epochs rise across any number of
-    /// changes, if each change is followed by a plan.
+    /// Whether voters may give new promises under the plan at `plan_index`. A lease from two configurations
+    /// ago may share no voter with this one, so its epoch may be unknown here. But its plan is older than the
+    /// previous configuration, which its holder had not applied. So epochs rise across any number of changes,
+    /// if each change is followed by a plan.
     #[must_use]
     pub const fn admits(&self, plan_index: u64) -> bool {
         plan_index > self.before_index
     }
 
-    /// The configuration after `change`, which is the log entry `index`. `confirmations` hold at most one
-    /// per node.
+    /// The configuration after `change`, the log entry `index`. `confirmations` has at most one entry per
+    /// node.
     ///
     /// # Errors
-    /// [`ChangeError`]: nothing changes then.
+    /// [`ChangeError`] if the change is not allowed.
     pub fn next(
         &self,
         index: u64,
@@ -215,8 +201,8 @@ impl Config {
         })
     }
 
-    /// P1: whether the node that may hold alone can know that everybody else is restricted by now.
-    /// A voter that was removed counts as confirming when the caller says so (fenced, or signed off).
+    /// P1: whether all voters have confirmed the restriction, so that the chosen node may hold alone. The
+    /// caller may supply a confirmation for a removed voter (fenced, or signed off).
     #[must_use]
     pub fn pair_confirmed(&self, confirmations: &[Confirmation]) -> bool {
         self.voters.union(&self.before).all(|&voter| {
@@ -224,7 +210,8 @@ impl Config {
         })
     }
 
-    /// P2: a majority applied this configuration so long ago that leases of the one before are over.
+    /// P2: a majority applied this configuration so long ago that all leases of the previous one have
+    /// expired.
     fn check_settled(&self, confirmations: &[Confirmation]) -> Result<(), ChangeError> {
         let settled = |voter: &&NodeId| {
             confirmations.iter().any(|said| {
@@ -235,7 +222,8 @@ impl Config {
         if confirmed >= needed { Ok(()) } else { Err(ChangeError::Unsettled { confirmed, needed }) }
     }
 
-    /// P1: no majority without the node that may hold alone, until it said that it cannot any more.
+    /// P1: allows no majority without the node that may hold alone, until that node confirms that it left the
+    /// mode.
     fn check_pair(&self, change: Change, confirmations: &[Confirmation]) -> Result<(), ChangeError> {
         if let Some(alone) = self.pair {
             return match change {

@@ -1,7 +1,7 @@
-//! The holder's side once the gate is open: renew, confirm under a newer plan, let go, lapse.
+//! The holder's side while the gate is open: renewal, moving to a newer plan, release and expiry.
 //!
-//! **Invariant.** `Close`, then `Remember`, then `Release`: the gate is shut before this node's own vote is
-//! free, and before anybody hears of it.
+//! **Invariant.** `Close`, then `Remember`, then `Release`: the gate is closed before this node's own vote is
+//! free, and before any peer learns of the release.
 
 use super::bid::Bid;
 use super::record::Held;
@@ -12,23 +12,23 @@ use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::IpAddr;
 
-/// A release is repeated this often, for a lost one costs a whole lease.
+/// A release is repeated this often, because a lost one delays the takeover by a whole lease.
 const RELEASE_REPEATS: u8 = 2;
 
-/// What this node holds.
+/// The lease that this node holds.
 #[derive(Clone, Debug)]
 pub(super) struct Tenure {
     pub(super) bid: Bid,
     pub(super) until: Instant,
-    /// Until when it lasts without the third vote.
+    /// The end of the lease without the third vote.
     pub(super) majority_until: Instant,
-    /// The highest epoch asked for meanwhile.
+    /// The highest epoch requested while holding.
     pub(super) asked: Epoch,
     pub(super) address: IpAddr,
 }
 
 impl Tenure {
-    /// Goes on with what the agent held before it restarted.
+    /// Resumes the lease that the agent held before it restarted.
     pub(super) fn resume(held: &Held, now: Instant) -> Self {
         let bid = Bid::new(held.epoch, held.lease, now, false);
         let until = Instant::from_ns(held.until_ns);
@@ -52,8 +52,8 @@ pub(super) struct ReleaseRetry {
 }
 
 impl Lease {
-    /// The lease ran out: this epoch never opens again. Who was not heard by this node may hear it still, and is
-    /// bound by what it went on asking: so it says that it has shut the gate.
+    /// Ends an expired lease; its epoch never opens again. Voters whose answers were lost may still be bound
+    /// by this node's renewals, so it sends a release.
     pub(super) fn lapse(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         if self.tenure.as_ref().is_some_and(|tenure| tenure.until <= now) {
             self.let_go(now, view, None, out);
@@ -61,13 +61,13 @@ impl Lease {
         }
     }
 
-    /// Asks for what this node holds, if that is due.
+    /// Sends a renewal, if one is due.
     pub(super) fn hold(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.refresh(now, view);
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.bid.ask_at <= now) else { return };
         let epoch = tenure.bid.epoch;
         tenure.bid.asked_at = Some(now);
-        // Sooner than it is due if nobody answers: a lost message must not cost a third of the lease.
+        // Retry early if no voter answers: a lost message must not cost a third of the lease.
         tenure.bid.ask_at = now.after(tenure.bid.lease.part(8));
         let config_index = view.config.index;
         if view.votes() && self.voter.judge(now, view, view.me, epoch, config_index) == Verdict::Agreed {
@@ -78,7 +78,7 @@ impl Lease {
         send_all(&audience(view, None), Message::Ask { epoch, config_index, seq: now.as_ns() }, out);
     }
 
-    /// A newer plan wants the same holder: asks under its epoch too, beside the renewals.
+    /// If a newer plan names the same holder, requests its epoch in addition to the renewals.
     fn refresh(&mut self, now: Instant, view: &View<'_>) {
         let (Some(tenure), None, Some(plan)) = (&mut self.tenure, &self.bid, view.sound_plan()) else {
             return;
@@ -92,7 +92,7 @@ impl Lease {
         }
     }
 
-    /// Serves for as long as the agreements allow by now.
+    /// Extends the lease as far as the agreements allow.
     pub(super) fn extend(&mut self, view: &View<'_>, out: &mut Vec<Output>) {
         let Some(tenure) = &mut self.tenure else { return };
         tenure.majority_until = tenure.majority_until.max(tenure.bid.majority_until(self.rules, view));
@@ -106,14 +106,14 @@ impl Lease {
         out.push(Output::Extend { epoch: tenure.bid.epoch, until });
     }
 
-    /// Whether the asker is the one that a newer plan wants in this node's place.
+    /// Whether a newer plan replaces this node with `asker`.
     pub(super) fn is_wanted(&self, view: &View<'_>, asker: NodeId, epoch: Epoch) -> bool {
         let (Some(tenure), Some(plan)) = (&self.tenure, view.sound_plan()) else { return false };
         let newer = plan.index > tenure.bid.epoch.plan;
         newer && epoch == plan.epoch(0) && plan.seat(0).is_some_and(|seat| seat.node == asker)
     }
 
-    /// Shuts the gate, burns what was asked for, and tells everybody.
+    /// Closes the gate, burns the requested epochs, and broadcasts a release.
     pub(super) fn let_go(
         &mut self,
         now: Instant,
@@ -150,7 +150,7 @@ impl Lease {
     }
 }
 
-/// Everybody whom a lease concerns but this node: the voters, those in the plan, and `also`.
+/// The recipients of lease messages: the voters, the nodes in the plan, and `also`, except this node.
 pub(super) fn audience(view: &View<'_>, also: Option<NodeId>) -> BTreeSet<NodeId> {
     let seated = view.sound_plan().into_iter().flat_map(|plan| plan.seats.iter().map(|seat| seat.node));
     let mut nodes: BTreeSet<NodeId> = view.config.voters.iter().copied().chain(seated).chain(also).collect();

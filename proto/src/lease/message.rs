@@ -1,7 +1,7 @@
-//! What nodes say to each other about a lease, in datagrams: lost, late, doubled and out of order.
+//! Lease messages. They are datagrams and may be lost, delayed, duplicated or reordered.
 //!
-//! **Invariant.** No message carries a reading of a clock that anybody but its author looks at: `seq` is
-//! opaque to the voter, which only gives it back. The sender is proven by TLS and not part of a message.
+//! **Invariant.** No node interprets another node's clock: `seq` is opaque to the voter, which only echoes
+//! it. TLS authenticates the sender, so messages do not name it.
 
 use crate::id::NodeId;
 use crate::plan::Epoch;
@@ -10,31 +10,30 @@ use serde::{Deserialize, Serialize};
 /// A message about one endpoint's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// "Promise me to agree to nobody else." Also tells nodes without a vote who holds.
+    /// Requests a promise to agree to no other node. Also shows non-voters which node is the holder.
     Ask {
-        /// Under this epoch, whose seat is the sender's.
+        /// An epoch that the plan assigns to the sender.
         epoch: Epoch,
         /// The configuration that the sender applied.
         config_index: u64,
-        /// Given back in the answer.
+        /// Echoed in the answer.
         seq: u64,
     },
-    /// What a voter says to an [`Message::Ask`].
+    /// A voter's answer to a [`Message::Ask`].
     Answer {
-        /// The asked one.
+        /// Copied from the request.
         epoch: Epoch,
         /// The configuration that the voter applied.
         config_index: u64,
-        /// Of the ask.
+        /// Copied from the request.
         seq: u64,
-        /// Yes or no.
         verdict: Verdict,
     },
-    /// "My gate is closed; I shall never use this epoch nor an earlier one again."
+    /// The sender's gate is closed, and it will never use this or an earlier epoch again.
     Release {
         /// The last epoch that the sender asked for.
         epoch: Epoch,
-        /// Who shall claim next; others wait a little.
+        /// The successor that should ask next. The other nodes wait a little.
         next: Option<NodeId>,
     },
 }
@@ -42,15 +41,14 @@ pub enum Message {
 /// A voter's answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It will agree to nobody else for as long as the asker's lease can last.
+    /// The voter will agree to no other node for as long as the requested lease can last.
     Agreed,
-    /// It will not.
     Refused {
-        /// The highest epoch that this voter is done with; a new claim has to be above.
+        /// The highest epoch that this voter has agreed to or burned. A new request must be above it.
         highest: Epoch,
-        /// When to ask again, in ms from now.
+        /// The delay before the next request.
         retry_after_ms: u32,
-        /// Whom it has promised to.
+        /// The node that has the voter's promise.
         promised_to: Option<NodeId>,
     },
 }

@@ -1,56 +1,60 @@
 //! The lease of one endpoint: at most one node holds it at any instant, without an election and without a
-//! disk. A diskless majority lease (PaxosLease; Gray & Cheriton, SOSP 1989, for the arithmetic).
+//! disk. It is a diskless majority lease (PaxosLease; Gray & Cheriton, SOSP 1989, for the arithmetic).
 //!
-//! One [`Lease`] per endpoint and node plays both sides. As a *voter* it promises to agree to nobody else for a
-//! while; as a *holder* it serves until the majority-th latest send time of its own questions plus the lease.
-//! It performs nothing: it appends [`Output`]s, which the caller carries out **in order**, and it wants
-//! [`Lease::tick`] at [`Lease::deadline`] and after every change of its [`View`].
+//! Each node has one [`Lease`] per endpoint, with two roles. As a *voter* it promises to agree to no other
+//! node for a while. As a *holder* it serves until one lease after the latest send time for which it has the
+//! agreement of a majority. An epoch is *burned* on a node that will never use it or agree to it again.
 //!
-//! # Why there are never two
+//! A [`Lease`] does no I/O: it appends [`Output`]s, which the caller carries out **in order**. Call
+//! [`Lease::tick`] at [`Lease::deadline`] and after every change of the [`View`].
 //!
-//! Let A be open at the true instant t under an epoch e. A majority Q of A's configuration agreed to A.
+//! # Why there are never two holders
 //!
-//! 1. **A promise covers the gate.** Each v in Q received the question after A sent it and promised from receipt for
-//!    `(L+s)(1+ρ)/(1−ρ)+guard` on its own clock; A's gate is shut `L+s` after *sending* on A's clock
-//!    (`span.rs`). So at t every promise of Q still runs, unless A released it; A closes before it says so, and
-//!    closes before it even records so, because its own vote may be part of Q.
-//! 2. **A promise binds.** While it runs, v agrees to nobody but A. An agent restart reads the promise back,
-//!    since it was recorded before it was told (P8). A reboot forgets it, but v is then silent for as long as
-//!    any promise can last (P7).
-//! 3. **A release is final.** A release is delayed and doubled by the network. It frees only promises under
-//!    epochs up to its own, and A never asks for those again (P8), so it cannot free a promise that backs
-//!    anything later. After a reboot A may have forgotten what it released: it treats every epoch of every
-//!    plan that it can have known, that is up to its last durable log index, as burned (P7).
-//! 4. **Majorities meet.** A second holder B at t needs a majority Q'. In the same configuration Q and Q' share
-//!    a voter, which contradicts 2. In adjacent configurations they do too. A and B cannot be further apart
-//!    (P2): agreements count only in the configuration of both voter and holder, and a configuration c+2 is
-//!    committed only after a majority M of c+1 applied it (and never speaks for c again: the newest
-//!    configuration seen is part of the record, and a voter that lost its record agrees to nothing before it
-//!    applied a plan above its durable log) longer ago than any lease lasts. M meets every majority of c, so
-//!    leases of c are over.
-//! 5. **Alone.** In two-voter mode the chosen node's own agreement is enough. It is part of each majority of two,
-//!    so 2 still holds within that configuration and towards its neighbours of the same two voters, also while the
-//!    other node serves; and no configuration in which the others have a majority is accepted until the chosen one
-//!    said that it left (P1).
-//! 6. **Elsewhere.** An endpoint can get another address while its holder, who does not know yet, serves at the old
-//!    one. A plan ends with the address that it was made for, so nobody is agreed to for an address that is not the
-//!    endpoint's; what was promised for it is not renewed, and until it ends no voter of Q agrees to whatever
-//!    endpoint is there now ([`View::free_at`]).
-//! 7. **Tiebreaker.** Of two voters, either may hold by its own agreement and the third vote. Its own agreement is
-//!    part of each majority of two, so 2 holds against those; only one node has the third vote ([`tiebreaker`]); and
-//!    the voters change only after both have left this mode (P14).
+//! Let A's gate be open at the true instant t under an epoch e. A majority Q of A's configuration agreed to
+//! A.
 //!
-//! Epochs also rise in the order of tenures. In the same or in adjacent configurations the shared voter agreed to e
-//! before e', and agrees only upwards. Across more changes nobody need know e, but e' belongs to a plan that is
-//! younger than the configuration between, and e to an older one ([`Config::admits`]): so **every change of the
-//! configuration wants a fresh plan soon after**, or nobody can succeed after the next change.
-//! The third vote knows no epochs: a tenure that begins by it may have a lower one than the tenure before.
+//! 1. **A promise outlasts the gate.** Each v in Q received the request after A sent it, and promised from
+//!    receipt for `(L+s)(1+ρ)/(1−ρ)+guard` on its own clock. A's gate closes `L+s` after *sending*, on A's
+//!    clock (`span.rs`). So at t every promise of Q is still valid, unless A released it. A closes its gate
+//!    before it sends a release, and even before it records one, because its own vote may be part of Q.
+//! 2. **A promise binds.** While it is valid, v agrees only to A. A restarted agent reads the promise back,
+//!    because it was recorded before it was sent (P8). A reboot loses it, but v then stays silent for as long
+//!    as any promise can last (P7).
+//! 3. **A release is final.** The network may delay or duplicate a release. It ends only promises under
+//!    epochs up to its own, and A never requests those again (P8), so it cannot end a promise for a later
+//!    lease. After a reboot A may have forgotten what it released, so it burns every epoch of every plan that
+//!    it can have known, that is, up to its last durable log index (P7).
+//! 4. **Majorities overlap.** A second holder B at t needs a majority Q'. In the same or in adjacent
+//!    configurations, Q and Q' share a voter, which contradicts 2. A and B cannot be further apart (P2). An
+//!    agreement counts only if voter and holder have the same configuration, and c+2 is committed only after
+//!    a majority M of c+1 applied c+1 longer ago than any lease lasts. M never votes under c again: the
+//!    newest configuration seen is part of the record, and a voter that lost its record agrees to nothing
+//!    until it has applied a plan above its durable log. M overlaps every majority of c, so all leases of c
+//!    have expired.
+//! 5. **Two-voter mode.** The chosen node's own agreement is enough. That node is part of every majority of
+//!    two, so 2 still holds within that configuration and with adjacent ones of the same two voters, even
+//!    while the other node serves. No configuration with a majority that excludes the chosen node is accepted
+//!    until that node confirms that it left the mode (P1).
+//! 6. **Address changes.** An endpoint can get a new address while its holder, unaware of that, serves at the
+//!    old one. A plan ends when the address changes, so voters agree only for the endpoint's current address.
+//!    A promise for the old address is not renewed, and until it expires no voter of Q agrees to any endpoint
+//!    that now has that address ([`View::free_at`]).
+//! 7. **Tiebreaker.** Of two voters, either may hold with its own agreement and the third vote. Its own
+//!    agreement is part of every majority of two, so 2 holds against those. Only one node has the third vote
+//!    ([`tiebreaker`]), and the voters change only after both have left this mode (P14).
 //!
-//! **Invariant.** Time enters as arguments only; an agreement is recorded before it is told; `Close` comes
-//! before `Release`; a lapsed or released epoch never opens again.
+//! Epochs also rise from one holder to the next. In the same or in adjacent configurations, the shared voter
+//! agreed to e before e', and it agrees only to rising epochs. Across more changes e may be unknown, but
+//! the plan of e' is newer than the configuration in between, and the plan of e is older
+//! ([`Config::admits`]). So **every configuration change must soon be followed by a new plan**, or no
+//! takeover is possible after the next change. The third vote has no epochs: a lease that starts with it may
+//! have a lower epoch than the previous lease.
 //!
-//! Deliberately absent: who should hold (the plan), whom to believe (the caller drops messages of isolated
-//! nodes: their promises run out by themselves and are never shortened), and the kernel gate.
+//! **Invariant.** Time is only an argument; an agreement is recorded before it is sent; `Close` comes before
+//! `Release`; an expired or released epoch never opens again.
+//!
+//! Deliberately absent: which node should hold (the plan), which nodes to trust (the caller drops messages of
+//! isolated nodes; promises to them expire normally and are never shortened), and the kernel gate.
 
 mod bid;
 mod candidacy;
@@ -82,41 +86,40 @@ use core::net::IpAddr;
 use holding::{ReleaseRetry, Tenure};
 use voter::Voter;
 
-/// Whether this node wants an endpoint.
+/// Whether this node should request the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
     /// Its own services are healthy.
     Ready,
-    /// Alive but unhealthy: asks two leases later, so that somebody serves the 503 page.
+    /// Its services are unhealthy: it asks two leases later, so that some node serves the 503 page.
     Reluctant,
-    /// Drained, a witness, or unwell: does not ask. What it holds it keeps until it is told otherwise.
+    /// Drained, a witness, or itself unhealthy: it does not ask, but keeps a held lease until the caller
+    /// releases it.
     Never,
 }
 
-/// What this node knows besides the lease itself, at the moment of a call.
+/// The node state that a lease depends on, at the time of a call.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
-    /// This node.
     pub me: NodeId,
-    /// The configuration that it applied last.
+    /// The last applied configuration.
     pub config: &'a Config,
-    /// The plan of the endpoint that it applied last.
+    /// The last applied plan of the endpoint.
     pub plan: Option<&'a Plan>,
-    /// Whether it wants to hold.
     pub readiness: Readiness,
     /// [`Config::pair_confirmed`] for `config`, by the reports that this node has.
     pub pair_confirmed: bool,
     /// Until when this node has the third vote, if it has it now.
     pub third_vote: Option<Instant>,
-    /// When it last heard another voter of `config`, by whatever message.
+    /// When any message from another voter of `config` last arrived.
     pub heard: Instant,
-    /// Where the endpoint is, by the site that this node applied last. A plan is never older than this.
+    /// The endpoint's address in the last applied site. The plan is never older than the address.
     pub address: IpAddr,
-    /// Until when somebody may serve at that address under another endpoint's name, by what this node promised.
+    /// Until when this node's promises allow that address to be served as another endpoint.
     pub free_at: Instant,
 }
 
-/// What the caller has to do, in this order and one after the other.
+/// An action for the caller. Each must be complete before the next begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Replace the record of this endpoint (tmpfs) before anything that follows, and before any report that
@@ -124,34 +127,32 @@ pub enum Output {
     Remember(Record),
     /// Send a datagram.
     Send {
-        /// To whom.
         to: NodeId,
-        /// What.
         message: Message,
     },
-    /// Claim the endpoint: open the gate until then, announce.
+    /// Claim the endpoint: open the gate and announce the address.
     Open {
-        /// Under this fencing token.
+        /// The fencing token.
         epoch: Epoch,
-        /// Until when, on this node's clock.
+        /// On this node's clock.
         until: Instant,
     },
     /// The gate stays open for longer. A higher epoch than the last one means that a newer plan confirmed this
     /// holder: nothing needs to be announced.
     Extend {
-        /// Under this fencing token.
+        /// The fencing token.
         epoch: Epoch,
-        /// Until when, on this node's clock.
+        /// On this node's clock.
         until: Instant,
     },
-    /// Shut the gate now, before anything that follows.
+    /// Close the gate now, before any further output.
     Close {
-        /// Of this fencing token.
+        /// The fencing token.
         epoch: Epoch,
     },
 }
 
-/// Both sides of one endpoint's lease on one node.
+/// The voter and holder roles of one node for one endpoint.
 #[derive(Clone, Debug)]
 pub struct Lease {
     rules: Rules,
@@ -166,9 +167,9 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Starts with what the last agent left behind. `durable_index` is the last log index in this node's own
-    /// store, applied or not: nothing that it ever applied may be above. A record of another boot, or none,
-    /// means silence for [`OUTLIVED`], and the caller shuts the gate before anything else.
+    /// Starts from the previous agent's record. `durable_index` is the last log index in this node's store,
+    /// applied or not; it must cover everything that the node ever applied. Without a record from this boot,
+    /// the voter stays silent for [`OUTLIVED`], and the caller must close the gate first.
     #[must_use]
     pub fn start(boot_id: BootId, record: Option<&Record>, durable_index: u64, now: Instant) -> Self {
         Self::start_under(Rules::SOUND, boot_id, record, durable_index, now)
@@ -184,7 +185,7 @@ impl Lease {
         now: Instant,
     ) -> Self {
         let record = record.filter(|record| record.boot_id == boot_id);
-        // What ran out meanwhile is resumed too: it lapses at the first call, which shuts the gate for sure.
+        // An expired lease is resumed too: the first call ends it, which ensures that the gate is closed.
         let tenure = record.and_then(|record| record.held).map(|held| Tenure::resume(&held, now));
         Self {
             rules,
@@ -198,13 +199,13 @@ impl Lease {
         }
     }
 
-    /// Does what is due. To be called at [`Lease::deadline`], and at once when anything in the view changed.
+    /// Handles timers. Call it at [`Lease::deadline`], and at once when the view changes.
     pub fn tick(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.begin(now, view, out);
         self.pursue(now, view, out);
     }
 
-    /// Takes a message of `from`, who was proven by the transport and is not isolated.
+    /// Handles a message. The transport has authenticated `from`, which must not be isolated.
     pub fn receive(
         &mut self,
         now: Instant,
@@ -237,8 +238,8 @@ impl Lease {
         self.pursue(now, view, out);
     }
 
-    /// Gives the endpoint to `to` at once, if this node holds it and `to` sits in the plan: its application
-    /// died. Without effect otherwise.
+    /// Hands the endpoint to `to` at once, because the local application failed. Does nothing unless this
+    /// node is the holder and `to` is in the plan.
     pub fn hand_over(&mut self, now: Instant, view: &View<'_>, to: NodeId, out: &mut Vec<Output>) {
         self.begin(now, view, out);
         let seated = view.sound_plan().is_some_and(|plan| plan.rank_from(to, 0).is_some());
@@ -248,8 +249,7 @@ impl Lease {
         self.pursue(now, view, out);
     }
 
-    /// Gives the endpoint back, if this node holds it: it stops, or the endpoint is gone. Without effect
-    /// otherwise.
+    /// Releases the lease, if held, because the agent stops or the endpoint was removed.
     pub fn release(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.begin(now, view, out);
         if self.tenure.is_some() {
@@ -258,7 +258,7 @@ impl Lease {
         self.wake = self.next_wake(now, view);
     }
 
-    /// When [`Lease::tick`] is wanted next.
+    /// When [`Lease::tick`] is due.
     #[must_use]
     pub const fn deadline(&self) -> Instant {
         self.wake
@@ -269,45 +269,46 @@ impl Lease {
     pub fn needs_third_vote_at(&self, view: &View<'_>) -> Instant {
         match &self.tenure {
             _ if view.config.tiebreaker.is_none() || !view.votes() => Instant::NEVER,
-            // A service that answers within this time saves the tenure.
+            // If the DNS service answers within this time, the lease continues without a gap.
             Some(tenure) => tenure.majority_until.before(tenure.bid.lease.part(4)),
             None => self.candidacy.needs_third_vote_at(self.rules, view, &self.voter),
         }
     }
 
-    /// Whether [`Lease::tick`] is wanted as soon as any voter is heard: what was asked met with silence.
+    /// Whether the last request got no answer. Then [`Lease::tick`] is due as soon as any voter is heard.
     #[must_use]
     pub const fn awaits_word(&self) -> bool {
         self.candidacy.awaits_word()
     }
 
-    /// What this node holds, and until when on its own clock. The time may have passed since the last call.
+    /// The epoch and the end of the held lease, on this node's clock. It may have expired since the last
+    /// call.
     #[must_use]
     pub fn holding(&self) -> Option<(Epoch, Instant)> {
         self.tenure.as_ref().map(|tenure| (tenure.bid.epoch, tenure.until))
     }
 
-    /// Where this node holds it, which after a restart may be another address than the site's.
+    /// The address of the held lease. After a restart it may differ from the address in the site.
     #[must_use]
     pub fn held_at(&self) -> Option<IpAddr> {
         self.tenure.as_ref().map(|tenure| tenure.address)
     }
 
-    /// The last promise, also when it has run out.
+    /// The last promise, even if it has expired.
     #[must_use]
     pub const fn promise(&self) -> Option<&Promise> {
         self.voter.promise()
     }
 
-    /// The highest epoch that this node is done with. A plan that shall be agreed to needs an index above the
-    /// [`Epoch::plan`] of a majority of these, wherever the rank is `u32::MAX`.
+    /// The highest epoch that this node has agreed to or burned. A rank of `u32::MAX` means that the node
+    /// agrees only to plans above [`Epoch::plan`]; a new plan must satisfy a majority in this.
     #[must_use]
     pub const fn highest(&self) -> Epoch {
         self.voter.highest()
     }
 
-    /// What this node's report says about the configuration. With several endpoints: the least of them. True
-    /// only if the outputs before it were carried out.
+    /// The confirmation for this node's report; with several endpoints, report the weakest. Valid only after
+    /// all earlier outputs were carried out.
     #[must_use]
     pub fn confirmation(&self, now: Instant, view: &View<'_>) -> Confirmation {
         let (config_index, since) = self.voter.config();
@@ -367,12 +368,11 @@ impl Lease {
 }
 
 impl<'a> View<'a> {
-    /// The plan, if voters may agree to it.
+    /// The plan, if it is valid.
     fn sound_plan(&self) -> Option<&'a Plan> {
         self.plan.filter(|plan| plan.check().is_ok())
     }
 
-    /// Whether this node has a vote.
     fn votes(&self) -> bool {
         self.config.voters.contains(&self.me)
     }
@@ -385,13 +385,13 @@ impl<'a> View<'a> {
         self.config.tiebreaker.and(self.third_vote)
     }
 
-    /// Whether this node's own vote is all that it takes.
+    /// Whether this node's own vote is enough for a lease.
     fn is_enough(&self, rules: Rules) -> bool {
         self.votes() && (self.config.majority() == 1 || self.alone_until(rules).is_some())
     }
 }
 
-/// An ask, or the part of an answer that repeats it.
+/// The fields that a request and its answer share.
 #[derive(Clone, Copy, Debug)]
 struct Question {
     epoch: Epoch,
@@ -399,7 +399,7 @@ struct Question {
     seq: u64,
 }
 
-/// An answer that says no.
+/// The fields of a refusal.
 #[derive(Clone, Copy, Debug)]
 struct Refused {
     epoch: Epoch,

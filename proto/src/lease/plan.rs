@@ -1,9 +1,9 @@
-//! The plan of an endpoint: who shall hold it, and who after him, committed ahead of time.
+//! The plan of an endpoint: its intended holder and the successors, committed in advance.
 //!
-//! **Invariant.** An [`Epoch`] is unique for ever and belongs to one node: its plan is one log entry, and
-//! the seat of each rank is fixed by that entry. A changed lease length is a new plan, hence a new epoch.
+//! **Invariant.** An [`Epoch`] is never reused and belongs to one node: its plan is one log entry, which
+//! fixes the node of each rank. A new lease length needs a new plan, and so a new epoch.
 //!
-//! Deliberately absent: how a plan is chosen (that is placement), and who holds now (that is the lease).
+//! Deliberately absent: how a plan is chosen (the planner), and which node holds now (the lease).
 
 use crate::id::NodeId;
 use crate::limits::{GATE_SLACK_MAX, LEASE_MAX, LEASE_MIN, NODES_MAX};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub struct Epoch {
     /// The log index of the plan.
     pub plan: u64,
-    /// The rank in that plan; 0 is the holder that the plan wants.
+    /// The rank in that plan; 0 is the intended holder.
     pub rank: u32,
 }
 
@@ -35,57 +35,51 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// A node in a plan.
+/// A node in a plan: the intended holder or a successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Seat {
-    /// Who sits here.
     pub node: NodeId,
-    /// How long after the lease ran out this node's kernel gate may still be open, in ms of its own clock.
+    /// How long this node's gate may stay open after the lease has expired, by its own clock.
     pub slack_ms: u32,
 }
 
 impl Seat {
-    /// [`Seat::slack_ms`] as a span.
     #[must_use]
     pub fn slack(&self) -> Span {
         Span::from_ms(u64::from(self.slack_ms))
     }
 }
 
-/// Who holds an endpoint, and who succeeds him in which order. The seat of rank `r` is `seats[r % len]`, so
-/// the list goes round for ever and a chain of takeovers never needs a Raft leader.
+/// The holder of an endpoint and its successors. Rank `r` belongs to `seats[r % len]`: the list wraps around,
+/// so a chain of takeovers never needs a Raft leader.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Plan {
-    /// The log index of the entry that this plan came with.
+    /// The log index of the plan's entry.
     pub index: u64,
-    /// How long a holder may serve without renewing, in ms.
+    /// How long a holder may serve without renewing.
     pub lease_ms: u32,
-    /// The holder that the plan wants, then its successors. No node twice.
+    /// The intended holder, then its successors, without duplicates.
     pub seats: Vec<Seat>,
 }
 
-/// Why a plan is refused. A mesh of version 1 stores these words: they never change.
+/// Why a plan is refused. A mesh of version 1 stores these texts, so they never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PlanError {
-    /// Nobody would ever hold.
     #[error("the plan has no seats: name at least one node")]
     NoSeats,
-    /// More seats than a mesh has nodes.
     #[error("the plan has {0} seats, where at most {NODES_MAX} are allowed")]
     TooManySeats(usize),
-    /// The same node in two seats.
     #[error("node {0} sits twice in the plan: name it once, the order goes round by itself")]
     SeatTwice(NodeId),
-    /// A lease that no restarted voter would wait for, or that no network can renew.
+    /// Longer than a restarted voter waits, or too short to renew over a network.
     #[error("a lease of {0} ms: choose one between {LEASE_MIN} and {LEASE_MAX}")]
     Lease(u32),
-    /// A gate that closes later than any voter waits for.
+    /// The gate may stay open for longer than voters wait.
     #[error("node {0} may close its gate {1} ms late, where at most {GATE_SLACK_MAX} are allowed")]
     Slack(NodeId, u32),
 }
 
 impl Plan {
-    /// [`Plan::lease_ms`] as a span.
     #[must_use]
     pub fn lease(&self) -> Span {
         Span::from_ms(u64::from(self.lease_ms))
@@ -97,20 +91,20 @@ impl Plan {
         Epoch { plan: self.index, rank }
     }
 
-    /// Who sits at `rank`.
+    /// The node that `rank` belongs to.
     #[must_use]
     pub fn seat(&self, rank: u32) -> Option<&Seat> {
         let place = usize::try_from(rank).ok()?.checked_rem(self.seats.len())?;
         self.seats.get(place)
     }
 
-    /// The seat of `epoch`, if it is one of this plan.
+    /// The node that `epoch` belongs to, if it is an epoch of this plan.
     #[must_use]
     pub fn seat_of(&self, epoch: Epoch) -> Option<&Seat> {
         if epoch.plan == self.index { self.seat(epoch.rank) } else { None }
     }
 
-    /// The smallest rank from `from` on at which `node` sits.
+    /// The lowest rank of `node` that is at least `from`.
     #[must_use]
     pub fn rank_from(&self, node: NodeId, from: u32) -> Option<u32> {
         let seats = u32::try_from(self.seats.len()).ok()?;

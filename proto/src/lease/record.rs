@@ -1,7 +1,7 @@
-//! What a node has to remember across a restart of its agent, but not across a boot.
+//! The lease state that must survive an agent restart, but not a reboot.
 //!
-//! Kept in a tmpfs file per endpoint, so a reboot loses it; the boot id tells a stale file apart. Instants
-//! are written as nanoseconds of `CLOCK_BOOTTIME`, which mean the same as long as the boot id is the same.
+//! It is kept in one tmpfs file per endpoint; the boot id identifies a stale file. Instants are stored as
+//! nanoseconds of `CLOCK_BOOTTIME`, which are valid as long as the boot id is the same.
 //!
 //! **Invariant.** A record never allows more than the state that it was taken from.
 
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootId(pub [u8; 16]);
 
-/// Everything that may not be forgotten while the machine is up.
+/// The saved state of one endpoint's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The boot in which it was written.
@@ -24,33 +24,31 @@ pub struct Record {
     pub highest: Epoch,
     /// `highest` itself is burned.
     pub spent: bool,
-    /// The last promise, also when it has run out.
+    /// The last promise, even if it has expired.
     pub promise: Option<Promise>,
     /// The newest configuration seen.
     pub config_index: u64,
-    /// Since when (ns since boot).
+    /// When that configuration was first seen, since boot.
     pub config_since_ns: u64,
-    /// The end of the silence of a voter that forgot (ns since boot).
+    /// Until when a voter that lost its record stays silent, since boot.
     pub silent_until_ns: u64,
-    /// What this node holds itself.
     pub held: Option<Held>,
 }
 
-/// A promise to one node to agree to nobody else until it ends.
+/// A voter's promise to agree to only one node for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
-    /// To whom.
     pub to: NodeId,
-    /// Under which epoch, the last one if there were several without a break.
+    /// The latest epoch, if the promise continued through several.
     pub epoch: Epoch,
-    /// Under which epoch it began.
+    /// The epoch under which it began.
     pub first: Epoch,
-    /// Where he may serve: while it runs, no other endpoint is served there either.
+    /// The address that the holder may serve. No other endpoint gets it while the promise is valid.
     pub address: IpAddr,
     pub(crate) end_ns: u64,
-    /// From the receipt of an ask for `epoch`.
+    /// The duration, from the receipt of a request for `epoch`.
     pub(crate) length: Span,
-    /// The same for the longest of the earlier epochs.
+    /// The longest such duration among the earlier epochs.
     pub(crate) length_before: Span,
 }
 
@@ -61,7 +59,7 @@ impl Promise {
         Instant::from_ns(self.end_ns)
     }
 
-    /// Whether it binds at `now`.
+    /// Whether it is still valid at `now`.
     #[must_use]
     pub fn runs(&self, now: Instant) -> bool {
         now < self.end()
@@ -75,11 +73,9 @@ impl Promise {
 /// A lease that was held when the record was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
-    /// Under which epoch.
     pub epoch: Epoch,
-    /// The highest epoch that this node asked for meanwhile (a refresh under way).
+    /// The highest epoch requested while holding (a move to a newer plan may be in progress).
     pub asked: Epoch,
-    /// Where.
     pub address: IpAddr,
     pub(crate) lease: Span,
     pub(crate) until_ns: u64,

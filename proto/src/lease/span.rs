@@ -11,8 +11,8 @@ use crate::time::Span;
 
 const MILLION: u64 = 1_000_000;
 
-/// How long a voter promises, from the receipt of an ask, for a lease of `lease` whose gate closes up to
-/// `slack` late. The [`HANDOVER_GUARD`] on top separates the old holder's last frame from the new one's first.
+/// The length of a promise, from the receipt of a request, for a lease whose gate closes up to `slack` late.
+/// [`HANDOVER_GUARD`] is added to separate the old holder's last frame from the new holder's first.
 #[must_use]
 pub(crate) const fn promise_span(lease: Span, slack: Span) -> Span {
     let own = lease.plus(slack).as_ns();
@@ -20,8 +20,8 @@ pub(crate) const fn promise_span(lease: Span, slack: Span) -> Span {
     Span::from_ns(scaled).plus(HANDOVER_GUARD)
 }
 
-/// As long as the longest promise that anybody can have given: the silence of a voter that forgot (P7), and
-/// the age at which a configuration has outlived every lease of the one before (P2).
+/// The longest possible promise. A voter that lost its record stays silent for this long (P7), and a
+/// configuration of this age has outlived every lease of the previous one (P2).
 pub const OUTLIVED: Span = promise_span(LEASE_MAX, GATE_SLACK_MAX);
 
 #[cfg(test)]

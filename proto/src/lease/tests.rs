@@ -68,13 +68,13 @@ struct Peer {
     heard: Instant,
 }
 
-/// What happened: (when, who, what).
+/// Every output, with its time and node.
 type Log = Vec<(Instant, NodeId, Output)>;
 
 struct Mesh {
     now: Instant,
     peers: BTreeMap<NodeId, Peer>,
-    /// Under way: due, order of sending, sender, receiver.
+    /// Messages in flight: (arrival time, send order) to (sender, receiver, message).
     mail: BTreeMap<(Instant, u64), (NodeId, NodeId, Message)>,
     sent: u64,
     cut: BTreeSet<(NodeId, NodeId)>,
@@ -187,7 +187,7 @@ impl Mesh {
     }
 }
 
-/// A single voter that is asked by hand.
+/// A single voter that the test sends messages to.
 struct Solo {
     lease: Lease,
     config: Config,
@@ -237,7 +237,7 @@ fn a_dead_holder_is_succeeded_after_its_promise_and_a_round_trip() {
     mesh.kill(1);
     mesh.run_until(ms(3_000));
     let opened = mesh.opened(2, epoch(5, 1)).unwrap();
-    // The last ask arrived at most 1 ms after the death: then one promise, one round trip.
+    // The last request arrived at most 1 ms after the crash. Add one promise and one round trip.
     let bound = ms(1_001).after(promise_span(LEASE, Span::ZERO)).after(DELAY.times(2));
     assert!(opened <= bound, "{} after the death", opened.since(ms(1_000)));
     assert_eq!(mesh.holder(), Some((2, epoch(5, 1))));
@@ -255,7 +255,7 @@ fn a_chain_of_deaths_is_survived_without_a_new_plan() {
     assert_eq!(mesh.holder(), Some((3, epoch(5, 2))));
     mesh.kill(3);
     mesh.run_until(ms(9_000));
-    assert_eq!(mesh.holder(), None, "two of five are no majority");
+    assert_eq!(mesh.holder(), None, "two of five are not a majority");
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn a_dead_application_hands_over_within_three_messages() {
     mesh.run_until(ms(2_000));
     assert_eq!(mesh.closed(1, epoch(5, 0)), Some(ms(1_000)));
     assert_eq!(mesh.opened(3, epoch(5, 2)), Some(ms(1_003)));
-    assert_eq!(mesh.holder(), Some((3, epoch(5, 2))), "nobody snatches it back");
+    assert_eq!(mesh.holder(), Some((3, epoch(5, 2))), "no node takes it back");
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn a_holder_without_a_majority_stops_before_anybody_else_starts() {
     assert!(opened.since(closed) >= HANDOVER_GUARD, "{}", opened.since(closed));
     mesh.cut.clear();
     mesh.run_until(ms(9_000));
-    assert_eq!(mesh.holder(), Some((2, epoch(5, 1))), "the old holder does not snatch it back");
+    assert_eq!(mesh.holder(), Some((2, epoch(5, 1))), "the old holder does not take it back");
 }
 
 #[test]
@@ -412,7 +412,7 @@ fn a_holder_asks_three_times_a_lease_and_more_often_when_nobody_answers() {
     mesh.cut = [(node(2), node(1)), (node(3), node(1))].into();
     mesh.run_until(ms(6_000));
     let lost = asked(&mesh, 5_000, 6_000);
-    assert!(lost >= 6, "only {lost} questions before giving up");
+    assert!(lost >= 6, "only {lost} requests before giving up");
 }
 
 #[test]
@@ -535,7 +535,7 @@ fn nobody_can_release_for_somebody_else() {
 #[test]
 fn asks_under_foreign_seats_other_plans_and_absurd_ranks_are_refused() {
     let mut voter = Solo::new(Some(&blank()), 0);
-    assert!(!voter.agrees(ms(0), 2, epoch(5, 0)), "the seat of 1");
+    assert!(!voter.agrees(ms(0), 2, epoch(5, 0)), "the epoch belongs to 1");
     assert!(!voter.agrees(ms(0), 1, epoch(6, 0)), "not applied yet");
     assert!(!voter.agrees(ms(0), 1, epoch(4, 0)), "no longer current");
     assert!(!voter.agrees(ms(0), 1, epoch(5, 3_000_000)), "would use up the plan");
@@ -657,7 +657,7 @@ fn a_promise_for_another_address_binds_to_its_end_and_is_not_renewed() {
     let mut voter = Solo::new(Some(&blank()), 0);
     assert!(voter.agrees(ms(0), 1, epoch(5, 0)));
     let end = voter.lease.promise().unwrap().end();
-    // It went elsewhere, and has a new plan; the holder does not know yet.
+    // The endpoint has a new address and a new plan, which the holder does not know yet.
     (voter.address, voter.plan) = (Ipv4Addr::new(192, 0, 2, 11).into(), plan(6, &[2, 1, 3]));
     assert!(!voter.agrees(ms(100), 1, epoch(5, 0)));
     assert!(!voter.agrees(ms(200), 2, epoch(6, 0)));

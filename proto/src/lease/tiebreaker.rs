@@ -41,11 +41,11 @@ const ANSWER_WITHIN: Span = Span::from_ms(10_000);
 /// A compare-and-swap on the record. `None` is the empty record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Swap {
-    /// When it was requested. It also tells requests apart.
+    /// When it was requested. Also identifies the request.
     pub sent: Instant,
-    /// The ticket that has to be there.
+    /// The ticket that the record must contain.
     pub expected: Option<String>,
-    /// What replaces it. If both are equal, the record is only read.
+    /// The new content. If it equals `expected`, the record is only read.
     pub next: Option<String>,
 }
 
@@ -64,9 +64,9 @@ pub enum Swapped {
 #[derive(Clone, Debug)]
 pub struct Tiebreaker {
     rules: Rules,
-    /// How the tickets of this agent begin.
+    /// The prefix of this agent's tickets.
     own: String,
-    /// The ticket in the record as far as known, and from when on it may be replaced.
+    /// The last known ticket in the record, and the earliest time to replace it.
     seen: Option<(String, Instant)>,
     vote_until: Instant,
     /// Until when a lease may depend on a vote that was given up.
@@ -125,7 +125,7 @@ impl Tiebreaker {
         self.pending.clone()
     }
 
-    /// Takes the result of a request. Only that of the latest one counts.
+    /// Handles the result of a request. Results of earlier requests are ignored.
     pub fn answer(&mut self, now: Instant, swap: &Swap, result: Swapped) {
         if self.pending.take_if(|pending| pending == swap).is_none() {
             return;
@@ -162,7 +162,7 @@ impl Swap {
         after.is_some() && after != before
     }
 
-    /// Carries it out on a copy of the record.
+    /// Applies the swap to a copy of the record.
     pub fn apply(&self, record: &mut Option<String>) -> Swapped {
         if *record != self.expected {
             return Swapped::Found(record.clone());

@@ -1,10 +1,10 @@
-//! The voter's side: one promise at a time, kept whatever happens.
+//! The voter's side: one promise at a time, which is never broken.
 //!
-//! **Invariant.** While a promise runs, nothing but its own holder's release ends it or gives it to another
-//! node. Epochs that were agreed to only ever rise, but for renewals of the promise that stands.
+//! **Invariant.** Only a release from its holder ends a promise early. Agreed epochs always rise, except for
+//! renewals of the current promise.
 //!
-//! A node without a vote runs the same code and keeps quiet: it then knows who holds, and should it become
-//! a voter, its promises already bind.
+//! A non-voter runs the same code but sends no answers. So it knows the holder, and its promises already bind
+//! if it becomes a voter.
 
 use super::record::{BootId, Promise, Record};
 use super::span::{OUTLIVED, promise_span};
@@ -15,10 +15,10 @@ use crate::plan::Epoch;
 use crate::rules::Rule;
 use crate::time::{Instant, Span};
 
-/// When to ask again after a refusal that no clock decides (a log entry has to arrive).
+/// The retry delay when a refusal depends on a missing log entry instead of a timer.
 pub(crate) const RETRY: Span = Span::from_ms(25);
 
-/// How far above everything known a rank may be, so that one hostile seat cannot use up all ranks of a plan.
+/// How far a rank may exceed the highest known one, so that a hostile node cannot use up all ranks of a plan.
 pub(crate) const RANK_JUMP_MAX: u32 = 65_536;
 
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub(crate) struct Voter {
 }
 
 impl Voter {
-    /// A voter that remembers `record`, or, without one of this boot, one that has forgotten.
+    /// Resumes from `record`. Without a record from this boot, starts silent (P7).
     pub(crate) fn start(
         rules: Rules,
         boot_id: BootId,
@@ -71,7 +71,7 @@ impl Voter {
         self.promise.as_ref()
     }
 
-    /// Until when this voter agrees to nobody, whoever asks.
+    /// Until when this voter refuses every request.
     pub(crate) fn silent_until(&self, view: &View<'_>) -> Instant {
         self.silent_until.max(view.free_at)
     }
@@ -81,12 +81,12 @@ impl Voter {
         (self.config_index, self.config_since)
     }
 
-    /// A promise to another node than `me` that runs at `now`.
+    /// The promise that is valid at `now`, unless it was given to `me`.
     pub(crate) fn bound(&self, me: NodeId, now: Instant) -> Option<&Promise> {
         self.promise.as_ref().filter(|promise| promise.binds_against(me, now))
     }
 
-    /// The last epoch that is used up here: a new claim has to be above it.
+    /// The last epoch that is used up here. A new request must be above it.
     pub(crate) fn floor(&self) -> Option<Epoch> {
         match self.highest.rank.checked_sub(1) {
             _ if self.rules.has(Rule::P8) || self.spent => Some(self.highest),
@@ -108,7 +108,7 @@ impl Voter {
         }
     }
 
-    /// Takes note of a newly applied configuration; true if it was one.
+    /// Records the applied configuration. Returns whether it is new.
     pub(crate) fn observe(&mut self, config_index: u64, now: Instant) -> bool {
         let newer = config_index > self.config_index;
         if newer {
@@ -117,7 +117,7 @@ impl Voter {
         newer
     }
 
-    /// Decides about an ask; an agreement is in force at once and must be recorded before it is told.
+    /// Answers a request. An agreement binds at once and must be recorded before it is sent.
     pub(crate) fn judge(
         &mut self,
         now: Instant,
@@ -140,16 +140,15 @@ impl Voter {
         self.objection(now, view, asker, epoch, view.config.index).is_none()
     }
 
-    /// The refusal that this voter gives now.
     pub(crate) fn refusal(&self, now: Instant, retry_after: Span) -> Verdict {
         let promised_to = self.promise.as_ref().filter(|promise| promise.runs(now)).map(|promise| promise.to);
         let retry_after_ms = u32::try_from(retry_after.as_ns().div_ceil(1_000_000)).unwrap_or(u32::MAX);
         Verdict::Refused { highest: self.highest, retry_after_ms, promised_to }
     }
 
-    /// Whether `epoch` renews the promise that stands: to the same node, without a break, or so that nothing
-    /// was agreed or burned since it ran out. What was promised for another address binds until its end, and is
-    /// not renewed: its holder has yet to hear that the endpoint went elsewhere.
+    /// Whether `epoch` renews the current promise: it is for the same node, and the promise is still valid or
+    /// nothing was agreed or burned since it expired. A promise for another address binds until it expires
+    /// but is not renewed: its holder has not yet learned of the new address.
     pub(crate) fn renews(&self, now: Instant, view: &View<'_>, asker: NodeId, epoch: Epoch) -> bool {
         self.promise.as_ref().is_some_and(|promise| {
             promise.to == asker
@@ -160,7 +159,7 @@ impl Voter {
         })
     }
 
-    /// What speaks against agreeing: when to ask again.
+    /// The retry delay, if the request must be refused.
     fn objection(
         &self,
         now: Instant,
@@ -220,8 +219,8 @@ impl Voter {
         let end_ns = now.after(length).as_ns();
         let (address, length_before) = (view.address, Span::ZERO);
         let fresh = Promise { to: asker, epoch, first: epoch, address, end_ns, length, length_before };
-        // A promise that runs can only be the asker's own here: the new epoch continues it. Who asks for another
-        // address has left the last one.
+        // A valid promise can only belong to the requester here, so the new epoch continues it. A node that
+        // requests another address has left the previous one.
         let runs = |promise: &Promise| promise.runs(now) && promise.address == address;
         self.promise = Some(match self.promise.filter(runs) {
             Some(old) => Promise {
@@ -235,7 +234,7 @@ impl Voter {
         (self.highest, self.spent) = (epoch, false);
     }
 
-    /// The holder `from` gave back `epoch` and all its earlier ones. True if that changed anything.
+    /// `from` released `epoch` and all earlier ones. Returns whether that ended a promise.
     pub(crate) fn release(&mut self, from: NodeId, epoch: Epoch) -> bool {
         let Some(promise) = self.promise.filter(|promise| promise.to == from && promise.epoch <= epoch)
         else {
