@@ -1,4 +1,4 @@
-//! Names that follow their holder, at real name servers.
+//! DNS failover against real name servers.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use chaos_tests::name_servers::{HOST, Kind, NameServer, SECRET, access};
@@ -19,7 +19,7 @@ use stead_test_needs::{ROOT, needs};
 const PRIMARY: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 53, 0, 1));
 const SECONDARY: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 53, 0, 2));
 
-/// A network of its own, in which both addresses are this machine.
+/// A network namespace in which both addresses are local.
 fn namespace() -> Namespace {
     let namespace = Namespace::create().unwrap();
     for command in [
@@ -33,7 +33,7 @@ fn namespace() -> Namespace {
     namespace
 }
 
-/// Runs `test` beside each kind of primary, on a thread in its network.
+/// Runs `test` against each kind of primary, on a thread in its namespace.
 fn beside_each(records: &str, test: impl Fn(Kind, &Dns, &Path) + Sync) {
     for kind in Kind::ALL {
         let (namespace, directory) = (namespace(), tempfile::tempdir().unwrap());
@@ -77,7 +77,7 @@ fn a_name_follows_its_holder_and_a_late_writer_changes_nothing() {
         assert_eq!(old.replace(&found, &late), Err(Failure::Changed), "{kind:?}");
         assert_eq!(old.read().unwrap(), next, "{kind:?}: addresses of both families, and the mark");
         assert_eq!(holder(1, 2).next(&next, Span::ZERO, &BTreeSet::new()), Step::Rest);
-        // Both have read the same, and write at once.
+        // Two writers that have read the same records write concurrently.
         for round in 0..100 {
             let found = new.read().unwrap();
             let write = |service: &mut Box<dyn stead_node::dns::Service>, rank, last| {
@@ -193,7 +193,7 @@ fn it_is_seen_when_every_name_server_returns_the_new_address() {
     }
 }
 
-/// What `apply --check` says of a name whose servers are .1 to .3.
+/// The warnings of `apply --check` for a name whose servers are .1 to .3.
 fn warnings(dns: &Dns, host: &str) -> Vec<String> {
     survey(dns, host, &(1..=3).map(address).collect())
 }
@@ -217,7 +217,7 @@ fn wrong_setups_are_told_with_cause_and_remedy_before_anything_is_changed() {
         (dns.clone(), HOST, ""),
         (dns.clone(), "long.example.org", "may keep the present address of long.example.org for 86400 s"),
         (dns.clone(), "new.example.org", "does not let the key stead change new.example.org"),
-        (dns.clone(), "shop.example.org", "203.0.113.5, which is none of your servers"),
+        (dns.clone(), "shop.example.org", "203.0.113.5, which is not one of your servers"),
         (dns.clone(), "alias.example.org", "let `host` be www.example.org"),
         (Dns { token_file: path("bad"), ..dns.clone() }, "ok.example.org", "tsig-keygen"),
         (

@@ -1,69 +1,66 @@
-//! What became of the nodes and endpoints over weeks, as one node saw it: coarse, bounded, for people who come back.
+//! Weeks of coarse history of the nodes and endpoints, as one node observed them, for operators.
 //!
-//! Kept on three scales (10 s for an hour, 2 min for a day, 30 min for five weeks), as RRDtool's round-robin archives
-//! are. It never goes into the log, and nothing is decided by it.
+//! It has three resolutions (10 s for an hour, 2 min for a day, 30 min for five weeks), like RRDtool's
+//! round-robin archives. It never enters the log, and no decision depends on it.
 //!
-//! **Invariant.** Bounded in every direction, whatever the wall clock does: a scale keeps so many of the newest stretches, each
-//! of at most [`NODES_MAX`] nodes and [`ENDPOINTS_MAX`] endpoints.
+//! **Invariant.** Its size is bounded, whatever the wall clock does: each resolution keeps a fixed number of
+//! the newest buckets, each with at most [`NODES_MAX`] nodes and [`ENDPOINTS_MAX`] endpoints.
 
 use crate::id::{Name, NodeId};
 use crate::limits::{ENDPOINTS_MAX, NODES_MAX};
 use alloc::{collections::BTreeMap, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-/// How long a stretch of each scale is, in milliseconds, and how many of them are kept.
+/// For each resolution: the bucket length in milliseconds, and the number of buckets.
 const SCALES: [(u64, usize); 3] = [(10_000, 360), (120_000, 720), (1_800_000, 1_680)];
 
-/// One second or so, as it ends.
+/// One sample, covering about the last second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moment {
-    /// How long it was, in milliseconds.
     pub span_ms: u32,
     /// Every node of the roster.
     pub nodes: Vec<(NodeId, NodeSeen)>,
-    /// For how long of it nobody served an endpoint, in milliseconds. An outage that is noticed late is told late.
+    /// The downtime of each endpoint. An outage that is detected late is counted in a later sample.
     pub unserved_ms: Vec<(Name, u32)>,
 }
 
-/// One node in one stretch.
+/// One node in one bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSeen {
-    /// The most SYNs in a second that it sent, as it says.
+    /// The peak of outbound SYNs per second, from its own reports.
     pub out: u32,
-    /// The most SYNs in a second that it received, as it says.
+    /// The peak of inbound SYNs per second, from its own reports.
     pub inbound: u32,
-    /// For how long it was silent, in milliseconds.
+    /// How long it was not heard.
     pub silent_ms: u32,
 }
 
-/// A stretch of time.
+/// One time bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stretch {
-    /// Its beginning by the wall clock, in milliseconds since 1970.
     pub from_unix_ms: u64,
-    /// For how much of it the observer was there, in milliseconds.
+    /// How long the observing node was running in this bucket.
     pub seen_ms: u32,
-    /// What it saw of each node.
     pub nodes: BTreeMap<NodeId, NodeSeen>,
-    /// For how long nobody served an endpoint, in milliseconds; those that were always served are not in it.
+    /// The downtime of each endpoint that had any.
     pub unserved_ms: BTreeMap<Name, u32>,
 }
 
-/// Stretches of one length.
+/// The buckets of one resolution.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Series {
-    /// How long each is, in milliseconds.
+    /// The bucket length.
     pub span_ms: u64,
-    /// The oldest first; those in which the observer was not there are missing.
+    /// Oldest first. Buckets in which the observing node was not running are missing.
     pub stretches: Vec<Stretch>,
 }
 
-/// What one node saw over weeks: for each scale, its stretches by the number of their span since 1970.
+/// For each resolution, the buckets by Unix time divided by bucket length.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History([BTreeMap<u64, Stretch>; 3]);
 
 impl History {
-    /// Writes a moment that ends at `unix_ms` by the wall clock.
+    /// Adds a sample that ends at `unix_ms`.
     pub fn add(&mut self, unix_ms: u64, moment: &Moment) {
         for ((span_ms, most), stretches) in SCALES.into_iter().zip(&mut self.0) {
             let number = unix_ms / span_ms;
@@ -76,8 +73,8 @@ impl History {
         }
     }
 
-    /// What was seen since `since_unix_ms`, on the finest scale that reaches back so far from `now_unix_ms`, or as far as
-    /// anything is known.
+    /// The buckets since `since_unix_ms`, at the finest resolution that reaches back to that time or to the
+    /// oldest data.
     #[must_use]
     pub fn since(&self, since_unix_ms: u64, now_unix_ms: u64) -> Series {
         let oldest = self.0.last().and_then(|coarsest| coarsest.values().next());

@@ -1,7 +1,7 @@
-//! Reports: what a node says about itself and sees of the others, signed and chained.
+//! Reports: a node's own state and its observations of its peers, signed and chained.
 //!
-//! Every node sends its report to all peers twice a second and at once on a change, so everybody holds the
-//! whole matrix of who reaches whom. Reports never go into the Raft log, except as evidence inside a command.
+//! Every node sends its report to all peers twice a second and at once on a change, so every node has the
+//! whole reachability matrix. Reports enter the Raft log only as evidence inside a command.
 //!
 //! **Invariant.** (incarnation, sequence) of one key never repeats; `previous` is the hash of the statement
 //! before it in the same incarnation.
@@ -26,43 +26,39 @@ use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// One report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Who speaks; the key that signs it has to be his.
+    /// The author, whose key must sign the report.
     pub from: NodeId,
     /// How often this node has started; durable before the first report.
     pub incarnation: u64,
     /// Counts up within the incarnation.
     pub sequence: u64,
-    /// SHA-256 of the statement before; zero in the first one.
+    /// SHA-256 of the previous statement; zero in the first one.
     pub previous: [u8; 32],
-    /// The wall clock, in milliseconds since 1970; for people, never for decisions.
+    /// The wall clock: for display, never for decisions.
     pub unix_ms: u64,
     /// The configuration of the lease protocol that it has applied.
     pub config: ConfigSeen,
-    /// Where it stands in the log.
     pub log: LogSeen,
-    /// Its services.
     pub services: Vec<(Name, ServiceSeen)>,
     /// Its side of each endpoint's lease.
     pub leases: Vec<LeaseSeen>,
-    /// Whom it has heard lately.
+    /// The peers that it heard recently.
     pub reach: Vec<(NodeId, Reach)>,
-    /// Whom it has cut off.
+    /// The nodes that it has isolated.
     pub isolated: Vec<NodeId>,
-    /// Fence commands that it ran and of which the log does not know yet.
+    /// Results of its fence attempts that are not yet in the log.
     pub fenced: Vec<Fenced>,
     /// How its kernel enforces the lease.
     pub gate: GateSeen,
-    /// What is wrong with it.
+    /// The reasons why it is unhealthy.
     pub unwell: Vec<Unwell>,
-    /// Its traffic, as its sensors and detectors have it.
     pub traffic: TrafficSeen,
-    /// Of each endpoint that needs a DNS service or a provider: how far routing visitors to this node is.
+    /// The routing state of each endpoint that uses a DNS service or a provider.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routing: Vec<RoutingSeen>,
-    /// What a next release may add.
+    /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub next: String,
@@ -73,18 +69,17 @@ pub struct Report {
 pub struct ConfigSeen {
     /// The log index of the configuration.
     pub index: u64,
-    /// For how long it has been applied here, in milliseconds.
+    /// The time since the node applied it.
     pub age_ms: u64,
-    /// That no lease which this node got by itself, in two-voter mode, can be alive.
+    /// Every lease that this node held alone, in two-voter mode, has expired.
     pub pair_left: bool,
 }
 
-/// Where a node stands in the replicated log.
+/// A node's position in the replicated log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSeen {
     /// The term of its durable vote.
     pub term: u64,
-    /// For whom that vote is.
     pub voted_for: NodeId,
     /// The last entry that it holds durably: (term, index).
     pub durable: (u64, u64),
@@ -92,62 +87,60 @@ pub struct LogSeen {
     pub applied: u64,
     /// The state's digest after that entry.
     pub digest: [u8; 32],
-    /// Whom it follows.
+    /// The leader that it follows.
     pub leader: Option<NodeId>,
 }
 
-/// A service as its node sees it.
+/// The health of a service on its node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceSeen {
-    /// Not probed long enough.
+    /// Too few health checks so far.
     Unknown,
-    /// Works.
     Healthy,
-    /// Fails, and is being brought back.
+    /// Failing, and being restarted.
     Ailing(String),
-    /// Fails.
+    /// Failing.
     Down(String),
 }
 
 /// One node's side of one endpoint's lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseSeen {
-    /// Which endpoint.
     pub endpoint: Name,
     /// The highest epoch that this node knows of.
     pub highest: Epoch,
-    /// To whom, under which epoch, its promise runs at present.
+    /// The recipient and the epoch of its current promise.
     pub promised: Option<(NodeId, Epoch)>,
-    /// Under which epoch it serves at present.
+    /// The epoch of the lease that it holds.
     pub holding: Option<Epoch>,
-    /// Whether it leaves the endpoint to others, being demoted.
+    /// Whether it leaves the endpoint to other nodes because it is demoted.
     pub yields: bool,
 }
 
 /// One edge of the reachability matrix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reach {
-    /// How long ago the peer was heard, in milliseconds; since the agent's start, if it never was.
+    /// The time since the peer was last heard, or since the agent started if it never was.
     pub heard_ms_ago: u32,
-    /// The round-trip time, in microseconds; zero if unknown.
+    /// The round-trip time; zero if unknown.
     pub rtt_us: u32,
-    /// The last report that was heard of it.
+    /// The last report received from the peer.
     pub head: Option<Head>,
-    /// What its SSH server showed last, if it did lately.
+    /// The result of the last SSH check, if it is recent.
     pub ssh: Option<Ssh>,
-    /// Where its connections come from.
+    /// The source address of the peer's connections.
     #[serde(default, skip_serializing_if = "is_default")]
     pub at: Option<IpAddr>,
-    /// When, and where, its SSH server was looked at last.
+    /// The time and the address of the last SSH check.
     #[serde(default, skip_serializing_if = "is_default")]
     pub looked: Option<Looked>,
-    /// Where another machine with its key was seen lately.
+    /// The address of a second machine that recently used the peer's key.
     #[serde(default, skip_serializing_if = "is_default")]
     pub copy: Option<IpAddr>,
 }
 
 impl Reach {
-    /// The SSH host key that it showed last, if it did lately.
+    /// The host key from the last SSH check, if it is recent.
     #[must_use]
     pub const fn host_key(&self) -> Option<HostKey> {
         match self.ssh {
@@ -157,11 +150,11 @@ impl Reach {
     }
 }
 
-/// One report, named by its place and its hash: whoever heard another one at that place has found a liar
-/// (DESIGN §11 P4).
+/// The position and the hash of a report. A different report at the same position proves equivocation (rule
+/// P4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// Its place in its author's chain.
+    /// Its position in its author's chain.
     pub at: Place,
     /// Its [`link`].
     pub link: [u8; 32],
@@ -170,18 +163,18 @@ pub struct Head {
 /// How a node's kernel ends a lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GateSeen {
-    /// The rung of the ladder it stands on, as the operator reads it.
+    /// The name of the fallback level in use.
     pub rung: String,
-    /// How long after the lease the kernel may need.
+    /// How long the gate may stay open after the lease has expired.
     pub slack_ms: u32,
-    /// What this node cannot do, and what that costs.
+    /// The features that this node lacks, with their consequences.
     pub shortfalls: Vec<String>,
 }
 
-/// A reason for which a node distrusts itself.
+/// A reason why a node reports itself as unhealthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Unwell {
-    /// The disk under the data directory is full: it takes no writes.
+    /// The disk of the data directory is full, so the node accepts no writes.
     DiskFull,
     /// The store fails for another reason.
     StoreFailed,
@@ -191,18 +184,18 @@ pub enum Unwell {
     UplinkMissing,
     /// Another host answers for an endpoint's address.
     AddressTaken,
-    /// A node that was cut off is connected, or its key is accepted.
+    /// An isolated node is connected, or its key is accepted.
     OutcastLetIn,
 }
 
 impl Unwell {
-    /// Whether a node takes no writes for it.
+    /// Whether the node accepts no writes in this state.
     #[must_use]
     pub const fn stores_nothing(self) -> bool {
         matches!(self, Self::DiskFull | Self::StoreFailed)
     }
 
-    /// The sentence for it.
+    /// These texts are metric labels, and a mesh of version 1 stores them, so they never change.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -223,25 +216,23 @@ impl fmt::Display for Unwell {
 }
 
 impl Report {
-    /// What it says of an endpoint's lease.
     #[must_use]
     pub fn lease(&self, endpoint: &Name) -> Option<&LeaseSeen> {
         self.leases.iter().find(|lease| lease.endpoint == *endpoint)
     }
 
-    /// What its author sees of another node.
     #[must_use]
     pub fn reach_of(&self, node: NodeId) -> Option<&Reach> {
         self.reach.iter().find(|(peer, _)| *peer == node).map(|(_, reach)| reach)
     }
 
-    /// Its place in the chain of its author.
+    /// Its position in its author's chain.
     #[must_use]
     pub const fn place(&self) -> Place {
         Place { incarnation: self.incarnation, sequence: self.sequence }
     }
 
-    /// What it says for a change of voters.
+    /// Its confirmation for a change of voters.
     #[must_use]
     pub const fn confirmation(&self) -> Confirmation {
         let ConfigSeen { index, age_ms, pair_left } = self.config;
@@ -254,7 +245,7 @@ impl Statement for Report {
     const BYTES_MAX: usize = REPORT_FRAME_BYTES_MAX - 256;
 }
 
-/// The hash by which the next report names this one.
+/// The hash by which the next report refers to this one.
 #[must_use]
 pub fn link(signed: &Signed<Report>) -> [u8; 32] {
     Sha256::digest(signed.bytes()).into()

@@ -1,7 +1,9 @@
-//! What nodes can see of one another from outside, like any visitor: SSH host keys, and what an endpoint shows at its ports.
+//! External checks, which nodes run on each other like any visitor: SSH host keys, and the responses on an
+//! endpoint's ports.
 //!
-//! The agent of a server says what it likes when its host is in strange hands; what the host shows to everybody is
-//! harder to keep as it was. Looking is cheap, needs no right on the other host, and anybody can do it again.
+//! The agent of a compromised server can report anything, but it is harder to keep the server's public
+//! behaviour unchanged. These checks are cheap, need no access to the other host, and can be repeated by any
+//! node.
 
 use crate::id::{Name, NodeId};
 use crate::plan::Epoch;
@@ -16,13 +18,13 @@ use core::{
 };
 use serde::{Deserialize, Serialize};
 
-/// An SSH host key, by the SHA-256 of its public half as SSH sends it (RFC 4253 §6.6): what `ssh-keygen -l` shows.
+/// The fingerprint of an SSH host key, as `ssh-keygen -l` prints it: the SHA-256 of the public key in wire
+/// format (RFC 4253 §6.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HostKey(pub [u8; 32]);
 
-/// Why a text names no host key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no fingerprint of a host key: write it as `ssh-keygen -l` shows it, such as SHA256:…")]
+#[error("invalid host key fingerprint: write it as `ssh-keygen -l` shows it, such as SHA256:…")]
 pub struct HostKeyError;
 
 impl fmt::Display for HostKey {
@@ -44,127 +46,107 @@ impl FromStr for HostKey {
     }
 }
 
-/// What an SSH server shows.
+/// The result of an SSH check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ssh {
-    /// That it has the private half of this key.
+    /// The server proved that it has the private key.
     Key(HostKey),
-    /// Nothing, since nobody gets to it: the port is closed, or something drops what comes for it.
+    /// The port is closed or filtered.
     Closed,
 }
 
-/// The last look at a server's SSH host key.
+/// The last check of a server's SSH host key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Looked {
-    /// How long ago, in seconds.
     pub s_ago: u32,
-    /// Where a key was shown, if one was.
+    /// The address that presented a key, if any.
     pub at: Option<IpAddr>,
 }
 
-/// Something to look at once.
+/// An external check to run once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Look {
     /// The SSH server of a node.
     Ssh {
-        /// Whose.
         node: NodeId,
-        /// Where it may be found. Strangers may answer at some of them.
+        /// The addresses to try. Unknown hosts may answer at some of them.
         at: Vec<SocketAddr>,
-        /// What it should show: the first that does counts; without one, the last that shows any.
+        /// The expected key. The first address that presents it counts; otherwise the last that presents any
+        /// key.
         known: Option<HostKey>,
     },
-    /// One port of an endpoint that its holder calls healthy.
+    /// One public port of an endpoint that its holder reports as healthy.
     Front {
-        /// Of which endpoint.
         endpoint: Name,
-        /// Who holds it, under which epoch.
         holder: (NodeId, Epoch),
-        /// Where visitors find it.
+        /// The address that visitors use.
         at: SocketAddr,
-        /// What is asked there.
         question: Question,
     },
-    /// The same port of another server, at its own address: what is so everywhere is no holder's fault.
+    /// The same port at another server's own address: a fault on every server is not blamed on the holder.
     Peer {
-        /// Of which endpoint.
         endpoint: Name,
-        /// Whose.
         node: NodeId,
-        /// Where it is.
         at: SocketAddr,
-        /// What is asked there.
         question: Question,
     },
 }
 
-/// What can be asked at a port without knowing the site.
+/// A request that needs no knowledge of the site's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// The page by which the site's own check judges.
+    /// The page that the site's health check uses.
     Page {
-        /// Its path.
         path: String,
         /// The `Host` header; `localhost` when absent.
         host: Option<String>,
         /// The statuses that count as success.
         expect: StatusRange,
     },
-    /// A certificate with which a browser would show the site of this name.
+    /// A TLS certificate that browsers accept for this name.
     Certificate {
-        /// The name.
         name: String,
     },
-    /// Whether anybody is there.
+    /// Whether the port accepts connections.
     Open,
 }
 
-/// What a look saw.
+/// The result of an external check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sight {
     /// The SSH server of a node.
     Ssh {
-        /// Whose.
         node: NodeId,
-        /// What it showed; nothing if that says nothing.
+        /// `None` if the check was inconclusive.
         shown: Option<Ssh>,
-        /// Where, if it showed a key.
+        /// The address that presented a key, if any.
         at: Option<IpAddr>,
     },
     /// One port of an endpoint.
     Front {
-        /// Of which endpoint.
         endpoint: Name,
-        /// Which port.
         port: u16,
-        /// Who held it when the look began.
+        /// The holder when the check began.
         holder: (NodeId, Epoch),
-        /// What came.
         shown: Front,
     },
     /// The same port of another server.
     Peer {
-        /// Of which endpoint.
         endpoint: Name,
-        /// Which port.
         port: u16,
-        /// Whose.
         node: NodeId,
-        /// What came.
         shown: Front,
     },
 }
 
-/// What a visitor meets at one port.
+/// The response that a visitor gets on one port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Front {
-    /// What he came for.
     AsExpected,
-    /// Another page, or a certificate that his browser refuses: which.
+    /// A wrong page, or a certificate that browsers refuse, with details.
     Other(String),
-    /// The port is closed.
     Closed,
-    /// No answer: the way there may be to blame.
+    /// No answer, which may be a network fault.
     Nothing,
 }
 
@@ -173,7 +155,7 @@ mod tests {
     use super::*;
     use alloc::string::ToString as _;
 
-    /// Of `ssh-keygen -lf` for a key whose blob hashes to these bytes.
+    /// The expected text is the output of `ssh-keygen -lf` for a key with this hash.
     #[test]
     fn a_fingerprint_is_written_as_ssh_keygen_does_and_read_back() {
         let key = HostKey(core::array::from_fn(|i| u8::try_from(i).unwrap()));

@@ -1,19 +1,18 @@
-//! Programs that ban whoever knocks at SSH too often, and so may cut a server off from the rest of its mesh.
+//! Tools that ban addresses after repeated SSH connections, and so may block a server's peers.
 
 use core::net::IpAddr;
 
-/// One of them.
 #[derive(Clone, Copy, Debug)]
 pub struct Banner {
     /// Its name, also as a systemd service.
     pub name: &'static str,
-    /// Where the addresses go that it shall spare, as the end of a sentence.
+    /// Where to list exempt addresses, as the end of a sentence.
     pub place: &'static str,
-    /// Files and directories that name whom it spares.
+    /// The files and directories that list exempt addresses.
     pub files: &'static [&'static str],
 }
 
-/// Those that are common on Debian.
+/// The tools that are common on Debian.
 pub const BANNERS: [Banner; 3] = [
     Banner {
         name: "fail2ban",
@@ -28,7 +27,7 @@ pub const BANNERS: [Banner; 3] = [
     },
 ];
 
-/// Whether the text of such a file names an address, alone or with its network.
+/// Whether an allow-list contains `address` or its network.
 #[must_use]
 pub fn spares(text: &str, address: IpAddr) -> bool {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';']));

@@ -1,12 +1,13 @@
-//! Endpoints that visitors find by name: what the records of that name should say, and which node may write them.
+//! DNS endpoints: the intended records of their name, and which node may write them.
 //!
-//! Beside the address records stands a TXT record, the [`Mark`]: it says for which mesh, and under which epoch, they were written. A
-//! holder writes over lower epochs of its own mesh alone, and on the condition that what it has read is still there, if the service can
-//! check that. So a former holder whose request arrives late changes nothing.
+//! A TXT record, the [`Mark`], names the mesh and the epoch that wrote the address records. A holder
+//! overwrites only lower epochs of its own mesh. If the service supports it, the write is conditional on the
+//! records being unchanged since they were read. So a late request from a former holder changes nothing.
 //!
-//! **Invariant.** Records that are not stead's are never changed, and corrections of what another program changes are limited.
+//! **Invariant.** Records that do not belong to stead are never changed. Changes by another program are
+//! corrected only a limited number of times.
 //!
-//! Deliberately absent: how a service is talked to. That is the node's work, and so is which services there are.
+//! Deliberately absent: the list of services and their APIs, which are in the node crate.
 
 use crate::id::ClusterId;
 use crate::lease::tiebreaker::TICKET_PREFIX;
@@ -22,36 +23,35 @@ use core::net::{IpAddr, Ipv6Addr};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// The shortest and the longest time that resolvers may be asked to keep an address, in seconds.
+/// The allowed TTLs of address records.
 pub const TTL_S: core::ops::RangeInclusive<u32> = 10..=86_400;
-/// What resolvers are asked to keep an address for, in seconds, if the operator says nothing else.
 pub const TTL_S_DEFAULT: u32 = 60;
-/// Stands before the name of an endpoint at its mark.
+/// The label before the endpoint's name that holds the TXT record.
 pub const MARK_LABEL: &str = "_stead";
-/// A node that has held the lease for so long is right, whatever later epoch the records show: that is of a log that was lost.
+/// After holding the lease for this long, a node also overwrites higher epochs: they must come from a log
+/// that was lost.
 const SURE_AFTER: Span = Span::from_ms(10_000);
 /// How often changes of another program are corrected.
 const REPAIRS_MAX: u32 = 3;
 
-/// Where the records are kept, and how this is done.
+/// The DNS settings of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dns {
-    /// The word for the service: `rfc2136`.
+    /// The name of the service: `rfc2136`.
     pub service: String,
     /// The zone that the name is in.
     pub zone: String,
-    /// For how long resolvers may keep an address, in seconds.
     pub ttl_s: u32,
-    /// The file with the right to write, on each server.
+    /// The file with the token for writing, on each server.
     pub token_file: String,
-    /// The name server that takes the changes, `HOST` or `HOST:PORT`, for a service that has no address of its own.
+    /// The name server that accepts updates, `HOST` or `HOST:PORT`, for a service without a fixed address.
     pub server: Option<String>,
 }
 
 /// The services that refuse a change unless the records are still as they were read. Only these can be a tiebreaker.
 pub const CONDITIONAL: [&str; 3] = ["cloudflare", "rfc2136", "route53"];
 
-/// Tells the records of `host` at one service from all others: two voters must not ask two tiebreakers.
+/// Identifies the records of `host` at one service, so that two voters cannot use different tiebreakers.
 #[must_use]
 pub fn fingerprint(dns: &Dns, host: &str) -> u64 {
     let place = format!("{} {} {host} {}", dns.service, dns.zone, dns.server.as_deref().unwrap_or_default());
@@ -62,8 +62,8 @@ fn first_eight(bytes: &[u8]) -> u64 {
     bytes.iter().take(8).fold(0, |number, byte| (number << 8) | u64::from(*byte))
 }
 
-/// What stands in for the address of an endpoint that is found by name: leases tell endpoints apart by it. No machine has it: the
-/// prefix is there to be discarded (RFC 6666).
+/// A placeholder address for a DNS endpoint, because leases identify endpoints by address. It is in the
+/// discard prefix (RFC 6666), so no machine has it.
 #[must_use]
 pub fn stand_in(host: &str) -> IpAddr {
     let hash: [u8; 32] = Sha256::digest(host.to_ascii_lowercase().as_bytes()).into();
@@ -75,14 +75,14 @@ pub fn stand_in(host: &str) -> IpAddr {
     Ipv6Addr::from(octets).into()
 }
 
-/// Whether a name is the zone's, or below it.
+/// Whether `host` is the zone's apex or a name below it.
 #[must_use]
 pub fn is_within(host: &str, zone: &str) -> bool {
     let (host, zone) = (host.to_ascii_lowercase(), zone.to_ascii_lowercase());
     host == zone || host.strip_suffix(&zone).is_some_and(|rest| rest.ends_with('.'))
 }
 
-/// For which mesh, and under which epoch, the records of a name were written.
+/// The ownership record: the mesh and the epoch that wrote the records of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// The first eight bytes of the mesh's identity.
@@ -92,7 +92,6 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// That of a holder.
     #[must_use]
     pub fn new(mesh: ClusterId, epoch: Epoch) -> Self {
         Self { mesh: first_eight(&mesh.0), epoch }
@@ -114,19 +113,19 @@ impl fmt::Display for Mark {
     }
 }
 
-/// What is at a name.
+/// The records of one name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records {
     /// Its addresses, of both families.
     pub addresses: BTreeSet<IpAddr>,
-    /// For how long resolvers may keep them, in seconds; the longest, if they differ.
+    /// The longest TTL of the addresses.
     pub ttl_s: u32,
-    /// The texts at its mark.
+    /// The TXT records at [`MARK_LABEL`].
     pub marks: BTreeSet<String>,
 }
 
 impl Records {
-    /// The ticket of the [tiebreaker](crate::lease::tiebreaker), which stands beside the mark.
+    /// The ticket of the [tiebreaker](crate::lease::tiebreaker), a TXT record next to the ownership record.
     #[must_use]
     pub fn ticket(&self) -> Option<String> {
         self.marks.iter().find(|text| text.starts_with(TICKET_PREFIX)).cloned()
@@ -152,34 +151,33 @@ pub struct Writer {
 /// What to do about the records that were read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// They say what they should.
+    /// They are correct.
     Rest,
     /// Replace them by these, if they are still as they were read.
     Write(Records),
-    /// Leave them alone, and say so.
+    /// Leave them unchanged, and report why.
     Stop(Obstacle),
 }
 
-/// Why records are left alone.
+/// Why the records are not written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// A later holder was quicker.
-    #[error("a later holder (epoch {0}) has written the records already")]
+    #[error("a newer holder (epoch {0}) has already written the records")]
     Later(Epoch),
-    /// They belong to another mesh.
     #[error(
         "the name belongs to another mesh: its TXT record at {MARK_LABEL} says {0:?}; delete that record if the other mesh is gone"
     )]
     OtherMesh(String),
     /// Another program or a person made them.
     #[error(
-        "the name has the address {0}, which is none of your servers, and stead does not overwrite that: let it point to one of your \
-         servers, and stead takes it over"
+        "the name points to {0}, which is not one of your servers, so stead does not overwrite it: point \
+         it to one of your servers, and stead takes it over"
     )]
     Stranger(IpAddr),
     /// They were corrected several times.
     #[error(
-        "another program keeps changing the name to {0}: end that program, or take the endpoint out of the site"
+        "another program keeps changing the name to {0}: stop that program, or remove the endpoint from \
+         the site"
     )]
     Contested(String),
 }
@@ -193,13 +191,13 @@ impl Writer {
         Self { mark, wanted: Records { addresses, ttl_s, marks }, written: false, repairs: 0 }
     }
 
-    /// What the records should be.
     #[must_use]
     pub const fn wanted(&self) -> &Records {
         &self.wanted
     }
 
-    /// What to do about `found`, after the lease was held for so long; `servers` are the addresses of all nodes.
+    /// Decides what to do about `found`. `held` is how long the lease has been held; `servers` are the
+    /// addresses of all nodes.
     pub fn next(&mut self, found: &Records, held: Span, servers: &BTreeSet<IpAddr>) -> Step {
         let wanted = self.wanted.with_ticket(found.ticket());
         if *found == wanted {
@@ -257,7 +255,7 @@ mod tests {
         [1, 2, 3].map(address).into()
     }
 
-    /// As a holder under `epoch` at `last` left them.
+    /// The records that a holder at `address(last)` wrote under `epoch`.
     fn left(mesh: ClusterId, epoch: Epoch, last: u8) -> Records {
         Writer::new(mesh, epoch, BTreeSet::from([address(last)]), 60).wanted().clone()
     }
@@ -298,7 +296,7 @@ mod tests {
         assert_eq!(writer.next(&found, NO_TIME, &servers()), Step::Stop(Obstacle::Later(epoch(9, 2))));
         assert!(
             matches!(writer.next(&found, SURE_AFTER, &servers()), Step::Write(_)),
-            "of a log that was lost"
+            "the higher epoch is from a lost log"
         );
     }
 
@@ -336,7 +334,7 @@ mod tests {
         assert_eq!(stand_in("www.Example.org"), stand_in("WWW.example.org"));
         assert_ne!(stand_in("www.example.org"), stand_in("example.org"));
         let IpAddr::V6(address) = stand_in("www.example.org") else { panic!("an IPv6 address") };
-        assert_eq!(address.segments()[..4], [0x100, 0, 0, 0], "the prefix to be discarded");
+        assert_eq!(address.segments()[..4], [0x100, 0, 0, 0], "the discard prefix");
     }
 
     #[test]

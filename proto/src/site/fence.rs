@@ -1,11 +1,11 @@
-//! The fence: what the mesh may have done to a server that it has cut off, through a provider's API or by a command of the operator's.
+//! Fencing: stopping an isolated server through a provider's API or a command that the operator supplies.
 //!
-//! An isolated node is refused by all others, but its host still runs: it may answer for the endpoint's address, or flood
-//! whom it likes. Only whoever runs the machine below it can stop that. The policy is the operator's *warrant* for it, signed like
-//! all of the site: which command, how many nodes, until when.
+//! All nodes refuse an isolated node, but its host still runs: it may answer for the endpoint's address or
+//! send floods. Only its provider can stop that. The fence policy, signed as part of the site, authorises
+//! this: which command, for how many nodes, and until when.
 //!
-//! **Invariant.** Only what is isolated is fenced; each attempt has an epoch of its own, the log index of its order; one
-//! node at a time carries it out, chosen by rank and not by the leader.
+//! **Invariant.** Only isolated nodes are fenced. Each attempt has its own epoch, the log index of its entry.
+//! One node at a time carries it out, chosen by rank and not by the leader.
 
 use crate::codec::versions::is_default;
 use crate::id::{Name, NodeId};
@@ -15,28 +15,28 @@ use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
-/// How many nodes try before it is left to an operator.
+/// Attempts before fencing is left to an operator.
 pub const ATTEMPTS_MAX: u32 = 5;
-/// How long an attempt has before another node tries.
+/// The timeout of an attempt, after which another node tries.
 pub const ATTEMPT_MS: u64 = 90_000;
 
 /// Each step has a thread of its own.
 const STEPS_MAX: usize = 8;
 
-/// An operator's warrant.
+/// The operator's authorisation to fence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FencePolicy {
-    /// The command: `COMMAND… isolate NODE ADDRESS EPOCH`. It has to be idempotent, and whoever it talks to to refuse an
-    /// epoch lower than one that it has seen for that node. Empty if there are only steps.
+    /// Run as `COMMAND… isolate NODE ADDRESS EPOCH`. It must be idempotent, and the service that it calls
+    /// must refuse an epoch lower than one it has seen for that node. Empty if there are only steps.
     pub command: Vec<String>,
-    /// How many nodes may be fenced under it.
+    /// How many nodes may be fenced under this policy.
     pub nodes_max: u8,
-    /// Until when it holds, in milliseconds since 1970, by the clocks of most of the nodes.
+    /// When the policy expires, by the clocks of a majority.
     pub until_unix_ms: u64,
-    /// What is requested from providers and DNS services.
+    /// Requests to providers and DNS services.
     #[serde(default, skip_serializing_if = "is_default")]
     pub steps: Vec<FenceStep>,
-    /// The voters that carry it out, because they have the tokens; all of them if it is empty.
+    /// The voters that have the tokens and may fence; all voters if empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub by: Vec<Name>,
 }
@@ -44,7 +44,7 @@ pub struct FencePolicy {
 /// One action in one account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FenceStep {
-    /// What is done to the isolated server, if the account has it.
+    /// Applied if the isolated server is in this account.
     pub action: FenceAction,
     /// The name of the provider or DNS service: `hetzner`.
     pub service: String,
@@ -56,7 +56,7 @@ pub struct FenceStep {
     pub region: Option<String>,
 }
 
-/// What a provider or a DNS service does to an isolated server.
+/// An action of a provider or a DNS service on an isolated server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FenceAction {
     /// Cuts its power, without asking its operating system.
@@ -80,7 +80,7 @@ impl FenceAction {
 }
 
 impl FencePolicy {
-    /// What is wrong with it.
+    /// Returns all validation errors.
     #[must_use]
     pub fn check(&self) -> Vec<Complaint> {
         let mut complaints = Vec::new();
@@ -115,45 +115,43 @@ impl FencePolicy {
     }
 }
 
-/// How far the fencing of one node is.
+/// The progress of fencing one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fencing {
-    /// Which attempt this is, from 1 on.
+    /// Counted from 1.
     pub attempt: u32,
-    /// The log index of its order: higher than that of every attempt before.
+    /// The log index of this attempt, higher than that of every earlier one.
     pub epoch: u64,
-    /// Who carries it out.
+    /// The node that carries it out.
     pub by: NodeId,
-    /// When it was ordered, by the middle one of the clocks of those who signed for it, in milliseconds since 1970.
+    /// The start of the attempt, by the median clock of the nodes that signed for it.
     pub since_unix_ms: u64,
-    /// What came of it, as its node signed; nothing while it runs.
+    /// The result that `by` signed; `None` while the attempt runs.
     pub outcome: Option<Fenced>,
 }
 
-/// What came of one attempt.
+/// The result of one attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fenced {
-    /// Whom it was about.
+    /// The fenced node.
     pub node: NodeId,
-    /// Its epoch.
     pub epoch: u64,
-    /// Why it failed; nothing if the command ended well.
+    /// The error; `None` on success.
     pub failed: Option<String>,
 }
 
 /// One attempt to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceOrder {
-    /// Whom it is about.
+    /// The node to fence.
     pub node: NodeId,
-    /// The epoch of the attempt.
     pub epoch: u64,
     /// The command and all its arguments; empty if there is none.
     pub command: Vec<String>,
-    /// What is requested from providers and DNS services.
+    /// Requests to providers and DNS services.
     pub steps: Vec<FenceStep>,
     /// The name of the node.
     pub name: Name,
-    /// The addresses by which providers find it, and no other server.
+    /// Addresses that identify only this server at its provider.
     pub addresses: BTreeSet<IpAddr>,
 }

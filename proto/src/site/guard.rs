@@ -1,10 +1,11 @@
-//! The guard policy: how many connections a server may open to strangers, and for how long on trust.
+//! The policy of the SYN limit (`[guard]`): how many outbound connections a server may open.
 //!
-//! A living agent holds a *licence* in its kernel and renews it. While it lives, connections open freely (up to
-//! a ceiling); when it is withdrawn or runs out, only the default limit and the allow-list remain.
+//! A running agent renews a dead-man timer (`licence`) in the kernel. While the timer runs, connections open
+//! freely, up to a ceiling. When it is withdrawn or expires, only the default limit and the allow-list
+//! remain.
 //!
-//! **Invariant.** A policy that [`GuardPolicy::check`] has nothing against always leaves a limit in the
-//! kernel: no rate is zero or without bound, except the licensed ceiling where it says so.
+//! **Invariant.** A policy that passes [`GuardPolicy::check`] always leaves a limit in the kernel: no rate is
+//! zero or unlimited, except for a ceiling that is turned off.
 //!
 //! Deliberately absent: when to throttle or quarantine (the detectors decide) and how the kernel does it.
 
@@ -15,59 +16,55 @@ use serde::{Deserialize, Serialize};
 
 /// Entries of one allow-list.
 pub const ALLOWED_MAX: usize = 64;
-/// Destinations that stay within reach of a quarantined host.
+/// Destinations that a quarantined host may still reach.
 pub const FRIENDS_MAX: usize = 128;
 /// The highest rate that an entry or a ceiling may name, in SYNs a second.
 pub const RATE_MAX: u32 = 100_000;
-/// The shortest licence, in milliseconds: below it one slow renewal throttles a healthy node.
+/// The shortest dead-man timer: below it, one slow renewal would throttle a healthy node.
 pub const LICENCE_MS_MIN: u32 = 1_000;
-/// The longest licence, in milliseconds: for so long a dead agent's host stays open.
+/// The longest dead-man timer: a host stays unthrottled for this long after its agent dies.
 pub const LICENCE_MS_MAX: u32 = 30_000;
 
-/// Addresses with the same leading bits.
+/// An IP network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Prefix {
-    /// Its first address; the bits behind `bits` are zero.
+    /// The network address; the host bits are zero.
     pub address: IpAddr,
-    /// How many leading bits count: 1 to 32 or 128.
+    /// The prefix length: 1 to 32 or 128.
     pub bits: u8,
 }
 
-/// A number of SYNs a second, and how many of them at once.
+/// A token-bucket rate of SYNs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
-    /// SYNs a second.
     pub per_second: u32,
-    /// SYNs at once.
     pub burst: u32,
 }
 
-/// Destinations that may be reached at their own rate without a licence.
+/// An allow-list entry: destinations with their own rate, even while throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allowed {
-    /// Where to.
     pub to: Prefix,
-    /// Which port; each if none.
+    /// `None` matches every port.
     pub port: Option<u16>,
-    /// How often.
     pub rate: Rate,
 }
 
-/// What a server may send.
+/// The limits on a server's outbound SYNs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuardPolicy {
-    /// What passes without a licence, to anywhere.
+    /// The rate while throttled, to any destination.
     pub limit: Rate,
-    /// What passes with one, to anywhere but what is allowed: a flood faster than that is cut before anybody has
-    /// noticed it. `None` is without bound.
+    /// The rate while the dead-man timer runs, to destinations outside the allow-list. It caps a flood before
+    /// it is detected. `None` is unlimited.
     pub ceiling: Option<Rate>,
-    /// What passes without one, besides `limit`.
+    /// Allowed while throttled, in addition to `limit`.
     pub allowed: Vec<Allowed>,
-    /// How long a licence lasts without renewal, in milliseconds.
+    /// The duration of the dead-man timer.
     pub licence_ms: u32,
-    /// How often it is renewed, in milliseconds.
+    /// How often the agent renews the timer.
     pub renew_every_ms: u32,
-    /// What a quarantined host may still reach: mesh peers, DNS servers, the operator.
+    /// Destinations that a quarantined host may still reach: mesh peers, DNS servers, the operator.
     pub friends: Vec<Prefix>,
 }
 
@@ -85,7 +82,7 @@ impl Default for GuardPolicy {
 }
 
 impl GuardPolicy {
-    /// Everything that is wrong with it, at once; empty if it can be enforced.
+    /// Returns all validation errors.
     #[must_use]
     pub fn check(&self) -> Vec<Complaint> {
         let mut complaints = Vec::new();
@@ -139,7 +136,7 @@ impl Rate {
 }
 
 impl Prefix {
-    /// One address alone.
+    /// The prefix of a single address.
     #[must_use]
     pub const fn host(address: IpAddr) -> Self {
         Self { address, bits: if address.is_ipv4() { 32 } else { 128 } }

@@ -1,5 +1,5 @@
-//! Is a service healthy, should it be restarted, and may its endpoint be given away? Pure: probe results in,
-//! verdicts and restarts out.
+//! Service health: whether a service is healthy, when to restart it, and when to hand its endpoint over.
+//! Pure: health check results go in, states and restarts come out.
 //!
 //! | state | on | becomes | and |
 //! |---|---|---|---|
@@ -12,14 +12,15 @@
 //! | ailing, down | a failure, restart due | the same | restart |
 //! | down | `rise` successes in a row | healthy | |
 //!
-//! A failure weighs 1, a refused connection 2: a closed port is definitive, silence may be a pause. A success
-//! sets the weight back to nothing. A restart is due when the last one is one back-off away; the back-off
-//! doubles from restart to restart and starts over once the service was healthy for
-//! [`crate::limits::STABLE_AFTER`].
+//! *Ailing* means that a restart is in progress, and the *patience* is how long the endpoint waits for it.
 //!
-//! **Invariant.** Fewer than `rise` successes never make a service healthy, failures lighter than `fall` never
-//! make it unhealthy, and no two restarts are closer than their back-off. Only a restart that was just begun
-//! buys patience, so a service that keeps dying is not waited for again and again.
+//! A failure weighs 1, a refused connection 2: a closed port is definitive, but a timeout may be a pause. A
+//! success resets the weight. A restart is due one back-off after the last one. The back-off doubles with
+//! each restart, and is reset once the service was healthy for [`crate::limits::STABLE_AFTER`].
+//!
+//! **Invariant.** Fewer than `rise` successes never make a service healthy, failures that weigh less than
+//! `fall` never make it unhealthy, and no two restarts are closer than their back-off. The endpoint waits
+//! only for a restart that has just begun, so a service in a crash loop cannot keep delaying the takeover.
 
 use crate::limits::{STABLE_AFTER, TEXT_BYTES_MAX};
 use crate::service::Service;
@@ -28,66 +29,61 @@ use alloc::string::String;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// What one probe found.
+/// The result of one health check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Probed {
-    /// It works.
     Ok,
-    /// Nobody listens: definitive.
+    /// Nothing is listening: a definitive failure.
     Refused,
-    /// No answer in time.
     Timeout,
-    /// It answered, wrongly; this is what it said.
+    /// A wrong answer, with its description.
     Bad(String),
 }
 
 /// Why a service is not healthy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Reason {
-    /// Nobody listens where it should.
-    #[error("nobody listens there: the application is not running")]
+    #[error("nothing is listening: the application is not running")]
     Refused,
-    /// No answer in time.
     #[error("no answer in time: the application hangs or is overloaded")]
     Timeout,
-    /// It answered, wrongly. At most [`TEXT_BYTES_MAX`] bytes.
+    /// A wrong answer. At most [`TEXT_BYTES_MAX`] bytes.
     #[error("{0}")]
     Bad(String),
 }
 
-/// What is to be thought of a service now. Times are of this node's clock and stay here.
+/// The current health of a service. The instants are local and never leave this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Too little was seen of it.
+    /// Too few health checks so far.
     Unknown,
-    /// It works.
     Healthy,
-    /// It failed and is being restarted; the endpoint waits until then.
+    /// It failed and is being restarted. The endpoint waits.
     Ailing {
         /// When it failed.
         since: Instant,
-        /// When the patience ends and it counts as down.
+        /// When the wait ends and it counts as down.
         until: Instant,
-        /// What the last probe said that failed.
+        /// From the last failed health check.
         reason: Reason,
     },
-    /// It does not work, and its endpoint may be given away.
+    /// It is failing, and its endpoint may be handed over.
     Down {
         /// When it failed.
         since: Instant,
-        /// What the last probe said that failed.
+        /// From the last failed health check.
         reason: Reason,
     },
 }
 
-/// What to do after a probe.
+/// The action after a health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Advice {
-    /// Go on probing.
+    /// Keep checking.
     Watch,
     /// Restart the service now.
     Restart {
-        /// The how-manieth since it was last stable, from 1.
+        /// The number of this restart since the service was last stable, from 1.
         attempt: u32,
     },
 }
@@ -129,7 +125,7 @@ struct Restarts {
 }
 
 impl Health {
-    /// A service of which nothing is known yet.
+    /// Starts in the state unknown.
     #[must_use]
     pub fn new(service: &Service) -> Self {
         let restart = service.restart.as_ref().map(|restart| RestartRules {
@@ -141,7 +137,7 @@ impl Health {
         Self { rules, state: State::Unknown { successes: 0, weight: 0 }, restarts: Restarts::default() }
     }
 
-    /// Takes in the result of a probe that ended `now`.
+    /// Records the result of a health check that ended at `now`.
     pub fn observe(&mut self, probed: Probed, now: Instant) -> Advice {
         match Failure::of(probed) {
             None => {
@@ -152,7 +148,6 @@ impl Health {
         }
     }
 
-    /// What is to be thought of it `now`.
     #[must_use]
     pub fn verdict(&self, now: Instant) -> Verdict {
         match &self.state {
@@ -167,7 +162,7 @@ impl Health {
         }
     }
 
-    /// When the verdict changes without another probe: the end of the patience.
+    /// When the state changes without another health check: the end of the wait for a restart.
     #[must_use]
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
         match self.verdict(now) {
@@ -263,7 +258,7 @@ impl Verdict {
         matches!(self, Self::Healthy)
     }
 
-    /// The word for logs, metrics and tables.
+    /// The label for logs, metrics and tables.
     #[must_use]
     pub const fn word(&self) -> &'static str {
         match self {

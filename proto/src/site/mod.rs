@@ -1,7 +1,7 @@
-//! The site: what runs, where visitors find it, and how far the mesh may go on its own.
+//! The site: its services, its endpoints, and the policies for what the mesh may do without an operator.
 //!
-//! These are *checked* types: a [`Site`] that came out of [`Site::check`] without complaint can be served.
-//! Reading files, lines and units is the command line's work.
+//! A [`Site`] that passes [`Site::check`] can be served. Parsing files, with their lines and units, is done
+//! by the CLI.
 
 pub mod bans;
 pub mod dns;
@@ -33,21 +33,19 @@ use serde::{Deserialize, Serialize};
 /// The replicated specification of one site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Site {
-    /// What must run on the nodes.
     pub services: BTreeMap<Name, Service>,
-    /// Where visitors find it.
     pub endpoints: BTreeMap<Name, EndpointSpec>,
-    /// What may happen to the membership without an operator.
+    /// The membership policy.
     pub charter: Charter,
-    /// How many connections its servers may open to strangers.
+    /// The SYN limit for outbound connections.
     pub guard: GuardPolicy,
-    /// What the nodes look at in one another.
+    /// The external checks that nodes run on each other.
     pub watch: Watch,
-    /// What may be done to a server that was cut off.
+    /// How an isolated server may be fenced.
     pub fence: Option<FencePolicy>,
-    /// Who is told of incidents.
+    /// The recipients of notifications.
     pub notify: BTreeMap<Name, Means>,
-    /// What a next release may add.
+    /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub next: String,
@@ -59,22 +57,21 @@ pub const TLS_PORTS: [u16; 2] = [443, 8443];
 /// One public address of the site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndpointSpec {
-    /// The public address; [`dns::stand_in`] for an endpoint that is found by name alone.
+    /// The public address; [`dns::stand_in`] for a DNS endpoint.
     pub address: IpAddr,
     /// The ports that visitors use; the holding page answers on them. Port 443 cannot be answered
     /// without the site's certificate and stays closed instead.
     pub ports: Vec<u16>,
-    /// The name under which visitors know it; the nodes look whether the certificate on its [`TLS_PORTS`] is good for it.
+    /// The public host name. The nodes check that the certificate on the [`TLS_PORTS`] is valid for it.
     pub host: Option<String>,
     /// The services that have to be healthy on its holder.
     pub services: BTreeSet<Name>,
-    /// How it is moved.
     pub driver: Driver,
-    /// How long a holder may serve without renewing, in milliseconds.
+    /// How long a holder may serve without renewing.
     pub lease_ms: u32,
-    /// Nodes that shall come first when somebody has to be chosen; never a reason to move.
+    /// Nodes that come first when a holder has to be chosen. A preference never causes a move.
     pub prefer: Vec<Name>,
-    /// What visitors read when nothing healthy is left.
+    /// The page that visitors get when no node is healthy.
     pub holding: HoldingText,
 }
 
@@ -83,10 +80,10 @@ pub struct EndpointSpec {
 pub enum Driver {
     /// An address on the uplink, announced by ARP or neighbour advertisement.
     Vip,
-    /// A command of the operator's: `COMMAND… claim|release ENDPOINT ADDRESS EPOCH`.
+    /// A command that the operator supplies: `COMMAND… claim|release ENDPOINT ADDRESS EPOCH`.
     ///
-    /// The next holder's `claim` does not wait for a `release`. The command has to be idempotent, and its
-    /// provider to refuse an epoch (`PLAN.RANK`, two numbers) lower than one that it has seen.
+    /// The next holder's `claim` does not wait for a `release`. The command must be idempotent, and its
+    /// provider must refuse an epoch (`PLAN.RANK`, two numbers) lower than one that it has seen.
     Exec(Vec<String>),
     /// The records of its [`EndpointSpec::host`] at a DNS service; visitors come to the holder's own address.
     Dns(Dns),
@@ -95,7 +92,7 @@ pub enum Driver {
 }
 
 impl Driver {
-    /// Whether the holder of an endpoint keeps it when the site changes to this driver.
+    /// Whether the holder keeps the endpoint when its driver changes to `next`.
     #[must_use]
     pub fn goes_on_as(&self, next: &Self) -> bool {
         match (self, next) {
@@ -105,14 +102,12 @@ impl Driver {
     }
 }
 
-/// The words on the holding page.
+/// The content of the holding page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldingText {
-    /// Its heading.
     pub title: String,
-    /// One calm sentence or two.
     pub message: String,
-    /// What `Retry-After` says, in seconds.
+    /// The value of the `Retry-After` header.
     pub retry_after_s: u32,
 }
 
@@ -127,18 +122,18 @@ impl Default for HoldingText {
     }
 }
 
-/// What changes of membership may happen while no operator is there. Operator-signed, like all of the site.
+/// The membership policy: the changes that may happen without an operator. Signed as part of the site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Charter {
-    /// After how long a voter that nobody reaches stops counting, in milliseconds; 0 = never.
+    /// How long a voter may be unreachable before it loses its vote; 0 = for ever.
     pub demote_after_ms: u32,
-    /// After how long back and caught up it counts again, in milliseconds.
+    /// How long it must be reachable and caught up to get its vote back.
     pub promote_after_ms: u32,
-    /// Below how many voters nothing is demoted.
+    /// Automatic changes never leave fewer voters than this.
     pub voters_min: u8,
     /// Whether, of exactly two voters, the holder may go on alone when the other one is lost.
     pub pair: bool,
-    /// Whether the nodes may demote and isolate one of theirs without an operator.
+    /// Whether the mesh may demote and isolate a node without an operator.
     pub isolate: bool,
     /// The endpoint whose DNS record is the third vote of exactly two voters. It replaces `pair`.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -158,17 +153,18 @@ impl Default for Charter {
     }
 }
 
-/// Something in a site that cannot be served.
+/// A validation error in a site. A mesh of version 1 stores the texts, so those that it can produce never
+/// change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Complaint {
-    /// Where: `endpoint.www.lease`.
+    /// The key, such as `endpoint.www.lease`.
     pub key: String,
     /// What is wrong and what to write instead.
     pub text: String,
 }
 
 impl Site {
-    /// Everything that is wrong with it, at once; empty if it can be served.
+    /// Returns all validation errors.
     #[must_use]
     pub fn check(&self) -> Vec<Complaint> {
         let mut complaints = Vec::new();
@@ -212,7 +208,7 @@ impl Site {
         self.endpoints.get(self.charter.tiebreaker.as_ref()?)?.domain()
     }
 
-    /// The files with tokens that every server needs that may serve the site.
+    /// The token files that must be on every server that may serve the site.
     #[must_use]
     pub fn token_files(&self) -> BTreeSet<&str> {
         self.endpoints.values().flat_map(EndpointSpec::token_files).collect()
@@ -264,7 +260,8 @@ impl Site {
         }
     }
 
-    /// Endpoints that are found by name are held at the servers' own addresses, where the kernel tells them apart by port alone.
+    /// DNS endpoints are served at the servers' own addresses, so the kernel can distinguish them only by
+    /// port.
     fn check_ports(&self, say: &mut impl FnMut(String, String)) {
         let mut owners: BTreeMap<u16, &Name> = BTreeMap::new();
         let named = self.endpoints.iter().filter(|(_, endpoint)| endpoint.arrives_at_servers());
@@ -276,7 +273,8 @@ impl Site {
                 say(
                     key(),
                     format!(
-                        "port {port} is your way into the servers, and would be closed on all but one; leave it out"
+                        "port {port} is the servers' SSH port, and would be closed on all but one; leave \
+                         it out"
                     ),
                 );
             }
@@ -294,7 +292,7 @@ impl Site {
 }
 
 impl EndpointSpec {
-    /// The files with the tokens that move it.
+    /// The token files that are needed to move it.
     pub fn token_files(&self) -> impl Iterator<Item = &str> {
         let provider = if let Driver::FloatingIp(floating) = &self.driver {
             Some(floating.token_file.as_str())
@@ -315,7 +313,7 @@ impl EndpointSpec {
         dns.zip(self.host.as_deref())
     }
 
-    /// Whether visitors arrive at the own addresses of the server that holds it, where its ports tell it from others.
+    /// Whether visitors connect to the holder's own addresses, where only the ports identify the endpoint.
     #[must_use]
     pub fn arrives_at_servers(&self) -> bool {
         match &self.driver {
@@ -379,7 +377,7 @@ impl EndpointSpec {
         if matches!(self.driver, Driver::Dns(_)) && self.address != dns::stand_in(host) {
             say(
                 "address",
-                "leave it out: visitors come to the address of the server that holds the endpoint".into(),
+                "leave it out: visitors connect to the address of the server that holds the endpoint".into(),
             );
         }
         if !is_host(&dns.zone) || !dns::is_within(host, &dns.zone) {
@@ -411,20 +409,20 @@ fn check_token_file(of: &str, path: &str, say: &mut impl FnMut(&str, String)) {
     if !path.starts_with('/') || path.len() > TEXT_BYTES_MAX {
         say(
             &format!("{of}.token_file"),
-            format!("write the whole path of the file on the servers, such as \"/etc/stead/{of}.token\""),
+            format!("write the absolute path of the file on the servers, such as \"/etc/stead/{of}.token\""),
         );
     }
 }
 
-/// Between the slashes of an address on the web.
+/// Whether `text` is valid between two slashes of a URL.
 fn is_part(text: &str) -> bool {
     text.is_empty() || is_host(text)
 }
 
-/// What the nodes look at. Operator-signed, like all of the site.
+/// The settings of the external checks. Signed as part of the site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {
-    /// Where the servers' SSH listens; 0 = nobody looks.
+    /// The servers' SSH port; 0 turns the SSH check off.
     pub ssh_port: u16,
 }
 
@@ -492,7 +490,7 @@ mod tests {
         assert_eq!(keys_of([www(), named("api.example.org", &[443])]), ["endpoint.b.ports"]);
         assert_eq!(keys_of([www(), named("WWW.example.org", &[8443])]), ["endpoint.b.host"]);
         assert_eq!(keys_of([www(), endpoint("192.0.2.1")]), [""; 0], "another address has its own ports");
-        assert_eq!(keys_of([www(), named("api.example.org", &[22])]), ["endpoint.b.ports"], "the way in");
+        assert_eq!(keys_of([www(), named("api.example.org", &[22])]), ["endpoint.b.ports"], "the SSH port");
     }
 
     #[test]

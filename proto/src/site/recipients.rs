@@ -9,27 +9,23 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A way to somebody.
+/// A notification channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Means {
     /// An HTTP request (POST).
     Webhook {
-        /// Where to; whoever knows it may write there.
+        /// Secret, because the URL alone allows posting.
         url: Secret,
-        /// In which form.
         style: Style,
     },
     /// A message by SMTP (RFC 5321).
     Mail {
-        /// The server that takes it, `host:port`.
+        /// The mail server, `host:port`.
         server: String,
-        /// How the connection is protected.
         security: Security,
-        /// Who signs in there, and the password.
+        /// The user name and the password.
         login: Option<(String, Secret)>,
-        /// From whom.
         from: String,
-        /// To whom.
         to: Vec<String>,
     },
 }
@@ -37,33 +33,32 @@ pub enum Means {
 /// How a connection to a mail server is protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Security {
-    /// From the first byte (RFC 8314, port 465).
+    /// Implicit TLS (RFC 8314, port 465).
     Tls,
-    /// Asked for before anything is said, or nothing is said (RFC 3207, port 587).
+    /// Mandatory STARTTLS (RFC 3207, port 587).
     StartTls,
-    /// Not at all: for a server on the same machine.
+    /// No encryption: for a server on the same machine.
     None,
 }
 
-/// The form of a webhook's request.
+/// The format of a webhook request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Style {
     /// stead's own JSON.
     Json,
     /// ntfy: the text, with title and priority as headers.
     Ntfy,
-    /// Slack and what speaks like it.
+    /// Slack and compatible services.
     Slack,
-    /// Discord.
     Discord,
     /// Telegram's `sendMessage`, to this chat.
     Telegram(String),
 }
 
-/// A text that not everybody should read.
+/// A password or a secret URL.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Secret {
-    /// In the site itself: every operator reads it, viewers as well.
+    /// Stored in the site, where every operator can read it, including viewers.
     Here(String),
     /// In this file on each node.
     File(String),
@@ -78,7 +73,7 @@ impl core::fmt::Debug for Secret {
     }
 }
 
-/// What is wrong with the recipients of a site.
+/// Returns all validation errors of the recipients.
 pub(crate) fn check(recipients: &BTreeMap<Name, Means>) -> Vec<Complaint> {
     let mut complaints = Vec::new();
     if recipients.len() > NOTIFY_MAX {

@@ -1,10 +1,9 @@
-//! What must run on the nodes, how it is probed, and how it is brought back.
+//! Services: the applications that must run on the nodes, with their health checks and restarts.
 //!
-//! These are the values that the site carries and the agents act on. Reading them from a file, with its
-//! defaults and file names, is done elsewhere; here is what makes them acceptable.
+//! This module defines and validates the values. Reading them from a file is done by the CLI.
 //!
-//! **Invariant.** [`Service::validate`] finds nothing in a service that an agent acts on: no value can make
-//! a probe unbounded, split an HTTP request, or be taken for an option by `systemctl`.
+//! **Invariant.** An agent acts only on services that pass [`Service::validate`], so no value can make a
+//! health check unbounded, split an HTTP request, or be taken for an option by `systemctl`.
 
 use crate::codec::versions::is_default;
 use crate::id::Name;
@@ -21,15 +20,15 @@ use serde::{Deserialize, Serialize};
 
 /// How often http and tcp checks run: a dead application is noticed within this time.
 pub const EVERY_MS: u32 = 100;
-/// How often an application that is well is asked, if its checks run more often: in between it is enough that it listens, which
-/// the kernel says. Each question is a line in its log.
+/// How often a healthy application gets a real request, since each adds a line to its log. Checks in between
+/// only ask the kernel whether it is listening.
 pub const ASK_EVERY: Span = Span::from_ms(2_000);
 /// How long http and tcp checks wait for an answer.
 ///
-/// An application that accepts no more visitors is noticed after at most `2 · every + fall · timeout` = 200 + 2 · 400 ms, since the
-/// probe after a late one starts at once; one that accepts them and does not answer, [`ASK_EVERY`] later. A false alarm takes two probes in a row, on two fresh connections,
-/// that both get no answer in 400 ms: a pause of garbage collection or a full run queue shorter than 800 ms
-/// is no failure.
+/// An application that stops accepting connections is detected after at most `2 · every + fall · timeout` =
+/// 200 + 2 · 400 ms, because the check after a late one starts at once. One that accepts but does not answer
+/// is detected [`ASK_EVERY`] later. A false alarm needs two checks in a row, on new connections, without an
+/// answer in 400 ms. So a garbage collection pause or a full run queue is tolerated for up to 800 ms.
 pub const TIMEOUT_MS: u32 = 400;
 /// How often exec checks run: each one costs a process.
 pub const EXEC_EVERY_MS: u32 = 1_000;
@@ -39,39 +38,37 @@ pub const EXEC_TIMEOUT_MS: u32 = 2_000;
 pub const RISE: u8 = 2;
 /// Failures in a row that make a service unhealthy; a refused connection counts twice.
 pub const FALL: u8 = 2;
-/// How long the endpoint waits for a restart to help before it is given away.
+/// How long the holder waits for a restart before it hands the endpoint over.
 pub const PATIENCE_MS: u32 = 150;
 /// The first time between two restarts.
 pub const BACKOFF_FIRST_MS: u32 = 1_000;
 /// The longest time between two restarts.
 pub const BACKOFF_LAST_MS: u32 = 300_000;
 
-/// Something that must run on a node for the site to be served from it.
+/// An application that must run on a node for it to serve the site.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
-    /// What the operator calls it.
     pub name: Name,
-    /// How it is probed.
     pub check: Check,
-    /// Time from the start of one probe to the start of the next, in milliseconds.
+    /// The time from the start of one health check to the start of the next.
     pub every_ms: u32,
-    /// How long one probe may take altogether, in milliseconds.
+    /// The total timeout of one health check.
     pub timeout_ms: u32,
     /// Successes in a row that make it healthy.
     pub rise: u8,
     /// Failures in a row that make it unhealthy; a refused connection counts twice.
     pub fall: u8,
-    /// How it is brought back, if the agent is to do that.
+    /// `None` if the agent must not restart it.
     pub restart: Option<Restart>,
 }
 
-/// One way to find out whether a service works: each node asks itself. An application is looked for where a client of `localhost`
-/// looks, and then wherever else it listens on that port, as long as visitors or a proxy get to it there.
+/// A health check, which each node runs locally. It tries the addresses of `localhost` first, then any other
+/// address where the application listens on that port and visitors or a proxy can reach it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Check {
     /// `GET path`; the status decides.
     Http {
-        /// TCP port of this machine; without a meaning if there is a `socket`.
+        /// A local TCP port; ignored if `socket` is set.
         port: u16,
         /// Begins with `/`; may hold a query.
         path: String,
@@ -79,7 +76,7 @@ pub enum Check {
         host: Option<String>,
         /// The statuses that count as success.
         expect: StatusRange,
-        /// Whether it speaks TLS. Its certificate may be of anybody's making: it is the machine's own application.
+        /// Whether to use TLS. Any certificate is accepted, because the application is local.
         #[serde(default, skip_serializing_if = "is_default")]
         tls: bool,
         /// The path of the Unix socket that it listens on.
@@ -96,9 +93,8 @@ pub enum Check {
         /// The program's absolute path and its arguments.
         command: Vec<String>,
     },
-    /// A Unix socket is listened on.
+    /// A Unix socket is listening.
     Socket {
-        /// Its path.
         path: String,
     },
 }
@@ -106,18 +102,15 @@ pub enum Check {
 /// HTTP statuses `from` to `to`, both included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusRange {
-    /// The lowest.
     pub from: u16,
-    /// The highest.
     pub to: u16,
 }
 
-/// How a service is brought back, and how patiently.
+/// How and when a service is restarted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restart {
-    /// What is done.
     pub how: RestartHow,
-    /// How long the endpoint waits for it to help before it is given away, in milliseconds.
+    /// How long the holder waits for the restart before it hands the endpoint over.
     pub patience_ms: u32,
     /// Time between the first two restarts; it doubles from restart to restart.
     pub backoff_ms_min: u32,
@@ -125,7 +118,6 @@ pub struct Restart {
     pub backoff_ms_max: u32,
 }
 
-/// What brings a service back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartHow {
     /// `systemctl restart` of this unit. Prefer it: a unit outlives the agent.
@@ -134,7 +126,8 @@ pub enum RestartHow {
     Command(Vec<String>),
 }
 
-/// What is wrong with a value, in the words of the file that it came from.
+/// An invalid value in a service. Its text becomes part of a [`super::Complaint`], and the CLI parses "a
+/// number from … to …".
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {write}")]
 pub struct Problem {
@@ -145,7 +138,7 @@ pub struct Problem {
 }
 
 impl Default for StatusRange {
-    /// Every answer but an error.
+    /// Every status that is not an error.
     fn default() -> Self {
         Self { from: 200, to: 399 }
     }
@@ -183,7 +176,7 @@ impl Service {
         Self { name, check, every_ms, timeout_ms, rise: RISE, fall: FALL, restart: None }
     }
 
-    /// All that is wrong with it; nothing if an agent may act on it.
+    /// Returns all validation errors.
     #[must_use]
     pub fn validate(&self) -> Vec<Problem> {
         let mut problems = Problems::default();
@@ -296,7 +289,7 @@ impl Problems {
     }
 }
 
-/// Whether a text can stand for a host: in a header it ends no line, in a handshake it is short enough.
+/// Whether `text` is safe as a host name: it cannot end a header line, and it fits a TLS handshake.
 #[must_use]
 pub fn is_host(text: &str) -> bool {
     let byte = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_' | b':' | b'[' | b']');
