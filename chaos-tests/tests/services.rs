@@ -1,4 +1,4 @@
-//! Each DNS service with an interface of its own, against a stand-in that is held to the service's specification.
+//! Each DNS service and provider with its own API, against a mock that enforces the API's specification.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 #[path = "services/fences.rs"]
@@ -30,7 +30,7 @@ fn address(last: u8) -> IpAddr {
     Ipv4Addr::new(192, 0, 2, last).into()
 }
 
-/// What a holder at this address wants after it has found that.
+/// The records that a holder at `address(last)` writes after it has read `found`.
 fn wanted(rank: u32, last: u8, found: &Records) -> Records {
     let addresses = BTreeSet::from([address(last), format!("2001:db8::{last}").parse().unwrap()]);
     let mut writer = Writer::new(ClusterId([7; 32]), Epoch { plan: 41, rank }, addresses, 60);
@@ -40,7 +40,7 @@ fn wanted(rank: u32, last: u8, found: &Records) -> Records {
     }
 }
 
-/// The service of a stand-in, by a file with this token.
+/// The DNS settings for a mock, with a file that contains `token`.
 fn access<C: Company>(service: &str, provider: &Provider<C>, token: &str) -> (Dns, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("token");
@@ -60,7 +60,7 @@ fn access<C: Company>(service: &str, provider: &Provider<C>, token: &str) -> (Dn
     (dns, directory)
 }
 
-/// Takes the name from .1 to .2 and says what came of it; the stand-in has an A record already.
+/// Moves the name from .1 to .2 and checks the records. The mock must already have an A record.
 fn follows<C: Company>(name: &str, provider: &Provider<C>) -> Box<dyn Service> {
     let (dns, _directory) = access(name, provider, TOKEN);
     let mut service = open(&dns, HOST).unwrap();
@@ -75,7 +75,7 @@ fn follows<C: Company>(name: &str, provider: &Provider<C>) -> Box<dyn Service> {
     service
 }
 
-/// What every service has to say of a token that is not good, and of what is no answer.
+/// Checks the errors for invalid tokens and unusable responses.
 fn tells_what_is_wrong<C: Company>(name: &str, provider: &Provider<C>) {
     let (dns, _directory) = access(name, provider, "s3cret-and-old");
     let refused = open(&dns, HOST).unwrap().read().unwrap_err();
@@ -136,7 +136,7 @@ fn cloudflare_follows_and_refuses_who_is_late() {
     assert_eq!(late.replace(&found, &wanted(2, 1, &found)), Err(Failure::Changed));
     assert_eq!(provider.with(|zone| zone.at("A", HOST)), ["192.0.2.3"]);
     assert_eq!(provider.with(|zone| zone.at("TXT", &format!("{MARK_LABEL}.{HOST}")).len()), 1);
-    // The answer gets lost: it is done all the same, and seen at the next look.
+    // The response is lost, but the change is applied, and the next read shows it.
     let (found, next) = (new.read().unwrap(), wanted(4, 2, &new.read().unwrap()));
     provider.fail([Fault::Lost]);
     assert!(matches!(new.replace(&found, &next), Err(Failure::Passing(_))));
@@ -179,7 +179,8 @@ fn route53_follows_and_refuses_who_is_late() {
     assert_eq!(provider.violations(), Vec::<String>::new());
 }
 
-/// A service that changes one record with each call: whoever deletes the mark first may change the rest.
+/// For a service that changes one record per call: the writer that first deletes the ownership record may
+/// change the rest.
 fn follows_one_by_one<C: Company>(name: &str, provider: &Provider<C>, zone: fn(&mut C) -> &mut Numbered) {
     provider.with(|company| {
         let zone = zone(company);
@@ -199,7 +200,7 @@ fn follows_one_by_one<C: Company>(name: &str, provider: &Provider<C>, zone: fn(&
     assert_eq!(at("A", "www"), ["192.0.2.3"], "{name}");
     assert_eq!(at("TXT", &format!("{MARK_LABEL}.www")).len(), 1, "{name}");
     assert_eq!((at("A", "mail"), at("TXT", "www").len()), (vec!["192.0.2.77".into()], 1), "{name}");
-    // Whatever the service did of it before the answer got lost: the next look finds a way on from there.
+    // Whichever response is lost, the next attempt completes the change.
     for calls in 0..4 {
         let found = new.read().unwrap();
         let next = wanted(5 + calls, if found.addresses.contains(&address(1)) { 2 } else { 1 }, &found);
@@ -229,7 +230,7 @@ fn vultr_follows_and_refuses_who_is_late() {
 
 const FLOATING: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 10));
 
-/// The floating IP at a stand-in, for the server with the address that ends like this.
+/// The floating IP at a mock, for the server at `address(last)`.
 fn floating<C: Company>(
     service: &str,
     provider: &Provider<C>,
@@ -270,7 +271,7 @@ fn open_floating<C: Company>(
     )
 }
 
-/// Takes the address from .1 to .2, and says what is wrong with a server or an address that is not there. So many calls come before the one
+/// Moves the address from .1 to .2, then checks the error cases. `calls_before` API calls precede the one
 /// that moves it.
 fn is_led<C: Company>(
     service: &str,
@@ -290,7 +291,7 @@ fn is_led<C: Company>(
         stranger.to_string().contains("192.0.2.9") && stranger.to_string().contains("agent.toml"),
         "{stranger}"
     );
-    // What is in the way for a moment is tried again.
+    // Temporary errors are retried.
     for (status, text) in [(423, "locked"), (429, "rate_limit_exceeded"), (503, "unavailable")] {
         provider.fail([Fault::Says(status, C::error(status, "1", text).text())]);
         let failed = second.route_here().unwrap_err();

@@ -1,6 +1,7 @@
-//! Somebody on the same Ethernet who answers for a server that is down. Needs root.
+//! A host on the same Ethernet takes the address of a server that is down. Needs root.
 //!
-//! It waits for minutes, and stands here by itself so that it begins first, beside all the others.
+//! The test takes minutes. It has its own module, which sorts first, so that it runs in parallel with all the
+//! others.
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
 use chaos_tests::adversary::{break_in, usurper};
@@ -16,7 +17,7 @@ fn who_takes_the_address_of_a_server_that_is_down_has_it_cut_off_by_nobody() {
     night(3, |night| {
         let stage = night.stage();
         let _servers = break_in::Servers::start(stage).unwrap_or_else(|error| panic!("{error:#}"));
-        // One place at the switch is left for somebody who is no member.
+        // One switch port is left for a host outside the mesh.
         usurper::usurp(stage, Place::Node(3)).unwrap_or_else(|error| panic!("{error:#}"));
     });
 }

@@ -1,4 +1,4 @@
-//! Endpoints that are found by name, with real agents and a real name server.
+//! DNS endpoints, with real agents and a real name server.
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
 use std::io::ErrorKind;

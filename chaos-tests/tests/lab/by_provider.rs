@@ -1,4 +1,4 @@
-//! Endpoints whose address a provider routes to the holder, with real agents and a stand-in for the provider.
+//! Floating IP endpoints, with real agents and a mock provider.
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// A holder checks the route every 20 s.
 const PUT_RIGHT_WITHIN: Duration = Duration::from_secs(30);
 
-/// Waits until the name server returns exactly this address for the site's name; says how long that took.
+/// Waits until the name server returns exactly this address for the site's name. Returns the time taken.
 fn until_named(stage: &Stage, authorities: &Authorities, address: IpAddr) -> anyhow::Result<Duration> {
     let (begun, wanted) = (Instant::now(), BTreeSet::from([address]));
     loop {
@@ -97,7 +97,7 @@ fn play() -> anyhow::Result<()> {
     let others: Vec<usize> = (0..3).filter(|i| *i != holder).collect();
     mesh.stage.lose_host(holder)?;
     let next = mesh.until_routed(&others, PATIENCE)?;
-    // A request of the last holder that was held up somewhere.
+    // A delayed request from the previous holder.
     let (address, home) = (mesh.stage.address, mesh.home(holder)?);
     mesh.provider.with(|project| project.assign(address, home));
     ensure!(mesh.until_routed(&[next], PUT_RIGHT_WITHIN)? == next);
@@ -106,7 +106,7 @@ fn play() -> anyhow::Result<()> {
     mesh.stage.until("everybody takes part again", PATIENCE, everybody)?;
     cut_the_holder_off(&mut mesh)?;
 
-    // Now the whole provider, and the holder with it.
+    // The provider and the holder fail together.
     let next = mesh.until_routed(&[0, 1, 2], PATIENCE)?;
     mesh.provider.with(|project| project.unavailable = true);
     mesh.stage.lose_host(next)?;

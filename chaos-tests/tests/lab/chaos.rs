@@ -1,4 +1,4 @@
-//! Faults at random, a short run of them. `cargo run --release -p chaos-tests --bin chaos` plays longer ones.
+//! A short run of random faults. For longer runs, use `cargo run --release -p chaos-tests --bin chaos`.
 //!
 //! Needs root.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
@@ -6,10 +6,10 @@
 use std::process::Command;
 use stead_test_needs::{ROOT, needs};
 
-/// How many faults; all of them of different kinds.
+/// The number of faults, each of a different kind.
 const FAULTS: &str = "15";
 
-/// In a process of its own: the disks that can be filled are mounted before any other thread runs.
+/// Uses its own process, because the small disks must be mounted before any other thread runs.
 #[test]
 fn faults_at_random_never_make_two_serve_and_leave_nothing_behind() {
     needs!(ROOT);

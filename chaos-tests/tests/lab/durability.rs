@@ -1,6 +1,6 @@
-//! What an operator was told is committed survives `kill -9` of all nodes, at any moment.
+//! An acknowledged operator command survives `kill -9` of all nodes at any moment.
 //!
-//! Needs root. `STEAD_ROUNDS` says how often everybody is killed (10 unless told).
+//! Needs root. `STEAD_ROUNDS` sets how often all nodes are killed (default 10).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,7 +42,7 @@ fn everything_acknowledged_survives_the_death_of_all() {
         let orders = std::thread::spawn(move || {
             keep_ordering(&director, &there, Pace::AsFastAsPossible, &teller, &stopped)
         });
-        // Wait for news, then strike at whatever moment the clock says.
+        // Wait for new acknowledgements, then kill at a random moment taken from the clock.
         let before = told.lock().unwrap().count();
         let patience = Instant::now() + PATIENCE;
         while told.lock().unwrap().count() < before + 3 + round % 7 {
@@ -76,7 +76,7 @@ fn everything_acknowledged_survives_the_death_of_all() {
     std::fs::remove_dir_all(directory).expect("the files go");
 }
 
-/// Every node has to know everything again, once it follows a leader.
+/// Every node must have all acknowledged commands once it follows a leader.
 fn look(stage: &mut Stage, told: &Ledger, moves_before: usize, round: u64) {
     let moves: &[Moved] = told.moves.get(moves_before..).unwrap_or_default();
     for i in 0..stage.players.len() {

@@ -1,4 +1,4 @@
-//! An agent that is asked to stop gives back what it holds: nobody waits for its lease to run out.
+//! An agent that is asked to stop releases its leases, so the successor need not wait for them to expire.
 //!
 //! Needs root.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
@@ -10,7 +10,7 @@ use stead::demo::stage::{Cast, Stage, scratch};
 use stead_deploy::lab::Family;
 use stead_test_needs::{ROOT, needs};
 
-/// As long as a lease may be, so that a takeover that waits for it cannot pass for one that does not.
+/// The longest allowed lease, so that a takeover after expiry is clearly slower than one after a release.
 const LEASE: Duration = Duration::from_secs(3);
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -18,7 +18,7 @@ struct Files(PathBuf);
 
 impl Drop for Files {
     fn drop(&mut self) {
-        // What cannot be removed is in the way of nobody.
+        // Leftover files do no harm.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
@@ -39,7 +39,7 @@ fn an_agent_that_is_asked_to_stop_is_succeeded_long_before_its_lease_would_end()
     let mut stage = Stage::raise(&cast).unwrap();
     stage.until_served().unwrap();
     for round in 0..3 {
-        // Everybody is heard and ready again, and the plan names a successor.
+        // All nodes are connected and ready again, and the plan names a successor.
         let settled = |stage: &mut Stage| {
             let holder = stage.holder()?;
             let status = stage.status(holder).ok()?;

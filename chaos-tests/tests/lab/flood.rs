@@ -1,5 +1,5 @@
-//! Floods in the lab, with real agents: one run each of what `cargo bench -p chaos-tests --bench flood` and
-//! `cargo run -p chaos-tests --bin profiles` play many times. Needs root.
+//! Floods in the lab, with real agents. Each test runs once what `cargo bench -p chaos-tests --bench flood`
+//! and `cargo run -p chaos-tests --bin profiles` run many times. Needs root.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use chaos_tests::traffic::profile::PROFILES;
 use stead::demo::stage::scratch;
 use stead_test_needs::{ROOT, needs};
 
-/// Beside other work on the machine; the bench is stricter.
+/// Allows for other load on the machine; the benchmark is stricter.
 const THROTTLED_MS_MAX: u64 = 1_000;
 
 struct Night {
@@ -30,7 +30,7 @@ impl Night {
         self.scene.as_mut().expect("it has not ended")
     }
 
-    /// Its files go when all went well, and stay for whoever looks into a failure.
+    /// Removes the files. After a failure they stay, for debugging.
     fn end(mut self) {
         drop(self.scene.take());
         std::fs::remove_dir_all(&self.files).expect("the files go");

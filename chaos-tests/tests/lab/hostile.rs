@@ -1,5 +1,5 @@
-//! Malware on a member of a real mesh: one night for each role, of what `cargo run -p chaos-tests --bin hostile` plays many
-//! times. Needs root.
+//! Malware on a member of a real mesh: one run per role. `cargo run -p chaos-tests --bin hostile` does many
+//! runs. Needs root.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -18,17 +18,17 @@ use chaos_tests::bad_input::asked;
 use stead::demo::stage::scratch;
 use stead_test_needs::{ROOT, needs};
 
-/// The program that is every process of the lab.
+/// The binary that every process of the lab runs.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hostile");
-/// What the operator runs.
+/// The operator's CLI.
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 
-/// A night in a mesh of its own. Its files go when all went well, and stay for whoever looks into a failure.
+/// Runs a test on its own mesh. The files are removed on success and kept for debugging on failure.
 pub(super) fn night(nodes: u8, play: impl FnOnce(&mut Night)) {
     night_of(Path::new(PROGRAM), nodes, play);
 }
 
-/// The same, every process being another program.
+/// The same with another binary.
 fn night_of(program: &Path, nodes: u8, play: impl FnOnce(&mut Night)) {
     needs!(ROOT, "nft");
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
@@ -97,7 +97,7 @@ fn a_leader_that_floods_is_cut_off_and_deposed() {
     });
 }
 
-/// `stead report` of that night, as the operator asks for it afterwards.
+/// Checks `stead report` after the isolation.
 fn the_operator_reads_of_it(night: &mut Night, outage_ms: u64) {
     let report = asked(night, &["report", "--json"]);
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
@@ -111,14 +111,14 @@ fn the_operator_reads_of_it(night: &mut Night, outage_ms: u64) {
     );
     let node = |one: &&serde_json::Value| one["name"] == outcast;
     let node = report["nodes"].as_array().unwrap().iter().find(node).unwrap();
-    // It was cut off before the first second of its flood was told in full.
+    // The node was isolated before it had reported a full second of its flood.
     assert!(node["out_peak"].as_u64().unwrap() >= 30, "{node:#}");
     let observers = report["observers"].as_array().unwrap();
     assert!(
         observers.len() == 2 && !observers.contains(&outcast.into()),
         "nobody asks the outcast: {observers:?}"
     );
-    // The audience began to watch later than the agents, which may have seen the first seconds of the mesh as well.
+    // The visitors started later than the agents, which may also have counted the first seconds of the mesh.
     let unserved = report["endpoints"][0]["unserved_ms"].as_u64().unwrap();
     assert!(unserved + 150 >= outage_ms && unserved <= outage_ms + 700, "{unserved} ms of {outage_ms} ms");
     let page = asked(night, &["report", "--html"]);
@@ -126,7 +126,7 @@ fn the_operator_reads_of_it(night: &mut Night, outage_ms: u64) {
     assert!(asked(night, &["report", "--since", "1h"]).contains("## What happened"));
 }
 
-/// What a command of the operator's prints, on the visitor's host.
+/// Runs the CLI on the visitor's host and returns its output.
 fn asked(night: &mut Night, arguments: &[&str]) -> String {
     let told = asked::start(night.stage(), STEAD, arguments).unwrap().told().unwrap();
     assert_eq!(told.code, Some(0), "{arguments:?}: {told:?}");
@@ -169,14 +169,14 @@ fn one_of_three_that_repeats_itself_changes_nothing_and_that_tells_each_somethin
     });
 }
 
-/// Takes three minutes, most of them waiting: so seldom do the peers look at a host key while nothing speaks for it.
+/// Takes three minutes, because peers check a host key only that rarely when nothing else is suspicious.
 #[test]
 fn who_kills_the_agent_and_replaces_sshd_is_told_of_and_a_defaced_page_is_served_elsewhere() {
     needs!(ROOT, "nft", "sshd", "ssh-keygen");
     night(3, |night| {
         let stage = night.stage();
         let mut servers = break_in::Servers::start(stage).unwrap_or_else(|error| panic!("{error:#}"));
-        // Whoever serves is the one server on which somebody has root.
+        // The attacker has root only on the holder.
         let bad = stage.until_served().unwrap_or_else(|error| panic!("{error:#}"));
         let defaced = break_in::deface(stage).unwrap_or_else(|error| panic!("{error:#}"));
         println!("defaced: {defaced:?}");
@@ -216,7 +216,7 @@ fn who_leads_and_leaves_orders_undone_is_overruled_and_who_serves_and_tells_noth
         let silent = mute::fall_silent(night.stage()).unwrap_or_else(|error| panic!("{error:#}"));
         println!("mute: {silent:?}");
         assert!(silent.after.as_ms() <= 15_000 && silent.wronged == 0, "{silent:?}");
-        // It may stop serving while it is about it: then visitors wait until it has lost the site, and no longer.
+        // It may also stop serving. Then the outage lasts only until it loses the endpoint.
         assert!(silent.outage.as_ms() <= silent.after.as_ms() + 1_000, "{silent:?}");
     });
 }

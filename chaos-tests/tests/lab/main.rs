@@ -1,7 +1,7 @@
-//! Everything that is tried with real agents in the lab. One program, so that two meshes run at a time: each of them mostly
-//! waits, for a lease, an election, a look from outside.
+//! All tests with real agents in the lab. They share one binary so that two meshes run at a time, since each
+//! mostly waits for leases, elections or external checks.
 //!
-//! Needs root: `cargo test -p chaos-tests --test lab`; `… --test lab hostile::` plays those of one file.
+//! Needs root: `cargo test -p chaos-tests --test lab`; `… --test lab hostile::` runs the tests of one file.
 
 mod address;
 mod bad_input;
@@ -20,7 +20,7 @@ mod servers;
 mod simulated;
 mod traces;
 
-/// The first of all, by its name.
+/// The name sorts first, so this test runs first.
 #[test]
 fn a_few_things_begin_beside_the_lab() {
     simulated::begin();

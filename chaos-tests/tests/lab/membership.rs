@@ -1,7 +1,7 @@
-//! Membership from the command line, with real agents: a server that lost its disk comes back, a mesh grows and
-//! shrinks, and the site is served all the while.
+//! Membership changes from the command line, with real agents: a server that lost its disk returns, a mesh
+//! grows and shrinks, and the site stays available.
 //!
-//! Needs root. Each test raises a mesh of its own in network namespaces.
+//! Needs root. Each test starts its own mesh in network namespaces.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 use std::fs;
@@ -19,21 +19,21 @@ use stead_proto::admin::Status;
 use stead_proto::id::NodeId;
 use stead_test_needs::{ROOT, needs};
 
-/// The program that is every node, and the operator's.
+/// The binary for every node and for the operator.
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
-/// Voters change one at a time, each change once the leases of the one before are over.
+/// Voters change one at a time, each after the leases of the previous configuration have expired.
 const SETTLED: Duration = Duration::from_secs(60);
 const PLANES: [&[u8]; 3] = [b"stead-raft/1", b"stead-report/1", b"stead-admin/1"];
 /// The TLS alert certificate_revoked, as QUIC carries it.
 const REVOKED: u64 = 0x12c;
 
-/// Runs a command, which has to succeed; its JSON.
+/// Runs a command that must succeed, and returns its JSON.
 #[track_caller]
 fn done(scene: &Scene, arguments: &[&str]) -> Value {
     scene.done(arguments).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
-/// Applies the site with something in it replaced.
+/// Applies the site file with `from` replaced by `to`.
 #[track_caller]
 fn apply(scene: &Scene, from: &str, to: &str) {
     scene.apply(|text| text.replace(from, to)).unwrap_or_else(|error| panic!("{error:#}"));
@@ -53,7 +53,7 @@ fn address(scene: &Scene, i: usize) -> String {
     scene.stage.lab.ip4(Place::Node(u8::try_from(i).unwrap())).to_string()
 }
 
-/// Has the agent of host `i` work in the directory that its files are in.
+/// Configures the agent of host `i` to keep its data in `directory`.
 fn settle_in(scene: &mut Scene, i: usize, name: &str, id: NodeId, directory: PathBuf) {
     let place = |setting: &str, usual: &str| {
         let (path, wanted) = (directory.join("agent.toml"), directory.join(setting));
@@ -66,7 +66,7 @@ fn settle_in(scene: &mut Scene, i: usize, name: &str, id: NodeId, directory: Pat
     scene.stage.enlist(i, name.parse().unwrap(), id, directory).unwrap();
 }
 
-/// By the clocks of these hosts' agents it is a quarter of an hour later from now on.
+/// Sets the clocks of these agents 15 minutes ahead.
 fn clocks_run_ahead(scene: &mut Scene, hosts: &[usize]) {
     let before = scene.stage.status(0).unwrap().own.unix_ms;
     hosts.iter().for_each(|i| clock::jump(&scene.home(*i).unwrap(), 900).unwrap());
@@ -76,11 +76,11 @@ fn clocks_run_ahead(scene: &mut Scene, hosts: &[usize]) {
     }
 }
 
-/// Lets host `i` come by itself, with a ticket; its id.
+/// Joins host `i` with a ticket and returns its id.
 fn comes_with_a_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
     let directory: PathBuf = scene.stage.directory.join(name);
     let ticket = done(scene, &["invite", name, "--role", "learner"])["ticket"].as_str().unwrap().to_string();
-    // To them it will seem as if the ticket was used long ago, if its server goes by its own clock.
+    // If the new server used its own clock, the mesh would think that the ticket was used long ago.
     clocks_run_ahead(scene, &[0, 1, 2]);
     let host = scene.stage.lab.namespace(Place::Node(u8::try_from(i).unwrap())).unwrap();
     let log = scene.stage.directory.join("join.log");
@@ -98,7 +98,7 @@ fn comes_with_a_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
         assert_eq!(code, Some(0), "{told}");
         assert_says(&told, &["\"joined\"", &address(scene, i)]);
     }
-    // Nobody else comes with it.
+    // The ticket does not work for a second server.
     let other = scene.stage.directory.join("other");
     let (code, told) = join(&ticket, other.to_str().unwrap());
     assert_eq!(code, Some(2), "{told}");
@@ -108,7 +108,8 @@ fn comes_with_a_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
     id
 }
 
-/// Admits a node for host `i` and brings its files there; its id. Admitting it again changes nothing.
+/// Admits a node for host `i`, installs its files and returns its id. Checks that admitting it again changes
+/// nothing.
 fn admit(scene: &mut Scene, i: usize, name: &str, role: &str, out: &str) -> NodeId {
     let directory: PathBuf = scene.stage.directory.join(out);
     let node = format!("{name}={}", address(scene, i));
@@ -124,7 +125,7 @@ fn admit(scene: &mut Scene, i: usize, name: &str, role: &str, out: &str) -> Node
     id
 }
 
-/// What was given to the node is needed, and is looked at before anything is believed.
+/// A new node requires its roster file, and verifies it before use.
 fn starts_on_nothing_but_its_own_roster(scene: &Scene) {
     let home = scene.home(B).unwrap();
     let spoilt = |file: &str, bytes: &[u8], says: &str| {
@@ -215,7 +216,7 @@ async fn a_server_that_lost_its_disk_is_named_the_way_back_and_comes_back_under_
         let next = next.unwrap();
         println!("FIGURE served by {next} instead of {holder} after {:?}", killed.elapsed());
         assert_ne!(next, holder);
-        // And once more from its own store, like any other node.
+        // The new node restarts from its own store, like any other.
         scene.stage.start_agent(holder).unwrap();
         scene.until_part(&[0, B, 2]).unwrap();
         scene.stage.kill_agent(B).unwrap();
@@ -224,7 +225,7 @@ async fn a_server_that_lost_its_disk_is_named_the_way_back_and_comes_back_under_
     });
 }
 
-/// A caretaker with a key of his own, under a passphrase, until he is dismissed.
+/// Adds a caretaker with a passphrase-protected key, checks the role's rights, and removes it.
 fn a_second_engineer_comes_and_goes(scene: &Scene) {
     let (files, word) = (scene.stage.directory.join("bob"), scene.stage.directory.join("word"));
     fs::write(&word, "quiet harbour\n").unwrap();
@@ -314,7 +315,7 @@ fn a_mesh_grows_to_four_and_gives_up_its_leader_while_sites_are_applied() {
     }
     scene.stage.kill_agent(leader).unwrap();
     scene.stage.until_served().unwrap();
-    // The operator's file knows who is there, for the day on which nobody of the first three is left.
+    // The operator's file lists the current nodes, so it still works when the first three are gone.
     let context = fs::read_to_string(scene.operator_files("director").join("mesh.toml")).unwrap();
     assert!(
         context.contains("name = \"d\"") && !context.contains(&format!("name = \"{name}\"")),
@@ -322,7 +323,7 @@ fn a_mesh_grows_to_four_and_gives_up_its_leader_while_sites_are_applied() {
     );
 }
 
-/// Runs a command as an operator would, with no patience but its own.
+/// Runs a command with its default timeout.
 #[track_caller]
 fn asked(scene: &Scene, arguments: &[&str], code: i32) -> Value {
     let told = scene.ask_as_usual(arguments).unwrap().told().unwrap();
@@ -331,7 +332,8 @@ fn asked(scene: &Scene, arguments: &[&str], code: i32) -> Value {
     serde_json::from_str(&told.text[json..]).unwrap_or_else(|error| panic!("{error}: {}", told.text))
 }
 
-/// The agents of these hosts come back, and have to end without ever having taken part: `heir` went on without them.
+/// Restarts these hosts. Their agents must exit without joining, because `heir` recovered the mesh without
+/// them.
 #[track_caller]
 fn come_back_in_vain(scene: &mut Scene, heir: &str, hosts: &[usize]) {
     let before: Vec<usize> = hosts.iter().map(|i| scene.log(*i).unwrap().len()).collect();
@@ -383,7 +385,7 @@ fn the_last_of_three_goes_on_by_an_admins_word_and_the_old_majority_never_comes_
     let image = scene.stage.directory.join("image-of-b");
     copy(&scene.home(B).unwrap().join("data"), &image);
     come_back_in_vain(&mut scene, "a", &[B]);
-    // One that was never told, as its provider restores it, and the other one: together they were the majority.
+    // Restore b from an image that does not know of the recovery. Together with c it is the old majority.
     let data = scene.home(B).unwrap().join("data");
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&image, &data).unwrap();
@@ -393,7 +395,7 @@ fn the_last_of_three_goes_on_by_an_admins_word_and_the_old_majority_never_comes_
     let id = admit(&mut scene, D, "b", "voter", "b-new");
     scene.stage.start_site(D).unwrap();
     scene.stage.start_agent(D).unwrap();
-    // Of two voters both have to know it before most agree on anything.
+    // With two voters, both must apply the change before there is a majority.
     [A, D].iter().for_each(|node| until_votes(&mut scene, *node, id));
     apply(&scene, "retry_after = \"124s\"", "retry_after = \"125s\"");
 }
@@ -406,7 +408,7 @@ fn of_two_who_are_left_of_five_the_longer_log_goes_on_and_the_old_majority_never
     const E: usize = 4;
     const F: usize = 5;
     let mut scene = raised(5, 1);
-    // What is acknowledged now is on one of the two, who will be left.
+    // Only one of the two survivors stores the next command.
     scene.stage.kill_agent(A).unwrap();
     apply(&scene, "retry_after = \"120s\"", "retry_after = \"123s\"");
     scene.until_status(E, "e has it", |status| (status.state.site_version == 3).then_some(())).unwrap();
@@ -429,7 +431,7 @@ fn of_two_who_are_left_of_five_the_longer_log_goes_on_and_the_old_majority_never
     }
     apply(&scene, "retry_after = \"123s\"", "retry_after = \"124s\"");
 
-    // None of them was told yet, and together they are what decided.
+    // They do not know of the recovery yet, and together they are the old majority.
     come_back_in_vain(&mut scene, "e", &LOST);
     come_back_in_vain(&mut scene, "e", &LOST[..1]);
     assert!([A, E].map(Some).contains(&scene.stage.holder()));

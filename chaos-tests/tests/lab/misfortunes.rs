@@ -1,4 +1,5 @@
-//! Misfortunes of honest nodes: nobody is convicted for one, and afterwards the guilty still are. Needs root.
+//! Faults of honest nodes: none leads to an isolation, and a hostile node is still isolated afterwards. Needs
+//! root.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::path::Path;
@@ -8,7 +9,7 @@ use chaos_tests::misfortune::{Misfortune, bystander, clock, endure};
 use stead::demo::stage::scratch;
 use stead_test_needs::{ROOT, needs};
 
-/// The program that is every process of the lab.
+/// The binary that every process of the lab runs.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hostile");
 
 #[test]
@@ -27,7 +28,7 @@ fn no_misfortune_becomes_a_conviction_and_the_guilty_are_convicted_afterwards() 
             assert!(endured.held(), "{endured:?}");
         }
     }
-    // Also by judges whose clocks are an hour apart.
+    // Isolation also works when the accusers' clocks are an hour apart.
     let holder = night.stage().holder().expect("somebody serves");
     let directory = night.stage().player(holder).expect("the holder").directory().to_owned();
     clock::jump(&directory, -3_600).expect("its clock jumps");

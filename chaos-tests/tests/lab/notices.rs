@@ -1,6 +1,6 @@
-//! Who is told of incidents, by a real HTTP server and a real mail server, while leaders die.
+//! Notifications to a real HTTP server and a real mail server, while leaders fail.
 //!
-//! Needs root. Each test raises a mesh of its own in network namespaces.
+//! Needs root. Each test starts its own mesh in network namespaces.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 mod recipients;
@@ -15,19 +15,19 @@ use serde_json::Value;
 use stead_deploy::lab::Place;
 use stead_test_needs::{ROOT, needs};
 
-/// The program that is every node, and the operator's.
+/// The binary for every node and for the operator.
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
-/// A lost leader, the wait before an incident is told, and the first retry.
+/// Covers a leader election, the notification delay, and the first retry.
 const TOLD_WITHIN: Duration = Duration::from_secs(30);
 
-/// A mesh of three and both servers.
+/// A mesh of three, an HTTP server and a mail server.
 fn scene(mode: &str) -> (Scene, Recipients) {
     let mut scene = Scene::raise(STEAD, 3, &[]).unwrap();
     let recipients = Recipients::start(&mut scene, mode);
     (scene, recipients)
 }
 
-/// Applies the site with recipients; `{ip}` in it is where the servers are.
+/// Adds recipients to the site. `{ip}` is replaced by the address of the two servers.
 #[track_caller]
 fn name_recipients(scene: &Scene, toml: &str) {
     let ip = scene.stage.lab.ip4(Place::Visitor).to_string();
@@ -43,7 +43,7 @@ fn hook_and_mail() -> String {
     )
 }
 
-/// Runs `stead notify`, with whatever exit code; it, and the recipients by name.
+/// Runs `stead notify` and returns its exit code and JSON.
 #[track_caller]
 fn notify(scene: &Scene, arguments: &[&str]) -> (Option<i32>, Value) {
     let told = scene.ask(&[&["notify", "--json"], arguments].concat()).unwrap().told().unwrap();
@@ -66,18 +66,18 @@ fn trials(all: &[Got]) -> usize {
     all.iter().filter(|got| got.title.contains("a test")).count()
 }
 
-/// What a notice says happened.
+/// The event lines of a notification.
 fn lines(got: &Got) -> impl Iterator<Item = &str> {
     got.text.lines().filter(|line| line.starts_with("- "))
 }
 
-/// What was said to have happened more than once.
+/// The event lines that were sent more than once.
 fn twice(all: &[Got]) -> BTreeSet<&str> {
     let mut said = BTreeSet::new();
     all.iter().flat_map(lines).filter(|line| !said.insert(*line)).collect()
 }
 
-/// Kills the leader's agent; who it was.
+/// Kills the leader's agent and returns its index.
 fn kill_leader(scene: &mut Scene) -> usize {
     let leader = scene.stage.until("a leader", TOLD_WITHIN, |stage| stage.leader()).unwrap();
     scene.stage.kill_agent(leader).unwrap();
@@ -97,7 +97,7 @@ fn a_leader_that_dies_in_the_middle_leaves_it_to_the_next_which_tells_at_least_o
     );
     assert_eq!((trials(&recipients.hooked()), trials(&recipients.mailed())), (1, 1));
 
-    // The leader has said it, and is dead before it hears that it was heard.
+    // The leader sends a notification and dies before it gets the response.
     recipients.answer("hold");
     let before = recipients.hooked().len();
     let holder = scene.stage.until("a holder", TOLD_WITHIN, |stage| stage.holder()).unwrap();
@@ -115,10 +115,11 @@ fn a_leader_that_dies_in_the_middle_leaves_it_to_the_next_which_tells_at_least_o
     for times in [times(&hooked), times(&mailed)] {
         assert!(times.values().all(|count| *count <= 2), "{times:?}");
     }
-    // Only what was under way came twice, and word for word: alone, or with another if the dead leader held the endpoint too.
+    // Only the notification in flight arrived twice, with the same lines: alone, or with another if the dead
+    // leader was also the holder.
     assert_eq!(twice(&hooked), lines(&first).collect(), "{hooked:#?}");
 
-    // A third leader finds in the log what was told.
+    // A third leader reads from the log what was already delivered.
     scene.stage.start_site(holder).unwrap();
     scene.stage.start_agent(dead).unwrap();
     scene.until_part(&[0, 1, 2]).unwrap();
@@ -171,8 +172,8 @@ fn what_cannot_be_delivered_is_said_with_the_reason_and_arrives_once_it_can() {
     does_what_the_manual_tells_to_type(&scene);
 }
 
-/// Runs on this mesh, since it is there anyway, every command of docs/commands.md that a mesh can carry out: not those that make one, that
-/// never end, or that speak of an incident which this one did not have.
+/// Reuses this mesh to run the commands of docs/commands.md. Skips those that create a mesh, never exit, or
+/// name an incident that this mesh does not have.
 fn does_what_the_manual_tells_to_type(scene: &Scene) {
     let elsewhere = ["deploy", "watch", "--watch", "97"];
     let lines = documents::fenced(include_str!("../../../docs/commands.md"), "sh");
@@ -189,7 +190,7 @@ fn does_what_the_manual_tells_to_type(scene: &Scene) {
         }
         let arguments: Vec<&str> = words[1..].iter().map(String::as_str).collect();
         let told = scene.ask(&arguments).unwrap().told().unwrap();
-        // 3: done, and something is not well, which is so here.
+        // Exit code 3 means done but unhealthy, which this mesh is.
         assert!(matches!(told.code, Some(0 | 3)), "{words:?}: {told:?}");
         ran += 1;
     }

@@ -1,6 +1,6 @@
-//! Each misfortune, with real agents: the site is served again in time, and never by two.
+//! Each failover scenario, with real agents: the site is served again in time, and never by two nodes.
 //!
-//! Needs root. `cargo bench -p chaos-tests --bench failover` plays them many times and prints distributions.
+//! Needs root. `cargo bench -p chaos-tests --bench failover` runs them many times and prints distributions.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::path::PathBuf;
@@ -14,15 +14,15 @@ use stead_node::vip::{announce::Announcer, rtnl::Rtnl};
 use stead_proto::time::Span;
 use stead_test_needs::{ROOT, needs};
 
-/// On a machine that builds and tests beside it, visitors may wait this long; the benchmark is stricter.
+/// Allows for builds and other tests on the same machine; the benchmark is stricter.
 const OUTAGE_MAX: Span = Span::from_ms(4_000);
-/// How long two servers may take to agree that one of them may go on alone.
+/// How long two servers may take to enter two-voter mode.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const SERVED_WITHIN: Duration = Duration::from_secs(10);
 /// `eth0` of every node.
 const UPLINK: u32 = 2;
 
-/// A mesh for one test. Its files go when it passes, and stay for whoever looks into a failure.
+/// A mesh for one test. The files are removed on success and kept for debugging on failure.
 fn rehearsal(nodes: u8, gate: Option<&str>, family: Family) -> (Rehearsal, PathBuf) {
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
     let directory = scratch(&parent).expect("a directory for the mesh");
@@ -32,8 +32,8 @@ fn rehearsal(nodes: u8, gate: Option<&str>, family: Family) -> (Rehearsal, PathB
     (Rehearsal::begin(&cast).expect("the mesh comes up"), parent)
 }
 
-/// Puts the endpoint's address on a node that does not hold it, and announces it, as a mistaken operator or a
-/// copied image would; waits until visitors had time to believe it.
+/// Adds and announces the endpoint's address on a node that is not the holder, as an operator's mistake or a
+/// copied image would. Then waits long enough for visitors to switch to it.
 fn impostor(rehearsal: &mut Rehearsal) -> Report {
     let stage = rehearsal.stage();
     let holder = stage.until_served().unwrap();
@@ -43,7 +43,7 @@ fn impostor(rehearsal: &mut Rehearsal) -> Report {
     let announce = || {
         let link = Rtnl::open().unwrap().link(UPLINK).unwrap();
         let announcer = Announcer::open(&link).unwrap();
-        // A closed gate swallows it, which the socket may tell: either way it was tried.
+        // A closed gate drops the announcement, and the socket may return an error. Both are fine here.
         (0..10).map(|_| announcer.announce(address)).filter(Result::is_ok).count()
     };
     let sent = stage.lab.namespace(place).unwrap().run(announce).unwrap();
@@ -58,7 +58,7 @@ fn whatever_happens_the_site_is_served_again_and_never_by_two() {
     play_all(Family::Ip4);
 }
 
-/// The nodes meet over IPv6, too.
+/// The nodes connect over IPv6, too.
 #[test]
 fn the_same_holds_over_ipv6() {
     needs!(ROOT);
@@ -79,7 +79,7 @@ fn play_all(family: Family) {
     std::fs::remove_dir_all(files).expect("the files go");
 }
 
-/// Who may go on alone once the other one is lost is not the only one that may serve.
+/// In two-voter mode, the node that may not hold alone can still serve.
 #[test]
 fn of_two_servers_the_other_one_serves_what_the_holder_cannot() {
     needs!(ROOT);
@@ -100,7 +100,7 @@ fn of_two_servers_the_other_one_serves_what_the_holder_cannot() {
     std::fs::remove_dir_all(files).expect("the files go");
 }
 
-/// Without the kernel's gate nothing keeps a second address silent: the proof that the oracle can fail.
+/// Without the kernel gate a duplicate address answers. This proves that the oracle can fail.
 #[test]
 fn an_impostor_without_a_gate_is_seen() {
     needs!(ROOT);

@@ -1,7 +1,7 @@
-//! `stead deploy` onto bare servers, as `cargo run -p chaos-tests --bin deploy-walk` plays it. Needs root and sshd.
+//! `stead deploy` onto bare servers, as in `cargo run -p chaos-tests --bin deploy-walk`. Needs root and sshd.
 //!
-//! It waits even more than the rest of the lab, for ssh and for meshes that have just been made, so it goes on beside it: the first
-//! test of this program lets all four begin, one after another, and these take what they came to.
+//! These runs mostly wait for ssh and for new meshes. So the first test of this binary starts them in the
+//! background, one after another, and the tests here check their results.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::path::Path;
@@ -26,7 +26,7 @@ static DOMAIN: LazyLock<Duration> =
     LazyLock::new(|| walk(|directory| domain_walk(Path::new(PROGRAM), directory)));
 static TWO: LazyLock<()> = LazyLock::new(|| walk(|directory| two_operators(Path::new(PROGRAM), directory)));
 
-/// Lets all of it begin, if it can.
+/// Starts all runs in the background, if their requirements are met.
 pub(crate) fn begin() {
     if !missing(&NEEDED).is_empty() {
         return;
@@ -42,13 +42,13 @@ pub(crate) fn begin() {
     });
 }
 
-/// Runs it with files of its own, which go when all went well.
+/// Runs `play` in its own temporary directory.
 fn walk<T>(play: impl FnOnce(&Path) -> anyhow::Result<T>) -> T {
     let directory = tempfile::tempdir().unwrap();
     play(directory.path()).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
-/// What it came to; nothing where it cannot run.
+/// The result of a run; `None` if its requirements are missing.
 fn walked<T>(walk: &LazyLock<T>) -> Option<&T> {
     go_on(&NEEDED).then(|| &**walk)
 }

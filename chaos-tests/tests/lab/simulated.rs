@@ -1,8 +1,9 @@
-//! Whole meshes in virtual time, with `STEAD_TEST_ALL=1` in the size that every change can afford; the full size is
-//! `cargo run --release -p chaos-tests --bin vopr -- --seeds 400`.
+//! Whole meshes in virtual time. `STEAD_TEST_ALL=1` selects a size that is affordable for every change; the
+//! full size is `cargo run --release -p chaos-tests --bin vopr -- --seeds 400`.
 //!
-//! They are played beside the lab, which mostly waits, on what it leaves of the cores: the first test of this program lets
-//! them begin, and these here take what they came to. Without it they play them by themselves.
+//! They use the CPU time that the lab leaves idle: the first test of this binary starts them in the
+//! background, and the tests here check their results. If that test is skipped, each test runs its own
+//! simulation.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -17,14 +18,14 @@ use chaos_tests::vopr::outcome::Outcome;
 use chaos_tests::vopr::swarm::Fault;
 use stead_test_needs::all_wanted;
 
-/// Nothing that ends because of time would be the same on each machine.
+/// Long enough never to apply: a run that ends by timeout would differ between machines.
 const WITHIN: Duration = Duration::from_secs(3_600);
 
 static MANY: LazyLock<Found> =
     LazyLock::new(|| fleet(5, if all_wanted() { 24 } else { 4 }, 10).play(|_| ()).unwrap());
 static TWICE: LazyLock<[Outcome; 3]> =
     LazyLock::new(|| [1, 1, 2].map(|seed| fleet(seed, 1, 5).play(|_| ()).unwrap().sum));
-/// The rules of the lease and of the tribunal have tests of their own: lease_search.rs, trials.rs.
+/// The lease rules and the isolation rules have their own tests.
 static MISSED: LazyLock<Vec<Bug>> = LazyLock::new(|| {
     let programs = Path::new(env!("CARGO_BIN_EXE_vopr")).parent().unwrap();
     let wanted = |bug: &Bug| matches!(bug, Bug::Core(..)) || all_wanted() && matches!(bug, Bug::Mesh(..));
@@ -41,7 +42,7 @@ fn fleet(seed: u64, seeds: u64, minutes: u64) -> Fleet {
     Fleet { program, seed, seeds, minutes, flaw: None, within: WITHIN }
 }
 
-/// Lets all of it begin, in a thread that has a core only while nobody else wants it, as has whatever it starts (sched(7),
+/// Starts all simulations in a thread with idle priority, which its children inherit (sched(7),
 /// `SCHED_IDLE`).
 pub(crate) fn begin() {
     std::thread::spawn(|| {

@@ -1,4 +1,4 @@
-//! What a collector learns of a mesh: the same takeover from every node that had a part in it, as one trace.
+//! Tracing: a collector receives the spans of all nodes in a takeover as one trace.
 //!
 //! Needs root.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
@@ -17,9 +17,9 @@ use stead_proto::order::Act;
 use stead_test_needs::{ROOT, needs};
 
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
-/// Where collectors listen by custom.
+/// The standard OTLP/HTTP port.
 const PORT: u16 = 4318;
-/// A second until spans are sent, and whatever an election takes.
+/// Covers an election and the delay of one second before spans are sent.
 const TOLD_WITHIN: Duration = Duration::from_secs(30);
 
 /// A mesh of three that sends its traces to the visitor's host.
@@ -39,7 +39,7 @@ fn scene() -> (Scene, Spans) {
     (scene, spans)
 }
 
-/// The spans that belong together and have one of this name, from two nodes at least.
+/// A trace with spans from at least two nodes, of which one span matches `fits`.
 fn shared(spans: &Spans, fits: impl Fn(&Got) -> bool) -> Option<Vec<Got>> {
     let mut traces = BTreeMap::<_, Vec<Got>>::new();
     for span in spans.lock().unwrap().iter() {

@@ -11,7 +11,7 @@ use stead_test_needs::{needs, write_program};
 
 use crate::{address, wanted};
 
-/// Debian's program, which asks the stand-in where it would ask any other host.
+/// Debian's `lexicon`, with all its requests redirected to the mock.
 const LEXICON: &str = r#"#!/usr/bin/python3
 import re, requests, sys, xmlrpc.client
 from lexicon.cli import main
@@ -30,7 +30,7 @@ fn follows<C: Company + Default>(name: &str, keys: &str, zone: fn(&mut C) -> &mu
         zone(account).add("A", "www", "192.0.2.1", 300);
         zone(account).add("A", "mail", "192.0.2.77", 300);
     });
-    // Whoever runs it has no right to files of others.
+    // The program runs as a user without access to other users' files.
     let directory =
         tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o755)).tempdir().unwrap();
     let [program, secret] = ["lexicon", "token"].map(|name| directory.path().join(name));

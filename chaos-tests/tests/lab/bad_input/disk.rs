@@ -60,7 +60,7 @@ fn until_disk_is(scene: &mut Scene, i: usize, full: bool) {
     scene.until_status(i, "it says how its disk is", says).unwrap();
 }
 
-/// Gives orders until one is carried out.
+/// Submits an operator command until it succeeds.
 fn until_ordered(scene: &mut Scene) {
     let act = drain(scene, false);
     let done = |answer: &Answer| matches!(answer, Answer::Committed { outcome: Outcome::Done, .. });
@@ -112,7 +112,7 @@ fn a_leader_whose_disk_is_full_refuses_orders_and_takes_them_again_by_itself() {
         Answer::Unavailable { why, unknown: false } => {
             assert_says(&why, &["the disk is full", "free some space"])
         }
-        // Another one leads by now, and has room.
+        // A node with free space has become the leader.
         Answer::Committed { outcome: Outcome::Done, .. } => assert_ne!(scene.stage.leader(), Some(leader)),
         other @ (Answer::Status(_)
         | Answer::Refused(_)

@@ -1,4 +1,4 @@
-//! Frames that are none, from a member that turned bad, and from whoever reaches a port or a socket.
+//! Invalid frames, from a hostile member and from any client that reaches a port or a socket.
 
 use super::three;
 use bytes::Bytes;
@@ -21,10 +21,10 @@ use stead_proto::limits::{
 use stead_proto::message::Message;
 use stead_test_needs::{ROOT, needs};
 
-/// Eight frames of 8 MB are sent at once; half as much again is left for copies and the allocator.
+/// Eight frames of 8 MB are sent at once. Another 50 % is allowed for copies and the allocator.
 const GROWTH_KB_MAX: u64 = 96 * 1024;
 
-/// Frames that are not what they should be; by a seed, so that a failure can be played again.
+/// Generates invalid frames from a seed, so that a failure can be reproduced.
 struct Noise(Rng);
 
 impl Noise {
@@ -32,7 +32,7 @@ impl Noise {
         (0..length).map(|_| self.0.bits().to_le_bytes()[0]).collect()
     }
 
-    /// `frame` cut short, with a bit flipped, with something behind it, or something else altogether.
+    /// `frame` truncated, with a flipped bit, with trailing bytes, or replaced by random bytes.
     fn spoilt(&mut self, frame: &[u8]) -> Vec<u8> {
         let place = usize::try_from(self.0.bits()).unwrap() % frame.len();
         let mut spoilt = frame.to_vec();
@@ -46,7 +46,7 @@ impl Noise {
     }
 }
 
-/// One frame on a stream of its own, as a call or as a report; whatever comes of it.
+/// Sends one frame on its own stream, as a call or as a report, and ignores the result.
 async fn send(connection: &Connection, frame: &[u8], is_call: bool) {
     let sending = async {
         if is_call {
@@ -62,7 +62,7 @@ async fn send(connection: &Connection, frame: &[u8], is_call: bool) {
     let _ = tokio::time::timeout(Duration::from_secs(2), sending).await;
 }
 
-/// What a frame of each kind looks like.
+/// A sample frame of each kind.
 fn samples() -> Vec<Vec<u8>> {
     let status = codec::encode(&Request::StatusOf(NodeId(1)), ADMIN_FRAME_BYTES_MAX).unwrap();
     let passed_on = [&[1], status.as_slice()].concat();
@@ -74,7 +74,7 @@ fn samples() -> Vec<Vec<u8>> {
 async fn a_member_that_sends_garbage_on_every_plane_breaks_nothing_and_costs_bounded_memory() {
     needs!(ROOT);
     let mut scene = tokio::task::block_in_place(three);
-    // The member's agent was replaced by something else that has its key.
+    // Another program with the member's key replaces its agent.
     scene.stage.kill_agent(2).unwrap();
     let key = scene.home(2).unwrap().join("node.key");
     let mesh = scene.stage.status(0).unwrap().state.cluster;
@@ -101,7 +101,7 @@ async fn a_member_that_sends_garbage_on_every_plane_breaks_nothing_and_costs_bou
             send(&admin, &to_admin, true)
         );
     }
-    // Frames of full length that mean nothing, and longer ones that are not read to their end.
+    // Meaningless frames of the maximum length, and longer ones that must not be read to the end.
     let beyond =
         [SNAPSHOT_BYTES_MAX, SNAPSHOT_BYTES_MAX + 2, ADMIN_FRAME_BYTES_MAX + 1, REPORT_FRAME_BYTES_MAX + 1];
     for length in beyond {
@@ -121,7 +121,7 @@ async fn a_member_that_sends_garbage_on_every_plane_breaks_nothing_and_costs_bou
         assert!(scene.stage.agent(0).unwrap().is_running().unwrap());
         scene.until_part(&[0, 1]).unwrap();
         scene.stage.until_served().unwrap();
-        // The real one is welcome again.
+        // The real agent can rejoin.
         scene.stage.start_agent(2).unwrap();
         scene.until_part(&[2]).unwrap();
     });
@@ -146,7 +146,7 @@ fn noise_on_the_port_and_on_the_local_socket_is_dropped_and_the_agent_answers_on
         let _ = client.write_all(&noise.bytes(100));
         let _ = client.shutdown(std::net::Shutdown::Write);
         let mut answer = Vec::new();
-        // Hung up or told, never left waiting.
+        // The agent must answer or close the connection.
         if let Err(error) = client.read_to_end(&mut answer) {
             assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
         }

@@ -1,4 +1,4 @@
-//! Hosts that are not as they should be: rights, tools, ports, interfaces, addresses.
+//! Misconfigured hosts: privileges, tools, ports, interfaces, addresses.
 
 use super::{assert_says, three, three_where};
 use chaos_tests::bad_input::scene::PATIENCE;
@@ -14,7 +14,7 @@ use stead_test_needs::{ROOT, needs};
 
 const C: usize = 2;
 
-/// Orders the endpoint to node `to` and waits until somebody serves for as long as a handover may take.
+/// Submits the command to move the endpoint to node `to`.
 fn move_to(scene: &mut Scene, to: usize) {
     let act = Act::Move { endpoint: scene.endpoint().unwrap(), to: scene.stage.players[to].id };
     let director = scene.operator("director").unwrap();
@@ -33,7 +33,7 @@ fn an_agent_without_net_admin_says_so_votes_and_leaves_the_address_to_others() {
         .stage
         .until("another node serves", PATIENCE, |stage| stage.holder().filter(|holder| *holder != C));
     others.unwrap();
-    // It is one of the majority that the mesh needs when another one is gone.
+    // Its vote keeps the majority when another node is lost.
     let gone = (0..3).find(|i| *i != C && Some(*i) != scene.stage.holder()).unwrap();
     scene.stage.lose_host(gone).unwrap();
     scene
@@ -122,7 +122,7 @@ fn an_agent_whose_uplink_is_missing_says_so_votes_and_never_serves() {
     assert!(!held.contains(&scene.stage.address), "{held:?}");
 }
 
-/// A cable in the namespace of node C whose end here is called `name`.
+/// Creates a veth pair in the namespace of node C, with one end called `name`.
 fn plug_in(scene: &Scene, name: &str) {
     ip(scene, &["link", "add", name, "type", "veth", "peer", "name", "far"]);
     ip(scene, &["link", "set", "far", "up"]);
@@ -152,7 +152,7 @@ fn an_agent_whose_uplink_appears_or_comes_back_ends_with_its_own_code_and_serves
         assert_eq!(ended.code(), Some(5), "{said}");
         assert_says(&said, &["INFO", "the network interface has appeared", "start the agent again"]);
         assert!(!said.contains("ERROR"), "{said}");
-        // What a service manager does.
+        // Restart it, as a service manager would.
         scene.stage.start_agent(C).unwrap();
         scene.until_part(&[C]).unwrap();
         let own = scene.until_status(C, "it is well", |s| s.own.unwell.is_empty().then(|| s.own.clone()));
@@ -164,7 +164,7 @@ fn an_agent_whose_uplink_appears_or_comes_back_ends_with_its_own_code_and_serves
             .until("it serves", PATIENCE, |stage| stage.holder().filter(|holder| *holder == C))
             .unwrap();
         if round == 0 {
-            // Gone with all that hangs on it; the agent waits for it.
+            // Delete the interface and everything attached to it. The agent waits for it to return.
             ip(&scene, &["link", "delete", "eth9"]);
             let unwell =
                 |s: &stead_proto::admin::Status| s.own.unwell.contains(&Unwell::UplinkMissing).then_some(());
@@ -216,7 +216,7 @@ fn an_address_that_another_host_has_is_not_claimed_until_it_is_free() {
         status.state.incidents.iter().find(|i| matches!(i.matter, Matter::NodeUnwell(_))).map(|_| ())
     };
     scene.until_status(0, "it is an incident", recorded).unwrap();
-    // The tap listens at the nodes: none of them ever spoke for it.
+    // The tap captures at the nodes: none of them ever used the address.
     assert_eq!(tap.so_far().records, []);
 
     scene.stage.lab.delete_address(Place::Visitor, taken).unwrap();

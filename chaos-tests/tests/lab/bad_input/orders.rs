@@ -1,4 +1,4 @@
-//! Orders that are too late, or not the operator's to give.
+//! Operator commands that are stale or unauthorised.
 
 use super::{NODE, assert_says, three};
 use chaos_tests::bad_input::Scene;
@@ -131,7 +131,7 @@ fn a_recovery_that_came_to_nothing_ends_no_node_once_the_mesh_went_on() {
     let order = Order { serial: SERIAL_MAX - 1, act: Act::Recover(Box::new(recovery)) };
     let stolen = scene.operator("director").unwrap().key().sign(before.cluster, &order).unwrap();
 
-    // Another admin's: the next one of the same would end it anyhow.
+    // Use another admin: a later command of the same admin would invalidate the recovery anyway.
     let act = retitled(&scene, before.site_version, "we are well");
     scene.order(&scene.operator("deputy").unwrap(), 0, act).unwrap();
     let go_on_together = |status: &Status| {

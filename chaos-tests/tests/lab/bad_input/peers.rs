@@ -1,4 +1,4 @@
-//! Peers that may not come in: unknown, removed, of another mesh, of another version.
+//! Peers that must be refused: unknown, removed, of another mesh, of another version.
 
 use super::{assert_says, three};
 use chaos_tests::bad_input::scene::PATIENCE;

@@ -1,4 +1,4 @@
-//! Stores that are damaged, somebody else's, gone, or older than they should be.
+//! Stores that are damaged, missing, outdated, or from another node.
 
 use super::{assert_says, three};
 use chaos_tests::bad_input::{Scene, handicap};
@@ -20,7 +20,7 @@ const C: usize = 2;
 /// A restored server waits 10 s for the others, and after its restart 10 s more for another machine with its key.
 const REJOINS_WITHIN: Duration = Duration::from_secs(60);
 
-/// Spoils the store in a directory.
+/// Damages the store in a directory.
 type Spoiler<'a> = Box<dyn Fn(&Path) + 'a>;
 
 /// Every file below a directory, with its content.
@@ -44,7 +44,7 @@ fn replace(data: &Path, with: &Path) {
     handicap::copy(with, data).unwrap();
 }
 
-/// Waits until `c` takes part in everything again, with the newest state.
+/// Waits until `c` has fully rejoined, with the newest state.
 fn until_rejoined(scene: &mut Scene) {
     let newest = scene.stage.status(0).unwrap().state.applied;
     let rejoined = |stage: &mut Stage| {
@@ -55,7 +55,7 @@ fn until_rejoined(scene: &mut Scene) {
     scene.stage.until("c has rejoined", REJOINS_WITHIN, rejoined).unwrap();
 }
 
-/// Starts the agent of `c` on a store that `spoil` has spoiled; what it says when it refuses.
+/// Starts the agent of `c` on a damaged store, and returns its error output.
 fn refusal_after(scene: &mut Scene, spoil: impl FnOnce(&Path)) -> String {
     let data = scene.home(C).unwrap().join("data");
     replace(&data, &data.with_extension("sound"));
@@ -63,10 +63,10 @@ fn refusal_after(scene: &mut Scene, spoil: impl FnOnce(&Path)) -> String {
     scene.refused_start(C).unwrap()
 }
 
-/// A mesh whose third agent is down, with a sound copy of its store beside the store.
+/// A mesh whose third agent is down, with an intact copy of its store next to the store.
 fn without_the_third() -> (Scene, PathBuf) {
     let mut scene = three();
-    // What it forgets is known by what the others saw of it.
+    // Its data loss can be detected only if the peers have seen its log position.
     let third = scene.stage.player(C).unwrap().id;
     let seen = |stage: &Stage, by: usize| {
         let of_it = |peer: &PeerStatus| {
@@ -113,12 +113,13 @@ fn an_agent_on_a_damaged_store_names_the_file_says_how_to_rejoin_and_does_not_st
         println!("FIGURE {what}: {}", said.lines().last().unwrap_or_default());
         assert_says(&said, &[file, "copied from the other servers"]);
     }
-    // With its own store it is welcome.
+    // With its intact store it can rejoin.
     replace(&data, &data.with_extension("sound"));
     scene.stage.start_agent(C).unwrap();
     scene.until_part(&[C]).unwrap();
 
-    // Of a truncated file the engine opens the sound part, or nothing: in one case the rest is copied, in the other the agent says how.
+    // The engine opens either the intact part of a truncated file, and the rest is copied, or nothing, and
+    // the agent prints the remedy.
     scene.stage.kill_agent(C).unwrap();
     replace(&data, &data.with_extension("sound"));
     truncate(&data);
@@ -143,7 +144,7 @@ fn an_agent_without_its_store_never_starts_empty_by_itself() {
         assert_says(&said, &[data.to_str().unwrap(), "no store here", "copied from the other servers"]);
         assert_eq!(data.exists(), empty, "nothing was made");
     }
-    // With the flag of its very first start it does, and copies everything from the others.
+    // With the first-start flag it starts empty, and copies everything from its peers.
     let (agent, log) = scene.first_start(C).unwrap();
     until_rejoined(&mut scene);
     assert_says(&fs::read_to_string(log).unwrap(), &["restored from an old image"]);
@@ -189,13 +190,13 @@ fn a_server_restored_from_an_old_image_decides_nothing_until_it_has_rejoined_by_
     scene.stage.kill_agent(C).unwrap();
     // The image was taken before its last start.
     replace(&data, &data.with_extension("sound"));
-    // Those that saw it remember that across their own restarts.
+    // The peers remember that start across their own restarts.
     for i in [0, B] {
         scene.stage.kill_agent(i).unwrap();
         scene.stage.start_agent(i).unwrap();
         scene.until_part(&[0, B]).unwrap();
     }
-    // While one of them is away it waits: that one may be the only other server that knows what it has forgotten.
+    // It waits while a peer is down, because only that peer may still have the lost data.
     scene.stage.kill_agent(B).unwrap();
     scene.stage.start_agent(C).unwrap();
     let waits = |status: &Status| status.waiting.clone().filter(|why| why.contains("old image"));
@@ -206,12 +207,13 @@ fn a_server_restored_from_an_old_image_decides_nothing_until_it_has_rejoined_by_
     scene.stage.start_agent(B).unwrap();
     until_rejoined(&mut scene);
 
-    // It counts again.
+    // Its vote counts again.
     scene.stage.kill_agent(B).unwrap();
     scene.commit(0, &drain(true)).unwrap();
 }
 
-/// As a leader can do it that writes each follower another history: of the last order, `c` has a version that nobody signed.
+/// Simulates a leader that sends each follower a different log: on `c`, the last operator command has an
+/// invalid signature.
 #[test]
 fn a_server_with_another_history_takes_the_state_of_the_others() {
     needs!(ROOT);

@@ -1,4 +1,4 @@
-"""A webhook's server: notes each request when it comes and when it was answered, one JSON object a line.
+"""A webhook server: logs the arrival and the answer of each request, one JSON object per line.
 
 usage: hook.py HOST PORT DIRECTORY
 

@@ -1,4 +1,4 @@
-"""A mail server's handler for aiosmtpd: keeps what comes to it in a Maildir, and refuses mail to gone@ for good."""
+"""An aiosmtpd handler: stores mail in a Maildir, and permanently refuses mail to gone@."""
 from aiosmtpd.handlers import Mailbox
 
 

@@ -1,4 +1,4 @@
-//! A webhook's server and a mail server on the visitor's host, and what came to them.
+//! A webhook server and a mail server on the visitor's host, and the messages that they received.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,17 +12,16 @@ use stead_deploy::lab::Place;
 use stead_deploy::lab::process::Process;
 
 const PYTHON: &str = "/usr/bin/python3";
-/// Where the servers listen.
 pub(crate) const HOOK_PORT: u16 = 8080;
 pub(crate) const MAIL_PORT: u16 = 2525;
 
-/// The two servers, which end with this.
+/// The two servers. They stop on drop.
 pub(crate) struct Recipients {
     directory: PathBuf,
     servers: Vec<Process>,
 }
 
-/// A notice, as one of them got it.
+/// A received notification.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Got {
     pub(crate) key: String,
@@ -31,7 +30,7 @@ pub(crate) struct Got {
 }
 
 impl Recipients {
-    /// Starts them, the webhook answering as `mode` says.
+    /// Starts both servers. For `mode`, see [`Self::answer`].
     pub(crate) fn start(scene: &mut Scene, mode: &str) -> Self {
         let directory = scene.stage.directory.join("recipients");
         fs::create_dir(&directory).unwrap();
@@ -75,7 +74,7 @@ impl Recipients {
         fs::rename(next, now).unwrap();
     }
 
-    /// What came to the webhook, answered or not.
+    /// The requests that the webhook received, answered or not.
     pub(crate) fn hooked(&self) -> Vec<Got> {
         let log = fs::read_to_string(self.directory.join("log")).unwrap();
         // The last line may be half-written.
@@ -91,7 +90,7 @@ impl Recipients {
         .collect()
     }
 
-    /// What came by mail; its key is the message's id.
+    /// The received mails. The key of each is its message id.
     pub(crate) fn mailed(&self) -> Vec<Got> {
         let Ok(mails) = fs::read_dir(self.directory.join("mailbox/new")) else { return Vec::new() };
         mails.map(|mail| read_mail(&mail.unwrap().path())).collect()
@@ -101,7 +100,7 @@ impl Recipients {
 fn read_mail(path: &Path) -> Got {
     let mail = fs::read_to_string(path).unwrap().replace("\r\n", "\n");
     let (head, text) = mail.split_once("\n\n").unwrap();
-    // A long header goes on in lines that begin with a blank (RFC 5322, 2.2.3).
+    // A long header continues in lines that begin with a space (RFC 5322, 2.2.3).
     let head = head.replace("\n ", " ");
     let header = |name: &str| {
         let line = head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
@@ -110,7 +109,7 @@ fn read_mail(path: &Path) -> Got {
     Got { key: header("Message-ID"), title: header("Subject"), text: text.into() }
 }
 
-/// How often each key came.
+/// How often each key was received.
 pub(crate) fn times(all: &[Got]) -> BTreeMap<&str, usize> {
     all.iter().fold(BTreeMap::new(), |mut times, got| {
         *times.entry(got.key.as_str()).or_default() += 1;

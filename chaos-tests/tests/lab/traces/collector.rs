@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
-/// A span, and who sent it.
+/// A received span and its sender.
 #[derive(Clone, Debug)]
 pub(crate) struct Got {
     pub(crate) node: String,
@@ -17,16 +17,16 @@ pub(crate) struct Got {
 }
 
 impl Got {
-    /// What the span says of something.
+    /// The value of an attribute.
     pub(crate) fn of(&self, key: &str) -> Option<&str> {
         value(&self.says, key)
     }
 }
 
-/// What came, from all nodes.
+/// The spans received from all nodes.
 pub(crate) type Spans = Arc<Mutex<Vec<Got>>>;
 
-/// Answers whoever comes to `listener`, until this process ends.
+/// Serves `listener` until the process ends.
 pub(crate) fn collect(listener: TcpListener) -> Spans {
     let spans = Spans::default();
     let kept = spans.clone();
@@ -39,7 +39,7 @@ pub(crate) fn collect(listener: TcpListener) -> Spans {
     spans
 }
 
-/// One request; an agent that is killed leaves half of one.
+/// Handles one request, which is incomplete if its agent was killed.
 fn take(mut stream: &TcpStream, kept: &Spans) {
     let mut reader = BufReader::new(stream);
     let (mut head, mut length) = (String::new(), 0);
@@ -56,7 +56,7 @@ fn take(mut stream: &TcpStream, kept: &Spans) {
     let request: Value = serde_json::from_slice(&body).unwrap();
     kept.lock().unwrap().extend(spans(&request));
     let answer = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
-    // Whoever has gone meanwhile sends it again, or not.
+    // The client may have disconnected.
     let _ = stream.write_all(answer.as_bytes());
 }
 
