@@ -38,9 +38,7 @@ pub enum Message {
         last: LogPosition,
     },
     /// The sender has lost the leader too, and its log is not newer than the requester's.
-    Grant {
-        round: u64,
-    },
+    Grant { round: u64 },
 }
 
 /// The node state that an election depends on.

@@ -80,10 +80,7 @@ pub enum Disbelief {
     Signature,
     /// Correctly signed, but too long.
     #[error("unreadable statement: {bytes} bytes, where at most {bytes_max} are allowed")]
-    TooLong {
-        bytes: usize,
-        bytes_max: usize,
-    },
+    TooLong { bytes: usize, bytes_max: usize },
     /// Correctly signed, but in a version that not all members can read.
     #[error("unreadable statement: protocol version {0}, where this build speaks 1: upgrade the older node")]
     Newer(u8),
@@ -101,10 +98,7 @@ pub enum Disbelief {
     Stranger(NodeId),
     /// Made under a different electorate.
     #[error("of the electorate at {theirs}, ours is at {ours}")]
-    Electorate {
-        theirs: u64,
-        ours: u64,
-    },
+    Electorate { theirs: u64, ours: u64 },
     /// The evidence does not justify the sanction.
     #[error("what node #{0} found does not carry the sanction")]
     Grounds(NodeId),
@@ -122,10 +116,7 @@ pub enum Disbelief {
     Spread,
     /// Too few or too many accusers.
     #[error("{given} witnesses where it takes {needed}")]
-    Witnesses {
-        given: usize,
-        needed: usize,
-    },
+    Witnesses { given: usize, needed: usize },
     /// The maximum number of nodes is already isolated.
     #[error("{0} nodes are isolated already; one more and too few would be left")]
     Budget(usize),

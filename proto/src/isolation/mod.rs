@@ -27,7 +27,7 @@
 mod case;
 pub mod certificate;
 mod demotions;
-mod strikes;
+mod false_accusations;
 pub mod testimony;
 mod turn;
 
@@ -47,7 +47,7 @@ use alloc::{
 use case::Case;
 use certificate::{SPREAD_MS_MAX, SPREAD_REPORTS_MAX};
 use demotions::Demotions;
-use strikes::Strikes;
+use false_accusations::Strikes;
 
 /// How often a node runs its own checks while accusations are open.
 pub const LOOK_EVERY: Span = Span::from_ms(1_000);
@@ -105,7 +105,7 @@ pub struct Tribunal {
     /// Nodes whose isolation is in the log, by a certificate or an operator command.
     recorded: BTreeSet<NodeId>,
     demotions: Demotions,
-    strikes: Strikes,
+    false_accusations: Strikes,
     /// The last accusations of closed cases. If a slower peer repeats them, they do not reopen the case.
     spent: BTreeMap<(Subject, NodeId, Sanction), (u64, Instant)>,
     /// The nodes whose isolation this node asked for, and when it last did.
@@ -127,7 +127,7 @@ impl Tribunal {
             isolated: BTreeMap::new(),
             recorded: BTreeSet::new(),
             demotions: Demotions::default(),
-            strikes: Strikes::default(),
+            false_accusations: Strikes::default(),
             spent: BTreeMap::new(),
             sworn: BTreeMap::new(),
             looked: None,
@@ -335,7 +335,7 @@ impl Tribunal {
                 Mark::AccusedInVain.hit();
                 case.struck = true;
                 let accusers: BTreeSet<_> = case.testimonies.keys().map(|(by, _)| *by).collect();
-                accusers.into_iter().for_each(|accuser| self.strikes.add(now, accuser));
+                accusers.into_iter().for_each(|accuser| self.false_accusations.add(now, accuser));
             }
             let speaks = case.testimonies.keys().any(|(by, _)| *by == self.me);
             let waits = subject.node != self.me && case.accuser != self.me && !speaks && !case.struck;
@@ -380,7 +380,7 @@ impl Tribunal {
 
     /// Whether to check a case: not if all its accusers made too many false accusations.
     fn is_worth_a_look(&self, now: Instant, subject: Subject) -> bool {
-        let is_out = |by: NodeId| self.rules.has(Rule::Strikes) && self.strikes.is_out(now, by);
+        let is_out = |by: NodeId| self.rules.has(Rule::Strikes) && self.false_accusations.is_out(now, by);
         let case = self.cases.get(&subject);
         let worth = case.is_some_and(|case| case.testimonies.keys().any(|(by, _)| !is_out(*by)));
         if !worth {

@@ -47,15 +47,10 @@ pub enum Probe {
 pub enum Ground {
     /// Equivocation: the accused signed two statements for one position in its chain (rule P4). This proof
     /// needs no trust.
-    Contradiction {
-        one: [u8; 32],
-        other: [u8; 32],
-    },
+    Contradiction { one: [u8; 32], other: [u8; 32] },
     /// Self-report: its own detectors confirm a flood, in a report of its current incarnation, received on
     /// its own live session.
-    Confession {
-        report: [u8; 32],
-    },
+    Confession { report: [u8; 32] },
     /// That session comes from an address in the roster and has just answered there, so a key that is stolen
     /// and used elsewhere cannot produce this (rule P11).
     AtHome,

@@ -73,18 +73,12 @@ pub struct Confirmation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ChangeError {
     #[error("entry {index} cannot follow the configuration of entry {current}")]
-    Index {
-        index: u64,
-        current: u64,
-    },
+    Index { index: u64, current: u64 },
     /// P2: too early.
     #[error(
         "{confirmed} of {needed} voters have applied the last change long enough ({OUTLIVED}): try again later"
     )]
-    Unsettled {
-        confirmed: usize,
-        needed: usize,
-    },
+    Unsettled { confirmed: usize, needed: usize },
     /// P1: two-voter mode is on.
     #[error("node {0} may hold the endpoint alone: leave two-voter mode first")]
     PairMode(NodeId),

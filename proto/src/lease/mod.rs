@@ -126,10 +126,7 @@ pub enum Output {
     /// is made from this lease.
     Remember(Record),
     /// Send a datagram.
-    Send {
-        to: NodeId,
-        message: Message,
-    },
+    Send { to: NodeId, message: Message },
     /// Claim the endpoint: open the gate and announce the address.
     Open {
         /// The fencing token.

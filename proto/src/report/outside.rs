@@ -84,12 +84,7 @@ pub enum Look {
         question: Question,
     },
     /// The same port at another server's own address: a fault on every server is not blamed on the holder.
-    Peer {
-        endpoint: Name,
-        node: NodeId,
-        at: SocketAddr,
-        question: Question,
-    },
+    Peer { endpoint: Name, node: NodeId, at: SocketAddr, question: Question },
 }
 
 /// A request that needs no knowledge of the site's content.
@@ -104,9 +99,7 @@ pub enum Question {
         expect: StatusRange,
     },
     /// A TLS certificate that browsers accept for this name.
-    Certificate {
-        name: String,
-    },
+    Certificate { name: String },
     /// Whether the port accepts connections.
     Open,
 }
@@ -131,12 +124,7 @@ pub enum Sight {
         shown: Front,
     },
     /// The same port of another server.
-    Peer {
-        endpoint: Name,
-        port: u16,
-        node: NodeId,
-        shown: Front,
-    },
+    Peer { endpoint: Name, port: u16, node: NodeId, shown: Front },
 }
 
 /// The response that a visitor gets on one port.

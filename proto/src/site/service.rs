@@ -94,9 +94,7 @@ pub enum Check {
         command: Vec<String>,
     },
     /// A Unix socket is listening.
-    Socket {
-        path: String,
-    },
+    Socket { path: String },
 }
 
 /// HTTP statuses `from` to `to`, both included.

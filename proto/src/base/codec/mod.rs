@@ -23,10 +23,7 @@ use write::Written;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     #[error("{bytes} bytes, but the limit is {bytes_max}")]
-    TooLong {
-        bytes: usize,
-        bytes_max: usize,
-    },
+    TooLong { bytes: usize, bytes_max: usize },
     /// A newer version, or not a frame at all.
     #[error("protocol version {0}, but this build supports up to {VERSION}: upgrade the older node")]
     Version(u8),

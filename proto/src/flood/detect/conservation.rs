@@ -71,7 +71,7 @@ impl Conservation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flood::detect::driven::{Drive, assert_table, run, wire};
+    use crate::flood::detect::test_support::{Drive, assert_table, run, wire};
     use crate::flood::detect::{Detector, Detectors};
 
     #[test]

@@ -73,7 +73,9 @@ impl Identity {
 #[cfg(test)]
 mod tests {
     use crate::flood::detect::Detector;
-    use crate::flood::detect::driven::{Drive, assert_table, connects, connects_of_a_container, unexplained};
+    use crate::flood::detect::test_support::{
+        Drive, assert_table, connects, connects_of_a_container, unexplained,
+    };
 
     #[test]
     fn the_table_in_the_docs_is_what_the_detector_does() {

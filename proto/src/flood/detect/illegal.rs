@@ -57,7 +57,7 @@ impl Illegal {
 #[cfg(test)]
 mod tests {
     use crate::flood::detect::Detector;
-    use crate::flood::detect::driven::{Drive, assert_table, illegal};
+    use crate::flood::detect::test_support::{Drive, assert_table, illegal};
 
     #[test]
     fn the_table_in_the_docs_is_what_the_detector_does() {

@@ -114,7 +114,7 @@ fn told(judged: super::Judgement, queue_full: u64, cookies_sent: u64, cookies_re
 
 #[cfg(test)]
 mod tests {
-    use crate::flood::detect::driven::{Drive, assert_table_of, cookies, dropped};
+    use crate::flood::detect::test_support::{Drive, assert_table_of, cookies, dropped};
 
     #[test]
     fn the_table_in_the_docs_is_what_the_alarm_does() {

@@ -40,7 +40,7 @@ pub(super) fn read(integrity: Option<Integrity>) -> Reading {
 #[cfg(test)]
 mod tests {
     use crate::flood::detect::Detector;
-    use crate::flood::detect::driven::{Drive, assert_table};
+    use crate::flood::detect::test_support::{Drive, assert_table};
 
     #[test]
     fn the_table_in_the_docs_is_what_the_detector_does() {

@@ -57,7 +57,7 @@ impl Magnitude {
 #[cfg(test)]
 mod tests {
     use crate::flood::detect::Detector;
-    use crate::flood::detect::driven::{Drive, assert_table, connects};
+    use crate::flood::detect::test_support::{Drive, assert_table, connects};
 
     #[test]
     fn the_table_in_the_docs_is_what_the_detector_does() {

@@ -9,8 +9,6 @@
 mod baseline;
 mod conservation;
 mod cusum;
-#[cfg(test)]
-mod driven;
 mod flow;
 mod identity;
 mod illegal;
@@ -21,6 +19,8 @@ mod magnitude;
 mod outstanding;
 mod provenance;
 mod raw_other;
+#[cfg(test)]
+mod test_support;
 pub(crate) mod window;
 
 pub use inbound::{Attack, Inbound};
@@ -247,7 +247,7 @@ impl Detectors {
 
 #[cfg(test)]
 mod tests {
-    use super::driven::{connects, cookies, forged, run};
+    use super::test_support::{connects, cookies, forged, run};
     use super::*;
     use crate::telemetry::{BySource, Egress, KernelTcp, Uplink};
     use proptest::prelude::*;

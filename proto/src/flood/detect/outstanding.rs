@@ -114,7 +114,7 @@ fn reading(sum_milli: u64, h_milli: u64, rate: u64) -> Reading {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flood::detect::driven::{Drive, assert_table, connects, run};
+    use crate::flood::detect::test_support::{Drive, assert_table, connects, run};
     use crate::flood::detect::{Detector, Detectors};
 
     #[test]

@@ -57,7 +57,7 @@ impl Provenance {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flood::detect::driven::{Drive, assert_table, connects, forged, packets, run};
+    use crate::flood::detect::test_support::{Drive, assert_table, connects, forged, packets, run};
     use crate::flood::detect::{Detector, Detectors};
 
     #[test]

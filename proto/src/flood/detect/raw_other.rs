@@ -52,7 +52,7 @@ impl RawOther {
 #[cfg(test)]
 mod tests {
     use crate::flood::detect::Detector;
-    use crate::flood::detect::driven::{Drive, assert_table, raw_other};
+    use crate::flood::detect::test_support::{Drive, assert_table, raw_other};
 
     #[test]
     fn the_table_in_the_docs_is_what_the_detector_does() {

@@ -12,7 +12,7 @@
 //! Deliberately absent: how peers react to a confirmed flood, and the quarantine.
 
 mod flood;
-mod knocks;
+mod peer_flood;
 mod seen;
 mod throttle;
 
@@ -29,7 +29,7 @@ use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, string::String};
 use core::net::IpAddr;
 use flood::{Incoming, Outgoing, Tick};
-use knocks::Knocks;
+use peer_flood::Knocks;
 use throttle::Throttle;
 
 /// How long tampering with stead's components is reported.
@@ -89,7 +89,7 @@ pub struct Lookout {
     throttle: Throttle,
     outgoing: Outgoing,
     incoming: Incoming,
-    knocks: Knocks,
+    peer_flood: Knocks,
     rates: Rates,
     seen: TrafficSeen,
     /// Detectors that have had input. Only these can be reported as having lost it.
@@ -108,7 +108,7 @@ impl Lookout {
             throttle: Throttle::resumed(if resumed.throttled { left } else { Level::Calm }),
             outgoing: Outgoing::resumed(resumed.flood),
             incoming: Incoming::default(),
-            knocks: Knocks::default(),
+            peer_flood: Knocks::default(),
             rates: Rates::new(),
             seen: TrafficSeen::default(),
             sighted: BTreeSet::new(),
@@ -232,7 +232,7 @@ impl Lookout {
                 queue_full: self.rates.queue_full,
                 state: findings.inbound.state,
                 shielded: watched.shielded,
-                member: self.knocks.tick(watched.sample.elapsed, watched.loudest),
+                member: self.peer_flood.tick(watched.sample.elapsed, watched.loudest),
                 fullest: watched.fullest,
             },
             posture,

@@ -134,7 +134,11 @@ fn a_victim_is_not_throttled_and_shielded_only_where_cookies_cannot_be_had() {
             (attack.received, attack.queue_full, lookout.seen().flood.is_none()),
             (1_010, 1_000, true)
         );
-        assert_eq!(run(&mut lookout, 50, &calm(), 0).shield, drops > 0, "the proxy stays on during the flood");
+        assert_eq!(
+            run(&mut lookout, 50, &calm(), 0).shield,
+            drops > 0,
+            "the proxy stays on during the flood"
+        );
         assert!(!run(&mut lookout, 70, &calm(), 0).shield);
         assert!(lookout.seen().attack.is_some_and(|attack| attack.ended_unix_ms.is_some()));
     }

@@ -40,18 +40,18 @@ mod tests {
 
     #[test]
     fn only_what_lasts_is_a_flood_and_it_ends_with_the_first_calm_second() {
-        let mut knocks = Knocks::default();
+        let mut peer_flood = Knocks::default();
         for _ in 0..50 {
-            assert_eq!(knocks.tick(TICK, Some((B, 5_000))), None);
+            assert_eq!(peer_flood.tick(TICK, Some((B, 5_000))), None);
         }
-        assert_eq!(knocks.tick(TICK, Some((B, 4_000))), Some((B, 5_000)));
-        assert_eq!(knocks.tick(TICK, Some((B, 999))), None);
-        assert_eq!(knocks.tick(TICK, Some((B, 5_000))), None);
+        assert_eq!(peer_flood.tick(TICK, Some((B, 4_000))), Some((B, 5_000)));
+        assert_eq!(peer_flood.tick(TICK, Some((B, 999))), None);
+        assert_eq!(peer_flood.tick(TICK, Some((B, 5_000))), None);
     }
 
     #[test]
     fn a_busy_neighbour_is_none() {
-        let mut knocks = Knocks::default();
-        assert!((0..1_000).all(|_| knocks.tick(TICK, Some((B, 900))).is_none()));
+        let mut peer_flood = Knocks::default();
+        assert!((0..1_000).all(|_| peer_flood.tick(TICK, Some((B, 900))).is_none()));
     }
 }
