@@ -34,7 +34,7 @@ fn namespace() -> Namespace {
 }
 
 /// Runs `test` against each kind of primary, on a thread in its namespace.
-fn beside_each(records: &str, test: impl Fn(Kind, &Dns, &Path) + Sync) {
+fn with_each_primary(records: &str, test: impl Fn(Kind, &Dns, &Path) + Sync) {
     for kind in Kind::ALL {
         let (namespace, directory) = (namespace(), tempfile::tempdir().unwrap());
         let _server = NameServer::primary(kind, &namespace, directory.path(), &[PRIMARY], records).unwrap();
@@ -64,7 +64,7 @@ fn wanted(writer: &mut Writer, found: &Records) -> Records {
 #[test]
 fn a_name_follows_its_holder_and_a_late_writer_changes_nothing() {
     needs!(ROOT, "ip", "named", "knotd", "pdns_server", "sqlite3");
-    beside_each(&format!("{HOST}. 300 IN A 192.0.2.1\n"), |kind, dns, _| {
+    with_each_primary(&format!("{HOST}. 300 IN A 192.0.2.1\n"), |kind, dns, _| {
         let (mut old, mut new) = (open(dns, HOST).unwrap(), open(dns, HOST).unwrap());
         let found = old.read().unwrap();
         assert_eq!(
@@ -96,9 +96,9 @@ fn a_name_follows_its_holder_and_a_late_writer_changes_nothing() {
 }
 
 #[test]
-fn what_is_in_the_way_is_told_with_its_cause() {
+fn a_failed_update_is_reported_with_its_cause() {
     needs!(ROOT, "ip", "named", "knotd", "pdns_server", "sqlite3");
-    beside_each("alias IN CNAME www\n", |kind, dns, directory| {
+    with_each_primary("alias IN CNAME www\n", |kind, dns, directory| {
         let tried = |dns: &Dns, host: &str| {
             let mut service = open(dns, host)?;
             let found = service.read()?;
@@ -199,7 +199,7 @@ fn warnings(dns: &Dns, host: &str) -> Vec<String> {
 }
 
 #[test]
-fn wrong_setups_are_told_with_cause_and_remedy_before_anything_is_changed() {
+fn wrong_setups_are_reported_with_cause_and_remedy_before_anything_is_changed() {
     needs!(ROOT, "ip", "named");
     let (namespace, directory) = (namespace(), tempfile::tempdir().unwrap());
     let records = "www 60 IN A 192.0.2.1\nlong 86400 IN A 192.0.2.1\nshop IN A 203.0.113.5\nalias IN CNAME www\nok IN A 192.0.2.2\n";

@@ -76,7 +76,7 @@ fn follows<C: Company>(name: &str, provider: &Provider<C>) -> Box<dyn Service> {
 }
 
 /// Checks the errors for invalid tokens and unusable responses.
-fn tells_what_is_wrong<C: Company>(name: &str, provider: &Provider<C>) {
+fn reports_errors<C: Company>(name: &str, provider: &Provider<C>) {
     let (dns, _directory) = access(name, provider, "s3cret-and-old");
     let refused = open(&dns, HOST).unwrap().read().unwrap_err();
     let Failure::Refused(why) = &refused else { panic!("{refused:?}") };
@@ -124,7 +124,7 @@ fn breaks_ties<C: Company>(name: &str, provider: &Provider<C>) {
 }
 
 #[test]
-fn cloudflare_follows_and_refuses_who_is_late() {
+fn cloudflare_follows_and_refuses_a_late_writer() {
     let provider = Provider::start(Cloudflare::default()).unwrap();
     provider.with(|zone| zone.add("A", HOST, "192.0.2.1", 300));
     let mut late = follows("cloudflare", &provider);
@@ -142,7 +142,7 @@ fn cloudflare_follows_and_refuses_who_is_late() {
     assert!(matches!(new.replace(&found, &next), Err(Failure::Passing(_))));
     assert_eq!(new.read().unwrap(), next);
     breaks_ties("cloudflare", &provider);
-    tells_what_is_wrong("cloudflare", &provider);
+    reports_errors("cloudflare", &provider);
     assert_eq!(provider.violations(), Vec::<String>::new());
 }
 
@@ -157,12 +157,12 @@ fn hetzner_follows_and_an_action_counts_once_it_has_ended() {
     let failed = service.replace(&found, &wanted(2, 3, &found)).unwrap_err();
     assert!(matches!(&failed, Failure::Passing(why) if why.contains("Action failed")), "{failed:?}");
     assert_eq!(provider.with(|project| project.at("A", "www")), ["192.0.2.2"], "accepted is not done");
-    tells_what_is_wrong("hetzner", &provider);
+    reports_errors("hetzner", &provider);
     assert_eq!(provider.violations(), Vec::<String>::new());
 }
 
 #[test]
-fn route53_follows_and_refuses_who_is_late() {
+fn route53_follows_and_refuses_a_late_writer() {
     let provider = Provider::start(Route53::default()).unwrap();
     provider.with(|zone| zone.put("A", HOST, 300, "192.0.2.1"));
     provider.with(|zone| zone.put("A", "zzz.example.org", 300, "192.0.2.9"));
@@ -175,7 +175,7 @@ fn route53_follows_and_refuses_who_is_late() {
     assert_eq!(late.replace(&found, &wanted(2, 1, &found)), Err(Failure::Changed));
     assert!(provider.with(|zone| zone.has("A", HOST, "192.0.2.3")));
     breaks_ties("route53", &provider);
-    tells_what_is_wrong("route53", &provider);
+    reports_errors("route53", &provider);
     assert_eq!(provider.violations(), Vec::<String>::new());
 }
 
@@ -212,18 +212,18 @@ fn follows_one_by_one<C: Company>(name: &str, provider: &Provider<C>, zone: fn(&
         }
         assert_eq!(new.read().unwrap(), next, "{name}, call {calls}");
     }
-    tells_what_is_wrong(name, provider);
+    reports_errors(name, provider);
     assert_eq!(provider.violations(), Vec::<String>::new());
 }
 
 #[test]
-fn digitalocean_follows_and_refuses_who_is_late() {
+fn digitalocean_follows_and_refuses_a_late_writer() {
     let provider = Provider::start(DigitalOcean::default()).unwrap();
     follows_one_by_one("digitalocean", &provider, |team| &mut team.zone);
 }
 
 #[test]
-fn vultr_follows_and_refuses_who_is_late() {
+fn vultr_follows_and_refuses_a_late_writer() {
     let provider = Provider::start(Vultr::default()).unwrap();
     follows_one_by_one("vultr", &provider, |account| &mut account.zone);
 }
@@ -273,7 +273,7 @@ fn open_floating<C: Company>(
 
 /// Moves the address from .1 to .2, then checks the error cases. `calls_before` API calls precede the one
 /// that moves it.
-fn is_led<C: Company>(
+fn moves_address<C: Company>(
     service: &str,
     provider: &Provider<C>,
     calls_before: usize,
@@ -320,14 +320,14 @@ fn is_led<C: Company>(
 }
 
 #[test]
-fn a_floating_ip_of_hetzner_is_led_from_one_server_to_another() {
+fn a_floating_ip_of_hetzner_moves_between_servers() {
     let provider = Provider::start(Hetzner::default()).unwrap();
     provider.with(|project| {
         (1..=2).for_each(|last| project.add_server(address(last)));
         project.add_floating_ip(FLOATING);
         project.slowness = 1;
     });
-    is_led("hetzner", &provider, 0, |project| project.routed_to(FLOATING));
+    moves_address("hetzner", &provider, 0, |project| project.routed_to(FLOATING));
     provider.with(|project| (project.slowness, project.fails) = (0, true));
     let failed = floating("hetzner", &provider, 2).unwrap().route_here().unwrap_err();
     assert!(matches!(&failed, Failure::Passing(why) if why.contains("Action failed")), "{failed:?}");
@@ -378,7 +378,7 @@ fn a_check_names_the_servers_that_a_floating_ip_cannot_reach() {
 }
 
 #[test]
-fn a_reserved_ip_of_digitalocean_is_led_from_one_droplet_to_another() {
+fn a_reserved_ip_of_digitalocean_moves_between_droplets() {
     for hides_actions in [false, true] {
         let provider = Provider::start(DigitalOcean::default()).unwrap();
         provider.with(|team| {
@@ -386,7 +386,7 @@ fn a_reserved_ip_of_digitalocean_is_led_from_one_droplet_to_another() {
             team.add_reserved_ip(FLOATING);
             team.hides_actions = hides_actions;
         });
-        is_led("digitalocean", &provider, 0, |team| team.routed_to(FLOATING));
+        moves_address("digitalocean", &provider, 0, |team| team.routed_to(FLOATING));
         let mut second = floating("digitalocean", &provider, 2).unwrap();
         let pending = r#"{"id": "unprocessable_entity", "message": "Droplet already has a pending event."}"#;
         provider.fail([Fault::Says(422, pending.into())]);
@@ -397,13 +397,13 @@ fn a_reserved_ip_of_digitalocean_is_led_from_one_droplet_to_another() {
 }
 
 #[test]
-fn a_reserved_ip_of_vultr_is_led_from_one_server_to_another() {
+fn a_reserved_ip_of_vultr_moves_between_servers() {
     let provider = Provider::start(Vultr::default()).unwrap();
     provider.with(|account| {
         (1..=2).for_each(|last| account.add_instance(address(last)));
         account.add_reserved_ip(FLOATING);
     });
-    is_led("vultr", &provider, 2, |account| account.routed_to(FLOATING));
+    moves_address("vultr", &provider, 2, |account| account.routed_to(FLOATING));
     // The address leaves its former server a while after the answer.
     provider.with(|account| account.slowness = 1);
     let mut second = floating("vultr", &provider, 2).unwrap();
@@ -415,7 +415,7 @@ fn a_reserved_ip_of_vultr_is_led_from_one_server_to_another() {
 #[test]
 fn an_elastic_ip_moves_between_secondary_addresses() {
     let provider = Provider::start(Ec2 { fleet: fleet(), lacks_secondary: false }).unwrap();
-    is_led("aws", &provider, 0, |account| account.fleet.routed_to());
+    moves_address("aws", &provider, 0, |account| account.fleet.routed_to());
     checks_rights("aws", &provider);
     assert_eq!(floating("aws", &provider, 1).unwrap().arrives_at(), "10.0.1.0".parse().ok());
     provider.fail([Fault::Says(400, Ec2::error(400, "RequestExpired", "Request has expired.").text())]);
@@ -429,14 +429,14 @@ fn an_elastic_ip_moves_between_secondary_addresses() {
 #[test]
 fn a_flexible_ip_of_scaleway_moves_between_instances() {
     let provider = Provider::start(Scaleway(fleet())).unwrap();
-    is_led("scaleway", &provider, 0, |project| project.0.routed_to());
+    moves_address("scaleway", &provider, 0, |project| project.0.routed_to());
     checks_rights("scaleway", &provider);
 }
 
 #[test]
 fn an_additional_ip_of_ovh_moves_by_one_task_at_a_time() {
     let provider = Provider::start(Ovh { fleet: fleet(), ..Ovh::default() }).unwrap();
-    is_led("ovh", &provider, 2, |account| account.fleet.routed_to());
+    moves_address("ovh", &provider, 2, |account| account.fleet.routed_to());
     let mut second = floating("ovh", &provider, 2).unwrap();
     for (is_busy, cause) in [(true, "another move"), (false, "ovhError")] {
         provider.with(|account| (account.is_busy, account.fails) = (is_busy, !is_busy));
@@ -446,7 +446,7 @@ fn an_additional_ip_of_ovh_moves_by_one_task_at_a_time() {
 }
 
 #[test]
-fn a_failover_ip_of_hetzner_robot_is_led_from_one_server_to_another() {
+fn a_failover_ip_of_hetzner_robot_moves_between_servers() {
     let provider = Provider::start(Robot::default()).unwrap();
     provider.with(|account| {
         (1..=2).for_each(|last| account.add_server(address(last)));

@@ -12,7 +12,7 @@ use super::hostile::night;
 
 /// Takes four minutes, most of them waiting.
 #[test]
-fn who_takes_the_address_of_a_server_that_is_down_has_it_cut_off_by_nobody() {
+fn taking_the_address_of_a_server_that_is_down_does_not_get_it_isolated() {
     needs!(ROOT, "nft", "sshd", "ssh-keygen");
     night(3, |night| {
         let stage = night.stage();

@@ -20,7 +20,7 @@ use stead_test_needs::{ROOT, needs};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// A holder checks the route every 20 s.
-const PUT_RIGHT_WITHIN: Duration = Duration::from_secs(30);
+const CORRECTED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Waits until the name server returns exactly this address for the site's name. Returns the time taken.
 fn until_named(stage: &Stage, authorities: &Authorities, address: IpAddr) -> anyhow::Result<Duration> {
@@ -31,14 +31,14 @@ fn until_named(stage: &Stage, authorities: &Authorities, address: IpAddr) -> any
         if behind.is_empty() {
             return Ok(begun.elapsed());
         }
-        ensure!(begun.elapsed() < PUT_RIGHT_WITHIN, "{behind:?}, wanted {address}\n{}", stage.logs());
+        ensure!(begun.elapsed() < CORRECTED_WITHIN, "{behind:?}, wanted {address}\n{}", stage.logs());
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
 /// The holder loses the other servers, but neither the provider nor the visitors. Its last request reaches the provider after that of
 /// its successor.
-fn cut_the_holder_off(mesh: &mut FloatingMesh) -> anyhow::Result<()> {
+fn partition_the_holder(mesh: &mut FloatingMesh) -> anyhow::Result<()> {
     let holder = mesh.until_routed(&[0, 1, 2], PATIENCE)?;
     let others: Vec<usize> = (0..3).filter(|i| *i != holder).collect();
     ensure!(mesh.answers(holder)?, "the holder answers");
@@ -51,7 +51,7 @@ fn cut_the_holder_off(mesh: &mut FloatingMesh) -> anyhow::Result<()> {
     let late = Instant::now();
     while mesh.provider.with(|project| project.routed_to(address)) == Some(home) {
         ensure!(
-            late.elapsed() < PUT_RIGHT_WITHIN,
+            late.elapsed() < CORRECTED_WITHIN,
             "the address stays with the former holder\n{}",
             mesh.stage.logs()
         );
@@ -100,11 +100,11 @@ fn play() -> anyhow::Result<()> {
     // A delayed request from the previous holder.
     let (address, home) = (mesh.stage.address, mesh.home(holder)?);
     mesh.provider.with(|project| project.assign(address, home));
-    ensure!(mesh.until_routed(&[next], PUT_RIGHT_WITHIN)? == next);
+    ensure!(mesh.until_routed(&[next], CORRECTED_WITHIN)? == next);
 
     mesh.stage.return_host(holder)?;
     mesh.stage.until("everybody takes part again", PATIENCE, everybody)?;
-    cut_the_holder_off(&mut mesh)?;
+    partition_the_holder(&mut mesh)?;
 
     // The provider and the holder fail together.
     let next = mesh.until_routed(&[0, 1, 2], PATIENCE)?;
@@ -123,7 +123,7 @@ fn play() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_provider_routes_the_address_to_the_holder_and_a_name_server_steps_in_for_him() {
+fn a_provider_routes_the_address_to_the_holder_with_dns_as_fallback() {
     needs!(ROOT, "named", "nft", "ip");
     play().unwrap_or_else(|error| panic!("{error:#}"));
 }

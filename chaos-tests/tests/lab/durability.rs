@@ -16,7 +16,7 @@ use stead_test_needs::{ROOT, needs};
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[test]
-fn everything_acknowledged_survives_the_death_of_all() {
+fn acknowledged_commands_survive_a_crash_of_all_nodes() {
     needs!(ROOT);
     let rounds: u64 = std::env::var("STEAD_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(10);
     let directory = scratch(&std::env::temp_dir()).expect("a directory for the mesh");

@@ -50,7 +50,7 @@ fn flood(scene: &mut Scene, node: usize, way: Way) -> Play {
 }
 
 #[test]
-fn a_flood_is_throttled_shown_to_every_peer_and_told_whatever_sends_it() {
+fn a_flood_from_any_socket_is_throttled_reported_to_peers_and_recorded() {
     needs!(ROOT, "nft");
     let mut night = Night::begin();
     let nodes = night.scene().nodes().unwrap();
@@ -98,7 +98,7 @@ fn a_flooded_endpoint_serves_stays_where_it_is_and_nobody_is_accused() {
 }
 
 #[test]
-fn the_busiest_honest_servers_are_not_convicted() {
+fn the_busiest_honest_traffic_is_not_confirmed_as_a_flood() {
     needs!(ROOT, "nft");
     let mut night = Night::begin();
     let busy = ["crawler", "database outage", "uptime monitor"];

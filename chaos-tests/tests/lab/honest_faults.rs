@@ -13,7 +13,7 @@ use stead_test_needs::{ROOT, needs};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hostile");
 
 #[test]
-fn no_misfortune_becomes_a_conviction_and_the_guilty_are_convicted_afterwards() {
+fn no_fault_causes_an_isolation_and_a_hostile_node_is_still_isolated_afterwards() {
     needs!(ROOT, "nft");
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
     let files = scratch(&parent).expect("a directory for the mesh");

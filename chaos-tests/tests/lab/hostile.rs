@@ -60,14 +60,14 @@ fn lies(nodes: u8, liars: &[usize]) {
 }
 
 #[test]
-fn a_follower_that_floods_is_cut_off_by_all() {
+fn a_follower_that_floods_is_isolated_by_all() {
     night(3, |night| {
         strike(night, Role::Follower);
     });
 }
 
 #[test]
-fn who_was_cut_off_tries_everything_and_stays_out() {
+fn an_isolated_node_cannot_get_back_in() {
     night(3, |night| {
         strike(night, Role::Holder);
         let comeback =
@@ -83,22 +83,22 @@ fn who_was_cut_off_tries_everything_and_stays_out() {
 }
 
 #[test]
-fn a_holder_that_floods_is_cut_off_and_the_site_is_served_elsewhere() {
+fn a_holder_that_floods_is_isolated_and_the_site_is_served_elsewhere() {
     night(3, |night| {
         strike(night, Role::Holder);
     });
 }
 
 #[test]
-fn a_leader_that_floods_is_cut_off_and_deposed() {
+fn a_leader_that_floods_is_isolated_and_replaced() {
     night(3, |night| {
         let outage_ms = strike(night, Role::Leader).outage_ms;
-        the_operator_reads_of_it(night, outage_ms);
+        check_report(night, outage_ms);
     });
 }
 
 /// Checks `stead report` after the isolation.
-fn the_operator_reads_of_it(night: &mut Night, outage_ms: u64) {
+fn check_report(night: &mut Night, outage_ms: u64) {
     let report = asked(night, &["report", "--json"]);
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     println!("{:#}", report["summary"]);
@@ -134,24 +134,24 @@ fn asked(night: &mut Night, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn a_leader_of_five_too() {
+fn a_leader_of_five_that_floods_is_isolated() {
     night(5, |night| {
         strike(night, Role::Leader);
     });
 }
 
 #[test]
-fn one_of_three_that_slanders_spams_and_speaks_for_others_is_not_believed() {
+fn false_accusations_spam_and_impersonation_by_one_of_three_have_no_effect() {
     lies(3, &[2]);
 }
 
 #[test]
-fn a_colluding_pair_of_five_neither() {
+fn false_statements_by_two_of_five_have_no_effect() {
     lies(5, &[3, 4]);
 }
 
 #[test]
-fn one_of_three_that_speaks_raft_as_it_likes_takes_nothing_over() {
+fn arbitrary_raft_messages_from_one_of_three_take_nothing_over() {
     night(3, |night| {
         let siege = raft::besiege(night.stage(), 1).unwrap_or_else(|error| panic!("{error:#}"));
         println!("{siege:#?}");
@@ -160,7 +160,7 @@ fn one_of_three_that_speaks_raft_as_it_likes_takes_nothing_over() {
 }
 
 #[test]
-fn one_of_three_that_repeats_itself_changes_nothing_and_that_tells_each_something_else_is_cut_off() {
+fn replays_have_no_effect_and_a_node_that_equivocates_is_isolated() {
     night(3, |night| {
         let exposed = two_faced::play(night.stage(), 1).unwrap_or_else(|error| panic!("{error:#}"));
         println!("{exposed:?}");
@@ -189,7 +189,7 @@ fn who_kills_the_agent_and_replaces_sshd_is_told_of_and_a_defaced_page_is_served
 }
 
 #[test]
-fn who_is_cut_off_is_fenced_by_the_operators_command_though_it_fails_once() {
+fn an_isolated_node_is_fenced_even_if_the_fence_command_fails_once() {
     night(3, |night| {
         let warrant = Warrant::give(night.stage()).unwrap_or_else(|error| panic!("{error:#}"));
         strike(night, Role::Follower);

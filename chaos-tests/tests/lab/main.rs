@@ -22,7 +22,7 @@ mod traces;
 
 /// The name sorts first, so this test runs first.
 #[test]
-fn a_few_things_begin_beside_the_lab() {
+fn a_first_test_starts_the_background_runs() {
     simulated::begin();
     servers::begin();
 }

@@ -54,7 +54,7 @@ fn address(scene: &Scene, i: usize) -> String {
 }
 
 /// Configures the agent of host `i` to keep its data in `directory`.
-fn settle_in(scene: &mut Scene, i: usize, name: &str, id: NodeId, directory: PathBuf) {
+fn use_directory(scene: &mut Scene, i: usize, name: &str, id: NodeId, directory: PathBuf) {
     let place = |setting: &str, usual: &str| {
         let (path, wanted) = (directory.join("agent.toml"), directory.join(setting));
         let text = fs::read_to_string(&path).unwrap();
@@ -77,7 +77,7 @@ fn clocks_run_ahead(scene: &mut Scene, hosts: &[usize]) {
 }
 
 /// Joins host `i` with a ticket and returns its id.
-fn comes_with_a_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
+fn join_with_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
     let directory: PathBuf = scene.stage.directory.join(name);
     let ticket = done(scene, &["invite", name, "--role", "learner"])["ticket"].as_str().unwrap().to_string();
     // If the new server used its own clock, the mesh would think that the ticket was used long ago.
@@ -104,7 +104,7 @@ fn comes_with_a_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
     assert_eq!(code, Some(2), "{told}");
     assert_says(&told, &[&format!("there is a node {name}")]);
     let id = scene.stage.status(0).unwrap().state.member_named(name).unwrap().id;
-    settle_in(scene, i, name, id, directory);
+    use_directory(scene, i, name, id, directory);
     id
 }
 
@@ -121,12 +121,12 @@ fn admit(scene: &mut Scene, i: usize, name: &str, role: &str, out: &str) -> Node
     assert!(first["index"].as_u64().is_some());
     assert_eq!((&first["id"], &first["key"]), (&again["id"], &again["key"]));
     let id = NodeId(first["id"].as_u64().unwrap());
-    settle_in(scene, i, name, id, directory);
+    use_directory(scene, i, name, id, directory);
     id
 }
 
 /// A new node requires its roster file, and verifies it before use.
-fn starts_on_nothing_but_its_own_roster(scene: &Scene) {
+fn check_roster_is_required(scene: &Scene) {
     let home = scene.home(B).unwrap();
     let spoilt = |file: &str, bytes: &[u8], says: &str| {
         let path = home.join(file);
@@ -160,7 +160,7 @@ fn assert_says(told: &str, texts: &[&str]) {
 const B: usize = 1;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_lost_its_disk_is_named_the_way_back_and_comes_back_under_its_name() {
+async fn a_server_that_lost_its_disk_prints_the_remedy_and_is_readmitted_under_its_name() {
     needs!(ROOT);
     let (mut scene, evicted) = tokio::task::block_in_place(|| {
         let mut scene = raised(3, 0);
@@ -191,7 +191,7 @@ async fn a_server_that_lost_its_disk_is_named_the_way_back_and_comes_back_under_
 
         let id = admit(&mut scene, B, "b", "voter", "b-new");
         assert_eq!(id, NodeId(4));
-        starts_on_nothing_but_its_own_roster(&scene);
+        check_roster_is_required(&scene);
         scene.stage.start_agent(B).unwrap();
         until_votes(&mut scene, 0, id);
         scene.until_part(&[0, B, 2]).unwrap();
@@ -226,7 +226,7 @@ async fn a_server_that_lost_its_disk_is_named_the_way_back_and_comes_back_under_
 }
 
 /// Adds a caretaker with a passphrase-protected key, checks the role's rights, and removes it.
-fn a_second_engineer_comes_and_goes(scene: &Scene) {
+fn add_and_remove_second_operator(scene: &Scene) {
     let (files, word) = (scene.stage.directory.join("bob"), scene.stage.directory.join("word"));
     fs::write(&word, "quiet harbour\n").unwrap();
     let environment = [("STEAD_PASSPHRASE_FILE", word.to_str().unwrap())];
@@ -278,15 +278,15 @@ fn a_drill_that_is_cut_short_brings_the_endpoint_back(scene: &mut Scene) {
 }
 
 #[test]
-fn a_mesh_grows_to_four_and_gives_up_its_leader_while_sites_are_applied() {
+fn a_mesh_grows_to_four_and_removes_its_leader_while_sites_are_applied() {
     needs!(ROOT);
     const D: usize = 3;
     let files = tempfile::tempdir().unwrap();
     let program = clock::with_clock(STEAD.as_ref(), files.path()).unwrap();
     let mut scene = raised_as(program.to_str().unwrap(), 3, 1);
-    a_second_engineer_comes_and_goes(&scene);
+    add_and_remove_second_operator(&scene);
     a_drill_that_is_cut_short_brings_the_endpoint_back(&mut scene);
-    let id = comes_with_a_ticket(&mut scene, D, "d");
+    let id = join_with_ticket(&mut scene, D, "d");
     apply(&scene, "retry_after = \"120s\"", "retry_after = \"123s\"");
     scene.stage.start_site(D).unwrap();
     scene.stage.start_agent(D).unwrap();
@@ -335,7 +335,7 @@ fn asked(scene: &Scene, arguments: &[&str], code: i32) -> Value {
 /// Restarts these hosts. Their agents must exit without joining, because `heir` recovered the mesh without
 /// them.
 #[track_caller]
-fn come_back_in_vain(scene: &mut Scene, heir: &str, hosts: &[usize]) {
+fn assert_cannot_rejoin(scene: &mut Scene, heir: &str, hosts: &[usize]) {
     let before: Vec<usize> = hosts.iter().map(|i| scene.log(*i).unwrap().len()).collect();
     hosts.iter().for_each(|i| scene.stage.return_host(*i).unwrap());
     for (i, since) in hosts.iter().zip(before) {
@@ -360,7 +360,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 }
 
 #[test]
-fn the_last_of_three_goes_on_by_an_admins_word_and_the_old_majority_never_comes_back() {
+fn the_last_of_three_recovers_the_mesh_and_the_old_majority_cannot_rejoin() {
     needs!(ROOT);
     const A: usize = 0;
     const C: usize = 2;
@@ -384,12 +384,12 @@ fn the_last_of_three_goes_on_by_an_admins_word_and_the_old_majority_never_comes_
 
     let image = scene.stage.directory.join("image-of-b");
     copy(&scene.home(B).unwrap().join("data"), &image);
-    come_back_in_vain(&mut scene, "a", &[B]);
+    assert_cannot_rejoin(&mut scene, "a", &[B]);
     // Restore b from an image that does not know of the recovery. Together with c it is the old majority.
     let data = scene.home(B).unwrap().join("data");
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&image, &data).unwrap();
-    come_back_in_vain(&mut scene, "a", &[B, C]);
+    assert_cannot_rejoin(&mut scene, "a", &[B, C]);
     assert_eq!(scene.stage.holder(), Some(A));
 
     let id = admit(&mut scene, D, "b", "voter", "b-new");
@@ -401,7 +401,7 @@ fn the_last_of_three_goes_on_by_an_admins_word_and_the_old_majority_never_comes_
 }
 
 #[test]
-fn of_two_who_are_left_of_five_the_longer_log_goes_on_and_the_old_majority_never_comes_back() {
+fn two_of_five_recover_from_the_longer_log_and_the_old_majority_cannot_rejoin() {
     needs!(ROOT);
     const A: usize = 0;
     const LOST: [usize; 3] = [1, 2, 3];
@@ -432,8 +432,8 @@ fn of_two_who_are_left_of_five_the_longer_log_goes_on_and_the_old_majority_never
     apply(&scene, "retry_after = \"123s\"", "retry_after = \"124s\"");
 
     // They do not know of the recovery yet, and together they are the old majority.
-    come_back_in_vain(&mut scene, "e", &LOST);
-    come_back_in_vain(&mut scene, "e", &LOST[..1]);
+    assert_cannot_rejoin(&mut scene, "e", &LOST);
+    assert_cannot_rejoin(&mut scene, "e", &LOST[..1]);
     assert!([A, E].map(Some).contains(&scene.stage.holder()));
 
     let id = admit(&mut scene, F, "b", "voter", "b-new");

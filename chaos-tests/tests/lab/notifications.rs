@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chaos_tests::bad_input::Scene;
 use chaos_tests::documents;
-use recipients::{Got, HOOK_PORT, MAIL_PORT, Recipients, times};
+use recipients::{HOOK_PORT, MAIL_PORT, Received, Recipients, times};
 use serde_json::Value;
 use stead_deploy::lab::Place;
 use stead_test_needs::{ROOT, needs};
@@ -18,7 +18,7 @@ use stead_test_needs::{ROOT, needs};
 /// The binary for every node and for the operator.
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 /// Covers a leader election, the notification delay, and the first retry.
-const TOLD_WITHIN: Duration = Duration::from_secs(30);
+const DELIVERED_WITHIN: Duration = Duration::from_secs(30);
 
 /// A mesh of three, an HTTP server and a mail server.
 fn scene(mode: &str) -> (Scene, Recipients) {
@@ -59,33 +59,33 @@ fn of<'v>(all: &'v Value, name: &str) -> &'v Value {
 
 #[track_caller]
 fn until<T>(scene: &mut Scene, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    scene.stage.until(what, TOLD_WITHIN, |_| look()).unwrap_or_else(|error| panic!("{error:#}"))
+    scene.stage.until(what, DELIVERED_WITHIN, |_| look()).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
-fn trials(all: &[Got]) -> usize {
+fn trials(all: &[Received]) -> usize {
     all.iter().filter(|got| got.title.contains("a test")).count()
 }
 
 /// The event lines of a notification.
-fn lines(got: &Got) -> impl Iterator<Item = &str> {
+fn lines(got: &Received) -> impl Iterator<Item = &str> {
     got.text.lines().filter(|line| line.starts_with("- "))
 }
 
 /// The event lines that were sent more than once.
-fn twice(all: &[Got]) -> BTreeSet<&str> {
+fn twice(all: &[Received]) -> BTreeSet<&str> {
     let mut said = BTreeSet::new();
     all.iter().flat_map(lines).filter(|line| !said.insert(*line)).collect()
 }
 
 /// Kills the leader's agent and returns its index.
 fn kill_leader(scene: &mut Scene) -> usize {
-    let leader = scene.stage.until("a leader", TOLD_WITHIN, |stage| stage.leader()).unwrap();
+    let leader = scene.stage.until("a leader", DELIVERED_WITHIN, |stage| stage.leader()).unwrap();
     scene.stage.kill_agent(leader).unwrap();
     leader
 }
 
 #[test]
-fn a_leader_that_dies_in_the_middle_leaves_it_to_the_next_which_tells_at_least_once_and_hardly_twice() {
+fn after_a_leader_crash_a_notification_is_delivered_once_or_twice() {
     needs!(ROOT, "aiosmtpd");
     let (mut scene, recipients) = scene("ok");
     name_recipients(&scene, &hook_and_mail());
@@ -100,14 +100,14 @@ fn a_leader_that_dies_in_the_middle_leaves_it_to_the_next_which_tells_at_least_o
     // The leader sends a notification and dies before it gets the response.
     recipients.answer("hold");
     let before = recipients.hooked().len();
-    let holder = scene.stage.until("a holder", TOLD_WITHIN, |stage| stage.holder()).unwrap();
+    let holder = scene.stage.until("a holder", DELIVERED_WITHIN, |stage| stage.holder()).unwrap();
     scene.stage.kill_site(holder).unwrap();
     until(&mut scene, "a notice is under way", || (recipients.hooked().len() > before).then_some(()));
     let first = recipients.hooked()[before].clone();
     let dead = kill_leader(&mut scene);
     until(&mut scene, "the next leader tells it", || (recipients.hooked().len() > before + 1).then_some(()));
     recipients.answer("ok");
-    let lost = |got: &Got| got.title.contains("lost") || got.text.contains("lost");
+    let lost = |got: &Received| got.title.contains("lost") || got.text.contains("lost");
     until(&mut scene, "the dead leader is told of", || recipients.hooked().iter().any(lost).then_some(()));
     until(&mut scene, "by mail too", || recipients.mailed().iter().any(lost).then_some(()));
     let (hooked, mailed) = (recipients.hooked(), recipients.mailed());
@@ -136,7 +136,7 @@ fn a_leader_that_dies_in_the_middle_leaves_it_to_the_next_which_tells_at_least_o
 }
 
 #[test]
-fn what_cannot_be_delivered_is_said_with_the_reason_and_arrives_once_it_can() {
+fn a_failed_delivery_is_reported_with_its_reason_and_retried() {
     needs!(ROOT, "aiosmtpd");
     let (mut scene, recipients) = scene("down");
     let unsafe_ways = format!(

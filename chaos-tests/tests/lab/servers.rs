@@ -68,7 +68,7 @@ fn a_deployment_that_is_interrupted_goes_on_from_there() {
 }
 
 #[test]
-fn an_upgrade_goes_from_server_to_server_and_a_broken_program_is_taken_back() {
+fn an_upgrade_goes_from_server_to_server_and_a_broken_binary_is_rolled_back() {
     let Some(upgraded) = walked(&UPGRADED) else { return };
     println!("{upgraded:?}");
     assert!(upgraded.outage.as_ms() <= 1_000 && upgraded.broken.1.as_ms() <= 1_000, "{upgraded:?}");

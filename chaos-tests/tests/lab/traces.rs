@@ -11,7 +11,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use chaos_tests::bad_input::Scene;
-use collector::{Got, Spans, collect};
+use collector::{Received, Spans, collect};
 use stead_deploy::lab::Place;
 use stead_proto::order::Act;
 use stead_test_needs::{ROOT, needs};
@@ -20,7 +20,7 @@ const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 /// The standard OTLP/HTTP port.
 const PORT: u16 = 4318;
 /// Covers an election and the delay of one second before spans are sent.
-const TOLD_WITHIN: Duration = Duration::from_secs(30);
+const DELIVERED_WITHIN: Duration = Duration::from_secs(30);
 
 /// A mesh of three that sends its traces to the visitor's host.
 fn scene() -> (Scene, Spans) {
@@ -40,31 +40,34 @@ fn scene() -> (Scene, Spans) {
 }
 
 /// A trace with spans from at least two nodes, of which one span matches `fits`.
-fn shared(spans: &Spans, fits: impl Fn(&Got) -> bool) -> Option<Vec<Got>> {
-    let mut traces = BTreeMap::<_, Vec<Got>>::new();
+fn shared(spans: &Spans, fits: impl Fn(&Received) -> bool) -> Option<Vec<Received>> {
+    let mut traces = BTreeMap::<_, Vec<Received>>::new();
     for span in spans.lock().unwrap().iter() {
         traces.entry(span.trace.clone()).or_default().push(span.clone());
     }
-    let nodes = |trace: &[Got]| trace.iter().map(|span| span.node.clone()).collect::<BTreeSet<_>>().len();
+    let nodes =
+        |trace: &[Received]| trace.iter().map(|span| span.node.clone()).collect::<BTreeSet<_>>().len();
     traces.into_values().find(|trace| trace.iter().any(&fits) && nodes(trace) >= 2)
 }
 
 #[test]
-fn a_takeover_and_an_order_are_one_trace_each_from_all_nodes_that_had_a_part_in_them() {
+fn a_takeover_and_a_command_each_form_one_trace_across_nodes() {
     needs!(ROOT);
     let (mut scene, spans) = scene();
-    let leader = scene.stage.until("a leader", TOLD_WITHIN, |stage| stage.leader()).unwrap();
+    let leader = scene.stage.until("a leader", DELIVERED_WITHIN, |stage| stage.leader()).unwrap();
     scene.commit((leader + 1) % 3, &Act::TryNotices).unwrap();
-    let is_order = |span: &Got| span.of("stead.act") == Some("try-notices");
-    let order = scene.stage.until("an order's trace", TOLD_WITHIN, |_| shared(&spans, is_order)).unwrap();
+    let is_order = |span: &Received| span.of("stead.act") == Some("try-notices");
+    let order =
+        scene.stage.until("an order's trace", DELIVERED_WITHIN, |_| shared(&spans, is_order)).unwrap();
     assert!(order.iter().all(|span| span.name == "order-committed"), "{order:#?}");
 
     let holder = scene.stage.until_served().unwrap();
     let dead = scene.stage.players.get(holder).unwrap().name.to_string();
     scene.stage.kill_agent(holder).unwrap();
-    let is_takeover = |span: &Got| span.name == "endpoint-taken" && span.node != dead && span.took_ms > 0;
+    let is_takeover =
+        |span: &Received| span.name == "endpoint-taken" && span.node != dead && span.took_ms > 0;
     let takeover = || shared(&spans, is_takeover).filter(|trace| trace.iter().all(|span| span.node != dead));
-    let takeover = scene.stage.until("a takeover's trace", TOLD_WITHIN, |_| takeover()).unwrap();
+    let takeover = scene.stage.until("a takeover's trace", DELIVERED_WITHIN, |_| takeover()).unwrap();
     println!("{takeover:#?}");
     let taken = takeover.iter().find(|span| span.name == "endpoint-taken").unwrap();
     // The lease is 350 ms, and was renewed a moment before.

@@ -82,7 +82,7 @@ fn foreign_repeated_and_mixed_grants_are_refused() {
 }
 
 #[test]
-fn who_lags_believes_as_many_members_that_it_knows_as_there_can_be_liars_and_one_more() {
+fn a_lagging_verifier_needs_more_known_signers_than_can_be_hostile() {
     let newer = |voter| signed(Grant { membership: Some(11), ..grant(voter) });
     for (voters, vouchers) in [(1_u64, 2_u64), (2, 2), (3, 2), (4, 2), (5, 3), (7, 4)] {
         let lagging = electorate(voters);
@@ -98,7 +98,7 @@ fn who_lags_believes_as_many_members_that_it_knows_as_there_can_be_liars_and_one
 
 /// Of {1, 2} and a newcomer, #1 is lost right after the newcomer got its vote.
 #[test]
-fn who_was_just_taken_in_believes_whom_it_elected_itself() {
+fn a_new_voter_accepts_the_leader_that_it_voted_for() {
     let newcomer = || electorate(2);
     assert_eq!(judge(of([2, 3]), &newcomer()), Err(CertificateError::TooFew(2)));
     assert!(judge(of([2, 3]), &newcomer().looking_ahead(Some(NodeId(3)))).is_ok());
@@ -115,7 +115,7 @@ fn who_was_just_taken_in_believes_whom_it_elected_itself() {
 
 /// #1 and #2 elected #2. Then #1 left, and the follower #3 added its grant.
 #[test]
-fn who_joins_late_goes_by_the_word_of_those_who_stayed() {
+fn a_node_that_joins_late_relies_on_the_grants_of_remaining_voters() {
     let mut late = electorate(0);
     late.keys.remove(&NodeId(1));
     late.memberships = vec![vec![set([2, 3])]];

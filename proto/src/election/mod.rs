@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_log_and_a_stranger_get_nothing() {
+    fn an_older_log_and_an_unknown_node_get_no_grant() {
         let (voters, mut out) = (voters(), Vec::new());
         let mut election = Election::new(Instant::ZERO, TIMEOUT, 1);
         let old = Message::Ask { round: 1, last: (3, 9) };

@@ -14,36 +14,36 @@ pub const LASTS: Span = Span::from_ms(60_000);
 /// How long a node has to answer a challenge about its missing reports.
 pub const REBUTTAL: Span = Span::from_ms(2_000);
 /// How long this node's own evidence is valid.
-const FRESH: Span = Span::from_ms(10_000);
+const EVIDENCE_VALID_FOR: Span = Span::from_ms(10_000);
 
 #[derive(Clone, Debug)]
 pub(super) struct Case {
     pub(super) opened: Instant,
-    pub(super) stirred: Instant,
+    pub(super) last_activity: Instant,
     /// The first accuser; this node if it found evidence before any accusation arrived.
     pub(super) accuser: NodeId,
     pub(super) testimonies: BTreeMap<(NodeId, Sanction), (Testimony, Signed<Testimony>)>,
     /// The time and the result of this node's last check.
     pub(super) found: Option<(Instant, Vec<Ground>)>,
     /// When this node last had enough evidence to isolate.
-    pub(super) deserved: Option<Instant>,
+    pub(super) conclusive_at: Option<Instant>,
     /// When the unanswered challenge was sent.
     pub(super) challenged: Option<Instant>,
     /// Whether the case was counted as a false accusation against its accusers.
-    pub(super) struck: bool,
+    pub(super) counted_false: bool,
 }
 
 impl Case {
     pub(super) const fn opened(now: Instant, accuser: NodeId) -> Self {
         Self {
             opened: now,
-            stirred: now,
+            last_activity: now,
             accuser,
             testimonies: BTreeMap::new(),
             found: None,
-            deserved: None,
+            conclusive_at: None,
             challenged: None,
-            struck: false,
+            counted_false: false,
         }
     }
 
@@ -54,7 +54,7 @@ impl Case {
         // complete a quorum.
         let news = self.testimonies.get(&place).is_none_or(|(known, _)| known.unix_ms < testimony.unix_ms);
         if news {
-            self.stirred = now;
+            self.last_activity = now;
             self.testimonies.insert(place, (testimony, signed));
         }
         news
@@ -64,7 +64,7 @@ impl Case {
     /// passed.
     pub(super) fn grounds(&self, now: Instant, rebuttal: bool) -> Vec<Ground> {
         let Some((at, found)) = &self.found else { return Vec::new() };
-        if now.since(*at) > FRESH {
+        if now.since(*at) > EVIDENCE_VALID_FOR {
             return Vec::new();
         }
         let mute = !rebuttal || self.challenged.is_some_and(|since| now.since(since) >= REBUTTAL);
@@ -72,6 +72,6 @@ impl Case {
     }
 
     pub(super) fn is_over(&self, now: Instant) -> bool {
-        now.since(self.stirred) > LASTS
+        now.since(self.last_activity) > LASTS
     }
 }

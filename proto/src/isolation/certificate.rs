@@ -152,7 +152,7 @@ impl Court<'_> {
     /// # Errors
     /// [`Disbelief`] if it is invalid.
     pub fn hear(&self, signed: &Signed<Testimony>) -> Result<Testimony, Disbelief> {
-        let testimony = self.weigh(signed)?;
+        let testimony = self.verify_accusation(signed)?;
         if testimony.electorate != self.electorate.index {
             let (theirs, ours) = (testimony.electorate, self.electorate.index);
             return Err(Disbelief::Electorate { theirs, ours });
@@ -161,7 +161,7 @@ impl Court<'_> {
     }
 
     /// Verifies an accusation, except for its electorate index.
-    fn weigh(&self, signed: &Signed<Testimony>) -> Result<Testimony, Disbelief> {
+    fn verify_accusation(&self, signed: &Signed<Testimony>) -> Result<Testimony, Disbelief> {
         if !self.electorate.judges {
             return Err(Disbelief::Charter);
         }
@@ -222,7 +222,8 @@ impl Certificate {
         if given > VOTERS_MAX {
             return Err(Disbelief::Witnesses { given, needed: VOTERS_MAX });
         }
-        let heard: Result<Vec<_>, _> = self.testimonies.iter().map(|signed| court.weigh(signed)).collect();
+        let heard: Result<Vec<_>, _> =
+            self.testimonies.iter().map(|signed| court.verify_accusation(signed)).collect();
         let testimonies = heard?;
         let first = testimonies.first().ok_or(Disbelief::Witnesses { given, needed: 1 })?;
         let (subject, sanction) = (first.subject, first.sanction);
@@ -237,7 +238,7 @@ impl Certificate {
         if let Some(twice) = testimonies.iter().find(|t| !witnesses.insert(t.by)) {
             return Err(Disbelief::Twice(twice.by));
         }
-        if court.rules.has(Rule::Spread) && !is_of_one_time(&testimonies) {
+        if court.rules.has(Rule::Spread) && !are_close_in_time(&testimonies) {
             return Err(Disbelief::Spread);
         }
         let needed = if court.rules.has(Rule::Threshold) { court.electorate.threshold(sanction) } else { 1 };
@@ -259,7 +260,7 @@ impl Certificate {
 
 /// Whether the accusations lie within a minute, by the accusers' clocks or else by the reports of the
 /// accused. The accused can defeat the second test by skipping sequence numbers, but never the first.
-fn is_of_one_time(testimonies: &[Testimony]) -> bool {
+fn are_close_in_time(testimonies: &[Testimony]) -> bool {
     let spread = |of: &mut dyn Iterator<Item = u64>| {
         let (least, most) = of.fold((u64::MAX, 0), |(least, most), one| (least.min(one), most.max(one)));
         most.saturating_sub(least)

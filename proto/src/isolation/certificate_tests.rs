@@ -53,7 +53,7 @@ fn judge(n: u64, isolated: &[u64], certificate: &Certificate) -> Result<Verdict,
 }
 
 #[test]
-fn more_than_half_convict_and_the_accused_is_among_the_n() {
+fn isolation_needs_a_majority_of_all_voters_including_the_accused() {
     for (n, needed) in [(3, 2), (4, 3), (5, 3), (7, 4), (9, 5)] {
         let by: Vec<u64> = (2..=n).collect();
         let (enough, too_few) = by.split_at(needed);
@@ -67,7 +67,7 @@ fn more_than_half_convict_and_the_accused_is_among_the_n() {
 }
 
 #[test]
-fn who_has_no_clock_in_common_has_the_reports_of_the_accused() {
+fn report_positions_replace_clocks_that_differ() {
     let with = |change: &dyn Fn(&mut Testimony)| {
         let at = |sequence| Some(Place { incarnation: 4, sequence });
         let one = Testimony { heard: at(1_000), ..against(1, 2) };
@@ -86,7 +86,7 @@ fn who_has_no_clock_in_common_has_the_reports_of_the_accused() {
 }
 
 #[test]
-fn nobody_is_judged_where_the_charter_does_not_allow_it() {
+fn no_certificate_is_valid_if_the_policy_forbids_sanctions() {
     let silent = Electorate { judges: false, ..electorate(3) };
     let court =
         Court { cluster: CLUSTER, electorate: &silent, isolated: &BTreeSet::new(), rules: Rules::SOUND };
@@ -94,14 +94,14 @@ fn nobody_is_judged_where_the_charter_does_not_allow_it() {
 }
 
 #[test]
-fn who_does_not_vote_can_be_convicted_and_cannot_convict() {
+fn a_non_voter_can_be_isolated_but_cannot_accuse() {
     assert!(judge(3, &[], &certificate(99, &[1, 2])).is_ok());
     assert_eq!(judge(3, &[], &certificate(1, &[2, 99])), Err(Disbelief::Witness(NodeId(99))));
     assert_eq!(judge(3, &[], &certificate(8, &[1, 2])), Err(Disbelief::Stranger(NodeId(8))));
 }
 
 #[test]
-fn nobody_speaks_twice_for_another_or_against_himself() {
+fn duplicate_impersonated_and_self_accusations_are_refused() {
     assert_eq!(judge(3, &[], &certificate(1, &[2, 2])), Err(Disbelief::Twice(NodeId(2))));
     assert_eq!(judge(3, &[], &certificate(1, &[2, 1])), Err(Disbelief::Void(NodeId(1))));
     let borrowed = key(2).sign(CLUSTER, &against(1, 3)).unwrap();
@@ -110,7 +110,7 @@ fn nobody_speaks_twice_for_another_or_against_himself() {
 }
 
 #[test]
-fn the_word_of_the_isolated_is_void_and_never_too_many_are_isolated() {
+fn isolated_nodes_cannot_accuse_and_their_number_is_limited() {
     assert_eq!(judge(5, &[2], &certificate(1, &[2, 3, 4])), Err(Disbelief::Void(NodeId(2))));
     assert!(judge(5, &[2], &certificate(1, &[3, 4, 5])).is_ok(), "two of five may be isolated");
     assert_eq!(judge(3, &[9], &certificate(1, &[2, 3])), Err(Disbelief::Budget(1)));
@@ -118,7 +118,7 @@ fn the_word_of_the_isolated_is_void_and_never_too_many_are_isolated() {
 }
 
 #[test]
-fn testimonies_of_different_times_things_or_electorates_do_not_add_up() {
+fn accusations_of_different_times_subjects_or_electorates_do_not_add_up() {
     let with = |change: &dyn Fn(&mut Testimony)| {
         let mut other = against(1, 3);
         change(&mut other);
@@ -149,7 +149,7 @@ fn nothing_carries_over_into_another_mesh() {
 }
 
 #[test]
-fn more_witnesses_than_can_vote_are_refused_before_a_signature_is_looked_at() {
+fn too_many_accusations_are_refused_before_any_signature_check() {
     let by: Vec<u64> = core::iter::repeat_n(2, VOTERS_MAX + 1).collect();
     let refused = Err(Disbelief::Witnesses { given: VOTERS_MAX + 1, needed: VOTERS_MAX });
     assert_eq!(judge(3, &[], &certificate(1, &by)), refused);
@@ -169,7 +169,7 @@ proptest! {
     }
 
     #[test]
-    fn liars_alone_never_convict(n in 3..=9_u64, accused in 1..=9_u64, seed: u64) {
+    fn a_hostile_minority_cannot_isolate_a_node(n in 3..=9_u64, accused in 1..=9_u64, seed: u64) {
         let accused = accused.min(n);
         let liars = (n - 1) / 2;
         let others: Vec<u64> = (1..=n).filter(|node| *node != accused).collect();

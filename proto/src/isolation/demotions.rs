@@ -36,7 +36,7 @@ pub(super) struct Demotions(BTreeMap<Subject, Demotion>);
 struct Demotion {
     until: Instant,
     /// Whether every accuser has unforgeable evidence.
-    its_own: bool,
+    unforgeable: bool,
     /// Whether the limit cancelled it.
     void: bool,
 }
@@ -45,8 +45,8 @@ impl Demotions {
     /// Adds a certified demotion, with a limit of `most`. Returns whether it is new.
     pub(super) fn insert(&mut self, now: Instant, verdict: &Verdict, until: Instant, most: usize) -> bool {
         let charge = |ground: &Ground| ground.is_its_own() && *ground != Ground::AtHome;
-        let its_own = verdict.testimonies.iter().all(|said: &Testimony| said.grounds.iter().any(charge));
-        let before = self.0.insert(verdict.subject, Demotion { until, its_own, void: false });
+        let unforgeable = verdict.testimonies.iter().all(|said: &Testimony| said.grounds.iter().any(charge));
+        let before = self.0.insert(verdict.subject, Demotion { until, unforgeable, void: false });
         let in_force = self.in_force(now, most);
         for (subject, demotion) in &mut self.0 {
             if !demotion.void && !in_force.contains(&subject.node) {
@@ -54,14 +54,14 @@ impl Demotions {
                 demotion.void = true;
             }
         }
-        before.is_none_or(|before| now >= before.until || before.its_own != its_own)
+        before.is_none_or(|before| now >= before.until || before.unforgeable != unforgeable)
     }
 
     /// The demoted nodes, with a limit of `most`.
     pub(super) fn in_force(&self, now: Instant, most: usize) -> BTreeSet<NodeId> {
         let all = self.standing(now).count();
-        let its_own = self.standing(now).filter(|(_, demotion)| demotion.its_own).count();
-        let counts = |demotion: &Demotion| all <= most || (demotion.its_own && its_own <= most);
+        let unforgeable = self.standing(now).filter(|(_, demotion)| demotion.unforgeable).count();
+        let counts = |demotion: &Demotion| all <= most || (demotion.unforgeable && unforgeable <= most);
         let in_force = self.standing(now).filter(|(_, demotion)| counts(demotion) && !demotion.void);
         in_force.map(|(subject, _)| subject.node).collect()
     }
@@ -106,11 +106,12 @@ mod tests {
     }
 
     /// The nodes that these certificates demote, in either order.
-    fn demoted(sworn: &[(u64, [Ground; 2])], most: usize) -> Vec<u64> {
+    fn demoted(accused: &[(u64, [Ground; 2])], most: usize) -> Vec<u64> {
         let until = Instant::ZERO.after(Span::from_ms(1_000));
         let both = [false, true].map(|backwards| {
             let mut demotions = Demotions::default();
-            let mut verdicts: Vec<_> = sworn.iter().map(|(node, grounds)| verdict(*node, *grounds)).collect();
+            let mut verdicts: Vec<_> =
+                accused.iter().map(|(node, grounds)| verdict(*node, *grounds)).collect();
             if backwards {
                 verdicts.reverse();
             }
@@ -128,7 +129,7 @@ mod tests {
     use alloc::vec::Vec;
 
     #[test]
-    fn one_more_than_may_be_frees_all_who_may_have_been_framed() {
+    fn exceeding_the_limit_cancels_all_forgeable_demotions() {
         let framed = |node| (node, [FORGED, FORGED]);
         assert_eq!(demoted(&[framed(1)], 1), [1]);
         assert_eq!(demoted(&[framed(1), framed(2)], 1), []);
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_one_too_many_is_not_in_force_once_the_others_have_run_out_but_when_it_is_sworn_again() {
+    fn a_cancelled_demotion_stays_cancelled_until_it_is_certified_again() {
         let at = |seconds: u64| Instant::ZERO.after(Span::from_ms(1_000 * seconds));
         let (early, late) = (verdict(1, [FORGED, FORGED]), verdict(2, [FORGED, FORGED]));
         let mut demotions = Demotions::default();
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn framing_others_frees_nobody_whose_own_session_speaks_against_him() {
+    fn framing_others_does_not_cancel_an_unforgeable_demotion() {
         assert_eq!(demoted(&[(1, [OWN, OWN]), (2, [FORGED, FORGED])], 1), [1]);
         assert_eq!(
             demoted(&[(1, [OWN, FORGED]), (2, [FORGED, FORGED])], 1),

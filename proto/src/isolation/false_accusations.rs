@@ -11,26 +11,26 @@ use crate::id::NodeId;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, vec::Vec};
 
-const STRIKES_MAX: usize = 3;
+const FALSE_ACCUSATIONS_MAX: usize = 3;
 const DAY: Span = Span::from_ms(86_400_000);
 const HOUR: Span = Span::from_ms(3_600_000);
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Strikes(BTreeMap<NodeId, Vec<Instant>>);
+pub(super) struct FalseAccusations(BTreeMap<NodeId, Vec<Instant>>);
 
-impl Strikes {
+impl FalseAccusations {
     pub(super) fn add(&mut self, now: Instant, node: NodeId) {
         let false_accusations = self.0.entry(node).or_default();
         false_accusations.retain(|at| now.since(*at) < DAY);
         false_accusations.push(now);
-        if false_accusations.len() > STRIKES_MAX {
+        if false_accusations.len() > FALSE_ACCUSATIONS_MAX {
             false_accusations.remove(0);
         }
     }
 
     pub(super) fn is_out(&self, now: Instant, node: NodeId) -> bool {
         self.0.get(&node).is_some_and(|false_accusations| {
-            false_accusations.len() == STRIKES_MAX
+            false_accusations.len() == FALSE_ACCUSATIONS_MAX
                 && false_accusations.first().is_some_and(|first| now.since(*first) < DAY)
                 && false_accusations.last().is_some_and(|last| now.since(*last) < HOUR)
         })
@@ -42,10 +42,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_in_a_day_silence_for_an_hour() {
+    fn three_in_a_day_suspend_checks_for_an_hour() {
         let node = NodeId(3);
         let at = |hours: u64| Instant::ZERO.after(Span::from_ms(hours * 3_600_000 + 1));
-        let mut false_accusations = Strikes::default();
+        let mut false_accusations = FalseAccusations::default();
         false_accusations.add(at(0), node);
         false_accusations.add(at(10), node);
         assert!(!false_accusations.is_out(at(10), node));

@@ -47,18 +47,18 @@ use alloc::{
 use case::Case;
 use certificate::{SPREAD_MS_MAX, SPREAD_REPORTS_MAX};
 use demotions::Demotions;
-use false_accusations::Strikes;
+use false_accusations::FalseAccusations;
 
 /// How often a node runs its own checks while accusations are open.
 pub const LOOK_EVERY: Span = Span::from_ms(1_000);
 /// An accusation that this node cannot confirm within this time counts as false.
-const IN_VAIN: Span = Span::from_ms(10_000);
+const UNCONFIRMED_AFTER: Span = Span::from_ms(10_000);
 /// How long a demotion lasts unless it is certified again.
 pub const DEMOTED: Span = Span::from_ms(600_000);
 /// The maximum age of an accusation that asks for a demotion.
 const RECENT_MS_MAX: u64 = 2 * SPREAD_MS_MAX;
 /// How often this node renews its accusation while the evidence lasts.
-const AGAIN: Span = Span::from_ms(30_000);
+const RENEW_EVERY: Span = Span::from_ms(30_000);
 
 /// The node state that the isolation quorum depends on.
 #[derive(Clone, Copy)]
@@ -105,11 +105,11 @@ pub struct Tribunal {
     /// Nodes whose isolation is in the log, by a certificate or an operator command.
     recorded: BTreeSet<NodeId>,
     demotions: Demotions,
-    false_accusations: Strikes,
+    false_accusations: FalseAccusations,
     /// The last accusations of closed cases. If a slower peer repeats them, they do not reopen the case.
     spent: BTreeMap<(Subject, NodeId, Sanction), (u64, Instant)>,
     /// The nodes whose isolation this node asked for, and when it last did.
-    sworn: BTreeMap<Subject, Instant>,
+    accused: BTreeMap<Subject, Instant>,
     /// When [`Output::Look`] was last emitted.
     looked: Option<Instant>,
 }
@@ -127,9 +127,9 @@ impl Tribunal {
             isolated: BTreeMap::new(),
             recorded: BTreeSet::new(),
             demotions: Demotions::default(),
-            false_accusations: Strikes::default(),
+            false_accusations: FalseAccusations::default(),
             spent: BTreeMap::new(),
-            sworn: BTreeMap::new(),
+            accused: BTreeMap::new(),
             looked: None,
         }
     }
@@ -146,11 +146,11 @@ impl Tribunal {
 
     #[must_use]
     pub fn demoted(&self, now: Instant) -> BTreeSet<NodeId> {
-        self.demotions.in_force(now, self.most())
+        self.demotions.in_force(now, self.demotions_max())
     }
 
     /// The limit on demotions: a majority of the remaining voters must be able to lead.
-    fn most(&self) -> usize {
+    fn demotions_max(&self) -> usize {
         let left = self.electorate.voters.keys().filter(|node| !self.is_out(**node)).count();
         if self.rules.has(Rule::Budget) { left.saturating_sub(1) / 2 } else { usize::MAX }
     }
@@ -206,20 +206,26 @@ impl Tribunal {
         }
         let mut seen = Vec::new();
         for (node, grounds) in findings {
-            let subject = self.electorate.subject(node).filter(|subject| self.may_judge(subject));
+            let subject = self.electorate.subject(node).filter(|subject| self.may_accuse(subject));
             if let Some(subject) = subject.filter(|s| !grounds.is_empty() || self.cases.contains_key(s)) {
-                self.finds(facts.now, subject, grounds, out);
+                self.record_evidence(facts.now, subject, grounds, out);
                 seen.push(subject);
             }
         }
         // Only the complete results show whether one node or most nodes look faulty.
-        self.line_up(facts.now);
+        self.record_candidates(facts.now);
         for subject in seen {
-            self.speak(facts, subject, out);
+            self.accuse(facts, subject, out);
         }
     }
 
-    fn finds(&mut self, now: Instant, subject: Subject, grounds: Vec<Ground>, out: &mut Vec<Output>) {
+    fn record_evidence(
+        &mut self,
+        now: Instant,
+        subject: Subject,
+        grounds: Vec<Ground>,
+        out: &mut Vec<Output>,
+    ) {
         let case = self.cases.entry(subject).or_insert_with(|| Case::opened(now, self.me));
         if !grounds.contains(&Ground::Silence) {
             case.challenged = None;
@@ -228,7 +234,7 @@ impl Tribunal {
             out.push(Output::Challenge(subject.node));
         }
         if !grounds.is_empty() {
-            case.stirred = now;
+            case.last_activity = now;
         }
         case.found = Some((now, grounds));
     }
@@ -281,16 +287,16 @@ impl Tribunal {
         if !case.hear(facts.now, testimony, signed) {
             return Ok(());
         }
-        let looks = joins || !case.struck;
+        let looks = joins || !case.counted_false;
         if !self.rules.has(Rule::Look) {
             case.found = Some((facts.now, grounds));
         }
         // A node does not check itself, but keeps the case to learn of its own sanction.
-        if looks && subject.node != self.me && self.is_worth_a_look(facts.now, subject) {
+        if looks && subject.node != self.me && self.should_check(facts.now, subject) {
             self.look(facts.now, out);
         }
-        self.speak(facts, subject, out);
-        self.conclude(facts, subject, out);
+        self.accuse(facts, subject, out);
+        self.assemble_certificate(facts, subject, out);
         Ok(())
     }
 
@@ -310,7 +316,7 @@ impl Tribunal {
         // An isolation in the log was verified there, even if one of its accusers was isolated since.
         let isolated = self.isolated();
         let verdict = certificate.verify(&self.court(&isolated))?;
-        self.convict(facts, verdict, certificate, out);
+        self.apply_verdict(facts, verdict, certificate, out);
         Ok(())
     }
 
@@ -330,17 +336,22 @@ impl Tribunal {
         let mut open = false;
         for subject in subjects {
             let Some(case) = self.cases.get_mut(&subject) else { continue };
-            let in_vain = case.found.as_ref().is_some_and(|(_, found)| found.is_empty());
-            if rules.has(Rule::Strikes) && in_vain && !case.struck && now.since(case.opened) >= IN_VAIN {
+            let unconfirmed = case.found.as_ref().is_some_and(|(_, found)| found.is_empty());
+            if rules.has(Rule::Strikes)
+                && unconfirmed
+                && !case.counted_false
+                && now.since(case.opened) >= UNCONFIRMED_AFTER
+            {
                 Mark::AccusedInVain.hit();
-                case.struck = true;
+                case.counted_false = true;
                 let accusers: BTreeSet<_> = case.testimonies.keys().map(|(by, _)| *by).collect();
                 accusers.into_iter().for_each(|accuser| self.false_accusations.add(now, accuser));
             }
-            let speaks = case.testimonies.keys().any(|(by, _)| *by == self.me);
-            let waits = subject.node != self.me && case.accuser != self.me && !speaks && !case.struck;
-            open |= waits && self.is_worth_a_look(now, subject);
-            self.speak(facts, subject, out);
+            let has_accused = case.testimonies.keys().any(|(by, _)| *by == self.me);
+            let waits =
+                subject.node != self.me && case.accuser != self.me && !has_accused && !case.counted_false;
+            open |= waits && self.should_check(now, subject);
+            self.accuse(facts, subject, out);
         }
         if open {
             self.look(now, out);
@@ -370,7 +381,7 @@ impl Tribunal {
         Court { cluster: self.cluster, electorate: &self.electorate, isolated, rules: self.rules }
     }
 
-    fn may_judge(&self, subject: &Subject) -> bool {
+    fn may_accuse(&self, subject: &Subject) -> bool {
         subject.node != self.me && !self.is_out(subject.node)
     }
 
@@ -379,7 +390,7 @@ impl Tribunal {
     }
 
     /// Whether to check a case: not if all its accusers made too many false accusations.
-    fn is_worth_a_look(&self, now: Instant, subject: Subject) -> bool {
+    fn should_check(&self, now: Instant, subject: Subject) -> bool {
         let is_out = |by: NodeId| self.rules.has(Rule::Strikes) && self.false_accusations.is_out(now, by);
         let case = self.cases.get(&subject);
         let worth = case.is_some_and(|case| case.testimonies.keys().any(|(by, _)| !is_out(*by)));
@@ -390,7 +401,7 @@ impl Tribunal {
     }
 
     /// Signs an accusation if this node has enough evidence and no rule forbids it.
-    fn speak(&mut self, facts: &Facts<'_>, subject: Subject, out: &mut Vec<Output>) {
+    fn accuse(&mut self, facts: &Facts<'_>, subject: Subject, out: &mut Vec<Output>) {
         let Some(case) = self.cases.get(&subject) else { return };
         let votes = self.electorate.judges && self.electorate.voters.contains_key(&self.me);
         if !votes || subject.node == self.me || (self.rules.has(Rule::Abstain) && !facts.well) {
@@ -409,7 +420,7 @@ impl Tribunal {
             return;
         };
         let said = case.testimonies.get(&(self.me, sanction));
-        if said.is_some_and(|(said, _)| facts.unix_ms < said.unix_ms.saturating_add(AGAIN.as_ms())) {
+        if said.is_some_and(|(said, _)| facts.unix_ms < said.unix_ms.saturating_add(RENEW_EVERY.as_ms())) {
             return;
         }
         let testimony = Testimony {
@@ -429,10 +440,10 @@ impl Tribunal {
             case.hear(facts.now, testimony, signed.clone());
         }
         if sanction == Sanction::Isolate {
-            self.swore(facts.now, subject);
+            self.record_accusation(facts.now, subject);
         }
         out.push(Output::Tell(signed));
-        self.conclude(facts, subject, out);
+        self.assemble_certificate(facts, subject, out);
     }
 
     /// The credible part of this node's evidence in a case. If half the mesh looks faulty at once, the
@@ -441,12 +452,12 @@ impl Tribunal {
     /// ones.
     fn credible(&self, now: Instant, case: &Case) -> Vec<Ground> {
         let mut grounds = case.grounds(now, self.rules.has(Rule::Rebuttal));
-        let its_own = |ground: &Ground| ground.is_its_own();
-        if self.blames_the_network(now, its_own) {
+        let unforgeable = |ground: &Ground| ground.is_its_own();
+        if self.blames_the_network(now, unforgeable) {
             Mark::BlamedNetwork.hit();
             grounds.clear();
         } else if self.blames_the_network(now, |_| true) {
-            grounds.retain(its_own);
+            grounds.retain(unforgeable);
         }
         grounds
     }
@@ -463,7 +474,7 @@ impl Tribunal {
     }
 
     /// Assembles a certificate if enough accusations are close together in time.
-    fn conclude(&mut self, facts: &Facts<'_>, subject: Subject, out: &mut Vec<Output>) {
+    fn assemble_certificate(&mut self, facts: &Facts<'_>, subject: Subject, out: &mut Vec<Output>) {
         for sanction in [Sanction::Isolate, Sanction::Demote] {
             let Some(case) = self.cases.get(&subject) else { return };
             let mut said: Vec<_> =
@@ -481,12 +492,12 @@ impl Tribunal {
                 Some((verdict, certificate))
             });
             if let Some((verdict, certificate)) = believed {
-                self.convict(facts, verdict, certificate, out);
+                self.apply_verdict(facts, verdict, certificate, out);
             }
         }
     }
 
-    fn convict(
+    fn apply_verdict(
         &mut self,
         facts: &Facts<'_>,
         verdict: Verdict,
@@ -511,7 +522,7 @@ impl Tribunal {
             }
             Sanction::Demote => {
                 let until = facts.now.after(DEMOTED);
-                let most = self.most();
+                let most = self.demotions_max();
                 if !self.demotions.insert(facts.now, &verdict, until, most) {
                     return;
                 }

@@ -131,19 +131,19 @@ impl Testimony {
 /// impersonating an honest server.
 #[must_use]
 pub fn suffices(sanction: Sanction, grounds: &[Ground]) -> bool {
-    let (mut proven, mut confessed, mut charged, mut at_home) = (false, false, false, false);
+    let (mut proven, mut self_reported, mut charged, mut at_home) = (false, false, false, false);
     for ground in grounds {
         match ground {
             Ground::Contradiction { .. } => proven = true,
-            Ground::Confession { .. } => confessed = true,
+            Ground::Confession { .. } => self_reported = true,
             Ground::Probed(_) | Ground::Silence | Ground::Withholding => charged = true,
             Ground::AtHome => at_home = true,
             Ground::Flooded { .. } => {}
         }
     }
     match sanction {
-        Sanction::Demote => proven || confessed || charged,
-        Sanction::Isolate => proven || (confessed && (charged || at_home)),
+        Sanction::Demote => proven || self_reported || charged,
+        Sanction::Isolate => proven || (self_reported && (charged || at_home)),
     }
 }
 
@@ -177,14 +177,14 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const CONFESSION: Ground = Ground::Confession { report: [1; 32] };
+    const SELF_REPORT: Ground = Ground::Confession { report: [1; 32] };
     const FLOODED: Ground = Ground::Flooded { per_second: 900 };
     const HOST_KEY: Ground = Ground::Probed(Probe::HostKey);
 
     #[test]
-    fn one_ground_never_isolates_but_a_proof() {
+    fn only_equivocation_isolates_by_itself() {
         let proof = Ground::Contradiction { one: [1; 32], other: [2; 32] };
-        let all = [CONFESSION, Ground::AtHome, HOST_KEY, FLOODED, Ground::Silence, Ground::Withholding];
+        let all = [SELF_REPORT, Ground::AtHome, HOST_KEY, FLOODED, Ground::Silence, Ground::Withholding];
         for one in all {
             assert!(!suffices(Sanction::Isolate, &[one, one]), "{one:?}");
         }
@@ -192,16 +192,16 @@ mod tests {
     }
 
     #[test]
-    fn a_confession_isolates_with_anything_beside_it_but_a_flood_that_a_stranger_forged() {
+    fn a_self_report_isolates_with_any_other_evidence_except_a_received_flood() {
         let beside = [Ground::AtHome, HOST_KEY, Ground::Silence, Ground::Withholding];
         for other in beside {
-            assert!(suffices(Sanction::Isolate, &[CONFESSION, other]), "{other:?}");
+            assert!(suffices(Sanction::Isolate, &[SELF_REPORT, other]), "{other:?}");
         }
-        assert!(!suffices(Sanction::Isolate, &[CONFESSION, FLOODED]));
+        assert!(!suffices(Sanction::Isolate, &[SELF_REPORT, FLOODED]));
     }
 
     #[test]
-    fn all_that_is_only_seen_of_a_node_together_isolates_nobody() {
+    fn observations_alone_never_isolate() {
         let sights = [Probe::HostKey, Probe::Ports, Probe::Content, Probe::Certificate].map(Ground::Probed);
         let seen = [&sights[..], &[FLOODED, Ground::Silence, Ground::AtHome, Ground::Withholding]].concat();
         assert!(!suffices(Sanction::Isolate, &seen));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_demotes_but_its_address_and_what_a_stranger_can_forge() {
+    fn all_evidence_demotes_except_the_address_and_a_received_flood() {
         assert!(!suffices(Sanction::Demote, &[FLOODED, Ground::AtHome]));
         assert!(suffices(Sanction::Demote, &[Ground::Silence]));
         assert!(!suffices(Sanction::Demote, &[Ground::AtHome]) && !suffices(Sanction::Demote, &[]));
@@ -217,7 +217,7 @@ mod tests {
 
     fn ground() -> impl Strategy<Value = Ground> {
         prop_oneof![
-            Just(CONFESSION),
+            Just(SELF_REPORT),
             Just(Ground::AtHome),
             Just(HOST_KEY),
             Just(Ground::Probed(Probe::Content)),
@@ -229,7 +229,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn more_grounds_never_carry_less(grounds in prop::collection::vec(ground(), 0..6), more in ground()) {
+        fn more_evidence_never_weakens_an_accusation(grounds in prop::collection::vec(ground(), 0..6), more in ground()) {
             let mut both = grounds.clone();
             both.push(more);
             for sanction in [Sanction::Demote, Sanction::Isolate] {

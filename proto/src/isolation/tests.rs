@@ -6,8 +6,8 @@ use zeroize::Zeroizing;
 
 const CLUSTER: ClusterId = ClusterId([7; 32]);
 /// A self-report from a registered address: enough to isolate.
-const GUILTY: [Ground; 2] = [TOLD, Ground::AtHome];
-const TOLD: Ground = Ground::Confession { report: [1; 32] };
+const GUILTY: [Ground; 2] = [SELF_REPORT, Ground::AtHome];
+const SELF_REPORT: Ground = Ground::Confession { report: [1; 32] };
 const KEY: Ground = Ground::Probed(Probe::HostKey);
 const CONTENT: Ground = Ground::Probed(Probe::Content);
 
@@ -17,7 +17,7 @@ fn key(node: u64) -> SecretKey {
 }
 
 /// The evidence that an observer finds against a node.
-type Eyes = dyn Fn(u64, u64) -> Vec<Ground>;
+type Observe = dyn Fn(u64, u64) -> Vec<Ground>;
 
 struct World {
     now: Instant,
@@ -75,7 +75,7 @@ impl World {
     }
 
     /// Carries out the outputs and all that follow. Hostile nodes check nothing and forward nothing.
-    fn carry(&mut self, node: u64, out: Vec<Output>, eyes: &Eyes) {
+    fn carry(&mut self, node: u64, out: Vec<Output>, observe: &Observe) {
         let mut queue: VecDeque<_> = out.into_iter().map(|output| (node, output)).collect();
         while let Some((from, output)) = queue.pop_front() {
             let honest: Vec<u64> = self.nodes.keys().copied().filter(|n| !self.liars.contains(n)).collect();
@@ -83,7 +83,7 @@ impl World {
                 Output::Look => {
                     self.looks += 1;
                     let others = self.nodes.keys().copied().filter(|node| *node != from);
-                    let found: Vec<_> = others.map(|node| (NodeId(node), eyes(from, node))).collect();
+                    let found: Vec<_> = others.map(|node| (NodeId(node), observe(from, node))).collect();
                     let ((), more) = self.with(from, |t, facts, out| t.found(facts, found, out));
                     queue.extend(more.into_iter().map(|o| (from, o)));
                 }
@@ -113,14 +113,14 @@ impl World {
         }
     }
 
-    fn found(&mut self, node: u64, subject: u64, grounds: &[Ground], eyes: &Eyes) {
+    fn found(&mut self, node: u64, subject: u64, grounds: &[Ground], observe: &Observe) {
         let ((), out) =
             self.with(node, |t, facts, out| t.found(facts, [(NodeId(subject), grounds.to_vec())], out));
-        self.carry(node, out, eyes);
+        self.carry(node, out, observe);
     }
 
     /// A hostile node signs a false accusation.
-    fn lie(&mut self, liar: u64, subject: u64, eyes: &Eyes) {
+    fn lie(&mut self, liar: u64, subject: u64, observe: &Observe) {
         self.liars.insert(liar);
         let testimony = Testimony {
             subject: Subject { node: NodeId(subject), key: key(subject).public() },
@@ -132,15 +132,15 @@ impl World {
             heard: None,
         };
         let signed = key(liar).sign(CLUSTER, &testimony).unwrap();
-        self.carry(liar, vec![Output::Tell(signed)], eyes);
+        self.carry(liar, vec![Output::Tell(signed)], observe);
     }
 
-    fn pass(&mut self, ms: u64, eyes: &Eyes) {
+    fn pass(&mut self, ms: u64, observe: &Observe) {
         for _ in 0..ms / 500 {
             self.now = self.now.after(Span::from_ms(500));
             for node in self.nodes.keys().copied().collect::<Vec<_>>() {
                 let ((), out) = self.with(node, |t, facts, out| t.tick(facts, out));
-                self.carry(node, out, eyes);
+                self.carry(node, out, observe);
             }
         }
     }
@@ -159,7 +159,7 @@ const fn nobody_sees(_: u64, _: u64) -> Vec<Ground> {
 }
 
 #[test]
-fn who_is_seen_by_all_is_out_everywhere_at_once_also_when_it_leads() {
+fn evidence_on_all_nodes_isolates_even_the_leader_at_once() {
     for n in [3, 4, 5, 7, 9] {
         let mut world = World::of(n);
         world.liars.insert(1);
@@ -173,7 +173,7 @@ fn who_is_seen_by_all_is_out_everywhere_at_once_also_when_it_leads() {
 }
 
 #[test]
-fn a_liar_finds_no_second_and_after_three_tries_nobody_looks() {
+fn false_accusations_find_no_support_and_are_ignored_after_three() {
     let mut world = World::of(3);
     for _ in 0..3 {
         world.lie(1, 2, &nobody_sees);
@@ -191,7 +191,7 @@ fn a_liar_finds_no_second_and_after_three_tries_nobody_looks() {
 }
 
 #[test]
-fn who_were_wrong_before_are_right_together() {
+fn nodes_with_false_accusations_can_still_form_a_quorum() {
     let mut world = World::of(5);
     // A fault that ends before the peers check it, so every accusation counts as false.
     for _ in 0..3 {
@@ -207,7 +207,7 @@ fn who_were_wrong_before_are_right_together() {
 }
 
 #[test]
-fn a_liar_and_one_mistake_convict_nobody() {
+fn a_hostile_node_and_one_mistake_isolate_no_node() {
     let mut world = World::of(3);
     let mistaken = |observer, subject| if (observer, subject) == (3, 2) { vec![KEY] } else { vec![] };
     world.lie(1, 2, &mistaken);
@@ -216,13 +216,13 @@ fn a_liar_and_one_mistake_convict_nobody() {
 }
 
 #[test]
-fn silence_may_be_explained_and_counts_if_it_is_not() {
-    let silent = |_, subject| if subject == 1 { vec![TOLD, Ground::Silence] } else { vec![] };
+fn missing_reports_count_only_after_an_unanswered_challenge() {
+    let silent = |_, subject| if subject == 1 { vec![SELF_REPORT, Ground::Silence] } else { vec![] };
     for answers in [true, false] {
         let mut world = World::of(3);
         world.liars.insert(1);
         world.answers = answers;
-        world.found(2, 1, &[TOLD, Ground::Silence], &silent);
+        world.found(2, 1, &[SELF_REPORT, Ground::Silence], &silent);
         assert_eq!(world.isolated_by(2), [], "not before it could answer");
         world.pass(1_500, &silent);
         assert_eq!(world.isolated_by(3), []);
@@ -232,7 +232,7 @@ fn silence_may_be_explained_and_counts_if_it_is_not() {
 }
 
 #[test]
-fn who_is_unwell_or_sees_half_of_the_mesh_fail_holds_his_tongue() {
+fn a_node_abstains_if_it_is_unhealthy_or_half_the_mesh_looks_faulty() {
     let mut world = World::of(3);
     world.unwell.insert(2);
     world.found(2, 1, &GUILTY, &nobody_sees);
@@ -247,7 +247,7 @@ fn who_is_unwell_or_sees_half_of_the_mesh_fail_holds_his_tongue() {
 }
 
 #[test]
-fn one_after_the_other_but_for_the_leader() {
+fn nodes_are_isolated_one_at_a_time_except_the_leader() {
     let bad = |_, subject| if subject <= 2 { GUILTY.to_vec() } else { vec![] };
     for (leads, at_once) in [(None, 1), (Some(NodeId(2)), 2)] {
         let mut world = World::of(7);
@@ -293,7 +293,7 @@ fn two_hostile_nodes_do_not_shield_each_other() {
 }
 
 #[test]
-fn clocks_that_are_hours_apart_do_not_save_the_guilty() {
+fn isolation_works_with_clocks_hours_apart() {
     let mut world = World::of(3);
     world.now = Instant::ZERO.after(Span::from_ms(100_000_000));
     world.liars.insert(1);
@@ -303,7 +303,7 @@ fn clocks_that_are_hours_apart_do_not_save_the_guilty() {
 }
 
 #[test]
-fn a_certificate_convinces_who_saw_nothing_and_lives_on() {
+fn a_node_without_evidence_enforces_and_forwards_a_certificate() {
     let mut world = World::of(5);
     world.liars.extend([1, 5]);
     world.found(2, 1, &GUILTY, &all_see(1));
@@ -316,7 +316,7 @@ fn a_certificate_convinces_who_saw_nothing_and_lives_on() {
 }
 
 #[test]
-fn never_so_many_that_too_few_are_left() {
+fn isolations_always_leave_a_majority() {
     let mut world = World::of(5);
     let bad = |_, subject| if subject <= 3 { GUILTY.to_vec() } else { vec![] };
     for subject in 1..=3 {
@@ -331,7 +331,7 @@ fn never_so_many_that_too_few_are_left() {
 }
 
 #[test]
-fn a_neighbour_who_shows_all_of_the_honest_in_a_bad_light_shields_nobody() {
+fn framing_all_honest_nodes_does_not_protect_a_hostile_one() {
     for n in [3, 4, 5, 7] {
         let mut world = World::of(n);
         world.liars.insert(1);

@@ -33,7 +33,7 @@ impl Tribunal {
     pub(super) fn may_isolate(&self, facts: &Facts<'_>, subject: Subject) -> bool {
         let leads = facts.leader == Some(subject.node);
         self.leaves_enough(facts, subject)
-            && (leads || !self.rules.has(Rule::One) || self.has_its_turn(facts, subject))
+            && (leads || !self.rules.has(Rule::One) || self.goes_first(facts, subject))
     }
 
     fn leaves_enough(&self, facts: &Facts<'_>, subject: Subject) -> bool {
@@ -43,36 +43,36 @@ impl Tribunal {
             || (isolated.len() < self.electorate.budget() && 2 * stay.count() > facts.voters.len())
     }
 
-    fn has_its_turn(&self, facts: &Facts<'_>, subject: Subject) -> bool {
+    fn goes_first(&self, facts: &Facts<'_>, subject: Subject) -> bool {
         let others = |other: &Subject| *other != subject;
         let pending =
             self.isolated.keys().filter(|s| others(s)).any(|other| !self.recorded.contains(&other.node));
-        let sworn = self.sworn.iter().filter(|(s, _)| others(s));
-        let bound = sworn.filter(|(s, _)| !self.is_out(s.node)).any(|(_, at)| !is_lapsed(facts.now, *at));
+        let accused = self.accused.iter().filter(|(s, _)| others(s));
+        let bound = accused.filter(|(s, _)| !self.is_out(s.node)).any(|(_, at)| !is_lapsed(facts.now, *at));
         let slot = facts.unix_ms / SLOT_MS;
         let contended = self.cases.iter().filter(|(other, _)| others(other)).any(|(other, case)| {
-            let deserves = case.deserved.is_some_and(|at| !is_lapsed(facts.now, at));
-            deserves && facts.leader != Some(other.node) && lot(slot, other) < lot(slot, &subject)
+            let deserves = case.conclusive_at.is_some_and(|at| !is_lapsed(facts.now, at));
+            deserves && facts.leader != Some(other.node) && priority(slot, other) < priority(slot, &subject)
         });
         !pending && !bound && !contended
     }
 
     /// Records the nodes against which the latest evidence is enough to isolate.
-    pub(super) fn line_up(&mut self, now: Instant) {
+    pub(super) fn record_candidates(&mut self, now: Instant) {
         let deserves = |case: &Case| testimony::suffices(Sanction::Isolate, &self.credible(now, case));
         let deserving: Vec<Subject> =
             self.cases.iter().filter(|(_, case)| deserves(case)).map(|(subject, _)| *subject).collect();
         for subject in deserving {
             if let Some(case) = self.cases.get_mut(&subject) {
-                case.deserved = Some(now);
+                case.conclusive_at = Some(now);
             }
         }
     }
 
     /// Records that this node has just asked to isolate `subject`.
-    pub(super) fn swore(&mut self, now: Instant, subject: Subject) {
-        self.sworn.retain(|_, at| !is_lapsed(now, *at));
-        self.sworn.insert(subject, now);
+    pub(super) fn record_accusation(&mut self, now: Instant, subject: Subject) {
+        self.accused.retain(|_, at| !is_lapsed(now, *at));
+        self.accused.insert(subject, now);
     }
 }
 
@@ -80,6 +80,6 @@ fn is_lapsed(now: Instant, at: Instant) -> bool {
     now.since(at) > Span::from_ms(SPREAD_MS_MAX)
 }
 
-fn lot(slot: u64, subject: &Subject) -> [u8; 32] {
+fn priority(slot: u64, subject: &Subject) -> [u8; 32] {
     Sha256::new().chain_update(slot.to_be_bytes()).chain_update(subject.key.0).finalize().into()
 }

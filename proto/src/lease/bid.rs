@@ -13,14 +13,14 @@ use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Bid {
+pub(crate) struct LeaseRequest {
     pub(crate) epoch: Epoch,
     pub(crate) lease: Span,
     pub(crate) begun: Instant,
     pub(crate) ask_at: Instant,
     pub(crate) asked_at: Option<Instant>,
     /// A step-down request: sent only to the current holder, which a newer plan replaces.
-    pub(crate) knocks: bool,
+    pub(crate) step_down: bool,
     /// Refusals of requests sent before this time are ignored.
     refused_from: Instant,
     agreed: BTreeMap<NodeId, Agreement>,
@@ -42,7 +42,7 @@ pub(crate) struct Refusal {
 
 /// Whether a request can still succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outlook {
+pub(crate) enum Prospect {
     /// A majority may agree soon.
     Open,
     /// Too many voters will never agree to this epoch.
@@ -51,15 +51,15 @@ pub(crate) enum Outlook {
     Bound(Instant),
 }
 
-impl Bid {
-    pub(crate) const fn new(epoch: Epoch, lease: Span, now: Instant, knocks: bool) -> Self {
+impl LeaseRequest {
+    pub(crate) const fn new(epoch: Epoch, lease: Span, now: Instant, step_down: bool) -> Self {
         Self {
             epoch,
             lease,
             begun: now,
             ask_at: now,
             asked_at: None,
-            knocks,
+            step_down,
             refused_from: now,
             agreed: BTreeMap::new(),
             refused: BTreeMap::new(),
@@ -95,7 +95,7 @@ impl Bid {
     }
 
     /// Whether a refusal of the request sent at `sent` is still relevant.
-    pub(crate) fn heeds(&self, sent: Instant) -> bool {
+    pub(crate) fn is_refusal_current(&self, sent: Instant) -> bool {
         sent >= self.refused_from
     }
 
@@ -106,7 +106,7 @@ impl Bid {
     }
 
     /// Whether some voter has a higher epoch, and no other node has agreed.
-    pub(crate) fn is_outbid(&self, me: NodeId) -> bool {
+    pub(crate) fn is_superseded(&self, me: NodeId) -> bool {
         self.refused.values().any(|refusal| refusal.highest > self.epoch) && !self.has_supporters(me)
     }
 
@@ -121,12 +121,12 @@ impl Bid {
     }
 
     /// Clears the refusals and asks all voters again at once.
-    pub(crate) fn press_on(&mut self, now: Instant) {
-        if self.knocks {
+    pub(crate) fn retry_now(&mut self, now: Instant) {
+        if self.step_down {
             self.begun = now;
         }
         self.refused.clear();
-        (self.knocks, self.ask_at, self.refused_from) = (false, now, now);
+        (self.step_down, self.ask_at, self.refused_from) = (false, now, now);
     }
 
     /// The end of the lease that the agreements support, if any.
@@ -139,7 +139,7 @@ impl Bid {
         self.backed_until(rules, &View { third_vote: None, ..*view }).unwrap_or(Instant::ZERO)
     }
 
-    /// [`Bid::backed_until`] as if this node's own voter agreed at `own`.
+    /// [`LeaseRequest::backed_until`] as if this node's own voter agreed at `own`.
     pub(crate) fn backed_with(&self, rules: Rules, view: &View<'_>, own: Option<Instant>) -> Option<Instant> {
         let config = view.config;
         let mut sent: Vec<Instant> = Vec::new();
@@ -164,13 +164,13 @@ impl Bid {
     }
 
     /// Whether a majority can still agree before `patience`.
-    pub(crate) fn outlook(
+    pub(crate) fn prospect(
         &self,
         view: &View<'_>,
         own_ready_at: Instant,
         now: Instant,
         patience: Instant,
-    ) -> Outlook {
+    ) -> Prospect {
         let ready = |voter: &NodeId| match self.refused.get(voter) {
             _ if *voter == view.me => own_ready_at,
             Some(refusal) if refusal.highest > self.epoch => Instant::NEVER,
@@ -180,9 +180,9 @@ impl Bid {
         let mut times: Vec<Instant> = view.config.voters.iter().map(ready).collect();
         times.sort_unstable();
         match times.get(view.config.majority().saturating_sub(1)) {
-            Some(&Instant::NEVER) | None => Outlook::UsedUp,
-            Some(&at) if at > patience => Outlook::Bound(at),
-            Some(_) => Outlook::Open,
+            Some(&Instant::NEVER) | None => Prospect::UsedUp,
+            Some(&at) if at > patience => Prospect::Bound(at),
+            Some(_) => Prospect::Open,
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::time::{Instant, Span};
 
 const STAGGER_MIN: Span = Span::from_ms(20);
 /// How many ranks above its own highest epoch a node accepts from a peer; well below the voters' limit.
-const HEARSAY_MAX: u32 = RANK_JUMP_MAX / 16;
+const PEER_RANK_JUMP_MAX: u32 = RANK_JUMP_MAX / 16;
 const ATTEMPTS_COUNTED_MAX: u64 = 16;
 
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct Candidacy {
     attempts: u64,
     /// Failed attempts under this plan. Candidates whose requests cross could refuse each other for ever, so
     /// later successors wait longer each time.
-    duels: u64,
+    plan_attempts: u64,
     /// The successor that the last release named.
     named: Option<NodeId>,
     /// The holder according to the voters, and the end of their promises.
@@ -52,7 +52,7 @@ pub(crate) struct Claim {
     pub(crate) epoch: Epoch,
     pub(crate) at: Instant,
     /// Send a step-down request to the holder instead of asking the voters.
-    pub(crate) knocks: bool,
+    pub(crate) step_down: bool,
 }
 
 impl Candidacy {
@@ -63,7 +63,7 @@ impl Candidacy {
             heard: Epoch::default(),
             retry_at: Instant::ZERO,
             attempts: 0,
-            duels: 0,
+            plan_attempts: 0,
             named: None,
             holder: None,
             others_turn: None,
@@ -86,7 +86,7 @@ impl Candidacy {
         let current = view.plan.is_some_and(|plan| plan.index == epoch.plan);
         let own = voter.highest();
         let known = if own.plan == epoch.plan { own.rank } else { 0 };
-        if current && epoch > self.heard && epoch.rank <= known.saturating_add(HEARSAY_MAX) {
+        if current && epoch > self.heard && epoch.rank <= known.saturating_add(PEER_RANK_JUMP_MAX) {
             self.heard = epoch;
         }
     }
@@ -111,13 +111,13 @@ impl Candidacy {
 
     /// This node's lease expired because too few voters answered.
     pub(crate) fn lapsed(&mut self, now: Instant) {
-        (self.since, self.unanswered, self.duels) = (now, Some(now), 0);
+        (self.since, self.unanswered, self.plan_attempts) = (now, Some(now), 0);
         self.lapsed = true;
     }
 
     /// The request got no answer. A node that can send but not receive must stop, or it would keep binding
     /// the voters without knowing.
-    pub(crate) fn met_with_silence(&mut self, now: Instant) {
+    pub(crate) fn mark_unanswered(&mut self, now: Instant) {
         self.unanswered = Some(now);
     }
 
@@ -148,7 +148,7 @@ impl Candidacy {
     /// An attempt failed: retries after `at`, with a growing back-off.
     pub(crate) fn failed(&mut self, view: &View<'_>, at: Instant) {
         self.attempts = self.attempts.saturating_add(1).min(ATTEMPTS_COUNTED_MAX);
-        self.duels = self.duels.saturating_add(1).min(ATTEMPTS_COUNTED_MAX);
+        self.plan_attempts = self.plan_attempts.saturating_add(1).min(ATTEMPTS_COUNTED_MAX);
         let lease = view.plan.map_or(Span::ZERO, |plan| plan.lease());
         self.retry_at = at.after(lease.part(8).times(self.attempts.saturating_sub(1)));
         self.named = None;
@@ -170,7 +170,7 @@ impl Candidacy {
 
     /// The first unused rank of the plan, if this node may ask under that plan.
     fn first_rank(&self, rules: Rules, view: &View<'_>, voter: &Voter) -> Option<u32> {
-        let plan = view.sound_plan()?;
+        let plan = view.valid_plan()?;
         if view.readiness == Readiness::Never || (rules.has(Rule::P2) && !view.config.admits(plan.index)) {
             return None;
         }
@@ -191,8 +191,8 @@ impl Candidacy {
             if view.readiness == Readiness::Reluctant { plan.lease().times(2) } else { Span::ZERO };
         let rank = plan.rank_from(view.me, first)?;
         let epoch = plan.epoch(rank);
-        if self.knock(view, voter, epoch, now).is_some() {
-            return Some(Claim { epoch, at: now, knocks: true });
+        if self.step_down_target(view, voter, epoch, now).is_some() {
+            return Some(Claim { epoch, at: now, step_down: true });
         }
         let silence = if view.votes() { voter.silent_until(view) } else { Instant::ZERO };
         let last_promise = voter.promise().filter(|promise| promise.to != view.me);
@@ -206,11 +206,17 @@ impl Candidacy {
             }
             None => from.after(self.stagger(plan.lease(), rank - first)).after(patience),
         };
-        Some(Claim { epoch, at: at.max(self.retry_at), knocks: false })
+        Some(Claim { epoch, at: at.max(self.retry_at), step_down: false })
     }
 
     /// The holder to send a step-down request to, if the current plan replaces it with this node.
-    pub(crate) fn knock(&self, view: &View<'_>, voter: &Voter, epoch: Epoch, now: Instant) -> Option<NodeId> {
+    pub(crate) fn step_down_target(
+        &self,
+        view: &View<'_>,
+        voter: &Voter,
+        epoch: Epoch,
+        now: Instant,
+    ) -> Option<NodeId> {
         if epoch.rank != 0 || view.readiness != Readiness::Ready {
             return None;
         }
@@ -220,6 +226,6 @@ impl Candidacy {
     }
 
     fn stagger(&self, lease: Span, seats: u32) -> Span {
-        lease.part(8).max(STAGGER_MIN).times(u64::from(seats)).times(1 + self.duels)
+        lease.part(8).max(STAGGER_MIN).times(u64::from(seats)).times(1 + self.plan_attempts)
     }
 }

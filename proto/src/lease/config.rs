@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn senseless_changes_are_refused_with_their_reason() {
+    fn invalid_changes_are_refused_with_their_reason() {
         let config = config(&[1, 2, 3]);
         let all = confirmed(&config, &[1, 2, 3]);
         let try_it = |change| config.next(6, change, &all).unwrap_err();

@@ -80,10 +80,10 @@ use crate::id::NodeId;
 use crate::plan::{Epoch, Plan};
 use crate::time::Instant;
 use alloc::vec::Vec;
-use bid::Bid;
+use bid::LeaseRequest;
 use candidacy::Candidacy;
 use core::net::IpAddr;
-use holding::{ReleaseRetry, Tenure};
+use holding::{HeldLease, ReleaseRetry};
 use voter::Voter;
 
 /// Whether this node should request the lease.
@@ -155,8 +155,8 @@ pub struct Lease {
     rules: Rules,
     voter: Voter,
     candidacy: Candidacy,
-    tenure: Option<Tenure>,
-    bid: Option<Bid>,
+    held_lease: Option<HeldLease>,
+    request: Option<LeaseRequest>,
     release_retry: Option<ReleaseRetry>,
     /// The highest epoch that this node asked for since its start.
     asked: Epoch,
@@ -183,14 +183,14 @@ impl Lease {
     ) -> Self {
         let record = record.filter(|record| record.boot_id == boot_id);
         // An expired lease is resumed too: the first call ends it, which ensures that the gate is closed.
-        let tenure = record.and_then(|record| record.held).map(|held| Tenure::resume(&held, now));
+        let held_lease = record.and_then(|record| record.held).map(|held| HeldLease::resume(&held, now));
         Self {
             rules,
             voter: Voter::start(rules, boot_id, record, durable_index, now),
             candidacy: Candidacy::start(now),
-            asked: tenure.as_ref().map_or(Epoch::default(), |tenure| tenure.asked),
-            tenure,
-            bid: None,
+            asked: held_lease.as_ref().map_or(Epoch::default(), |held_lease| held_lease.asked),
+            held_lease,
+            request: None,
             release_retry: None,
             wake: now,
         }
@@ -199,7 +199,7 @@ impl Lease {
     /// Handles timers. Call it at [`Lease::deadline`], and at once when the view changes.
     pub fn tick(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.begin(now, view, out);
-        self.pursue(now, view, out);
+        self.advance(now, view, out);
     }
 
     /// Handles a message. The transport has authenticated `from`, which must not be isolated.
@@ -215,10 +215,10 @@ impl Lease {
         if from != view.me {
             match message {
                 Message::Ask { epoch, config_index, seq } => {
-                    self.on_ask(now, view, from, Question { epoch, config_index, seq }, out);
+                    self.on_ask(now, view, from, RequestId { epoch, config_index, seq }, out);
                 }
                 Message::Answer { epoch, config_index, seq, verdict: Verdict::Agreed } => {
-                    self.on_agreed(now, view, from, Question { epoch, config_index, seq }, out);
+                    self.on_agreed(now, view, from, RequestId { epoch, config_index, seq }, out);
                 }
                 Message::Answer {
                     epoch,
@@ -232,25 +232,25 @@ impl Lease {
                 Message::Release { epoch, next } => self.on_release(now, view, from, epoch, next, out),
             }
         }
-        self.pursue(now, view, out);
+        self.advance(now, view, out);
     }
 
     /// Hands the endpoint to `to` at once, because the local application failed. Does nothing unless this
     /// node is the holder and `to` is in the plan.
     pub fn hand_over(&mut self, now: Instant, view: &View<'_>, to: NodeId, out: &mut Vec<Output>) {
         self.begin(now, view, out);
-        let seated = view.sound_plan().is_some_and(|plan| plan.rank_from(to, 0).is_some());
-        if self.tenure.is_some() && to != view.me && seated {
-            self.let_go(now, view, Some(to), out);
+        let seated = view.valid_plan().is_some_and(|plan| plan.rank_from(to, 0).is_some());
+        if self.held_lease.is_some() && to != view.me && seated {
+            self.close_and_release(now, view, Some(to), out);
         }
-        self.pursue(now, view, out);
+        self.advance(now, view, out);
     }
 
     /// Releases the lease, if held, because the agent stops or the endpoint was removed.
     pub fn release(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.begin(now, view, out);
-        if self.tenure.is_some() {
-            self.let_go(now, view, None, out);
+        if self.held_lease.is_some() {
+            self.close_and_release(now, view, None, out);
         }
         self.wake = self.next_wake(now, view);
     }
@@ -264,10 +264,10 @@ impl Lease {
     /// From when on this node needs the third vote to serve, if nothing changes.
     #[must_use]
     pub fn needs_third_vote_at(&self, view: &View<'_>) -> Instant {
-        match &self.tenure {
+        match &self.held_lease {
             _ if view.config.tiebreaker.is_none() || !view.votes() => Instant::NEVER,
             // If the DNS service answers within this time, the lease continues without a gap.
-            Some(tenure) => tenure.majority_until.before(tenure.bid.lease.part(4)),
+            Some(held_lease) => held_lease.majority_until.before(held_lease.request.lease.part(4)),
             None => self.candidacy.needs_third_vote_at(self.rules, view, &self.voter),
         }
     }
@@ -282,13 +282,13 @@ impl Lease {
     /// call.
     #[must_use]
     pub fn holding(&self) -> Option<(Epoch, Instant)> {
-        self.tenure.as_ref().map(|tenure| (tenure.bid.epoch, tenure.until))
+        self.held_lease.as_ref().map(|held_lease| (held_lease.request.epoch, held_lease.until))
     }
 
     /// The address of the held lease. After a restart it may differ from the address in the site.
     #[must_use]
     pub fn held_at(&self) -> Option<IpAddr> {
-        self.tenure.as_ref().map(|tenure| tenure.address)
+        self.held_lease.as_ref().map(|held_lease| held_lease.address)
     }
 
     /// The last promise, even if it has expired.
@@ -320,35 +320,35 @@ impl Lease {
             self.candidacy.observe(plan.index, now);
         }
         if self.voter.observe(view.config.index, now) {
-            if let Some(tenure) = &mut self.tenure {
-                tenure.bid.ask_at = now;
+            if let Some(held_lease) = &mut self.held_lease {
+                held_lease.request.ask_at = now;
             }
             self.remember(out);
         }
         self.lapse(now, view, out);
         self.candidacy.listen(self.rules, view);
-        self.drop_outdated_bid(view, out);
+        self.drop_outdated_request(view, out);
     }
 
-    fn pursue(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
+    fn advance(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.repeat_release(now, out);
         self.hold(now, view, out);
         self.claim(now, view);
-        self.press(now, view, out);
+        self.send_request(now, view, out);
         self.wake = self.next_wake(now, view);
     }
 
     fn next_wake(&self, now: Instant, view: &View<'_>) -> Instant {
         let mut wake = Instant::NEVER;
-        if let Some(tenure) = &self.tenure {
-            wake = wake.min(tenure.until).min(tenure.bid.ask_at);
+        if let Some(held_lease) = &self.held_lease {
+            wake = wake.min(held_lease.until).min(held_lease.request.ask_at);
         }
         if let Some(release_retry) = &self.release_retry {
             wake = wake.min(release_retry.at);
         }
-        match &self.bid {
-            Some(bid) => wake.min(bid.ask_at),
-            None if self.tenure.is_some() => wake,
+        match &self.request {
+            Some(request) => wake.min(request.ask_at),
+            None if self.held_lease.is_some() => wake,
             None => {
                 let claim = self.candidacy.claim(self.rules, view, &self.voter, now);
                 claim.map_or(wake, |claim| wake.min(claim.at))
@@ -358,7 +358,7 @@ impl Lease {
 
     fn remember(&self, out: &mut Vec<Output>) {
         if self.rules.has(Rule::P8Record) {
-            let held = self.tenure.as_ref().map(Tenure::to_held);
+            let held = self.held_lease.as_ref().map(HeldLease::to_held);
             out.push(Output::Remember(Record { held, ..self.voter.record() }));
         }
     }
@@ -366,7 +366,7 @@ impl Lease {
 
 impl<'a> View<'a> {
     /// The plan, if it is valid.
-    fn sound_plan(&self) -> Option<&'a Plan> {
+    fn valid_plan(&self) -> Option<&'a Plan> {
         self.plan.filter(|plan| plan.check().is_ok())
     }
 
@@ -390,7 +390,7 @@ impl<'a> View<'a> {
 
 /// The fields that a request and its answer share.
 #[derive(Clone, Copy, Debug)]
-struct Question {
+struct RequestId {
     epoch: Epoch,
     config_index: u64,
     seq: u64,

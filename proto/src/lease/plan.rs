@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_seats_goes_round_for_ever() {
+    fn the_order_of_successors_wraps_around() {
         let plan = plan(&[1, 2, 3]);
         let nodes: Vec<u64> = (0..7).map(|rank| plan.seat(rank).unwrap().node.0).collect();
         assert_eq!(nodes, [1, 2, 3, 1, 2, 3, 1]);

@@ -222,7 +222,7 @@ impl Solo {
 }
 
 #[test]
-fn the_first_seat_opens_after_one_round_trip_and_keeps_renewing() {
+fn the_intended_holder_opens_after_one_round_trip_and_keeps_renewing() {
     let mut mesh = Mesh::new(3, &config(3), &plan(5, &[2, 1, 3]));
     mesh.run_until(ms(5_000));
     assert_eq!(mesh.opened(2, epoch(5, 0)), Some(ms(2)));
@@ -363,7 +363,7 @@ fn a_holder_without_a_majority_stops_before_anybody_else_starts() {
 }
 
 #[test]
-fn a_holder_that_hears_nobody_sets_the_voters_free_and_then_asks_nothing() {
+fn a_holder_without_answers_releases_the_voters_and_stops_asking() {
     let mut mesh = Mesh::new(3, &config(3), &plan(5, &[1, 2, 3]));
     mesh.run_until(ms(1_000));
     mesh.cut = [(node(2), node(1)), (node(3), node(1))].into();
@@ -383,7 +383,7 @@ fn a_holder_that_hears_nobody_sets_the_voters_free_and_then_asks_nothing() {
 }
 
 #[test]
-fn everybody_cut_off_from_everybody_asks_again_at_the_first_word() {
+fn after_a_full_partition_the_first_message_restarts_requests() {
     let mut mesh = Mesh::new(3, &config(3), &plan(5, &[1, 2, 3]));
     mesh.run_until(ms(1_000));
     mesh.cut = (1..=3).flat_map(|a| (1..=3).map(move |b| (node(a), node(b)))).collect();
@@ -483,7 +483,7 @@ fn a_refusal_says_exactly_when_to_ask_again_and_above_what() {
 }
 
 #[test]
-fn a_promise_is_recorded_before_it_is_told() {
+fn a_promise_is_recorded_before_it_is_sent() {
     let mut voter = Solo::new(Some(&blank()), 0);
     let out = voter.receive(ms(0), 1, ask(epoch(5, 0), ms(0)));
     let [Output::Remember(record), Output::Send { .. }] = out.as_slice() else { panic!("{out:?}") };
@@ -517,7 +517,7 @@ fn a_released_epoch_is_not_agreed_to_again_when_a_late_ask_arrives() {
 }
 
 #[test]
-fn a_late_release_of_an_earlier_tenure_frees_nothing() {
+fn a_late_release_of_an_earlier_lease_ends_no_promise() {
     let mut voter = Solo::new(Some(&blank()), 0);
     assert!(voter.agrees(ms(0), 1, epoch(5, 3)));
     voter.receive(ms(10), 1, Message::Release { epoch: epoch(5, 0), next: None });
@@ -525,7 +525,7 @@ fn a_late_release_of_an_earlier_tenure_frees_nothing() {
 }
 
 #[test]
-fn nobody_can_release_for_somebody_else() {
+fn a_node_cannot_release_the_lease_of_another() {
     let mut voter = Solo::new(Some(&blank()), 0);
     assert!(voter.agrees(ms(0), 1, epoch(5, 0)));
     voter.receive(ms(10), 2, Message::Release { epoch: epoch(9, 9), next: Some(node(2)) });
@@ -533,7 +533,7 @@ fn nobody_can_release_for_somebody_else() {
 }
 
 #[test]
-fn asks_under_foreign_seats_other_plans_and_absurd_ranks_are_refused() {
+fn requests_for_foreign_epochs_other_plans_and_huge_ranks_are_refused() {
     let mut voter = Solo::new(Some(&blank()), 0);
     assert!(!voter.agrees(ms(0), 2, epoch(5, 0)), "the epoch belongs to 1");
     assert!(!voter.agrees(ms(0), 1, epoch(6, 0)), "not applied yet");
@@ -666,7 +666,7 @@ fn a_promise_for_another_address_binds_to_its_end_and_is_not_renewed() {
 }
 
 #[test]
-fn nobody_is_agreed_to_while_somebody_may_serve_there_under_another_name() {
+fn a_voter_refuses_while_another_endpoint_may_use_the_address() {
     let mut voter = Solo::new(Some(&blank()), 0);
     voter.free_at = ms(300);
     assert!(!voter.agrees(ms(299), 1, epoch(5, 0)));

@@ -187,7 +187,7 @@ impl Voter {
         if self.promise.is_some_and(|promise| promise.to == asker && promise.address != view.address) {
             Mark::NotRenewedElsewhere.hit();
         }
-        let seat = view.sound_plan().and_then(|plan| plan.seat_of(epoch));
+        let seat = view.valid_plan().and_then(|plan| plan.seat_of(epoch));
         if seat.is_none_or(|seat| seat.node != asker) {
             return Some(RETRY);
         }
@@ -212,7 +212,7 @@ impl Voter {
             promise.end_ns = promise.end_ns.max(end.as_ns());
             return;
         }
-        let Some((plan, seat)) = view.sound_plan().and_then(|plan| Some((plan, plan.seat_of(epoch)?))) else {
+        let Some((plan, seat)) = view.valid_plan().and_then(|plan| Some((plan, plan.seat_of(epoch)?))) else {
             return;
         };
         let length = promise_span(plan.lease(), seat.slack());

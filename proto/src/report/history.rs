@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stretch_keeps_the_worst_second_and_the_sum_of_what_was_not_served() {
+    fn a_bucket_keeps_the_peak_rate_and_the_total_downtime() {
         let mut history = History::default();
         for (second, (out, unserved)) in (0_u64..).zip([(3, 0), (900, 250), (4, 120)]) {
             history.add(NOON + 1_000 * second, &moment(out, unserved));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn five_weeks_are_told_coarsely_and_the_last_hour_finely() {
+    fn longer_ranges_use_coarser_resolutions() {
         let mut history = History::default();
         let weeks = 40 * DAY;
         for minute in 0..weeks / 60_000 {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_young_history_is_told_finely_however_far_back_one_asks() {
+    fn a_short_history_uses_the_finest_resolution_for_any_range() {
         let mut history = History::default();
         for second in 0..600 {
             history.add(NOON + second * 1_000, &moment(1, 0));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_that_jumps_to_and_fro_costs_no_more_than_what_it_names() {
+    fn wall_clock_jumps_do_not_erase_other_buckets() {
         let mut history = History::default();
         history.add(NOON, &moment(7, 0));
         history.add(NOON + 100 * 365 * DAY, &moment(1, 0));

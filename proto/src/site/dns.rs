@@ -30,7 +30,7 @@ pub const TTL_S_DEFAULT: u32 = 60;
 pub const MARK_LABEL: &str = "_stead";
 /// After holding the lease for this long, a node also overwrites higher epochs: they must come from a log
 /// that was lost.
-const SURE_AFTER: Span = Span::from_ms(10_000);
+const OVERWRITE_AFTER: Span = Span::from_ms(10_000);
 /// How often changes of another program are corrected.
 const REPAIRS_MAX: u32 = 3;
 
@@ -209,7 +209,7 @@ impl Writer {
             return Step::Stop(Obstacle::OtherMesh(text.clone()));
         }
         let newest = marks().map(|(_, mark)| mark.epoch).max();
-        if let Some(later) = newest.filter(|epoch| *epoch > self.mark.epoch && held < SURE_AFTER) {
+        if let Some(later) = newest.filter(|epoch| *epoch > self.mark.epoch && held < OVERWRITE_AFTER) {
             return Step::Stop(Obstacle::Later(later));
         }
         // One known address is enough: the others may be those of the same server in the other family.
@@ -291,19 +291,19 @@ mod tests {
     }
 
     #[test]
-    fn a_former_holder_gives_way_unless_it_is_the_holder_for_long() {
+    fn a_higher_epoch_is_overwritten_only_after_holding_for_a_while() {
         let (mut writer, found) = (writer(epoch(9, 1)), left(MESH, epoch(9, 2), 3));
         assert_eq!(writer.next(&found, NO_TIME, &servers()), Step::Stop(Obstacle::Later(epoch(9, 2))));
         assert!(
-            matches!(writer.next(&found, SURE_AFTER, &servers()), Step::Write(_)),
+            matches!(writer.next(&found, OVERWRITE_AFTER, &servers()), Step::Write(_)),
             "the higher epoch is from a lost log"
         );
     }
 
     #[test]
-    fn what_somebody_else_made_is_left_alone() {
+    fn foreign_records_are_not_changed() {
         let mut writer = writer(epoch(9, 1));
-        let mut next = |found: &Records| writer.next(found, SURE_AFTER, &servers());
+        let mut next = |found: &Records| writer.next(found, OVERWRITE_AFTER, &servers());
         let other = left(ClusterId([8; 32]), epoch(1, 0), 1);
         assert!(matches!(next(&other), Step::Stop(Obstacle::OtherMesh(_))));
         let by_hand =
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_keeps_changing_the_name_is_told_of_and_not_fought() {
+    fn repeated_changes_by_another_program_are_reported_and_no_longer_corrected() {
         let mut writer = writer(epoch(9, 1));
         let wanted = writer.wanted().clone();
         let changed = Records { addresses: BTreeSet::from([address(99)]), ..wanted.clone() };
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stand_in_tells_names_apart_whatever_their_case() {
+    fn a_placeholder_address_depends_on_the_name_but_not_its_case() {
         assert_eq!(stand_in("www.Example.org"), stand_in("WWW.example.org"));
         assert_ne!(stand_in("www.example.org"), stand_in("example.org"));
         let IpAddr::V6(address) = stand_in("www.example.org") else { panic!("an IPv6 address") };

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn all_errors_are_told_at_once() {
+    fn all_errors_are_returned_at_once() {
         let to = Prefix { address: "192.0.2.1".parse().unwrap(), bits: 24 };
         let none = Rate { per_second: 0, burst: 1 };
         let policy = GuardPolicy {

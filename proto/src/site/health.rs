@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_success_between_failures_forgives_them() {
+    fn a_success_resets_the_failure_count() {
         let mut health = healthy(&service(2, 2, false));
         for probed in [Probed::Timeout, Probed::Ok, Probed::Timeout, Probed::Ok] {
             health.observe(probed, ms(100));
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stable_minute_earns_a_quick_restart() {
+    fn a_stable_minute_resets_the_backoff() {
         let mut health = healthy(&service(1, 2, true));
         for tenth in 0..200 {
             health.observe(Probed::Refused, ms(tenth * 100));

@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_name_is_told_at_once() {
+    fn all_dns_errors_are_reported_at_once() {
         let mut broken = named("www.example.com", &[80]);
         if let Driver::Dns(dns) = &mut broken.driver {
             (dns.ttl_s, dns.token_file, dns.server) = (1, "dns.key".into(), Some("ns 1".into()));

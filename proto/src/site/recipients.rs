@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_delivered_is_told_before_it_is_applied() {
+    fn invalid_recipients_fail_validation() {
         let hook =
             |url: &str| keys(Means::Webhook { url: Secret::Here(url.to_string()), style: Style::Ntfy });
         assert_eq!(hook("https://ntfy.example.org/me"), Vec::<String>::new());

@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn all_problems_are_told_at_once_with_what_to_write() {
+    fn all_problems_are_reported_at_once_with_a_fix() {
         let mut service = http("health", Some("a b"));
         service.every_ms = 1;
         service.fall = 0;

@@ -71,7 +71,7 @@ fn until_ordered(scene: &mut Scene) {
 }
 
 #[test]
-fn with_every_disk_full_the_site_is_served_writes_are_refused_and_room_mends_it() {
+fn with_every_disk_full_the_site_is_served_and_writes_are_refused_until_space_is_freed() {
     needs!(ROOT);
     let mut scene = three_on_tiny_disks();
     let pids: Vec<u32> = (0..3).map(|i| scene.stage.agent(i).unwrap().pid()).collect();
@@ -97,7 +97,7 @@ fn with_every_disk_full_the_site_is_served_writes_are_refused_and_room_mends_it(
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_refuses_orders_and_takes_them_again_by_itself() {
+fn a_leader_with_a_full_disk_refuses_commands_until_space_is_freed() {
     needs!(ROOT);
     let mut scene = three_on_tiny_disks();
     let leader = scene.stage.until("somebody leads", PATIENCE, |stage| stage.leader()).unwrap();

@@ -178,7 +178,7 @@ fn an_agent_whose_uplink_appears_or_comes_back_ends_with_its_own_code_and_serves
 }
 
 #[test]
-fn every_node_tells_how_far_the_others_are() {
+fn every_node_reports_the_round_trip_times_to_its_peers() {
     needs!(ROOT);
     let mut scene = three();
     for node in 0..3 {

@@ -106,7 +106,7 @@ fn an_operator_without_the_role_changes_nothing_and_the_attempt_is_recorded() {
 }
 
 #[test]
-fn an_order_of_a_stranger_does_not_even_reach_the_log() {
+fn a_command_of_an_unknown_operator_does_not_reach_the_log() {
     needs!(ROOT);
     let scene = three();
     let stranger = Identity::generate().unwrap();
@@ -120,7 +120,7 @@ fn an_order_of_a_stranger_does_not_even_reach_the_log() {
 }
 
 #[test]
-fn a_recovery_that_came_to_nothing_ends_no_node_once_the_mesh_went_on() {
+fn an_unused_recovery_command_stops_no_node_once_the_log_has_advanced() {
     needs!(ROOT);
     const B: usize = 1;
     let mut scene = three();

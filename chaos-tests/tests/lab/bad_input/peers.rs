@@ -33,12 +33,12 @@ fn alert(error: &ConnectionError) -> Option<u64> {
     Some(close.error_code.into())
 }
 
-fn refusals_told(log: &str) -> usize {
+fn refusals_logged(log: &str) -> usize {
     log.lines().filter(|line| line.contains("refused connections")).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_other_meshes_and_newer_protocols_are_refused_in_the_handshake_with_one_line_a_minute() {
+async fn unknown_keys_other_meshes_and_newer_protocols_are_refused_with_one_log_line_a_minute() {
     needs!(ROOT);
     let scene = tokio::task::block_in_place(three);
     let mesh = mesh_of(&scene);
@@ -62,13 +62,13 @@ async fn strangers_other_meshes_and_newer_protocols_are_refused_in_the_handshake
         assert_eq!(alert(&member.refused(a, newer).await.unwrap()), Some(NO_PROTOCOL));
     }
     let log = scene.log(0).unwrap();
-    assert_eq!(refusals_told(&log), 1, "{log}");
+    assert_eq!(refusals_logged(&log), 1, "{log}");
     assert!(log.contains("compare its key, mesh and version with the roster"), "{log}");
     assert!(tokio::task::block_in_place(|| scene.stage.status(0)).is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_is_cut_off_by_all_and_refused_when_it_comes_back() {
+async fn a_removed_node_is_disconnected_and_refused_by_all() {
     needs!(ROOT);
     let mut scene = tokio::task::block_in_place(three);
     let key = scene.home(2).unwrap().join("node.key");
@@ -100,7 +100,7 @@ async fn a_removed_node_is_cut_off_by_all_and_refused_when_it_comes_back() {
             .until("both say that they refuse somebody", PATIENCE, |stage| {
                 let log =
                     |i: usize| std::fs::read_to_string(stage.directory.join(["a", "b"][i]).join("agent.log"));
-                (0..2).all(|i| log(i).is_ok_and(|log| refusals_told(&log) == 1)).then_some(())
+                (0..2).all(|i| log(i).is_ok_and(|log| refusals_logged(&log) == 1)).then_some(())
             })
             .unwrap();
         scene.until_part(&[0, 1]).unwrap();
@@ -110,7 +110,7 @@ async fn a_removed_node_is_cut_off_by_all_and_refused_when_it_comes_back() {
 }
 
 #[test]
-fn a_member_with_the_genesis_of_another_mesh_never_takes_part_in_this_one() {
+fn a_member_with_the_genesis_of_another_mesh_never_joins() {
     needs!(ROOT);
     let mut scene = three();
     scene.stage.kill_agent(2).unwrap();

@@ -2,8 +2,8 @@
 
 usage: hook.py HOST PORT DIRECTORY
 
-DIRECTORY/mode says how it answers: "ok" (200), "down" (503), or "hold": the request is noted, and answered with 200 only once
-the mode is another one. DIRECTORY/log is what it notes.
+DIRECTORY/mode says how it answers: "ok" (200), "down" (503), or "hold": the request is logged, and answered with 200 only once
+the mode changes. The log is DIRECTORY/log.
 """
 import json
 import pathlib

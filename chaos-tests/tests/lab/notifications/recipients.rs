@@ -23,7 +23,7 @@ pub(crate) struct Recipients {
 
 /// A received notification.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Got {
+pub(crate) struct Received {
     pub(crate) key: String,
     pub(crate) title: String,
     pub(crate) text: String,
@@ -75,14 +75,14 @@ impl Recipients {
     }
 
     /// The requests that the webhook received, answered or not.
-    pub(crate) fn hooked(&self) -> Vec<Got> {
+    pub(crate) fn hooked(&self) -> Vec<Received> {
         let log = fs::read_to_string(self.directory.join("log")).unwrap();
         // The last line may be half-written.
         let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
         let records = lines.map(|line| serde_json::from_str::<Value>(line).unwrap());
         let text = |record: &Value, key: &str| record[key].as_str().unwrap_or_default().to_owned();
         let came = records.filter(|record| record["event"] == "came");
-        came.map(|record| Got {
+        came.map(|record| Received {
             key: text(&record, "key"),
             title: text(&record, "title"),
             text: text(&record, "body"),
@@ -91,13 +91,13 @@ impl Recipients {
     }
 
     /// The received mails. The key of each is its message id.
-    pub(crate) fn mailed(&self) -> Vec<Got> {
+    pub(crate) fn mailed(&self) -> Vec<Received> {
         let Ok(mails) = fs::read_dir(self.directory.join("mailbox/new")) else { return Vec::new() };
         mails.map(|mail| read_mail(&mail.unwrap().path())).collect()
     }
 }
 
-fn read_mail(path: &Path) -> Got {
+fn read_mail(path: &Path) -> Received {
     let mail = fs::read_to_string(path).unwrap().replace("\r\n", "\n");
     let (head, text) = mail.split_once("\n\n").unwrap();
     // A long header continues in lines that begin with a space (RFC 5322, 2.2.3).
@@ -106,11 +106,11 @@ fn read_mail(path: &Path) -> Got {
         let line = head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         line.unwrap_or_default().to_owned()
     };
-    Got { key: header("Message-ID"), title: header("Subject"), text: text.into() }
+    Received { key: header("Message-ID"), title: header("Subject"), text: text.into() }
 }
 
 /// How often each key was received.
-pub(crate) fn times(all: &[Got]) -> BTreeMap<&str, usize> {
+pub(crate) fn times(all: &[Received]) -> BTreeMap<&str, usize> {
     all.iter().fold(BTreeMap::new(), |mut times, got| {
         *times.entry(got.key.as_str()).or_default() += 1;
         times

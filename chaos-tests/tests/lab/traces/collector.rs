@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// A received span and its sender.
 #[derive(Clone, Debug)]
-pub(crate) struct Got {
+pub(crate) struct Received {
     pub(crate) node: String,
     pub(crate) trace: String,
     pub(crate) name: String,
@@ -16,7 +16,7 @@ pub(crate) struct Got {
     pub(crate) says: Vec<(String, String)>,
 }
 
-impl Got {
+impl Received {
     /// The value of an attribute.
     pub(crate) fn of(&self, key: &str) -> Option<&str> {
         value(&self.says, key)
@@ -24,7 +24,7 @@ impl Got {
 }
 
 /// The spans received from all nodes.
-pub(crate) type Spans = Arc<Mutex<Vec<Got>>>;
+pub(crate) type Spans = Arc<Mutex<Vec<Received>>>;
 
 /// Serves `listener` until the process ends.
 pub(crate) fn collect(listener: TcpListener) -> Spans {
@@ -60,7 +60,7 @@ fn take(mut stream: &TcpStream, kept: &Spans) {
     let _ = stream.write_all(answer.as_bytes());
 }
 
-fn spans(request: &Value) -> Vec<Got> {
+fn spans(request: &Value) -> Vec<Received> {
     let mut all = Vec::new();
     for of_node in request["resourceSpans"].as_array().unwrap() {
         let resource = texts(&of_node["resource"]["attributes"]);
@@ -68,7 +68,7 @@ fn spans(request: &Value) -> Vec<Got> {
         for span in of_node["scopeSpans"][0]["spans"].as_array().unwrap() {
             let text = |key: &str| span[key].as_str().unwrap().to_owned();
             let ns = |key: &str| text(key).parse::<u64>().unwrap();
-            all.push(Got {
+            all.push(Received {
                 node: value(&resource, "service.instance.id").unwrap().into(),
                 trace: text("traceId"),
                 name: text("name"),

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_is_refused_on_both_sides() {
+    fn an_oversized_frame_is_refused_by_encoder_and_decoder() {
         let long = CodecError::TooLong { bytes: 3, bytes_max: 2 };
         assert_eq!(encode(&(7_u16, 1_u8), 2), Err(long));
         assert_eq!(decode::<(u16, u8)>(&[1, 7, 1], 2), Err(long));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_frame_cannot_claim_the_room_of_a_large_one() {
+    fn a_small_frame_cannot_cause_a_large_allocation() {
         let text = |length: u32| [&[252][..], &length.to_le_bytes()].concat();
         for length in [60 << 20, 1 << 20, 1 << 18] {
             let refused =

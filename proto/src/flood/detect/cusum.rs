@@ -36,7 +36,7 @@ mod tests {
     const TICK: Span = Span::from_ms(100);
 
     #[test]
-    fn what_is_answered_a_tick_later_leaves_nothing() {
+    fn answers_in_the_next_tick_cancel_a_burst() {
         let mut cusum = Cusum::default();
         assert_eq!(cusum.push(TICK, 50, 10_000, 60_000), 49_000);
         assert_eq!(cusum.push(TICK, -50, 10_000, 60_000), 0);

@@ -38,7 +38,7 @@ mod tests {
     use crate::telemetry::{BySource, KernelTcp};
 
     #[test]
-    fn only_the_kernels_own_repetitions_are_forgiven() {
+    fn only_the_kernels_own_retransmissions_are_discounted() {
         let mut sample = Sample {
             egress: Some(Egress {
                 syn: BySource { raw: 100, tcp: 10, ..BySource::default() },

@@ -80,10 +80,10 @@ impl InboundAlarm {
         Self { full: window.clone(), sent: window.clone(), received: window, alarm: Alarm::default() }
     }
 
-    pub(super) fn judge(&mut self, now: Instant, sample: &Sample) -> Attack {
+    pub(super) fn update(&mut self, now: Instant, sample: &Sample) -> Attack {
         let elapsed = sample.elapsed;
         let Some(kernel) = sample.kernel else {
-            return told(self.alarm.judge(now, elapsed, Reading::default()), 0, 0, 0);
+            return to_attack(self.alarm.update(now, elapsed, Reading::default()), 0, 0, 0);
         };
         let full = kernel.queue_full_cookies.saturating_add(kernel.queue_full_drops);
         let full = self.full.push(elapsed, full);
@@ -92,11 +92,11 @@ impl InboundAlarm {
         let returned = sent > 0 && received.saturating_mul(SHARE) >= sent;
         let level = Level::Suspect.when(full > QUEUE_FULL_MAX && !returned);
         let reading = Reading { level, rate: full, sum: full, threshold: QUEUE_FULL_MAX };
-        told(self.alarm.judge(now, elapsed, reading), full, sent, received)
+        to_attack(self.alarm.update(now, elapsed, reading), full, sent, received)
     }
 }
 
-fn told(judged: super::Judgement, queue_full: u64, cookies_sent: u64, cookies_received: u64) -> Attack {
+fn to_attack(judged: super::Judgement, queue_full: u64, cookies_sent: u64, cookies_received: u64) -> Attack {
     let state = match judged.level {
         Level::Blind => Inbound::Blind,
         Level::Calm => Inbound::Quiet,

@@ -62,7 +62,7 @@ pub(super) struct Alarm {
 
 impl Alarm {
     /// Takes the reading of a tick that ended at `now` and lasted `elapsed`.
-    pub(super) fn judge(&mut self, now: Instant, elapsed: Span, reading: Reading) -> Judgement {
+    pub(super) fn update(&mut self, now: Instant, elapsed: Span, reading: Reading) -> Judgement {
         let next = self.next(elapsed, reading.level);
         if next != self.level {
             (self.level, self.since) = (next, now);
@@ -89,40 +89,40 @@ impl Alarm {
 mod tests {
     use super::*;
 
-    fn judge(alarm: &mut Alarm, now_ms: u64, level: Level) -> Level {
+    fn update(alarm: &mut Alarm, now_ms: u64, level: Level) -> Level {
         let now = Instant::ZERO.after(Span::from_ms(now_ms));
-        alarm.judge(now, Span::from_ms(1_000), Reading { level, ..Reading::default() }).level
+        alarm.update(now, Span::from_ms(1_000), Reading { level, ..Reading::default() }).level
     }
 
     #[test]
     fn an_alarm_rises_at_once_and_falls_after_ten_quiet_seconds() {
         let mut alarm = Alarm::default();
-        assert_eq!(judge(&mut alarm, 0, Level::Convict), Level::Convict);
+        assert_eq!(update(&mut alarm, 0, Level::Convict), Level::Convict);
         for second in 1..10 {
-            assert_eq!(judge(&mut alarm, second * 1_000, Level::Calm), Level::Convict);
+            assert_eq!(update(&mut alarm, second * 1_000, Level::Calm), Level::Convict);
         }
-        assert_eq!(judge(&mut alarm, 10_000, Level::Calm), Level::Calm);
+        assert_eq!(update(&mut alarm, 10_000, Level::Calm), Level::Calm);
     }
 
     #[test]
     fn a_reason_in_between_starts_the_ten_seconds_again() {
         let mut alarm = Alarm::default();
-        judge(&mut alarm, 0, Level::Suspect);
+        update(&mut alarm, 0, Level::Suspect);
         for second in 1..=9 {
-            judge(&mut alarm, second * 1_000, Level::Calm);
+            update(&mut alarm, second * 1_000, Level::Calm);
         }
-        judge(&mut alarm, 10_000, Level::Suspect);
-        assert_eq!(judge(&mut alarm, 11_000, Level::Calm), Level::Suspect);
+        update(&mut alarm, 10_000, Level::Suspect);
+        assert_eq!(update(&mut alarm, 11_000, Level::Calm), Level::Suspect);
     }
 
     #[test]
-    fn a_sensor_that_falls_silent_does_not_acquit() {
+    fn losing_a_sensor_does_not_end_an_alarm_early() {
         let mut alarm = Alarm::default();
-        judge(&mut alarm, 0, Level::Convict);
-        assert_eq!(judge(&mut alarm, 1_000, Level::Blind), Level::Convict);
+        update(&mut alarm, 0, Level::Convict);
+        assert_eq!(update(&mut alarm, 1_000, Level::Blind), Level::Convict);
         for second in 2..10 {
-            judge(&mut alarm, second * 1_000, Level::Blind);
+            update(&mut alarm, second * 1_000, Level::Blind);
         }
-        assert_eq!(judge(&mut alarm, 10_000, Level::Blind), Level::Blind);
+        assert_eq!(update(&mut alarm, 10_000, Level::Blind), Level::Blind);
     }
 }

@@ -216,9 +216,9 @@ impl Detectors {
             self.raw_other.read(sample),
             integrity::read(integrity),
         ];
-        let inbound = self.inbound.judge(now, sample);
+        let inbound = self.inbound.update(now, sample);
         let [provenance, illegal, identity, outstanding, drip, magnitude, conservation, raw_other, integrity] =
-            self.judge(now, elapsed, readings);
+            self.update(now, elapsed, readings);
         Findings {
             provenance,
             illegal,
@@ -233,7 +233,7 @@ impl Detectors {
         }
     }
 
-    fn judge<const N: usize>(
+    fn update<const N: usize>(
         &mut self,
         now: Instant,
         elapsed: Span,
@@ -241,7 +241,7 @@ impl Detectors {
     ) -> [Judgement; N] {
         let mut alarms = self.alarms.iter_mut();
         readings
-            .map(|reading| alarms.next().map(|alarm| alarm.judge(now, elapsed, reading)).unwrap_or_default())
+            .map(|reading| alarms.next().map(|alarm| alarm.update(now, elapsed, reading)).unwrap_or_default())
     }
 }
 
@@ -253,7 +253,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_node_without_any_sensor_is_blind_and_says_so() {
+    fn a_node_without_sensors_reports_no_input() {
         let findings =
             run(&mut Detectors::new(), &Sample { elapsed: Span::from_ms(100), ..Sample::default() });
         // `run` always gives D8 its input.
@@ -262,13 +262,13 @@ mod tests {
     }
 
     #[test]
-    fn a_victim_is_neither_suspected_nor_convicted() {
+    fn an_inbound_flood_raises_no_outbound_alarm() {
         let findings = run(&mut Detectors::new(), &cookies(1_000_000, 0));
         assert_eq!((findings.inbound.state, findings.worst()), (Inbound::UnderAttack, Level::Calm));
     }
 
     #[test]
-    fn a_minute_of_pause_makes_no_burst_of_what_happened_slowly() {
+    fn slow_traffic_during_a_pause_is_not_a_burst() {
         let pause = Sample { elapsed: Span::from_ms(60_000), ..connects(540, 0) };
         assert_eq!(run(&mut Detectors::new(), &pause).worst(), Level::Calm);
         let raw = Sample { elapsed: Span::from_ms(60_000), ..forged(60) };
@@ -331,7 +331,7 @@ mod tests {
     proptest! {
         /// Debug builds check every sum: an overflow would end the test.
         #[test]
-        fn no_sample_overflows_or_convicts_by_what_it_cannot_see(
+        fn no_sample_overflows_or_confirms_a_flood_without_evidence(
             samples in prop::collection::vec((any::<u64>(), sample()), 1..60),
         ) {
             let mut detectors = Detectors::new();

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn six_a_second_are_convicted_within_ten_seconds_and_five_never() {
+    fn six_a_second_are_detected_within_ten_seconds_and_five_never() {
         let mut detectors = Detectors::new();
         let mut worst = Level::Blind;
         for tick in 0..6_000_u64 {
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn any_number_of_connects_is_no_provenance() {
+    fn no_number_of_connects_raises_the_alarm() {
         let mut detectors = Detectors::new();
         assert_eq!(run(&mut detectors, &connects(1_000_000, 0)).provenance.level, Level::Calm);
     }

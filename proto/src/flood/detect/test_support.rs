@@ -62,10 +62,10 @@ pub(super) fn assert_table(source: &str, detector: Detector, drives: &[Drive]) {
 
 /// Compares the table in `source`'s docs with the states that `state` names.
 pub(super) fn assert_table_of(source: &str, state: impl Fn(&Findings) -> String, drives: &[Drive]) {
-    let told: Vec<&str> = source.lines().filter_map(|line| line.strip_prefix("//! |")).collect();
-    let told = told.iter().map(|row| format!("//! |{row}\n")).collect::<String>();
-    let driven = table(state, drives);
-    assert!(told == driven, "the docs say:\n{told}the detector does:\n{driven}");
+    let documented: Vec<&str> = source.lines().filter_map(|line| line.strip_prefix("//! |")).collect();
+    let documented = documented.iter().map(|row| format!("//! |{row}\n")).collect::<String>();
+    let actual = table(state, drives);
+    assert!(documented == actual, "the docs say:\n{documented}the detector does:\n{actual}");
 }
 
 /// Applies every input to every state that one input reaches.

@@ -1,7 +1,7 @@
 //! The record of one outgoing or incoming flood: the figures for its incident.
 //!
 //! **Invariant.** The sums never decrease during a flood, even across an agent restart
-//! ([`Outgoing::resumed`]). The record is kept for [`SHOWN`] after the end, so that it reaches the node that
+//! ([`Outgoing::resumed`]). The record is kept for [`REPORTED_FOR`] after the end, so that it reaches the node that
 //! writes the incident.
 
 use super::seen::{Attacked, Flood, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX};
@@ -11,7 +11,7 @@ use alloc::{string::String, vec::Vec};
 use core::net::IpAddr;
 
 /// How long a flood is reported after its end.
-const SHOWN: Span = Span::from_ms(60_000);
+const REPORTED_FOR: Span = Span::from_ms(60_000);
 
 /// The counts of one tick.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,8 +52,8 @@ impl Outgoing {
 
     /// Begins, continues, ends or forgets the record. `on` is whether the node is throttled, or would be.
     pub(super) fn tick(&mut self, on: bool, tick: Tick, findings: &Findings, target: Option<IpAddr>) {
-        let lives = self.record.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none());
-        if on && !lives {
+        let is_ongoing = self.record.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none());
+        if on && !is_ongoing {
             let (sent, escaped) = tick.before();
             self.record = Some(Flood { began_unix_ms: tick.unix_ms, sent, escaped, ..Flood::default() });
         }
@@ -66,7 +66,7 @@ impl Outgoing {
             }
             (false, Some(_)) => {
                 self.since_end = self.since_end.plus(tick.elapsed);
-                if self.since_end >= SHOWN {
+                if self.since_end >= REPORTED_FOR {
                     self.record = None;
                 }
             }
@@ -144,8 +144,8 @@ impl Incoming {
 
     pub(super) fn tick(&mut self, state: Inbound, tick: Tick) {
         let on = state == Inbound::UnderAttack;
-        let lives = self.record.is_some_and(|attack| attack.ended_unix_ms.is_none());
-        if on && !lives {
+        let is_ongoing = self.record.is_some_and(|attack| attack.ended_unix_ms.is_none());
+        if on && !is_ongoing {
             let (received, queue_full) = tick.before();
             self.record =
                 Some(Attacked { began_unix_ms: tick.unix_ms, received, queue_full, ..Attacked::default() });
@@ -163,7 +163,7 @@ impl Incoming {
             }
             (false, Some(_)) => {
                 self.since_end = self.since_end.plus(tick.elapsed);
-                if self.since_end >= SHOWN {
+                if self.since_end >= REPORTED_FOR {
                     self.record = None;
                 }
             }

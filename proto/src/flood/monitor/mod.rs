@@ -29,11 +29,11 @@ use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, string::String};
 use core::net::IpAddr;
 use flood::{Incoming, Outgoing, Tick};
-use peer_flood::Knocks;
+use peer_flood::PeerFlood;
 use throttle::Throttle;
 
 /// How long tampering with stead's components is reported.
-const MEDDLED_SHOWN: Span = Span::from_ms(60_000);
+const TAMPERING_REPORTED_FOR: Span = Span::from_ms(60_000);
 /// The smallest share of SYNs for which a destination is recorded as a target.
 const TARGET_PER_MILLE_MIN: u16 = 100;
 
@@ -89,13 +89,13 @@ pub struct Lookout {
     throttle: Throttle,
     outgoing: Outgoing,
     incoming: Incoming,
-    peer_flood: Knocks,
+    peer_flood: PeerFlood,
     rates: Rates,
     seen: TrafficSeen,
     /// Detectors that have had input. Only these can be reported as having lost it.
-    sighted: BTreeSet<Detector>,
-    since_meddled: Span,
-    shields: bool,
+    had_input: BTreeSet<Detector>,
+    since_tampering: Span,
+    proxy_on: bool,
 }
 
 impl Lookout {
@@ -108,12 +108,12 @@ impl Lookout {
             throttle: Throttle::resumed(if resumed.throttled { left } else { Level::Calm }),
             outgoing: Outgoing::resumed(resumed.flood),
             incoming: Incoming::default(),
-            peer_flood: Knocks::default(),
+            peer_flood: PeerFlood::default(),
             rates: Rates::new(),
             seen: TrafficSeen::default(),
-            sighted: BTreeSet::new(),
-            since_meddled: Span::ZERO,
-            shields: false,
+            had_input: BTreeSet::new(),
+            since_tampering: Span::ZERO,
+            proxy_on: false,
         }
     }
 
@@ -142,7 +142,7 @@ impl Lookout {
         let elapsed = sample.elapsed;
         let findings = self.detectors.tick(now, sample, watched.integrity);
         let counts = Counts::of(sample, watched.cut.unwrap_or_default());
-        let throttle = self.throttle.judge(elapsed, flood::worst(&findings), counts.cut);
+        let throttle = self.throttle.update(elapsed, flood::worst(&findings), counts.cut);
 
         self.rates.push(elapsed, &counts);
         let target = watched.top.filter(|(_, per_mille)| *per_mille >= TARGET_PER_MILLE_MIN);
@@ -172,7 +172,7 @@ impl Lookout {
             throttle,
             shield: self.shield(sample, findings.inbound.state),
             search: self.rates.forged > 0,
-            urgent: says_other(&before, &self.seen),
+            urgent: is_urgent_change(&before, &self.seen),
         }
     }
 
@@ -185,18 +185,18 @@ impl Lookout {
     /// turned on only if a full queue drops SYNs, and stays on until the flood ends.
     fn shield(&mut self, sample: &Sample, state: Inbound) -> bool {
         let drops = sample.kernel.is_some_and(|kernel| kernel.queue_full_drops > 0);
-        self.shields = state == Inbound::UnderAttack && (self.shields || drops);
-        self.shields
+        self.proxy_on = state == Inbound::UnderAttack && (self.proxy_on || drops);
+        self.proxy_on
     }
 
     fn meddled(&mut self, elapsed: Span, watched: &Watched, before: &TrafficSeen) -> Option<String> {
-        self.since_meddled = self.since_meddled.plus(elapsed);
+        self.since_tampering = self.since_tampering.plus(elapsed);
         match &watched.meddled {
             Some(text) => {
-                self.since_meddled = Span::ZERO;
+                self.since_tampering = Span::ZERO;
                 Some(bounded_text(text))
             }
-            None => before.meddled.clone().filter(|_| self.since_meddled < MEDDLED_SHOWN),
+            None => before.meddled.clone().filter(|_| self.since_tampering < TAMPERING_REPORTED_FOR),
         }
     }
 
@@ -215,7 +215,7 @@ impl Lookout {
         };
         for detector in Detector::ALL {
             if findings.of(detector).level != Level::Blind {
-                self.sighted.insert(detector);
+                self.had_input.insert(detector);
             }
         }
         TrafficSeen {
@@ -239,14 +239,19 @@ impl Lookout {
             alarms: flood::alarms(findings),
             flood: self.outgoing.record().cloned(),
             attack: self.incoming.record(),
-            blinded: self.sighted.iter().copied().filter(|d| findings.of(*d).level == Level::Blind).collect(),
+            blinded: self
+                .had_input
+                .iter()
+                .copied()
+                .filter(|d| findings.of(*d).level == Level::Blind)
+                .collect(),
             meddled,
         }
     }
 }
 
 /// Whether something changed that cannot wait for the next regular report.
-fn says_other(before: &TrafficSeen, after: &TrafficSeen) -> bool {
+fn is_urgent_change(before: &TrafficSeen, after: &TrafficSeen) -> bool {
     let ended = |seen: &TrafficSeen| {
         let flood = seen.flood.as_ref().map(|flood| (flood.worst, flood.ended_unix_ms.is_some()));
         (flood, seen.attack.map(|attack| attack.ended_unix_ms.is_some()))

@@ -12,13 +12,13 @@ use core::net::IpAddr;
 /// The lowest rate that counts as a flood, in SYNs per second.
 const PER_SECOND_MIN: u32 = 1_000;
 /// How long that rate must last.
-const FOR: Span = Span::from_ms(5_000);
+const DURATION_MIN: Span = Span::from_ms(5_000);
 
 /// The source above the rate, for how long it has been there, and its peak rate.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Knocks(Option<(IpAddr, Span, u32)>);
+pub(super) struct PeerFlood(Option<(IpAddr, Span, u32)>);
 
-impl Knocks {
+impl PeerFlood {
     /// Takes the busiest source of the last second and its rate. Returns the flooding source and its peak
     /// rate.
     pub(super) fn tick(&mut self, elapsed: Span, most: Option<(IpAddr, u32)>) -> Option<(IpAddr, u32)> {
@@ -27,7 +27,7 @@ impl Knocks {
             Some((known, lasted, peak)) if known == from => (from, lasted.plus(elapsed), peak.max(rate)),
             _ => (from, Span::ZERO, rate),
         });
-        self.0.filter(|(_, lasted, _)| *lasted >= FOR).map(|(from, _, peak)| (from, peak))
+        self.0.filter(|(_, lasted, _)| *lasted >= DURATION_MIN).map(|(from, _, peak)| (from, peak))
     }
 }
 
@@ -39,8 +39,8 @@ mod tests {
     const B: IpAddr = IpAddr::V4(core::net::Ipv4Addr::new(192, 0, 2, 2));
 
     #[test]
-    fn only_what_lasts_is_a_flood_and_it_ends_with_the_first_calm_second() {
-        let mut peer_flood = Knocks::default();
+    fn a_peer_flood_needs_a_sustained_rate_and_ends_when_the_rate_drops() {
+        let mut peer_flood = PeerFlood::default();
         for _ in 0..50 {
             assert_eq!(peer_flood.tick(TICK, Some((B, 5_000))), None);
         }
@@ -50,8 +50,8 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_neighbour_is_none() {
-        let mut peer_flood = Knocks::default();
+    fn a_busy_peer_is_not_a_flood() {
+        let mut peer_flood = PeerFlood::default();
         assert!((0..1_000).all(|_| peer_flood.tick(TICK, Some((B, 900))).is_none()));
     }
 }

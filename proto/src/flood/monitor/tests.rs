@@ -31,7 +31,7 @@ fn limited() -> Lookout {
     Lookout::new(Resumed { limited: true, ..Resumed::default() })
 }
 
-fn run(lookout: &mut Lookout, ticks: u64, sample: &Sample, cut: u64) -> Orders {
+fn run(monitor: &mut Lookout, ticks: u64, sample: &Sample, cut: u64) -> Orders {
     let watched = Watched {
         sample: sample.clone(),
         cut: Some(cut),
@@ -39,60 +39,60 @@ fn run(lookout: &mut Lookout, ticks: u64, sample: &Sample, cut: u64) -> Orders {
         integrity: Some(Integrity::Ours),
         ..Watched::default()
     };
-    let orders = (0..ticks).map(|tick| lookout.tick(Instant::ZERO, 1_000 + tick * 100, &watched)).last();
+    let orders = (0..ticks).map(|tick| monitor.tick(Instant::ZERO, 1_000 + tick * 100, &watched)).last();
     orders.expect("at least one tick")
 }
 
 #[test]
-fn a_raw_flood_is_throttled_and_told_in_the_tick_that_shows_it() {
-    let mut lookout = limited();
-    assert!(!run(&mut lookout, 10, &calm(), 0).throttle);
-    let orders = run(&mut lookout, 1, &raw(100), 0);
+fn a_raw_flood_is_throttled_and_reported_in_its_first_tick() {
+    let mut monitor = limited();
+    assert!(!run(&mut monitor, 10, &calm(), 0).throttle);
+    let orders = run(&mut monitor, 1, &raw(100), 0);
     assert_eq!((orders.throttle, orders.urgent, orders.search), (true, true, true));
-    let seen = lookout.seen();
+    let seen = monitor.seen();
     assert_eq!((seen.posture, seen.out.forged, seen.out.cut), (Posture::Throttled, 100, 0));
     let flood = seen.flood.as_ref().unwrap();
     assert_eq!((flood.worst, flood.sent, flood.escaped), (Level::Convict, 100, 100));
     assert_eq!(flood.targets, vec!["192.0.2.1".parse::<IpAddr>().unwrap()]);
     // An unchanged tick is not urgent.
-    assert!(!run(&mut lookout, 1, &raw(100), 0).urgent);
+    assert!(!run(&mut monitor, 1, &raw(100), 0).urgent);
 }
 
 #[test]
-fn what_is_cut_at_tc_was_sent_and_did_not_leave() {
-    let mut lookout = limited();
+fn syns_dropped_at_tc_count_as_sent_but_not_as_escaped() {
+    let mut monitor = limited();
     let mut flooded = raw(100);
     flooded.egress.as_mut().unwrap().syn_cut = 90;
-    run(&mut lookout, 1, &flooded, 0);
-    let flood = lookout.flood().unwrap();
+    run(&mut monitor, 1, &flooded, 0);
+    let flood = monitor.flood().unwrap();
     assert_eq!((flood.worst, flood.sent, flood.escaped), (Level::Convict, 100, 10));
-    assert_eq!(lookout.seen().out.cut, 90);
+    assert_eq!(monitor.seen().out.cut, 90);
 }
 
 #[test]
-fn a_record_tells_of_the_second_before_it_was_noticed() {
-    let mut lookout = limited();
+fn a_record_includes_the_second_before_detection() {
+    let mut monitor = limited();
     // A flood from TCP sockets takes a few ticks to detect. Until then, its SYNs leave the host.
     let one = sends(BySource { tcp: 20, ..BySource::default() });
-    let ticks = (1..20).find(|_| run(&mut lookout, 1, &one, 0).throttle).expect("the flood is detected");
+    let ticks = (1..20).find(|_| run(&mut monitor, 1, &one, 0).throttle).expect("the flood is detected");
     assert!((2..=10).contains(&ticks), "{ticks} ticks: this test is about those before the last one");
-    let flood = lookout.flood().unwrap();
+    let flood = monitor.flood().unwrap();
     assert_eq!((flood.sent, flood.escaped), (20 * ticks, 20 * ticks));
 }
 
 #[test]
 fn a_flood_that_only_the_limit_still_sees_goes_on() {
-    let mut lookout = limited();
-    run(&mut lookout, 1, &raw(100), 0);
+    let mut monitor = limited();
+    run(&mut monitor, 1, &raw(100), 0);
     // For ten minutes the detectors see nothing, because the limit drops every SYN first.
-    assert!(run(&mut lookout, 6_000, &calm(), 100).throttle);
-    let flood = lookout.flood().unwrap();
+    assert!(run(&mut monitor, 6_000, &calm(), 100).throttle);
+    let flood = monitor.flood().unwrap();
     assert_eq!((flood.sent, flood.escaped, flood.ended_unix_ms), (600_100, 100, None));
     // The flood ends, and is reported for one more minute.
-    assert!(!run(&mut lookout, 101, &calm(), 0).throttle);
-    assert!(lookout.flood().is_some_and(|flood| flood.ended_unix_ms.is_some()));
-    run(&mut lookout, 601, &calm(), 0);
-    assert_eq!(lookout.flood(), None);
+    assert!(!run(&mut monitor, 101, &calm(), 0).throttle);
+    assert!(monitor.flood().is_some_and(|flood| flood.ended_unix_ms.is_some()));
+    run(&mut monitor, 601, &calm(), 0);
+    assert_eq!(monitor.flood(), None);
 }
 
 #[test]
@@ -108,18 +108,18 @@ fn an_agent_that_starts_in_the_middle_of_a_flood_goes_on_where_the_last_one_ende
 
 #[test]
 fn a_new_flood_within_the_minute_has_a_record_of_its_own() {
-    let mut lookout = limited();
-    run(&mut lookout, 1, &raw(100), 0);
-    run(&mut lookout, 320, &calm(), 0);
-    assert!(lookout.flood().is_some_and(|flood| flood.ended_unix_ms.is_some()));
-    run(&mut lookout, 1, &raw(30), 0);
-    assert_eq!(lookout.flood().map(|flood| (flood.sent, flood.ended_unix_ms)), Some((30, None)));
+    let mut monitor = limited();
+    run(&mut monitor, 1, &raw(100), 0);
+    run(&mut monitor, 320, &calm(), 0);
+    assert!(monitor.flood().is_some_and(|flood| flood.ended_unix_ms.is_some()));
+    run(&mut monitor, 1, &raw(30), 0);
+    assert_eq!(monitor.flood().map(|flood| (flood.sent, flood.ended_unix_ms)), Some((30, None)));
 }
 
 #[test]
-fn a_victim_is_not_throttled_and_shielded_only_where_cookies_cannot_be_had() {
+fn a_victim_is_not_throttled_and_uses_the_syn_proxy_only_without_cookies() {
     for (cookies, drops) in [(1_000, 0), (0, 1_000)] {
-        let mut lookout = limited();
+        let mut monitor = limited();
         let kernel = KernelTcp {
             queue_full_cookies: cookies,
             cookies_sent: cookies,
@@ -127,50 +127,50 @@ fn a_victim_is_not_throttled_and_shielded_only_where_cookies_cannot_be_had() {
             ..KernelTcp::default()
         };
         let flooded = Sample { kernel: Some(kernel), inbound_syn: Some(1_010), ..calm() };
-        let orders = run(&mut lookout, 1, &flooded, 0);
+        let orders = run(&mut monitor, 1, &flooded, 0);
         assert_eq!((orders.throttle, orders.shield, orders.urgent), (false, drops > 0, true));
-        let attack = lookout.seen().attack.unwrap();
+        let attack = monitor.seen().attack.unwrap();
         assert_eq!(
-            (attack.received, attack.queue_full, lookout.seen().flood.is_none()),
+            (attack.received, attack.queue_full, monitor.seen().flood.is_none()),
             (1_010, 1_000, true)
         );
         assert_eq!(
-            run(&mut lookout, 50, &calm(), 0).shield,
+            run(&mut monitor, 50, &calm(), 0).shield,
             drops > 0,
             "the proxy stays on during the flood"
         );
-        assert!(!run(&mut lookout, 70, &calm(), 0).shield);
-        assert!(lookout.seen().attack.is_some_and(|attack| attack.ended_unix_ms.is_some()));
+        assert!(!run(&mut monitor, 70, &calm(), 0).shield);
+        assert!(monitor.seen().attack.is_some_and(|attack| attack.ended_unix_ms.is_some()));
     }
 }
 
 #[test]
-fn without_a_limit_a_flood_is_told_all_the_same() {
-    let mut lookout = Lookout::new(Resumed::default());
-    let orders = run(&mut lookout, 1, &raw(100), 0);
-    assert_eq!((orders.throttle, lookout.seen().posture), (true, Posture::Unlimited));
-    assert!(lookout.flood().is_some());
+fn a_flood_is_reported_even_without_a_limit() {
+    let mut monitor = Lookout::new(Resumed::default());
+    let orders = run(&mut monitor, 1, &raw(100), 0);
+    assert_eq!((orders.throttle, monitor.seen().posture), (true, Posture::Unlimited));
+    assert!(monitor.flood().is_some());
 }
 
 #[test]
-fn only_who_saw_can_be_blinded() {
-    let mut lookout = limited();
+fn only_a_detector_that_had_input_can_lose_it() {
+    let mut monitor = limited();
     let without = Sample { egress: None, ..calm() };
-    run(&mut lookout, 1, &without, 0);
-    assert_eq!(lookout.seen().blinded, []);
-    run(&mut lookout, 1, &calm(), 0);
-    run(&mut lookout, 1, &without, 0);
-    assert!(lookout.seen().blinded.contains(&Detector::Provenance));
+    run(&mut monitor, 1, &without, 0);
+    assert_eq!(monitor.seen().blinded, []);
+    run(&mut monitor, 1, &calm(), 0);
+    run(&mut monitor, 1, &without, 0);
+    assert!(monitor.seen().blinded.contains(&Detector::Provenance));
 }
 
 #[test]
-fn senders_are_named_once_and_cut_at_a_letter() {
-    let mut lookout = limited();
-    lookout.accuse(&["nobody floods yet".into()]);
-    run(&mut lookout, 1, &raw(100), 0);
+fn senders_are_deduplicated_and_truncated_at_a_char_boundary() {
+    let mut monitor = limited();
+    monitor.accuse(&["nobody floods yet".into()]);
+    run(&mut monitor, 1, &raw(100), 0);
     let long = "é".repeat(60);
-    lookout.accuse(&[long.clone(), long, "gcc.sh[7]".into()]);
-    let senders = &lookout.flood().unwrap().senders;
+    monitor.accuse(&[long.clone(), long, "gcc.sh[7]".into()]);
+    let senders = &monitor.flood().unwrap().senders;
     assert_eq!(senders.len(), 2);
     assert!(senders[0].len() <= SENDER_BYTES_MAX && senders[1] == "gcc.sh[7]");
 }

@@ -25,8 +25,8 @@
 //! | Throttled, confirmed | 70 seconds of drops | Throttled, confirmed |
 //!
 //! **Invariant.** After a confirmed flood, a node stays throttled for as long as SYNs are dropped. After a
-//! suspected one, it lifts the throttle on trial after [`PATIENCE_MIN`], because a busy crawler always
-//! exceeds the limit. Each failed trial doubles that delay, up to [`PATIENCE_MAX`].
+//! suspected one, it lifts the throttle on trial after [`TRIAL_DELAY_MIN`], because a busy crawler always
+//! exceeds the limit. Each failed trial doubles that delay, up to [`TRIAL_DELAY_MAX`].
 
 use crate::detect::Level;
 use crate::time::Span;
@@ -34,9 +34,9 @@ use crate::time::Span;
 /// The throttle is lifted after this long without drops or alarms.
 const QUIET: Span = Span::from_ms(10_000);
 /// The first delay before the throttle of a suspected flood is lifted on trial.
-const PATIENCE_MIN: Span = Span::from_ms(60_000);
+const TRIAL_DELAY_MIN: Span = Span::from_ms(60_000);
 /// The longest delay between two trials.
-const PATIENCE_MAX: Span = Span::from_ms(3_600_000);
+const TRIAL_DELAY_MAX: Span = Span::from_ms(3_600_000);
 
 /// Whether this node throttles itself.
 #[derive(Clone, Debug)]
@@ -46,13 +46,13 @@ pub(super) struct Throttle {
     quiet: Span,
     /// The time since the throttle last went on or off.
     lasted: Span,
-    patience: Span,
+    trial_delay: Span,
 }
 
 impl Throttle {
     /// `worst` is the level that the previous agent left behind, or `Calm`.
     pub(super) const fn resumed(worst: Level) -> Self {
-        Self { worst, quiet: Span::ZERO, lasted: Span::ZERO, patience: PATIENCE_MIN }
+        Self { worst, quiet: Span::ZERO, lasted: Span::ZERO, trial_delay: TRIAL_DELAY_MIN }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -60,7 +60,7 @@ impl Throttle {
     }
 
     /// Takes the alarm level and the dropped SYNs of a tick. Returns whether the node is throttled.
-    pub(super) fn judge(&mut self, elapsed: Span, level: Level, cut: u64) -> bool {
+    pub(super) fn update(&mut self, elapsed: Span, level: Level, cut: u64) -> bool {
         self.lasted = self.lasted.plus(elapsed);
         if self.is_on() {
             self.stay(elapsed, level, cut)
@@ -71,8 +71,8 @@ impl Throttle {
     }
 
     fn begin(&mut self, level: Level) {
-        if self.lasted >= self.patience {
-            self.patience = PATIENCE_MIN;
+        if self.lasted >= self.trial_delay {
+            self.trial_delay = TRIAL_DELAY_MIN;
         }
         if level >= Level::Suspect {
             (self.worst, self.quiet, self.lasted) = (level, Span::ZERO, Span::ZERO);
@@ -81,14 +81,14 @@ impl Throttle {
 
     fn stay(&mut self, elapsed: Span, level: Level, cut: u64) {
         self.worst = self.worst.max(level);
-        let speaks = level >= Level::Suspect;
-        self.quiet = if speaks || cut > 0 { Span::ZERO } else { self.quiet.plus(elapsed) };
-        let tries = !speaks && self.worst < Level::Convict && self.lasted >= self.patience;
+        let has_alarm = level >= Level::Suspect;
+        self.quiet = if has_alarm || cut > 0 { Span::ZERO } else { self.quiet.plus(elapsed) };
+        let tries = !has_alarm && self.worst < Level::Convict && self.lasted >= self.trial_delay;
         if self.quiet >= QUIET {
             (self.worst, self.lasted) = (Level::Calm, Span::ZERO);
         } else if tries {
             (self.worst, self.lasted) = (Level::Calm, Span::ZERO);
-            self.patience = self.patience.times(2).min(PATIENCE_MAX);
+            self.trial_delay = self.trial_delay.times(2).min(TRIAL_DELAY_MAX);
         }
     }
 }
@@ -99,7 +99,7 @@ mod tests {
     use alloc::{format, string::String, vec::Vec};
 
     fn tick(throttle: &mut Throttle, level: Level, cut: u64) {
-        throttle.judge(Span::from_ms(100), level, cut);
+        throttle.update(Span::from_ms(100), level, cut);
     }
 
     fn ticks(throttle: &mut Throttle, seconds: u64, level: Level, cut: u64) {
@@ -151,7 +151,7 @@ mod tests {
             let was_on = throttle.is_on();
             // Whenever it is free, the flood is suspected again.
             let level = if was_on { Level::Calm } else { Level::Suspect };
-            throttle.judge(Span::from_ms(100), level, 90);
+            throttle.update(Span::from_ms(100), level, 90);
             if was_on && !throttle.is_on() {
                 tries.push(tick / 600);
             }
@@ -160,12 +160,12 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_of_peace_makes_it_patient_no_more() {
+    fn a_quiet_hour_resets_the_trial_delay() {
         let mut throttle = Throttle::resumed(Level::Suspect);
         ticks(&mut throttle, 61, Level::Calm, 9);
         assert!(!throttle.is_on());
         ticks(&mut throttle, 3_600, Level::Calm, 0);
-        throttle.judge(Span::from_ms(100), Level::Suspect, 0);
+        throttle.update(Span::from_ms(100), Level::Suspect, 0);
         ticks(&mut throttle, 61, Level::Calm, 9);
         assert!(!throttle.is_on(), "sixty seconds again");
     }
