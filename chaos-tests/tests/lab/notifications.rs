@@ -169,14 +169,14 @@ fn a_failed_delivery_is_reported_with_its_reason_and_retried() {
         assert!(recipients.hooked().len() <= before + 1, "told again: {:#?}", recipients.hooked());
     }
     assert_eq!(times(&recipients.hooked()).len(), 1, "{:#?}", recipients.hooked());
-    does_what_the_manual_tells_to_type(&scene);
+    runs_the_documented_commands(&scene);
 }
 
-/// Reuses this mesh to run the commands of docs/commands.md. Skips those that create a mesh, never exit, or
+/// Reuses this mesh to run the commands of docs/command-line.md. Skips those that create a mesh, never exit, or
 /// name an incident that this mesh does not have.
-fn does_what_the_manual_tells_to_type(scene: &Scene) {
+fn runs_the_documented_commands(scene: &Scene) {
     let elsewhere = ["deploy", "watch", "--watch", "97"];
-    let lines = documents::fenced(include_str!("../../../docs/commands.md"), "sh");
+    let lines = documents::fenced(include_str!("../../../docs/command-line.md"), "sh");
     let all = lines.iter().flat_map(|line| documents::commands_in(line));
     let here = all
         .filter(|words| words[0] == "stead" && !words.iter().any(|word| elsewhere.contains(&word.as_str())));
