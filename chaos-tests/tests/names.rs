@@ -124,7 +124,7 @@ fn a_failed_update_is_reported_with_its_cause() {
         };
         let other_secret = with_key("other", &format!("stead:{}", SECRET.replace('m', "n")));
         let told =
-            if kind == Kind::PowerDns { "compare its secret" } else { "another secret for the key stead" };
+            if kind == Kind::PowerDns { "check that its secret matches" } else { "a different secret for the key stead" };
         says(&other_secret, HOST, told);
         says(&with_key("unknown", &format!("nobody:{SECRET}")), HOST, "the key nobody");
         says(dns, "alias.example.org", "CNAME");
@@ -134,7 +134,7 @@ fn a_failed_update_is_reported_with_its_cause() {
         says(
             &Dns { zone: "example.com".into(), ..dns.clone() },
             "www.example.com",
-            "does not keep the zone example.com",
+            "does not serve the zone example.com",
         );
         let nobody = Dns { server: Some("127.0.0.9".into()), ..dns.clone() };
         let told = tried(&nobody, HOST).unwrap_err();
@@ -215,24 +215,24 @@ fn wrong_setups_are_reported_with_cause_and_remedy_before_anything_is_changed() 
     };
     let cases = [
         (dns.clone(), HOST, ""),
-        (dns.clone(), "long.example.org", "may keep the present address of long.example.org for 86400 s"),
+        (dns.clone(), "long.example.org", "may cache the current address of long.example.org for 86400 s"),
         (dns.clone(), "new.example.org", "does not let the key stead change new.example.org"),
         (dns.clone(), "shop.example.org", "203.0.113.5, which is not one of your servers"),
-        (dns.clone(), "alias.example.org", "let `host` be www.example.org"),
+        (dns.clone(), "alias.example.org", "set `host` to www.example.org"),
         (Dns { token_file: path("bad"), ..dns.clone() }, "ok.example.org", "tsig-keygen"),
         (
             Dns { token_file: path("old"), ..dns.clone() },
             "ok.example.org",
-            "another secret for the key stead",
+            "a different secret for the key stead",
         ),
         (
             with(|dns| dns.zone = "example.com".into()),
             "www.example.com",
-            "does not keep the zone example.com",
+            "does not serve the zone example.com",
         ),
         (with(|dns| dns.server = Some("10.53.0.2".into())), "ok.example.org", "10.53.0.2 does not answer"),
         (with(|dns| dns.server = None), "ok.example.org", "server = \"ns1.example.org\""),
-        (with(|dns| dns.service = "godaddy".into()), "ok.example.org", "knows no DNS service \"godaddy\""),
+        (with(|dns| dns.service = "godaddy".into()), "ok.example.org", "does not support the DNS service \"godaddy\""),
     ];
     for (dns, host, wanted) in cases {
         let told = namespace.run(|| warnings(&dns, host)).unwrap();

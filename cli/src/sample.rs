@@ -51,7 +51,7 @@ pub(crate) fn silent(nodes: &[u64]) -> Answers {
     let mut answers = healthy();
     for id in nodes {
         let why =
-            format!("no answer from 10.0.0.{id}:7832 in time: is the agent running, and UDP to it allowed?");
+            format!("no answer from 10.0.0.{id}:7832 in time: check that the agent is running and that its UDP port is open");
         answers.insert(NodeId(*id), heard(*id, Err(why)));
     }
     for heard in answers.values_mut() {

@@ -48,7 +48,7 @@ fn all_errors_of_a_site_are_reported_without_a_mesh() {
     let starts = [
         "site.toml:1: service.web.check: is missing",
         "site.toml:2: service.web.chekc: unknown key; did you mean `check`?",
-        "site.toml:5: endpoint.www.address: \"x\" is no address",
+        "site.toml:5: endpoint.www.address: \"x\" is not a valid address",
         "site.toml:7: endpoint.www.services: nobody defines the service wbe",
     ];
     assert_eq!(lines.len(), starts.len(), "{lines:#?}");

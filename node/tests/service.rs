@@ -225,7 +225,7 @@ async fn each_kind_of_check_tells_working_from_broken() {
             "exec-good: healthy",
             "http-bad: down (status 500, expected 200 to 399)",
             "http-good: healthy",
-            "tcp-bad: down (nobody listens there: the application is not running)",
+            "tcp-bad: down (nothing is listening: the application is not running)",
             "tcp-good: healthy",
         ]
     );
@@ -290,7 +290,7 @@ async fn the_reported_reason_is_current_and_names_the_target() {
     application.answer_with(400);
     let second = until(&mut events, "web", "down").await.reason().unwrap();
     let at = format!("(http://127.0.0.1:{port}/health)");
-    assert_eq!(first, format!("nobody listens there: the application is not running {at}"));
+    assert_eq!(first, format!("nothing is listening: the application is not running {at}"));
     assert_eq!(second, format!("status 400, expected 200 to 399 {at}"));
     services.shutdown(Children::Leave).await;
 }

@@ -103,7 +103,7 @@ fn check_report(night: &mut Night, outage_ms: u64) {
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     println!("{:#}", report["summary"]);
     let outcast = report["cut_off"][0]["node"].as_str().unwrap();
-    let cut_off = |one: &serde_json::Value| one["title"] == format!("{outcast} was cut off");
+    let cut_off = |one: &serde_json::Value| one["title"] == format!("{outcast} was isolated");
     assert!(report["incidents"].as_array().unwrap().iter().any(cut_off), "{report:#}");
     assert!(
         report["to_do"][0].as_str().unwrap().starts_with(&format!("{outcast} was isolated by")),
@@ -122,8 +122,8 @@ fn check_report(night: &mut Night, outage_ms: u64) {
     let unserved = report["endpoints"][0]["unserved_ms"].as_u64().unwrap();
     assert!(unserved + 150 >= outage_ms && unserved <= outage_ms + 700, "{unserved} ms of {outage_ms} ms");
     let page = asked(night, &["report", "--html"]);
-    assert!(page.contains(&format!("<h2>Why {outcast} was cut off</h2>")), "{page}");
-    assert!(asked(night, &["report", "--since", "1h"]).contains("## What happened"));
+    assert!(page.contains(&format!("<h2>Why {outcast} was isolated</h2>")), "{page}");
+    assert!(asked(night, &["report", "--since", "1h"]).contains("## Incidents"));
 }
 
 /// Runs the CLI on the visitor's host and returns its output.

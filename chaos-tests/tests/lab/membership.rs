@@ -102,7 +102,7 @@ fn join_with_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
     let other = scene.stage.directory.join("other");
     let (code, told) = join(&ticket, other.to_str().unwrap());
     assert_eq!(code, Some(2), "{told}");
-    assert_says(&told, &[&format!("there is a node {name}")]);
+    assert_says(&told, &[&format!("there is already a server {name}")]);
     let id = scene.stage.status(0).unwrap().state.member_named(name).unwrap().id;
     use_directory(scene, i, name, id, directory);
     id
@@ -242,7 +242,7 @@ fn add_and_remove_second_operator(scene: &Scene) {
     };
     let without = bob(&[], &["status"]);
     assert_eq!(without.code, Some(2), "{without:?}");
-    assert_says(&without.text, &["has a passphrase", "STEAD_PASSPHRASE_FILE"]);
+    assert_says(&without.text, &["needs a passphrase", "STEAD_PASSPHRASE_FILE"]);
     for allowed in [["drain", "c"], ["undrain", "c"]] {
         assert_eq!(bob(&environment, &allowed).code, Some(0), "{allowed:?}");
     }
@@ -271,7 +271,7 @@ fn a_drill_that_is_cut_short_brings_the_endpoint_back(scene: &mut Scene) {
         end(&mut drill.0).unwrap();
         let told = drill.told().unwrap();
         assert_eq!((told.code, scene.stage.holder()), (Some(3), Some(home)), "{told:?}");
-        assert_says(&told.text, &["\"interrupted\": true", "goes back to"]);
+        assert_says(&told.text, &["\"interrupted\": true", "interrupted: moving www back to"]);
     }
     let open = done(scene, &["incidents", "--open"]);
     assert!(!open.to_string().contains("\"drill\""), "{open}");
@@ -340,8 +340,8 @@ fn assert_cannot_rejoin(scene: &mut Scene, heir: &str, hosts: &[usize]) {
     hosts.iter().for_each(|i| scene.stage.return_host(*i).unwrap());
     for (i, since) in hosts.iter().zip(before) {
         let said = scene.refusal(*i, since).unwrap();
-        let went_on = format!("the mesh went on with {heir}");
-        assert_says(&said, &["director gave this node up", &went_on, "stead admit"]);
+        let went_on = format!("the mesh continued with {heir}");
+        assert_says(&said, &["director removed this node in a recovery", &went_on, "stead admit"]);
         assert!(!said.contains("agent-joined"), "{said}");
         scene.stage.lose_host(*i).unwrap();
     }

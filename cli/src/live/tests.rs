@@ -104,7 +104,7 @@ fn keys_choose_and_open_and_lead_back() {
     pressed(&mut live, &[Key::Open]);
     insta::assert_snapshot!(shown_at(&live, 40, 40));
     pressed(&mut live, &[Key::Escape, Key::Section, Key::Section, Key::Open]);
-    assert!(shown_at(&live, 80, 24).contains("incident 123: b lost a sensor (open)"));
+    assert!(shown_at(&live, 80, 24).contains("incident 123: a flood sensor failed on b (open)"));
     pressed(&mut live, &[Key::Node(0)]);
     assert!(shown_at(&live, 80, 24).contains("node a: up"));
     pressed(&mut live, &[Key::Node(7), Key::Back, Key::Back]);

@@ -85,7 +85,7 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     let check = ["apply", "site.toml", "--check"];
     ensure!(workstation.calls(&check, 0)?.contains("the token was not tested"));
     fs::write(directory.join("dns.token"), "hmac-sha256:stead:d3Jvbmcgc2VjcmV0")?;
-    ensure!(workstation.calls(&check, 0)?.contains("has another secret"));
+    ensure!(workstation.calls(&check, 0)?.contains("has a different secret"));
     fs::copy(&dns.token_file, directory.join("dns.token"))?;
     let deploy = ["deploy", "web1", "web2", "--witness", "tiny", "--site", "site.toml", "--yes"];
     let said = workstation.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &hosts.ssh]].concat(), 0)?;

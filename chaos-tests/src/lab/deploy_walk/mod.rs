@@ -221,7 +221,7 @@ pub fn two_operators(program: &Path, directory: &Path) -> anyhow::Result<()> {
         let output = output?;
         let said = text(&output.stdout);
         well += usize::from(output.status.success());
-        let why = ["another deployment is at work", "another mesh"];
+        let why = ["another deployment is running", "another mesh"];
         ensure!(
             output.status.success() || why.iter().any(|why| said.contains(why)),
             "{said}\n{}",

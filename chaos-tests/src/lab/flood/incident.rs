@@ -43,7 +43,7 @@ mod tests {
     fn outbound_and_inbound_totals_are_parsed() {
         let out = "over after 5 s (proven): 4012 SYNs, at most 1009 a second; 61 left the host";
         assert_eq!(figures(out), Some(FloodTotals { syns: 4_012, peak: 1_009, part: 61 }));
-        let inbound = "over after 3 s: 900 SYNs, at most 310 a second; 700 of them met a full queue";
+        let inbound = "over after 3 s: 900 SYNs, at most 310 a second; 700 arrived while the queue was full";
         assert_eq!(figures(inbound), Some(FloodTotals { syns: 900, peak: 310, part: 700 }));
         assert_eq!(figures("its sensors see again"), None);
     }

@@ -27,7 +27,7 @@ fn an_agent_without_net_admin_says_so_votes_and_leaves_the_address_to_others() {
     let mut scene = three_where("c", &[Handicap::NoNetAdmin]);
     let own = scene.stage.status(C).unwrap().own;
     println!("FIGURE without CAP_NET_ADMIN: {:?}", own.gate);
-    assert!(own.gate.shortfalls.iter().any(|text| text.contains("costs")), "{:?}", own.gate);
+    assert!(own.gate.shortfalls.iter().any(|text| text.contains("serves no vip endpoint")), "{:?}", own.gate);
     move_to(&mut scene, C);
     let others = scene
         .stage
@@ -75,7 +75,7 @@ fn an_agent_whose_port_is_taken_says_which_and_does_not_start() {
     let here = scene.stage.lab.namespace(Place::Node(2)).unwrap();
     let squatter = here.run(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 7832))).unwrap().unwrap();
     let said = scene.refused_start(C).unwrap();
-    assert_says(&said, &["[::]:7832", "is another agent running, or the port taken?"]);
+    assert_says(&said, &["[::]:7832", "Check whether another agent or program uses the port"]);
     drop(squatter);
     scene.stage.start_agent(C).unwrap();
     scene.until_part(&[C]).unwrap();
@@ -210,7 +210,7 @@ fn an_address_that_another_host_has_is_not_claimed_until_it_is_free() {
             status.own.unwell.contains(&Unwell::AddressTaken).then_some(())?;
             status.endpoints[0].trouble.clone()
         });
-        assert_says(&trouble.unwrap(), &["another host", "free it there or choose another"]);
+        assert_says(&trouble.unwrap(), &["another host", "remove it from that host, or choose another"]);
     }
     let recorded = |status: &stead_proto::admin::Status| {
         status.state.incidents.iter().find(|i| matches!(i.matter, Matter::NodeUnwell(_))).map(|_| ())

@@ -99,7 +99,7 @@ fn an_operator_without_the_role_changes_nothing_and_the_attempt_is_recorded() {
         let mut incidents = status.state.incidents.iter();
         incidents.find(|incident| incident.matter == matter).cloned()
     });
-    assert_says(&recorded.unwrap().lines[0].to_string(), &["takes the role", "watcher is viewer"]);
+    assert_says(&recorded.unwrap().lines[0].to_string(), &["the role caretaker", "watcher is viewer"]);
     let after = scene.stage.status(0).unwrap().state;
     assert_eq!((after.site, after.site_version), (before.site, before.site_version));
     assert_eq!(after.members, before.members);

@@ -141,7 +141,7 @@ fn an_agent_without_its_store_never_starts_empty_by_itself() {
                 fs::create_dir(data).unwrap();
             }
         });
-        assert_says(&said, &[data.to_str().unwrap(), "no store here", "copied from the other servers"]);
+        assert_says(&said, &[data.to_str().unwrap(), "no store found", "copied from the other servers"]);
         assert_eq!(data.exists(), empty, "nothing was made");
     }
     // With the first-start flag it starts empty, and copies everything from its peers.
