@@ -13,7 +13,7 @@ use chaos_tests::flood::{Spread, part};
 use chaos_tests::rivals::Etcd;
 use clap::Parser;
 use serde::Serialize;
-use stead::demo::stage::{Cast, Stage, scratch};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 
 /// Numbers of concurrent clients.
@@ -64,7 +64,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
         let time = Duration::from_secs(options.seconds);
         {
             let program = std::env::current_exe().context("find this program")?;
-            let cast = Cast {
+            let cast = LabMeshSpec {
                 nodes: 3,
                 lease_ms: 350,
                 program,
@@ -73,7 +73,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
                 family: Family::Ip4,
                 judges: true,
             };
-            let mut stage = Stage::raise(&cast)?;
+            let mut stage = LabMesh::launch(&cast)?;
             stage.until_served()?;
             ours.push(each(time, |count| commits::operators(&stage, count.into()))?);
         }

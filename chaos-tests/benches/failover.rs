@@ -9,11 +9,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use chaos_tests::failover::{Figures, FloatingMesh, NamedMesh, Rehearsal, Row, Scenario, raise_beside};
+use chaos_tests::failover::{
+    FailoverLab, Figures, FloatingMesh, NamedMesh, Row, Scenario, launch_with_spare_host,
+};
 use chaos_tests::flood::part;
 use chaos_tests::name_servers::Kind;
 use clap::{Parser, ValueEnum};
-use stead::demo::stage::{Cast, scratch};
+use stead::demo::lab_mesh::{LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_deploy::lab::overlap::Report;
 
@@ -118,7 +120,7 @@ fn bench(options: &Options, lease_ms: u32, directory: &Path) -> anyhow::Result<b
         meshes += 1;
         let directory = directory.join(format!("{lease_ms}-{meshes}"));
         std::fs::create_dir(&directory)?;
-        Rehearsal::begin(&Cast {
+        FailoverLab::begin(&LabMeshSpec {
             nodes: 3,
             lease_ms,
             program: program.clone(),
@@ -169,7 +171,7 @@ fn bench_names(options: &Options, profile: Profile, directory: &Path) -> anyhow:
         std::fs::create_dir(&directory)?;
         let family = if options.ipv6 { Family::Ip6 } else { Family::Ip4 };
         let program = program.clone();
-        let cast = Cast { nodes, lease_ms, program, directory, gate: None, family, judges: true };
+        let cast = LabMeshSpec { nodes, lease_ms, program, directory, gate: None, family, judges: true };
         let mut mesh = NamedMesh::begin(&cast, kind, "")?;
         if nodes == 2 {
             mesh.use_tiebreaker()?;
@@ -205,8 +207,8 @@ fn bench_addresses(options: &Options, lease_ms: u32, directory: &Path) -> anyhow
     let directory = directory.join("floating-ip");
     std::fs::create_dir(&directory)?;
     let (family, at) = (Family::Ip4, directory.clone());
-    let cast = Cast { nodes: 3, lease_ms, program, directory: at, gate: None, family, judges: true };
-    let mut mesh = FloatingMesh::begin(raise_beside(&cast, false)?, &directory, None)?;
+    let cast = LabMeshSpec { nodes: 3, lease_ms, program, directory: at, gate: None, family, judges: true };
+    let mut mesh = FloatingMesh::begin(launch_with_spare_host(&cast, false)?, &directory, None)?;
     for (leads, name) in [(true, "host-lost-leading"), (false, "host-lost-following")] {
         let took = (0..options.runs).map(|_| mesh.lose_holder(leads)).collect::<anyhow::Result<Vec<_>>>()?;
         reached &= print_times(options, name, lease_ms, &took, ROUTED_P50_MS_MAX);

@@ -13,11 +13,11 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use chaos_tests::flood::{
-    self, AgentFaultRun, InboundRun, Misfortune, Play, RivalRun, Row, Scenario, Scene, Served, Spread,
+    self, AgentFault, AgentFaultRun, FloodLab, FloodRun, InboundRun, RivalRun, Row, Scenario, Served, Spread,
 };
 use clap::Parser;
 use serde::Serialize;
-use stead::demo::stage::scratch;
+use stead::demo::lab_mesh::scratch;
 
 /// A flood is abandoned after this many failed runs.
 const FAILED_MAX: usize = 3;
@@ -75,14 +75,14 @@ struct Bench {
     options: Options,
     directory: PathBuf,
     meshes: u32,
-    scene: Option<Scene>,
+    scene: Option<FloodLab>,
 }
 
 impl Bench {
     fn play_all(&mut self) -> anyhow::Result<bool> {
         let floods: Vec<Scenario> = Scenario::all().filter(|flood| self.wants(&flood.to_string())).collect();
-        let struck: Vec<Misfortune> =
-            Misfortune::all().filter(|blow| self.wants(&blow.to_string())).collect();
+        let struck: Vec<AgentFault> =
+            AgentFault::all().filter(|blow| self.wants(&blow.to_string())).collect();
         let inbound = [("inbound-stead", Served::ByStead), ("inbound-alone", Served::Alone)];
         let inbound: Vec<Served> =
             inbound.into_iter().filter(|(name, _)| self.wants(name)).map(|(_, served)| served).collect();
@@ -133,7 +133,7 @@ impl Bench {
         Ok(())
     }
 
-    fn strike(&mut self, misfortune: Misfortune) -> anyhow::Result<bool> {
+    fn strike(&mut self, misfortune: AgentFault) -> anyhow::Result<bool> {
         let mut reached = true;
         for run in 0..self.options.other_runs {
             match misfortune.play(self.scene()?) {
@@ -154,7 +154,7 @@ impl Bench {
     /// The nodes take turns, the holder first. Each must be unthrottled before its next turn.
     fn play(&mut self, scenario: Scenario) -> anyhow::Result<Row> {
         let (mut plays, mut failed) = (Vec::new(), 0);
-        let mut open: BTreeMap<usize, Play> = BTreeMap::new();
+        let mut open: BTreeMap<usize, FloodRun> = BTreeMap::new();
         for run in 0..self.options.runs {
             let played = self.turn(run, scenario, &mut open, &mut plays);
             if let Err(error) = played {
@@ -196,8 +196,8 @@ impl Bench {
         &mut self,
         run: usize,
         scenario: Scenario,
-        open: &mut BTreeMap<usize, Play>,
-        plays: &mut Vec<Play>,
+        open: &mut BTreeMap<usize, FloodRun>,
+        plays: &mut Vec<FloodRun>,
     ) -> anyhow::Result<()> {
         let nodes = self.scene()?.nodes()?;
         let node = *nodes.get(run % nodes.len()).context("a mesh has nodes")?;
@@ -212,16 +212,16 @@ impl Bench {
         Ok(())
     }
 
-    fn scene(&mut self) -> anyhow::Result<&mut Scene> {
+    fn scene(&mut self) -> anyhow::Result<&mut FloodLab> {
         if self.scene.is_none() {
             self.meshes += 1;
             let program = std::env::current_exe().context("find this program")?;
-            self.scene = Some(Scene::begin(&program, &made(&self.directory, self.meshes)?)?);
+            self.scene = Some(FloodLab::begin(&program, &made(&self.directory, self.meshes)?)?);
         }
         self.scene.as_mut().context("the mesh was just started")
     }
 
-    fn tell(&self, scenario: Scenario, play: &Play) {
+    fn tell(&self, scenario: Scenario, play: &FloodRun) {
         if self.options.each {
             eprintln!("{scenario}: {play:?}");
         }

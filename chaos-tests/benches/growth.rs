@@ -16,7 +16,7 @@ use chaos_tests::growth::quiet::{self, Cost};
 use chaos_tests::growth::site::{self, Size};
 use clap::Parser;
 use serde::Serialize;
-use stead::demo::stage::{Cast, Stage, scratch};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_proto::time::Span;
 
@@ -116,7 +116,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
 
 /// Returns CPU in percent, kB/s sent, MB resident, and commit latency in ms.
 fn measure(directory: &Path, voters: u8, size: Size, seconds: u64) -> anyhow::Result<[f64; 4]> {
-    let cast = Cast {
+    let cast = LabMeshSpec {
         nodes: voters,
         lease_ms: LEASE_MS,
         program: std::env::current_exe().context("find this program")?,
@@ -125,7 +125,7 @@ fn measure(directory: &Path, voters: u8, size: Size, seconds: u64) -> anyhow::Re
         family: Family::Ip4,
         judges: true,
     };
-    let mut stage = Stage::raise(&cast)?;
+    let mut stage = LabMesh::launch(&cast)?;
     stage.until_served()?;
     site::grow(&mut stage, LEASE_MS, size)?;
     std::thread::sleep(SETTLING);

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
-use chaos_tests::failover::{Rehearsal, figures::percentile};
+use chaos_tests::failover::{FailoverLab, figures::percentile};
 use chaos_tests::flood::part;
 use chaos_tests::rivals::{Adverts, ArpProber, Fault, FaultResult, Keepalived, is_installed};
 use clap::Parser;
 use serde::Serialize;
-use stead::demo::stage::{Cast, scratch};
+use stead::demo::lab_mesh::{LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_proto::time::Span;
 
@@ -101,7 +101,7 @@ fn inject(
     let mut play: Box<dyn FnMut(Fault) -> anyhow::Result<FaultResult>> = match rival {
         Rival::Stead(lease_ms) => {
             let program = program.to_owned();
-            let cast = Cast {
+            let cast = LabMeshSpec {
                 nodes: 3,
                 lease_ms,
                 program,
@@ -110,7 +110,7 @@ fn inject(
                 family: Family::Ip4,
                 judges: true,
             };
-            let mut mesh = Rehearsal::begin(&cast)?;
+            let mut mesh = FailoverLab::begin(&cast)?;
             Box::new(move |blow| {
                 let address = mesh.stage().address;
                 let prober = ArpProber::start(&mesh.stage().lab, address)?;

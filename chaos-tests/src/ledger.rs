@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use stead::demo::stage::Director;
+use stead::demo::lab_mesh::LabOperator;
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_proto::state::State;
 
@@ -91,7 +91,8 @@ fn number(state: &State) -> u64 {
 fn recorded(state: &State, moved: &Moved) -> bool {
     let text = format!("director requested a move to {}", moved.to);
     let (from, until) = moved.between;
-    let about_moves = state.incidents.iter().filter(|incident| matches!(incident.matter, Matter::Move(_)));
+    let about_moves =
+        state.incidents.iter().filter(|incident| matches!(incident.matter, IncidentKind::Move(_)));
     let lines = about_moves.flat_map(|incident| &incident.lines).filter(|line| line.unix_ms <= until);
     let mut orders: Vec<_> = lines.collect();
     orders.sort_by_key(|line| line.unix_ms);
@@ -101,8 +102,8 @@ fn recorded(state: &State, moved: &Moved) -> bool {
 }
 
 /// Submits commands through each node in turn until `stop` is set.
-pub fn keep_ordering(
-    director: &Director,
+pub fn keep_submitting(
+    director: &LabOperator,
     nodes: &[(NodeId, Name)],
     pace: Pace,
     ledger: &Mutex<Ledger>,
@@ -130,7 +131,7 @@ pub fn keep_ordering(
     }
 }
 
-fn order_move(director: &Director, through: usize, to: (NodeId, &Name), ledger: &Mutex<Ledger>) {
+fn order_move(director: &LabOperator, through: usize, to: (NodeId, &Name), ledger: &Mutex<Ledger>) {
     let Ok(endpoint) = "www".parse() else { return };
     let from = unix_ms();
     let answer = director.order(through, Act::Move { endpoint, to: to.0 });
@@ -141,7 +142,7 @@ fn order_move(director: &Director, through: usize, to: (NodeId, &Name), ledger: 
     }
 }
 
-fn order_version(director: &Director, through: usize, order: u64, ledger: &Mutex<Ledger>) {
+fn order_version(director: &LabOperator, through: usize, order: u64, ledger: &Mutex<Ledger>) {
     let Ok(status) = director.status(through) else { return };
     // Record it first: the command may commit even if the reply is lost.
     lock(ledger).parents.insert(order, number(&status.state));
@@ -173,7 +174,7 @@ fn unix_ms() -> u64 {
 mod tests {
     use super::*;
     use std::net::Ipv4Addr;
-    use stead::demo::stage::sample_site;
+    use stead::demo::lab_mesh::sample_site;
     use stead_proto::genesis::Genesis;
     use stead_proto::id::ClusterId;
     use stead_proto::state::SiteVersion;

@@ -13,5 +13,5 @@ pub mod traffic;
 
 pub use bench::{commits, cost, footprint, growth, pictures, rivals};
 pub use fakes::{name_servers, providers};
-pub use lab::{adversary, bad_input, chaos, deploy_walk, failover, flood, misfortune, soak, upgrade_walk};
+pub use lab::{adversary, bad_input, benign_fault, chaos, deploy_walk, failover, flood, soak, upgrade_walk};
 pub use sim::{cores, known_bugs, lease_search, tally, trials, vopr};

@@ -29,7 +29,7 @@ fn hours_of_faults_violate_no_invariant_and_every_mesh_recovers() {
 
     // Check that the runs covered the hard cases.
     let sum = &found.sum;
-    let never = found.never_struck(Fault::strikes_cores);
+    let never = found.never_injected(Fault::applies_to_cores);
     assert!(never.is_empty(), "{never:?}");
     // trials.rs covers `BlamedNetwork`, and the next test covers `Rejoined`.
     let turns = Mark::ALL.iter().filter(|mark| !matches!(mark, Mark::BlamedNetwork | Mark::Rejoined));

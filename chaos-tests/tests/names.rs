@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use stead_deploy::lab::namespace::Namespace;
-use stead_node::dns::{Authorities, Failure, inspect, open, survey};
+use stead_node::dns::{Failure, NameServers, inspect, open, survey};
 use stead_proto::dns::{Dns, Records, Step, Writer};
 use stead_proto::id::ClusterId;
 use stead_proto::plan::Epoch;
@@ -123,8 +123,11 @@ fn a_failed_update_is_reported_with_its_cause() {
             }
         };
         let other_secret = with_key("other", &format!("stead:{}", SECRET.replace('m', "n")));
-        let told =
-            if kind == Kind::PowerDns { "check that its secret matches" } else { "a different secret for the key stead" };
+        let told = if kind == Kind::PowerDns {
+            "check that its secret matches"
+        } else {
+            "a different secret for the key stead"
+        };
         says(&other_secret, HOST, told);
         says(&with_key("unknown", &format!("nobody:{SECRET}")), HOST, "the key nobody");
         says(dns, "alias.example.org", "CNAME");
@@ -164,7 +167,7 @@ fn it_is_seen_when_every_name_server_returns_the_new_address() {
         let dns = access(PRIMARY, first.path()).unwrap();
         namespace
             .run(|| {
-                let authorities = Authorities::find(&dns).unwrap();
+                let authorities = NameServers::find(&dns).unwrap();
                 let behind = |wanted: &BTreeSet<IpAddr>| authorities.behind(HOST, wanted).unwrap();
                 assert_eq!(behind(&BTreeSet::new()), [], "{kind:?}: neither has an address");
                 let mut service = open(&dns, HOST).unwrap();
@@ -184,7 +187,7 @@ fn it_is_seen_when_every_name_server_returns_the_new_address() {
             .unwrap();
         drop(secondary);
         let behind =
-            namespace.run(|| Authorities::find(&dns).unwrap().behind(HOST, &BTreeSet::new()).unwrap());
+            namespace.run(|| NameServers::find(&dns).unwrap().behind(HOST, &BTreeSet::new()).unwrap());
         let told: Vec<String> = behind.unwrap().iter().map(ToString::to_string).collect();
         assert!(
             told.contains(&"the name server ns2.example.org does not answer".into()),
@@ -232,7 +235,11 @@ fn wrong_setups_are_reported_with_cause_and_remedy_before_anything_is_changed() 
         ),
         (with(|dns| dns.server = Some("10.53.0.2".into())), "ok.example.org", "10.53.0.2 does not answer"),
         (with(|dns| dns.server = None), "ok.example.org", "server = \"ns1.example.org\""),
-        (with(|dns| dns.service = "godaddy".into()), "ok.example.org", "does not support the DNS service \"godaddy\""),
+        (
+            with(|dns| dns.service = "godaddy".into()),
+            "ok.example.org",
+            "does not support the DNS service \"godaddy\"",
+        ),
     ];
     for (dns, host, wanted) in cases {
         let told = namespace.run(|| warnings(&dns, host)).unwrap();

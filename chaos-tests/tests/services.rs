@@ -12,8 +12,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use chaos_tests::name_servers::{HOST, ZONE};
 use chaos_tests::providers::{
-    Cloudflare, Company, DigitalOcean, Ec2, Fault, Fleet, Hetzner, Numbered, Ovh, Provider, READER, Robot,
-    Route53, Scaleway, TOKEN, Vultr,
+    Cloudflare, DigitalOcean, Ec2, Fault, Fleet, Hetzner, Numbered, Ovh, Provider, ProviderApi, READER,
+    Robot, Route53, Scaleway, TOKEN, Vultr,
 };
 use serde_json::json;
 use stead_node::dns::{Failure, Service, open, swap};
@@ -41,7 +41,7 @@ fn wanted(rank: u32, last: u8, found: &Records) -> Records {
 }
 
 /// The DNS settings for a mock, with a file that contains `token`.
-fn access<C: Company>(service: &str, provider: &Provider<C>, token: &str) -> (Dns, TempDir) {
+fn access<C: ProviderApi>(service: &str, provider: &Provider<C>, token: &str) -> (Dns, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("token");
     let text = match service {
@@ -61,7 +61,7 @@ fn access<C: Company>(service: &str, provider: &Provider<C>, token: &str) -> (Dn
 }
 
 /// Moves the name from .1 to .2 and checks the records. The mock must already have an A record.
-fn follows<C: Company>(name: &str, provider: &Provider<C>) -> Box<dyn Service> {
+fn follows<C: ProviderApi>(name: &str, provider: &Provider<C>) -> Box<dyn Service> {
     let (dns, _directory) = access(name, provider, TOKEN);
     let mut service = open(&dns, HOST).unwrap();
     let found = service.read().unwrap();
@@ -76,7 +76,7 @@ fn follows<C: Company>(name: &str, provider: &Provider<C>) -> Box<dyn Service> {
 }
 
 /// Checks the errors for invalid tokens and unusable responses.
-fn reports_errors<C: Company>(name: &str, provider: &Provider<C>) {
+fn reports_errors<C: ProviderApi>(name: &str, provider: &Provider<C>) {
     let (dns, _directory) = access(name, provider, "s3cret-and-old");
     let refused = open(&dns, HOST).unwrap().read().unwrap_err();
     let Failure::Refused(why) = &refused else { panic!("{refused:?}") };
@@ -110,7 +110,7 @@ fn reports_errors<C: Company>(name: &str, provider: &Provider<C>) {
 }
 
 /// Of two voters that saw an empty record one gets the vote, and the other records stay as they are.
-fn breaks_ties<C: Company>(name: &str, provider: &Provider<C>) {
+fn breaks_ties<C: ProviderApi>(name: &str, provider: &Provider<C>) {
     let (dns, _directory) = access(name, provider, TOKEN);
     let ticket = |node: u8| Some(format!("{TICKET_PREFIX}node={node} at=1"));
     let ask = |expected, next| swap(&dns, HOST, &Swap { sent: Instant::ZERO, expected, next });
@@ -181,7 +181,7 @@ fn route53_follows_and_refuses_a_late_writer() {
 
 /// For a service that changes one record per call: the writer that first deletes the ownership record may
 /// change the rest.
-fn follows_one_by_one<C: Company>(name: &str, provider: &Provider<C>, zone: fn(&mut C) -> &mut Numbered) {
+fn follows_one_by_one<C: ProviderApi>(name: &str, provider: &Provider<C>, zone: fn(&mut C) -> &mut Numbered) {
     provider.with(|company| {
         let zone = zone(company);
         zone.add("NS", "@", "ns1.example.net", 1_800);
@@ -231,7 +231,7 @@ fn vultr_follows_and_refuses_a_late_writer() {
 const FLOATING: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 10));
 
 /// The floating IP at a mock, for the server at `address(last)`.
-fn floating<C: Company>(
+fn floating<C: ProviderApi>(
     service: &str,
     provider: &Provider<C>,
     last: u8,
@@ -248,7 +248,7 @@ fn fleet() -> Fleet {
 }
 
 /// The right to move the address is checked without moving it.
-fn checks_rights<C: Company>(service: &str, provider: &Provider<C>) {
+fn checks_rights<C: ProviderApi>(service: &str, provider: &Provider<C>) {
     let refused = open_floating(service, provider, READER, 2).unwrap().may_route().unwrap_err();
     assert!(refused.to_string().contains("may only read"), "{refused}");
     let mut second = floating(service, provider, 2).unwrap();
@@ -256,7 +256,7 @@ fn checks_rights<C: Company>(service: &str, provider: &Provider<C>) {
     assert_eq!(provider.violations(), Vec::<String>::new());
 }
 
-fn open_floating<C: Company>(
+fn open_floating<C: ProviderApi>(
     service: &str,
     provider: &Provider<C>,
     token: &str,
@@ -273,7 +273,7 @@ fn open_floating<C: Company>(
 
 /// Moves the address from .1 to .2, then checks the error cases. `calls_before` API calls precede the one
 /// that moves it.
-fn moves_address<C: Company>(
+fn moves_address<C: ProviderApi>(
     service: &str,
     provider: &Provider<C>,
     calls_before: usize,

@@ -15,8 +15,6 @@ mod show;
 
 mod arg_values;
 mod commands;
-mod deploy_args;
-mod deployment;
 mod live;
 mod preflight;
 mod report;
@@ -27,7 +25,6 @@ mod words;
 /// The definition of the command line, for tools that check or generate documents.
 pub mod args {
     pub use crate::commands::{Cli, help};
-    pub(crate) use crate::deploy_args::DeployArgs;
 }
 
 // Each module has a short path, whichever folder it is in.

@@ -1,25 +1,25 @@
 //! Test fixtures: the answers of a mesh of three nodes.
 #![allow(clippy::as_conversions)]
 
-use crate::agreement::{Answers, Heard};
-use crate::ask::Way;
+use crate::agreement::{Answers, NodeAnswer};
+use crate::ask::MeshAccess;
 use crate::site_file::SiteFile;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use stead_proto::admin::{
-    Answer, CaseSeen, EndpointStatus, HandshakeRefusal, PeerRefusal, PeerStatus, Request, RungSeen, Status,
-    TransportSeen,
+    Answer, CaseSeen, EndpointStatus, FallbackSeen, HandshakeRefusal, PeerRefusal, PeerStatus, Request,
+    Status, TransportSeen,
 };
 use stead_proto::codec;
 use stead_proto::detect::{Detector, Inbound, Level};
-use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, Posture, TrafficSeen};
+use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, ThrottleState, TrafficSeen};
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
 use stead_proto::incident::Incidents;
-use stead_proto::isolation::{Certificate, Ground, Sanction, Subject, Testimony};
+use stead_proto::isolation::{Accusation, Certificate, EvidenceKind, Sanction, Subject};
 use stead_proto::limits::ADMIN_FRAME_BYTES_MAX;
 use stead_proto::liveness::Liveness;
-use stead_proto::plan::{Epoch, Plan, Seat};
+use stead_proto::plan::{Epoch, Plan, Successor};
 use stead_proto::report::{ConfigSeen, GateSeen, LeaseSeen, LogSeen, Reach, Report, ServiceSeen};
 use stead_proto::roster::{Member, Operator, OperatorRole, Role, Standing};
 use stead_proto::sign::SecretKey;
@@ -50,8 +50,9 @@ pub(crate) fn healthy() -> Answers {
 pub(crate) fn silent(nodes: &[u64]) -> Answers {
     let mut answers = healthy();
     for id in nodes {
-        let why =
-            format!("no answer from 10.0.0.{id}:7832 in time: check that the agent is running and that its UDP port is open");
+        let why = format!(
+            "no answer from 10.0.0.{id}:7832 in time: check that the agent is running and that its UDP port is open"
+        );
         answers.insert(NodeId(*id), heard(*id, Err(why)));
     }
     for heard in answers.values_mut() {
@@ -114,7 +115,7 @@ pub(crate) fn flooded() -> Answers {
     let (peak, received, queue_full) = (91_000, 3_780_000, 2_940_000);
     seen.attack = Some(Attacked { began_unix_ms, peak, received, queue_full, ended_unix_ms: None });
     let seen = &mut status(&mut answers, 2).own.traffic;
-    seen.posture = Posture::Throttled;
+    seen.posture = ThrottleState::Throttled;
     let top = Some(("203.0.113.80".parse().unwrap(), 987));
     seen.out = OutSeen { syn: 1_012, cut: 1_002, forged: 1_000, unanswered: 990, destinations: 14, top };
     seen.alarms = vec![
@@ -136,7 +137,7 @@ pub(crate) fn flooded() -> Answers {
         ended_unix_ms: None,
     });
     let seen = &mut status(&mut answers, 3).own.traffic;
-    (seen.posture, seen.inbound.state) = (Posture::Unlimited, Inbound::Blind);
+    (seen.posture, seen.inbound.state) = (ThrottleState::Unlimited, Inbound::Blind);
     seen.alarms = [Detector::Provenance, Detector::RawOther].map(|d| (d, Level::Blind)).into();
     for id in 1..=3 {
         status(&mut answers, id).state.incidents = alarms();
@@ -148,7 +149,7 @@ pub(crate) fn flooded() -> Answers {
 pub(crate) fn poor() -> Answers {
     let mut answers = healthy();
     let no_bpf = "the kernel refuses BPF (EPERM); run the agent as root, or give its unit CAP_BPF";
-    let rung = |part: &str, rung: &str, cost: &str, remedy: &str| RungSeen {
+    let rung = |part: &str, rung: &str, cost: &str, remedy: &str| FallbackSeen {
         part: part.into(),
         rung: rung.into(),
         best: false,
@@ -168,7 +169,7 @@ pub(crate) fn poor() -> Answers {
 /// Node b was isolated by its peers 42 s ago, and a accuses the witness.
 pub(crate) fn cut_off() -> Answers {
     let mut answers = silent(&[2]);
-    let said = |subject: u64, by: u64, grounds: Vec<Ground>| Testimony {
+    let said = |subject: u64, by: u64, grounds: Vec<EvidenceKind>| Accusation {
         subject: Subject { node: NodeId(subject), key: PublicKey([subject as u8; 32]) },
         sanction: Sanction::Isolate,
         electorate: 0,
@@ -177,7 +178,7 @@ pub(crate) fn cut_off() -> Answers {
         unix_ms: NOW_UNIX_MS - 42_000,
         heard: None,
     };
-    let confessed = vec![Ground::Confession { report: [7; 32] }, Ground::AtHome];
+    let confessed = vec![EvidenceKind::Confession { report: [7; 32] }, EvidenceKind::AtHome];
     let key = SecretKey::from_seed(&Zeroizing::new([9; 32]));
     for id in [1, 3] {
         let status = status(&mut answers, id);
@@ -185,12 +186,12 @@ pub(crate) fn cut_off() -> Answers {
         let by = Authority::Peers(Certificate::of(vec![signed(1), signed(3)]));
         let isolation = Isolation { index: 120, unix_ms: NOW_UNIX_MS - 41_000, by };
         status.state.isolations.insert(NodeId(2), isolation);
-        let testimony = Testimony { sanction: Sanction::Demote, ..said(3, 1, vec![Ground::Silence]) };
+        let accusation = Accusation { sanction: Sanction::Demote, ..said(3, 1, vec![EvidenceKind::Silence]) };
         status.cases = vec![CaseSeen {
             subject: NodeId(3),
             open_ms: 8_000,
             demoted: false,
-            testimonies: vec![testimony],
+            testimonies: vec![accusation],
         }];
     }
     answers
@@ -210,8 +211,8 @@ pub(crate) fn status(answers: &mut Answers, node: u64) -> &mut Status {
     answers.get_mut(&NodeId(node)).unwrap().answer.as_mut().unwrap()
 }
 
-fn heard(id: u64, answer: Result<Box<Status>, String>) -> Heard {
-    Heard { name: name(NAMES[id as usize - 1]), answer, via: None }
+fn heard(id: u64, answer: Result<Box<Status>, String>) -> NodeAnswer {
+    NodeAnswer { name: name(NAMES[id as usize - 1]), answer, via: None }
 }
 
 fn member(id: u64) -> Member {
@@ -239,7 +240,7 @@ fn state() -> State {
     let text = SITE.to_string();
     let unix_ms = NOW_UNIX_MS - 7_200_000;
     state.site_history.push(SiteVersion { version: 2, by: "ann".into(), unix_ms, text, site }.into());
-    let seats = [1, 2].map(|id| Seat { node: NodeId(id), slack_ms: 0 }).to_vec();
+    let seats = [1, 2].map(|id| Successor { node: NodeId(id), slack_ms: 0 }).to_vec();
     state.plans.insert(name("www"), Plan { index: 97, lease_ms: 350, seats });
     state.incidents = incidents();
     state
@@ -328,18 +329,18 @@ fn calm() -> TrafficSeen {
     TrafficSeen {
         out: OutSeen { syn: 12, unanswered: 1, destinations: 3, top, ..OutSeen::default() },
         inbound: InSeen { syn: 40, state: Inbound::Quiet, ..InSeen::default() },
-        posture: Posture::Free,
+        posture: ThrottleState::Free,
         ..TrafficSeen::default()
     }
 }
 
 /// All parts at their best fallback level.
-fn rungs() -> Vec<RungSeen> {
-    let best = |part: &str, rung: &str| RungSeen {
+fn rungs() -> Vec<FallbackSeen> {
+    let best = |part: &str, rung: &str| FallbackSeen {
         part: part.into(),
         rung: rung.into(),
         best: true,
-        ..RungSeen::default()
+        ..FallbackSeen::default()
     };
     vec![
         best("lease gate", "BPF at tcx"),
@@ -408,8 +409,8 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    pub(crate) fn way(&self) -> Way {
-        Way::Socket(self.directory.path().join("agent.sock"))
+    pub(crate) fn way(&self) -> MeshAccess {
+        MeshAccess::Socket(self.directory.path().join("agent.sock"))
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn midnight(day: &str) -> Option<u64> {
 
 /// Makes text from another machine safe for a terminal: an attacker may choose the names of programs and
 /// files.
-pub(crate) fn harmless(text: &str) -> String {
+pub(crate) fn terminal_safe(text: &str) -> String {
     text.chars().map(|c| if c.is_control() || is_invisible(c) { '\u{fffd}' } else { c }).collect()
 }
 
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn control_characters_are_replaced() {
-        assert_eq!(harmless("sh\x1b[2J\n[1]\u{202e} é/ü"), "sh\u{fffd}[2J\u{fffd}[1]\u{fffd} é/ü");
+        assert_eq!(terminal_safe("sh\x1b[2J\n[1]\u{202e} é/ü"), "sh\u{fffd}[2J\u{fffd}[1]\u{fffd} é/ü");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Lab, Place, Shape};
+use stead_deploy::lab::{Lab, LabHost, Topology};
 use stead_test_needs::{ROOT, needs};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ impl Mesh {
         let other = env::var_os(RECORD).map(|directory| Path::new(&directory).join("stead"));
         let program = other.unwrap_or_else(|| env!("CARGO_BIN_EXE_stead").into());
         std::os::unix::fs::symlink(program, files.path().join("stead")).unwrap();
-        Self { running: Vec::new(), lab: Lab::start(Shape::of(4)).unwrap(), files }
+        Self { running: Vec::new(), lab: Lab::start(Topology::of(4)).unwrap(), files }
     }
 
     fn start(&mut self, place: u8) {
@@ -67,7 +67,7 @@ impl Mesh {
         let site = [program.as_os_str(), "sample-site".as_ref(), "a".as_ref(), hang.as_ref()];
         let agent = [program.as_os_str(), "agent".as_ref(), "--config".as_ref(), config.as_ref()];
         for argv in [site, agent] {
-            let here = self.lab.namespace(Place::Node(place)).unwrap();
+            let here = self.lab.namespace(LabHost::Node(place)).unwrap();
             self.running.push(Process::start(here, &argv, &[], &log).unwrap());
         }
     }
@@ -76,7 +76,7 @@ impl Mesh {
     fn ask(&self, line: &str) -> Recording {
         let files = self.files.path();
         let script = format!("cd '{}' && PATH=.:$PATH && {{ {line}\n}} > said", files.display());
-        let here = self.lab.namespace(Place::Visitor).unwrap();
+        let here = self.lab.namespace(LabHost::Visitor).unwrap();
         let context = [("STEAD_CONTEXT", "operator/mesh.toml")];
         let mut shell =
             Process::start(here, &["sh", "-c", &script], &context, &files.join("beside")).unwrap();

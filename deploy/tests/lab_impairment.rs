@@ -6,13 +6,13 @@ use common::{in_lab, passes, site, udp};
 use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant};
+use stead_deploy::lab::impairment::Impairment;
 use stead_deploy::lab::outage::is_good;
 use stead_deploy::lab::visitor::{Route, Visitor};
-use stead_deploy::lab::weather::Weather;
-use stead_deploy::lab::{Lab, Place, Shape};
+use stead_deploy::lab::{Lab, LabHost, Topology};
 
-const A: Place = Place::Node(0);
-const B: Place = Place::Node(1);
+const A: LabHost = LabHost::Node(0);
+const B: LabHost = LabHost::Node(1);
 
 /// A random source that is good enough for a test (Knuth's MMIX generator, upper bits).
 fn seeded_random() -> impl FnMut() -> u64 + Send + 'static {
@@ -36,14 +36,14 @@ fn arrivals(from: &UdpSocket, to: &UdpSocket, count: u32) -> Vec<u32> {
 #[test]
 fn datagrams_are_delayed_lost_duplicated_and_reordered_only_while_impaired() {
     in_lab(|| {
-        let mut lab = Lab::start(Shape::of(2)).unwrap();
+        let mut lab = Lab::start(Topology::of(2)).unwrap();
         let (a, b) = (udp(&lab, A, lab.ip4(A).into()), udp(&lab, B, lab.ip4(B).into()));
         let in_order: Vec<u32> = (0..200).collect();
         assert!(passes(&a, &b));
         assert_eq!(arrivals(&a, &b, 200), in_order);
 
         let delay = Duration::from_millis(30);
-        lab.set_weather(A, Weather { delay, ..Weather::default() }, seeded_random()).unwrap();
+        lab.set_impairment(A, Impairment { delay, ..Impairment::default() }, seeded_random()).unwrap();
         assert!(passes(&a, &b), "neighbour discovery works through the relay");
         let sent = Instant::now();
         assert!(passes(&a, &b) && passes(&b, &a));
@@ -52,8 +52,8 @@ fn datagrams_are_delayed_lost_duplicated_and_reordered_only_while_impaired() {
         assert!((delay * 2..delay * 3).contains(&took), "{took:?}");
 
         let jitter = Duration::from_millis(5);
-        let bad = Weather { delay: Duration::ZERO, jitter, lost_ppm: 200_000, doubled_ppm: 100_000 };
-        lab.set_weather(A, bad, seeded_random()).unwrap();
+        let bad = Impairment { delay: Duration::ZERO, jitter, lost_ppm: 200_000, doubled_ppm: 100_000 };
+        lab.set_impairment(A, bad, seeded_random()).unwrap();
         let mut came = arrivals(&a, &b, 200);
         let overtaken = came.windows(2).filter(|pair| pair[0] > pair[1]).count();
         let all = came.len();
@@ -62,7 +62,7 @@ fn datagrams_are_delayed_lost_duplicated_and_reordered_only_while_impaired() {
         println!("{} of 200 lost, {} duplicated, {overtaken} reordered", 200 - came.len(), all - came.len());
         assert!((130..190).contains(&came.len()) && all > came.len() + 3 && overtaken > 20);
 
-        lab.clear_weather(A).unwrap();
+        lab.clear_impairment(A).unwrap();
         assert!(passes(&a, &b) && passes(&b, &a));
         assert_eq!(arrivals(&a, &b, 200), in_order);
     });
@@ -71,11 +71,11 @@ fn datagrams_are_delayed_lost_duplicated_and_reordered_only_while_impaired() {
 #[test]
 fn an_impaired_link_carries_whole_pages_and_can_still_be_cut() {
     in_lab(|| {
-        let mut lab = Lab::start(Shape::of(1)).unwrap();
+        let mut lab = Lab::start(Topology::of(1)).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let _site = site(&lab, 0, &directory);
         let delay = Duration::from_millis(5);
-        lab.set_weather(A, Weather { delay, ..Weather::default() }, seeded_random()).unwrap();
+        lab.set_impairment(A, Impairment { delay, ..Impairment::default() }, seeded_random()).unwrap();
         let visitor = Visitor::start(&lab, Route::to(SocketAddr::new(lab.ip4(A).into(), 80))).unwrap();
         common::eventually("requests succeed", 5, || {
             visitor.so_far().visits.iter().filter(|v| is_good(v)).count() > 50

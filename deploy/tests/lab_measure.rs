@@ -10,7 +10,7 @@ use stead_deploy::lab::outage::{is_good, outages, silences};
 use stead_deploy::lab::overlap::{Entitled, overlap};
 use stead_deploy::lab::tap::{Answer, Capture, RECORDS_MAX, Tap};
 use stead_deploy::lab::visitor::{Outcome, Route, Visit, Visitor};
-use stead_deploy::lab::{Lab, Place, Shape, now};
+use stead_deploy::lab::{Lab, LabHost, Topology, now};
 use stead_proto::time::Span;
 
 const TOLERANCE_MS: u64 = 20;
@@ -19,12 +19,12 @@ const TOLERANCE_MS: u64 = 20;
 fn take_turns(lab: &Lab, vip: IpAddr, visitor: IpAddr) -> Capture {
     let tap = Tap::start(lab, &[vip], RECORDS_MAX).unwrap();
     let began = now();
-    let asking = udp(lab, Place::Visitor, visitor);
-    lab.add_address(Place::Node(1), vip).unwrap();
-    let holder = udp(lab, Place::Node(1), vip);
+    let asking = udp(lab, LabHost::Visitor, visitor);
+    lab.add_address(LabHost::Node(1), vip).unwrap();
+    let holder = udp(lab, LabHost::Node(1), vip);
     assert!(passes(&asking, &holder) && passes(&holder, &asking));
-    lab.add_address(Place::Node(0), vip).unwrap();
-    let intruder = udp(lab, Place::Node(0), vip);
+    lab.add_address(LabHost::Node(0), vip).unwrap();
+    let intruder = udp(lab, LabHost::Node(0), vip);
     assert!(passes(&intruder, &asking) && passes(&holder, &asking));
     let capture = tap.stop().unwrap();
     let ended = now();
@@ -38,9 +38,9 @@ fn take_turns(lab: &Lab, vip: IpAddr, visitor: IpAddr) -> Capture {
 #[test]
 fn the_tap_proves_who_answered_over_ip4_and_the_oracle_names_the_late_frame() {
     in_lab(|| {
-        let lab = Lab::start(Shape::of(2)).unwrap();
+        let lab = Lab::start(Topology::of(2)).unwrap();
         let vip: IpAddr = "10.83.0.100".parse().unwrap();
-        let capture = take_turns(&lab, vip, lab.ip4(Place::Visitor).into());
+        let capture = take_turns(&lab, vip, lab.ip4(LabHost::Visitor).into());
         let of = |node| {
             capture.records.iter().filter(move |record| record.node == node).map(|record| record.answer)
         };
@@ -60,9 +60,9 @@ fn the_tap_proves_who_answered_over_ip4_and_the_oracle_names_the_late_frame() {
 #[test]
 fn the_tap_proves_who_answered_over_ip6() {
     in_lab(|| {
-        let lab = Lab::start(Shape::of(2)).unwrap();
+        let lab = Lab::start(Topology::of(2)).unwrap();
         let vip: IpAddr = "fd83::100".parse().unwrap();
-        let capture = take_turns(&lab, vip, lab.ip6(Place::Visitor).into());
+        let capture = take_turns(&lab, vip, lab.ip6(LabHost::Visitor).into());
         let of = |node| {
             capture.records.iter().filter(move |record| record.node == node).map(|record| record.answer)
         };
@@ -76,11 +76,11 @@ fn the_tap_proves_who_answered_over_ip6() {
 #[test]
 fn a_full_tap_counts_what_it_lost_and_then_proves_nothing() {
     in_lab(|| {
-        let lab = Lab::start(Shape::of(1)).unwrap();
-        let own: IpAddr = lab.ip4(Place::Node(0)).into();
+        let lab = Lab::start(Topology::of(1)).unwrap();
+        let own: IpAddr = lab.ip4(LabHost::Node(0)).into();
         let tap = Tap::start(&lab, &[own], 1).unwrap();
-        let node = udp(&lab, Place::Node(0), own);
-        let visitor = udp(&lab, Place::Visitor, lab.ip4(Place::Visitor).into());
+        let node = udp(&lab, LabHost::Node(0), own);
+        let visitor = udp(&lab, LabHost::Visitor, lab.ip4(LabHost::Visitor).into());
         assert!(passes(&node, &visitor) && passes(&node, &visitor));
         let capture = tap.stop().unwrap();
         assert!(capture.records.len() == 1 && capture.lost > 0, "{capture:?}");
@@ -90,7 +90,7 @@ fn a_full_tap_counts_what_it_lost_and_then_proves_nothing() {
 
 fn visiting(lab: &Lab) -> Visitor {
     let visitor =
-        Visitor::start(lab, Route::to(SocketAddr::new(lab.ip4(Place::Node(0)).into(), 80))).unwrap();
+        Visitor::start(lab, Route::to(SocketAddr::new(lab.ip4(LabHost::Node(0)).into(), 80))).unwrap();
     eventually("some good visits", 5, || {
         visitor.so_far().visits.iter().filter(|visit| is_good(visit)).count() > 20
     });
@@ -117,12 +117,12 @@ fn assert_alike(what: &str, measured: Span, fault: Span, visits: &[Visit]) {
 fn an_outage_of_300_ms_is_measured_within_20_ms() {
     in_lab(|| {
         let directory = tempfile::tempdir().unwrap();
-        let mut lab = Lab::start(Shape::of(1)).unwrap();
+        let mut lab = Lab::start(Topology::of(1)).unwrap();
         let mut site = site(&lab, 0, &directory);
         let visitor = visiting(&lab);
 
         let cut_at = now();
-        lab.partition(&[&[Place::Visitor], &[Place::Node(0)]]).unwrap();
+        lab.partition(&[&[LabHost::Visitor], &[LabHost::Node(0)]]).unwrap();
         thread::sleep(Duration::from_millis(300));
         lab.heal_all().unwrap();
         let cut_for = now().since(cut_at);
@@ -137,19 +137,24 @@ fn an_outage_of_300_ms_is_measured_within_20_ms() {
         site.cont().unwrap();
         let stopped_for = now().since(stopped_at);
         served_again(&visitor);
-        let diary = visitor.stop().unwrap();
-        let paused: Vec<_> = silences(&diary.visits, Span::from_ms(100))
+        let visit_log = visitor.stop().unwrap();
+        let paused: Vec<_> = silences(&visit_log.visits, Span::from_ms(100))
             .into_iter()
             .filter(|gap| gap.until.is_some_and(|until| until > stopped_at))
             .collect();
         let [silence] = paused[..] else { panic!("{paused:?}") };
-        assert_alike("stopped server, as a silence", silence.length().unwrap(), stopped_for, &diary.visits);
+        assert_alike(
+            "stopped server, as a silence",
+            silence.length().unwrap(),
+            stopped_for,
+            &visit_log.visits,
+        );
 
         let good = Outcome::Ok { status: 200, served_by: Some("web-0".into()) };
-        assert!(diary.visits.iter().any(|visit| visit.outcome == good));
+        assert!(visit_log.visits.iter().any(|visit| visit.outcome == good));
         let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
         println!("processor time of test and visitor: {} ms", cpu.tv_sec * 1_000 + cpu.tv_nsec / 1_000_000);
-        assert_eq!(diary.lost, 0);
+        assert_eq!(visit_log.lost, 0);
     });
 }
 
@@ -157,7 +162,7 @@ fn an_outage_of_300_ms_is_measured_within_20_ms() {
 fn a_killed_site_refuses_and_a_hung_one_times_out() {
     in_lab(|| {
         let directory = tempfile::tempdir().unwrap();
-        let lab = Lab::start(Shape::of(1)).unwrap();
+        let lab = Lab::start(Topology::of(1)).unwrap();
         let mut site = site(&lab, 0, &directory);
         let visitor = visiting(&lab);
         let saw = |outcome: &Outcome| visitor.so_far().visits.iter().any(|visit| visit.outcome == *outcome);

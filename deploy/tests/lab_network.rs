@@ -5,18 +5,18 @@ mod common;
 use common::{in_lab, passes, udp};
 use std::net::{IpAddr, UdpSocket};
 use std::time::Instant;
-use stead_deploy::lab::{Lab, LabError, Place, Shape};
+use stead_deploy::lab::{Lab, LabError, LabHost, Topology};
 
-const A: Place = Place::Node(0);
-const B: Place = Place::Node(1);
-const C: Place = Place::Node(2);
+const A: LabHost = LabHost::Node(0);
+const B: LabHost = LabHost::Node(1);
+const C: LabHost = LabHost::Node(2);
 
-fn sockets4(lab: &Lab) -> Vec<(Place, UdpSocket)> {
+fn sockets4(lab: &Lab) -> Vec<(LabHost, UdpSocket)> {
     lab.places().map(|place| (place, udp(lab, place, lab.ip4(place).into()))).collect()
 }
 
 /// The directed pairs between which a datagram passes.
-fn open_pairs(sockets: &[(Place, UdpSocket)]) -> Vec<(Place, Place)> {
+fn open_pairs(sockets: &[(LabHost, UdpSocket)]) -> Vec<(LabHost, LabHost)> {
     let pairs = sockets.iter().flat_map(|from| sockets.iter().map(move |to| (from, to)));
     let others = pairs.filter(|(from, to)| from.0 != to.0);
     others.filter(|(from, to)| passes(&from.1, &to.1)).map(|(from, to)| (from.0, to.0)).collect()
@@ -27,7 +27,7 @@ fn all_places_reach_one_another_in_both_families_and_set_up_is_quick() {
     in_lab(|| {
         let start = || {
             let began = Instant::now();
-            (Lab::start(Shape::of(3)).unwrap(), began.elapsed())
+            (Lab::start(Topology::of(3)).unwrap(), began.elapsed())
         };
         let mut starts: Vec<_> = (0..3).map(|_| start()).collect();
         let took: Vec<u128> = starts.iter().map(|(_, took)| took.as_millis()).collect();
@@ -44,19 +44,19 @@ fn all_places_reach_one_another_in_both_families_and_set_up_is_quick() {
 #[test]
 fn hosts_of_a_routed_lab_communicate_only_through_the_router() {
     in_lab(|| {
-        let lab = Lab::start(Shape::of(3).routed()).unwrap();
-        assert_eq!(lab.ip4(Place::Node(1)).to_string(), "10.83.11.2");
-        assert_eq!(lab.ip6(Place::Node(1)).to_string(), "fd83:0:0:11::2");
+        let lab = Lab::start(Topology::of(3).routed()).unwrap();
+        assert_eq!(lab.ip4(LabHost::Node(1)).to_string(), "10.83.11.2");
+        assert_eq!(lab.ip6(LabHost::Node(1)).to_string(), "fd83:0:0:11::2");
         for address in [|lab: &Lab, place| lab.ip4(place).into(), |lab: &Lab, place| lab.ip6(place).into()] {
             let sockets: Vec<_> =
                 lab.places().map(|place| (place, udp(&lab, place, address(&lab, place)))).collect();
             assert_eq!(open_pairs(&sockets).len(), 4 * 3, "{sockets:?}");
         }
         let neighbours = || std::fs::read_to_string("/proc/thread-self/net/arp").unwrap();
-        let known = lab.namespace(Place::Node(0)).unwrap().run(neighbours).unwrap();
+        let known = lab.namespace(LabHost::Node(0)).unwrap().run(neighbours).unwrap();
         assert!(known.contains("10.83.10.1 ") && known.lines().count() == 2, "only the router:\n{known}");
-        lab.link_down(Place::Node(1)).unwrap();
-        lab.link_up(Place::Node(1)).unwrap();
+        lab.link_down(LabHost::Node(1)).unwrap();
+        lab.link_up(LabHost::Node(1)).unwrap();
         let sockets: Vec<_> =
             lab.places().map(|place| (place, udp(&lab, place, lab.ip4(place).into()))).collect();
         assert_eq!(open_pairs(&sockets).len(), 4 * 3, "after a link went down and up");
@@ -66,19 +66,19 @@ fn hosts_of_a_routed_lab_communicate_only_through_the_router() {
 #[test]
 fn a_cut_stops_one_direction_between_two_places_and_nothing_else() {
     in_lab(|| {
-        let mut lab = Lab::start(Shape::of(3)).unwrap();
+        let mut lab = Lab::start(Topology::of(3)).unwrap();
         let sockets = sockets4(&lab);
         let all = open_pairs(&sockets);
         assert_eq!(all.len(), 12);
-        let without = |cuts: &[(Place, Place)]| -> Vec<(Place, Place)> {
+        let without = |cuts: &[(LabHost, LabHost)]| -> Vec<(LabHost, LabHost)> {
             all.iter().filter(|pair| !cuts.contains(pair)).copied().collect()
         };
         lab.cut(A, B).unwrap();
         assert_eq!(open_pairs(&sockets), without(&[(A, B)]));
-        lab.cut(Place::Visitor, B).unwrap();
-        assert_eq!(open_pairs(&sockets), without(&[(A, B), (Place::Visitor, B)]));
+        lab.cut(LabHost::Visitor, B).unwrap();
+        assert_eq!(open_pairs(&sockets), without(&[(A, B), (LabHost::Visitor, B)]));
         lab.heal(A, B).unwrap();
-        assert_eq!(open_pairs(&sockets), without(&[(Place::Visitor, B)]));
+        assert_eq!(open_pairs(&sockets), without(&[(LabHost::Visitor, B)]));
         lab.heal_all().unwrap();
         assert_eq!(open_pairs(&sockets), all);
     });
@@ -87,13 +87,13 @@ fn a_cut_stops_one_direction_between_two_places_and_nothing_else() {
 #[test]
 fn a_partition_and_a_lost_host_are_cuts_both_ways() {
     in_lab(|| {
-        let mut lab = Lab::start(Shape::of(3)).unwrap();
+        let mut lab = Lab::start(Topology::of(3)).unwrap();
         let sockets = sockets4(&lab);
         let all = open_pairs(&sockets);
         assert_eq!(all.len(), 12);
         lab.partition(&[&[A], &[B, C]]).unwrap();
         let open = open_pairs(&sockets);
-        let crossing = |pair: &&(Place, Place)| [(A, B), (B, A), (A, C), (C, A)].contains(pair);
+        let crossing = |pair: &&(LabHost, LabHost)| [(A, B), (B, A), (A, C), (C, A)].contains(pair);
         assert_eq!((open.len(), open.iter().filter(crossing).count()), (8, 0), "{open:?}");
         lab.heal_all().unwrap();
         lab.isolate(A).unwrap();
@@ -107,7 +107,7 @@ fn a_partition_and_a_lost_host_are_cuts_both_ways() {
 #[test]
 fn a_pulled_cable_comes_back_with_the_addresses_it_had() {
     in_lab(|| {
-        let lab = Lab::start(Shape::of(2)).unwrap();
+        let lab = Lab::start(Topology::of(2)).unwrap();
         let (a, b) = (udp(&lab, A, lab.ip6(A).into()), udp(&lab, B, lab.ip6(B).into()));
         assert!(passes(&a, &b) && passes(&b, &a));
         lab.link_down(A).unwrap();
@@ -121,7 +121,7 @@ fn a_pulled_cable_comes_back_with_the_addresses_it_had() {
 #[test]
 fn addresses_are_replaced_added_and_deleted() {
     in_lab(|| {
-        let lab = Lab::start(Shape::of(2)).unwrap();
+        let lab = Lab::start(Topology::of(2)).unwrap();
         let new: [IpAddr; 2] = ["10.83.0.77".parse().unwrap(), "fd83::77".parse().unwrap()];
         for ip in new {
             lab.set_address(A, ip).unwrap();
@@ -141,9 +141,9 @@ fn addresses_are_replaced_added_and_deleted() {
 #[test]
 fn a_place_that_is_not_there_is_refused() {
     in_lab(|| {
-        let mut lab = Lab::start(Shape::of(1)).unwrap();
+        let mut lab = Lab::start(Topology::of(1)).unwrap();
         assert!(matches!(lab.cut(A, B), Err(LabError::NoSuchPlace(_))));
         assert!(lab.cuts().is_empty());
-        assert!(matches!(Lab::start(Shape::of(0)), Err(LabError::TooManyNodes { .. })));
+        assert!(matches!(Lab::start(Topology::of(0)), Err(LabError::TooManyNodes { .. })));
     });
 }

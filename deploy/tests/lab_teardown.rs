@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use stead_deploy::lab::namespace::Namespace;
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Lab, LabError, Place, Shape};
+use stead_deploy::lab::{Lab, LabError, LabHost, Topology};
 use stead_test_needs::write_program;
 
 fn canaries(lab: &Lab) -> Vec<Canary> {
@@ -33,7 +33,7 @@ fn all_gone(canaries: &[Canary], pids: &[u32]) {
 fn a_dropped_lab_leaves_nothing() {
     in_lab(|| {
         let directory = tempfile::tempdir().unwrap();
-        let lab = Lab::start(Shape::of(2)).unwrap();
+        let lab = Lab::start(Topology::of(2)).unwrap();
         let canaries = canaries(&lab);
         let site = site(&lab, 0, &directory);
         let pid = site.pid();
@@ -49,11 +49,11 @@ fn a_panic_leaves_nothing() {
         let directory = tempfile::tempdir().unwrap();
         let mut seen = None;
         let panicked = catch_unwind(AssertUnwindSafe(|| {
-            let lab = Lab::start(Shape::of(2)).unwrap();
+            let lab = Lab::start(Topology::of(2)).unwrap();
             let mut site = site(&lab, 0, &directory);
             site.stop().unwrap();
             seen = Some((canaries(&lab), site.pid()));
-            lab.namespace(Place::Node(1)).unwrap().run(|| panic!("on purpose")).unwrap();
+            lab.namespace(LabHost::Node(1)).unwrap().run(|| panic!("on purpose")).unwrap();
         }));
         assert!(panicked.is_err());
         let (canaries, pid) = seen.unwrap();
@@ -84,8 +84,8 @@ fn a_killed_lab_leaves_nothing() {
 fn a_process_takes_its_group_with_it_and_keeps_its_log() {
     in_lab(|| {
         let directory = tempfile::tempdir().unwrap();
-        let lab = Lab::start(Shape::of(1)).unwrap();
-        let namespace = lab.namespace(Place::Node(0)).unwrap();
+        let lab = Lab::start(Topology::of(1)).unwrap();
+        let namespace = lab.namespace(LabHost::Node(0)).unwrap();
         let log = directory.path().join("log");
         let argv = ["sh", "-c", "sleep 1000 & echo $! $GREETING >&2; wait"];
         let mut parent = Process::start(namespace, &argv, &[("GREETING", "hello")], &log).unwrap();
@@ -106,7 +106,7 @@ fn a_process_takes_its_group_with_it_and_keeps_its_log() {
 fn a_child_survives_the_thread_that_asked_for_it() {
     in_lab(|| {
         let directory = tempfile::tempdir().unwrap();
-        let lab = Lab::start(Shape::of(1)).unwrap();
+        let lab = Lab::start(Topology::of(1)).unwrap();
         let mut site = std::thread::scope(|scope| scope.spawn(|| site(&lab, 0, &directory)).join().unwrap());
         // The kernel would have sent the signal before the thread could be joined.
         assert!(matches!(site.wait(Duration::from_millis(100)), Err(LabError::StillRuns { .. })));
@@ -117,9 +117,9 @@ fn a_child_survives_the_thread_that_asked_for_it() {
 fn every_node_has_a_run_directory_of_its_own() {
     in_lab(|| {
         let directory = tempfile::tempdir().unwrap();
-        let lab = Lab::start(Shape::of(1)).unwrap();
+        let lab = Lab::start(Topology::of(1)).unwrap();
         let log = directory.path().join("log");
-        let namespace = lab.namespace(Place::Node(0)).unwrap();
+        let namespace = lab.namespace(LabHost::Node(0)).unwrap();
         let mut child = Process::start(namespace, &[CHILD, "look-at-run"], &[], &log).unwrap();
         let status = child.wait(Duration::from_secs(5)).unwrap();
         assert!(status.success() && child.log_tail().contains("entries: 0"), "{}", child.log_tail());
@@ -147,7 +147,7 @@ fn an_unprivileged_user_gets_a_lab_in_a_user_namespace() {
 fn a_signal_reaches_only_its_target() {
     in_lab(|| {
         let directory = tempfile::tempdir().unwrap();
-        let lab = Lab::start(Shape::of(2)).unwrap();
+        let lab = Lab::start(Topology::of(2)).unwrap();
         let (mut first, mut second) = (site(&lab, 0, &directory), site(&lab, 1, &directory));
         first.kill_9().unwrap();
         first.kill_9().unwrap();

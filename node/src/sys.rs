@@ -90,7 +90,7 @@ pub fn become_realtime(priority: u8) -> io::Result<()> {
 
 /// Makes `command` start with a system service's defaults instead of the agent's settings: umask 022, no
 /// blocked signals, and no protection from the OOM killer.
-pub fn start_as_the_system_does(command: &mut tokio::process::Command) {
+pub fn use_service_defaults(command: &mut tokio::process::Command) {
     const PROTECTION: &std::ffi::CStr = c"/proc/self/oom_score_adj";
     let settle = || {
         // SAFETY: between fork and exec only async-signal-safe functions may be called (signal-safety(7)), which all of these are.

@@ -24,8 +24,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use stead_node::clock::MachineClock;
 use stead_node::consensus::{
-    Compaction, Consensus, Courier, CourierError, Disk, Electors, GateError, HandleError, Progress,
-    ProposeError, Replica, Role, Settings, Timing, Wanted,
+    Compaction, Consensus, Disk, Electors, GateError, HandleError, Progress, ProposeError, RaftClient,
+    RaftClientError, Replica, Role, Settings, Timing, Wanted,
 };
 use stead_node::storage::{Create, SimDisk, Space};
 use stead_proto::codec;
@@ -112,13 +112,13 @@ struct Wire {
     net: Net,
 }
 
-impl Courier for Wire {
+impl RaftClient for Wire {
     fn call(
         &self,
         to: u64,
         frame: Vec<u8>,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
+    ) -> BoxFuture<'_, Result<Vec<u8>, RaftClientError>> {
         async move {
             let target = {
                 let mut wires = self.net.0.lock().unwrap();
@@ -129,19 +129,21 @@ impl Courier for Wire {
                     let answer = forged::Answered::Vouch { digest: Some(*digest) };
                     return Ok(codec::encode(&answer, 100).unwrap());
                 }
-                if silent { Err(CourierError::Timeout) } else { Ok(wires.running.get(&to).cloned()) }
+                if silent { Err(RaftClientError::Timeout) } else { Ok(wires.running.get(&to).cloned()) }
             };
             match target {
                 Ok(Some(target)) => {
                     let answer = target.handle(self.from, &frame).await;
                     match &answer {
                         Err(HandleError::Gate(error)) => self.net.0.lock().unwrap().refused.push(*error),
-                        Err(HandleError::Unvouched { .. }) => self.net.0.lock().unwrap().unvouched += 1,
+                        Err(HandleError::UnconfirmedSnapshot { .. }) => {
+                            self.net.0.lock().unwrap().unvouched += 1
+                        }
                         _ => {}
                     }
-                    answer.map_err(|error| CourierError::Unreachable(error.to_string()))
+                    answer.map_err(|error| RaftClientError::Unreachable(error.to_string()))
                 }
-                Ok(None) => Err(CourierError::Unreachable("not running".into())),
+                Ok(None) => Err(RaftClientError::Unreachable("not running".into())),
                 Err(error) => {
                     tokio::time::sleep(deadline.min(IDLE)).await;
                     Err(error)

@@ -27,8 +27,8 @@ use std::{
     time::{Duration, Instant},
 };
 use stead_node::flood::syn_limit::{
-    limiter::{Counters, Found, Guard},
-    rules::Rung,
+    limiter::{Counters, Found, SynLimit},
+    rules::FallbackLevel,
 };
 use stead_proto::guard::{Allowed, GuardPolicy, Prefix, Rate};
 use stead_test_needs::{NAMESPACES, needs};
@@ -145,9 +145,9 @@ fn inside<T: Send>(host: &Peer, work: impl FnOnce() -> T + Send) -> T {
     })
 }
 
-fn open(index: u32, policy: GuardPolicy) -> Guard {
-    let (guard, shortfalls) = Guard::open("up0", index, policy).unwrap();
-    assert_eq!((guard.rung(), shortfalls), (Rung::NetdevEgress, vec![]));
+fn open(index: u32, policy: GuardPolicy) -> SynLimit {
+    let (guard, shortfalls) = SynLimit::open("up0", index, policy).unwrap();
+    assert_eq!((guard.rung(), shortfalls), (FallbackLevel::NetdevEgress, vec![]));
     guard
 }
 
@@ -273,7 +273,7 @@ fn each_way_of_sending_passes_until_it_is_throttled() {
 fn what_happens_several_times_a_second_costs_microseconds() {
     on_a_wire(|_, index| {
         let mut guard = open(index, GuardPolicy::default());
-        let mut cost = |what: &str, calls: &mut dyn FnMut(&mut Guard)| {
+        let mut cost = |what: &str, calls: &mut dyn FnMut(&mut SynLimit)| {
             let start = Instant::now();
             (0..200).for_each(|_| calls(&mut guard));
             let each = start.elapsed() / 200;
@@ -317,8 +317,9 @@ fn a_new_policy_keeps_counts_timer_and_throttle() {
 #[test]
 fn without_the_netdev_hook_the_output_hook_limits_what_passes_it() {
     on_a_wire(|peer, index| {
-        let (mut guard, _) = Guard::open_at("up0", index, GuardPolicy::default(), Rung::InetOutput).unwrap();
-        assert_eq!(guard.rung(), Rung::InetOutput);
+        let (mut guard, _) =
+            SynLimit::open_at("up0", index, GuardPolicy::default(), FallbackLevel::InetOutput).unwrap();
+        assert_eq!(guard.rung(), FallbackLevel::InetOutput);
         for way in [Way::Connect, Way::Raw] {
             assert!((1..=TRICKLE_MAX).contains(&peer.count(|| flood(way, index))), "{way:?}");
         }
@@ -342,11 +343,11 @@ fn missing_nft_is_reported_with_a_remedy() {
                 libc::mount(c"/dev/null".as_ptr(), nft.as_ptr(), root, libc::MS_BIND, std::ptr::null());
             }
         }
-        let (mut guard, shortfalls) = Guard::open("up0", index, GuardPolicy::default()).unwrap();
-        assert_eq!(guard.rung(), Rung::None);
+        let (mut guard, shortfalls) = SynLimit::open("up0", index, GuardPolicy::default()).unwrap();
+        assert_eq!(guard.rung(), FallbackLevel::None);
         let output = shortfalls.join("; ");
         assert!(output.contains("install the package nftables"), "{output}");
-        assert!(Rung::None.cost().contains("nothing limits"), "the consequence is stated");
+        assert!(FallbackLevel::None.cost().contains("nothing limits"), "the consequence is stated");
         guard.renew().unwrap();
         assert_eq!(guard.verify().unwrap(), Found::Intact);
         assert_eq!(guard.counters().unwrap(), Counters::default());

@@ -14,7 +14,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use stead_node::holding::{self, CLIENT_TIME_MAX, CLIENTS_MAX, Holding, HoldingError, Means, Page};
+use stead_node::holding::{self, CLIENT_TIME_MAX, CLIENTS_MAX, HoldingError, HoldingPage, Means, Page};
 use stead_test_needs::{NAMESPACES, ROOT, needs};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -87,7 +87,7 @@ fn give_up_bpf() {
     rustix::thread::set_capabilities(None, sets).unwrap();
 }
 
-async fn hold(address: &str, ports: &[u16]) -> Holding {
+async fn hold(address: &str, ports: &[u16]) -> HoldingPage {
     holding::serve(address.parse().unwrap(), ports, &Page::default()).await.unwrap()
 }
 

@@ -21,7 +21,7 @@ use std::{
     time::{Duration, Instant as Stopwatch},
 };
 use stead_node::{
-    kernel::gate::{Gate, GateConfig, GateError, PacketGate, Rung, Shortfall},
+    kernel::gate::{FallbackLevel, FallbackReason, Gate, GateConfig, GateError, PacketGate},
     sys::now,
     vip::Vip,
 };
@@ -29,10 +29,10 @@ use stead_proto::time::{Instant, Span};
 use stead_test_needs::needs;
 
 const BOTH: [IpAddr; 2] = [IpAddr::V4(VIP4), IpAddr::V6(VIP6)];
-const EXACT: [Rung; 2] = [Rung::Tcx, Rung::Clsact];
-const GATES: [Rung; 3] = [Rung::Tcx, Rung::Clsact, Rung::Nft];
+const EXACT: [FallbackLevel; 2] = [FallbackLevel::Tcx, FallbackLevel::Clsact];
+const GATES: [FallbackLevel; 3] = [FallbackLevel::Tcx, FallbackLevel::Clsact, FallbackLevel::Nft];
 
-fn config(bench: &Bench, wanted: Rung) -> GateConfig {
+fn config(bench: &Bench, wanted: FallbackLevel) -> GateConfig {
     GateConfig {
         uplink_ifindex: bench.uplink.ifindex,
         instance: "test-mesh".into(),
@@ -43,12 +43,12 @@ fn config(bench: &Bench, wanted: Rung) -> GateConfig {
 }
 
 /// The programs that a fallback level needs.
-fn tools(rung: Rung) -> &'static [&'static str] {
-    if rung == Rung::Nft { &["nft"] } else { &[] }
+fn tools(rung: FallbackLevel) -> &'static [&'static str] {
+    if rung == FallbackLevel::Nft { &["nft"] } else { &[] }
 }
 
 /// A gate at exactly this fallback level.
-fn gate_on(bench: &Bench, rung: Rung) -> Gate {
+fn gate_on(bench: &Bench, rung: FallbackLevel) -> Gate {
     let (gate, shortfalls) = Gate::open(&config(bench, rung)).unwrap();
     assert_eq!((gate.rung(), shortfalls), (rung, vec![]));
     gate
@@ -164,7 +164,9 @@ fn an_established_connection_stands_still_after_the_expiry_and_goes_on_when_reop
 
 #[test]
 fn renewals_keep_the_traffic_going_without_a_lost_datagram() {
-    for (rung, lease_ms, beat_ms) in [(Rung::Tcx, 500, 3), (Rung::Clsact, 500, 3), (Rung::Nft, 500, 25)] {
+    for (rung, lease_ms, beat_ms) in
+        [(FallbackLevel::Tcx, 500, 3), (FallbackLevel::Clsact, 500, 3), (FallbackLevel::Nft, 500, 25)]
+    {
         bench_with(tools(rung), move |bench| {
             bench.hold_addresses();
             let mut gate = gate_on(bench, rung);
@@ -229,7 +231,7 @@ fn when_close_returns_nothing_more_is_let_out() {
 fn a_late_expiry_is_taken_back_by_an_earlier_one() {
     bench(|bench| {
         bench.hold_addresses();
-        let mut gate = gate_on(bench, Rung::Tcx);
+        let mut gate = gate_on(bench, FallbackLevel::Tcx);
         let tap = bench.tap();
         let sender = Sender::start(VIP4.into(), Duration::from_micros(50));
         gate.set(VIP4.into(), in_ms(20_000)).unwrap();
@@ -247,7 +249,7 @@ fn a_late_expiry_is_taken_back_by_an_earlier_one() {
 fn the_nft_gate_closes_within_its_slack() {
     bench_with(&["nft"], |bench| {
         bench.hold_addresses();
-        let mut gate = gate_on(bench, Rung::Nft);
+        let mut gate = gate_on(bench, FallbackLevel::Nft);
         let tap = bench.tap();
         let mut over_us = vec![];
         for round in 0..10 {
@@ -266,7 +268,7 @@ fn the_nft_gate_closes_within_its_slack() {
             "FIGURE nft: last datagram handed to the kernel, µs after expiry: {}",
             percentiles(over_us.clone())
         );
-        let slack_us = i64::try_from(Rung::Nft.slack_ms()).unwrap() * 1_000;
+        let slack_us = i64::try_from(FallbackLevel::Nft.slack_ms()).unwrap() * 1_000;
         assert!(over_us.iter().all(|us| *us <= slack_us), "{over_us:?}");
     });
 }
@@ -274,7 +276,7 @@ fn the_nft_gate_closes_within_its_slack() {
 #[test]
 fn the_lifetime_gate_closes_by_itself() {
     bench(|bench| {
-        let mut gate = gate_on(bench, Rung::Lifetime);
+        let mut gate = gate_on(bench, FallbackLevel::Lifetime);
         let mut vip = Vip::open().unwrap();
         let expiry = in_ms(1_000);
         gate.watch(VIP4.into()).unwrap();
@@ -293,7 +295,7 @@ fn the_lifetime_gate_closes_by_itself() {
         sender.stop();
         let over_us = signed_us(last.expect("traffic").1, expiry);
         println!("FIGURE lifetime: last datagram handed to the kernel, µs after expiry: {over_us}");
-        // No upper bound: the kernel promises none (see `Rung::slack_ms`), only that it ends.
+        // No upper bound: the kernel promises none (see `FallbackLevel::slack_ms`), only that it ends.
         assert!(over_us > 0, "the address has to last as long as the lease");
 
         vip.claim(VIP4.into(), bench.uplink.ifindex, now(), in_ms(20_000)).unwrap();
@@ -306,7 +308,7 @@ fn the_lifetime_gate_closes_by_itself() {
 
 /// The agent process of [`the_gate_outlives_its_agent`]: opens the gate, prints the expiry, and idles.
 fn be_the_agent(ifindex: u32, rung: &str) -> ! {
-    let rung = *Rung::ALL.iter().find(|known| known.to_string() == rung).unwrap();
+    let rung = *FallbackLevel::ALL.iter().find(|known| known.to_string() == rung).unwrap();
     let config = GateConfig {
         uplink_ifindex: ifindex,
         instance: "test-mesh".into(),
@@ -323,7 +325,7 @@ fn be_the_agent(ifindex: u32, rung: &str) -> ! {
     }
 }
 
-fn spawn_agent(bench: &Bench, rung: Rung) -> (Child, Instant) {
+fn spawn_agent(bench: &Bench, rung: FallbackLevel) -> (Child, Instant) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "--nocapture", "the_gate_outlives_its_agent"])
         .env("STEAD_TEST_AGENT", format!("{}:{rung}", bench.uplink.ifindex))
@@ -342,9 +344,12 @@ fn the_gate_outlives_its_agent() {
         let (ifindex, rung) = role.split_once(':').unwrap();
         be_the_agent(ifindex.parse().unwrap(), rung);
     }
-    for (rung, signal) in
-        [(Rung::Tcx, "KILL"), (Rung::Clsact, "KILL"), (Rung::Nft, "KILL"), (Rung::Tcx, "STOP")]
-    {
+    for (rung, signal) in [
+        (FallbackLevel::Tcx, "KILL"),
+        (FallbackLevel::Clsact, "KILL"),
+        (FallbackLevel::Nft, "KILL"),
+        (FallbackLevel::Tcx, "STOP"),
+    ] {
         bench_with(tools(rung), move |bench| {
             bench.hold_addresses();
             let (mut agent, expiry) = spawn_agent(bench, rung);
@@ -361,7 +366,8 @@ fn the_gate_outlives_its_agent() {
             agent.kill().unwrap();
             agent.wait().unwrap();
             assert!(heard.iter().any(|datagram| datagram.sent > gone), "it stays open until the expiry");
-            let allowed = if rung == Rung::Nft { Span::from_ms(rung.slack_ms()) } else { Span::ZERO };
+            let allowed =
+                if rung == FallbackLevel::Nft { Span::from_ms(rung.slack_ms()) } else { Span::ZERO };
             assert_eq!(late(&heard, expiry.after(allowed)), Vec::<i64>::new(), "{rung} after SIG{signal}");
             let last = heard.iter().map(|datagram| datagram.sent).max().unwrap();
             println!(
@@ -405,7 +411,8 @@ fn an_orphaned_gate_is_overruled() {
     bench(|bench| {
         bench.hold_addresses();
         let directory = tempfile::tempdir().unwrap();
-        let config = GateConfig { notes: Some(directory.path().join("gate")), ..config(bench, Rung::Tcx) };
+        let config =
+            GateConfig { notes: Some(directory.path().join("gate")), ..config(bench, FallbackLevel::Tcx) };
         let open = || Gate::open(&config).unwrap().0;
         let mut earlier = open();
         earlier.set(VIP4.into(), in_ms(10)).unwrap();
@@ -426,26 +433,26 @@ fn an_orphaned_gate_is_overruled() {
 fn a_closed_address_stays_closed_across_restarts_and_level_changes() {
     bench_with(&["nft"], |bench| {
         bench.hold_addresses();
-        drop(gate_on(bench, Rung::Tcx));
+        drop(gate_on(bench, FallbackLevel::Tcx));
         let tap = bench.tap();
         let closed = Sender::start(VIP6.into(), Duration::from_micros(20));
         for rung in [
-            Rung::Tcx,
-            Rung::Clsact,
-            Rung::Clsact,
-            Rung::Nft,
-            Rung::Nft,
-            Rung::Clsact,
-            Rung::Tcx,
-            Rung::Nft,
-            Rung::Tcx,
+            FallbackLevel::Tcx,
+            FallbackLevel::Clsact,
+            FallbackLevel::Clsact,
+            FallbackLevel::Nft,
+            FallbackLevel::Nft,
+            FallbackLevel::Clsact,
+            FallbackLevel::Tcx,
+            FallbackLevel::Nft,
+            FallbackLevel::Tcx,
         ] {
             drop(gate_on(bench, rung));
         }
         assert!(closed.stop() > 1_000);
         assert_eq!(heard(bench, &tap).len(), 0);
         // No earlier level remains that would keep it closed.
-        let mut gate = gate_on(bench, Rung::Tcx);
+        let mut gate = gate_on(bench, FallbackLevel::Tcx);
         gate.set(VIP6.into(), in_ms(20_000)).unwrap();
         assert!(connects(bench, VIP6.into()));
     });
@@ -454,10 +461,10 @@ fn a_closed_address_stays_closed_across_restarts_and_level_changes() {
 #[test]
 fn an_uplink_that_vanished_and_came_back_is_gated_again() {
     bench(|bench| {
-        drop(gate_on(bench, Rung::Tcx));
+        drop(gate_on(bench, FallbackLevel::Tcx));
         let index = bench.uplink.ifindex;
         ip("link del uplink");
-        assert!(matches!(Gate::open(&config(bench, Rung::Tcx)), Err(GateError::Uplink { .. })));
+        assert!(matches!(Gate::open(&config(bench, FallbackLevel::Tcx)), Err(GateError::Uplink { .. })));
         ip(&format!("link add uplink index {index} address 02:00:00:00:00:01 type veth peer name far"));
         ip("link set uplink up");
         ip("link set far up");
@@ -465,7 +472,7 @@ fn an_uplink_that_vanished_and_came_back_is_gated_again() {
         ip(&format!("route add {PEER4} dev uplink"));
         ip(&format!("neigh replace {PEER4} lladdr 02:00:00:00:00:02 dev uplink"));
         let tap = Tap(packet_socket(&common::link_named("far"), 3));
-        let mut gate = gate_on(bench, Rung::Tcx);
+        let mut gate = gate_on(bench, FallbackLevel::Tcx);
         let expiry = in_ms(50);
         gate.set(VIP4.into(), expiry).unwrap();
         let sender = Sender::start(VIP4.into(), Duration::from_micros(50));
@@ -489,7 +496,7 @@ fn uninstalling_leaves_nothing_behind() {
             assert!(connects(bench, VIP4.into()) && connects(bench, VIP6.into()), "{rung}");
             let left = std::fs::read_dir("/sys/fs/bpf/stead").map_or(0, |entries| entries.count());
             assert_eq!(left, 0, "{rung}");
-            if rung == Rung::Nft {
+            if rung == FallbackLevel::Nft {
                 let tables = Command::new("nft").args(["list", "tables"]).output().unwrap();
                 assert_eq!(String::from_utf8_lossy(&tables.stdout), "", "{rung}");
             }
@@ -507,10 +514,10 @@ fn unavailable_levels_are_reported_with_reason_and_cost() {
         use rustix::mount::{MountFlags, mount, mount_bind};
         // No BPF file system, and no place to mount one.
         mount("none", "/sys/fs", "tmpfs", MountFlags::empty(), None).unwrap();
-        let wanted = GateConfig { wanted: None, ..config(bench, Rung::Tcx) };
+        let wanted = GateConfig { wanted: None, ..config(bench, FallbackLevel::Tcx) };
         let (gate, shortfalls) = Gate::open(&wanted).unwrap();
-        assert_eq!(gate.rung(), Rung::Nft);
-        assert_eq!(rungs(&shortfalls), [Rung::Clsact], "a shared cause is reported once");
+        assert_eq!(gate.rung(), FallbackLevel::Nft);
+        assert_eq!(rungs(&shortfalls), [FallbackLevel::Clsact], "a shared cause is reported once");
         assert!(shortfalls[0].to_string().contains("/sys/fs/bpf"), "{}", shortfalls[0]);
         // No nft either.
         for path in ["/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft"] {
@@ -519,8 +526,8 @@ fn unavailable_levels_are_reported_with_reason_and_cost() {
             }
         }
         let (gate, shortfalls) = Gate::open(&wanted).unwrap();
-        assert_eq!(gate.rung(), Rung::Lifetime);
-        assert_eq!(rungs(&shortfalls), [Rung::Clsact, Rung::Nft]);
+        assert_eq!(gate.rung(), FallbackLevel::Lifetime);
+        assert_eq!(rungs(&shortfalls), [FallbackLevel::Clsact, FallbackLevel::Nft]);
         assert!(shortfalls[1].to_string().contains("nft"), "{}", shortfalls[1]);
         for shortfall in shortfalls {
             println!("SHORTFALL {shortfall}");
@@ -531,7 +538,7 @@ fn unavailable_levels_are_reported_with_reason_and_cost() {
 #[test]
 fn a_full_gate_rejects_more_addresses() {
     bench(|bench| {
-        let mut gate = gate_on(bench, Rung::Tcx);
+        let mut gate = gate_on(bench, FallbackLevel::Tcx);
         let nth = |n: u8| IpAddr::V4(Ipv4Addr::new(10, 78, 0, n));
         for n in 2..64 {
             gate.watch(nth(n)).unwrap();
@@ -548,8 +555,8 @@ fn bpf_is_not_used_if_its_pins_would_vanish_with_the_agent() {
     bench_with(&["nft"], |bench| {
         // Like a unit with a private mount namespace, on a host without a mounted BPF file system.
         rustix::mount::unmount("/sys/fs/bpf", rustix::mount::UnmountFlags::empty()).unwrap();
-        let (gate, shortfalls) = Gate::open(&config(bench, Rung::Tcx)).unwrap();
-        assert_eq!((gate.rung(), rungs(&shortfalls)), (Rung::Nft, vec![Rung::Clsact]));
+        let (gate, shortfalls) = Gate::open(&config(bench, FallbackLevel::Tcx)).unwrap();
+        assert_eq!((gate.rung(), rungs(&shortfalls)), (FallbackLevel::Nft, vec![FallbackLevel::Clsact]));
         assert!(shortfalls[0].to_string().contains("would end with it"), "{}", shortfalls[0]);
     });
 }
@@ -563,10 +570,10 @@ fn without_privileges_the_bpf_levels_are_unavailable() {
             .unwrap();
         // A child of uid 0 would get its capabilities back.
         rustix::thread::set_no_new_privs(true).unwrap();
-        let (gate, shortfalls) = Gate::open(&config(bench, Rung::Tcx)).unwrap();
-        assert!(gate.rung() > Rung::Clsact);
+        let (gate, shortfalls) = Gate::open(&config(bench, FallbackLevel::Tcx)).unwrap();
+        assert!(gate.rung() > FallbackLevel::Clsact);
         // Both levels are reported once if they fail alike, but which map fails first is random.
-        assert!(rungs(&shortfalls).contains(&Rung::Clsact));
+        assert!(rungs(&shortfalls).contains(&FallbackLevel::Clsact));
     });
 }
 
@@ -584,7 +591,7 @@ fn the_committed_objects_are_what_their_sources_compile_to() {
     }
 }
 
-fn rungs(shortfalls: &[Shortfall]) -> Vec<Rung> {
+fn rungs(shortfalls: &[FallbackReason]) -> Vec<FallbackLevel> {
     shortfalls.iter().map(|shortfall| shortfall.rung).collect()
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use stead_node::outside::look;
 use stead_proto::id::NodeId;
-use stead_proto::outside::{Front, HostKey, Look, Question, Sight, Ssh};
+use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::plan::Epoch;
 use stead_proto::service::StatusRange;
 use stead_test_needs::go_on;
@@ -68,9 +68,11 @@ fn sshd(kind: &str, options: &[&str]) -> Option<Sshd> {
 }
 
 async fn ssh(at: &[SocketAddr]) -> Option<Ssh> {
-    match look(Look::Ssh { node: NODE, at: at.to_vec(), known: None }).await {
-        Sight::Ssh { node, shown, .. } if node == NODE => shown,
-        other @ (Sight::Ssh { .. } | Sight::Front { .. } | Sight::Peer { .. }) => panic!("{other:?}"),
+    match look(ExternalCheck::Ssh { node: NODE, at: at.to_vec(), known: None }).await {
+        ExternalCheckResult::Ssh { node, shown, .. } if node == NODE => shown,
+        other @ (ExternalCheckResult::Ssh { .. }
+        | ExternalCheckResult::Front { .. }
+        | ExternalCheckResult::Peer { .. }) => panic!("{other:?}"),
     }
 }
 
@@ -139,9 +141,15 @@ async fn a_silent_or_endless_server_yields_no_key_within_the_deadline() {
 async fn front(at: SocketAddr, question: Question) -> Front {
     let endpoint: stead_proto::id::Name = "www".parse().unwrap();
     let holder = (NODE, Epoch { plan: 3, rank: 1 });
-    match look(Look::Front { endpoint, holder, at, question }).await {
-        Sight::Front { holder: seen, port, shown, .. } if (seen, port) == (holder, at.port()) => shown,
-        other @ (Sight::Ssh { .. } | Sight::Front { .. } | Sight::Peer { .. }) => panic!("{other:?}"),
+    match look(ExternalCheck::Front { endpoint, holder, at, question }).await {
+        ExternalCheckResult::Front { holder: seen, port, shown, .. }
+            if (seen, port) == (holder, at.port()) =>
+        {
+            shown
+        }
+        other @ (ExternalCheckResult::Ssh { .. }
+        | ExternalCheckResult::Front { .. }
+        | ExternalCheckResult::Peer { .. }) => panic!("{other:?}"),
     }
 }
 

@@ -24,10 +24,10 @@ use std::{
     time::{Duration, Instant},
 };
 use stead_node::flood::syn_proxy::{
-    Counts, Notice, ShieldError,
-    cookies::{self, CookieNotice},
+    Counts, ProxyWarning, SynProxyError,
+    cookies::{self, CookieWarning},
     counts,
-    proxy::{Shield, State},
+    proxy::{State, SynProxy},
     queues::{Queue, queues},
 };
 use stead_test_needs::write_program;
@@ -75,8 +75,8 @@ fn endpoint() -> Vec<(IpAddr, Vec<u16>)> {
 }
 
 /// Opens the SYN proxy and expects no warnings.
-fn open() -> Shield {
-    let (shield, notices) = Shield::open("uplink");
+fn open() -> SynProxy {
+    let (shield, notices) = SynProxy::open("uplink");
     assert_eq!(notices, [], "nothing is missing on this machine");
     shield
 }
@@ -105,7 +105,7 @@ fn tracked_of_flood() -> Vec<String> {
     table.lines().filter(of_flood).map(str::to_owned).collect()
 }
 
-fn tend_until(shield: &mut Shield, wanted: State) {
+fn tend_until(shield: &mut SynProxy, wanted: State) {
     let end = Instant::now() + Duration::from_secs(15);
     loop {
         let state = shield.tend().unwrap();

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use stead_node::clock::MachineClock;
 use stead_node::consensus::{
-    Compaction, Consensus, Courier, CourierError, Disk, ProposeError, Replica, Role, Settings, Timing,
+    Compaction, Consensus, Disk, ProposeError, RaftClient, RaftClientError, Replica, Role, Settings, Timing,
 };
 use stead_node::storage::{Create, Op, SimDisk, SledStore, Space, Store, StoreError, Tree};
 use stead_proto::id::ClusterId;
@@ -444,9 +444,9 @@ fn an_engine_that_met_a_full_disk_is_opened_again_with_all_that_it_missed() {
 }
 
 struct NoPeers;
-impl Courier for NoPeers {
-    fn call(&self, _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
-        ready(Err(CourierError::Unreachable("no peers".into()))).boxed()
+impl RaftClient for NoPeers {
+    fn call(&self, _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, RaftClientError>> {
+        ready(Err(RaftClientError::Unreachable("no peers".into()))).boxed()
     }
 }
 

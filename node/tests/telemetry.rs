@@ -312,16 +312,16 @@ fn connections_from_other_servers_of_the_mesh_are_counted_by_server() {
         let connect_to = |to: IpAddr| bench.at_peer(|| senders::connect(SocketAddr::new(to, CLOSED), 100));
         let all: BTreeSet<IpAddr> = [PEER4.into(), PEER6.into(), "192.0.2.77".parse().unwrap()].into();
         sensors.follow_members(all);
-        assert_eq!(sensors.loudest_member(), None);
+        assert_eq!(sensors.busiest_peer(), None);
         for (from, to) in [(IpAddr::V4(PEER4), IpAddr::V4(HERE4)), (PEER6.into(), HERE6.into())] {
             connect_to(to);
-            let loudest = sensors.loudest_member();
+            let loudest = sensors.busiest_peer();
             assert!(loudest.is_some_and(|(address, rate)| address == from && rate > 0), "{loudest:?}");
-            assert_eq!(sensors.loudest_member(), None, "each SYN is reported once");
+            assert_eq!(sensors.busiest_peer(), None, "each SYN is reported once");
         }
         sensors.follow_members(BTreeSet::new());
         connect_to(HERE4.into());
-        assert_eq!(sensors.loudest_member(), None, "an unknown host");
+        assert_eq!(sensors.busiest_peer(), None, "an unknown host");
     });
 }
 

@@ -32,15 +32,15 @@ pub use base::{codec, id, limits, rules, sentences, sign, time};
 pub use flood::{detect, telemetry};
 pub use lease::{config, plan};
 pub use mesh::{admin, message};
-pub use planner::{foresight, inventory, liveness};
+pub use planner::{inventory, liveness, what_if};
 pub use report::{history, outside, routing};
 use site::recipients;
 pub use site::{bans, dns, fence, floating_ip, guard, health, service};
 pub use state::{
-    command, evidence, genesis, incident, memory, notify, order, readiness, reason, recovery, remark, roster,
-    seed,
+    command, evidence, genesis, incident, incident_text, memory, notify, order, readiness, reason, recovery,
+    roster, seed,
 };
 
 // The paths of earlier releases.
 #[doc(hidden)]
-pub use {flood::monitor as lookout, isolation as tribunal};
+pub use {flood::monitor as lookout, incident_text as remark, isolation as tribunal, what_if as foresight};

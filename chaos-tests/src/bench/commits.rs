@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, ensure};
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::namespace::Namespace;
 use stead_node::identity::Identity;
 use stead_proto::admin::Answer;
@@ -82,7 +82,7 @@ fn keep_writing(write: &mut Write, time: Duration) -> anyhow::Result<Written> {
 ///
 /// # Errors
 /// If there is no leader, or an operator cannot be added.
-pub fn operators(stage: &Stage, count: usize) -> anyhow::Result<Vec<Client>> {
+pub fn operators(stage: &LabMesh, count: usize) -> anyhow::Result<Vec<Client>> {
     let leader = stage.leader().context("there is no leader")?;
     let director = stage.director();
     let client = |number: usize| -> anyhow::Result<Client> {
@@ -93,7 +93,7 @@ pub fn operators(stage: &Stage, count: usize) -> anyhow::Result<Vec<Client>> {
         let key = identity.key().public();
         let name = format!("writer-{}-{number}", &key.to_string()[..8]).parse()?;
         acknowledged(director.order(leader, Act::SetOperator { key, name, role: OperatorRole::Caretaker })?)?;
-        let own = director.colleague(identity);
+        let own = director.with_operator_key(identity);
         let write = move || acknowledged(own.order(at, Act::Drain { node, drained: false })?);
         Ok(Client { host, write: Box::new(write) })
     };

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow};
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 
 /// Clock ticks a second in /proc/PID/stat: `USER_HZ`, 100 on every Linux that Rust runs on.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -34,7 +34,7 @@ impl Footprint {
     ///
     /// # Errors
     /// As [`Footprint::of`].
-    pub fn of_agents(stage: &mut Stage) -> anyhow::Result<Vec<Self>> {
+    pub fn of_agents(stage: &mut LabMesh) -> anyhow::Result<Vec<Self>> {
         (0..stage.players.len()).map(|i| Self::of(stage.agent(i)?.pid())).collect()
     }
 

@@ -10,11 +10,11 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use chaos_tests::bad_input::handicap;
+use chaos_tests::bad_input::restrictions;
 use chaos_tests::chaos::{Chaos, RoundResult, Table, schedule};
 use chaos_tests::flood;
 use clap::Parser;
-use stead::demo::stage::scratch;
+use stead::demo::lab_mesh::scratch;
 
 /// Inject random, overlapping faults into a mesh of real agents, and check it from outside.
 #[derive(Debug, Parser)]
@@ -37,7 +37,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     // Lab processes run this same binary.
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    handicap::apply_configured(&words)?;
+    restrictions::apply_configured(&words)?;
     if let Some(code) = flood::part(&arguments) {
         return Ok(code);
     }

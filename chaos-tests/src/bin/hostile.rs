@@ -11,10 +11,10 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use chaos_tests::adversary::{Night, Role, Row, Struck, raft};
+use chaos_tests::adversary::{MalwareLab, MalwareRun, Role, Row, raft};
 use chaos_tests::flood;
 use clap::Parser;
-use stead::demo::stage::scratch;
+use stead::demo::lab_mesh::scratch;
 
 /// Simulate malware on one node of a lab mesh.
 #[derive(Debug, Parser)]
@@ -108,7 +108,7 @@ fn raft_attacks(program: &Path, directory: &Path, json: bool) -> anyhow::Result<
     for nodes in [3, 5, 7] {
         let files = directory.join(format!("raft-{nodes}"));
         std::fs::create_dir(&files)?;
-        let siege = raft::besiege(Night::begin(program, &files, nodes)?.stage(), 1)?;
+        let siege = raft::attack_consensus(MalwareLab::begin(program, &files, nodes)?.stage(), 1)?;
         for attack in &siege.attacks {
             println!(
                 "{nodes} nodes  {:<38} {:>3} sent  {:>3} accepted",
@@ -128,9 +128,9 @@ fn raft_attacks(program: &Path, directory: &Path, json: bool) -> anyhow::Result<
     Ok(held)
 }
 
-fn run_once(program: &Path, files: &Path, nodes: u8, role: Role) -> anyhow::Result<Struck> {
+fn run_once(program: &Path, files: &Path, nodes: u8, role: Role) -> anyhow::Result<MalwareRun> {
     std::fs::create_dir(files)?;
-    Night::begin(program, files, nodes)?.strike(program, role)
+    MalwareLab::begin(program, files, nodes)?.strike(program, role)
 }
 
 fn print(row: &Row) {

@@ -14,7 +14,7 @@ use chaos_tests::flood::part;
 use chaos_tests::footprint::Footprint;
 use clap::Parser;
 use serde::Serialize;
-use stead::demo::stage::{Cast, Stage, scratch};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 
 #[derive(Debug, Parser)]
@@ -57,7 +57,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
     let directory = scratch(&std::env::temp_dir())?;
     let program = std::env::current_exe().context("find this program")?;
-    let cast = Cast {
+    let cast = LabMeshSpec {
         nodes: 3,
         lease_ms: options.lease,
         program,
@@ -66,7 +66,7 @@ fn main() -> anyhow::Result<ExitCode> {
         family: Family::Ip4,
         judges: true,
     };
-    let mut stage = Stage::raise(&cast)?;
+    let mut stage = LabMesh::launch(&cast)?;
     let holder = stage.until_served()?;
     let leader = stage.until("a node leads", Duration::from_secs(10), |stage| stage.leader())?;
     eprintln!("watching for {} s", options.seconds);

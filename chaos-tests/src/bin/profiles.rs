@@ -8,10 +8,10 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use chaos_tests::flood::{self, HonestRun, Scene, play_honest};
+use chaos_tests::flood::{self, FloodLab, HonestRun, play_honest};
 use chaos_tests::traffic::profile::PROFILES;
 use clap::Parser;
-use stead::demo::stage::scratch;
+use stead::demo::lab_mesh::scratch;
 
 /// How many nodes a mesh in the lab has.
 const AT_ONCE: usize = 3;
@@ -59,7 +59,7 @@ fn main() -> anyhow::Result<ExitCode> {
     for (mesh, profiles) in wanted.chunks(AT_ONCE).enumerate() {
         let files = directory.join(mesh.to_string());
         std::fs::create_dir(&files)?;
-        let mut scene = Scene::begin(&program, &files)?;
+        let mut scene = FloodLab::begin(&program, &files)?;
         for run in play_honest(&mut scene, profiles, options.seconds, options.seed)? {
             print(&run);
             if options.json {

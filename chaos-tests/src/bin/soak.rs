@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use chaos_tests::failover::{Rehearsal, Scenario};
+use chaos_tests::failover::{FailoverLab, Scenario};
 use chaos_tests::flood::part;
 use chaos_tests::footprint::{Footprint, disk_bytes};
-use chaos_tests::ledger::{Ledger, Pace, keep_ordering};
+use chaos_tests::ledger::{Ledger, Pace, keep_submitting};
 use chaos_tests::soak::{Sample, Trend, trends};
 use clap::Parser;
-use stead::demo::stage::{Cast, Stage, scratch};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::time::Span;
@@ -62,7 +62,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let options = Options::parse();
     let directory = scratch(&std::env::temp_dir())?;
-    let cast = Cast {
+    let cast = LabMeshSpec {
         nodes: options.nodes,
         lease_ms: 350,
         program: std::env::current_exe().context("find this program")?,
@@ -71,13 +71,15 @@ fn main() -> anyhow::Result<ExitCode> {
         family: Family::Ip4,
         judges: true,
     };
-    let mut mesh = Rehearsal::begin(&cast)?;
+    let mut mesh = FailoverLab::begin(&cast)?;
     let (stop, ledger) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Ledger::default())));
     let operator = {
         let (director, stop, ledger) = (mesh.stage().director(), Arc::clone(&stop), Arc::clone(&ledger));
         let nodes: Vec<(NodeId, Name)> =
             mesh.stage().players.iter().map(|p| (p.id, p.name.clone())).collect();
-        std::thread::spawn(move || keep_ordering(&director, &nodes, Pace::Calm(ORDERS_EVERY), &ledger, &stop))
+        std::thread::spawn(move || {
+            keep_submitting(&director, &nodes, Pace::Calm(ORDERS_EVERY), &ledger, &stop)
+        })
     };
     let lived = live(&mut mesh, &options);
     stop.store(true, Ordering::Release);
@@ -113,9 +115,9 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Returns each node's samples and the number of faults.
-fn live(mesh: &mut Rehearsal, options: &Options) -> anyhow::Result<(Vec<Vec<Sample>>, usize)> {
+fn live(mesh: &mut FailoverLab, options: &Options) -> anyhow::Result<(Vec<Vec<Sample>>, usize)> {
     let (begun, time) = (Instant::now(), Duration::from_secs(60 * options.minutes));
-    let agents = |stage: &mut Stage| -> anyhow::Result<Vec<u32>> {
+    let agents = |stage: &mut LabMesh| -> anyhow::Result<Vec<u32>> {
         (0..stage.players.len()).map(|i| Ok(stage.agent(i)?.pid())).collect()
     };
     let pids = agents(mesh.stage())?;
@@ -144,7 +146,7 @@ fn live(mesh: &mut Rehearsal, options: &Options) -> anyhow::Result<(Vec<Vec<Samp
 }
 
 /// In the order of [`chaos_tests::soak::Resource::ALL`].
-fn taken(stage: &mut Stage, i: usize) -> anyhow::Result<[f64; 5]> {
+fn taken(stage: &mut LabMesh, i: usize) -> anyhow::Result<[f64; 5]> {
     let footprint = Footprint::of(stage.agent(i)?.pid())?;
     let home = stage.player(i)?.directory();
     let (store, journal) = (disk_bytes(&home.join("data"))?, disk_bytes(&home.join("agent.log"))?);

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use chaos_tests::{flood, upgrade_walk};
 use clap::Parser;
-use stead::demo::stage::scratch;
+use stead::demo::lab_mesh::scratch;
 
 /// Upgrade a mesh from an older release, one server at a time.
 #[derive(Debug, Parser)]

@@ -6,13 +6,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 use stead_proto::codec;
-use stead_proto::command::{Command, Ground, Outcome};
+use stead_proto::command::{Command, Outcome, PlanReason};
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::inventory::Inventory;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 use stead_proto::order::Order;
-use stead_proto::plan::Seat;
+use stead_proto::plan::Successor;
 use stead_proto::planner;
 use stead_proto::roster::{Member, Operator, OperatorRole, Role, Standing};
 use stead_proto::service::{Check, Service};
@@ -38,12 +38,12 @@ static TEST_MESH: LazyLock<TestMesh> = LazyLock::new(|| {
     let genesis = Genesis { nonce: [0; 16], members: NODES.map(member).collect(), operators, site };
     let cluster = genesis.cluster().expect("a small genesis");
     let mut state = State::begin(cluster, &genesis);
-    let seats = NODES.map(|node| Seat { node: NodeId(node), slack_ms: 0 }).collect();
+    let seats = NODES.map(|node| Successor { node: NodeId(node), slack_ms: 0 }).collect();
     let plan = Command::Plan {
         endpoint: name("www"),
         parent: 0,
         seats,
-        ground: Ground::First,
+        ground: PlanReason::First,
         unix_ms: 0,
         #[cfg(feature = "next")]
         next: String::new(),

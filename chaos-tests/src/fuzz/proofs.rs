@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::codec;
 use stead_proto::election::{self, ElectionCertificate, Grant};
 use stead_proto::id::NodeId;
-use stead_proto::isolation::{Certificate, Court, Rules, Testimony};
+use stead_proto::isolation::{Accusation, AccusationVerifier, Certificate, Rules};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 
 /// A valid certificate must contain signed votes from a majority.
@@ -37,15 +37,19 @@ pub(super) fn conviction(frame: &[u8]) -> bool {
     let state = mesh::state();
     let electorate = state.electorate();
     let isolated = BTreeSet::new();
-    let court =
-        Court { cluster: state.cluster, electorate: &electorate, isolated: &isolated, rules: Rules::SOUND };
+    let verifier = AccusationVerifier {
+        cluster: state.cluster,
+        electorate: &electorate,
+        isolated: &isolated,
+        rules: Rules::SOUND,
+    };
     if let Some(certificate) = read::<Certificate>(frame, COMMAND_FRAME_BYTES_MAX) {
-        assert!(certificate.verify(&court).is_err(), "a forged signature was accepted");
+        assert!(certificate.verify(&verifier).is_err(), "a forged signature was accepted");
         return true;
     }
-    let Ok(said) = codec::decode::<Vec<Testimony>>(frame, COMMAND_FRAME_BYTES_MAX) else { return false };
+    let Ok(said) = codec::decode::<Vec<Accusation>>(frame, COMMAND_FRAME_BYTES_MAX) else { return false };
     let signed = said.iter().filter_map(|one| mesh::key(one.by.0).sign(state.cluster, one).ok());
-    if let Ok(verdict) = Certificate::of(signed.collect()).verify(&court) {
+    if let Ok(verdict) = Certificate::of(signed.collect()).verify(&verifier) {
         let witnesses: BTreeSet<NodeId> = verdict.testimonies.iter().map(|one| one.by).collect();
         assert!(witnesses.len() >= 2 && !witnesses.contains(&verdict.subject.node), "{verdict:?}");
     }

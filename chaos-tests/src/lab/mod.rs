@@ -2,10 +2,10 @@
 
 pub mod adversary;
 pub mod bad_input;
+pub mod benign_fault;
 pub mod chaos;
 pub mod deploy_walk;
 pub mod failover;
 pub mod flood;
-pub mod misfortune;
 pub mod soak;
 pub mod upgrade_walk;

@@ -4,8 +4,8 @@
 //! others.
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
-use chaos_tests::adversary::{break_in, usurper};
-use stead_deploy::lab::Place;
+use chaos_tests::adversary::{address_hijack, break_in};
+use stead_deploy::lab::LabHost;
 use stead_test_needs::{ROOT, needs};
 
 use super::hostile::night;
@@ -18,6 +18,6 @@ fn taking_the_address_of_a_server_that_is_down_does_not_get_it_isolated() {
         let stage = night.stage();
         let _servers = break_in::Servers::start(stage).unwrap_or_else(|error| panic!("{error:#}"));
         // One switch port is left for a host outside the mesh.
-        usurper::usurp(stage, Place::Node(3)).unwrap_or_else(|error| panic!("{error:#}"));
+        address_hijack::hijack_address(stage, LabHost::Node(3)).unwrap_or_else(|error| panic!("{error:#}"));
     });
 }

@@ -15,17 +15,17 @@ mod orders;
 mod peers;
 mod store;
 
-use chaos_tests::bad_input::{Handicap, Scene};
+use chaos_tests::bad_input::{Restriction, TestMesh};
 
 /// The binary that every node runs.
 const NODE: &str = env!("CARGO_BIN_EXE_bad_input_node");
 
-fn three() -> Scene {
-    Scene::raise(NODE, 3, &[]).unwrap()
+fn three() -> TestMesh {
+    TestMesh::raise(NODE, 3, &[]).unwrap()
 }
 
-fn three_where(name: &str, lacks: &[Handicap]) -> Scene {
-    Scene::raise(NODE, 3, &[(name, lacks)]).unwrap()
+fn three_where(name: &str, lacks: &[Restriction]) -> TestMesh {
+    TestMesh::raise(NODE, 3, &[(name, lacks)]).unwrap()
 }
 
 #[track_caller]

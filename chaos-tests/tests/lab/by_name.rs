@@ -5,10 +5,10 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use chaos_tests::bad_input::asked;
+use chaos_tests::bad_input::command_line;
 use chaos_tests::failover::NamedMesh;
 use chaos_tests::name_servers::Kind;
-use stead::demo::stage::{Cast, scratch};
+use stead::demo::lab_mesh::{LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_proto::routing::Progress;
 use stead_test_needs::{ROOT, needs};
@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 fn begin(nodes: u8) -> anyhow::Result<(NamedMesh, PathBuf)> {
     let directory = scratch(&std::env::temp_dir())?;
-    let cast = Cast {
+    let cast = LabMeshSpec {
         nodes,
         lease_ms: 350,
         program: STEAD.into(),
@@ -53,7 +53,7 @@ fn play() -> anyhow::Result<()> {
             })
             .then_some(())
     })?;
-    let mut ask = |arguments: &[&str]| asked::start(mesh.stage(), STEAD, arguments)?.told();
+    let mut ask = |arguments: &[&str]| command_line::start(mesh.stage(), STEAD, arguments)?.told();
     let site = ask(&["site", "show"])?.text;
     let file = directory.join("site.toml");
     std::fs::write(&file, site)?;
@@ -105,7 +105,7 @@ fn play_with_tiebreaker() -> anyhow::Result<()> {
         stage.holder().filter(|_| is_alone)
     })?;
     assert_eq!(mesh.visit(second)?, Ok("200".into()));
-    let told = asked::start(mesh.stage(), STEAD, &["status"])?.told()?;
+    let told = command_line::start(mesh.stage(), STEAD, &["status"])?.told()?;
     println!("$ stead status\n{}", told.text);
     assert!(told.text.contains("serves alone"), "{told:?}");
     drop(mesh);

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
-use chaos_tests::failover::{FloatingMesh, raise_beside};
-use chaos_tests::flood::everybody;
+use chaos_tests::failover::{FloatingMesh, launch_with_spare_host};
+use chaos_tests::flood::all_joined;
 use chaos_tests::name_servers::{HOST, Kind, NameServer, access};
 use chaos_tests::providers::TOKEN;
-use stead::demo::stage::{Cast, Stage, scratch};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead::site_file::SiteFile;
-use stead_deploy::lab::{Family, Place};
-use stead_node::dns::Authorities;
+use stead_deploy::lab::{Family, LabHost};
+use stead_node::dns::NameServers;
 use stead_proto::order::Act;
 use stead_test_needs::{ROOT, needs};
 
@@ -23,10 +23,10 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const CORRECTED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Waits until the name server returns exactly this address for the site's name. Returns the time taken.
-fn until_named(stage: &Stage, authorities: &Authorities, address: IpAddr) -> anyhow::Result<Duration> {
+fn until_named(stage: &LabMesh, authorities: &NameServers, address: IpAddr) -> anyhow::Result<Duration> {
     let (begun, wanted) = (Instant::now(), BTreeSet::from([address]));
     loop {
-        let behind = stage.lab.namespace(Place::Visitor)?.run(|| authorities.behind(HOST, &wanted))?;
+        let behind = stage.lab.namespace(LabHost::Visitor)?.run(|| authorities.behind(HOST, &wanted))?;
         let behind = behind.map_err(|why| anyhow!(why))?;
         if behind.is_empty() {
             return Ok(begun.elapsed());
@@ -63,12 +63,12 @@ fn partition_the_holder(mesh: &mut FloatingMesh) -> anyhow::Result<()> {
     );
     ensure!(mesh.until_routed(&[next], PATIENCE)? == next && mesh.answers(next)?);
     mesh.stage.lab.heal_all()?;
-    mesh.stage.until("everybody takes part again", PATIENCE, everybody)
+    mesh.stage.until("everybody takes part again", PATIENCE, all_joined)
 }
 
-fn raise() -> anyhow::Result<(Stage, PathBuf)> {
+fn raise() -> anyhow::Result<(LabMesh, PathBuf)> {
     let directory = scratch(&std::env::temp_dir())?;
-    let cast = Cast {
+    let cast = LabMeshSpec {
         nodes: 3,
         lease_ms: 350,
         program: env!("CARGO_BIN_EXE_stead_under_test").into(),
@@ -77,18 +77,18 @@ fn raise() -> anyhow::Result<(Stage, PathBuf)> {
         family: Family::Ip4,
         judges: true,
     };
-    Ok((raise_beside(&cast, false)?, directory))
+    Ok((launch_with_spare_host(&cast, false)?, directory))
 }
 
 fn play() -> anyhow::Result<()> {
     let (stage, directory) = raise()?;
     let names = directory.join("names");
     std::fs::create_dir(&names)?;
-    let name_server = stage.lab.address(stage.family, Place::Node(3));
+    let name_server = stage.lab.address(stage.family, LabHost::Node(3));
     let _server =
-        NameServer::primary(Kind::Bind, stage.lab.namespace(Place::Node(3))?, &names, &[name_server], "")?;
+        NameServer::primary(Kind::Bind, stage.lab.namespace(LabHost::Node(3))?, &names, &[name_server], "")?;
     let dns = access(name_server, &names)?;
-    let authorities = stage.lab.namespace(Place::Visitor)?.run(|| Authorities::find(&dns))?;
+    let authorities = stage.lab.namespace(LabHost::Visitor)?.run(|| NameServers::find(&dns))?;
     let authorities = authorities.map_err(|why| anyhow!(why))?;
 
     let mut mesh = FloatingMesh::begin(stage, &directory, Some(dns))?;
@@ -103,7 +103,7 @@ fn play() -> anyhow::Result<()> {
     ensure!(mesh.until_routed(&[next], CORRECTED_WITHIN)? == next);
 
     mesh.stage.return_host(holder)?;
-    mesh.stage.until("everybody takes part again", PATIENCE, everybody)?;
+    mesh.stage.until("everybody takes part again", PATIENCE, all_joined)?;
     partition_the_holder(&mut mesh)?;
 
     // The provider and the holder fail together.

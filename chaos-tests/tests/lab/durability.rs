@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use chaos_tests::ledger::{Ledger, Moved, Pace, keep_ordering};
-use stead::demo::stage::{Cast, Stage, scratch};
+use chaos_tests::ledger::{Ledger, Moved, Pace, keep_submitting};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_proto::id::{Name, NodeId};
 use stead_test_needs::{ROOT, needs};
@@ -21,7 +21,7 @@ fn acknowledged_commands_survive_a_crash_of_all_nodes() {
     let rounds: u64 = std::env::var("STEAD_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(10);
     let directory = scratch(&std::env::temp_dir()).expect("a directory for the mesh");
     let program = env!("CARGO_BIN_EXE_stead_under_test").into();
-    let cast = Cast {
+    let cast = LabMeshSpec {
         nodes: 3,
         lease_ms: 350,
         program,
@@ -30,7 +30,7 @@ fn acknowledged_commands_survive_a_crash_of_all_nodes() {
         family: Family::Ip4,
         judges: true,
     };
-    let mut stage = Stage::raise(&cast).expect("the mesh comes up");
+    let mut stage = LabMesh::launch(&cast).expect("the mesh comes up");
     stage.until_served().expect("somebody serves");
     let nodes: Vec<(NodeId, Name)> =
         stage.players.iter().map(|player| (player.id, player.name.clone())).collect();
@@ -40,7 +40,7 @@ fn acknowledged_commands_survive_a_crash_of_all_nodes() {
         let moves_before = told.lock().unwrap().moves.len();
         let (teller, stopped, there) = (told.clone(), stop.clone(), nodes.clone());
         let orders = std::thread::spawn(move || {
-            keep_ordering(&director, &there, Pace::AsFastAsPossible, &teller, &stopped)
+            keep_submitting(&director, &there, Pace::AsFastAsPossible, &teller, &stopped)
         });
         // Wait for new acknowledgements, then kill at a random moment taken from the clock.
         let before = told.lock().unwrap().count();
@@ -77,7 +77,7 @@ fn acknowledged_commands_survive_a_crash_of_all_nodes() {
 }
 
 /// Every node must have all acknowledged commands once it follows a leader.
-fn look(stage: &mut Stage, told: &Ledger, moves_before: usize, round: u64) {
+fn look(stage: &mut LabMesh, told: &Ledger, moves_before: usize, round: u64) {
     let moves: &[Moved] = told.moves.get(moves_before..).unwrap_or_default();
     for i in 0..stage.players.len() {
         let mut missing = vec!["it does not follow a leader".to_owned()];

@@ -5,16 +5,16 @@
 use std::path::{Path, PathBuf};
 
 use chaos_tests::flood::flooder::Way;
-use chaos_tests::flood::{Misfortune, Play, Scenario, Scene, Served, play_honest, play_inbound};
+use chaos_tests::flood::{AgentFault, FloodLab, FloodRun, Scenario, Served, play_honest, play_inbound};
 use chaos_tests::traffic::profile::PROFILES;
-use stead::demo::stage::scratch;
+use stead::demo::lab_mesh::scratch;
 use stead_test_needs::{ROOT, needs};
 
 /// Allows for other load on the machine; the benchmark is stricter.
 const THROTTLED_MS_MAX: u64 = 1_000;
 
 struct Night {
-    scene: Option<Scene>,
+    scene: Option<FloodLab>,
     files: PathBuf,
 }
 
@@ -22,11 +22,11 @@ impl Night {
     fn begin() -> Self {
         let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
         let files = scratch(&parent).expect("a directory for the mesh");
-        let scene = Scene::begin(Path::new(env!("CARGO_BIN_EXE_profiles")), &files);
+        let scene = FloodLab::begin(Path::new(env!("CARGO_BIN_EXE_profiles")), &files);
         Self { scene: Some(scene.expect("the mesh comes up")), files: parent }
     }
 
-    fn scene(&mut self) -> &mut Scene {
+    fn scene(&mut self) -> &mut FloodLab {
         self.scene.as_mut().expect("it has not ended")
     }
 
@@ -37,7 +37,7 @@ impl Night {
     }
 }
 
-fn flood(scene: &mut Scene, node: usize, way: Way) -> Play {
+fn flood(scene: &mut FloodLab, node: usize, way: Way) -> FloodRun {
     let scenario = Scenario { way, per_s: Some(1_000) };
     let play = scene.play(node, scenario).unwrap_or_else(|error| panic!("{scenario}: {error:#}"));
     println!("{scenario}: {play:?}");
@@ -55,7 +55,7 @@ fn a_flood_from_any_socket_is_throttled_reported_to_peers_and_recorded() {
     let mut night = Night::begin();
     let nodes = night.scene().nodes().unwrap();
     let ways = [Way::Raw, Way::Tcp, Way::Bypass];
-    let plays: Vec<Play> =
+    let plays: Vec<FloodRun> =
         nodes.into_iter().zip(ways).map(|(node, way)| flood(night.scene(), node, way)).collect();
     for mut play in plays {
         night.scene().settle(&mut play).unwrap_or_else(|error| panic!("{error:#}"));
@@ -68,7 +68,7 @@ fn a_flood_from_any_socket_is_throttled_reported_to_peers_and_recorded() {
 
 fn strike(name: &str) {
     let mut night = Night::begin();
-    let misfortune = Misfortune::all().find(|misfortune| misfortune.to_string() == name).unwrap();
+    let misfortune = AgentFault::all().find(|misfortune| misfortune.to_string() == name).unwrap();
     let struck = misfortune.play(night.scene()).unwrap_or_else(|error| panic!("{misfortune}: {error:#}"));
     println!("{struck:?}");
     assert!(struck.reached, "{struck:?}");

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use stead::demo::stage::{Cast, Stage, scratch};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_test_needs::{ROOT, needs};
 
@@ -27,7 +27,7 @@ impl Drop for Files {
 fn an_agent_that_is_asked_to_stop_is_succeeded_long_before_its_lease_would_end() {
     needs!(ROOT);
     let files = Files(scratch(&std::env::temp_dir()).unwrap());
-    let cast = Cast {
+    let cast = LabMeshSpec {
         nodes: 3,
         lease_ms: u32::try_from(LEASE.as_millis()).unwrap(),
         program: env!("CARGO_BIN_EXE_stead_under_test").into(),
@@ -36,11 +36,11 @@ fn an_agent_that_is_asked_to_stop_is_succeeded_long_before_its_lease_would_end()
         family: Family::Ip4,
         judges: true,
     };
-    let mut stage = Stage::raise(&cast).unwrap();
+    let mut stage = LabMesh::launch(&cast).unwrap();
     stage.until_served().unwrap();
     for round in 0..3 {
         // All nodes are connected and ready again, and the plan names a successor.
-        let settled = |stage: &mut Stage| {
+        let settled = |stage: &mut LabMesh| {
             let holder = stage.holder()?;
             let status = stage.status(holder).ok()?;
             let ready =

@@ -4,9 +4,9 @@
 
 use std::path::Path;
 
-use chaos_tests::adversary::{Night, Role};
-use chaos_tests::misfortune::{Misfortune, bystander, clock, endure};
-use stead::demo::stage::scratch;
+use chaos_tests::adversary::{MalwareLab, Role};
+use chaos_tests::benign_fault::{BenignFault, bystander, clock, run_benign_fault};
+use stead::demo::lab_mesh::scratch;
 use stead_test_needs::{ROOT, needs};
 
 /// The binary that every process of the lab runs.
@@ -18,11 +18,11 @@ fn no_fault_causes_an_isolation_and_a_hostile_node_is_still_isolated_afterwards(
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
     let files = scratch(&parent).expect("a directory for the mesh");
     let program = clock::with_clock(Path::new(PROGRAM), &parent).expect("a C compiler makes the clock");
-    let mut night = Night::begin(&program, &files, 3).unwrap_or_else(|error| panic!("{error:#}"));
-    for misfortune in Misfortune::ALL {
+    let mut night = MalwareLab::begin(&program, &files, 3).unwrap_or_else(|error| panic!("{error:#}"));
+    for misfortune in BenignFault::ALL {
         let holder = night.stage().holder().expect("somebody serves");
         for struck in [holder, bystander(night.stage()).unwrap_or(holder)] {
-            let endured = endure(night.stage(), misfortune, struck)
+            let endured = run_benign_fault(night.stage(), misfortune, struck)
                 .unwrap_or_else(|error| panic!("{misfortune:?} of {struck}: {error:#}"));
             println!("{endured:?}");
             assert!(endured.held(), "{endured:?}");

@@ -12,10 +12,11 @@ use std::path::Path;
 
 use chaos_tests::adversary::member::{self, LIES_MIN, Lie};
 use chaos_tests::adversary::{
-    Night, Role, Struck, break_in, censor, evicted, mute, raft, two_faced, warrant::Warrant,
+    MalwareLab, MalwareRun, Role, break_in, censor, equivocation, fake_fence::FakeFence, mute, raft,
+    rejoin_attempts,
 };
-use chaos_tests::bad_input::asked;
-use stead::demo::stage::scratch;
+use chaos_tests::bad_input::command_line;
+use stead::demo::lab_mesh::scratch;
 use stead_test_needs::{ROOT, needs};
 
 /// The binary that every process of the lab runs.
@@ -24,22 +25,22 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_hostile");
 const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 
 /// Runs a test on its own mesh. The files are removed on success and kept for debugging on failure.
-pub(super) fn night(nodes: u8, play: impl FnOnce(&mut Night)) {
+pub(super) fn night(nodes: u8, play: impl FnOnce(&mut MalwareLab)) {
     night_of(Path::new(PROGRAM), nodes, play);
 }
 
 /// The same with another binary.
-fn night_of(program: &Path, nodes: u8, play: impl FnOnce(&mut Night)) {
+fn night_of(program: &Path, nodes: u8, play: impl FnOnce(&mut MalwareLab)) {
     needs!(ROOT, "nft");
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
     let files = scratch(&parent).expect("a directory for the mesh");
-    let mut night = Night::begin(program, &files, nodes).unwrap_or_else(|error| panic!("{error:#}"));
+    let mut night = MalwareLab::begin(program, &files, nodes).unwrap_or_else(|error| panic!("{error:#}"));
     play(&mut night);
     drop(night);
     std::fs::remove_dir_all(&parent).expect("the files go");
 }
 
-fn strike(night: &mut Night, role: Role) -> Struck {
+fn strike(night: &mut MalwareLab, role: Role) -> MalwareRun {
     let struck = night.strike(Path::new(PROGRAM), role).unwrap_or_else(|error| panic!("{role}: {error:#}"));
     println!("{struck:?}");
     assert!(struck.reached(), "{struck:?}");
@@ -70,15 +71,16 @@ fn a_follower_that_floods_is_isolated_by_all() {
 fn an_isolated_node_cannot_get_back_in() {
     night(3, |night| {
         strike(night, Role::Holder);
-        let comeback =
-            evicted::come_back(night.stage(), Path::new(PROGRAM)).unwrap_or_else(|error| panic!("{error:#}"));
+        let comeback = rejoin_attempts::try_to_rejoin(night.stage(), Path::new(PROGRAM))
+            .unwrap_or_else(|error| panic!("{error:#}"));
         println!("{comeback:#?}");
-        assert!(comeback.tried.iter().all(evicted::Tried::failed), "{comeback:#?}");
+        assert!(comeback.tried.iter().all(rejoin_attempts::AttemptResult::failed), "{comeback:#?}");
         assert!(comeback.outage_ms <= 300, "{comeback:#?}");
         let out = (0..3).find_map(|i| night.stage().status(i).ok()).unwrap().state.isolations;
         let honest =
             (0..3).find(|i| night.stage().player(*i).is_ok_and(|player| !out.contains_key(&player.id)));
-        evicted::rules_come_back(night.stage(), honest.unwrap()).unwrap_or_else(|error| panic!("{error:#}"));
+        rejoin_attempts::rules_come_back(night.stage(), honest.unwrap())
+            .unwrap_or_else(|error| panic!("{error:#}"));
     });
 }
 
@@ -98,7 +100,7 @@ fn a_leader_that_floods_is_isolated_and_replaced() {
 }
 
 /// Checks `stead report` after the isolation.
-fn check_report(night: &mut Night, outage_ms: u64) {
+fn check_report(night: &mut MalwareLab, outage_ms: u64) {
     let report = asked(night, &["report", "--json"]);
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     println!("{:#}", report["summary"]);
@@ -127,8 +129,8 @@ fn check_report(night: &mut Night, outage_ms: u64) {
 }
 
 /// Runs the CLI on the visitor's host and returns its output.
-fn asked(night: &mut Night, arguments: &[&str]) -> String {
-    let told = asked::start(night.stage(), STEAD, arguments).unwrap().told().unwrap();
+fn asked(night: &mut MalwareLab, arguments: &[&str]) -> String {
+    let told = command_line::start(night.stage(), STEAD, arguments).unwrap().told().unwrap();
     assert_eq!(told.code, Some(0), "{arguments:?}: {told:?}");
     told.text
 }
@@ -153,7 +155,7 @@ fn false_statements_by_two_of_five_have_no_effect() {
 #[test]
 fn arbitrary_raft_messages_from_one_of_three_take_nothing_over() {
     night(3, |night| {
-        let siege = raft::besiege(night.stage(), 1).unwrap_or_else(|error| panic!("{error:#}"));
+        let siege = raft::attack_consensus(night.stage(), 1).unwrap_or_else(|error| panic!("{error:#}"));
         println!("{siege:#?}");
         assert!(siege.held() && siege.outage_ms <= 300, "{siege:#?}");
     });
@@ -162,7 +164,7 @@ fn arbitrary_raft_messages_from_one_of_three_take_nothing_over() {
 #[test]
 fn replays_have_no_effect_and_a_node_that_equivocates_is_isolated() {
     night(3, |night| {
-        let exposed = two_faced::play(night.stage(), 1).unwrap_or_else(|error| panic!("{error:#}"));
+        let exposed = equivocation::play(night.stage(), 1).unwrap_or_else(|error| panic!("{error:#}"));
         println!("{exposed:?}");
         assert!(exposed.believed == 0 && exposed.cut_off.as_ms() <= 3_000, "{exposed:?}");
         assert!(exposed.outage.as_ms() <= 300, "{exposed:?}");
@@ -191,7 +193,7 @@ fn who_kills_the_agent_and_replaces_sshd_is_told_of_and_a_defaced_page_is_served
 #[test]
 fn an_isolated_node_is_fenced_even_if_the_fence_command_fails_once() {
     night(3, |night| {
-        let warrant = Warrant::give(night.stage()).unwrap_or_else(|error| panic!("{error:#}"));
+        let warrant = FakeFence::give(night.stage()).unwrap_or_else(|error| panic!("{error:#}"));
         strike(night, Role::Follower);
         let (fencing, calls) = warrant.carried_out(night.stage()).unwrap_or_else(|error| panic!("{error:#}"));
         println!("{fencing:?} {calls:?}");

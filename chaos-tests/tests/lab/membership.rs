@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use chaos_tests::bad_input::scene::PATIENCE;
-use chaos_tests::bad_input::{Intruder, Scene, asked, intruder};
-use chaos_tests::misfortune::clock;
+use chaos_tests::bad_input::{Intruder, TestMesh, command_line, intruder};
+use chaos_tests::benign_fault::clock;
 use serde_json::Value;
-use stead::demo::stage::Stage;
-use stead_deploy::lab::Place;
+use stead::demo::lab_mesh::LabMesh;
+use stead_deploy::lab::LabHost;
 use stead_deploy::lab::process::Process;
 use stead_proto::admin::Status;
 use stead_proto::id::NodeId;
@@ -29,32 +29,32 @@ const REVOKED: u64 = 0x12c;
 
 /// Runs a command that must succeed, and returns its JSON.
 #[track_caller]
-fn done(scene: &Scene, arguments: &[&str]) -> Value {
+fn done(scene: &TestMesh, arguments: &[&str]) -> Value {
     scene.done(arguments).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
 /// Applies the site file with `from` replaced by `to`.
 #[track_caller]
-fn apply(scene: &Scene, from: &str, to: &str) {
+fn apply(scene: &TestMesh, from: &str, to: &str) {
     scene.apply(|text| text.replace(from, to)).unwrap_or_else(|error| panic!("{error:#}"));
 }
 
-fn raised(nodes: u8, hosts: u8) -> Scene {
+fn raised(nodes: u8, hosts: u8) -> TestMesh {
     raised_as(STEAD, nodes, hosts)
 }
 
-fn raised_as(program: &str, nodes: u8, hosts: u8) -> Scene {
-    let scene = Scene::raise_with_room(program, nodes, hosts, &[]).unwrap();
+fn raised_as(program: &str, nodes: u8, hosts: u8) -> TestMesh {
+    let scene = TestMesh::launch_with_spare_hosts(program, nodes, hosts, &[]).unwrap();
     apply(&scene, "promote_after = \"30s\"", "promote_after = \"1s\"");
     scene
 }
 
-fn address(scene: &Scene, i: usize) -> String {
-    scene.stage.lab.ip4(Place::Node(u8::try_from(i).unwrap())).to_string()
+fn address(scene: &TestMesh, i: usize) -> String {
+    scene.stage.lab.ip4(LabHost::Node(u8::try_from(i).unwrap())).to_string()
 }
 
 /// Configures the agent of host `i` to keep its data in `directory`.
-fn use_directory(scene: &mut Scene, i: usize, name: &str, id: NodeId, directory: PathBuf) {
+fn use_directory(scene: &mut TestMesh, i: usize, name: &str, id: NodeId, directory: PathBuf) {
     let place = |setting: &str, usual: &str| {
         let (path, wanted) = (directory.join("agent.toml"), directory.join(setting));
         let text = fs::read_to_string(&path).unwrap();
@@ -67,7 +67,7 @@ fn use_directory(scene: &mut Scene, i: usize, name: &str, id: NodeId, directory:
 }
 
 /// Sets the clocks of these agents 15 minutes ahead.
-fn clocks_run_ahead(scene: &mut Scene, hosts: &[usize]) {
+fn clocks_run_ahead(scene: &mut TestMesh, hosts: &[usize]) {
     let before = scene.stage.status(0).unwrap().own.unix_ms;
     hosts.iter().for_each(|i| clock::jump(&scene.home(*i).unwrap(), 900).unwrap());
     for i in hosts {
@@ -77,12 +77,12 @@ fn clocks_run_ahead(scene: &mut Scene, hosts: &[usize]) {
 }
 
 /// Joins host `i` with a ticket and returns its id.
-fn join_with_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
+fn join_with_ticket(scene: &mut TestMesh, i: usize, name: &str) -> NodeId {
     let directory: PathBuf = scene.stage.directory.join(name);
     let ticket = done(scene, &["invite", name, "--role", "learner"])["ticket"].as_str().unwrap().to_string();
     // If the new server used its own clock, the mesh would think that the ticket was used long ago.
     clocks_run_ahead(scene, &[0, 1, 2]);
-    let host = scene.stage.lab.namespace(Place::Node(u8::try_from(i).unwrap())).unwrap();
+    let host = scene.stage.lab.namespace(LabHost::Node(u8::try_from(i).unwrap())).unwrap();
     let log = scene.stage.directory.join("join.log");
     let join = |ticket: &str, out: &str| {
         let argv = [STEAD, "join", ticket, "--uplink", "eth0", "--out", out, "--json"];
@@ -110,7 +110,7 @@ fn join_with_ticket(scene: &mut Scene, i: usize, name: &str) -> NodeId {
 
 /// Admits a node for host `i`, installs its files and returns its id. Checks that admitting it again changes
 /// nothing.
-fn admit(scene: &mut Scene, i: usize, name: &str, role: &str, out: &str) -> NodeId {
+fn admit(scene: &mut TestMesh, i: usize, name: &str, role: &str, out: &str) -> NodeId {
     let directory: PathBuf = scene.stage.directory.join(out);
     let node = format!("{name}={}", address(scene, i));
     let arguments =
@@ -126,7 +126,7 @@ fn admit(scene: &mut Scene, i: usize, name: &str, role: &str, out: &str) -> Node
 }
 
 /// A new node requires its roster file, and verifies it before use.
-fn check_roster_is_required(scene: &Scene) {
+fn check_roster_is_required(scene: &TestMesh) {
     let home = scene.home(B).unwrap();
     let spoilt = |file: &str, bytes: &[u8], says: &str| {
         let path = home.join(file);
@@ -142,8 +142,8 @@ fn check_roster_is_required(scene: &Scene) {
     spoilt("agent.toml", without.as_bytes(), "needs `roster = \"roster.bin\"`");
 }
 
-fn until_votes(scene: &mut Scene, asked: usize, node: NodeId) {
-    let votes = |stage: &mut Stage| {
+fn until_votes(scene: &mut TestMesh, asked: usize, node: NodeId) {
+    let votes = |stage: &mut LabMesh| {
         let status = stage.status(asked).ok()?;
         status.state.config.voters.contains(&node).then_some(())
     };
@@ -183,7 +183,7 @@ async fn a_server_that_lost_its_disk_prints_the_remedy_and_is_readmitted_under_i
         assert_says(&asked.text, &["add --yes", "2 voters stay"]);
         let removed = done(&scene, &["remove", "b", "--yes"]);
         assert_eq!(removed["act"], "remove");
-        let names = |scene: &Scene| {
+        let names = |scene: &TestMesh| {
             let nodes = done(scene, &["nodes"])["nodes"].as_array().unwrap().clone();
             nodes.iter().map(|node| node["name"].as_str().unwrap().to_string()).collect::<Vec<_>>()
         };
@@ -194,14 +194,14 @@ async fn a_server_that_lost_its_disk_prints_the_remedy_and_is_readmitted_under_i
         check_roster_is_required(&scene);
         scene.stage.start_agent(B).unwrap();
         until_votes(&mut scene, 0, id);
-        scene.until_part(&[0, B, 2]).unwrap();
+        scene.until_joined(&[0, B, 2]).unwrap();
         assert_eq!(names(&scene), ["a", "c", "b"]);
         let mesh = scene.stage.status(0).unwrap().state.cluster;
-        let intruder = Intruder::at(&scene.stage.lab, Place::Node(1), old_key, mesh).unwrap();
+        let intruder = Intruder::at(&scene.stage.lab, LabHost::Node(1), old_key, mesh).unwrap();
         (scene, intruder)
     });
     for node in [0, 2] {
-        let to = (scene.stage.lab.ip4(Place::Node(node)), 7832).into();
+        let to = (scene.stage.lab.ip4(LabHost::Node(node)), 7832).into();
         for plane in PLANES {
             let refused = evicted.refused(to, plane).await.unwrap();
             let quinn::ConnectionError::ConnectionClosed(close) = &refused else { panic!("{refused:?}") };
@@ -218,20 +218,20 @@ async fn a_server_that_lost_its_disk_prints_the_remedy_and_is_readmitted_under_i
         assert_ne!(next, holder);
         // The new node restarts from its own store, like any other.
         scene.stage.start_agent(holder).unwrap();
-        scene.until_part(&[0, B, 2]).unwrap();
+        scene.until_joined(&[0, B, 2]).unwrap();
         scene.stage.kill_agent(B).unwrap();
         scene.stage.start_agent(B).unwrap();
-        scene.until_part(&[0, B, 2]).unwrap();
+        scene.until_joined(&[0, B, 2]).unwrap();
     });
 }
 
 /// Adds a caretaker with a passphrase-protected key, checks the role's rights, and removes it.
-fn add_and_remove_second_operator(scene: &Scene) {
+fn add_and_remove_second_operator(scene: &TestMesh) {
     let (files, word) = (scene.stage.directory.join("bob"), scene.stage.directory.join("word"));
     fs::write(&word, "quiet harbour\n").unwrap();
     let environment = [("STEAD_PASSPHRASE_FILE", word.to_str().unwrap())];
     let ask_as = |context: PathBuf, environment: &[(&str, &str)], arguments: &[&str]| {
-        asked::start_as(&scene.stage, STEAD, &context, environment, arguments).unwrap().told().unwrap()
+        command_line::start_as(&scene.stage, STEAD, &context, environment, arguments).unwrap().told().unwrap()
     };
     let add = ["operator", "add", "bob", "--out", files.to_str().unwrap()];
     let added = ask_as(scene.operator_files("director").join("mesh.toml"), &environment, &add);
@@ -261,11 +261,11 @@ fn add_and_remove_second_operator(scene: &Scene) {
 }
 
 /// By Ctrl-C, and by a terminal that is closed.
-fn a_drill_that_is_cut_short_brings_the_endpoint_back(scene: &mut Scene) {
+fn a_drill_that_is_cut_short_brings_the_endpoint_back(scene: &mut TestMesh) {
     let home = scene.stage.until_served().unwrap();
     for end in [Process::interrupt, Process::hang_up] {
         let mut drill = scene.ask(&["drill", "www", "--stay", "60s", "--json"]).unwrap();
-        let elsewhere = |stage: &mut Stage| stage.holder().filter(|now| *now != home);
+        let elsewhere = |stage: &mut LabMesh| stage.holder().filter(|now| *now != home);
         let moved = scene.stage.until("another one serves", PATIENCE, elsewhere);
         moved.unwrap_or_else(|error| panic!("{error:#}\n{}", drill.0.log_tail()));
         end(&mut drill.0).unwrap();
@@ -291,7 +291,7 @@ fn a_mesh_grows_to_four_and_removes_its_leader_while_sites_are_applied() {
     scene.stage.start_site(D).unwrap();
     scene.stage.start_agent(D).unwrap();
     apply(&scene, "retry_after = \"123s\"", "retry_after = \"124s\"");
-    scene.until_part(&[0, 1, 2, D]).unwrap();
+    scene.until_joined(&[0, 1, 2, D]).unwrap();
     assert!(!scene.stage.status(0).unwrap().state.config.voters.contains(&id), "a learner has no vote");
     done(&scene, &["role", "d", "voter"]);
     until_votes(&mut scene, 0, id);
@@ -307,7 +307,7 @@ fn a_mesh_grows_to_four_and_removes_its_leader_while_sites_are_applied() {
     apply(&scene, "retry_after = \"126s\"", "retry_after = \"127s\"");
 
     let stay: Vec<usize> = (0..=D).filter(|i| *i != leader).collect();
-    scene.until_part(&stay).unwrap();
+    scene.until_joined(&stay).unwrap();
     for i in stay {
         let state = scene.stage.status(i).unwrap().state;
         assert!(!state.members.contains_key(&gone) && state.config.voters.len() == 3, "{:?}", state.config);
@@ -325,7 +325,7 @@ fn a_mesh_grows_to_four_and_removes_its_leader_while_sites_are_applied() {
 
 /// Runs a command with its default timeout.
 #[track_caller]
-fn asked(scene: &Scene, arguments: &[&str], code: i32) -> Value {
+fn asked(scene: &TestMesh, arguments: &[&str], code: i32) -> Value {
     let told = scene.ask_as_usual(arguments).unwrap().told().unwrap();
     assert_eq!(told.code, Some(code), "{told:?}\n{}", scene.stage.logs());
     let json = told.text.find("\n{").map_or(0, |at| at + 1);
@@ -335,7 +335,7 @@ fn asked(scene: &Scene, arguments: &[&str], code: i32) -> Value {
 /// Restarts these hosts. Their agents must exit without joining, because `heir` recovered the mesh without
 /// them.
 #[track_caller]
-fn assert_cannot_rejoin(scene: &mut Scene, heir: &str, hosts: &[usize]) {
+fn assert_cannot_rejoin(scene: &mut TestMesh, heir: &str, hosts: &[usize]) {
     let before: Vec<usize> = hosts.iter().map(|i| scene.log(*i).unwrap().len()).collect();
     hosts.iter().for_each(|i| scene.stage.return_host(*i).unwrap());
     for (i, since) in hosts.iter().zip(before) {

@@ -8,11 +8,11 @@ mod recipients;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chaos_tests::bad_input::Scene;
+use chaos_tests::bad_input::TestMesh;
 use chaos_tests::documents;
 use recipients::{HOOK_PORT, MAIL_PORT, Received, Recipients, times};
 use serde_json::Value;
-use stead_deploy::lab::Place;
+use stead_deploy::lab::LabHost;
 use stead_test_needs::{ROOT, needs};
 
 /// The binary for every node and for the operator.
@@ -21,16 +21,16 @@ const STEAD: &str = env!("CARGO_BIN_EXE_stead_under_test");
 const DELIVERED_WITHIN: Duration = Duration::from_secs(30);
 
 /// A mesh of three, an HTTP server and a mail server.
-fn scene(mode: &str) -> (Scene, Recipients) {
-    let mut scene = Scene::raise(STEAD, 3, &[]).unwrap();
+fn scene(mode: &str) -> (TestMesh, Recipients) {
+    let mut scene = TestMesh::raise(STEAD, 3, &[]).unwrap();
     let recipients = Recipients::start(&mut scene, mode);
     (scene, recipients)
 }
 
 /// Adds recipients to the site. `{ip}` is replaced by the address of the two servers.
 #[track_caller]
-fn name_recipients(scene: &Scene, toml: &str) {
-    let ip = scene.stage.lab.ip4(Place::Visitor).to_string();
+fn name_recipients(scene: &TestMesh, toml: &str) {
+    let ip = scene.stage.lab.ip4(LabHost::Visitor).to_string();
     let added = toml.replace("{ip}", &ip);
     scene.apply(|text| format!("{text}\n{added}")).unwrap_or_else(|error| panic!("{error:#}"));
 }
@@ -45,7 +45,7 @@ fn hook_and_mail() -> String {
 
 /// Runs `stead notify` and returns its exit code and JSON.
 #[track_caller]
-fn notify(scene: &Scene, arguments: &[&str]) -> (Option<i32>, Value) {
+fn notify(scene: &TestMesh, arguments: &[&str]) -> (Option<i32>, Value) {
     let told = scene.ask(&[&["notify", "--json"], arguments].concat()).unwrap().told().unwrap();
     let json = told.text.find('{').map(|at| &told.text[at..]).unwrap_or_default();
     let json = serde_json::from_str::<Value>(json).unwrap_or_else(|error| panic!("{error}: {told:?}"));
@@ -58,7 +58,7 @@ fn of<'v>(all: &'v Value, name: &str) -> &'v Value {
 }
 
 #[track_caller]
-fn until<T>(scene: &mut Scene, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+fn until<T>(scene: &mut TestMesh, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     scene.stage.until(what, DELIVERED_WITHIN, |_| look()).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
@@ -78,7 +78,7 @@ fn twice(all: &[Received]) -> BTreeSet<&str> {
 }
 
 /// Kills the leader's agent and returns its index.
-fn kill_leader(scene: &mut Scene) -> usize {
+fn kill_leader(scene: &mut TestMesh) -> usize {
     let leader = scene.stage.until("a leader", DELIVERED_WITHIN, |stage| stage.leader()).unwrap();
     scene.stage.kill_agent(leader).unwrap();
     leader
@@ -122,7 +122,7 @@ fn after_a_leader_crash_a_notification_is_delivered_once_or_twice() {
     // A third leader reads from the log what was already delivered.
     scene.stage.start_site(holder).unwrap();
     scene.stage.start_agent(dead).unwrap();
-    scene.until_part(&[0, 1, 2]).unwrap();
+    scene.until_joined(&[0, 1, 2]).unwrap();
     kill_leader(&mut scene);
     let (code, tried) = notify(&scene, &["--test"]);
     assert_eq!(code, Some(0), "{tried:#}\n{}", scene.stage.logs());
@@ -164,7 +164,7 @@ fn a_failed_delivery_is_reported_with_its_reason_and_retried() {
     recipients.answer("ok");
     let before = recipients.hooked().len();
     until(&mut scene, "it is told in the end", || (recipients.hooked().len() > before).then_some(()));
-    let committed = |scene: &Scene| of(&notify(scene, &[]).1, "hook")["state"] == "told";
+    let committed = |scene: &TestMesh| of(&notify(scene, &[]).1, "hook")["state"] == "told";
     while !committed(&scene) {
         assert!(recipients.hooked().len() <= before + 1, "told again: {:#?}", recipients.hooked());
     }
@@ -174,7 +174,7 @@ fn a_failed_delivery_is_reported_with_its_reason_and_retried() {
 
 /// Reuses this mesh to run the commands of docs/command-line.md. Skips those that create a mesh, never exit, or
 /// name an incident that this mesh does not have.
-fn runs_the_documented_commands(scene: &Scene) {
+fn runs_the_documented_commands(scene: &TestMesh) {
     let elsewhere = ["deploy", "watch", "--watch", "97"];
     let lines = documents::fenced(include_str!("../../../docs/command-line.md"), "sh");
     let all = lines.iter().flat_map(|line| documents::commands_in(line));

@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chaos_tests::failover::{Rehearsal, Scenario};
-use stead::demo::stage::{Cast, Stage, scratch};
+use chaos_tests::failover::{FailoverLab, Scenario};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
 use stead_deploy::lab::overlap::Report;
 use stead_node::vip::{announce::Announcer, rtnl::Rtnl};
@@ -23,18 +23,25 @@ const SERVED_WITHIN: Duration = Duration::from_secs(10);
 const UPLINK: u32 = 2;
 
 /// A mesh for one test. The files are removed on success and kept for debugging on failure.
-fn rehearsal(nodes: u8, gate: Option<&str>, family: Family) -> (Rehearsal, PathBuf) {
+fn rehearsal(nodes: u8, gate: Option<&str>, family: Family) -> (FailoverLab, PathBuf) {
     let parent = tempfile::tempdir().expect("a directory for the mesh").keep();
     let directory = scratch(&parent).expect("a directory for the mesh");
     let program = env!("CARGO_BIN_EXE_stead_under_test").into();
-    let cast =
-        Cast { nodes, lease_ms: 350, program, directory, gate: gate.map(Into::into), family, judges: true };
-    (Rehearsal::begin(&cast).expect("the mesh comes up"), parent)
+    let cast = LabMeshSpec {
+        nodes,
+        lease_ms: 350,
+        program,
+        directory,
+        gate: gate.map(Into::into),
+        family,
+        judges: true,
+    };
+    (FailoverLab::begin(&cast).expect("the mesh comes up"), parent)
 }
 
 /// Adds and announces the endpoint's address on a node that is not the holder, as an operator's mistake or a
 /// copied image would. Then waits long enough for visitors to switch to it.
-fn impostor(rehearsal: &mut Rehearsal) -> Report {
+fn impostor(rehearsal: &mut FailoverLab) -> Report {
     let stage = rehearsal.stage();
     let holder = stage.until_served().unwrap();
     let other = (0..stage.players.len()).find(|i| *i != holder).unwrap();
@@ -85,14 +92,14 @@ fn of_two_servers_the_other_one_serves_what_the_holder_cannot() {
     needs!(ROOT);
     let (mut rehearsal, files) = rehearsal(2, None, Family::Ip4);
     let stage = rehearsal.stage();
-    let alone = |stage: &mut Stage| {
+    let alone = |stage: &mut LabMesh| {
         let holder = stage.holder()?;
         let pair = stage.status(holder).ok()?.state.config.pair;
         (pair == Some(stage.player(holder).ok()?.id)).then_some(holder)
     };
     let holder = stage.until("the holder may go on alone", SETTLED_WITHIN, alone).unwrap();
     stage.kill_site(holder).unwrap();
-    let other = |stage: &mut Stage| stage.holder().filter(|serves| *serves != holder);
+    let other = |stage: &mut LabMesh| stage.holder().filter(|serves| *serves != holder);
     stage.until("the other one serves", SERVED_WITHIN, other).unwrap();
     let report = rehearsal.verdict().expect("the tap saw everything");
     assert!(report.is_clean() && !report.addresses.is_empty(), "{report}");

@@ -66,7 +66,7 @@ fn a_run_follows_from_its_seed_alone() {
 fn a_mesh_keeps_its_promises_whatever_goes_wrong_and_works_again_afterwards() {
     println!("{:#?}", *MANY);
     assert!(MANY.failures.is_empty(), "{:?}", MANY.failures);
-    let never = MANY.never_struck(Fault::strikes_meshes);
+    let never = MANY.never_injected(Fault::applies_to_vopr);
     assert!(never.is_empty() || !all_wanted(), "{never:?}");
 }
 

@@ -10,9 +10,9 @@ use std::fs;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use chaos_tests::bad_input::Scene;
+use chaos_tests::bad_input::TestMesh;
 use collector::{Received, Spans, collect};
-use stead_deploy::lab::Place;
+use stead_deploy::lab::LabHost;
 use stead_proto::order::Act;
 use stead_test_needs::{ROOT, needs};
 
@@ -23,10 +23,10 @@ const PORT: u16 = 4318;
 const DELIVERED_WITHIN: Duration = Duration::from_secs(30);
 
 /// A mesh of three that sends its traces to the visitor's host.
-fn scene() -> (Scene, Spans) {
-    let mut scene = Scene::raise(STEAD, 3, &[]).unwrap();
-    let ip = scene.stage.lab.ip4(Place::Visitor).to_string();
-    let here = scene.stage.lab.namespace(Place::Visitor).unwrap();
+fn scene() -> (TestMesh, Spans) {
+    let mut scene = TestMesh::raise(STEAD, 3, &[]).unwrap();
+    let ip = scene.stage.lab.ip4(LabHost::Visitor).to_string();
+    let here = scene.stage.lab.namespace(LabHost::Visitor).unwrap();
     let spans = collect(here.run(|| TcpListener::bind((ip.as_str(), PORT)).unwrap()).unwrap());
     for i in 0..3 {
         let config = scene.home(i).unwrap().join("agent.toml");
@@ -34,7 +34,7 @@ fn scene() -> (Scene, Spans) {
         fs::write(&config, format!("{text}\n[traces]\notlp = \"http://{ip}:{PORT}\"\n")).unwrap();
         scene.stage.kill_agent(i).unwrap();
         scene.stage.start_agent(i).unwrap();
-        scene.until_part(&[0, 1, 2]).unwrap();
+        scene.until_joined(&[0, 1, 2]).unwrap();
     }
     (scene, spans)
 }

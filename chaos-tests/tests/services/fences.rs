@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use chaos_tests::providers::{
-    Company, DigitalOcean, Ec2, Fault, Fenced, Hetzner, Issuer, Ovh, Provider, READER, Scaleway, TOKEN, Vultr,
+    DigitalOcean, Ec2, Fault, Fenced, Hetzner, Issuer, Ovh, Provider, ProviderApi, READER, Scaleway, TOKEN,
+    Vultr,
 };
 use stead_node::fence::{run, services, survey};
 use stead_proto::dns::Dns;
@@ -19,7 +20,7 @@ fn name(last: u8) -> Name {
     format!("web{last}").parse().unwrap()
 }
 
-fn step<C: Company>(
+fn step<C: ProviderApi>(
     service: &str,
     provider: &Provider<C>,
     token: &str,
@@ -48,7 +49,7 @@ fn hetzner(servers: &[u8]) -> Hetzner {
 }
 
 /// Fences the second of two servers in each way that the provider has, and leaves the first one alone.
-fn fences<C: Company>(service: &str, company: C, fenced: fn(&mut C) -> &mut Fenced) {
+fn fences<C: ProviderApi>(service: &str, company: C, fenced: fn(&mut C) -> &mut Fenced) {
     let provider = Provider::start(company).unwrap();
     let mut expected = Fenced { firewalls: [(0, 5), (1, 6)].into(), ..Fenced::default() };
     provider.with(|company| *fenced(company) = expected.clone());

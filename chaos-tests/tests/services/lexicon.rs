@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use chaos_tests::name_servers::{HOST, ZONE};
-use chaos_tests::providers::{ByLexicon, Company, Linode, Numbered, Provider, TOKEN};
+use chaos_tests::providers::{ByLexicon, Linode, Numbered, Provider, ProviderApi, TOKEN};
 use stead_node::dns::{Failure, open};
 use stead_proto::dns::{Dns, Records};
 use stead_test_needs::{needs, write_program};
@@ -24,7 +24,7 @@ sys.exit(main())
 "#;
 
 /// `keys` is the file of credentials, up to the value of its last line.
-fn follows<C: Company + Default>(name: &str, keys: &str, zone: fn(&mut C) -> &mut Numbered) {
+fn follows<C: ProviderApi + Default>(name: &str, keys: &str, zone: fn(&mut C) -> &mut Numbered) {
     let provider = Provider::start(C::default()).unwrap();
     provider.with(|account| {
         zone(account).add("A", "www", "192.0.2.1", 300);

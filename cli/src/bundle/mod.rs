@@ -29,17 +29,17 @@ pub struct Bundle {
     /// The id of the isolated node.
     pub subject: u64,
     /// The roster, reduced to what the isolation quorum needs.
-    pub members: Vec<Named>,
+    pub members: Vec<BundleMember>,
     /// The signed accusations of its peers.
-    pub testimonies: Vec<Sealed>,
+    pub testimonies: Vec<SignedStatement>,
     /// The isolated node's own reports that the accusers kept as evidence.
-    pub reports: Vec<Sealed>,
+    pub reports: Vec<SignedStatement>,
 }
 
 /// One node of the roster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Named {
+pub struct BundleMember {
     /// The node id.
     pub id: u64,
     /// The node name.
@@ -53,7 +53,7 @@ pub struct Named {
 /// One signed statement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Sealed {
+pub struct SignedStatement {
     /// The signer's public key.
     pub key: String,
     /// The signed bytes.
@@ -68,14 +68,17 @@ impl Bundle {
     pub fn of(state: &State, genesis: &[u8], node: NodeId, evidence: &[Signed<Report>]) -> Option<Self> {
         let Authority::Peers(certificate) = &state.isolations.get(&node)?.by else { return None };
         let subject = state.members.get(&node)?;
-        let named = |member: &stead_proto::roster::Member| Named {
+        let named = |member: &stead_proto::roster::Member| BundleMember {
             id: member.id.0,
             name: member.name.to_string(),
             key: member.key.to_string(),
             judges: member.role.votes(),
         };
-        let mut reports: Vec<Sealed> =
-            evidence.iter().filter(|report| report.claimed_signer() == subject.key).map(Sealed::of).collect();
+        let mut reports: Vec<SignedStatement> = evidence
+            .iter()
+            .filter(|report| report.claimed_signer() == subject.key)
+            .map(SignedStatement::of)
+            .collect();
         reports.sort_by(|a, b| a.statement.cmp(&b.statement));
         reports.dedup();
         Some(Self {
@@ -83,13 +86,13 @@ impl Bundle {
             genesis: hex(genesis),
             subject: node.0,
             members: state.members.values().map(named).collect(),
-            testimonies: certificate.testimonies().iter().map(Sealed::of).collect(),
+            testimonies: certificate.testimonies().iter().map(SignedStatement::of).collect(),
             reports,
         })
     }
 }
 
-impl Sealed {
+impl SignedStatement {
     fn of<T: Statement>(signed: &Signed<T>) -> Self {
         Self {
             key: signed.claimed_signer().to_string(),

@@ -33,7 +33,7 @@ pub(super) enum Ground {
 const GROUNDS_MAX: u64 = 10;
 
 /// Returns `None` for malformed input or trailing bytes.
-pub(super) fn testimony(bytes: &[u8]) -> Option<Accusation> {
+pub(super) fn accusation(bytes: &[u8]) -> Option<Accusation> {
     let mut reader = Reader(bytes);
     if reader.byte()? != 1 {
         return None;

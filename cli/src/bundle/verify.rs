@@ -14,7 +14,7 @@
 //! does not confirm is reported.
 
 use super::reader::{self, Accusation, Ground};
-use super::{BYTES_MAX, Bundle, Sealed, VERSION, unhex};
+use super::{BYTES_MAX, Bundle, SignedStatement, VERSION, unhex};
 use ring::digest::{Context, SHA256, digest};
 use ring::signature::{ED25519, UnparsedPublicKey};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ use stead_proto::limits::REPORT_FRAME_BYTES_MAX;
 use stead_proto::report::Report;
 use stead_proto::roster::Member;
 
-const TESTIMONY: &str = "stead testimony v1";
+const ACCUSATION: &str = "stead testimony v1";
 const REPORT: &str = "stead report v1";
 const SPREAD_MS_MAX: u64 = 60_000;
 const SPREAD_REPORTS_MAX: u64 = 300;
@@ -153,13 +153,13 @@ fn needed(roster: &BTreeMap<u64, RosterEntry>) -> usize {
 }
 
 fn testimonies(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Accusation>, String> {
-    let read = |(number, sealed): (usize, &Sealed)| {
-        let testimony = number + 1;
-        let (key, statement) = verify_signature(sealed, TESTIMONY, cluster).ok_or_else(|| {
-            format!("accusation {testimony} is forged or altered: its signature is invalid")
+    let read = |(number, sealed): (usize, &SignedStatement)| {
+        let accusation = number + 1;
+        let (key, statement) = verify_signature(sealed, ACCUSATION, cluster).ok_or_else(|| {
+            format!("accusation {accusation} is forged or altered: its signature is invalid")
         })?;
         let said =
-            reader::testimony(&statement).ok_or_else(|| format!("cannot decode accusation {testimony}"))?;
+            reader::accusation(&statement).ok_or_else(|| format!("cannot decode accusation {accusation}"))?;
         Ok((key, said))
     };
     let all: Result<Vec<_>, String> = bundle.testimonies.iter().enumerate().map(read).collect();
@@ -173,7 +173,11 @@ fn testimonies(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Accusation>, S
 }
 
 /// Returns the key and statement if the signature is valid.
-fn verify_signature(sealed: &Sealed, context: &str, cluster: &[u8; 32]) -> Option<([u8; 32], Vec<u8>)> {
+fn verify_signature(
+    sealed: &SignedStatement,
+    context: &str,
+    cluster: &[u8; 32],
+) -> Option<([u8; 32], Vec<u8>)> {
     let (key, statement) = (unhex(&sealed.key)?, unhex(&sealed.statement)?);
     let signature = unhex(&sealed.signature)?;
     let length = u8::try_from(context.len()).ok()?;

@@ -1,11 +1,13 @@
 //! Verification of a valid bundle and of tampered ones.
 
 use super::*;
-use crate::bundle::Named;
+use crate::bundle::BundleMember;
 use serde_json::Value;
-use stead_proto::flood::monitor::{Flood, Posture, TrafficSeen};
+use stead_proto::flood::monitor::{Flood, ThrottleState, TrafficSeen};
 use stead_proto::id::NodeId;
-use stead_proto::isolation::{Certificate, Ground as Found, Place, Probe, Sanction, Subject, Testimony};
+use stead_proto::isolation::{
+    Accusation, Certificate, EvidenceKind as Found, Place, Probe, Sanction, Subject,
+};
 use stead_proto::report::link;
 use stead_proto::sign::{SecretKey, Signed};
 use stead_proto::state::{Authority, Isolation, State};
@@ -27,7 +29,8 @@ fn genesis() -> Genesis {
 
 fn report() -> Report {
     let flood = Flood { worst: Level::Convict, peak: 1_030, sent: 4_000, escaped: 21, ..Flood::default() };
-    let traffic = TrafficSeen { posture: Posture::Throttled, flood: Some(flood), ..TrafficSeen::default() };
+    let traffic =
+        TrafficSeen { posture: ThrottleState::Throttled, flood: Some(flood), ..TrafficSeen::default() };
     let mut answers = crate::sample::healthy();
     let report = crate::sample::status(&mut answers, BAD).own.clone();
     Report { from: NodeId(BAD), traffic, ..report }
@@ -39,13 +42,13 @@ struct Fixture {
     self_report: Signed<Report>,
 }
 
-fn fixture(change: impl Fn(&mut Testimony)) -> Fixture {
+fn fixture(change: impl Fn(&mut Accusation)) -> Fixture {
     let genesis = genesis();
     let cluster = genesis.cluster().unwrap();
     let mut state = State::begin(cluster, &genesis);
     let self_report = key(BAD).sign(cluster, &report()).unwrap();
-    let testimony = |by: u64| {
-        let mut testimony = Testimony {
+    let accusation = |by: u64| {
+        let mut accusation = Accusation {
             subject: Subject { node: NodeId(BAD), key: key(BAD).public() },
             sanction: Sanction::Isolate,
             electorate: 0,
@@ -54,15 +57,15 @@ fn fixture(change: impl Fn(&mut Testimony)) -> Fixture {
             unix_ms: 1_800_000_000_000 + by,
             heard: Some(Place { incarnation: 2, sequence: 40 + by * 1_000 }),
         };
-        change(&mut testimony);
-        key(by).sign(cluster, &testimony).unwrap()
+        change(&mut accusation);
+        key(by).sign(cluster, &accusation).unwrap()
     };
-    let by = Authority::Peers(Certificate::of(vec![testimony(1), testimony(3)]));
+    let by = Authority::Peers(Certificate::of(vec![accusation(1), accusation(3)]));
     state.isolations.insert(NodeId(BAD), Isolation { index: 9, unix_ms: 0, by });
     Fixture { state, genesis: codec::encode(&genesis, 1 << 20).unwrap(), self_report }
 }
 
-fn bundle(change: impl Fn(&mut Testimony)) -> Bundle {
+fn bundle(change: impl Fn(&mut Accusation)) -> Bundle {
     let Fixture { state, genesis, self_report } = fixture(change);
     Bundle::of(&state, &genesis, NodeId(BAD), &[self_report.clone(), self_report]).unwrap()
 }
@@ -157,7 +160,7 @@ fn too_few_mismatched_or_weak_accusations_are_rejected() {
     assert!(refused(|bundle| bundle.testimonies[1] = bundle.testimonies[0].clone()).contains("signed twice"));
     assert!(refused(|bundle| bundle.subject = 3).contains("not ask to isolate the node"));
     assert!(refused(|bundle| bundle.members[2].judges = false).contains("is not a voter"));
-    let with = |change: fn(&mut Testimony)| verify(&text(&bundle(change)), None).unwrap_err();
+    let with = |change: fn(&mut Accusation)| verify(&text(&bundle(change)), None).unwrap_err();
     assert!(
         with(|t| if t.by.0 == 3 {
             t.unix_ms += 60_001
@@ -173,7 +176,7 @@ fn too_few_mismatched_or_weak_accusations_are_rejected() {
     assert!(with(|t| t.sanction = Sanction::Demote).contains("do not ask to isolate"));
     assert!(with(|t| t.grounds = vec![Found::AtHome, Found::Silence]).contains("not sufficient"));
     assert!(with(|t| t.grounds = vec![Found::Probed(Probe::Ports); 2]).contains("not sufficient"));
-    let seen = |t: &mut Testimony| {
+    let seen = |t: &mut Accusation| {
         let probes = [Probe::HostKey, Probe::Content, Probe::Certificate].map(Found::Probed);
         t.grounds = [&probes[..], &[Found::Silence]].concat();
     };
@@ -196,7 +199,7 @@ fn both_verifiers_agree_on_every_combination_of_evidence() {
     for set in 0_u32..1 << all.len() {
         let chosen = all.iter().enumerate().filter(|(place, _)| set >> place & 1 == 1);
         let grounds: Vec<Found> = chosen.map(|(_, ground)| *ground).collect();
-        let testimony = Testimony {
+        let accusation = Accusation {
             subject: Subject { node: NodeId(BAD), key: key(BAD).public() },
             sanction: Sanction::Isolate,
             electorate: 0,
@@ -205,17 +208,21 @@ fn both_verifiers_agree_on_every_combination_of_evidence() {
             unix_ms: 0,
             heard: None,
         };
-        let said = reader::testimony(&codec::encode(&testimony, 1_000).unwrap()).unwrap();
-        assert_eq!(suffices(&said.grounds), testimony.suffices(), "{grounds:?}");
-        enough += usize::from(testimony.suffices());
+        let said = reader::accusation(&codec::encode(&accusation, 1_000).unwrap()).unwrap();
+        assert_eq!(suffices(&said.grounds), accusation.suffices(), "{grounds:?}");
+        enough += usize::from(accusation.suffices());
     }
     assert_eq!(enough, 128 + 62, "equivocation with anything; self-report with anything but a flood");
 }
 
 #[test]
 fn added_voters_raise_the_quorum_and_omitted_voters_are_reported() {
-    let extra =
-        |id: u64| Named { id, name: format!("x{id}"), key: key(id).public().to_string(), judges: true };
+    let extra = |id: u64| BundleMember {
+        id,
+        name: format!("x{id}"),
+        key: key(id).public().to_string(),
+        judges: true,
+    };
     assert!(refused(|bundle| bundle.members.push(extra(9))).contains("2 of the required 3"));
     // The genesis reveals a voter that was omitted from the roster.
     let mut bundle = bundle(|_| ());
@@ -263,7 +270,7 @@ fn contradicting(one: &Report, other: &Report) -> Result<Vec<String>, String> {
     let cluster = genesis().cluster().unwrap();
     let both = [one, other].map(|report| key(BAD).sign(cluster, report).unwrap());
     let ground = Found::Contradiction { one: link(&both[0]), other: link(&both[1]) };
-    let fixture = fixture(|testimony| testimony.grounds = vec![ground]);
+    let fixture = fixture(|accusation| accusation.grounds = vec![ground]);
     let bundle = Bundle::of(&fixture.state, &fixture.genesis, NodeId(BAD), &both).unwrap();
     verify(&text(&bundle), Some(&fixture.genesis)).map(|verdict| verdict.reports)
 }

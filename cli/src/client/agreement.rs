@@ -29,12 +29,12 @@ pub struct Agreement<'a> {
     pub quorum: bool,
     /// The leader that a majority of voters follows and has recently heard from.
     pub leader: Option<NodeId>,
-    pub opinions: BTreeMap<NodeId, Opinion>,
+    pub opinions: BTreeMap<NodeId, Comparison>,
 }
 
 /// How one node's answer compares with the majority's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Opinion {
+pub enum Comparison {
     Agrees,
     /// The state is outdated by this many log entries.
     Behind(u64),
@@ -80,8 +80,8 @@ impl<'a> Agreement<'a> {
         let leader = leader(&heard, &voters);
         let opinion = |heard: &Result<Box<Status>, String>| match (heard, basis) {
             (Ok(status), Some(basis)) => opinion(status, basis, leader),
-            (Ok(_), None) => Opinion::Agrees,
-            (Err(why), _) => Opinion::Silent(why.clone()),
+            (Ok(_), None) => Comparison::Agrees,
+            (Err(why), _) => Comparison::Silent(why.clone()),
         };
         let opinions = answers.iter().map(|(id, heard)| (*id, opinion(&heard.answer))).collect();
         let quorum = !voters.is_empty() && agreeing.len() >= majority;
@@ -97,15 +97,15 @@ impl<'a> Agreement<'a> {
     /// Whether asking again may give a newer result: a voter is ahead of the majority, perhaps by a very
     /// recent commit, or there is no majority and a lagging voter may soon complete one.
     #[must_use]
-    pub fn trails(&self) -> bool {
+    pub fn may_be_outdated(&self) -> bool {
         let Some(basis) = self.basis else { return false };
         let voters = basis.state.config.voters.iter().filter_map(|voter| self.status_of(*voter));
-        let trails = |voter: &Status| match voter.state.applied.cmp(&basis.state.applied) {
+        let may_be_outdated = |voter: &Status| match voter.state.applied.cmp(&basis.state.applied) {
             Ordering::Greater => true,
             Ordering::Less => !self.quorum,
             Ordering::Equal => false,
         };
-        voters.into_iter().any(|voter| trails(voter) && !fits(basis, voter))
+        voters.into_iter().any(|voter| may_be_outdated(voter) && !fits(basis, voter))
     }
 
     /// The highest value that a majority of voters has reached, counting only agreeing voters. No single node
@@ -225,11 +225,11 @@ fn leader(heard: &[&Status], voters: &BTreeSet<NodeId>) -> Option<NodeId> {
     votes.into_iter().find(|(_, votes)| *votes > voters.len() / 2).map(|(leader, _)| leader)
 }
 
-fn opinion(status: &Status, basis: &Status, leader: Option<NodeId>) -> Opinion {
+fn opinion(status: &Status, basis: &Status, leader: Option<NodeId>) -> Comparison {
     let (own, common) = (&status.state, &basis.state);
     let mut differences = Vec::new();
     if own.cluster != common.cluster {
-        return Opinion::Differs(vec![format!("belongs to another mesh ({})", own.cluster)]);
+        return Comparison::Differs(vec![format!("belongs to another mesh ({})", own.cluster)]);
     }
     if own.applied == common.applied && own.digest != common.digest {
         differences
@@ -254,17 +254,17 @@ fn opinion(status: &Status, basis: &Status, leader: Option<NodeId>) -> Opinion {
             .push(format!("is {} entries ahead, with different content", own.applied - common.applied));
     }
     if !differences.is_empty() {
-        return Opinion::Differs(differences);
+        return Comparison::Differs(differences);
     }
     if own.applied < common.applied && !same_decisions(own, common) {
-        return Opinion::Behind(common.applied - own.applied);
+        return Comparison::Behind(common.applied - own.applied);
     }
-    Opinion::Agrees
+    Comparison::Agrees
 }
 
 /// The result of querying one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct NodeAnswer {
     pub name: Name,
     /// The node's status, or an error message.
     pub answer: Result<Box<Status>, String>,
@@ -272,7 +272,7 @@ pub struct Heard {
     pub via: Option<Name>,
 }
 
-pub type Answers = BTreeMap<NodeId, Heard>;
+pub type Answers = BTreeMap<NodeId, NodeAnswer>;
 
 /// A node's name, or its id if the name is unknown.
 pub(crate) fn node_name(agreement: &Agreement<'_>, node: NodeId) -> String {
@@ -294,7 +294,7 @@ mod tests {
         let agreement = Agreement::of(&answers);
         assert!(agreement.quorum);
         assert_eq!(agreement.leader, Some(NodeId(1)));
-        assert!(agreement.opinions.values().all(|o| *o == Opinion::Agrees));
+        assert!(agreement.opinions.values().all(|o| *o == Comparison::Agrees));
         let holding = agreement.holding(&sample::name("www"));
         assert_eq!((holding.holder, holding.agreed), (Some(NodeId(1)), true));
     }
@@ -315,32 +315,32 @@ mod tests {
             let agreement = Agreement::of(&answers);
             assert!(agreement.quorum);
             assert!(!agreement.agreeing.contains(&NodeId(odd)));
-            assert!(matches!(agreement.opinions[&NodeId(odd)], Opinion::Differs(_)), "node {odd}");
+            assert!(matches!(agreement.opinions[&NodeId(odd)], Comparison::Differs(_)), "node {odd}");
         }
     }
 
     #[test]
     fn a_lagging_voter_that_the_quorum_needs_is_asked_again() {
         let mut answers = sample::silent(&[3]);
-        assert!(!Agreement::of(&answers).trails());
+        assert!(!Agreement::of(&answers).may_be_outdated());
         sample::status(&mut answers, 1).state.applied += 1;
         sample::status(&mut answers, 1).state.site_version += 1;
         let agreement = Agreement::of(&answers);
-        assert!(!agreement.quorum && agreement.trails());
+        assert!(!agreement.quorum && agreement.may_be_outdated());
     }
 
     #[test]
     fn a_voter_with_a_newer_site_shows_that_the_majority_trails() {
         let mut answers = sample::healthy();
-        assert!(!Agreement::of(&answers).trails());
+        assert!(!Agreement::of(&answers).may_be_outdated());
         // Entries that change nothing are no reason to ask again.
         sample::status(&mut answers, 1).state.applied += 1;
-        assert!(!Agreement::of(&answers).trails());
+        assert!(!Agreement::of(&answers).may_be_outdated());
         sample::status(&mut answers, 1).state.site_version += 1;
-        assert!(Agreement::of(&answers).trails());
+        assert!(Agreement::of(&answers).may_be_outdated());
         sample::status(&mut answers, 2).state.applied += 1;
         sample::status(&mut answers, 2).state.site_version += 1;
-        assert!(!Agreement::of(&answers).trails(), "the majority has the newer site");
+        assert!(!Agreement::of(&answers).may_be_outdated(), "the majority has the newer site");
     }
 
     #[test]
@@ -348,9 +348,9 @@ mod tests {
         let mut answers = sample::healthy();
         sample::status(&mut answers, 3).state.applied -= 2;
         sample::status(&mut answers, 3).state.digest = [9; 32];
-        assert_eq!(Agreement::of(&answers).opinions[&NodeId(3)], Opinion::Agrees);
+        assert_eq!(Agreement::of(&answers).opinions[&NodeId(3)], Comparison::Agrees);
         sample::status(&mut answers, 3).state.site_version -= 1;
-        assert_eq!(Agreement::of(&answers).opinions[&NodeId(3)], Opinion::Behind(2));
+        assert_eq!(Agreement::of(&answers).opinions[&NodeId(3)], Comparison::Behind(2));
     }
 
     #[test]

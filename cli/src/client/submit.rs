@@ -6,7 +6,7 @@
 //! again with a new number.
 
 use crate::agreement::{Agreement, Answers};
-use crate::ask::{self, Link, Way, everybody, roster};
+use crate::ask::{self, Link, MeshAccess, query_all, roster};
 use crate::releases;
 use std::cmp::Ordering::{Equal, Greater, Less};
 use std::ops::RangeBounds;
@@ -60,8 +60,8 @@ pub(crate) enum SubmitError {
 }
 
 /// Signs and submits commands for one operator.
-pub(crate) struct Orderer<'a> {
-    pub(crate) way: &'a Way,
+pub(crate) struct Submitter<'a> {
+    pub(crate) way: &'a MeshAccess,
     pub(crate) cluster: ClusterId,
     pub(crate) operator: &'a Identity,
     /// Set while a command is in flight, so that Ctrl-C can report that.
@@ -75,7 +75,7 @@ enum Attempt {
     MaybeTaken(String),
 }
 
-impl Orderer<'_> {
+impl Submitter<'_> {
     /// Signs and submits `act`. `answers` determine which nodes to try first.
     pub(crate) async fn submit(
         &self,
@@ -103,7 +103,7 @@ impl Orderer<'_> {
                     Attempt::Refused(Refusal::Replayed) => {
                         // Do not trust one node: ask a majority whether the command was applied.
                         last = Refusal::Replayed.to_string();
-                        let now = everybody(self.way, POLL_AT_LEAST / 2).await;
+                        let now = query_all(self.way, POLL_AT_LEAST / 2).await;
                         match self.serial_seen(&now).cmp(&order.serial) {
                             Less => doubtful = true,
                             Equal => return Ok(self.found()),
@@ -216,7 +216,7 @@ impl Orderer<'_> {
     /// Polls until `end`. True once a majority shows one of `serials` as the latest for this key.
     async fn shows(&self, serials: impl RangeBounds<u64>, end: Instant) -> bool {
         loop {
-            let answers = everybody(self.way, POLL_AT_LEAST / 2).await;
+            let answers = query_all(self.way, POLL_AT_LEAST / 2).await;
             if Agreement::of(&answers).quorum && serials.contains(&self.serial_seen(&answers)) {
                 return true;
             }
@@ -307,23 +307,23 @@ mod tests {
             known.serial = 9_000_000;
             operators.insert(operator.public(), known);
         }
-        let way = Way::Socket("/nowhere".into());
+        let way = MeshAccess::Socket("/nowhere".into());
         let (cluster, under_way) = (ClusterId([0; 32]), AtomicBool::new(false));
-        let orderer = Orderer { way: &way, cluster, operator: &operator, under_way: &under_way };
+        let submitter = Submitter { way: &way, cluster, operator: &operator, under_way: &under_way };
         for _ in 0..100 {
-            assert!((9_000_001..9_001_001).contains(&orderer.serial(&answers, 8_000)));
-            assert!((10_000_000..10_001_000).contains(&orderer.serial(&answers, 10_000)));
+            assert!((9_000_001..9_001_001).contains(&submitter.serial(&answers, 8_000)));
+            assert!((10_000_000..10_001_000).contains(&submitter.serial(&answers, 10_000)));
         }
         for node in [1, 2] {
             sample::status(&mut answers, node).own.unix_ms = 70_000;
         }
         assert!(
-            (70_000_000..70_001_000).contains(&orderer.serial(&answers, 10_000)),
+            (70_000_000..70_001_000).contains(&submitter.serial(&answers, 10_000)),
             "the local clock is behind"
         );
-        assert!((80_000_000..80_001_000).contains(&orderer.serial(&answers, 80_000)));
+        assert!((80_000_000..80_001_000).contains(&submitter.serial(&answers, 80_000)));
         let all: std::collections::BTreeSet<u64> =
-            (0..20).map(|_| orderer.serial(&answers, 10_000)).collect();
+            (0..20).map(|_| submitter.serial(&answers, 10_000)).collect();
         assert!(all.len() > 10, "commands in the same millisecond must differ: {all:?}");
     }
 
@@ -363,10 +363,14 @@ mod tests {
             }
         });
         let (way, under_way) = (agent.way(), AtomicBool::new(false));
-        let orderer =
-            Orderer { way: &way, cluster: ClusterId([0xab; 32]), operator: &operator, under_way: &under_way };
+        let submitter = Submitter {
+            way: &way,
+            cluster: ClusterId([0xab; 32]),
+            operator: &operator,
+            under_way: &under_way,
+        };
         let act = Act::Drain { node: NodeId(2), drained: true };
-        let done = orderer.submit(act, &answers, sample::NOW_UNIX_MS, Duration::from_secs(3)).await;
+        let done = submitter.submit(act, &answers, sample::NOW_UNIX_MS, Duration::from_secs(3)).await;
         let sent = taken.lock().unwrap().len();
         (done, sent)
     }

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::time::Duration;
-use stead_node::dns::Authorities;
+use stead_node::dns::NameServers;
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
@@ -20,13 +20,13 @@ const ATTEMPTS_MAX: usize = 30_000;
 type Attempt = (Duration, Option<Duration>);
 
 /// A running measurement.
-pub(crate) struct Visits {
+pub(crate) struct OutageProbe {
     /// Sending or dropping stops the measurement.
     stop: oneshot::Sender<()>,
     visiting: JoinHandle<Vec<Attempt>>,
 }
 
-impl Visits {
+impl OutageProbe {
     /// Starts measuring. Returns `None` if the address is unreachable from here.
     pub(crate) async fn begin(to: SocketAddr) -> Option<Self> {
         Self::follow(watch::channel(to).1).await
@@ -34,7 +34,7 @@ impl Visits {
 
     /// Like [`Self::begin`], but resolves `host` at its name servers and caches each answer for `keep`.
     pub(crate) async fn by_name(
-        authorities: Authorities,
+        authorities: NameServers,
         host: &str,
         port: u16,
         keep: Duration,

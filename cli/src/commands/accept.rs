@@ -35,7 +35,7 @@ pub(super) struct AcceptArgs {
 
 pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Failure> {
     let AcceptArgs { ref node, host_key: given, yes } = *args;
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     let (id, known, key) = {
         let agreement = Agreement::of(&answers);

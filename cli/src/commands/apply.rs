@@ -80,7 +80,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     if args.check {
         return check(session, args, file).await;
     }
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;

@@ -3,7 +3,7 @@
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
-use crate::json::{Accusation, Accused, Cases, CutOff, Fence};
+use crate::json::{Accusation, Accused, Cases, Fence, IsolatedNode};
 use crate::render::{Paint, tone};
 use crate::view;
 use crate::words::{ago, list, now_unix_ms, span};
@@ -49,8 +49,8 @@ fn render(cases: &Cases, paint: Paint, now_unix_ms: u64) -> String {
     text
 }
 
-fn render_isolation(isolated: &CutOff, paint: Paint, now_unix_ms: u64) -> String {
-    let CutOff { node, by, reason, unix_ms, incident, .. } = isolated;
+fn render_isolation(isolated: &IsolatedNode, paint: Paint, now_unix_ms: u64) -> String {
+    let IsolatedNode { node, by, reason, unix_ms, incident, .. } = isolated;
     let word = paint.word(tone("cut off"), "isolated");
     let mut text =
         format!("{node}: {word} {} (incident {incident}), by {}\n", ago(*unix_ms, now_unix_ms), list(by));

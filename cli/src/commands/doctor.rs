@@ -4,17 +4,17 @@
 
 use super::shared::lookup::unknown;
 use super::shared::session::Session;
-use crate::agreement::{Agreement, Heard, node_name};
+use crate::agreement::{Agreement, NodeAnswer, node_name};
 use crate::exit::{Exit, Failure};
 use crate::json::{Document, Node};
 use crate::render::{Paint, advice, tone};
 use crate::view;
-use crate::words::{harmless, span};
+use crate::words::{span, terminal_safe};
 use clap::Args;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use stead_proto::admin::{RungSeen, Status};
+use stead_proto::admin::{FallbackSeen, Status};
 use stead_proto::flood::monitor::TrafficSeen;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
@@ -125,8 +125,9 @@ pub(super) async fn run(session: &Session, args: &DoctorArgs) -> Result<Exit, Fa
 
 /// Checks all nodes, or the one named `only`. Returns `None` if there is no such node.
 fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
-    let asked =
-        |(id, _): &(&NodeId, &Heard)| only.is_none_or(|name| node_name(agreement, **id) == name.as_str());
+    let asked = |(id, _): &(&NodeId, &NodeAnswer)| {
+        only.is_none_or(|name| node_name(agreement, **id) == name.as_str())
+    };
     let mut nodes = Vec::new();
     // The same advice for several nodes is one line.
     let mut todo: BTreeMap<(Urgency, String), Vec<String>> = BTreeMap::new();
@@ -168,7 +169,7 @@ fn parts(status: &Status) -> Vec<Part> {
         return told.collect();
     }
     let gate = &status.own.gate;
-    let gate = RungSeen {
+    let gate = FallbackSeen {
         part: LEASE_GATE.into(),
         rung: gate.rung.clone(),
         best: gate.shortfalls.is_empty(),
@@ -178,11 +179,11 @@ fn parts(status: &Status) -> Vec<Part> {
     std::iter::once(part(&gate)).chain(told).collect()
 }
 
-fn part(seen: &RungSeen) -> Part {
-    let text = |text: &str| (!text.is_empty()).then(|| harmless(text));
+fn part(seen: &FallbackSeen) -> Part {
+    let text = |text: &str| (!text.is_empty()).then(|| terminal_safe(text));
     Part {
-        part: harmless(&seen.part),
-        rung: harmless(if seen.rung.is_empty() { NONE } else { &seen.rung }),
+        part: terminal_safe(&seen.part),
+        rung: terminal_safe(if seen.rung.is_empty() { NONE } else { &seen.rung }),
         best: seen.best,
         cost: text(&seen.cost),
         remedy: text(&seen.remedy),
@@ -239,12 +240,12 @@ fn wrong(
     }
     node.waiting
         .iter()
-        .for_each(|what| say(Urgency::Disconnected, format!("has not joined yet: {}", harmless(what))));
+        .for_each(|what| say(Urgency::Disconnected, format!("has not joined yet: {}", terminal_safe(what))));
     node.refused.iter().for_each(|why| say(Urgency::Disconnected, format!("cannot connect, because {why}")));
     node.unwell.iter().for_each(|what| say(Urgency::Unwell, format!("is unhealthy: {what}")));
     // Skip limitations that are already listed with the lease gate.
     let known = |what: &str| parts.iter().any(|part| part.remedy.as_ref().is_some_and(|r| r.contains(what)));
-    for what in node.shortfalls.iter().map(|what| harmless(what)).filter(|what| !known(what)) {
+    for what in node.shortfalls.iter().map(|what| terminal_safe(what)).filter(|what| !known(what)) {
         say(Urgency::Shortfall, format!("has a limitation: {what}"));
     }
     if let Some(status) = status {
@@ -301,7 +302,7 @@ fn traffic(seen: &TrafficSeen, say: &mut impl FnMut(Urgency, String)) {
         );
     }
     if let Some(what) = &seen.meddled {
-        say(Urgency::SensorLost, format!("was tampered with: {}", harmless(what)));
+        say(Urgency::SensorLost, format!("was tampered with: {}", terminal_safe(what)));
     }
 }
 
@@ -347,7 +348,7 @@ mod tests {
     use super::*;
     use crate::agreement::Answers;
     use crate::sample;
-    use stead_proto::report::Unwell;
+    use stead_proto::report::NodeFault;
 
     fn examined(answers: &Answers) -> String {
         render(&diagnose(&Agreement::of(answers), None).unwrap(), Paint::Plain)
@@ -372,7 +373,7 @@ mod tests {
         let refused = sample::refused().remove(&NodeId(2)).unwrap().answer.unwrap();
         let b = sample::status(&mut answers, 2);
         b.transport = refused.transport;
-        b.own.unwell = vec![Unwell::DiskFull];
+        b.own.unwell = vec![NodeFault::DiskFull];
         b.own.reach[0].1.heard_ms_ago = 42_000;
         b.own.gate.shortfalls = vec!["no announcement by IPv6: the module is not loaded".into()];
         insta::assert_snapshot!(examined(&answers));

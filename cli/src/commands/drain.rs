@@ -56,7 +56,7 @@ pub(super) async fn undrain(session: &Session, args: &UndrainArgs) -> Result<Exi
 }
 
 async fn set_standing(session: &Session, node: &Name, drained: bool) -> Result<(Done, NodeId), Failure> {
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     let (state, _) = state(&Agreement::of(&answers))?;
     let id = state.member_named(node.as_str()).ok_or_else(|| no_such_node(state, node))?.id;

@@ -11,17 +11,17 @@ use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
 use crate::json::{Document, Health};
 use crate::output::note;
-use crate::visits::Visits;
+use crate::visits::OutageProbe;
 use crate::words::now_unix_ms;
 use crate::{progress, view};
 use clap::Args;
 use serde::Serialize;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use stead_node::dns::Authorities;
+use stead_node::dns::NameServers;
 use stead_proto::dns::Dns;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::order::{self, Act};
 use stead_proto::site::Driver;
 
@@ -99,12 +99,12 @@ impl Document for Drill {
 }
 
 pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Failure> {
-    session.orderer()?;
+    session.submitter()?;
     let (endpoint, answers) = (&args.endpoint, session.ask().await);
     let DrillPlan { from, to, at, domain, routed } = plan(&Agreement::of(&answers), endpoint)?;
     let within = if routed { session.timeout().unwrap_or(ROUTED_WITHIN) } else { session.order_within() };
     let (visits, cached_visits) = match (at, &domain) {
-        (Some(at), _) => (Visits::begin(at).await, None),
+        (Some(at), _) => (OutageProbe::begin(at).await, None),
         (None, Some(domain)) => progress::during("asking the name servers", visit(domain)).await.unzip(),
         (None, None) => (None, None),
     };
@@ -147,7 +147,7 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         // The visitor must resolve the name once more to reach the original holder.
         tokio::time::sleep(3 * RESOLVE_EVERY).await;
     }
-    let end = async |visits: Option<Visits>| Some(visits?.end().await);
+    let end = async |visits: Option<OutageProbe>| Some(visits?.end().await);
     let (waited, cached_waited) = tokio::join!(end(visits), end(cached_visits));
     // With DNS failover or without a visitor, `--within` limits the time until new visitors reach the server.
     let longest =
@@ -174,11 +174,11 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
 }
 
 /// Starts two visitors: one without a DNS cache, and one that caches for the whole TTL.
-async fn visit((dns, host, port): &(Dns, String, u16)) -> Option<(Visits, Visits)> {
+async fn visit((dns, host, port): &(Dns, String, u16)) -> Option<(OutageProbe, OutageProbe)> {
     let (ttl, dns) = (Duration::from_secs(dns.ttl_s.into()), dns.clone());
-    let authorities = tokio::task::spawn_blocking(move || Authorities::find(&dns)).await.ok()?.ok()?;
-    let fresh = Visits::by_name(authorities.clone(), host, *port, RESOLVE_EVERY).await?;
-    Some((fresh, Visits::by_name(authorities, host, *port, ttl).await?))
+    let authorities = tokio::task::spawn_blocking(move || NameServers::find(&dns)).await.ok()?.ok()?;
+    let fresh = OutageProbe::by_name(authorities.clone(), host, *port, RESOLVE_EVERY).await?;
+    Some((fresh, OutageProbe::by_name(authorities, host, *port, ttl).await?))
 }
 
 async fn step(
@@ -201,7 +201,7 @@ async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, with
 
 fn incident(answers: &Answers, endpoint: &Name) -> Option<u64> {
     let agreement = Agreement::of(answers);
-    Some(agreement.state()?.incidents.open(&Matter::Drill(endpoint.clone()))?.id)
+    Some(agreement.state()?.incidents.open(&IncidentKind::Drill(endpoint.clone()))?.id)
 }
 
 struct DrillPlan {

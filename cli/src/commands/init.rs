@@ -156,7 +156,7 @@ pub(super) fn first_site(file: Option<&Path>, names: &[&Name]) -> Result<Site, F
 
 fn failure(error: InitError) -> Failure {
     match error {
-        InitError::Exists(_) | InitError::Unsound(_) | InitError::Size(_) => {
+        InitError::Exists(_) | InitError::Invalid(_) | InitError::Size(_) => {
             Failure::Usage(error.to_string())
         }
         InitError::Key(_) | InitError::Write { .. } => Failure::Failed(error.to_string()),

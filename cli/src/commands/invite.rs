@@ -64,7 +64,7 @@ impl Document for Invited {
 }
 
 pub(super) async fn run(session: &Session, args: &InviteArgs) -> Result<Exit, Failure> {
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;

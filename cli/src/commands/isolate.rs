@@ -36,7 +36,7 @@ pub(super) struct IsolateArgs {
 
 pub(super) async fn run(session: &Session, args: &IsolateArgs) -> Result<Exit, Failure> {
     let IsolateArgs { ref node, ref reason, yes, .. } = *args;
-    session.orderer()?;
+    session.submitter()?;
     if reason.trim().is_empty() {
         return Err(Failure::Usage(
             "give a reason for the incident, for example --reason 'sshd was replaced'".into(),

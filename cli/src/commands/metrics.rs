@@ -71,14 +71,14 @@ mod tests {
     use stead_proto::admin::HandshakeRefusal;
     use stead_proto::id::NodeId;
     use stead_proto::notify::RecipientSeen;
-    use stead_proto::report::Unwell;
+    use stead_proto::report::NodeFault;
 
     /// `tests/monitoring.rs` checks this snapshot with promtool, and looks up the alerts' metrics in it.
     #[test]
     fn every_metric_of_a_busy_mesh() {
         let mut answers = sample::flooded();
         let a = sample::status(&mut answers, 1);
-        a.own.unwell = vec![Unwell::DiskFull];
+        a.own.unwell = vec![NodeFault::DiskFull];
         a.transport.refused_by_peers = [(HandshakeRefusal::WrongPlane, 7)].into();
         let failing = Some(("no route to host".to_string(), 61_000));
         a.recipients = vec![RecipientSeen { to: sample::name("ann"), waiting: 2, failing }];

@@ -40,10 +40,10 @@ mod watch;
 mod what_if;
 mod why;
 
-use crate::deploy_args::DeployArgs;
 use crate::exit::{CODES, Exit, Failure};
 use crate::output::Output;
 use clap::{Parser, Subcommand};
+use deploy::DeployArgs;
 use shared::session::{Global, Session, on_runtime};
 
 /// Automatic failover for a small web site: always served by a healthy server.

@@ -31,7 +31,7 @@ pub(super) struct MoveArgs {
 
 pub(super) async fn run(session: &Session, args: &MoveArgs) -> Result<Exit, Failure> {
     let MoveArgs { endpoint, to, .. } = args;
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     let target = {
         let agreement = Agreement::of(&answers);

@@ -11,7 +11,7 @@ use crate::words::span;
 use clap::Args;
 use serde::Serialize;
 use std::time::Duration;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_proto::state::State;
 
@@ -60,7 +60,7 @@ async fn show(session: &Session) -> Result<Exit, Failure> {
 }
 
 async fn test(session: &Session) -> Result<Exit, Failure> {
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     if state(&Agreement::of(&answers))?.0.site.notify.is_empty() {
         return Err(Failure::Usage(
@@ -92,7 +92,9 @@ async fn test(session: &Session) -> Result<Exit, Failure> {
 /// Whether a test notification to this recipient is still undelivered.
 fn is_test_pending(state: &State, name: &str) -> bool {
     let recipient = state.site.notify.keys().find(|known| known.as_str() == name);
-    recipient.is_some_and(|to| state.untold(to).iter().any(|one| one.incident.matter == Matter::Trial))
+    recipient.is_some_and(|to| {
+        state.pending_notifications(to).iter().any(|one| one.incident.matter == IncidentKind::Trial)
+    })
 }
 
 fn render(recipients: &[Recipient], paint: Paint) -> String {

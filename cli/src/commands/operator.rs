@@ -175,7 +175,7 @@ async fn list(session: &Session) -> Result<Exit, Failure> {
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, exit) = state(&agreement)?;
-    let me = session.orderer().ok().map(|orderer| orderer.operator.public());
+    let me = session.submitter().ok().map(|submitter| submitter.operator.public());
     let one = |(key, operator): (&PublicKey, &stead_proto::roster::Operator)| Operator {
         name: operator.name.to_string(),
         role: operator.role.as_str(),
@@ -192,7 +192,7 @@ async fn list(session: &Session) -> Result<Exit, Failure> {
 }
 
 async fn add(session: &Session, args: &OperatorArgs) -> Result<Exit, Failure> {
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
@@ -228,7 +228,7 @@ async fn add(session: &Session, args: &OperatorArgs) -> Result<Exit, Failure> {
 }
 
 async fn remove(session: &Session, name: &Name, yes: bool) -> Result<Exit, Failure> {
-    let me = session.orderer()?.operator.public();
+    let me = session.submitter()?.operator.public();
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;

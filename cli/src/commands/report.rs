@@ -6,7 +6,7 @@ use crate::ask::{Link, roster};
 use crate::exit::{Exit, Failure};
 use crate::output::{note, text};
 use crate::report::{self, Period};
-use crate::words::{harmless, midnight, now_unix_ms};
+use crate::words::{midnight, now_unix_ms, terminal_safe};
 use crate::{file, progress};
 use clap::Args;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
 use stead_proto::admin::{Answer, Request};
-use stead_proto::history::{Series, Stretch};
+use stead_proto::history::{Bucket, Series};
 use stead_proto::id::{Name, NodeId};
 use tokio::task::JoinSet;
 
@@ -97,7 +97,7 @@ pub(super) async fn run(session: &Session, args: &ReportArgs) -> Result<Exit, Fa
     if seen.is_empty() {
         note("stead: no server sent its history, so this report has no timeline");
     }
-    let name_of = |node: NodeId| harmless(&state.name_of(node));
+    let name_of = |node: NodeId| terminal_safe(&state.name_of(node));
     let observers = seen.keys().map(|node| name_of(*node)).collect();
     let course = report::course(&seen, name_of);
     let document = report::account(&agreement, state, course, observers, period);
@@ -158,8 +158,7 @@ pub(super) async fn unserved_ms(
     let nodes = answers.keys().copied().collect();
     let seen = histories(session, nodes, answers, since_unix_ms).await;
     let unserved = |series: &Series| {
-        let of =
-            |stretch: &Stretch| u64::from(stretch.unserved_ms.get(endpoint).copied().unwrap_or_default());
+        let of = |stretch: &Bucket| u64::from(stretch.unserved_ms.get(endpoint).copied().unwrap_or_default());
         series.stretches.iter().map(of).sum()
     };
     seen.values().map(unserved).max()

@@ -33,7 +33,7 @@ pub(super) struct RoleArgs {
 
 pub(super) async fn run(session: &Session, args: &RoleArgs) -> Result<Exit, Failure> {
     let (node, role) = (&args.node, Role::from(args.role));
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     let (id, votes, promote_after_ms) = {
         let agreement = Agreement::of(&answers);

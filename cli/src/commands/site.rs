@@ -106,7 +106,7 @@ async fn history(session: &Session) -> Result<Exit, Failure> {
 }
 
 async fn rollback(session: &Session, to: Option<u64>) -> Result<Exit, Failure> {
-    session.orderer()?;
+    session.submitter()?;
     let answers = session.ask().await;
     let (base, to) = {
         let (state, _) = state(&Agreement::of(&answers))?;

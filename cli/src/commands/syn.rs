@@ -8,7 +8,7 @@ use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
 use crate::json::{Syn, Traffic};
 use crate::output::{Output, text};
-use crate::render::{Paint, Table, bars, traffic_story};
+use crate::render::{Paint, Table, bars, traffic_findings};
 use crate::view::{self, SAMPLES_MAX, Trace, Traces};
 use crate::words::{date, now_unix_ms, span};
 use clap::Args;
@@ -233,7 +233,7 @@ fn alarm(word: &'static str) -> &'static str {
 
 /// A node's findings, below its name.
 fn findings(node: &Traffic, paint: Paint, now_unix_ms: u64) -> Option<String> {
-    let lines = traffic_story(node, paint, now_unix_ms);
+    let lines = traffic_findings(node, paint, now_unix_ms);
     let lines: String = lines.iter().map(|line| format!("  {line}\n")).collect();
     (!lines.is_empty()).then(|| format!("\n{}\n{lines}", node.node))
 }
@@ -258,7 +258,7 @@ fn render_charts(traces: &[Trace]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agreement::{Answers, Heard};
+    use crate::agreement::{Answers, NodeAnswer};
     use crate::json::Document;
     use crate::sample;
     use stead_proto::id::NodeId;
@@ -300,7 +300,7 @@ mod tests {
         let mut answers = sample::silent(&[2]);
         sample::status(&mut answers, 1).state.digest = [0xbb; 32];
         let why = "no address is known".to_string();
-        answers.insert(NodeId(4), Heard { name: sample::name("d"), answer: Err(why), via: None });
+        answers.insert(NodeId(4), NodeAnswer { name: sample::name("d"), answer: Err(why), via: None });
         insta::assert_snapshot!(traffic(&answers));
     }
 

@@ -10,11 +10,11 @@ use crate::render::{Paint, Table};
 use clap::Args;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_proto::foresight::{Foresight, Outlook, free_name};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::report::Report;
 use stead_proto::roster::Role;
 use stead_proto::state::State;
+use stead_proto::what_if::{Prediction, SimulatedMesh, free_name};
 
 /// Predict what still works if some servers are lost
 #[derive(Debug, Args)]
@@ -124,7 +124,7 @@ fn predict(
         state.members.keys().filter_map(|id| Some((*id, agreement.status_of(*id)?.own.clone()))).collect();
     let silent = state.members.keys().filter(|id| !there.contains_key(id) && !state.is_isolated(**id));
     let silent: Vec<String> = silent.map(|id| node_name(agreement, *id)).collect();
-    let mut mesh = Foresight::of(state, there);
+    let mut mesh = SimulatedMesh::of(state, there);
     let now = mesh.outlook();
     let mut added = Vec::new();
     for role in add {
@@ -148,8 +148,8 @@ fn predict(
     Ok(prediction)
 }
 
-fn availability(names: &State, outlook: &Outlook) -> Availability {
-    let served = |(endpoint, server): (&Name, &Option<stead_proto::foresight::Server>)| Served {
+fn availability(names: &State, outlook: &Prediction) -> Availability {
+    let served = |(endpoint, server): (&Name, &Option<stead_proto::what_if::Server>)| Served {
         endpoint: endpoint.to_string(),
         by: server.map(|server| names.name_of(server.node)),
         ready: server.is_some_and(|server| server.ready),

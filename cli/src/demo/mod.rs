@@ -3,16 +3,20 @@
 //! **Invariant.** Every outage is measured at the visitor, outside the mesh, and only observed results are
 //! printed. The demo always cleans up.
 
-mod acts;
 mod dns_failover;
 mod interrupt;
+pub mod lab_mesh;
 mod malware;
 mod name_server;
 mod operator;
 mod picture;
+mod scenes;
 pub mod socket;
-pub mod stage;
 mod timeline;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use lab_mesh as stage;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -25,11 +29,11 @@ use stead_deploy::lab::now;
 use stead_deploy::lab::sample_site::{self, SampleSite};
 use stead_deploy::lab::user_namespace::{self, Privilege};
 use stead_deploy::lab::visitor::{Route, Visitor};
-use stead_deploy::lab::{Family, Place};
+use stead_deploy::lab::{Family, LabHost};
 
-use acts::Scene;
 use interrupt::Interrupt;
-use stage::{Cast, SITE_PORT, Stage};
+use lab_mesh::{LabMesh, LabMeshSpec, SITE_PORT};
+use scenes::Scene;
 use timeline::Timeline;
 
 /// The hidden subcommand that runs a node's sample site.
@@ -55,9 +59,9 @@ pub struct Options {
 /// Setup failed or a scene timed out. The lab is still torn down.
 pub fn run(options: &Options) -> anyhow::Result<bool> {
     let privilege = user_namespace::enter_if_needed()?;
-    let directory = Scratch(stage::scratch(&std::env::temp_dir())?);
+    let directory = Scratch(lab_mesh::scratch(&std::env::temp_dir())?);
     let interrupt = Interrupt::watch(directory.0.clone())?;
-    let cast = Cast {
+    let cast = LabMeshSpec {
         nodes: options.nodes,
         lease_ms: 350,
         program: std::env::current_exe().context("cannot locate the stead binary")?,
@@ -75,7 +79,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
             Privilege::UserNamespace => " (without root, in a user namespace)",
         }
     ));
-    let mut stage = Stage::raise_with_room(&cast, 1)?;
+    let mut stage = LabMesh::launch_with_spare_hosts(&cast, 1)?;
     let holder = stage.until_served()?;
     let status = stage.status(holder)?;
     timeline.print(&format!(
@@ -88,15 +92,15 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     for shortfall in &status.own.gate.shortfalls {
         timeline.print(&format!("note: {shortfall}"));
     }
-    stage.until("every node has joined", Duration::from_secs(10), acts::all_joined)?;
+    stage.until("every node has joined", Duration::from_secs(10), scenes::all_joined)?;
     let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
-    stage.until("the visitor gets responses", Duration::from_secs(5), |_| acts::is_answered(&visitor))?;
+    stage.until("the visitor gets responses", Duration::from_secs(5), |_| scenes::is_answered(&visitor))?;
     let slack = Duration::from_millis(u64::from(status.own.gate.slack_ms));
     let mut begun = Vec::new();
     for scene in Scene::ALL {
         timeline.announce(scene)?;
         begun.push((now(), scene));
-        timeline.played(acts::play(scene, &mut stage, &visitor, slack)?);
+        timeline.played(scenes::play(scene, &mut stage, &visitor, slack)?);
     }
     let mut arrived = Vec::new();
     match malware::prepare(&mut stage)? {
@@ -104,7 +108,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
         Some(bad) => {
             timeline.announce(Scene::Malware)?;
             begun.push((now(), Scene::Malware));
-            let victim = Place::Node(options.nodes);
+            let victim = LabHost::Node(options.nodes);
             let result = malware::play(&mut stage, &visitor, bad, victim, slack)?;
             result.told.iter().for_each(|line| timeline.print(&format!("  ├ {line}")));
             timeline.played(result.played);
@@ -124,9 +128,9 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
         timeline.print(&status_command(&stage, privilege)?);
         interrupt.wait();
     }
-    let diary = visitor.stop()?;
+    let visit_log = visitor.stop()?;
     if let Some(file) = &options.picture {
-        std::fs::write(file, picture::draw(&diary, &begun, &arrived))
+        std::fs::write(file, picture::draw(&visit_log, &begun, &arrived))
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
     drop(stage);
@@ -137,12 +141,12 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
             timeline.print("note: skipping the DNS failover scenes, which need BPF: run the demo as root")
         }
     }
-    Ok(timeline.end(&diary))
+    Ok(timeline.end(&visit_log))
 }
 
 /// A command line that queries the mesh from the visitor's namespace, which only this process holds open.
-fn status_command(stage: &Stage, privilege: Privilege) -> anyhow::Result<String> {
-    let (pid, network) = (std::process::id(), stage.lab.namespace(Place::Visitor)?.as_raw_fd());
+fn status_command(stage: &LabMesh, privilege: Privilege) -> anyhow::Result<String> {
+    let (pid, network) = (std::process::id(), stage.lab.namespace(LabHost::Visitor)?.as_raw_fd());
     let user = match privilege {
         Privilege::Root => "",
         Privilege::UserNamespace => "-U --preserve-credentials ",

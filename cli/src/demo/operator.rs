@@ -15,19 +15,19 @@ use super::socket;
 
 /// An operator with the role `admin`. Clones share the key.
 #[derive(Clone)]
-pub struct Director {
+pub struct LabOperator {
     pub(super) sockets: Vec<PathBuf>,
     pub(super) operator: Arc<Identity>,
     pub(super) cluster: ClusterId,
 }
 
-impl std::fmt::Debug for Director {
+impl std::fmt::Debug for LabOperator {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Director").field("sockets", &self.sockets).finish_non_exhaustive()
     }
 }
 
-impl Director {
+impl LabOperator {
     /// The number of nodes.
     #[must_use]
     pub const fn nodes(&self) -> usize {
@@ -62,7 +62,7 @@ impl Director {
 
     /// A client for the same agents that signs with another operator's key.
     #[must_use]
-    pub fn colleague(&self, operator: Identity) -> Self {
+    pub fn with_operator_key(&self, operator: Identity) -> Self {
         Self { operator: Arc::new(operator), ..self.clone() }
     }
 

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use stead_deploy::lab::outage;
-use stead_deploy::lab::visitor::{Diary, Outcome, Visit};
+use stead_deploy::lab::visitor::{Outcome, Visit, VisitLog};
 use stead_proto::time::Instant;
 
-use super::acts::Scene;
+use super::scenes::Scene;
 
 const WIDTH: u64 = 1_100;
 const LEFT: u64 = 70;
@@ -20,8 +20,8 @@ const BAR: u64 = 20;
 const COLOURS: [&str; 7] = ["#2f6f9f", "#3f8f5f", "#a06f2f", "#6f5fa0", "#4f8f8f", "#8f5f6f", "#5f6f5f"];
 
 /// Draws the requests, the start of each scene, and the SYNs that reached the victim.
-pub(super) fn draw(diary: &Diary, acts: &[(Instant, Scene)], arrived: &[(Instant, u64)]) -> String {
-    let mut visits: Vec<&Visit> = diary.visits.iter().collect();
+pub(super) fn draw(visit_log: &VisitLog, acts: &[(Instant, Scene)], arrived: &[(Instant, u64)]) -> String {
+    let mut visits: Vec<&Visit> = visit_log.visits.iter().collect();
     visits.sort_by_key(|visit| visit.due);
     let (Some(first), Some(last)) = (visits.first(), visits.last()) else { return String::new() };
     let scale = Scale { begin: first.due, length_ns: last.due.since(first.due).as_ns().max(1) };

@@ -4,10 +4,10 @@ use std::io::{BufRead, Write};
 use std::time::Instant;
 
 use stead_deploy::lab::outage;
-use stead_deploy::lab::visitor::Diary;
+use stead_deploy::lab::visitor::VisitLog;
 use stead_proto::time::Span;
 
-use super::acts::{Scene, SceneResult};
+use super::scenes::{Scene, SceneResult};
 
 #[derive(Debug)]
 pub(super) struct Timeline {
@@ -55,9 +55,10 @@ impl Timeline {
     }
 
     /// Prints the summary. Returns whether all scenes passed.
-    pub(super) fn end(self, diary: &Diary) -> bool {
+    pub(super) fn end(self, visit_log: &VisitLog) -> bool {
         let passed = self.acts.iter().all(SceneResult::passed);
-        let (asked, good) = (diary.visits.len(), diary.visits.iter().filter(|v| outage::is_good(v)).count());
+        let (asked, good) =
+            (visit_log.visits.len(), visit_log.visits.iter().filter(|v| outage::is_good(v)).count());
         if self.json {
             println!("{}", self.to_json(asked, good, passed));
             return passed;

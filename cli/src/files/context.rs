@@ -53,7 +53,7 @@ pub enum Found {
 
 /// The locations to search for a context.
 #[derive(Clone, Debug, Default)]
-pub struct Places {
+pub struct SearchPaths {
     /// `--context` or `$STEAD_CONTEXT`.
     pub named: Option<PathBuf>,
     /// The working directory.
@@ -71,7 +71,7 @@ pub(crate) fn config_home(environment: impl Fn(&str) -> Option<OsString>) -> Opt
     path("XDG_CONFIG_HOME").or_else(|| path("HOME").map(|home| home.join(".config")))
 }
 
-impl Places {
+impl SearchPaths {
     /// The default locations. `named` is the value of `--context`.
     #[must_use]
     pub fn usual(named: Option<PathBuf>, environment: impl Fn(&str) -> Option<OsString>) -> Self {
@@ -119,7 +119,7 @@ impl Places {
     }
 }
 
-impl Places {
+impl SearchPaths {
     /// The name and context file of each mesh in the operator's configuration directory.
     #[must_use]
     pub fn meshes(&self) -> Vec<(String, PathBuf)> {
@@ -323,7 +323,7 @@ mod tests {
             fs::write(below(name).join("mesh.toml"), "").unwrap();
         }
         fs::write(below("sock"), "").unwrap();
-        let mut places = Places {
+        let mut places = SearchPaths {
             named: Some(below("nowhere.toml")),
             here: below("here"),
             config_home: Some(below("home")),
@@ -352,7 +352,7 @@ mod tests {
         let (shop, blog) = (below("shop/operator/mesh.toml"), below("blog/mesh.toml"));
         fs::write(&shop, "").unwrap();
         fs::write(&blog, "").unwrap();
-        let mut places = Places { config_home: Some(directory.path().into()), ..Places::default() };
+        let mut places = SearchPaths { config_home: Some(directory.path().into()), ..SearchPaths::default() };
         places.here = below("empty");
         assert_eq!(
             places.find().unwrap_err(),

@@ -82,8 +82,9 @@ fn about(node: &Node, snapshot: &Snapshot, now_unix_ms: u64) -> String {
     let traffic = snapshot.syn.nodes.iter().find(|traffic| traffic.node == node.name);
     let troubles = node.details.iter().chain(&node.waiting).chain(&node.unwell).chain(&node.refused);
     let mut notes: Vec<String> = troubles.chain(&node.shortfalls).cloned().collect();
-    notes
-        .extend(traffic.iter().flat_map(|traffic| render::traffic_story(traffic, Paint::Plain, now_unix_ms)));
+    notes.extend(
+        traffic.iter().flat_map(|traffic| render::traffic_findings(traffic, Paint::Plain, now_unix_ms)),
+    );
     if notes.is_empty() { text } else { format!("{text}\n\n{}", notes.join("\n")) }
 }
 

@@ -1,7 +1,7 @@
 //! The last known state of the mesh, and which nodes it came from.
 
 use super::peer_reports;
-use crate::agreement::{Agreement, Answers, Heard};
+use crate::agreement::{Agreement, Answers, NodeAnswer};
 use crate::json::{Incident, Mesh, Syn, Why};
 use crate::view::{self, Trace, Traces};
 
@@ -62,7 +62,7 @@ pub(super) fn advice(answers: &Answers) -> Vec<String> {
 }
 
 fn hearing(answers: &Answers) -> Coverage {
-    let told = |heard: &Heard| Some((heard.name.to_string(), heard.via.as_ref()?.to_string()));
+    let told = |heard: &NodeAnswer| Some((heard.name.to_string(), heard.via.as_ref()?.to_string()));
     Coverage {
         nodes: answers.len(),
         here: answers.values().filter(|heard| heard.answer.is_ok() && heard.via.is_none()).count(),

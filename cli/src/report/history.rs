@@ -3,18 +3,20 @@
 //! **Invariant.** If any observer saw an endpoint served or a node alive, that counts, because a partitioned
 //! observer sees everything as down. A node's record of its own reachability is ignored.
 
-use crate::json::{Course, CourseStretch, SeenNode, Unserved};
+use crate::json::{NodeInterval, ReportTimeline, TimelineInterval, Unserved};
 use std::collections::{BTreeMap, BTreeSet};
-use stead_proto::history::{NodeSeen, Series, Stretch};
+use stead_proto::history::{Bucket, NodeSeen, Series};
 use stead_proto::id::{Name, NodeId};
 
 /// An observer counts for an interval only if it covered at least this share of the longest coverage.
 const COVERAGE_PERCENT_MIN: u64 = 90;
 
-pub(crate) fn course(seen: &BTreeMap<NodeId, Series>, name_of: impl Fn(NodeId) -> String) -> Course {
+pub(crate) fn course(seen: &BTreeMap<NodeId, Series>, name_of: impl Fn(NodeId) -> String) -> ReportTimeline {
     // All nodes choose the resolution by the same rule. Skip one whose release chose differently.
-    let Some(span_ms) = seen.values().map(|series| series.span_ms).max() else { return Course::default() };
-    let mut by_time: BTreeMap<u64, Vec<(NodeId, &Stretch)>> = BTreeMap::new();
+    let Some(span_ms) = seen.values().map(|series| series.span_ms).max() else {
+        return ReportTimeline::default();
+    };
+    let mut by_time: BTreeMap<u64, Vec<(NodeId, &Bucket)>> = BTreeMap::new();
     for (observer, series) in seen.iter().filter(|(_, series)| series.span_ms == span_ms) {
         for stretch in &series.stretches {
             by_time.entry(stretch.from_unix_ms).or_default().push((*observer, stretch));
@@ -22,17 +24,17 @@ pub(crate) fn course(seen: &BTreeMap<NodeId, Series>, name_of: impl Fn(NodeId) -
     }
     let stretches =
         by_time.into_iter().map(|(from, seen)| together(from, span_ms, &seen, &name_of)).collect();
-    Course { span_ms, stretches }
+    ReportTimeline { span_ms, stretches }
 }
 
 fn together(
     from_unix_ms: u64,
     span_ms: u64,
-    all: &[(NodeId, &Stretch)],
+    all: &[(NodeId, &Bucket)],
     name_of: impl Fn(NodeId) -> String,
-) -> CourseStretch {
+) -> TimelineInterval {
     let longest = all.iter().map(|(_, stretch)| u64::from(stretch.seen_ms)).max().unwrap_or_default();
-    let there = |(_, stretch): &&(NodeId, &Stretch)| {
+    let there = |(_, stretch): &&(NodeId, &Bucket)| {
         u64::from(stretch.seen_ms) * 100 >= longest * COVERAGE_PERCENT_MIN
     };
     let witnesses: Vec<_> = all.iter().filter(there).collect();
@@ -50,14 +52,14 @@ fn together(
         let others = witnesses.iter().filter(|(observer, _)| *observer != id);
         let silent =
             others.filter_map(|(_, stretch)| stretch.nodes.get(&id)).map(|seen| seen.silent_ms).min();
-        SeenNode {
+        NodeInterval {
             node: name_of(id),
             out: most(|seen| seen.out),
             inbound: most(|seen| seen.inbound),
             silent_ms: u64::from(silent.unwrap_or_default()).min(span_ms),
         }
     };
-    CourseStretch {
+    TimelineInterval {
         from_unix_ms,
         seen_ms: longest.min(span_ms),
         nodes: nodes.into_iter().map(node).collect(),
@@ -69,11 +71,11 @@ fn together(
 mod tests {
     use super::*;
 
-    fn stretch(seen_ms: u32, silent: &[(u64, u32)], unserved: u32) -> Stretch {
+    fn stretch(seen_ms: u32, silent: &[(u64, u32)], unserved: u32) -> Bucket {
         let node = |(id, silent_ms): &(u64, u32)| {
             (NodeId(*id), NodeSeen { out: 5, inbound: 1, silent_ms: *silent_ms })
         };
-        Stretch {
+        Bucket {
             from_unix_ms: 10_000,
             seen_ms,
             nodes: silent.iter().map(node).collect(),
@@ -81,8 +83,8 @@ mod tests {
         }
     }
 
-    fn merged(seen: &[(u64, Stretch)]) -> CourseStretch {
-        let series = |(id, stretch): &(u64, Stretch)| {
+    fn merged(seen: &[(u64, Bucket)]) -> TimelineInterval {
+        let series = |(id, stretch): &(u64, Bucket)| {
             (NodeId(*id), Series { span_ms: 10_000, stretches: vec![stretch.clone()] })
         };
         let all = seen.iter().map(series).collect();

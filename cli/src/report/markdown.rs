@@ -1,7 +1,7 @@
 //! Renders a report as Markdown that is also readable as plain text.
 
-use crate::json::{Course, CutOff, Incident, Report, SeenNode};
-use crate::words::{date, harmless, list, span};
+use crate::json::{Incident, IsolatedNode, NodeInterval, Report, ReportTimeline};
+use crate::words::{date, list, span, terminal_safe};
 use std::fmt::Write as _;
 
 /// The width of a sparkline.
@@ -66,14 +66,14 @@ pub(super) fn state_label(state: &str) -> String {
     }
 }
 
-fn evidence(one: &CutOff) -> String {
+fn evidence(one: &IsolatedNode) -> String {
     let mut text = format!("\n### Why {} was isolated\n\n", one.node);
     if let Some(reason) = &one.reason {
         let _ = writeln!(text, "Isolated manually by {}: {}", list(&one.by), line(reason));
     }
-    for testimony in &one.testimonies {
-        for ground in &testimony.grounds {
-            let _ = writeln!(text, "- Evidence from {}: {}", testimony.by, line(ground));
+    for accusation in &one.testimonies {
+        for ground in &accusation.grounds {
+            let _ = writeln!(text, "- Evidence from {}: {}", accusation.by, line(ground));
         }
     }
     let _ = writeln!(
@@ -130,7 +130,7 @@ fn figures(report: &Report) -> String {
     text
 }
 
-fn rates(report: &Report, what: &str, rate: fn(&SeenNode) -> u32) -> String {
+fn rates(report: &Report, what: &str, rate: fn(&NodeInterval) -> u32) -> String {
     let mut text =
         format!("\nPeak SYNs/s {what} (logarithmic: two steps higher is ten times as many):\n\n```\n");
     for node in &report.nodes {
@@ -140,7 +140,7 @@ fn rates(report: &Report, what: &str, rate: fn(&SeenNode) -> u32) -> String {
 }
 
 /// A logarithmic sparkline of each column's peak. A dot is zero, a space is no data.
-fn blocks(course: &Course, node: &str, rate: fn(&SeenNode) -> u32) -> String {
+fn blocks(course: &ReportTimeline, node: &str, rate: fn(&NodeInterval) -> u32) -> String {
     let (Some(first), Some(last)) = (course.stretches.first(), course.stretches.last()) else {
         return String::new();
     };
@@ -167,7 +167,7 @@ fn block(value: u32) -> char {
 
 /// Escapes untrusted text for one line of Markdown.
 fn line(text: &str) -> String {
-    harmless(text).replace('<', "&lt;").replace('|', "\\|")
+    terminal_safe(text).replace('<', "&lt;").replace('|', "\\|")
 }
 
 #[cfg(test)]

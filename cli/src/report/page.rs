@@ -3,8 +3,8 @@
 use super::Period;
 use super::markdown::{ending, state_label};
 use super::plot::{self, COLOURS};
-use crate::json::{CourseStretch, CutOff, Health, Incident, Report, SeenNode};
-use crate::words::{date, harmless, list, span};
+use crate::json::{Health, Incident, IsolatedNode, NodeInterval, Report, TimelineInterval};
+use crate::words::{date, list, span, terminal_safe};
 use std::fmt::Write as _;
 
 const STYLE: &str = include_str!("page.css");
@@ -68,7 +68,7 @@ fn course(report: &Report, period: Period) -> String {
     let mut text =
         String::from("<section>\n<h2>History</h2>\n<h3>Availability</h3>\n<div class=\"bands\">\n");
     for endpoint in &report.endpoints {
-        let bad = |stretch: &CourseStretch| {
+        let bad = |stretch: &TimelineInterval| {
             stretch.unserved.iter().filter(|one| one.endpoint == endpoint.name).map(|one| one.ms).sum()
         };
         let told = match endpoint.unserved_ms {
@@ -79,7 +79,7 @@ fn course(report: &Report, period: Period) -> String {
         let _ = write!(text, "{}", row(&endpoint.name, &plot::band(&report.course, period, bad), &told));
     }
     for node in &report.nodes {
-        let bad = |stretch: &CourseStretch| {
+        let bad = |stretch: &TimelineInterval| {
             stretch.nodes.iter().find(|seen| seen.node == node.name).map_or(0, |seen| seen.silent_ms)
         };
         let cut_off = report.cut_off.iter().find(|one| one.node == node.name);
@@ -105,7 +105,7 @@ fn row(name: &str, band: &str, told: &str) -> String {
     )
 }
 
-fn rates(report: &Report, period: Period, what: &str, rate: fn(&SeenNode) -> u32) -> String {
+fn rates(report: &Report, period: Period, what: &str, rate: fn(&NodeInterval) -> u32) -> String {
     let names: Vec<&str> = report.nodes.iter().map(|node| node.name.as_str()).collect();
     let marks: Vec<u64> = report.cut_off.iter().map(|one| one.unix_ms).collect();
     let labels: String = plot::scale(&report.course, rate)
@@ -194,19 +194,19 @@ fn incident(one: &Incident) -> String {
     )
 }
 
-fn evidence(one: &CutOff) -> String {
+fn evidence(one: &IsolatedNode) -> String {
     let mut found = String::new();
     if let Some(reason) = &one.reason {
         let _ = writeln!(found, "<p>Isolated manually by {}: {}</p>", escape(&list(&one.by)), escape(reason));
     }
-    for testimony in &one.testimonies {
+    for accusation in &one.testimonies {
         let grounds: String =
-            testimony.grounds.iter().map(|ground| format!("<li>{}</li>\n", escape(ground))).collect();
+            accusation.grounds.iter().map(|ground| format!("<li>{}</li>\n", escape(ground))).collect();
         let _ = writeln!(
             found,
             "<p>Evidence from <b>{}</b> at {}:</p>\n<ul>\n{grounds}</ul>",
-            escape(&testimony.by),
-            time(testimony.unix_ms)
+            escape(&accusation.by),
+            time(accusation.unix_ms)
         );
     }
     if let Some(fence) = &one.fence {
@@ -285,7 +285,7 @@ fn time(unix_ms: u64) -> String {
 /// Escapes untrusted text for HTML.
 fn escape(text: &str) -> String {
     let mut escape = String::with_capacity(text.len());
-    for c in harmless(text).chars() {
+    for c in terminal_safe(text).chars() {
         match c {
             '&' => escape.push_str("&amp;"),
             '<' => escape.push_str("&lt;"),

@@ -4,7 +4,7 @@
 //! the SVG. Lines keep their stroke width.
 
 use super::Period;
-use crate::json::{Course, CourseStretch, SeenNode};
+use crate::json::{NodeInterval, ReportTimeline, TimelineInterval};
 use std::fmt::Write as _;
 
 const WIDTH: u64 = 10_000;
@@ -13,7 +13,11 @@ const HEIGHT: f64 = 1_000.0;
 const TOP_MIN: u32 = 100;
 
 /// An availability band: up, down, or blank where there is no data.
-pub(super) fn band(course: &Course, period: Period, bad_ms: impl Fn(&CourseStretch) -> u64) -> String {
+pub(super) fn band(
+    course: &ReportTimeline,
+    period: Period,
+    bad_ms: impl Fn(&TimelineInterval) -> u64,
+) -> String {
     let mut svg = opened("band");
     for (from, to) in runs(course) {
         let _ = write!(svg, "{}", rectangle("good", x(period, from), x(period, to)));
@@ -34,11 +38,11 @@ pub(super) fn band(course: &Course, period: Period, bad_ms: impl Fn(&CourseStret
 
 /// One line per node, with gaps where there is no data.
 pub(super) fn rates(
-    course: &Course,
+    course: &ReportTimeline,
     period: Period,
     names: &[&str],
     marks: &[u64],
-    rate: fn(&SeenNode) -> u32,
+    rate: fn(&NodeInterval) -> u32,
 ) -> String {
     let top = top(course, rate);
     let mut svg = opened("rates");
@@ -65,7 +69,7 @@ pub(super) fn rates(
 }
 
 /// The axis labels of [`rates`]: (percent from the top, value).
-pub(super) fn scale(course: &Course, rate: fn(&SeenNode) -> u32) -> Vec<(String, u32)> {
+pub(super) fn scale(course: &ReportTimeline, rate: fn(&NodeInterval) -> u32) -> Vec<(String, u32)> {
     let top = top(course, rate);
     decades(top).map(|decade| (format!("{:.1}", y(decade, top) * 100.0 / HEIGHT), decade)).collect()
 }
@@ -97,7 +101,7 @@ fn y(value: u32, top: u32) -> f64 {
     HEIGHT * (1.0 - f64::from(value).ln_1p() / f64::from(top).ln_1p())
 }
 
-fn top(course: &Course, rate: fn(&SeenNode) -> u32) -> u32 {
+fn top(course: &ReportTimeline, rate: fn(&NodeInterval) -> u32) -> u32 {
     let most = course.stretches.iter().flat_map(|stretch| &stretch.nodes).map(rate).max().unwrap_or_default();
     let mut top = TOP_MIN;
     while top < most {
@@ -112,7 +116,7 @@ fn decades(top: u32) -> impl Iterator<Item = u32> {
 }
 
 /// Merges consecutive intervals into (from, to) ranges.
-fn runs(course: &Course) -> Vec<(u64, u64)> {
+fn runs(course: &ReportTimeline) -> Vec<(u64, u64)> {
     let mut runs: Vec<(u64, u64)> = Vec::new();
     for from in course.stretches.iter().map(|stretch| stretch.from_unix_ms) {
         let to = from + course.span_ms;
@@ -130,11 +134,11 @@ mod tests {
 
     #[test]
     fn scales_reach_to_the_next_power_of_ten() {
-        let seen = |out| SeenNode { node: "a".into(), out, inbound: 0, silent_ms: 0 };
+        let seen = |out| NodeInterval { node: "a".into(), out, inbound: 0, silent_ms: 0 };
         let stretch =
-            |out| CourseStretch { from_unix_ms: 0, seen_ms: 1, nodes: vec![seen(out)], unserved: vec![] };
+            |out| TimelineInterval { from_unix_ms: 0, seen_ms: 1, nodes: vec![seen(out)], unserved: vec![] };
         let told = |out| {
-            let course = Course { span_ms: 10, stretches: vec![stretch(out)] };
+            let course = ReportTimeline { span_ms: 10, stretches: vec![stretch(out)] };
             scale(&course, |seen| seen.out).into_iter().map(|(_, decade)| decade).max().unwrap()
         };
         assert_eq!([0, 100, 101, 4_000, u32::MAX].map(told), [100, 100, 1_000, 10_000, 1_000_000_000]);
@@ -143,8 +147,8 @@ mod tests {
     #[test]
     fn consecutive_intervals_form_one_run() {
         let stretch =
-            |from_unix_ms| CourseStretch { from_unix_ms, seen_ms: 1, nodes: vec![], unserved: vec![] };
-        let course = Course { span_ms: 10, stretches: [0, 10, 20, 50].map(stretch).into() };
+            |from_unix_ms| TimelineInterval { from_unix_ms, seen_ms: 1, nodes: vec![], unserved: vec![] };
+        let course = ReportTimeline { span_ms: 10, stretches: [0, 10, 20, 50].map(stretch).into() };
         assert_eq!(runs(&course), [(0, 30), (50, 60)]);
     }
 }

@@ -3,7 +3,8 @@
 use super::Period;
 use crate::agreement::Agreement;
 use crate::json::{
-    Course, CutOff, Health, Incident, Mesh, Node, Outage, Report, ReportedEndpoint, ReportedNode,
+    Health, Incident, IsolatedNode, Mesh, Node, Outage, Report, ReportTimeline, ReportedEndpoint,
+    ReportedNode,
 };
 use crate::view;
 use crate::words::{date, list, span};
@@ -16,7 +17,7 @@ const ROUTINE_KINDS: [&str; 3] = ["move", "voters", "roster"];
 pub(crate) fn account(
     agreement: &Agreement<'_>,
     state: &State,
-    course: Course,
+    course: ReportTimeline,
     observers: Vec<String>,
     period: Period,
 ) -> Report {
@@ -30,7 +31,7 @@ pub(crate) fn account(
     };
     let mut incidents: Vec<Incident> = view::incidents(state).into_iter().filter(during).collect();
     incidents.sort_by_key(|incident| (incident.opened_unix_ms, incident.id));
-    let cut_off: Vec<CutOff> = view::cases(agreement, state).isolated;
+    let cut_off: Vec<IsolatedNode> = view::cases(agreement, state).isolated;
     let cut_off = cut_off.into_iter().filter(|one| one.unix_ms >= period.since).collect();
     let endpoints = mesh.endpoints.iter().map(|endpoint| ReportedEndpoint {
         name: endpoint.name.clone(),
@@ -60,20 +61,20 @@ pub(crate) fn account(
 }
 
 fn moves(state: &State, endpoint: &str, period: Period) -> usize {
-    let of_it = |incident: &&stead_proto::incident::Incident| matches!(&incident.matter, stead_proto::incident::Matter::Move(name) if name.as_str() == endpoint);
+    let of_it = |incident: &&stead_proto::incident::Incident| matches!(&incident.matter, stead_proto::incident::IncidentKind::Move(name) if name.as_str() == endpoint);
     state.incidents.iter().filter(of_it).filter(|incident| incident.opened_unix_ms >= period.since).count()
 }
 
-fn unserved_in(stretch: &crate::json::CourseStretch, endpoint: &str) -> u64 {
+fn unserved_in(stretch: &crate::json::TimelineInterval, endpoint: &str) -> u64 {
     stretch.unserved.iter().filter(|one| one.endpoint == endpoint).map(|one| one.ms).sum()
 }
 
-fn unserved(course: &Course, endpoint: &str) -> u64 {
+fn unserved(course: &ReportTimeline, endpoint: &str) -> u64 {
     course.stretches.iter().map(|stretch| unserved_in(stretch, endpoint)).sum()
 }
 
 /// Merges consecutive intervals into one outage.
-fn outages(course: &Course, endpoint: &str) -> Vec<Outage> {
+fn outages(course: &ReportTimeline, endpoint: &str) -> Vec<Outage> {
     let mut outages: Vec<Outage> = Vec::new();
     for stretch in &course.stretches {
         let unserved_ms = unserved_in(stretch, endpoint);
@@ -92,9 +93,9 @@ fn outages(course: &Course, endpoint: &str) -> Vec<Outage> {
     outages
 }
 
-fn reported(node: &Node, course: &Course) -> ReportedNode {
+fn reported(node: &Node, course: &ReportTimeline) -> ReportedNode {
     let seen = || {
-        let of_it = |stretch: &'_ crate::json::CourseStretch| {
+        let of_it = |stretch: &'_ crate::json::TimelineInterval| {
             stretch
                 .nodes
                 .iter()

@@ -2,23 +2,33 @@
 
 use super::*;
 use crate::agreement::Agreement;
-use crate::json::{CourseStretch, Document, SeenNode, Unserved};
+use crate::json::{Document, NodeInterval, TimelineInterval, Unserved};
 use crate::sample;
 
 fn told() -> crate::json::Report {
     let answers = sample::healthy();
     let agreement = Agreement::of(&answers);
     let period = Period { since: sample::NOW_UNIX_MS - 3_600_000, until: sample::NOW_UNIX_MS };
-    let stretch = |i: u64| CourseStretch {
+    let stretch = |i: u64| TimelineInterval {
         from_unix_ms: period.since + i * 10_000,
         seen_ms: 10_000,
         nodes: vec![
-            SeenNode { node: "a".into(), out: if i == 40 { 4_000 } else { 3 }, inbound: 20, silent_ms: 0 },
-            SeenNode { node: "b".into(), out: 2, inbound: 1, silent_ms: if i > 300 { 10_000 } else { 0 } },
+            NodeInterval {
+                node: "a".into(),
+                out: if i == 40 { 4_000 } else { 3 },
+                inbound: 20,
+                silent_ms: 0,
+            },
+            NodeInterval {
+                node: "b".into(),
+                out: 2,
+                inbound: 1,
+                silent_ms: if i > 300 { 10_000 } else { 0 },
+            },
         ],
         unserved: if i == 41 { vec![Unserved { endpoint: "www".into(), ms: 380 }] } else { vec![] },
     };
-    let course = crate::json::Course {
+    let course = crate::json::ReportTimeline {
         span_ms: 10_000,
         stretches: (0..360).filter(|i| *i < 100 || *i > 110).map(stretch).collect(),
     };

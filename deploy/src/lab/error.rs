@@ -1,6 +1,6 @@
 //! Errors of the lab.
 
-use super::place::Place;
+use super::place::LabHost;
 use std::{io, path::PathBuf};
 
 /// A failure of the lab itself, never of the product under test.
@@ -27,7 +27,7 @@ pub enum LabError {
     #[error("a lab has 1 to {max} nodes, not {asked}")]
     TooManyNodes { asked: u8, max: u8 },
     #[error("{0} is not in this lab")]
-    NoSuchPlace(Place),
+    NoSuchPlace(LabHost),
     /// The limit comes from the size of a socket filter.
     #[error("a tap watches 1 to {max} addresses, not {asked}")]
     WatchedAddresses { asked: usize, max: usize },

@@ -11,7 +11,7 @@
 
 use super::error::LabError;
 use super::filter::{self, Instruction};
-use super::place::Place;
+use super::place::LabHost;
 use super::ready;
 use super::route::{self, State};
 use super::topology::{Lab, PREFIX_IP4, PREFIX_IP6, UPLINK};
@@ -20,14 +20,14 @@ use std::net::IpAddr;
 
 impl Lab {
     /// Blocks frames from `from` to `to`, in that direction only.
-    pub fn cut(&mut self, from: Place, to: Place) -> Result<(), LabError> {
+    pub fn cut(&mut self, from: LabHost, to: LabHost) -> Result<(), LabError> {
         let mut cuts = self.cuts.clone();
         cuts.insert((from, to));
         self.set_cuts(cuts)
     }
 
     /// Removes the cut from `from` to `to`.
-    pub fn heal(&mut self, from: Place, to: Place) -> Result<(), LabError> {
+    pub fn heal(&mut self, from: LabHost, to: LabHost) -> Result<(), LabError> {
         let mut cuts = self.cuts.clone();
         cuts.remove(&(from, to));
         self.set_cuts(cuts)
@@ -39,7 +39,7 @@ impl Lab {
     }
 
     /// Cuts both directions between hosts of different groups. Hosts in no group are unaffected.
-    pub fn partition(&mut self, groups: &[&[Place]]) -> Result<(), LabError> {
+    pub fn partition(&mut self, groups: &[&[LabHost]]) -> Result<(), LabError> {
         let mut cuts = self.cuts.clone();
         for (at, group) in groups.iter().enumerate() {
             let others =
@@ -53,8 +53,8 @@ impl Lab {
 
     /// Cuts both directions between a host and all others. Unlike with [`Lab::link_down`], its interface
     /// stays up.
-    pub fn isolate(&mut self, place: Place) -> Result<(), LabError> {
-        let others: Vec<Place> = self.places().filter(|other| *other != place).collect();
+    pub fn isolate(&mut self, place: LabHost) -> Result<(), LabError> {
+        let others: Vec<LabHost> = self.places().filter(|other| *other != place).collect();
         self.partition(&[&[place], &others])
     }
 
@@ -62,11 +62,11 @@ impl Lab {
     ///
     /// # Errors
     /// A host is unknown, or the kernel rejects a filter. In that case the next call rewrites all filters.
-    pub fn set_cuts(&mut self, cuts: BTreeSet<(Place, Place)>) -> Result<(), LabError> {
+    pub fn set_cuts(&mut self, cuts: BTreeSet<(LabHost, LabHost)>) -> Result<(), LabError> {
         for (from, to) in &cuts {
             self.namespace(*from).and(self.namespace(*to))?;
         }
-        let changed: BTreeSet<Place> = if self.cuts_known {
+        let changed: BTreeSet<LabHost> = if self.cuts_known {
             cuts.symmetric_difference(&self.cuts).map(|(_, to)| *to).collect()
         } else {
             self.places().collect()
@@ -87,27 +87,27 @@ impl Lab {
 
     /// The active cuts, as (sender, receiver).
     #[must_use]
-    pub const fn cuts(&self) -> &BTreeSet<(Place, Place)> {
+    pub const fn cuts(&self) -> &BTreeSet<(LabHost, LabHost)> {
         &self.cuts
     }
 
     /// Takes the switch port down: the host loses its carrier but keeps its addresses.
-    pub fn link_down(&self, place: Place) -> Result<(), LabError> {
+    pub fn link_down(&self, place: LabHost) -> Result<(), LabError> {
         self.set_link(place, State::Down)
     }
 
     /// Reverses [`Lab::link_down`].
-    pub fn link_up(&self, place: Place) -> Result<(), LabError> {
+    pub fn link_up(&self, place: LabHost) -> Result<(), LabError> {
         self.set_link(place, State::Up)
     }
 
-    fn set_link(&self, place: Place, state: State) -> Result<(), LabError> {
+    fn set_link(&self, place: LabHost, state: State) -> Result<(), LabError> {
         self.namespace(place)?;
         route::apply(self.switch(), vec![route::set_state(place.port(), state)])
     }
 
     /// Replaces a host's addresses in the family of `new`, except link-local ones.
-    pub fn set_address(&self, place: Place, new: IpAddr) -> Result<(), LabError> {
+    pub fn set_address(&self, place: LabHost, new: IpAddr) -> Result<(), LabError> {
         let namespace = self.namespace(place)?;
         let held = route::addresses(namespace, UPLINK)?;
         let old = |ip: IpAddr| ip.is_ipv4() == new.is_ipv4() && ip != new && !link_local(ip);
@@ -126,7 +126,7 @@ impl Lab {
 
     /// Adds a /32 or /128 address, as a driver or a mistaken operator would. Fails if the host already has
     /// it.
-    pub fn add_address(&self, place: Place, ip: IpAddr) -> Result<(), LabError> {
+    pub fn add_address(&self, place: LabHost, ip: IpAddr) -> Result<(), LabError> {
         let prefix = if ip.is_ipv4() { 32 } else { 128 };
         let namespace = self.namespace(place)?;
         route::apply(namespace, vec![route::add_address(UPLINK, ip, prefix)])?;
@@ -134,7 +134,7 @@ impl Lab {
     }
 
     /// Deletes an address, as a DHCP client or network manager would. Returns whether it existed.
-    pub fn delete_address(&self, place: Place, ip: IpAddr) -> Result<bool, LabError> {
+    pub fn delete_address(&self, place: LabHost, ip: IpAddr) -> Result<bool, LabError> {
         let namespace = self.namespace(place)?;
         let held = route::addresses(namespace, UPLINK)?.into_iter().filter(|(held, _)| *held == ip);
         let changes: Vec<_> = held.map(|(ip, prefix)| route::delete_address(UPLINK, ip, prefix)).collect();
@@ -143,7 +143,7 @@ impl Lab {
     }
 
     /// A host's current addresses, except link-local ones.
-    pub fn addresses(&self, place: Place) -> Result<Vec<IpAddr>, LabError> {
+    pub fn addresses(&self, place: LabHost) -> Result<Vec<IpAddr>, LabError> {
         let held = route::addresses(self.namespace(place)?, UPLINK)?;
         Ok(held.into_iter().map(|(ip, _)| ip).filter(|ip| !link_local(*ip)).collect())
     }

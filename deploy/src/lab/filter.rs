@@ -218,7 +218,7 @@ impl Program {
 mod tests {
     use super::*;
     use crate::lab::frame::tests::{OTHER4, VIP4, advert_frame, arp_frame, tcp4_frame, vip6};
-    use crate::lab::place::Place;
+    use crate::lab::place::LabHost;
     use crate::lab::topology::NODES_MAX;
 
     /// Interprets a program like the kernel. A load beyond the frame returns 0.
@@ -255,15 +255,15 @@ mod tests {
 
     #[test]
     fn frames_of_the_cut_senders_are_dropped_and_no_others() {
-        let all: Vec<Place> = (0..NODES_MAX).map(Place::Node).chain([Place::Visitor]).collect();
-        let (cut, rest): (Vec<Place>, Vec<Place>) = all.iter().partition(|place| place.port() % 3 == 0);
+        let all: Vec<LabHost> = (0..NODES_MAX).map(LabHost::Node).chain([LabHost::Visitor]).collect();
+        let (cut, rest): (Vec<LabHost>, Vec<LabHost>) = all.iter().partition(|place| place.port() % 3 == 0);
         let macs: Vec<[u8; 6]> = cut.iter().map(|place| place.mac()).collect();
         let program = drop_from(&macs);
         assert!(cut.iter().all(|place| run(&program, &from(place.mac()), 0) == DROP));
         assert!(rest.iter().all(|place| run(&program, &from(place.mac()), 0) == PASS));
         let everybody: Vec<[u8; 6]> = all.iter().map(|place| place.mac()).collect();
         assert_eq!(run(&drop_from(&everybody), &from([9; 6]), 0), PASS);
-        assert_eq!(run(&drop_from(&[]), &from(Place::Visitor.mac()), 0), PASS);
+        assert_eq!(run(&drop_from(&[]), &from(LabHost::Visitor.mac()), 0), PASS);
     }
 
     #[test]

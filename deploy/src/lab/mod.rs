@@ -15,6 +15,7 @@ pub mod error;
 pub mod fault;
 mod filter;
 mod frame;
+pub mod impairment;
 pub mod malware;
 pub mod namespace;
 pub mod outage;
@@ -30,11 +31,10 @@ pub mod tap;
 pub mod topology;
 pub mod user_namespace;
 pub mod visitor;
-pub mod weather;
 
 pub use error::LabError;
-pub use place::Place;
-pub use topology::{Family, Lab, Shape};
+pub use place::LabHost;
+pub use topology::{Family, Lab, Topology};
 
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use stead_proto::time::Instant;

@@ -5,14 +5,14 @@ use std::fmt;
 const VISITOR_HOST: u8 = 200;
 /// A host connected to the switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum LabHost {
     /// A node, counted from 0.
     Node(u8),
     /// The visitor: a client of the site, outside the mesh.
     Visitor,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for LabHost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(node) => write!(f, "node {node}"),
@@ -21,7 +21,7 @@ impl fmt::Display for Place {
     }
 }
 
-impl Place {
+impl LabHost {
     /// The host part of its initial addresses.
     pub(super) const fn host(self) -> u8 {
         match self {

@@ -19,7 +19,7 @@ const MILLION: u64 = 1_000_000;
 
 /// The impairment of a link, in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weather {
+pub struct Impairment {
     /// The minimum delay.
     pub delay: Duration,
     /// The maximum extra delay. Frames sent closer together than this may be reordered.
@@ -30,7 +30,7 @@ pub struct Weather {
     pub doubled_ppm: u32,
 }
 
-impl Weather {
+impl Impairment {
     /// Draws the delay of each copy of a frame; empty if the frame is lost.
     fn draw_delays(&self, random: &mut dyn FnMut() -> u64) -> impl Iterator<Item = Duration> + use<> {
         let lost = random() % MILLION < self.lost_ppm.into();
@@ -52,7 +52,7 @@ impl Relay {
     pub(super) fn start(
         switch: &Namespace,
         interfaces: [u32; 2],
-        weather: Weather,
+        weather: Impairment,
         random: Box<dyn FnMut() -> u64 + Send>,
     ) -> Result<Self, LabError> {
         let [port, air] = interfaces;
@@ -100,7 +100,7 @@ type QueuedFrame = (Instant, u64, usize, Box<[u8]>);
 
 struct Forwarder {
     sockets: [Socket; 2],
-    weather: Weather,
+    weather: Impairment,
     random: Box<dyn FnMut() -> u64 + Send>,
     in_flight: BinaryHeap<Reverse<QueuedFrame>>,
     count: u64,
@@ -172,7 +172,7 @@ impl Forwarder {
 mod tests {
     use super::*;
 
-    fn sample_delays(weather: Weather) -> Vec<Vec<Duration>> {
+    fn sample_delays(weather: Impairment) -> Vec<Vec<Duration>> {
         let mut state = 1_u64;
         // Knuth's MMIX generator; its upper bits are random enough here.
         let mut random = move || {
@@ -184,13 +184,14 @@ mod tests {
 
     #[test]
     fn an_unimpaired_link_passes_each_frame_once_without_delay() {
-        assert!(sample_delays(Weather::default()).iter().all(|copies| copies == &[Duration::ZERO]));
+        assert!(sample_delays(Impairment::default()).iter().all(|copies| copies == &[Duration::ZERO]));
     }
 
     #[test]
     fn loss_duplication_and_delay_match_the_settings() {
         let (delay, jitter) = (Duration::from_millis(20), Duration::from_millis(10));
-        let sample_delays = sample_delays(Weather { delay, jitter, lost_ppm: 200_000, doubled_ppm: 500_000 });
+        let sample_delays =
+            sample_delays(Impairment { delay, jitter, lost_ppm: 200_000, doubled_ppm: 500_000 });
         let share =
             |copies: usize| sample_delays.iter().filter(|draw_delays| draw_delays.len() == copies).count();
         assert!((1_800..2_200).contains(&share(0)), "{} of 10000 lost", share(0));

@@ -5,7 +5,7 @@
 
 use super::error::LabError;
 use super::namespace::Namespace;
-use super::place::Place;
+use super::place::LabHost;
 use super::ready;
 use super::tap::Clock;
 use super::topology::{Lab, UPLINK};
@@ -27,7 +27,7 @@ pub struct StampedSocket {
 
 impl StampedSocket {
     /// `filter` is a classic BPF program over whole frames.
-    pub fn open(lab: &Lab, place: Place, filter: &[SockFilter]) -> Result<Self, LabError> {
+    pub fn open(lab: &Lab, place: LabHost, filter: &[SockFilter]) -> Result<Self, LabError> {
         let namespace: &Namespace = lab.namespace(place)?;
         let open = || -> io::Result<Socket> {
             // Protocol 0 receives nothing before the bind, which comes after the filter.

@@ -12,7 +12,7 @@ use super::filter::{self, Instruction};
 use super::frame;
 pub use super::frame::Answer;
 use super::namespace::Namespace;
-use super::place::Place;
+use super::place::LabHost;
 use super::ready;
 use super::topology::Lab;
 use crate::sys;
@@ -123,7 +123,7 @@ fn listen(switch: &Namespace, nodes: u8, addresses: &[IpAddr]) -> Result<Vec<(u8
         socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
         socket.attach_filter(&program)?;
         sys::stamp_frames(socket.as_fd())?;
-        sys::bind_packet(socket.as_fd(), Place::Node(node).port())?;
+        sys::bind_packet(socket.as_fd(), LabHost::Node(node).port())?;
         Ok((node, socket))
     };
     let sockets = switch.run(|| (0..nodes).map(open).collect::<io::Result<Vec<_>>>())?;

@@ -8,7 +8,7 @@
 
 use super::error::LabError;
 use super::namespace::Namespace;
-pub use super::place::Place;
+pub use super::place::LabHost;
 use super::ready;
 use super::relay::Relay;
 use super::route::{self, State, VethEnd};
@@ -40,7 +40,7 @@ pub enum Family {
 
 /// A lab's size and addressing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape {
+pub struct Topology {
     /// 1 to [`NODES_MAX`].
     pub nodes: u8,
     /// The IPv4 subnet, /24.
@@ -51,7 +51,7 @@ pub struct Shape {
     pub routed: bool,
 }
 
-impl Shape {
+impl Topology {
     /// `nodes` nodes in 10.83.0.0/24 and fd83::/64.
     #[must_use]
     pub const fn of(nodes: u8) -> Self {
@@ -87,7 +87,7 @@ impl Shape {
     }
 
     /// The router's addresses in a host's subnet.
-    fn routers(&self, place: Place) -> [(IpAddr, u8); 2] {
+    fn routers(&self, place: LabHost) -> [(IpAddr, u8); 2] {
         let [a, b, c, _] = self.ip4(place.host()).octets();
         let ip6 = Ipv6Addr::from_bits(self.ip6(place.host()).to_bits() >> 64 << 64 | u128::from(ROUTER));
         [(Ipv4Addr::new(a, b, c, ROUTER).into(), PREFIX_IP4), (ip6.into(), PREFIX_IP6)]
@@ -102,8 +102,8 @@ impl Shape {
         }
     }
 
-    fn places(&self) -> impl Iterator<Item = Place> + use<> {
-        (0..self.nodes).map(Place::Node).chain([Place::Visitor])
+    fn places(&self) -> impl Iterator<Item = LabHost> + use<> {
+        (0..self.nodes).map(LabHost::Node).chain([LabHost::Visitor])
     }
 }
 
@@ -111,22 +111,22 @@ impl Shape {
 /// exited.
 #[derive(Debug)]
 pub struct Lab {
-    shape: Shape,
+    shape: Topology,
     switch: Namespace,
     nodes: Vec<Namespace>,
     visitor: Namespace,
     /// (sender, receiver).
-    pub(crate) cuts: BTreeSet<(Place, Place)>,
+    pub(crate) cuts: BTreeSet<(LabHost, LabHost)>,
     /// Whether the kernel has confirmed `cuts`.
     pub(crate) cuts_known: bool,
     /// The relays of hosts with an impaired link.
-    pub(crate) weather: BTreeMap<Place, Relay>,
+    pub(crate) weather: BTreeMap<LabHost, Relay>,
 }
 
 impl Lab {
     /// Creates the namespaces, the switch and the links. All links are up on return; an error leaves nothing
     /// behind.
-    pub fn start(shape: Shape) -> Result<Self, LabError> {
+    pub fn start(shape: Topology) -> Result<Self, LabError> {
         if shape.nodes == 0 || shape.nodes > NODES_MAX {
             return Err(LabError::TooManyNodes { asked: shape.nodes, max: NODES_MAX });
         }
@@ -141,30 +141,31 @@ impl Lab {
         if shape.routed {
             lab.make_router()?;
         }
-        let (first, rest): (Vec<Place>, Vec<Place>) = shape.places().partition(|place| place.host() % 2 == 0);
+        let (first, rest): (Vec<LabHost>, Vec<LabHost>) =
+            shape.places().partition(|place| place.host() % 2 == 0);
         thread::scope(|scope| {
             let half = scope.spawn(|| lab.configure_all(&rest));
             lab.configure_all(&first).and(half.join().unwrap_or(Err(LabError::Panicked("set-up"))))
         })?;
-        let ports: Vec<u32> = shape.places().map(Place::port).collect();
+        let ports: Vec<u32> = shape.places().map(LabHost::port).collect();
         route::wait_until_ready(&lab.switch, &ports)?;
         Ok(lab)
     }
 
     #[must_use]
-    pub const fn shape(&self) -> Shape {
+    pub const fn shape(&self) -> Topology {
         self.shape
     }
 
     /// All nodes and the visitor.
-    pub fn places(&self) -> impl Iterator<Item = Place> + use<> {
+    pub fn places(&self) -> impl Iterator<Item = LabHost> + use<> {
         self.shape.places()
     }
 
-    pub fn namespace(&self, place: Place) -> Result<&Namespace, LabError> {
+    pub fn namespace(&self, place: LabHost) -> Result<&Namespace, LabError> {
         match place {
-            Place::Node(node) => self.nodes.get(usize::from(node)).ok_or(LabError::NoSuchPlace(place)),
-            Place::Visitor => Ok(&self.visitor),
+            LabHost::Node(node) => self.nodes.get(usize::from(node)).ok_or(LabError::NoSuchPlace(place)),
+            LabHost::Visitor => Ok(&self.visitor),
         }
     }
 
@@ -176,19 +177,19 @@ impl Lab {
 
     /// A host's initial IPv4 address.
     #[must_use]
-    pub const fn ip4(&self, place: Place) -> Ipv4Addr {
+    pub const fn ip4(&self, place: LabHost) -> Ipv4Addr {
         self.shape.ip4(place.host())
     }
 
     /// A host's initial IPv6 address.
     #[must_use]
-    pub fn ip6(&self, place: Place) -> Ipv6Addr {
+    pub fn ip6(&self, place: LabHost) -> Ipv6Addr {
         self.shape.ip6(place.host())
     }
 
     /// A host's initial address.
     #[must_use]
-    pub fn address(&self, family: Family, place: Place) -> IpAddr {
+    pub fn address(&self, family: Family, place: LabHost) -> IpAddr {
         self.shape.address(family, place.host())
     }
 
@@ -235,13 +236,13 @@ impl Lab {
         )
     }
 
-    fn configure_all(&self, places: &[Place]) -> Result<(), LabError> {
+    fn configure_all(&self, places: &[LabHost]) -> Result<(), LabError> {
         places.iter().try_for_each(|place| self.configure(*place))
     }
 
     /// Addresses are usable immediately: there is no duplicate detection, and the link-local address is
     /// static.
-    fn configure(&self, place: Place) -> Result<(), LabError> {
+    fn configure(&self, place: LabHost) -> Result<(), LabError> {
         let link_local = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, u16::from(place.host()));
         let mut changes = vec![
             route::set_state(route::LOOPBACK, State::Up),
@@ -268,7 +269,7 @@ mod tests {
 
     #[test]
     fn addresses_read_alike_in_both_families() {
-        let shape = Shape::of(3);
+        let shape = Topology::of(3);
         assert_eq!(shape.ip4(12).to_string(), "10.83.0.12");
         assert_eq!(shape.ip6(12).to_string(), "fd83::12");
         assert_eq!(shape.ip6(200).to_string(), "fd83::200");
@@ -276,7 +277,7 @@ mod tests {
 
     #[test]
     fn every_place_has_a_mac_address_and_a_port_of_its_own() {
-        let places: Vec<Place> = Shape::of(NODES_MAX).places().collect();
+        let places: Vec<LabHost> = Topology::of(NODES_MAX).places().collect();
         let macs: BTreeSet<[u8; 6]> = places.iter().map(|place| place.mac()).collect();
         let ports: BTreeSet<u32> = places.iter().map(|place| place.port()).collect();
         assert_eq!((macs.len(), ports.len()), (33, 33));

@@ -8,7 +8,7 @@
 
 use super::error::LabError;
 use super::now;
-use super::place::Place;
+use super::place::LabHost;
 use super::topology::Lab;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -90,14 +90,14 @@ impl Visit {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Diary {
+pub struct VisitLog {
     /// In order of completion.
     pub visits: Vec<Visit>,
     /// The number of requests that were not stored.
     pub lost: u64,
 }
 
-impl Diary {
+impl VisitLog {
     fn note(&mut self, visit: Visit, visits_max: usize) {
         if self.visits.len() < visits_max {
             self.visits.push(visit);
@@ -110,7 +110,7 @@ impl Diary {
 /// A running visitor. Stops on drop.
 #[derive(Debug)]
 pub struct Visitor {
-    diary: Arc<Mutex<Diary>>,
+    visit_log: Arc<Mutex<VisitLog>>,
     stop: watch::Sender<bool>,
     thread: Option<thread::JoinHandle<Result<Result<(), LabError>, LabError>>>,
 }
@@ -118,24 +118,24 @@ pub struct Visitor {
 impl Visitor {
     /// Starts sending requests from the visitor's namespace.
     pub fn start(lab: &Lab, route: Route) -> Result<Self, LabError> {
-        let diary = Arc::new(Mutex::new(Diary::default()));
+        let visit_log = Arc::new(Mutex::new(VisitLog::default()));
         let (stop, stopped) = watch::channel(false);
-        let noted = Arc::clone(&diary);
-        let visitor = lab.namespace(Place::Visitor)?;
+        let noted = Arc::clone(&visit_log);
+        let visitor = lab.namespace(LabHost::Visitor)?;
         let thread = visitor.start_thread("lab-visitor", move || visit_until(route, &noted, stopped))?;
-        Ok(Self { diary, stop, thread: Some(thread) })
+        Ok(Self { visit_log, stop, thread: Some(thread) })
     }
 
     /// The requests completed so far.
     #[must_use]
-    pub fn so_far(&self) -> Diary {
-        self.diary.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn so_far(&self) -> VisitLog {
+        self.visit_log.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Stops sending, waits for requests in flight and returns all records.
-    pub fn stop(mut self) -> Result<Diary, LabError> {
+    pub fn stop(mut self) -> Result<VisitLog, LabError> {
         self.end()?;
-        Ok(std::mem::take(&mut *self.diary.lock().unwrap_or_else(PoisonError::into_inner)))
+        Ok(std::mem::take(&mut *self.visit_log.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 
     fn end(&mut self) -> Result<(), LabError> {
@@ -155,16 +155,16 @@ impl Drop for Visitor {
 
 fn visit_until(
     route: Route,
-    diary: &Arc<Mutex<Diary>>,
+    visit_log: &Arc<Mutex<VisitLog>>,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), LabError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(LabError::system("start an event loop"))?;
-    runtime.block_on(visit(Arc::new(route), diary, stopped));
+    runtime.block_on(visit(Arc::new(route), visit_log, stopped));
     Ok(())
 }
 
-async fn visit(route: Arc<Route>, diary: &Arc<Mutex<Diary>>, mut stopped: watch::Receiver<bool>) {
+async fn visit(route: Arc<Route>, visit_log: &Arc<Mutex<VisitLog>>, mut stopped: watch::Receiver<bool>) {
     let interval = route.interval.max(Duration::from_millis(1));
     let in_time = u32::try_from(route.timeout.as_nanos() / interval.as_nanos()).unwrap_or(u32::MAX);
     let room = in_time.saturating_add(SPARE_REQUESTS).min(4_096);
@@ -183,17 +183,17 @@ async fn visit(route: Arc<Route>, diary: &Arc<Mutex<Diary>>, mut stopped: watch:
             _ = stopped.wait_for(|stop| *stop) => break,
             due = due_times.tick() => began_at.after(span(due.saturating_duration_since(began))),
         };
-        let (route, request, diary) = (Arc::clone(&route), Arc::clone(&request), Arc::clone(diary));
+        let (route, request, visit_log) = (Arc::clone(&route), Arc::clone(&request), Arc::clone(visit_log));
         let Ok(place) = Arc::clone(&in_flight).try_acquire_owned() else {
             let visit = Visit { due, late: now().since(due), latency: Span::ZERO, outcome: Outcome::NotSent };
-            diary.lock().unwrap_or_else(PoisonError::into_inner).note(visit, route.visits_max);
+            visit_log.lock().unwrap_or_else(PoisonError::into_inner).note(visit, route.visits_max);
             continue;
         };
         tokio::spawn(async move {
             let start = now();
             let (outcome, left_open) = ask(&route, &request).await;
             let visit = Visit { due, late: start.since(due), latency: now().since(start), outcome };
-            diary.lock().unwrap_or_else(PoisonError::into_inner).note(visit, route.visits_max);
+            visit_log.lock().unwrap_or_else(PoisonError::into_inner).note(visit, route.visits_max);
             drop((left_open, place));
         });
     }

@@ -16,7 +16,7 @@ pub mod survey;
 
 pub use program::Glibc;
 pub use ssh::{Host, RemoteError, Ssh};
-pub use survey::{Finding, Survey, Wanted};
+pub use survey::{Finding, Requirements, Survey};
 
 /// The installed binary.
 pub const PROGRAM: &str = "/usr/local/bin/stead";

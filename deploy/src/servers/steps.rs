@@ -81,7 +81,7 @@ pub async fn place(host: &Host, file: &File<'_>) -> Result<Change, RemoteError> 
 }
 
 /// Uploads an immutable file. Fails if a different one exists, since that belongs to another mesh.
-pub async fn place_for_good(host: &Host, file: &File<'_>) -> Result<Change, RemoteError> {
+pub async fn place_immutable(host: &Host, file: &File<'_>) -> Result<Change, RemoteError> {
     let (path, hash) = (quoted(file.path), file.hash);
     let script = format!(
         "if [ -s {path} ] && [ \"$(sha256sum < {path} | cut -d ' ' -f 1)\" != {hash} ]; then\n\
@@ -125,7 +125,7 @@ pub async fn key(host: &Host) -> Result<String, RemoteError> {
 }
 
 /// Reads the node's public key, if there is one. Fails if the key file is invalid.
-pub async fn key_there(host: &Host) -> Result<Option<PublicKey>, RemoteError> {
+pub async fn existing_key(host: &Host) -> Result<Option<PublicKey>, RemoteError> {
     let step = "read the node's key";
     let script = format!(
         "stead={PROGRAM}; [ -x $stead ] || stead=stead\n\
@@ -196,7 +196,7 @@ pub async fn upgrade(host: &Host, program: &File<'_>, unit_hash: &str) -> Result
 
 /// Restores the previous binary, whose SHA-256 is `before`, and restarts the agent. Does nothing if that
 /// binary is already installed.
-pub async fn go_back(host: &Host, before: &str) -> Result<(), RemoteError> {
+pub async fn roll_back_binary(host: &Host, before: &str) -> Result<(), RemoteError> {
     let script = format!(
         "set -eu; rm -f {PROGRAM_NEW} {UNIT_NEW}\n\
          sum() {{ sha256sum < \"$1\" | cut -d ' ' -f 1; }}\n\

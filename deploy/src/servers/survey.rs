@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use stead_proto::bans::{BANNERS, Banner};
+use stead_proto::bans::{BAN_TOOLS, BanTool};
 
 use super::program::Glibc;
 use super::ssh::{Host, RemoteError};
@@ -33,7 +33,7 @@ pub struct Survey {
 
 /// The requirements of the planned deployment.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct Requirements {
     /// The binary's architecture, as printed by `uname -m`.
     pub machine: String,
     /// The minimum glibc version; `None` for a static binary.
@@ -89,7 +89,7 @@ impl Survey {
     }
 
     #[must_use]
-    pub fn findings(&self, wanted: &Wanted) -> Vec<Finding> {
+    pub fn findings(&self, wanted: &Requirements) -> Vec<Finding> {
         let mut stops = self.system(wanted);
         stops.extend(self.rights());
         stops.extend(self.room());
@@ -99,7 +99,7 @@ impl Survey {
         findings
     }
 
-    fn system(&self, wanted: &Wanted) -> Vec<String> {
+    fn system(&self, wanted: &Requirements) -> Vec<String> {
         let mut stops = Vec::new();
         if self.fact("end") != "yes" {
             stops.push(
@@ -174,7 +174,7 @@ impl Survey {
         stops
     }
 
-    fn mesh(&self, wanted: &Wanted) -> Vec<String> {
+    fn mesh(&self, wanted: &Requirements) -> Vec<String> {
         let (genesis, wanted) = (self.fact("genesis"), wanted.genesis.as_deref());
         let mut stops = Vec::new();
         if !genesis.is_empty() && wanted != Some(genesis) {
@@ -219,8 +219,8 @@ impl Survey {
             "nft" => notes.push("the firewall drops inbound traffic by default: allow UDP port 7832".into()),
             _ => {}
         }
-        let banners = BANNERS.iter().filter(|banner| self.fact(banner.name) == "yes");
-        notes.extend(banners.map(|Banner { name, place, .. }| {
+        let banners = BAN_TOOLS.iter().filter(|banner| self.fact(banner.name) == "yes");
+        notes.extend(banners.map(|BanTool { name, place, .. }| {
             format!("{name} is active and may ban the other servers: put their addresses {place}")
         }));
         notes
@@ -243,8 +243,13 @@ mod tests {
     const GOOD: &str = "system=Linux\nkernel=6.1.0-18-amd64\nmachine=x86_64\nclock=1000\nuid=0\nsystemd=yes\nnft=yes\n\
          data_kb=9000000\nprogram_kb=9000000\nmemory_kb=900000\nport=free\nuplink=eth0\nglibc=2.36\nend=yes\n";
 
-    fn wanted() -> Wanted {
-        Wanted { machine: "x86_64".into(), glibc: "2.34".parse().ok(), genesis: None, names_uplink: false }
+    fn wanted() -> Requirements {
+        Requirements {
+            machine: "x86_64".into(),
+            glibc: "2.34".parse().ok(),
+            genesis: None,
+            names_uplink: false,
+        }
     }
 
     fn said(line: &str) -> Vec<Finding> {
@@ -293,7 +298,7 @@ mod tests {
     #[test]
     fn a_server_of_the_same_mesh_may_have_the_port() {
         let survey = Survey::parse(&format!("{GOOD}genesis=ab\nport=taken\nunit=active\n"), 1_000, 1_001);
-        assert_eq!(survey.findings(&Wanted { genesis: Some("ab".into()), ..wanted() }), []);
+        assert_eq!(survey.findings(&Requirements { genesis: Some("ab".into()), ..wanted() }), []);
         assert!(survey.runs_stead());
     }
 }

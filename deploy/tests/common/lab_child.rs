@@ -9,7 +9,7 @@ use std::{env, fs, io, thread};
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::sample_site::{SampleSite, serve};
 use stead_deploy::lab::user_namespace::enter_if_needed;
-use stead_deploy::lab::{Lab, Place, Shape};
+use stead_deploy::lab::{Lab, LabHost, Topology};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let words: Vec<String> = env::args().skip(1).collect();
@@ -36,14 +36,14 @@ fn look_at_run() -> Result<(), Box<dyn Error>> {
 
 /// Starts a lab with two sites, prints their process ids, and runs until killed.
 fn hold(directory: &Path) -> Result<(), Box<dyn Error>> {
-    let lab = Lab::start(Shape::of(2))?;
+    let lab = Lab::start(Topology::of(2))?;
     let program = env::current_exe()?;
     let program = program.to_str().ok_or("the path is not UTF-8")?;
     let mut sites = Vec::new();
     for node in 0..2 {
         let argv = [program, "serve", "80", "web", "/nonexistent"];
         let log = directory.join(format!("site-{node}.log"));
-        sites.push(Process::start(lab.namespace(Place::Node(node))?, &argv, &[], &log)?);
+        sites.push(Process::start(lab.namespace(LabHost::Node(node))?, &argv, &[], &log)?);
     }
     let pids: Vec<String> = sites.iter().map(|site| site.pid().to_string()).collect();
     println!("{}", pids.join(" "));
@@ -56,8 +56,8 @@ fn hold(directory: &Path) -> Result<(), Box<dyn Error>> {
 /// Exercises the privileged operations as the current user.
 fn stand_alone() -> Result<(), Box<dyn Error>> {
     let privilege = enter_if_needed()?;
-    let mut lab = Lab::start(Shape::of(2))?;
-    let (a, b) = (Place::Node(0), Place::Node(1));
+    let mut lab = Lab::start(Topology::of(2))?;
+    let (a, b) = (LabHost::Node(0), LabHost::Node(1));
     let to = (lab.ip4(b), 7_000);
     let receiver = lab.namespace(b)?.run(|| UdpSocket::bind(to))??;
     receiver.set_read_timeout(Some(Duration::from_millis(300)))?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 use stead_deploy::lab::namespace::Namespace;
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Lab, Place};
+use stead_deploy::lab::{Lab, LabHost};
 use stead_test_needs::{NAMESPACES, needs};
 
 /// The program that the tests start inside the lab.
@@ -36,7 +36,7 @@ pub fn eventually(what: &str, seconds: u64, mut done: impl FnMut() -> bool) {
 }
 
 /// Binds a UDP socket on a host.
-pub fn udp(lab: &Lab, place: Place, ip: IpAddr) -> UdpSocket {
+pub fn udp(lab: &Lab, place: LabHost, ip: IpAddr) -> UdpSocket {
     let socket = lab.namespace(place).unwrap().run(|| UdpSocket::bind((ip, 7_000))).unwrap().unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(150))).unwrap();
     socket
@@ -65,7 +65,7 @@ pub fn site(lab: &Lab, node: u8, directory: &tempfile::TempDir) -> Process {
     let hang = directory.path().join(format!("hang-{node}"));
     let (name, hang) = (format!("web-{node}"), hang.to_str().unwrap().to_owned());
     let log = directory.path().join(format!("site-{node}.log"));
-    let namespace = lab.namespace(Place::Node(node)).unwrap();
+    let namespace = lab.namespace(LabHost::Node(node)).unwrap();
     let mut site = Process::start(namespace, &[CHILD, "serve", "80", &name, &hang], &[], &log).unwrap();
     eventually("the site listens", 5, || {
         assert!(site.is_running().unwrap(), "{}", site.log_tail());

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use stead_proto::admin::RungSeen;
+use stead_proto::admin::FallbackSeen;
 use stead_proto::codec;
 use stead_proto::id::NodeId;
 use stead_proto::lease::BootId;
@@ -32,8 +32,8 @@ use super::endpoint::gate_control::GateControl;
 use super::endpoint::holding_pages::Pages;
 use super::error::AgentError;
 use super::event_loop::event_queue::{EventQueue, StatusQuery};
-use super::event_loop::owner::Owner;
 use super::event_loop::promise_log::PromiseLog;
+use super::event_loop::run::EventLoop;
 use super::event_loop::systemd::Systemd;
 use super::event_loop::task_queue::TaskQueue;
 use super::event_loop::worker::Worker;
@@ -86,7 +86,7 @@ pub(super) struct Parts<P> {
     pub(super) machine: Option<Machine>,
     pub(super) driver: DriverHandle,
     pub(super) prober: P,
-    pub(super) rungs: watch::Receiver<Vec<RungSeen>>,
+    pub(super) rungs: watch::Receiver<Vec<FallbackSeen>>,
     /// The system vendor in the DMI data of this machine.
     pub(super) vendor: String,
     pub(super) history_file: HistoryFile,
@@ -94,7 +94,7 @@ pub(super) struct Parts<P> {
 
 /// An assembled agent: its loops, which the caller must run, and its output channels.
 pub(super) struct Assembled {
-    pub(super) owner: Owner,
+    pub(super) owner: EventLoop,
     pub(super) event_queue: EventQueue,
     pub(super) worker: Worker,
     pub(super) worker_tasks: mpsc::Receiver<Task>,
@@ -153,7 +153,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
             own,
             incarnation: own.incarnation + 1,
             memories: read_meta(&consensus, MEMORIES_KEY)?.unwrap_or_default(),
-            convictions: read_meta(&consensus, ISOLATIONS_KEY)?.unwrap_or_default(),
+            stored_isolations: read_meta(&consensus, ISOLATIONS_KEY)?.unwrap_or_default(),
             election_timeout: parts.election_timeout,
             seed: parts.seed,
             gate: parts.gate_seen,
@@ -168,7 +168,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
     let (rejected_sender, rejected_connections) = mpsc::channel(REJECTED_CONNECTIONS_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
     let (dead_man_timer, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
-    let owner = Owner {
+    let owner = EventLoop {
         clock: clock.clone(),
         me,
         mesh,
@@ -225,8 +225,8 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
     ));
     let (memories, newest_memories) = watch::channel(Memories::default());
     tasks.spawn(persist::run(consensus.clone(), MEMORIES_KEY, newest_memories));
-    let (convictions, newest_convictions) = watch::channel(Vec::new());
-    tasks.spawn(persist::run(consensus.clone(), ISOLATIONS_KEY, newest_convictions));
+    let (stored_isolations, newest_isolations) = watch::channel(Vec::new());
+    tasks.spawn(persist::run(consensus.clone(), ISOLATIONS_KEY, newest_isolations));
     let worker = Worker {
         consensus,
         events: event_sender,
@@ -237,7 +237,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         pages: Pages::default(),
         history_file,
         memories,
-        convictions,
+        stored_isolations,
     };
     Ok(Assembled {
         owner,

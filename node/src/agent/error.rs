@@ -75,7 +75,7 @@ pub enum AgentError {
         by: String,
         /// The recovery node's name.
         heir: String,
-        way_back: WayBack,
+        way_back: RejoinSteps,
     },
     /// Not a failure: at its next start this node applies the recovery, or learns that it was removed.
     #[error(
@@ -96,18 +96,18 @@ pub enum AgentError {
 
 /// Instructions for adding a removed server again, as a new node with its old name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WayBack {
+pub struct RejoinSteps {
     name: Name,
     data_dir: PathBuf,
 }
 
-impl WayBack {
+impl RejoinSteps {
     pub(super) fn of(config: &Config) -> Self {
         Self { name: config.name.clone(), data_dir: config.data_dir.clone() }
     }
 }
 
-impl fmt::Display for WayBack {
+impl fmt::Display for RejoinSteps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, data) = (&self.name, self.data_dir.display());
         write!(

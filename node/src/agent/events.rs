@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use stead_proto::mesh::Event;
-use stead_proto::report::Unwell;
+use stead_proto::report::NodeFault;
 use stead_proto::state::State;
 use tokio::sync::mpsc;
 
 /// Reports to the core that a health problem of this node began or ended.
-pub(super) async fn report_unhealthy(events: &mpsc::Sender<Event>, what: Unwell, on: bool) {
+pub(super) async fn report_unhealthy(events: &mpsc::Sender<Event>, what: NodeFault, on: bool) {
     let _ = events.send(Event::Unwell { what, on }).await;
 }
 

@@ -28,7 +28,7 @@ mod stored;
 
 pub use admin::socket::SOCKET_NAME;
 pub use error::AgentError;
-pub use event_loop::owner::VERSION;
+pub use event_loop::run::VERSION;
 
 use crate::config::Config;
 

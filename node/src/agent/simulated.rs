@@ -30,7 +30,7 @@ use super::assembly::{Assembled, EVENTS_MAX, Parts, assemble, begin_incarnation}
 use super::endpoint::driver_queue;
 use super::error::AgentError;
 pub use super::peers::carrier::Carrier;
-use super::peers::rpc::PeerCourier;
+use super::peers::rpc::PeerRaftClient;
 use super::peers::state_sync::{Prober, accepted_keys};
 use super::stored::history::HistoryFile;
 use super::stored::overrides::Overrides;
@@ -38,7 +38,7 @@ use super::stored::replica::{StateElectors, StateReplica};
 use crate::clock::Clock;
 use crate::consensus::{Compaction, Consensus, Replica, Settings, Timing, Wanted};
 use crate::kernel::gate::PacketGate;
-use crate::service::{Fronts, ServiceError};
+use crate::service::{EndpointPorts, ServiceError};
 use crate::storage::{Create, Store};
 use crate::transport::{Datagram, Directory, Inbound, Inboxes};
 
@@ -138,9 +138,9 @@ impl Agent {
             electors: Arc::new(StateElectors { states: states.clone(), overrides: overrides.clone() }),
             clock: host.clock.clone(),
         };
-        let courier = PeerCourier(host.carrier.clone());
-        let consensus = Arc::new(Consensus::open_on(host.store, settings, replica, courier).await?);
-        consensus.believe_terms_after(overrides.seed.as_ref().map_or(0, |seed| seed.term));
+        let raft_client = PeerRaftClient(host.carrier.clone());
+        let consensus = Arc::new(Consensus::open_on(host.store, settings, replica, raft_client).await?);
+        consensus.set_admission_term(overrides.seed.as_ref().map_or(0, |seed| seed.term));
         let own = begin_incarnation(&consensus).await?;
         let voters = host.genesis.voters();
         if voters.contains(&host.me) {
@@ -284,7 +284,7 @@ struct Health {
 }
 
 impl Prober for Health {
-    async fn probe(&mut self, services: Vec<Service>, _fronts: Fronts) -> Result<(), ServiceError> {
+    async fn probe(&mut self, services: Vec<Service>, _fronts: EndpointPorts) -> Result<(), ServiceError> {
         let names: Vec<Name> = services.into_iter().map(|service| service.name).collect();
         self.probed.retain(|name, task| {
             let stays = names.contains(name);

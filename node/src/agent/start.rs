@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stead_proto::admin::RungSeen;
+use stead_proto::admin::FallbackSeen;
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
@@ -13,7 +13,7 @@ use stead_proto::memory::Memory;
 use stead_proto::mesh::{Event, Uplink};
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::recovery::Part;
-use stead_proto::report::{GateSeen, Unwell};
+use stead_proto::report::{GateSeen, NodeFault};
 use stead_proto::seed::Seed;
 use stead_proto::state::State;
 use stead_proto::time::Span;
@@ -28,12 +28,12 @@ use super::endpoint::routing::router::Context;
 use super::endpoint::{address_conflicts, driver, link_changes, own_addresses};
 use super::error::AgentError;
 use super::event_loop::event_queue::EventQueue;
-use super::event_loop::owner::Owner;
 use super::event_loop::realtime;
+use super::event_loop::run::EventLoop;
 use super::events::report_unhealthy;
 use super::flood::monitor;
 use super::peers::recovery_notifier::RecoveryNotifier;
-use super::peers::rpc::PeerCourier;
+use super::peers::rpc::PeerRaftClient;
 use super::peers::state_sync::accepted_keys;
 use super::peers::{isolation_firewall, peer_addresses, state_sync};
 use super::stored::history::HistoryFile;
@@ -44,9 +44,9 @@ use crate::clock::{self, MachineClock};
 use crate::config::Config;
 use crate::consensus::{Compaction, Consensus, Settings, Timing};
 use crate::identity::Identity;
-use crate::kernel::gate::{Gate, GateConfig, PacketGate, Rung};
-use crate::kernel::homes::Homes;
-use crate::kernel::refusal::Refusal;
+use crate::kernel::gate::{FallbackLevel, Gate, GateConfig, PacketGate};
+use crate::kernel::host_addresses::HostAddresses;
+use crate::kernel::reset_rule::ResetRule;
 use crate::log_events;
 use crate::metrics;
 use crate::service::Services;
@@ -65,7 +65,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 struct Kernel {
     gate: Option<Box<dyn PacketGate>>,
     /// For the task that tells the gate of this host's addresses.
-    homes: Option<(Homes, Refusal)>,
+    host_addresses: Option<(HostAddresses, ResetRule)>,
     vip: Option<Vip>,
     /// The uplink, if addresses can be served there.
     uplink: Option<Link>,
@@ -101,7 +101,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (message_sender, messages) = mpsc::channel::<Inbound>(MESSAGES_MAX);
     let inboxes = Inboxes { datagrams: datagram_sender, messages: message_sender };
     let (transport_sender, transport) = oneshot::channel();
-    let (owner_sender, owner) = oneshot::channel::<(Owner, EventQueue)>();
+    let (owner_sender, owner) = oneshot::channel::<(EventLoop, EventQueue)>();
     let (bind, keys) = (config.listen, directory.clone());
     let profile = Profile { jitter_seed: seed(), ..Profile::default() };
     let starter = Identity::load(&config.key_file)?;
@@ -125,7 +125,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     overrides.recovery = recovery::resume(store.as_ref(), config, (cluster, me))?;
     let electors = StateElectors { states: states.clone(), overrides: overrides.clone() };
     let consensus = open_consensus(store, config, (cluster, me), (replica, electors), &transport).await?;
-    consensus.believe_terms_after(overrides.seed.as_ref().map_or(0, |seed| seed.term));
+    consensus.set_admission_term(overrides.seed.as_ref().map_or(0, |seed| seed.term));
     let own = begin_incarnation(&consensus).await?;
     if let Some(file) = &config.first_start {
         std::fs::remove_file(file).map_err(|source| AgentError::File { path: file.clone(), source })?;
@@ -146,7 +146,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         driver::start(kernel.uplink.as_ref(), kernel.vip, kernel.coarse, context)
             .map_err(AgentError::Threads)?;
     if kernel.ifindex.is_none() {
-        report_unhealthy(&event_sender, Unwell::UplinkMissing, true).await;
+        report_unhealthy(&event_sender, NodeFault::UplinkMissing, true).await;
     }
     let gate_level = gate_level(&kernel.seen);
     let (rung_sender, rungs) = watch::channel(vec![gate_level.clone()]);
@@ -218,8 +218,8 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     if let Some(uplink) = kernel.uplink {
         tasks.spawn(address_conflicts::run(me, uplink, states.clone(), event_sender.clone()));
     }
-    if let Some((homes, refusal)) = kernel.homes {
-        tasks.spawn(own_addresses::run(me, homes, refusal, states.clone()));
+    if let Some((host_addresses, refusal)) = kernel.host_addresses {
+        tasks.spawn(own_addresses::run(me, host_addresses, refusal, states.clone()));
     }
     tasks.spawn(state_sync::services(service_events, event_sender.clone()));
     let (peer_sender, peers) = watch::channel(config.peers.clone());
@@ -353,7 +353,8 @@ async fn open_consensus(
         electors: Arc::new(electors),
         clock: Arc::new(MachineClock),
     };
-    let opened = Consensus::open_on(store, settings, replica, PeerCourier(Arc::new(transport.clone()))).await;
+    let opened =
+        Consensus::open_on(store, settings, replica, PeerRaftClient(Arc::new(transport.clone()))).await;
     Ok(Arc::new(opened.map_err(|error| AgentError::opening(config, error))?))
 }
 
@@ -386,7 +387,7 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
         seen.shortfalls.push(stead_proto::roster::bounded_text(&missing));
         return Kernel {
             gate: None,
-            homes: None,
+            host_addresses: None,
             vip,
             uplink,
             ifindex,
@@ -402,7 +403,7 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
     }
     let instance = instance(config, cluster);
     let gated = gated(state, me);
-    let (addresses, refusal) = (gated.keys().copied().collect(), Refusal::of(&instance));
+    let (addresses, refusal) = (gated.keys().copied().collect(), ResetRule::of(&instance));
     let notes = Some(config.run_dir.join("gate"));
     match Gate::open(&GateConfig { uplink_ifindex, instance, addresses, notes, wanted }) {
         Ok((mut gate, shortfalls)) => {
@@ -421,13 +422,13 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
             }
             tracing::info!(%rung, "lease gate");
             Kernel {
-                homes: gate.take_homes().map(|homes| (homes, refusal)),
+                host_addresses: gate.take_host_addresses().map(|host_addresses| (host_addresses, refusal)),
                 gate: Some(Box::new(gate)),
                 vip,
                 uplink,
                 ifindex,
                 seen,
-                coarse: rung == Rung::Lifetime,
+                coarse: rung == FallbackLevel::Lifetime,
                 useless,
             }
         }
@@ -437,7 +438,7 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
             seen.shortfalls.push(why.clone());
             Kernel {
                 gate: None,
-                homes: None,
+                host_addresses: None,
                 vip,
                 uplink: None,
                 ifindex,
@@ -473,8 +474,8 @@ fn vendor() -> String {
 }
 
 /// The lease gate's fallback level, for the status.
-fn gate_level(seen: &GateSeen) -> RungSeen {
-    RungSeen {
+fn gate_level(seen: &GateSeen) -> FallbackSeen {
+    FallbackSeen {
         part: "lease gate".into(),
         rung: seen.rung.clone(),
         best: seen.shortfalls.is_empty(),
@@ -488,12 +489,12 @@ fn gate_level(seen: &GateSeen) -> RungSeen {
 }
 
 /// The fallback level that `gate` in agent.toml selects.
-fn level_named(word: &str) -> Option<Rung> {
+fn level_named(word: &str) -> Option<FallbackLevel> {
     match word {
-        "tcx" => Some(Rung::Tcx),
-        "clsact" => Some(Rung::Clsact),
-        "nft" => Some(Rung::Nft),
-        "lifetime" => Some(Rung::Lifetime),
+        "tcx" => Some(FallbackLevel::Tcx),
+        "clsact" => Some(FallbackLevel::Clsact),
+        "nft" => Some(FallbackLevel::Nft),
+        "lifetime" => Some(FallbackLevel::Lifetime),
         _ => None,
     }
 }

@@ -30,7 +30,7 @@ use stead_proto::limits::{RAFT_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 const PAUSES_MS: [u64; 5] = [20, 40, 80, 160, 200];
 
 /// Sends Raft frames to other nodes.
-pub trait Courier: Send + Sync + 'static {
+pub trait RaftClient: Send + Sync + 'static {
     /// Sends `frame` to node `to` and returns its answer within `deadline`. Snapshots have at most
     /// [`SNAPSHOT_BYTES_MAX`] bytes, other frames at most [`RAFT_FRAME_BYTES_MAX`].
     fn call(
@@ -38,11 +38,11 @@ pub trait Courier: Send + Sync + 'static {
         to: u64,
         frame: Vec<u8>,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<Vec<u8>, CourierError>>;
+    ) -> BoxFuture<'_, Result<Vec<u8>, RaftClientError>>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CourierError {
+pub enum RaftClientError {
     /// No connection, or the peer refused.
     #[error("unreachable: {0}")]
     Unreachable(String),
@@ -53,7 +53,7 @@ pub enum CourierError {
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]
-    Courier(#[from] CourierError),
+    RaftClient(#[from] RaftClientError),
     #[error("frame: {0}")]
     Codec(#[from] CodecError),
     #[error("answer refused: {0}")]
@@ -78,7 +78,7 @@ impl Admitted {
 
 pub(super) struct Peers {
     pub(super) me: u64,
-    pub(super) courier: Arc<dyn Courier>,
+    pub(super) raft_client: Arc<dyn RaftClient>,
     pub(super) contact: Arc<QuorumContact>,
     pub(super) admitted: Arc<Admitted>,
     pub(super) elections: Arc<Elections>,
@@ -87,7 +87,7 @@ pub(super) struct Peers {
 pub(super) struct Peer {
     me: u64,
     to: u64,
-    courier: Arc<dyn Courier>,
+    raft_client: Arc<dyn RaftClient>,
     contact: Arc<QuorumContact>,
     admitted: Arc<Admitted>,
     elections: Arc<Elections>,
@@ -104,7 +104,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
         Peer {
             me: self.me,
             to: target,
-            courier: self.courier.clone(),
+            raft_client: self.raft_client.clone(),
             contact: self.contact.clone(),
             admitted: self.admitted.clone(),
             elections: self.elections.clone(),
@@ -116,8 +116,9 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 
 impl Peer {
     async fn ask(&self, frame: Vec<u8>, sent: Sent, deadline: Duration) -> Result<Answer, Failure> {
-        let answer = tokio::time::timeout(deadline, self.courier.call(self.to, frame, deadline)).await;
-        let mut answer = codec::decode(&answer.map_err(|_| CourierError::Timeout)??, RAFT_FRAME_BYTES_MAX)?;
+        let answer = tokio::time::timeout(deadline, self.raft_client.call(self.to, frame, deadline)).await;
+        let mut answer =
+            codec::decode(&answer.map_err(|_| RaftClientError::Timeout)??, RAFT_FRAME_BYTES_MAX)?;
         let proven = |ballot| self.admitted.is(ballot) || self.elections.is_elected(ballot);
         gate::answer(sent, proven, &answer)
             .inspect_err(|error| tracing::debug!(peer = self.to, %error, "refused an answer"))?;
@@ -165,8 +166,8 @@ impl Peer {
         failure: &Failure,
     ) -> RPCError<u64, EmptyNode, RaftError<u64>> {
         match failure {
-            Failure::Courier(CourierError::Timeout) => self.timeout(action, deadline).into(),
-            Failure::Courier(CourierError::Unreachable(_)) | Failure::Codec(_) | Failure::Gate(_) => {
+            Failure::RaftClient(RaftClientError::Timeout) => self.timeout(action, deadline).into(),
+            Failure::RaftClient(RaftClientError::Unreachable(_)) | Failure::Codec(_) | Failure::Gate(_) => {
                 Unreachable::new(failure).into()
             }
         }
@@ -268,7 +269,7 @@ impl RaftNetwork<TypeConfig> for Peer {
                 | Answer::Vouch { .. }
                 | Answer::Image { .. },
             ) => Err(unusable(GateError::Mismatch.into())),
-            Err(Failure::Courier(CourierError::Timeout)) => {
+            Err(Failure::RaftClient(RaftClientError::Timeout)) => {
                 Err(self.timeout(RPCTypes::InstallSnapshot, deadline).into())
             }
             Err(failure) => Err(unusable(failure)),

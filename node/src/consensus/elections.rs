@@ -38,7 +38,7 @@ pub trait Electors: fmt::Debug + Send + Sync + 'static {
     }
     /// Voters set by an operator's override. They take precedence over the log until the log contains the
     /// override.
-    fn decreed(&self) -> Option<BTreeSet<NodeId>> {
+    fn voters_override(&self) -> Option<BTreeSet<NodeId>> {
         None
     }
 }
@@ -189,7 +189,7 @@ impl Elections {
         mut memberships: Vec<Vec<BTreeSet<NodeId>>>,
         membership: Option<u64>,
     ) -> Electorate {
-        if let Some(voters) = self.electors.decreed() {
+        if let Some(voters) = self.electors.voters_override() {
             memberships = vec![vec![voters]];
         }
         memberships.retain(|sets| !sets.is_empty());

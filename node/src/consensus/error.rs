@@ -18,7 +18,7 @@ pub enum HandleError {
     Snapshot(String),
     /// Too few other nodes confirm the snapshot's digest.
     #[error("only {given} of the required {needed} nodes confirm the snapshot at entry {index}")]
-    Unvouched {
+    UnconfirmedSnapshot {
         index: u64,
         /// Includes the leader.
         given: usize,

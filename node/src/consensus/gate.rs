@@ -41,7 +41,7 @@ pub enum GateError {
     #[error("the membership has too many or too few nodes")]
     Members,
     #[error("the membership in entry {index} does not follow from the previous one and the replicated state")]
-    Unlawful { index: u64 },
+    InvalidMembershipChange { index: u64 },
     #[error("a command exceeds {COMMAND_FRAME_BYTES_MAX} bytes")]
     Command,
     #[error("the answer has the higher term {term}, but no election certificate for it is known")]

@@ -38,7 +38,7 @@ pub enum MembershipError {
         "invalid membership: expected 1 to {VOTERS_MAX} voters, at most {NODES_MAX} nodes, and no \
          learner that is also a voter"
     )]
-    Senseless,
+    InvalidMembers,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Consensus {
             && voters.len() + learners.len() <= NODES_MAX
             && voters.is_disjoint(learners);
         if !fits {
-            return Err(MembershipError::Senseless);
+            return Err(MembershipError::InvalidMembers);
         }
         if self.status().role != Role::Leader {
             return Err(MembershipError::NotLeader);

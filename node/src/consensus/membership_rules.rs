@@ -78,7 +78,7 @@ impl Consensus {
             if !is_here {
                 let wanted = self.replica.lock().wanted(&commands);
                 if wanted.is_some_and(|wanted| !follows(&members, list, &wanted)) {
-                    return Err(GateError::Unlawful { index: entry.id.index }.into());
+                    return Err(GateError::InvalidMembershipChange { index: entry.id.index }.into());
                 }
             }
             members = list.clone();

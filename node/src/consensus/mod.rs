@@ -36,7 +36,7 @@ mod terms;
 mod types;
 mod wire;
 
-pub use client::{Courier, CourierError};
+pub use client::{RaftClient, RaftClientError};
 pub use elections::Electors;
 pub use error::HandleError;
 pub use flusher::Disk;
@@ -46,7 +46,7 @@ pub use gate::GateError;
 pub use membership::{MembershipError, Progress};
 pub use propose::ProposeError;
 pub use rebuild::RebuildError;
-pub use regroup::{Regrouped, Regrouping, has_begun, has_regrouped, regroup};
+pub use regroup::{LogRecovery, LogRecoveryOutcome, has_begun, is_log_recovered, regroup};
 pub use status::{Role, Status};
 pub use types::{Replica, STATE_BYTES_MAX, Wanted};
 
@@ -162,7 +162,7 @@ pub struct Consensus {
     /// The state before any entry.
     initial: Vec<u8>,
     checkpoints: Checkpoints,
-    courier: Arc<dyn Courier>,
+    raft_client: Arc<dyn RaftClient>,
     flusher: Flusher,
     thread: Mutex<Option<JoinHandle<()>>>,
     source: Source,
@@ -193,12 +193,12 @@ impl Consensus {
     pub async fn open(
         settings: Settings,
         replica: impl Replica,
-        courier: impl Courier,
+        raft_client: impl RaftClient,
     ) -> Result<Self, ConsensusError> {
         let Settings { dir, cluster, me, create, .. } = settings.clone();
         let open = tokio::task::spawn_blocking(move || SledStore::open(&dir, cluster, me, create));
         let store = open.await.map_err(|error| ConsensusError::Stopped(error.to_string()))??;
-        Self::open_on(Arc::new(store), settings, replica, courier).await
+        Self::open_on(Arc::new(store), settings, replica, raft_client).await
     }
 
     /// Starts on an open store. `dir` and `create` in `settings` are ignored.
@@ -209,9 +209,9 @@ impl Consensus {
         store: Arc<dyn Store>,
         settings: Settings,
         replica: impl Replica,
-        courier: impl Courier,
+        raft_client: impl RaftClient,
     ) -> Result<Self, ConsensusError> {
-        Self::start(store, settings, SharedReplica::new(replica), Arc::new(courier)).await
+        Self::start(store, settings, SharedReplica::new(replica), Arc::new(raft_client)).await
     }
 
     /// Boxed and not generic, so that openraft is compiled once here instead of in every caller.
@@ -219,16 +219,16 @@ impl Consensus {
         store: Arc<dyn Store>,
         settings: Settings,
         replica: SharedReplica,
-        courier: Arc<dyn Courier>,
+        raft_client: Arc<dyn RaftClient>,
     ) -> BoxFuture<'static, Result<Self, ConsensusError>> {
-        Self::begin(store, settings, replica, courier).boxed()
+        Self::begin(store, settings, replica, raft_client).boxed()
     }
 
     async fn begin(
         store: Arc<dyn Store>,
         settings: Settings,
         replica: SharedReplica,
-        courier: Arc<dyn Courier>,
+        raft_client: Arc<dyn RaftClient>,
     ) -> Result<Self, ConsensusError> {
         let Settings { me, timing, compaction, cluster, key, electors, clock, .. } = settings;
         let config = Arc::new(config(cluster, timing, compaction)?);
@@ -244,7 +244,7 @@ impl Consensus {
             (Arc::new(QuorumContact::new(clock.clone())), Arc::new(Admitted::default()), Arc::new(elections));
         let peers = Peers {
             me,
-            courier: courier.clone(),
+            raft_client: raft_client.clone(),
             contact: contact.clone(),
             admitted: admitted.clone(),
             elections: elections.clone(),
@@ -274,7 +274,7 @@ impl Consensus {
             replica,
             initial,
             checkpoints,
-            courier,
+            raft_client,
             flusher,
             thread: Mutex::new(thread),
             source,
@@ -355,13 +355,13 @@ impl Consensus {
 
     /// Sets the mesh's `term` at this node's admission, as stated by the operator. A node that has never
     /// voted knows no term, so the gate measures jumps from this one.
-    pub fn believe_terms_after(&self, term: u64) {
+    pub fn set_admission_term(&self, term: u64) {
         self.terms.led(term);
     }
 
     /// Rejects these nodes as leaders until the next call, so that another node is elected. If this node is
     /// one of them, it stops its heartbeats, but would still replicate proposed entries.
-    pub fn forsake(&self, nodes: BTreeSet<u64>) {
+    pub fn reject_as_leaders(&self, nodes: BTreeSet<u64>) {
         self.raft.runtime_config().heartbeat(!nodes.contains(&self.me));
         *self.rejected_leaders.write().unwrap_or_else(PoisonError::into_inner) = nodes;
     }

@@ -63,7 +63,7 @@ impl Consensus {
         let frame =
             codec::encode(&Frame::Image { index }, RAFT_FRAME_BYTES_MAX).map_err(HandleError::from)?;
         for owner in owners {
-            let answer = self.courier.call(owner.0, frame.clone(), SNAPSHOT_DEADLINE);
+            let answer = self.raft_client.call(owner.0, frame.clone(), SNAPSHOT_DEADLINE);
             let Ok(Ok(answer)) = tokio::time::timeout(SNAPSHOT_DEADLINE, answer).await else { continue };
             if let Ok(Answer::Image { image: Some(Bytes(image)) }) =
                 codec::decode(&answer, SNAPSHOT_BYTES_MAX)

@@ -19,7 +19,7 @@ use stead_proto::limits::{RAFT_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 
 /// The recovery to append.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Regrouping {
+pub struct LogRecovery {
     /// This node, which is the only voter afterwards.
     pub me: u64,
     /// The last entry of its log, (term, index).
@@ -33,7 +33,7 @@ pub struct Regrouping {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Regrouped {
+pub enum LogRecoveryOutcome {
     /// Written by this call.
     Now,
     /// Written at an earlier start.
@@ -46,7 +46,7 @@ pub enum Regrouped {
 ///
 /// # Errors
 /// [`StoreError`].
-pub fn has_regrouped(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreError> {
+pub fn is_log_recovered(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreError> {
     let committed: Option<EntryId> = read_raft_meta(store, COMMITTED)?;
     Ok(committed.is_some_and(|id| id.index > last.1))
 }
@@ -58,20 +58,20 @@ pub fn has_regrouped(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreE
 pub fn has_begun(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreError> {
     let next = index_key(last.1.saturating_add(1));
     let behind = store.range(Tree::Log, &next, &index_key(u64::MAX), RAFT_FRAME_BYTES_MAX)?;
-    Ok(!behind.is_empty() || has_regrouped(store, last)?)
+    Ok(!behind.is_empty() || is_log_recovered(store, last)?)
 }
 
 /// Appends the entries that make this node the only voter. Idempotent.
 ///
 /// # Errors
 /// [`StoreError`]; the commit position is then unchanged.
-pub fn regroup(store: &dyn Store, how: &Regrouping) -> Result<Regrouped, StoreError> {
-    if has_regrouped(store, how.last)? {
-        return Ok(Regrouped::Before);
+pub fn regroup(store: &dyn Store, how: &LogRecovery) -> Result<LogRecoveryOutcome, StoreError> {
+    if is_log_recovered(store, how.last)? {
+        return Ok(LogRecoveryOutcome::Before);
     }
     let found = survey(store, how)?;
     if found.last != Some(how.last) || found.is_overtaken {
-        return Ok(Regrouped::Overtaken);
+        return Ok(LogRecoveryOutcome::Overtaken);
     }
     let mut ops = Vec::new();
     let mut last = EntryId { term: how.term, node: how.me, index: how.last.1 };
@@ -97,7 +97,7 @@ pub fn regroup(store: &dyn Store, how: &Regrouping) -> Result<Regrouped, StoreEr
     store.sync()?;
     store.write(&[put(Tree::Raft, COMMITTED.to_vec(), &last, RAFT_META_BYTES_MAX).map_err(too_long)?])?;
     store.sync()?;
-    Ok(Regrouped::Now)
+    Ok(LogRecoveryOutcome::Now)
 }
 
 /// A summary of the log, ignoring entries from an interrupted attempt at the same recovery.
@@ -107,7 +107,7 @@ struct Survey {
     is_overtaken: bool,
 }
 
-fn survey(store: &dyn Store, how: &Regrouping) -> Result<Survey, StoreError> {
+fn survey(store: &dyn Store, how: &LogRecovery) -> Result<Survey, StoreError> {
     let mut found = Survey {
         last: None,
         members: Members { voters: Vec::new(), nodes: BTreeSet::new() },

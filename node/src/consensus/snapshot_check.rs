@@ -41,7 +41,7 @@ impl Consensus {
         let mut given = 1;
         while given < needed {
             let Some((_, theirs)) = answers.next().await else {
-                return Err(HandleError::Unvouched { index, given, needed });
+                return Err(HandleError::UnconfirmedSnapshot { index, given, needed });
             };
             given += usize::from(theirs == Some(digest));
         }
@@ -64,7 +64,7 @@ impl Consensus {
             }
         }
         let given = owners.values().map(Vec::len).max().unwrap_or_default();
-        Err(HandleError::Unvouched { index, given, needed })
+        Err(HandleError::UnconfirmedSnapshot { index, given, needed })
     }
 
     /// Asks `nodes`, except this one, for their digests. Yields the answers as they arrive.
@@ -75,7 +75,8 @@ impl Consensus {
     ) -> Result<impl Stream<Item = (NodeId, Option<[u8; 32]>)> + Unpin, HandleError> {
         let frame = codec::encode(&Frame::Vouch { index }, RAFT_FRAME_BYTES_MAX)?;
         let ask = |node: NodeId| {
-            let answer = timeout(DIGEST_TIMEOUT, self.courier.call(node.0, frame.clone(), DIGEST_TIMEOUT));
+            let answer =
+                timeout(DIGEST_TIMEOUT, self.raft_client.call(node.0, frame.clone(), DIGEST_TIMEOUT));
             answer.map(move |answer| {
                 (node, answer.ok().and_then(Result::ok).and_then(|bytes| decode_digest(&bytes)))
             })

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | is gone, its port is free | steered | bound |
 //! | hangs and holds its port | steered | [`HoldingError::PortTaken`] |
-//! | wants its port again | takes it | cannot, until [`Holding::stop`] |
+//! | wants its port again | takes it | cannot, until [`HoldingPage::stop`] |
 //!
 //! *Steered*: a BPF socket lookup program redirects connections to our loopback socket and leaves the port
 //! free. This is always tried first, since an application cannot restart while its port is taken. *Bound*: we
@@ -58,7 +58,7 @@ const STEER_TIME_MAX: Duration = Duration::from_secs(2);
 pub enum Means {
     /// By the kernel's socket lookup; the ports stay free for the application.
     Steered,
-    /// By listening on them; the application cannot have them before [`Holding::stop`].
+    /// By listening on them; the application cannot have them before [`HoldingPage::stop`].
     Bound,
 }
 
@@ -85,9 +85,9 @@ pub enum HoldingError {
     Namespace(io::Error),
 }
 
-/// A running holding page. Dropping it stops it soon; [`Holding::stop`] waits for that.
+/// A running holding page. Dropping it stops it soon; [`HoldingPage::stop`] waits for that.
 #[derive(Debug)]
-pub struct Holding {
+pub struct HoldingPage {
     steering: Option<Steering>,
     dnat_override: Option<DnatOverride>,
     servers: JoinSet<()>,
@@ -99,7 +99,7 @@ pub struct Holding {
 ///
 /// # Errors
 /// [`HoldingError`], and nothing is held.
-pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<Holding, HoldingError> {
+pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<HoldingPage, HoldingError> {
     let address = address.to_canonical();
     let ports: BTreeSet<u16> = ports.iter().copied().collect();
     if ports.len() > PORTS_MAX {
@@ -116,7 +116,7 @@ pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<Holdin
         }
     };
     let mut holding =
-        Holding { steering, dnat_override: None, servers: JoinSet::new(), served: Arc::default() };
+        HoldingPage { steering, dnat_override: None, servers: JoinSet::new(), served: Arc::default() };
     let answer = Arc::new(Response::new(page));
     for listener in listeners {
         let (answer, served) = (answer.clone(), holding.served.clone());
@@ -134,7 +134,7 @@ pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<Holdin
     Ok(holding)
 }
 
-impl Holding {
+impl HoldingPage {
     #[must_use]
     pub const fn means(&self) -> Means {
         if self.steering.is_some() { Means::Steered } else { Means::Bound }

@@ -11,8 +11,10 @@
 //! Deliberately absent: decisions about leases, and any guarantee for a frame that passed the gate before it
 //! closed. Such a frame may wait in a queue (hence `limits::HANDOVER_GUARD`) or on a paused virtual CPU.
 
-pub use super::gate_config::{ADDRESSES_MAX, GateConfig, GateError, Rung};
-use super::{bpffs, gate_bpf::BpfGate, gate_nft::NftGate, homes::Homes, refusal::Refusal};
+pub use super::gate_config::{ADDRESSES_MAX, FallbackLevel, GateConfig, GateError};
+use super::{
+    bpffs, gate_bpf::BpfGate, gate_nft::NftGate, host_addresses::HostAddresses, reset_rule::ResetRule,
+};
 use crate::vip::rtnl::Rtnl;
 use std::fmt;
 use std::net::IpAddr;
@@ -20,14 +22,14 @@ use stead_proto::time::{Instant, Span};
 
 /// An unavailable fallback level. Displays as a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shortfall {
-    pub rung: Rung,
+pub struct FallbackReason {
+    pub rung: FallbackLevel,
     pub why: String,
     /// The drawback of the next level, and the remedy.
     pub cost: String,
 }
 
-impl fmt::Display for Shortfall {
+impl fmt::Display for FallbackReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "no {}: {}; {}", self.rung, self.why, self.cost)
     }
@@ -41,7 +43,7 @@ pub trait PacketGate: Send + 'static {
     /// [`GateError::Full`], or a kernel error. The address must not be claimed then.
     fn watch(&mut self, address: IpAddr) -> Result<(), GateError>;
 
-    /// Makes exactly these `ports` of the host's own addresses (see [`Homes`]) open and close with the gated
+    /// Makes exactly these `ports` of the host's own addresses (see [`HostAddresses`]) open and close with the gated
     /// `address`. A closed port refuses visitors.
     ///
     /// # Errors
@@ -80,7 +82,7 @@ pub trait PacketGate: Send + 'static {
 /// An open gate. It has one owner; dropping it leaves everything in the kernel as it is.
 #[derive(Debug)]
 pub struct Gate {
-    rung: Rung,
+    rung: FallbackLevel,
     backend: Backend,
 }
 
@@ -96,7 +98,7 @@ impl Gate {
     ///
     /// # Errors
     /// [`GateError::Uplink`] or [`GateError::Instance`], which affect all levels.
-    pub fn open(config: &GateConfig) -> Result<(Self, Vec<Shortfall>), GateError> {
+    pub fn open(config: &GateConfig) -> Result<(Self, Vec<FallbackReason>), GateError> {
         check_instance(&config.instance)?;
         let uplink_ifindex = config.uplink_ifindex;
         let at_uplink = |source| GateError::Uplink { ifindex: uplink_ifindex, source };
@@ -104,13 +106,13 @@ impl Gate {
         let uplink = rtnl.link(uplink_ifindex).map_err(at_uplink)?;
 
         let mut shortfalls = Vec::new();
-        for rung in Rung::ALL.into_iter().filter(|rung| Some(*rung) >= config.wanted) {
+        for rung in FallbackLevel::ALL.into_iter().filter(|rung| Some(*rung) >= config.wanted) {
             let opened = match rung {
-                Rung::Tcx | Rung::Clsact => {
+                FallbackLevel::Tcx | FallbackLevel::Clsact => {
                     BpfGate::open(config, &uplink, rung).map(|gate| Backend::Bpf(Box::new(gate)))
                 }
-                Rung::Nft => NftGate::open(config, &uplink).map(Backend::Nft),
-                Rung::Lifetime => break,
+                FallbackLevel::Nft => NftGate::open(config, &uplink).map(Backend::Nft),
+                FallbackLevel::Lifetime => break,
             };
             match opened {
                 Ok(backend) => {
@@ -119,24 +121,27 @@ impl Gate {
                 }
                 Err(why) => {
                     // Both BPF levels usually fail for the same reason: report it once.
-                    shortfalls.retain(|known: &Shortfall| known.why != why);
+                    shortfalls.retain(|known: &FallbackReason| known.why != why);
                     shortfalls.push(shortfall(rung, why));
                 }
             }
         }
-        remove_other_levels(config, &uplink.name, Rung::Lifetime);
-        Ok((Self { rung: Rung::Lifetime, backend: Backend::Lifetime { rtnl, uplink_ifindex } }, shortfalls))
+        remove_other_levels(config, &uplink.name, FallbackLevel::Lifetime);
+        Ok((
+            Self { rung: FallbackLevel::Lifetime, backend: Backend::Lifetime { rtnl, uplink_ifindex } },
+            shortfalls,
+        ))
     }
 
     #[must_use]
-    pub const fn rung(&self) -> Rung {
+    pub const fn rung(&self) -> FallbackLevel {
         self.rung
     }
 
     /// Takes the map of host addresses. `None` on later calls, or if this level cannot gate ports.
-    pub const fn take_homes(&mut self) -> Option<Homes> {
+    pub const fn take_host_addresses(&mut self) -> Option<HostAddresses> {
         match &mut self.backend {
-            Backend::Bpf(gate) => gate.take_homes(),
+            Backend::Bpf(gate) => gate.take_host_addresses(),
             Backend::Nft(_) | Backend::Lifetime { .. } => None,
         }
     }
@@ -163,7 +168,7 @@ impl Gate {
         }
         bpffs::sweep(instance);
         bpffs::remove_sensor(instance).map_err(GateError::Remains)?;
-        Refusal::remove(instance);
+        ResetRule::remove(instance);
         NftGate::remove_all(instance).map_err(GateError::Remains)
     }
 }
@@ -222,24 +227,24 @@ impl PacketGate for Gate {
 }
 
 /// Removes the gates that earlier runs left at other levels, now that `rung` is active.
-fn remove_other_levels(config: &GateConfig, uplink: &str, rung: Rung) {
-    if matches!(rung, Rung::Nft | Rung::Lifetime)
+fn remove_other_levels(config: &GateConfig, uplink: &str, rung: FallbackLevel) {
+    if matches!(rung, FallbackLevel::Nft | FallbackLevel::Lifetime)
         && let Err(why) = BpfGate::remove(&config.instance, config.uplink_ifindex, Some(uplink))
     {
         tracing::warn!(why, "a BPF program of an earlier agent may still block addresses");
     }
-    if rung != Rung::Nft {
+    if rung != FallbackLevel::Nft {
         NftGate::remove(&config.instance, config.uplink_ifindex);
     }
 }
 
-fn shortfall(rung: Rung, why: String) -> Shortfall {
+fn shortfall(rung: FallbackLevel, why: String) -> FallbackReason {
     let next = match rung {
-        Rung::Tcx => Rung::Clsact,
-        Rung::Clsact => Rung::Nft,
-        Rung::Nft | Rung::Lifetime => Rung::Lifetime,
+        FallbackLevel::Tcx => FallbackLevel::Clsact,
+        FallbackLevel::Clsact => FallbackLevel::Nft,
+        FallbackLevel::Nft | FallbackLevel::Lifetime => FallbackLevel::Lifetime,
     };
-    Shortfall { rung, why, cost: format!("with {next} instead, {}", next.cost()) }
+    FallbackReason { rung, why, cost: format!("with {next} instead, {}", next.cost()) }
 }
 
 fn check_instance(instance: &str) -> Result<(), GateError> {
@@ -269,7 +274,7 @@ mod tests {
     #[test]
     fn a_fallback_message_fits_the_report() {
         let why = "/sys/fs/bpf cannot be used (not mounted, and a mount of this unit's own would end with it: run `mount -t bpf bpf /sys/fs/bpf` on the host)";
-        for rung in [Rung::Tcx, Rung::Clsact] {
+        for rung in [FallbackLevel::Tcx, FallbackLevel::Clsact] {
             let text = shortfall(rung, why.into()).to_string();
             assert!(text.len() <= stead_proto::limits::TEXT_BYTES_MAX, "{} bytes: {text}", text.len());
         }
@@ -278,12 +283,12 @@ mod tests {
     #[test]
     fn every_level_keeps_within_the_slack_that_leases_allow() {
         let slack_max = stead_proto::limits::GATE_SLACK_MAX.as_ms();
-        assert!(Rung::ALL.into_iter().all(|rung| rung.slack_ms() <= slack_max));
+        assert!(FallbackLevel::ALL.into_iter().all(|rung| rung.slack_ms() <= slack_max));
     }
 
     #[test]
     fn a_shortfall_is_a_sentence_with_reason_and_cost() {
-        let text = shortfall(Rung::Tcx, "no CAP_BPF".into()).to_string();
+        let text = shortfall(FallbackLevel::Tcx, "no CAP_BPF".into()).to_string();
         assert!(text.contains("no BPF (tcx): no CAP_BPF; with BPF (clsact) instead,"), "{text}");
     }
 }

@@ -12,8 +12,8 @@
 
 use super::bpffs;
 use super::bpffs::{Key, chain, key};
-use super::gate_config::{ADDRESSES_MAX, GateConfig, GateError, Rung};
-use super::homes::Homes;
+use super::gate_config::{ADDRESSES_MAX, FallbackLevel, GateConfig, GateError};
+use super::host_addresses::HostAddresses;
 use crate::sys::{TCX_EGRESS, TCX_INGRESS, attached_programs};
 use crate::vip::rtnl::Link;
 use aya::{
@@ -53,21 +53,21 @@ pub(super) struct BpfGate {
     slots: HashMap<MapData, Key, u32>,
     expiries: Array<MapData, u64>,
     ports: HashMap<MapData, u32, u32>,
-    /// Until [`Self::take_homes`].
-    homes: Option<Homes>,
+    /// Until [`Self::take_host_addresses`].
+    host_addresses: Option<HostAddresses>,
     /// A copy of `slots`, so that a renewal needs no kernel lookup.
     table: BTreeMap<IpAddr, u32>,
 }
 
 impl BpfGate {
     /// Loads, adopts the maps of an earlier run, gates the addresses, then attaches.
-    pub(super) fn open(config: &GateConfig, uplink: &Link, rung: Rung) -> Result<Self, String> {
+    pub(super) fn open(config: &GateConfig, uplink: &Link, rung: FallbackLevel) -> Result<Self, String> {
         if !uplink.ethernet {
             return Err(format!("{} is not an Ethernet interface", uplink.name));
         }
         let directory = bpffs::directory(&config.instance, config.uplink_ifindex)
             .map_err(|error| format!("/sys/fs/bpf cannot be used ({error})"))?;
-        let is_final = u32::from(rung == Rung::Tcx && has_orphans(config, &uplink.name, &directory));
+        let is_final = u32::from(rung == FallbackLevel::Tcx && has_orphans(config, &uplink.name, &directory));
         let mut loader = EbpfLoader::new();
         loader.override_global("FINAL", &is_final, true);
         for map in MAPS {
@@ -89,26 +89,30 @@ impl BpfGate {
         }
         // Remove the other kind of attachment only after the new one is in place.
         match rung {
-            Rung::Tcx => detach_clsact(&uplink.name),
-            Rung::Clsact | Rung::Nft | Rung::Lifetime => unpin_links(&directory)
-                .map_err(|error| format!("cannot remove an earlier tcx attachment ({error})"))?,
+            FallbackLevel::Tcx => detach_clsact(&uplink.name),
+            FallbackLevel::Clsact | FallbackLevel::Nft | FallbackLevel::Lifetime => {
+                unpin_links(&directory)
+                    .map_err(|error| format!("cannot remove an earlier tcx attachment ({error})"))?
+            }
         }
         Ok(gate)
     }
 
     fn adopt(object: &mut Ebpf) -> Result<Self, String> {
         let mut take = |name: &str| object.take_map(name).ok_or(format!("no map {name} in the object"));
-        let [slots, expiries, ports, homes] = [take(SLOTS)?, take(EXPIRIES)?, take(PORTS)?, take(HOMES)?];
+        let [slots, expiries, ports, host_addresses] =
+            [take(SLOTS)?, take(EXPIRIES)?, take(PORTS)?, take(HOMES)?];
         let slots: HashMap<_, Key, u32> = slots.try_into().map_err(|error| chain(&error))?;
         let expiries = expiries.try_into().map_err(|error| chain(&error))?;
         let ports = ports.try_into().map_err(|error| chain(&error))?;
-        let homes = Some(Homes::adopt(homes.try_into().map_err(|error| chain(&error))?));
+        let host_addresses =
+            Some(HostAddresses::adopt(host_addresses.try_into().map_err(|error| chain(&error))?));
         let mut table = BTreeMap::new();
         for entry in slots.iter() {
             let (key, slot) = entry.map_err(|error| chain(&error))?;
             table.insert(Ipv6Addr::from(key).to_canonical(), slot);
         }
-        Ok(Self { slots, expiries, ports, homes, table })
+        Ok(Self { slots, expiries, ports, host_addresses, table })
     }
 
     pub(super) fn watch(&mut self, address: IpAddr) -> Result<(), GateError> {
@@ -140,8 +144,8 @@ impl BpfGate {
         Ok(())
     }
 
-    pub(super) const fn take_homes(&mut self) -> Option<Homes> {
-        self.homes.take()
+    pub(super) const fn take_host_addresses(&mut self) -> Option<HostAddresses> {
+        self.host_addresses.take()
     }
 
     pub(super) fn set(&mut self, address: IpAddr, until: Instant) -> Result<(), GateError> {
@@ -209,7 +213,7 @@ fn attach(
     object: &mut Ebpf,
     directory: &Path,
     uplink: &str,
-    rung: Rung,
+    rung: FallbackLevel,
     side: TcAttachType,
     name: &str,
 ) -> Result<(), String> {
@@ -217,8 +221,10 @@ fn attach(
     let program: &mut SchedClassifier = program.try_into().map_err(|error| chain(&error))?;
     program.load().map_err(|error| chain(&error))?;
     match rung {
-        Rung::Tcx => attach_tcx(program, &directory.join(name), uplink, side),
-        Rung::Clsact | Rung::Nft | Rung::Lifetime => attach_clsact(program, uplink, side),
+        FallbackLevel::Tcx => attach_tcx(program, &directory.join(name), uplink, side),
+        FallbackLevel::Clsact | FallbackLevel::Nft | FallbackLevel::Lifetime => {
+            attach_clsact(program, uplink, side)
+        }
     }
 }
 

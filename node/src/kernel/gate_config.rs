@@ -10,7 +10,7 @@ pub const ADDRESSES_MAX: usize = 64;
 
 /// The gate's fallback level: how the kernel enforces a lease, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rung {
+pub enum FallbackLevel {
     /// BPF on a pinned tcx link (Linux 6.6).
     Tcx,
     /// BPF as a clsact filter (Linux 5.8).
@@ -21,7 +21,7 @@ pub enum Rung {
     Lifetime,
 }
 
-impl Rung {
+impl FallbackLevel {
     /// Best first.
     pub const ALL: [Self; 4] = [Self::Tcx, Self::Clsact, Self::Nft, Self::Lifetime];
 
@@ -56,7 +56,7 @@ impl Rung {
     }
 }
 
-impl fmt::Display for Rung {
+impl fmt::Display for FallbackLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Tcx => "BPF (tcx)",
@@ -89,7 +89,7 @@ pub enum GateError {
     },
     /// This level cannot gate ports.
     #[error("this endpoint needs a BPF gate to close its ports, but the gate uses {0}: see `stead doctor`")]
-    Ports(Rung),
+    Ports(FallbackLevel),
     /// nft failed; the address closes by itself when its element runs out.
     #[error("nft: {0}; the address closes by itself at its last expiry, check `nft list ruleset`")]
     Nft(String),
@@ -115,5 +115,5 @@ pub struct GateConfig {
     /// A file for the IDs of the gate's BPF programs. It must not survive a reboot.
     pub notes: Option<PathBuf>,
     /// The best level to try; `None` tries all.
-    pub wanted: Option<Rung>,
+    pub wanted: Option<FallbackLevel>,
 }

@@ -4,11 +4,11 @@
 //! with a new timeout in one transaction. A helper thread runs the `nft` program, so that a renewal never
 //! waits.
 //!
-//! **Invariant.** An address is never open for longer than its lease plus [`Rung::slack_ms`]. Timeouts are
+//! **Invariant.** An address is never open for longer than its lease plus [`FallbackLevel::slack_ms`]. Timeouts are
 //! relative, so each is computed just before nft runs, and replaced at once if nft took longer than the
 //! slack. The one exception is a freeze of both the helper and nft in between.
 
-use super::gate_config::{ADDRESSES_MAX, GateConfig, GateError, Rung};
+use super::gate_config::{ADDRESSES_MAX, FallbackLevel, GateConfig, GateError};
 use crate::{
     nft::{list, run},
     sys::now,
@@ -189,7 +189,7 @@ fn run_helper(table: &str, requests: &Receiver<Request>) {
 
 /// Replaces the live element, again if nft was so slow that the address would stay open too long.
 fn open_until(table: &str, address: IpAddr, until: Instant) -> Result<(), String> {
-    let slack = Span::from_ms(Rung::Nft.slack_ms());
+    let slack = Span::from_ms(FallbackLevel::Nft.slack_ms());
     for _ in 0..3 {
         let start = now();
         let left = until.since(start);

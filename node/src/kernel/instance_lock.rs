@@ -42,8 +42,8 @@ impl InstanceLock {
     /// Takes the lock in this thread's network namespace, waiting at most [`TRIES`] × [`PAUSE`].
     pub(crate) fn take(name: &str) -> Result<Self, LockHeld> {
         for _ in 1..TRIES {
-            if let Some(seat) = Self::take_over(name) {
-                return Ok(seat);
+            if let Some(successor) = Self::take_over(name) {
+                return Ok(successor);
             }
             thread::sleep(PAUSE);
         }

@@ -1,7 +1,7 @@
 //! Kernel state that stays in force while the agent is not running.
 //!
 //! - [`gate`]: the lease gate, which blocks an address when its lease expires.
-//! - [`homes`], [`refusal`]: the same for ports of the host's own addresses, which answer with a TCP reset.
+//! - [`host_addresses`], [`reset_rule`]: the same for ports of the host's own addresses, which answer with a TCP reset.
 //!
 //! **Invariant.** Everything installed here outlives the agent and fails closed: it needs the agent to keep
 //! an address open, never to close it.
@@ -11,9 +11,13 @@ pub mod gate;
 mod gate_bpf;
 mod gate_config;
 mod gate_nft;
-pub mod homes;
+pub mod host_addresses;
 pub(crate) mod instance_lock;
 pub(crate) mod nfnetlink;
 pub(crate) mod nft;
-pub mod refusal;
+pub mod reset_rule;
 pub(crate) mod sock_diag;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use {host_addresses as homes, reset_rule as refusal};

@@ -7,7 +7,7 @@ use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{Message, SmtpTransport, Transport as _};
-use stead_proto::notify::{Notice, Secret, Security};
+use stead_proto::notify::{Notification, Secret, Security};
 
 use super::{DELIVER_WITHIN, secret};
 
@@ -20,7 +20,7 @@ pub(super) struct SmtpSettings<'a> {
     pub(super) to: &'a [String],
 }
 
-pub(super) fn send(settings: &SmtpSettings<'_>, notice: &Notice) -> Result<(), String> {
+pub(super) fn send(settings: &SmtpSettings<'_>, notice: &Notification) -> Result<(), String> {
     let message = message(settings, notice)?;
     let (host, port) = settings.server.rsplit_once(':').ok_or("the mail server's address has no port")?;
     let port: u16 = port.parse().map_err(|_| "the mail server's port is not a number")?;
@@ -88,7 +88,7 @@ fn causes(error: &dyn std::error::Error) -> String {
     }
 }
 
-fn message(settings: &SmtpSettings<'_>, notice: &Notice) -> Result<Message, String> {
+fn message(settings: &SmtpSettings<'_>, notice: &Notification) -> Result<Message, String> {
     let mailbox = |address: &str| {
         address
             .parse::<Mailbox>()
@@ -119,12 +119,12 @@ fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use stead_proto::notify::{Means, Style};
+    use stead_proto::notify::{Channel, Style};
 
     #[test]
     fn a_message_has_the_right_headers_and_no_injected_ones() {
-        let means = Means::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
-        let notice = Notice {
+        let means = Channel::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
+        let notice = Notification {
             to: "me".parse().unwrap(),
             means,
             key: "abc-20-1-begun".into(),

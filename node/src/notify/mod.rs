@@ -9,7 +9,7 @@ mod webhook;
 
 use std::time::Duration;
 
-use stead_proto::notify::{Means, Notice, Undelivered};
+use stead_proto::notify::{Channel, Notification, Undelivered};
 
 /// The deadline for one delivery, including DNS and handshakes.
 const DELIVER_WITHIN: Duration = Duration::from_secs(20);
@@ -18,11 +18,11 @@ const DELIVER_WITHIN: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// The reason for the failure, free of secrets.
-pub async fn deliver(notice: Notice) -> Result<(), Undelivered> {
+pub async fn deliver(notice: Notification) -> Result<(), Undelivered> {
     // Both clients block, and the system resolver has no deadline, so the wait needs its own.
     let delivery = tokio::task::spawn_blocking(move || match &notice.means {
-        Means::Webhook { url, style } => webhook::post(url, style, &notice),
-        Means::Mail { server, security, login, from, to } => {
+        Channel::Webhook { url, style } => webhook::post(url, style, &notice),
+        Channel::Mail { server, security, login, from, to } => {
             let settings =
                 mail::SmtpSettings { server, security: *security, login: login.as_ref(), from, to };
             mail::send(&settings, &notice).map_err(Undelivered::from)

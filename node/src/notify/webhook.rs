@@ -2,7 +2,7 @@
 //! own JSON.
 
 use serde_json::{Value, json};
-use stead_proto::notify::{Notice, Secret, Style, Undelivered};
+use stead_proto::notify::{Notification, Secret, Style, Undelivered};
 use stead_proto::time::Span;
 
 use super::{DELIVER_WITHIN, secret};
@@ -21,7 +21,7 @@ struct Request {
     body: String,
 }
 
-pub(super) fn post(url: &Secret, style: &Style, notice: &Notice) -> Result<(), Undelivered> {
+pub(super) fn post(url: &Secret, style: &Style, notice: &Notification) -> Result<(), Undelivered> {
     let url = secret::read(url)?;
     let Request { headers, body } = request(style, notice);
     let agent = web::client(DELIVER_WITHIN);
@@ -52,7 +52,7 @@ fn refusal(status: &str, why: &str, url: &str) -> String {
     format!("the server answered {status}{}{why}", if why.is_empty() { "" } else { ": " })
 }
 
-fn request(style: &Style, notice: &Notice) -> Request {
+fn request(style: &Style, notice: &Notification) -> Request {
     let text: String = notice.text.trim_end().chars().take(TEXT_MAX).collect();
     let title = &notice.title;
     let as_json = |value: Value| Request {
@@ -106,11 +106,11 @@ fn slack(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use stead_proto::notify::Means;
+    use stead_proto::notify::Channel;
 
-    fn notice(title: &str, text: &str) -> Notice {
-        let means = Means::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
-        Notice {
+    fn notice(title: &str, text: &str) -> Notification {
+        let means = Channel::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
+        Notification {
             to: "me".parse().unwrap(),
             means,
             key: "abc-20-1-begun".into(),

@@ -14,7 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use stead_proto::health::Probed;
-use stead_proto::outside::{Front, HostKey, Look, Question, Sight, Ssh};
+use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::service::StatusRange;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -24,19 +24,19 @@ use crate::service::{dial, http};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs one external check.
-pub async fn look(look: Look) -> Sight {
+pub async fn look(look: ExternalCheck) -> ExternalCheckResult {
     match look {
-        Look::Ssh { node, at, known } => {
+        ExternalCheck::Ssh { node, at, known } => {
             let (shown, at) = ssh_server(&at, known).await;
-            Sight::Ssh { node, shown, at }
+            ExternalCheckResult::Ssh { node, shown, at }
         }
-        Look::Front { endpoint, holder, at, question } => {
+        ExternalCheck::Front { endpoint, holder, at, question } => {
             let shown = timeout(CHECK_TIMEOUT, front(at, &question)).await.unwrap_or(Front::Nothing);
-            Sight::Front { endpoint, port: at.port(), holder, shown }
+            ExternalCheckResult::Front { endpoint, port: at.port(), holder, shown }
         }
-        Look::Peer { endpoint, node, at, question } => {
+        ExternalCheck::Peer { endpoint, node, at, question } => {
             let shown = timeout(CHECK_TIMEOUT, front(at, &question)).await.unwrap_or(Front::Nothing);
-            Sight::Peer { endpoint, port: at.port(), node, shown }
+            ExternalCheckResult::Peer { endpoint, port: at.port(), node, shown }
         }
     }
 }

@@ -16,9 +16,9 @@ use crate::vip::{Presence, Vip};
 
 /// The public ports, each with the endpoint addresses at which visitors arrive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fronts(BTreeMap<u16, BTreeSet<IpAddr>>);
+pub struct EndpointPorts(BTreeMap<u16, BTreeSet<IpAddr>>);
 
-impl Fronts {
+impl EndpointPorts {
     /// Covers only `vip` endpoints: with other drivers, visitors may arrive at any address of the server.
     #[must_use]
     pub fn of(site: &Site) -> Self {
@@ -54,7 +54,7 @@ pub(super) enum Found<T> {
 /// `ConnectionRefused` if the port has no listener; otherwise the dial error.
 pub(super) async fn find<T>(
     port: u16,
-    fronts: &Fronts,
+    fronts: &EndpointPorts,
     dial: impl AsyncFn(SocketAddr, Option<IpAddr>) -> io::Result<T>,
 ) -> io::Result<Found<T>> {
     let [at4, at6]: [SocketAddr; 2] =
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use std::net::TcpListener;
 
-    async fn found(listen: &str, fronts: &Fronts) -> Option<String> {
+    async fn found(listen: &str, fronts: &EndpointPorts) -> Option<String> {
         let port = stead_test_needs::free_port();
         let at = SocketAddr::new(listen.parse().unwrap(), port);
         // `find` gets only the port number, as it would for another process.
@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_application_is_found_at_each_name_of_this_machine() {
-        let fronts = Fronts::default();
+        let fronts = EndpointPorts::default();
         for (listen, found_at) in
             [("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("0.0.0.0", "127.0.0.1"), ("::", "127.0.0.1")]
         {

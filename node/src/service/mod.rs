@@ -23,7 +23,7 @@ mod runner;
 mod systemd;
 mod tls;
 
-pub use find_listener::Fronts;
+pub use find_listener::EndpointPorts;
 
 use runner::{Control, Runner};
 use std::collections::BTreeMap;
@@ -88,7 +88,7 @@ pub enum ServiceError {
 #[derive(Debug)]
 pub struct Services {
     running: BTreeMap<Name, Running>,
-    fronts: watch::Sender<Fronts>,
+    fronts: watch::Sender<EndpointPorts>,
     events: mpsc::Sender<ServiceEvent>,
 }
 
@@ -105,12 +105,12 @@ impl Services {
     #[must_use]
     pub fn new() -> (Self, mpsc::Receiver<ServiceEvent>) {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
-        let fronts = watch::Sender::new(Fronts::default());
+        let fronts = watch::Sender::new(EndpointPorts::default());
         (Self { running: BTreeMap::new(), fronts, events }, receiver)
     }
 
     /// Sets the public ports, which determine where an application may listen.
-    pub fn visitors_come_to(&self, fronts: Fronts) {
+    pub fn set_endpoint_ports(&self, fronts: EndpointPorts) {
         self.fronts.send_replace(fronts);
     }
 

@@ -4,7 +4,7 @@
 //! or memory, or a timer that fired late because the node stalled, is [`Outcome::Inconclusive`].
 
 use super::dial::{connect, connect_half_open};
-use super::find_listener::{Found, Fronts, find};
+use super::find_listener::{EndpointPorts, Found, find};
 use super::passive_check::{Location, is_listened_on};
 use super::{exec, http, tls};
 use rustix::io::Errno;
@@ -29,7 +29,7 @@ pub(super) enum Outcome {
 }
 
 /// Probes `service` once. Takes at most `timeout_ms`, unless the node stalls.
-pub(super) async fn probe(service: &Service, fronts: &Fronts) -> Outcome {
+pub(super) async fn probe(service: &Service, fronts: &EndpointPorts) -> Outcome {
     let limit = Duration::from_millis(service.timeout_ms.into());
     let started = Instant::now();
     let Ok(result) = timeout(limit, run(&service.check, fronts)).await else {
@@ -62,7 +62,7 @@ pub(super) fn asked(check: &Check, location: Option<&Location>) -> String {
     }
 }
 
-async fn run(check: &Check, fronts: &Fronts) -> io::Result<(Probed, Option<Location>)> {
+async fn run(check: &Check, fronts: &EndpointPorts) -> io::Result<(Probed, Option<Location>)> {
     match check {
         Check::Http { path, host, expect, tls, socket: Some(socket), .. } => {
             let stream = UnixStream::connect(socket).await?;

@@ -55,7 +55,7 @@ impl Group {
         for variable in OURS {
             command.env_remove(variable);
         }
-        sys::start_as_the_system_does(&mut command);
+        sys::use_service_defaults(&mut command);
         Self::spawn(command, false)
     }
 

@@ -1,6 +1,6 @@
 //! The task of one service: probes it, publishes its verdict, and requests restarts.
 
-use super::find_listener::Fronts;
+use super::find_listener::EndpointPorts;
 use super::passive_check::{Location, PassiveCheck};
 use super::probe::{Outcome, asked, probe};
 use super::restart::{RestartRequest, Restarter};
@@ -37,7 +37,7 @@ pub(super) enum Control {
 #[derive(Debug)]
 pub(super) struct Runner {
     service: Arc<Service>,
-    fronts: watch::Receiver<Fronts>,
+    fronts: watch::Receiver<EndpointPorts>,
     health: Health,
     restarter: Option<Restarter>,
     latest: watch::Sender<ServiceEvent>,
@@ -56,7 +56,7 @@ pub(super) struct Runner {
 impl Runner {
     pub(super) fn new(
         service: Service,
-        fronts: watch::Receiver<Fronts>,
+        fronts: watch::Receiver<EndpointPorts>,
         latest: watch::Sender<ServiceEvent>,
         events: mpsc::Sender<ServiceEvent>,
     ) -> Self {
@@ -268,7 +268,7 @@ mod tests {
         (service.rise, service.fall) = (1, 1);
         let (events, receiver) = mpsc::channel(events_max);
         let first = ServiceEvent::unknown(service.name.clone());
-        let fronts = watch::channel(Fronts::default()).1;
+        let fronts = watch::channel(EndpointPorts::default()).1;
         (Runner::new(service, fronts, watch::channel(first).0, events), receiver)
     }
 

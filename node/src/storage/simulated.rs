@@ -119,7 +119,7 @@ impl SimDisk {
 
     /// Whether a record is corrupted or the disk is outdated.
     #[must_use]
-    pub fn is_untrue(&self) -> bool {
+    pub fn is_corrupt_or_outdated(&self) -> bool {
         let state = self.state();
         state.corrupted.is_some() || state.is_old
     }

@@ -138,7 +138,7 @@ async fn complete_handshake(core: &Core, incoming: Incoming, source: IpAddr) -> 
         Some(Refused::ByUs(why)) => {
             core.links.counters.refuse(why, source);
             if matches!(why, Refusal::EvictedKey | Refusal::UnknownKey) {
-                drop(core.inboxes.messages.try_send(Inbound::Knocked { at }));
+                drop(core.inboxes.messages.try_send(Inbound::ConnectionRejected { at }));
             }
         }
         Some(Refused::ByPeer(why)) => core.links.counters.refused_by_peer(why, None),

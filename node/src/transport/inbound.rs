@@ -58,7 +58,7 @@ pub enum Inbound {
     /// The peer's report plane is connected. Its first messages may arrive before this event.
     Connected { peer: NodeId },
     /// A connection was rejected because its key is unknown or evicted. Dropped if the inbox is full.
-    Knocked {
+    ConnectionRejected {
         /// A validated source address.
         at: SocketAddr,
     },

@@ -154,7 +154,7 @@ impl Transport {
     ///
     /// # Errors
     /// [`SendError`]; nothing was queued.
-    pub fn send_exhibit(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
+    pub fn send_forwarded_report(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
         send::forwarded_report(&self.core, to, bytes)
     }
 

@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 use stead_node::clock::MachineClock;
 use stead_node::consensus::{
-    Compaction, Consensus, ConsensusError, Courier, CourierError, Replica, Role, Settings, Timing,
+    Compaction, Consensus, ConsensusError, RaftClient, RaftClientError, Replica, Role, Settings, Timing,
 };
 use stead_node::storage::Create;
 use stead_proto::id::ClusterId;
@@ -22,9 +22,9 @@ const DIR: &str = "STEAD_WRITER_DIR";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct NoPeers;
-impl Courier for NoPeers {
-    fn call(&self, _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
-        ready(Err(CourierError::Unreachable("no peers".into()))).boxed()
+impl RaftClient for NoPeers {
+    fn call(&self, _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, RaftClientError>> {
+        ready(Err(RaftClientError::Unreachable("no peers".into()))).boxed()
     }
 }
 

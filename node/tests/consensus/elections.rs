@@ -226,12 +226,12 @@ async fn a_leader_that_is_demoted_and_obeys_follows_another_one_and_leads_again_
     cluster.elect(1).await;
     cluster.write(1, "first").await;
     cluster.agree().await;
-    cluster.node(1).forsake(BTreeSet::from([1]));
+    cluster.node(1).reject_as_leaders(BTreeSet::from([1]));
     succeeded_by_two(&cluster).await;
     cluster.write(2, "second").await;
     cluster.agree().await;
     assert_eq!(cluster.node(1).status().leader, Some(2));
-    cluster.node(1).forsake(BTreeSet::new());
+    cluster.node(1).reject_as_leaders(BTreeSet::new());
     cluster.succeed(2, 1).await;
     cluster.write(1, "third").await;
     cluster.agree().await;
@@ -244,7 +244,7 @@ async fn a_leader_that_is_demoted_and_goes_on_is_not_followed() {
     cluster.write(1, "first").await;
     cluster.agree().await;
     for follower in [2, 3] {
-        cluster.node(follower).forsake(BTreeSet::from([1]));
+        cluster.node(follower).reject_as_leaders(BTreeSet::from([1]));
     }
     succeeded_by_two(&cluster).await;
     cluster.write(2, "second").await;

@@ -104,7 +104,9 @@ async fn an_elected_leader_names_no_members_that_the_state_does_not_want() {
                     let refused = node.handle(1, &hostile.append(hostile.last, payloads)).await;
                     let is_unlawful = matches!(
                         refused,
-                        Err(HandleError::Gate(GateError::Unlawful { .. } | GateError::Members))
+                        Err(HandleError::Gate(
+                            GateError::InvalidMembershipChange { .. } | GateError::Members
+                        ))
                     );
                     assert!(is_unlawful, "{nodes} nodes, {list:?}: {refused:?}");
                 }

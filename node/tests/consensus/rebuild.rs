@@ -71,7 +71,10 @@ async fn a_rebuild_in_a_mesh_of_three_needs_both_peers() {
     let before = cluster.ledgers[&3].commands();
     let refused = cluster.node(3).rebuild().await;
     assert!(
-        matches!(refused, Err(RebuildError::Unvouched(HandleError::Unvouched { given: 1, needed: 2, .. }))),
+        matches!(
+            refused,
+            Err(RebuildError::Unvouched(HandleError::UnconfirmedSnapshot { given: 1, needed: 2, .. }))
+        ),
         "{refused:?}"
     );
     assert_eq!(cluster.ledgers[&3].commands(), before);

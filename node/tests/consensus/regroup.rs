@@ -2,11 +2,11 @@
 
 use super::members::want;
 use super::*;
-use stead_node::consensus::{Regrouped, Regrouping, regroup};
+use stead_node::consensus::{LogRecovery, LogRecoveryOutcome, regroup};
 use stead_node::storage::{Store, Tree};
 
 /// #1 leads five nodes and has one uncommitted command. Then all nodes but #1 and #2 are lost.
-async fn lost() -> (Cluster, Regrouping) {
+async fn lost() -> (Cluster, LogRecovery) {
     let cluster = Cluster::of(5, Compaction::default()).await;
     cluster.elect(1).await;
     for i in 0..20 {
@@ -20,7 +20,7 @@ async fn lost() -> (Cluster, Regrouping) {
     (1..=5).for_each(|node| cluster.kill(node));
     cluster.heal();
     let command = want(&[1], &[2]).into_bytes();
-    (cluster, Regrouping { me: 1, last, term: last.0 + 3, lost: [3, 4, 5].into(), command })
+    (cluster, LogRecovery { me: 1, last, term: last.0 + 3, lost: [3, 4, 5].into(), command })
 }
 
 /// Has the operator's override that makes #1 the only voter.
@@ -36,7 +36,7 @@ impl Electors for Overridden {
         Everybody.voters()
     }
 
-    fn decreed(&self) -> Option<BTreeSet<NodeId>> {
+    fn voters_override(&self) -> Option<BTreeSet<NodeId>> {
         Some([NodeId(1)].into())
     }
 }
@@ -44,8 +44,8 @@ impl Electors for Overridden {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_five_recovers_its_whole_log_and_notified_nodes_follow() {
     let (mut cluster, how) = lost().await;
-    assert_eq!(regroup(&cluster.disks[&1].open(), &how).unwrap(), Regrouped::Now);
-    assert_eq!(regroup(&cluster.disks[&1].open(), &how).unwrap(), Regrouped::Before);
+    assert_eq!(regroup(&cluster.disks[&1].open(), &how).unwrap(), LogRecoveryOutcome::Now);
+    assert_eq!(regroup(&cluster.disks[&1].open(), &how).unwrap(), LogRecoveryOutcome::Before);
     cluster.start(1).await;
     let (voters, learners) = (BTreeSet::from([1]), BTreeSet::from([2]));
     let knows_it =
@@ -69,7 +69,10 @@ async fn one_of_five_recovers_its_whole_log_and_notified_nodes_follow() {
     cluster.start_as(2, Arc::new(Overridden)).await;
     cluster.agree().await;
     let refused = cluster.net.0.lock().unwrap().refused.clone();
-    assert!(!refused.iter().any(|error| matches!(error, GateError::Unlawful { .. })), "{refused:?}");
+    assert!(
+        !refused.iter().any(|error| matches!(error, GateError::InvalidMembershipChange { .. })),
+        "{refused:?}"
+    );
     let (voters, learners) = ([1, 2].into(), [].into());
     cluster.write(1, &want(&[1, 2], &[])).await;
     until("#2 votes", || cluster.node(1).set_membership(&voters, &learners) == Ok(Progress::Done)).await;
@@ -81,10 +84,10 @@ async fn a_power_cut_at_any_write_leaves_what_the_next_start_completes() {
         let (mut cluster, how) = lost().await;
         let disk = cluster.disks[&1].clone();
         disk.withhold_syncs();
-        assert_eq!(regroup(&disk.open(), &how).unwrap(), Regrouped::Now);
+        assert_eq!(regroup(&disk.open(), &how).unwrap(), LogRecoveryOutcome::Now);
         disk.crash(kept);
         let again = regroup(&disk.open(), &how).unwrap();
-        assert_ne!(again, Regrouped::Overtaken, "{kept} writes were kept");
+        assert_ne!(again, LogRecoveryOutcome::Overtaken, "{kept} writes were kept");
         cluster.start(1).await;
         cluster.elect(1).await;
         assert_eq!(cluster.ledgers[&1].commands().len(), 22, "{kept} writes were kept");
@@ -103,6 +106,6 @@ async fn a_log_that_went_on_in_another_way_is_left_alone() {
     cluster.kill(1);
     let store = cluster.disks[&1].open();
     let before = store.last(Tree::Log).unwrap();
-    assert_ne!(regroup(&store, &how).unwrap(), Regrouped::Now);
+    assert_ne!(regroup(&store, &how).unwrap(), LogRecoveryOutcome::Now);
     assert_eq!(store.last(Tree::Log).unwrap(), before);
 }

@@ -40,7 +40,7 @@ async fn taken_of_forged(cluster: &Cluster, nodes: u64, liars: &[u64]) -> usize 
         cluster.net.0.lock().unwrap().false_digests = liars.iter().map(|liar| (*liar, digest)).collect();
         match cluster.node(nodes).handle(1, &frame).await {
             Ok(_) => taken += 1,
-            Err(HandleError::Unvouched { .. }) => {}
+            Err(HandleError::UnconfirmedSnapshot { .. }) => {}
             Err(error) => panic!("{nodes} nodes, entry {index}: {error}"),
         }
     }

@@ -10,8 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 use stead_node::flood::syn_limit::{
-    limiter::{Counters, Found, Guard, GuardError},
-    rules::Rung,
+    limiter::{Counters, Found, SynLimit, SynLimitError},
+    rules::FallbackLevel,
 };
 use stead_proto::guard::{GuardPolicy, Rate};
 use stead_test_needs::{ROOT, needs};
@@ -26,15 +26,15 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
         first.renew().unwrap();
         // The second agent belongs to another mesh, with another policy.
         let narrow = GuardPolicy { limit: Rate { per_second: 5, burst: 5 }, ..policy };
-        let (mut second, shortfalls) = Guard::open("up0", index, narrow).unwrap();
-        assert_eq!(second.rung(), Rung::None);
+        let (mut second, shortfalls) = SynLimit::open("up0", index, narrow).unwrap();
+        assert_eq!(second.rung(), FallbackLevel::None);
         let [why] = &shortfalls[..] else { panic!("{shortfalls:?}") };
         println!("SHORTFALL {why}");
         assert!(why.contains(&format!("process {}", std::process::id())), "{why}");
 
         // The second agent cannot change the first one's rules or dead-man timer.
         second.renew().unwrap();
-        assert!(matches!(second.throttle(), Err(GuardError::Waiting(_))));
+        assert!(matches!(second.throttle(), Err(SynLimitError::Waiting(_))));
         assert!(!second.is_throttled(), "a failed throttle is not reported as active");
         assert_eq!((first.verify().unwrap(), second.verify().unwrap()), (Found::Intact, Found::Intact));
         let passed = peer.count(|| flood(Way::Raw, index));
@@ -48,11 +48,11 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
         // The first one ends: the second takes its place, with the throttle and with its own policy.
         drop(first);
         let end = Instant::now() + Duration::from_secs(5);
-        while second.rung() == Rung::None {
+        while second.rung() == FallbackLevel::None {
             assert_eq!(second.verify().unwrap(), Found::Intact, "no tampering");
             assert!(Instant::now() < end, "the second agent does not take over");
         }
-        assert_eq!(second.rung(), Rung::NetdevEgress);
+        assert_eq!(second.rung(), FallbackLevel::NetdevEgress);
         assert!(second.is_throttled());
         assert_eq!(second.counters().unwrap(), Counters::default(), "the first agent's counts are reset");
         assert!(sh(&format!("nft list table netdev stead_guard_{index}")).contains("limit rate 5/second"));
@@ -67,7 +67,7 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
 fn a_second_agent_that_ends_leaves_the_first_one_its_limit() {
     on_a_wire(|_, index| {
         let mut first = open(index, GuardPolicy::default());
-        let (second, _) = Guard::open("up0", index, GuardPolicy::default()).unwrap();
+        let (second, _) = SynLimit::open("up0", index, GuardPolicy::default()).unwrap();
         second.close().unwrap();
         assert_eq!(first.verify().unwrap(), Found::Intact);
         assert_eq!(sh("nft list tables").trim(), format!("table netdev stead_guard_{index}"));

@@ -6,8 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 use stead_node::flood::syn_limit::{
-    limiter::{Found, Guard},
-    rules::Rung,
+    limiter::{Found, SynLimit},
+    rules::FallbackLevel,
 };
 use stead_proto::guard::GuardPolicy;
 
@@ -67,8 +67,8 @@ fn a_bridge_is_limited_and_the_guests_behind_its_other_ports_are_not() {
 
         let index = index_of("br0");
         let policy = GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() };
-        let (mut guard, shortfalls) = Guard::open("br0", index, policy).unwrap();
-        assert_eq!((guard.rung(), shortfalls), (Rung::NetdevEgress, vec![]));
+        let (mut guard, shortfalls) = SynLimit::open("br0", index, policy).unwrap();
+        assert_eq!((guard.rung(), shortfalls), (FallbackLevel::NetdevEgress, vec![]));
         guard.lift().unwrap();
         let licensed = peer.count(|| flood(Way::Raw, index));
         assert!(licensed >= ALL * 9 / 10, "{licensed} passed unthrottled");

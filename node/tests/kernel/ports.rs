@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant as Stopwatch},
 };
 use stead_node::kernel::gate::PacketGate as _;
-use stead_node::kernel::{gate::Rung, homes::Homes, refusal::Refusal};
+use stead_node::kernel::{gate::FallbackLevel, host_addresses::HostAddresses, reset_rule::ResetRule};
 
 /// A placeholder for the endpoint's address; no machine has it.
 const NAME: &str = "100::7";
@@ -20,20 +20,20 @@ const OWN: [IpAddr; 2] = [IpAddr::V4(HERE4), IpAddr::V6(HERE6)];
 
 struct Ports {
     gate: Gate,
-    homes: Homes,
+    host_addresses: HostAddresses,
     name: IpAddr,
 }
 
 impl Ports {
     /// Closes the site's port, like an agent that does not hold the endpoint.
-    fn guard(bench: &Bench, rung: Rung) -> Self {
+    fn guard(bench: &Bench, rung: FallbackLevel) -> Self {
         let (mut gate, shortfalls) = Gate::open(&config(bench, rung)).unwrap();
         assert_eq!((gate.rung(), shortfalls), (rung, vec![]));
-        let (name, mut homes) = (NAME.parse().unwrap(), gate.take_homes().unwrap());
+        let (name, mut host_addresses) = (NAME.parse().unwrap(), gate.take_host_addresses().unwrap());
         gate.watch(name).unwrap();
         gate.bind(name, &[80, SITE]).unwrap();
-        homes.follow(&OWN.into(), &BTreeSet::new()).unwrap();
-        Self { gate, homes, name }
+        host_addresses.follow(&OWN.into(), &BTreeSet::new()).unwrap();
+        Self { gate, host_addresses, name }
     }
 
     fn open(&mut self) {
@@ -63,7 +63,7 @@ fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
     for rung in EXACT {
         bench_with(&["nft"], move |bench| {
             let (mut ports, _listeners) = (Ports::guard(bench, rung), listeners());
-            Refusal::of("test-mesh").stand().unwrap();
+            ResetRule::of("test-mesh").ensure_installed().unwrap();
             for address in OWN {
                 let begun = Stopwatch::now();
                 let refused = visit(bench, address, SITE).map(drop);
@@ -92,14 +92,14 @@ fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
 #[test]
 fn a_port_closes_by_itself_and_the_other_servers_get_through() {
     bench_with(&["nft"], |bench| {
-        let (mut ports, _listeners) = (Ports::guard(bench, Rung::Tcx), listeners());
-        Refusal::of("test-mesh").stand().unwrap();
+        let (mut ports, _listeners) = (Ports::guard(bench, FallbackLevel::Tcx), listeners());
+        ResetRule::of("test-mesh").ensure_installed().unwrap();
         ports.gate.set(ports.name, in_ms(50)).unwrap();
         super::wait_until(in_ms(60));
         assert!(visit(bench, HERE6.into(), SITE).is_err(), "the lease is over");
-        ports.homes.follow(&OWN.into(), &[PEER4.into(), PEER6.into()].into()).unwrap();
+        ports.host_addresses.follow(&OWN.into(), &[PEER4.into(), PEER6.into()].into()).unwrap();
         assert!(OWN.into_iter().all(|address| visit(bench, address, SITE).is_ok()), "peers get through");
-        ports.homes.follow(&OWN.into(), &BTreeSet::new()).unwrap();
+        ports.host_addresses.follow(&OWN.into(), &BTreeSet::new()).unwrap();
         assert!(visit(bench, HERE4.into(), SITE).is_err(), "a former peer is refused");
         ports.gate.bind(ports.name, &[80]).unwrap();
         assert!(visit(bench, HERE4.into(), SITE).is_ok(), "the port has left the endpoint");
@@ -109,16 +109,16 @@ fn a_port_closes_by_itself_and_the_other_servers_get_through() {
 #[test]
 fn without_nft_a_closed_port_is_silent_and_closed_all_the_same() {
     bench_with(&["nft"], |bench| {
-        let (_ports, _listeners) = (Ports::guard(bench, Rung::Tcx), listeners());
+        let (_ports, _listeners) = (Ports::guard(bench, FallbackLevel::Tcx), listeners());
         for address in OWN {
             assert_eq!(visit(bench, address, SITE).map(drop), Err(ErrorKind::TimedOut), "{address}");
         }
         // Another firewall flushes all rules: the next check restores this one.
-        let mut refusal = Refusal::of("test-mesh");
-        refusal.stand().unwrap();
+        let mut refusal = ResetRule::of("test-mesh");
+        refusal.ensure_installed().unwrap();
         nft("flush ruleset");
         assert_eq!(visit(bench, HERE4.into(), SITE).map(drop), Err(ErrorKind::TimedOut));
-        refusal.stand().unwrap();
+        refusal.ensure_installed().unwrap();
         assert_eq!(visit(bench, HERE4.into(), SITE).map(drop), Err(ErrorKind::ConnectionRefused));
     });
 }
@@ -126,8 +126,8 @@ fn without_nft_a_closed_port_is_silent_and_closed_all_the_same() {
 #[test]
 fn visitors_of_a_container_are_refused_as_well_and_datagrams_get_no_answer() {
     bench_with(&["nft"], |bench| {
-        let mut ports = Ports::guard(bench, Rung::Tcx);
-        Refusal::of("test-mesh").stand().unwrap();
+        let mut ports = Ports::guard(bench, FallbackLevel::Tcx);
+        ResetRule::of("test-mesh").ensure_installed().unwrap();
         let _container = TcpListener::bind((HERE4, 8_080)).unwrap();
         nft(&format!(
             "add table ip nat; add chain ip nat in {{ type nat hook prerouting priority -100; }}; \

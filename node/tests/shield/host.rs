@@ -51,7 +51,7 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
             report = shield.tend().err();
             report.is_some()
         });
-        assert!(matches!(report, Some(ShieldError::Mute { family: "IPv6" })), "{report:?}");
+        assert!(matches!(report, Some(SynProxyError::Mute { family: "IPv6" })), "{report:?}");
         nft("delete table ip6 mute");
         bench.at_peer(|| visit(vip(true)).unwrap());
         assert!(shield.is_raised(), "it stays on for IPv4");
@@ -60,7 +60,7 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
         assert_eq!(visitors.stop().failures, [""; 0]);
         assert_eq!(shield.tend().unwrap(), State::Raised);
         let only6 = [(VIP6.into(), vec![PORT])];
-        assert!(matches!(shield.raise(&only6), Err(ShieldError::Mute { family: "IPv6" })));
+        assert!(matches!(shield.raise(&only6), Err(SynProxyError::Mute { family: "IPv6" })));
     });
 }
 
@@ -83,12 +83,12 @@ fn a_proxy_that_blocks_all_visitors_is_turned_off() {
             report = shield.tend().err();
             std::thread::sleep(Duration::from_millis(50));
         }
-        assert!(matches!(report, Some(ShieldError::Starved)), "{report:?}");
+        assert!(matches!(report, Some(SynProxyError::Starved)), "{report:?}");
         println!("FIGURE a proxy without ACKs was turned off after {:?}", start.elapsed());
         bench.at_peer(|| visit(vip(false)).unwrap());
         drop(flood);
         assert!(!shield.is_raised());
-        assert!(matches!(shield.raise(&endpoint()), Err(ShieldError::Starved)));
+        assert!(matches!(shield.raise(&endpoint()), Err(SynProxyError::Starved)));
     });
 }
 
@@ -98,8 +98,8 @@ fn cookies_are_enabled_and_restored_unless_changed_meanwhile() {
         for (found, changed_to, left) in [("0", None, 0), ("0", Some("2"), 2), ("1", None, 1), ("2", None, 2)]
         {
             sysctl("ipv4/tcp_syncookies", found);
-            let (shield, notices) = Shield::open("uplink");
-            let switched_on = Notice::Cookies(CookieNotice::SwitchedOn);
+            let (shield, notices) = SynProxy::open("uplink");
+            let switched_on = ProxyWarning::Cookies(CookieWarning::SwitchedOn);
             assert_eq!(notices.contains(&switched_on), found == "0");
             assert_eq!(cookies::read().unwrap(), found.parse::<u8>().unwrap().max(1));
             if let Some(value) = changed_to {
@@ -109,8 +109,8 @@ fn cookies_are_enabled_and_restored_unless_changed_meanwhile() {
             assert_eq!(cookies::read().unwrap(), left);
         }
         forbid_cookies();
-        let (shield, notices) = Shield::open("uplink");
-        let Some(Notice::Cookies(notice @ CookieNotice::Off { .. })) = notices.first() else {
+        let (shield, notices) = SynProxy::open("uplink");
+        let Some(ProxyWarning::Cookies(notice @ CookieWarning::Off { .. })) = notices.first() else {
             panic!("{notices:?}")
         };
         println!("WARNING {notice}");
@@ -129,7 +129,7 @@ fn forbid_cookies() {
 fn without_cookies_the_proxy_restores_service() {
     site_alone(|bench| {
         forbid_cookies();
-        let (mut shield, _) = Shield::open("uplink");
+        let (mut shield, _) = SynProxy::open("uplink");
         for ipv6 in [false, true] {
             let flood = Flood::start(bench, ipv6, PORT);
             let lost = visited(bench, ipv6);
@@ -169,14 +169,15 @@ fn without_synproxy_cookies_are_used_with_a_warning() {
     site_alone(|bench| {
         sysctl("ipv4/tcp_syncookies", "0");
         replace_nft("echo 'Error: Could not process rule: No such file or directory' >&2; exit 1");
-        let (mut shield, notices) = Shield::open("uplink");
-        let [Notice::Cookies(CookieNotice::SwitchedOn), notice @ Notice::NoProxy { .. }] = &notices[..]
+        let (mut shield, notices) = SynProxy::open("uplink");
+        let [ProxyWarning::Cookies(CookieWarning::SwitchedOn), notice @ ProxyWarning::NoProxy { .. }] =
+            &notices[..]
         else {
             panic!("{notices:?}")
         };
         println!("WARNING {notice}");
         let error = shield.raise(&endpoint()).unwrap_err();
-        assert!(matches!(error, ShieldError::NoProxy(_)), "{error}");
+        assert!(matches!(error, SynProxyError::NoProxy(_)), "{error}");
         assert_eq!((shield.state(), shield.tend().unwrap()), (State::Lowered, State::Lowered));
         let flood = Flood::start(bench, false, PORT);
         let visitors = Visitors::start(bench, false);

@@ -92,8 +92,8 @@ fn a_killed_agents_proxy_is_turned_off_by_the_next_agent() {
         let [a, b] = [false, true].map(|ipv6| Download::start(bench, ipv6));
         std::mem::forget(shield);
 
-        let (mut shield, notices) = Shield::open("uplink");
-        assert_eq!(notices, [Notice::Abandoned { guarded: 2 }]);
+        let (mut shield, notices) = SynProxy::open("uplink");
+        assert_eq!(notices, [ProxyWarning::Abandoned { guarded: 2 }]);
         assert!(matches!(shield.state(), State::Draining { .. }));
         tend_until(&mut shield, State::Draining { connections: 3 });
         let syns = counts().unwrap().syns;
@@ -122,7 +122,7 @@ fn a_closed_proxy_keeps_draining_and_the_next_agent_removes_it() {
         shield.raise(&endpoint()).unwrap();
         let download = Download::start(bench, false);
         assert_eq!(shield.close().unwrap(), State::Draining { connections: 1 });
-        let (mut shield, _) = Shield::open("uplink");
+        let (mut shield, _) = SynProxy::open("uplink");
         let then = download.received();
         wait_for("the download to go on", || download.received() > then);
         download.stop().unwrap();
@@ -135,10 +135,10 @@ fn a_closed_proxy_keeps_draining_and_the_next_agent_removes_it() {
 fn enabling_checks_the_port_count_and_is_idempotent() {
     site(|_| {
         let mut shield = open();
-        assert!(matches!(shield.raise(&[]), Err(ShieldError::Nothing)));
-        assert!(matches!(shield.raise(&[(VIP4.into(), vec![])]), Err(ShieldError::Nothing)));
+        assert!(matches!(shield.raise(&[]), Err(SynProxyError::Nothing)));
+        assert!(matches!(shield.raise(&[(VIP4.into(), vec![])]), Err(SynProxyError::Nothing)));
         let many = [(VIP4.into(), (1..=65).collect())];
-        assert!(matches!(shield.raise(&many), Err(ShieldError::TooMany(65))));
+        assert!(matches!(shield.raise(&many), Err(SynProxyError::TooMany(65))));
         shield.lower().unwrap();
         assert_eq!(shield.state(), State::Lowered);
 

@@ -1,17 +1,17 @@
 //! The limit on raw-socket SYNs, which the kernel enforces without the agent.
 
 use super::*;
-use stead_node::flood::sensors::ForgedLimit;
+use stead_node::flood::sensors::RawSynLimit;
 use stead_proto::guard::{Prefix, Rate};
 
 const RATE: Rate = Rate { per_second: 10, burst: 20 };
 
-fn limit(spared: &[&str]) -> ForgedLimit {
+fn limit(spared: &[&str]) -> RawSynLimit {
     let prefix = |text: &&str| {
         let (address, bits) = text.split_once('/').unwrap();
         Prefix { address: address.parse().unwrap(), bits: bits.parse().unwrap() }
     };
-    ForgedLimit { rate: RATE, spared: spared.iter().map(prefix).collect() }
+    RawSynLimit { rate: RATE, spared: spared.iter().map(prefix).collect() }
 }
 
 /// Sends SYNs and returns their counts.
@@ -121,7 +121,7 @@ fn a_cleared_limit_is_reported_and_restored() {
     bench(|_| {
         let mut sensors = open();
         let rate = Rate { per_second: 10, burst: 23 };
-        sensors.limit_forged(ForgedLimit { rate, spared: vec![] });
+        sensors.limit_forged(RawSynLimit { rate, spared: vec![] });
         limit_of(2_300_000_000).set(0, [0, 0], 0).unwrap();
         wait_for("the sensor to report it", || {
             sensors.read();

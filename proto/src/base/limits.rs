@@ -32,9 +32,9 @@ pub const TERM_MAX: u64 = u64::MAX / 4;
 /// Operators of one mesh.
 pub const OPERATORS_MAX: usize = 32;
 /// The longest validity of a ticket: 30 days.
-pub const INVITED_MS_MAX: u64 = 30 * 86_400_000;
+pub const TICKET_VALID_MS_MAX: u64 = 30 * 86_400_000;
 /// How long a ticket keeps read access after its server has joined.
-pub const LEAVES_AFTER_MS: u64 = 600_000;
+pub const TICKET_GRACE_MS: u64 = 600_000;
 /// Services of one site.
 pub const SERVICES_MAX: usize = 32;
 /// Endpoints of one site.
@@ -56,24 +56,24 @@ pub const MAILBOXES_MAX: usize = 8;
 /// Bytes of an address, a name or a password of a recipient.
 pub const NOTIFY_TEXT_BYTES_MAX: usize = 500;
 /// The delay before a notification. An incident that is over by then causes only one.
-pub const NOTICE_AFTER: Span = Span::from_ms(3_000);
+pub const NOTIFY_AFTER: Span = Span::from_ms(3_000);
 /// How long notifications about the same problem are suppressed.
-pub const NOTICE_QUIET: Span = Span::from_ms(600_000);
+pub const NOTIFY_QUIET: Span = Span::from_ms(600_000);
 /// The first retry delay of a notification.
-pub const NOTICE_RETRY_MIN: Span = Span::from_ms(10_000);
+pub const NOTIFY_RETRY_MIN: Span = Span::from_ms(10_000);
 /// The longest retry delay of a notification.
-pub const NOTICE_RETRY_MAX: Span = Span::from_ms(3_600_000);
+pub const NOTIFY_RETRY_MAX: Span = Span::from_ms(3_600_000);
 /// Lines in one incident.
 pub const INCIDENT_LINES_MAX: usize = 32;
 
 /// Fence results in one report.
-pub const FENCED_TOLD_MAX: usize = 2;
+pub const FENCE_RESULTS_MAX: usize = 2;
 /// Pieces of evidence in one accusation.
 pub const GROUNDS_MAX: usize = 10;
 /// Bytes of one accusation. With its signature it must fit a datagram.
-pub const TESTIMONY_BYTES_MAX: usize = LEASE_FRAME_BYTES_MAX - 200;
+pub const ACCUSATION_BYTES_MAX: usize = LEASE_FRAME_BYTES_MAX - 200;
 /// Accusations that a node accepts per session and second: each costs a signature check.
-pub const TESTIMONIES_PER_SECOND_MAX: u32 = 40;
+pub const ACCUSATIONS_PER_SECOND_MAX: u32 = 40;
 
 /// Bytes of a name (node, service, endpoint).
 pub const NAME_BYTES_MAX: usize = 40;
@@ -142,19 +142,19 @@ pub const HANDOVER_GUARD: Span = Span::from_ms(20);
 /// How far a term may jump without an election certificate.
 pub const TERM_JUMP_MAX: u64 = 64;
 /// How long a leader may take to commit required entries before a node rejects it.
-pub const NEGLECT_AFTER: Span = Span::from_ms(3_000);
+pub const LEADER_STALLED_AFTER: Span = Span::from_ms(3_000);
 /// How often a leader replans an endpoint for the same holder within [`REPLANNED_WITHIN`]. A leader that does
 /// so more than twice as often is rejected.
 pub const REPLANNED_MAX: usize = 5;
 /// See [`REPLANNED_MAX`].
 pub const REPLANNED_WITHIN: Span = Span::from_ms(10_000);
 /// How long a leader is ignored after its first rejection. Doubles with each further rejection.
-pub const FORSAKEN: Span = Span::from_ms(15_000);
+pub const LEADER_REJECTED_FOR: Span = Span::from_ms(15_000);
 /// A rejected leader is accepted again if no other node is elected within this time. An election takes a few
 /// seconds.
-pub const FORSAKEN_IN_VAIN: Span = Span::from_ms(10_000);
+pub const LEADER_REACCEPTED_AFTER: Span = Span::from_ms(10_000);
 /// The longest time that a rejected leader is ignored.
-pub const FORSAKEN_MAX: Span = Span::from_ms(600_000);
+pub const LEADER_REJECTED_FOR_MAX: Span = Span::from_ms(600_000);
 /// How long a node waits for an operator command to be committed. By then the operator has received an error.
 pub const ORDER_WAITS_MAX: Span = Span::from_ms(20_000);
 /// Operator commands that a node waits for at once. Further ones are not tracked.
@@ -164,7 +164,7 @@ pub const PROPOSALS_MAX: usize = 8;
 /// How long a successor must be unable to serve before it is replaced.
 pub const REORDER_AFTER: Span = Span::from_ms(3_000);
 /// How long a problem must last before an incident is opened.
-pub const NOTE_AFTER: Span = Span::from_ms(2_000);
+pub const INCIDENT_AFTER: Span = Span::from_ms(2_000);
 /// How often a node reports when nothing changes.
 pub const REPORT_EVERY: Span = Span::from_ms(500);
 /// The shortest time between two reports.
@@ -172,22 +172,22 @@ pub const REPORT_GAP_MIN: Span = Span::from_ms(20);
 /// How long a node counts as alive after it was last heard.
 pub const PATIENCE: Span = Span::from_ms(1_600);
 /// How often a node repeats the requests of its rollback check.
-pub const RECALL_EVERY: Span = Span::from_ms(200);
+pub const ROLLBACK_CHECK_EVERY: Span = Span::from_ms(200);
 /// How long the rollback check waits for the remaining peers after most have answered.
-pub const RECALL_PATIENCE: Span = Span::from_ms(1_000);
+pub const ROLLBACK_CHECK_GRACE: Span = Span::from_ms(1_000);
 /// How long a voter without contact to a majority stays joined. Longer than any lease.
 pub const LONE_AFTER: Span = Span::from_ms(4_000);
 /// How long the peers must have had no connection to a node before another machine may use its key. Longer
 /// than [`LONE_AFTER`] plus the time that both sides need to notice.
-pub const COPY_PATIENCE: Span = Span::from_ms(10_000);
+pub const CLONE_WAIT: Span = Span::from_ms(10_000);
 /// How long it is remembered that two machines used one key.
-pub const COPY_SEEN_FOR: Span = Span::from_ms(60_000);
+pub const CLONE_SEEN_FOR: Span = Span::from_ms(60_000);
 /// How often the leader loop runs when nothing changes.
-pub const DUTIES_EVERY: Span = Span::from_ms(500);
+pub const LEADER_LOOP_EVERY: Span = Span::from_ms(500);
 /// How often a node whose state has diverged tries to fetch the state of its peers.
 pub const REBUILD_EVERY: Span = Span::from_ms(10_000);
 /// The shortest time between two runs of the leader loop.
-pub const DUTIES_GAP_MIN: Span = Span::from_ms(10);
+pub const LEADER_LOOP_GAP_MIN: Span = Span::from_ms(10);
 /// How long a leader waits after a proposal that failed.
 pub const RETRY_AFTER: Span = Span::from_ms(300);
 /// How late a timer may fire before the node reports itself as stalled.

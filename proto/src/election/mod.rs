@@ -109,7 +109,7 @@ impl Election {
     }
 
     /// Forgets a rejected leader and shortens the timer, so that an election starts soon.
-    pub fn forsake_leader(&mut self, now: Instant) {
+    pub fn forget_rejected_leader(&mut self, now: Instant) {
         self.leader_heard = None;
         self.grants.clear();
         self.restart(now);

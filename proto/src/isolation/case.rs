@@ -1,18 +1,18 @@
 //! One case: the accusations against one node, and this node's own evidence.
 //!
-//! **Invariant.** A case holds at most one accusation per accuser and sanction. It ends [`LASTS`] after the
+//! **Invariant.** A case holds at most one accusation per accuser and sanction. It ends [`CASE_TIMEOUT`] after the
 //! last accusation or evidence, so only a new check can keep it open.
 
-use super::testimony::{Ground, Sanction, Testimony};
+use super::accusation::{Accusation, EvidenceKind, Sanction};
 use crate::id::NodeId;
 use crate::sign::Signed;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// How long a case stays open without new accusations or evidence.
-pub const LASTS: Span = Span::from_ms(60_000);
+pub const CASE_TIMEOUT: Span = Span::from_ms(60_000);
 /// How long a node has to answer a challenge about its missing reports.
-pub const REBUTTAL: Span = Span::from_ms(2_000);
+pub const CHALLENGE_TIMEOUT: Span = Span::from_ms(2_000);
 /// How long this node's own evidence is valid.
 const EVIDENCE_VALID_FOR: Span = Span::from_ms(10_000);
 
@@ -22,9 +22,9 @@ pub(super) struct Case {
     pub(super) last_activity: Instant,
     /// The first accuser; this node if it found evidence before any accusation arrived.
     pub(super) accuser: NodeId,
-    pub(super) testimonies: BTreeMap<(NodeId, Sanction), (Testimony, Signed<Testimony>)>,
+    pub(super) testimonies: BTreeMap<(NodeId, Sanction), (Accusation, Signed<Accusation>)>,
     /// The time and the result of this node's last check.
-    pub(super) found: Option<(Instant, Vec<Ground>)>,
+    pub(super) found: Option<(Instant, Vec<EvidenceKind>)>,
     /// When this node last had enough evidence to isolate.
     pub(super) conclusive_at: Option<Instant>,
     /// When the unanswered challenge was sent.
@@ -48,30 +48,30 @@ impl Case {
     }
 
     /// Adds a verified accusation. Returns whether it is new.
-    pub(super) fn hear(&mut self, now: Instant, testimony: Testimony, signed: Signed<Testimony>) -> bool {
-        let place = (testimony.by, testimony.sanction);
+    pub(super) fn hear(&mut self, now: Instant, accusation: Accusation, signed: Signed<Accusation>) -> bool {
+        let place = (accusation.by, accusation.sanction);
         // A later accusation by the same node replaces the earlier one: it may be close enough in time to
         // complete a quorum.
-        let news = self.testimonies.get(&place).is_none_or(|(known, _)| known.unix_ms < testimony.unix_ms);
+        let news = self.testimonies.get(&place).is_none_or(|(known, _)| known.unix_ms < accusation.unix_ms);
         if news {
             self.last_activity = now;
-            self.testimonies.insert(place, (testimony, signed));
+            self.testimonies.insert(place, (accusation, signed));
         }
         news
     }
 
     /// The evidence that this node can sign now. Missing reports count only after the time to answer has
     /// passed.
-    pub(super) fn grounds(&self, now: Instant, rebuttal: bool) -> Vec<Ground> {
+    pub(super) fn grounds(&self, now: Instant, rebuttal: bool) -> Vec<EvidenceKind> {
         let Some((at, found)) = &self.found else { return Vec::new() };
         if now.since(*at) > EVIDENCE_VALID_FOR {
             return Vec::new();
         }
-        let mute = !rebuttal || self.challenged.is_some_and(|since| now.since(since) >= REBUTTAL);
-        found.iter().filter(|ground| mute || **ground != Ground::Silence).copied().collect()
+        let mute = !rebuttal || self.challenged.is_some_and(|since| now.since(since) >= CHALLENGE_TIMEOUT);
+        found.iter().filter(|ground| mute || **ground != EvidenceKind::Silence).copied().collect()
     }
 
     pub(super) fn is_over(&self, now: Instant) -> bool {
-        now.since(self.last_activity) > LASTS
+        now.since(self.last_activity) > CASE_TIMEOUT
     }
 }

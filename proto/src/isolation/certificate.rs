@@ -7,8 +7,8 @@
 //! contains the accusation of an honest node that checked the evidence itself.
 
 use super::{
+    accusation::{Accusation, Sanction, Subject},
     rules::Rules,
-    testimony::{Sanction, Subject, Testimony},
 };
 use crate::codec::{CodecError, versions::MeshVersion};
 use crate::id::{ClusterId, NodeId, PublicKey};
@@ -72,7 +72,7 @@ impl Electorate {
 /// Why an accusation or a certificate is invalid. A mesh of version 1 stores these texts, so they never
 /// change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Disbelief {
+pub enum AccusationError {
     #[error("not a public key")]
     Key,
     /// Forged, altered, or of another mesh.
@@ -122,7 +122,7 @@ pub enum Disbelief {
     Budget(usize),
 }
 
-impl From<SignError> for Disbelief {
+impl From<SignError> for AccusationError {
     fn from(error: SignError) -> Self {
         match error {
             SignError::Key => Self::Key,
@@ -138,7 +138,7 @@ impl From<SignError> for Disbelief {
 
 /// The context in which accusations are verified.
 #[derive(Clone, Copy, Debug)]
-pub struct Court<'a> {
+pub struct AccusationVerifier<'a> {
     pub cluster: ClusterId,
     pub electorate: &'a Electorate,
     /// Accusations from these nodes do not count.
@@ -146,47 +146,47 @@ pub struct Court<'a> {
     pub rules: Rules,
 }
 
-impl Court<'_> {
+impl AccusationVerifier<'_> {
     /// Verifies an accusation of the current electorate.
     ///
     /// # Errors
-    /// [`Disbelief`] if it is invalid.
-    pub fn hear(&self, signed: &Signed<Testimony>) -> Result<Testimony, Disbelief> {
-        let testimony = self.verify_accusation(signed)?;
-        if testimony.electorate != self.electorate.index {
-            let (theirs, ours) = (testimony.electorate, self.electorate.index);
-            return Err(Disbelief::Electorate { theirs, ours });
+    /// [`AccusationError`] if it is invalid.
+    pub fn hear(&self, signed: &Signed<Accusation>) -> Result<Accusation, AccusationError> {
+        let accusation = self.verify_accusation(signed)?;
+        if accusation.electorate != self.electorate.index {
+            let (theirs, ours) = (accusation.electorate, self.electorate.index);
+            return Err(AccusationError::Electorate { theirs, ours });
         }
-        Ok(testimony)
+        Ok(accusation)
     }
 
     /// Verifies an accusation, except for its electorate index.
-    fn verify_accusation(&self, signed: &Signed<Testimony>) -> Result<Testimony, Disbelief> {
+    fn verify_accusation(&self, signed: &Signed<Accusation>) -> Result<Accusation, AccusationError> {
         if !self.electorate.judges {
-            return Err(Disbelief::Charter);
+            return Err(AccusationError::Charter);
         }
-        let testimony = signed.verify_in(self.cluster, self.electorate.version)?;
-        let by = testimony.by;
+        let accusation = signed.verify_in(self.cluster, self.electorate.version)?;
+        let by = accusation.by;
         if self.electorate.voters.get(&by) != Some(&signed.claimed_signer()) {
-            return Err(Disbelief::Witness(by));
+            return Err(AccusationError::Witness(by));
         }
-        if self.electorate.subject(testimony.subject.node) != Some(testimony.subject) {
-            return Err(Disbelief::Stranger(testimony.subject.node));
+        if self.electorate.subject(accusation.subject.node) != Some(accusation.subject) {
+            return Err(AccusationError::Stranger(accusation.subject.node));
         }
-        if by == testimony.subject.node || (self.rules.has(Rule::Void) && self.isolated.contains(&by)) {
-            return Err(Disbelief::Void(by));
+        if by == accusation.subject.node || (self.rules.has(Rule::Void) && self.isolated.contains(&by)) {
+            return Err(AccusationError::Void(by));
         }
-        if self.rules.has(Rule::Conclusive) && !testimony.suffices() {
-            return Err(Disbelief::Grounds(by));
+        if self.rules.has(Rule::Conclusive) && !accusation.suffices() {
+            return Err(AccusationError::Grounds(by));
         }
-        Ok(testimony)
+        Ok(accusation)
     }
 }
 
 /// A quorum of signed accusations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    testimonies: Vec<Signed<Testimony>>,
+    testimonies: Vec<Signed<Accusation>>,
 }
 
 /// The content of a verified certificate.
@@ -195,18 +195,18 @@ pub struct Verdict {
     pub subject: Subject,
     pub sanction: Sanction,
     /// The accusations, with their evidence.
-    pub testimonies: Vec<Testimony>,
+    pub testimonies: Vec<Accusation>,
 }
 
 impl Certificate {
     /// Assembles a certificate without verifying it.
     #[must_use]
-    pub const fn of(testimonies: Vec<Signed<Testimony>>) -> Self {
+    pub const fn of(testimonies: Vec<Signed<Accusation>>) -> Self {
         Self { testimonies }
     }
 
     #[must_use]
-    pub fn testimonies(&self) -> &[Signed<Testimony>] {
+    pub fn testimonies(&self) -> &[Signed<Accusation>] {
         &self.testimonies
     }
 
@@ -215,44 +215,45 @@ impl Certificate {
     /// nor causes a sanction.
     ///
     /// # Errors
-    /// The first [`Disbelief`] found.
-    pub fn verify(&self, court: &Court<'_>) -> Result<Verdict, Disbelief> {
+    /// The first [`AccusationError`] found.
+    pub fn verify(&self, verifier: &AccusationVerifier<'_>) -> Result<Verdict, AccusationError> {
         let given = self.testimonies.len();
         // Check the count first, because verifying signatures is expensive.
         if given > VOTERS_MAX {
-            return Err(Disbelief::Witnesses { given, needed: VOTERS_MAX });
+            return Err(AccusationError::Witnesses { given, needed: VOTERS_MAX });
         }
         let heard: Result<Vec<_>, _> =
-            self.testimonies.iter().map(|signed| court.verify_accusation(signed)).collect();
+            self.testimonies.iter().map(|signed| verifier.verify_accusation(signed)).collect();
         let testimonies = heard?;
-        let first = testimonies.first().ok_or(Disbelief::Witnesses { given, needed: 1 })?;
+        let first = testimonies.first().ok_or(AccusationError::Witnesses { given, needed: 1 })?;
         let (subject, sanction) = (first.subject, first.sanction);
         let electorate = first.electorate;
         if testimonies
             .iter()
             .any(|t| (t.subject, t.sanction, t.electorate) != (subject, sanction, electorate))
         {
-            return Err(Disbelief::Mixed);
+            return Err(AccusationError::Mixed);
         }
         let mut witnesses = BTreeSet::new();
         if let Some(twice) = testimonies.iter().find(|t| !witnesses.insert(t.by)) {
-            return Err(Disbelief::Twice(twice.by));
+            return Err(AccusationError::Twice(twice.by));
         }
-        if court.rules.has(Rule::Spread) && !are_close_in_time(&testimonies) {
-            return Err(Disbelief::Spread);
+        if verifier.rules.has(Rule::Spread) && !are_close_in_time(&testimonies) {
+            return Err(AccusationError::Spread);
         }
-        let needed = if court.rules.has(Rule::Threshold) { court.electorate.threshold(sanction) } else { 1 };
+        let needed =
+            if verifier.rules.has(Rule::Threshold) { verifier.electorate.threshold(sanction) } else { 1 };
         if given < needed {
-            return Err(Disbelief::Witnesses { given, needed });
+            return Err(AccusationError::Witnesses { given, needed });
         }
-        let isolated = court.isolated.len();
-        let new = !court.isolated.contains(&subject.node);
-        if court.rules.has(Rule::Budget)
+        let isolated = verifier.isolated.len();
+        let new = !verifier.isolated.contains(&subject.node);
+        if verifier.rules.has(Rule::Budget)
             && sanction == Sanction::Isolate
             && new
-            && isolated >= court.electorate.budget()
+            && isolated >= verifier.electorate.budget()
         {
-            return Err(Disbelief::Budget(isolated));
+            return Err(AccusationError::Budget(isolated));
         }
         Ok(Verdict { subject, sanction, testimonies })
     }
@@ -260,13 +261,13 @@ impl Certificate {
 
 /// Whether the accusations lie within a minute, by the accusers' clocks or else by the reports of the
 /// accused. The accused can defeat the second test by skipping sequence numbers, but never the first.
-fn are_close_in_time(testimonies: &[Testimony]) -> bool {
+fn are_close_in_time(testimonies: &[Accusation]) -> bool {
     let spread = |of: &mut dyn Iterator<Item = u64>| {
         let (least, most) = of.fold((u64::MAX, 0), |(least, most), one| (least.min(one), most.max(one)));
         most.saturating_sub(least)
     };
-    let clocks = spread(&mut testimonies.iter().map(|testimony| testimony.unix_ms));
-    let heard: Option<Vec<_>> = testimonies.iter().map(|testimony| testimony.heard).collect();
+    let clocks = spread(&mut testimonies.iter().map(|accusation| accusation.unix_ms));
+    let heard: Option<Vec<_>> = testimonies.iter().map(|accusation| accusation.heard).collect();
     let by_reports = heard.is_some_and(|heard| {
         let incarnation = heard.first().map(|place| place.incarnation);
         heard.iter().all(|place| Some(place.incarnation) == incarnation)

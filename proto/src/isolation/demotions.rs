@@ -22,8 +22,8 @@
 //! **Invariant.** The result depends only on the certificates, not on their order of arrival. Otherwise two
 //! honest nodes could refuse each other, and no node would get a majority.
 
+use super::accusation::{Accusation, EvidenceKind, Subject};
 use super::certificate::Verdict;
-use super::testimony::{Ground, Subject, Testimony};
 use crate::id::NodeId;
 use crate::marks::Mark;
 use crate::time::Instant;
@@ -44,8 +44,8 @@ struct Demotion {
 impl Demotions {
     /// Adds a certified demotion, with a limit of `most`. Returns whether it is new.
     pub(super) fn insert(&mut self, now: Instant, verdict: &Verdict, until: Instant, most: usize) -> bool {
-        let charge = |ground: &Ground| ground.is_its_own() && *ground != Ground::AtHome;
-        let unforgeable = verdict.testimonies.iter().all(|said: &Testimony| said.grounds.iter().any(charge));
+        let charge = |ground: &EvidenceKind| ground.is_unforgeable() && *ground != EvidenceKind::AtHome;
+        let unforgeable = verdict.testimonies.iter().all(|said: &Accusation| said.grounds.iter().any(charge));
         let before = self.0.insert(verdict.subject, Demotion { until, unforgeable, void: false });
         let in_force = self.in_force(now, most);
         for (subject, demotion) in &mut self.0 {
@@ -87,12 +87,12 @@ mod tests {
     use crate::time::Span;
     use alloc::vec;
 
-    const FORGED: Ground = Ground::Probed(Probe::HostKey);
-    const OWN: Ground = Ground::Withholding;
+    const FORGED: EvidenceKind = EvidenceKind::Probed(Probe::HostKey);
+    const OWN: EvidenceKind = EvidenceKind::Withholding;
 
-    fn verdict(node: u64, grounds: [Ground; 2]) -> Verdict {
+    fn verdict(node: u64, grounds: [EvidenceKind; 2]) -> Verdict {
         let subject = Subject { node: NodeId(node), key: PublicKey([7; 32]) };
-        let said = |(by, ground)| Testimony {
+        let said = |(by, ground)| Accusation {
             subject,
             sanction: Sanction::Demote,
             electorate: 1,
@@ -106,7 +106,7 @@ mod tests {
     }
 
     /// The nodes that these certificates demote, in either order.
-    fn demoted(accused: &[(u64, [Ground; 2])], most: usize) -> Vec<u64> {
+    fn demoted(accused: &[(u64, [EvidenceKind; 2])], most: usize) -> Vec<u64> {
         let until = Instant::ZERO.after(Span::from_ms(1_000));
         let both = [false, true].map(|backwards| {
             let mut demotions = Demotions::default();

@@ -15,7 +15,7 @@
 //! | enough evidence | sign an accusation |
 //! | enough only if missing reports count | challenge the node; accuse after two seconds without an answer |
 //! | enough, but this node is unhealthy, half the mesh looks faulty, or another case goes first | wait |
-//! | only forgeable evidence | ask to demote, never to isolate ([`testimony::suffices`]) |
+//! | only forgeable evidence | ask to demote, never to isolate ([`accusation::suffices`]) |
 //! | A accusations collected | assemble a certificate, enforce and broadcast it |
 //! | a certificate arrives | verify, enforce and broadcast it |
 //!
@@ -24,17 +24,21 @@
 //!
 //! Deliberately absent: how evidence is collected, and how sanctions are enforced.
 
+pub mod accusation;
 mod case;
 pub mod certificate;
 mod demotions;
 mod false_accusations;
-pub mod testimony;
 mod turn;
 
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use accusation as testimony;
+
 pub use crate::rules::{self, Rule, Rules};
-pub use case::{LASTS, REBUTTAL};
-pub use certificate::{Certificate, Court, Disbelief, Electorate, Verdict};
-pub use testimony::{Ground, Place, Probe, Sanction, Subject, Testimony};
+pub use accusation::{Accusation, EvidenceKind, Place, Probe, Sanction, Subject};
+pub use case::{CASE_TIMEOUT, CHALLENGE_TIMEOUT};
+pub use certificate::{AccusationError, AccusationVerifier, Certificate, Electorate, Verdict};
 
 use crate::id::{ClusterId, NodeId};
 use crate::marks::Mark;
@@ -80,13 +84,13 @@ pub struct Facts<'a> {
 /// An action for the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Run every probe on every node, and pass the results to [`Tribunal::found`]. Probing only the accused
+    /// Run every probe on every node, and pass the results to [`IsolationQuorum::found`]. Probing only the accused
     /// could not distinguish a faulty node from a faulty network.
     Look,
     /// Ask this node, on its own session, why its reports are missing.
     Challenge(NodeId),
     /// Broadcast an accusation.
-    Tell(Signed<Testimony>),
+    Tell(Signed<Accusation>),
     /// Broadcast a certificate, and keep offering it.
     Publish(Certificate),
     /// Enforce a sanction.
@@ -95,7 +99,7 @@ pub enum Output {
 
 /// One node's state in the isolation quorum.
 #[derive(Clone, Debug)]
-pub struct Tribunal {
+pub struct IsolationQuorum {
     me: NodeId,
     cluster: ClusterId,
     electorate: Electorate,
@@ -114,7 +118,7 @@ pub struct Tribunal {
     looked: Option<Instant>,
 }
 
-impl Tribunal {
+impl IsolationQuorum {
     /// Starts without cases. Pass stored certificates to [`Self::certified`] again.
     #[must_use]
     pub fn new(me: NodeId, cluster: ClusterId, electorate: Electorate, rules: Rules) -> Self {
@@ -167,14 +171,14 @@ impl Tribunal {
     }
 
     /// The open cases: the accused, the start time, and the accusations.
-    pub fn cases(&self) -> impl Iterator<Item = (Subject, Instant, impl Iterator<Item = &Testimony>)> {
+    pub fn cases(&self) -> impl Iterator<Item = (Subject, Instant, impl Iterator<Item = &Accusation>)> {
         self.cases.iter().map(|(subject, case)| {
-            (*subject, case.opened, case.testimonies.values().map(|(testimony, _)| testimony))
+            (*subject, case.opened, case.testimonies.values().map(|(accusation, _)| accusation))
         })
     }
 
     /// All accusations of open cases, for peers that missed one.
-    pub fn testimonies(&self) -> impl Iterator<Item = &Signed<Testimony>> {
+    pub fn testimonies(&self) -> impl Iterator<Item = &Signed<Accusation>> {
         self.cases.values().flat_map(|case| case.testimonies.values().map(|(_, signed)| signed))
     }
 
@@ -196,7 +200,7 @@ impl Tribunal {
     pub fn found(
         &mut self,
         facts: &Facts<'_>,
-        findings: impl IntoIterator<Item = (NodeId, Vec<Ground>)>,
+        findings: impl IntoIterator<Item = (NodeId, Vec<EvidenceKind>)>,
         out: &mut Vec<Output>,
     ) {
         if self.rules.has(Rule::Abstain) && !facts.well {
@@ -223,11 +227,11 @@ impl Tribunal {
         &mut self,
         now: Instant,
         subject: Subject,
-        grounds: Vec<Ground>,
+        grounds: Vec<EvidenceKind>,
         out: &mut Vec<Output>,
     ) {
         let case = self.cases.entry(subject).or_insert_with(|| Case::opened(now, self.me));
-        if !grounds.contains(&Ground::Silence) {
+        if !grounds.contains(&EvidenceKind::Silence) {
             case.challenged = None;
         } else if case.challenged.is_none() {
             case.challenged = Some(now);
@@ -240,13 +244,13 @@ impl Tribunal {
     }
 
     /// A node answered the challenge about its missing reports, on its own session.
-    pub fn rebutted(&mut self, node: NodeId) {
+    pub fn challenge_answered(&mut self, node: NodeId) {
         for (_, case) in self.cases.iter_mut().filter(|(subject, _)| subject.node == node) {
             if case.challenged.take().is_some() {
                 Mark::Rebutted.hit();
             }
             if let Some((_, found)) = &mut case.found {
-                found.retain(|ground| *ground != Ground::Silence);
+                found.retain(|ground| *ground != EvidenceKind::Silence);
             }
         }
     }
@@ -254,37 +258,37 @@ impl Tribunal {
     /// Handles a received accusation.
     ///
     /// # Errors
-    /// [`Disbelief`] if it is invalid: the sender is faulty or hostile, or has a different electorate.
+    /// [`AccusationError`] if it is invalid: the sender is faulty or hostile, or has a different electorate.
     pub fn heard(
         &mut self,
         facts: &Facts<'_>,
-        signed: Signed<Testimony>,
+        signed: Signed<Accusation>,
         out: &mut Vec<Output>,
-    ) -> Result<(), Disbelief> {
+    ) -> Result<(), AccusationError> {
         // Peers repeat accusations, so skip the signature check for known ones.
         let mut concluded = self.isolated.values().flat_map(Certificate::testimonies);
         if self.testimonies().any(|known| *known == signed) || concluded.any(|known| *known == signed) {
             return Ok(());
         }
         let isolated = self.isolated();
-        let testimony = self.court(&isolated).hear(&signed)?;
-        let subject = testimony.subject;
+        let accusation = self.verifier(&isolated).hear(&signed)?;
+        let subject = accusation.subject;
         if self.is_out(subject.node) {
             return Ok(());
         }
-        let by = testimony.by;
+        let by = accusation.by;
         // This node's own accusations from before a restart still count for isolation, but renew no demotion.
-        if testimony.sanction == Sanction::Demote && (by == self.me || !is_recent(facts, &testimony)) {
+        if accusation.sanction == Sanction::Demote && (by == self.me || !is_recent(facts, &accusation)) {
             return Ok(());
         }
-        let spent = self.spent.get(&(subject, by, testimony.sanction));
-        if spent.is_some_and(|(last, _)| testimony.unix_ms <= *last) {
+        let spent = self.spent.get(&(subject, by, accusation.sanction));
+        if spent.is_some_and(|(last, _)| accusation.unix_ms <= *last) {
             return Ok(());
         }
-        let grounds = testimony.grounds.clone();
+        let grounds = accusation.grounds.clone();
         let case = self.cases.entry(subject).or_insert_with(|| Case::opened(facts.now, by));
         let joins = case.testimonies.keys().all(|(known, _)| *known != by);
-        if !case.hear(facts.now, testimony, signed) {
+        if !case.hear(facts.now, accusation, signed) {
             return Ok(());
         }
         let looks = joins || !case.counted_false;
@@ -303,19 +307,19 @@ impl Tribunal {
     /// Handles a received certificate.
     ///
     /// # Errors
-    /// [`Disbelief`] if it is invalid.
+    /// [`AccusationError`] if it is invalid.
     pub fn certified(
         &mut self,
         facts: &Facts<'_>,
         certificate: Certificate,
         out: &mut Vec<Output>,
-    ) -> Result<(), Disbelief> {
+    ) -> Result<(), AccusationError> {
         if self.isolated.values().any(|known| *known == certificate) {
             return Ok(());
         }
         // An isolation in the log was verified there, even if one of its accusers was isolated since.
         let isolated = self.isolated();
-        let verdict = certificate.verify(&self.court(&isolated))?;
+        let verdict = certificate.verify(&self.verifier(&isolated))?;
         self.apply_verdict(facts, verdict, certificate, out);
         Ok(())
     }
@@ -361,7 +365,7 @@ impl Tribunal {
     /// Closes expired cases. Their accusations are remembered only while peers may still repeat them, because
     /// the accuser's clock may be set back.
     fn close(&mut self, now: Instant) {
-        self.spent.retain(|_, (_, at)| now.since(*at) <= LASTS);
+        self.spent.retain(|_, (_, at)| now.since(*at) <= CASE_TIMEOUT);
         for (subject, case) in self.cases.iter().filter(|(_, case)| case.is_over(now)) {
             for ((by, sanction), (said, _)) in &case.testimonies {
                 self.spent.insert((*subject, *by, *sanction), (said.unix_ms, now));
@@ -377,8 +381,13 @@ impl Tribunal {
         }
     }
 
-    fn court<'a>(&'a self, isolated: &'a BTreeSet<NodeId>) -> Court<'a> {
-        Court { cluster: self.cluster, electorate: &self.electorate, isolated, rules: self.rules }
+    fn verifier<'a>(&'a self, isolated: &'a BTreeSet<NodeId>) -> AccusationVerifier<'a> {
+        AccusationVerifier {
+            cluster: self.cluster,
+            electorate: &self.electorate,
+            isolated,
+            rules: self.rules,
+        }
     }
 
     fn may_accuse(&self, subject: &Subject) -> bool {
@@ -409,7 +418,7 @@ impl Tribunal {
         }
         let grounds = self.credible(facts.now, case);
         let enough = |sanction| match self.rules.has(Rule::Conclusive) {
-            true => testimony::suffices(sanction, &grounds),
+            true => accusation::suffices(sanction, &grounds),
             false => !grounds.is_empty(),
         };
         let sanction = if enough(Sanction::Isolate) && self.may_isolate(facts, subject) {
@@ -423,7 +432,7 @@ impl Tribunal {
         if said.is_some_and(|(said, _)| facts.unix_ms < said.unix_ms.saturating_add(RENEW_EVERY.as_ms())) {
             return;
         }
-        let testimony = Testimony {
+        let accusation = Accusation {
             subject,
             sanction,
             electorate: self.electorate.index,
@@ -433,11 +442,11 @@ impl Tribunal {
             heard: (facts.heard)(subject.node),
         };
         // This cannot fail on length: the kinds of evidence are limited.
-        let Ok(signed) = facts.key.sign_for(self.cluster, self.electorate.version, &testimony) else {
+        let Ok(signed) = facts.key.sign_for(self.cluster, self.electorate.version, &accusation) else {
             return;
         };
         if let Some(case) = self.cases.get_mut(&subject) {
-            case.hear(facts.now, testimony, signed.clone());
+            case.hear(facts.now, accusation, signed.clone());
         }
         if sanction == Sanction::Isolate {
             self.record_accusation(facts.now, subject);
@@ -450,9 +459,9 @@ impl Tribunal {
     /// likelier cause is the network, an attacker on it, or this node. Forgeable evidence never cancels
     /// unforgeable evidence: otherwise an attacker could protect a hostile node by impersonating the honest
     /// ones.
-    fn credible(&self, now: Instant, case: &Case) -> Vec<Ground> {
+    fn credible(&self, now: Instant, case: &Case) -> Vec<EvidenceKind> {
         let mut grounds = case.grounds(now, self.rules.has(Rule::Rebuttal));
-        let unforgeable = |ground: &Ground| ground.is_its_own();
+        let unforgeable = |ground: &EvidenceKind| ground.is_unforgeable();
         if self.blames_the_network(now, unforgeable) {
             Mark::BlamedNetwork.hit();
             grounds.clear();
@@ -463,11 +472,11 @@ impl Tribunal {
     }
 
     /// Whether half the mesh looks faulty, by the evidence that `by` selects.
-    fn blames_the_network(&self, now: Instant, by: impl Fn(&Ground) -> bool) -> bool {
+    fn blames_the_network(&self, now: Instant, by: impl Fn(&EvidenceKind) -> bool) -> bool {
         let looks_bad = |case: &&Case| {
             let mut grounds = case.grounds(now, false);
             grounds.retain(&by);
-            testimony::suffices(Sanction::Demote, &grounds)
+            accusation::suffices(Sanction::Demote, &grounds)
         };
         let bad = self.cases.values().filter(looks_bad).count();
         self.rules.has(Rule::Group) && bad >= 2 && 2 * bad >= self.electorate.voters.len()
@@ -479,7 +488,7 @@ impl Tribunal {
             let Some(case) = self.cases.get(&subject) else { return };
             let mut said: Vec<_> =
                 case.testimonies.values().filter(|(t, _)| t.sanction == sanction).collect();
-            said.sort_by_key(|(testimony, _)| testimony.unix_ms);
+            said.sort_by_key(|(accusation, _)| accusation.unix_ms);
             let needed =
                 if self.rules.has(Rule::Threshold) { self.electorate.threshold(sanction) } else { 1 };
             let certificates: Vec<_> = said
@@ -488,7 +497,7 @@ impl Tribunal {
                 .collect();
             let isolated = self.isolated();
             let believed = certificates.into_iter().find_map(|certificate| {
-                let verdict = certificate.verify(&self.court(&isolated)).ok()?;
+                let verdict = certificate.verify(&self.verifier(&isolated)).ok()?;
                 Some((verdict, certificate))
             });
             if let Some((verdict, certificate)) = believed {
@@ -536,9 +545,9 @@ impl Tribunal {
 /// Whether an accusation is recent, by this node's clock or, if a clock is wrong, by the reports of the
 /// accused. Otherwise an attacker could replay an old honest accusation to renew a demotion at will.
 /// Accusations for isolation never expire: a node that was offline learns of the isolation from them.
-fn is_recent(facts: &Facts<'_>, testimony: &Testimony) -> bool {
-    let by_clock = facts.unix_ms.abs_diff(testimony.unix_ms) <= RECENT_MS_MAX;
-    let places = testimony.heard.zip((facts.heard)(testimony.subject.node));
+fn is_recent(facts: &Facts<'_>, accusation: &Accusation) -> bool {
+    let by_clock = facts.unix_ms.abs_diff(accusation.unix_ms) <= RECENT_MS_MAX;
+    let places = accusation.heard.zip((facts.heard)(accusation.subject.node));
     let by_reports = places.is_some_and(|(then, now)| {
         then.incarnation == now.incarnation && then.sequence.abs_diff(now.sequence) <= SPREAD_REPORTS_MAX
     });

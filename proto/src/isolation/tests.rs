@@ -6,10 +6,10 @@ use zeroize::Zeroizing;
 
 const CLUSTER: ClusterId = ClusterId([7; 32]);
 /// A self-report from a registered address: enough to isolate.
-const GUILTY: [Ground; 2] = [SELF_REPORT, Ground::AtHome];
-const SELF_REPORT: Ground = Ground::Confession { report: [1; 32] };
-const KEY: Ground = Ground::Probed(Probe::HostKey);
-const CONTENT: Ground = Ground::Probed(Probe::Content);
+const GUILTY: [EvidenceKind; 2] = [SELF_REPORT, EvidenceKind::AtHome];
+const SELF_REPORT: EvidenceKind = EvidenceKind::Confession { report: [1; 32] };
+const KEY: EvidenceKind = EvidenceKind::Probed(Probe::HostKey);
+const CONTENT: EvidenceKind = EvidenceKind::Probed(Probe::Content);
 
 fn key(node: u64) -> SecretKey {
     let [low, ..] = node.to_le_bytes();
@@ -17,11 +17,11 @@ fn key(node: u64) -> SecretKey {
 }
 
 /// The evidence that an observer finds against a node.
-type Observe = dyn Fn(u64, u64) -> Vec<Ground>;
+type Observe = dyn Fn(u64, u64) -> Vec<EvidenceKind>;
 
 struct World {
     now: Instant,
-    nodes: BTreeMap<u64, Tribunal>,
+    nodes: BTreeMap<u64, IsolationQuorum>,
     liars: BTreeSet<u64>,
     unwell: BTreeSet<u64>,
     /// How far wall clocks are off, in ms.
@@ -37,7 +37,7 @@ impl World {
         let voters = (1..=n).map(|node| (NodeId(node), key(node).public())).collect();
         let electorate =
             Electorate { index: 1, voters, others: BTreeMap::new(), judges: true, ..Electorate::default() };
-        let node = |id| (id, Tribunal::new(NodeId(id), CLUSTER, electorate.clone(), Rules::SOUND));
+        let node = |id| (id, IsolationQuorum::new(NodeId(id), CLUSTER, electorate.clone(), Rules::SOUND));
         Self {
             now: Instant::ZERO.after(Span::from_ms(1_000)),
             nodes: (1..=n).map(node).collect(),
@@ -54,7 +54,7 @@ impl World {
     fn with<T>(
         &mut self,
         node: u64,
-        act: impl FnOnce(&mut Tribunal, &Facts<'_>, &mut Vec<Output>) -> T,
+        act: impl FnOnce(&mut IsolationQuorum, &Facts<'_>, &mut Vec<Output>) -> T,
     ) -> (T, Vec<Output>) {
         let key = key(node);
         let voters = self.nodes.keys().copied().map(NodeId).collect();
@@ -88,7 +88,7 @@ impl World {
                     queue.extend(more.into_iter().map(|o| (from, o)));
                 }
                 Output::Challenge(subject) if self.answers => {
-                    self.with(from, |t, _, _| t.rebutted(subject));
+                    self.with(from, |t, _, _| t.challenge_answered(subject));
                 }
                 Output::Challenge(_) => {}
                 Output::Tell(signed) => {
@@ -113,7 +113,7 @@ impl World {
         }
     }
 
-    fn found(&mut self, node: u64, subject: u64, grounds: &[Ground], observe: &Observe) {
+    fn found(&mut self, node: u64, subject: u64, grounds: &[EvidenceKind], observe: &Observe) {
         let ((), out) =
             self.with(node, |t, facts, out| t.found(facts, [(NodeId(subject), grounds.to_vec())], out));
         self.carry(node, out, observe);
@@ -122,7 +122,7 @@ impl World {
     /// A hostile node signs a false accusation.
     fn lie(&mut self, liar: u64, subject: u64, observe: &Observe) {
         self.liars.insert(liar);
-        let testimony = Testimony {
+        let accusation = Accusation {
             subject: Subject { node: NodeId(subject), key: key(subject).public() },
             sanction: Sanction::Isolate,
             electorate: 1,
@@ -131,7 +131,7 @@ impl World {
             unix_ms: self.now.as_ns() / 1_000_000,
             heard: None,
         };
-        let signed = key(liar).sign(CLUSTER, &testimony).unwrap();
+        let signed = key(liar).sign(CLUSTER, &accusation).unwrap();
         self.carry(liar, vec![Output::Tell(signed)], observe);
     }
 
@@ -150,11 +150,11 @@ impl World {
     }
 }
 
-fn all_see(bad: u64) -> impl Fn(u64, u64) -> Vec<Ground> {
+fn all_see(bad: u64) -> impl Fn(u64, u64) -> Vec<EvidenceKind> {
     move |_, subject| if subject == bad { GUILTY.to_vec() } else { vec![] }
 }
 
-const fn nobody_sees(_: u64, _: u64) -> Vec<Ground> {
+const fn nobody_sees(_: u64, _: u64) -> Vec<EvidenceKind> {
     Vec::new()
 }
 
@@ -177,7 +177,7 @@ fn false_accusations_find_no_support_and_are_ignored_after_three() {
     let mut world = World::of(3);
     for _ in 0..3 {
         world.lie(1, 2, &nobody_sees);
-        world.pass(LASTS.as_ms() + 11_000, &nobody_sees);
+        world.pass(CASE_TIMEOUT.as_ms() + 11_000, &nobody_sees);
     }
     let looks = world.looks;
     assert!(looks > 0);
@@ -198,7 +198,7 @@ fn nodes_with_false_accusations_can_still_form_a_quorum() {
         for grounds in [&[KEY][..], &[]] {
             (2..=5).for_each(|node| world.found(node, 1, grounds, &nobody_sees));
         }
-        world.pass(LASTS.as_ms() + 11_000, &nobody_sees);
+        world.pass(CASE_TIMEOUT.as_ms() + 11_000, &nobody_sees);
     }
     world.liars.insert(1);
     (2..=4).for_each(|node| world.found(node, 1, &GUILTY, &nobody_sees));
@@ -217,12 +217,12 @@ fn a_hostile_node_and_one_mistake_isolate_no_node() {
 
 #[test]
 fn missing_reports_count_only_after_an_unanswered_challenge() {
-    let silent = |_, subject| if subject == 1 { vec![SELF_REPORT, Ground::Silence] } else { vec![] };
+    let silent = |_, subject| if subject == 1 { vec![SELF_REPORT, EvidenceKind::Silence] } else { vec![] };
     for answers in [true, false] {
         let mut world = World::of(3);
         world.liars.insert(1);
         world.answers = answers;
-        world.found(2, 1, &[SELF_REPORT, Ground::Silence], &silent);
+        world.found(2, 1, &[SELF_REPORT, EvidenceKind::Silence], &silent);
         assert_eq!(world.isolated_by(2), [], "not before it could answer");
         world.pass(1_500, &silent);
         assert_eq!(world.isolated_by(3), []);

@@ -14,10 +14,10 @@
 //!
 //! Candidates count for a minute, because otherwise every probe timeout would change the order.
 
+use super::accusation::{self, Subject};
 use super::case::Case;
 use super::certificate::SPREAD_MS_MAX;
-use super::testimony::{self, Subject};
-use super::{Facts, Sanction, Tribunal};
+use super::{Facts, IsolationQuorum, Sanction};
 use crate::rules::Rule;
 use crate::time::{Instant, Span};
 use alloc::vec::Vec;
@@ -27,7 +27,7 @@ use sha2::{Digest, Sha256};
 /// again.
 const SLOT_MS: u64 = 2 * SPREAD_MS_MAX;
 
-impl Tribunal {
+impl IsolationQuorum {
     /// Whether this node may ask to isolate `subject`: no other isolation is in progress, the subject goes
     /// first, and enough voters remain.
     pub(super) fn may_isolate(&self, facts: &Facts<'_>, subject: Subject) -> bool {
@@ -59,7 +59,7 @@ impl Tribunal {
 
     /// Records the nodes against which the latest evidence is enough to isolate.
     pub(super) fn record_candidates(&mut self, now: Instant) {
-        let deserves = |case: &Case| testimony::suffices(Sanction::Isolate, &self.credible(now, case));
+        let deserves = |case: &Case| accusation::suffices(Sanction::Isolate, &self.credible(now, case));
         let deserving: Vec<Subject> =
             self.cases.iter().filter(|(_, case)| deserves(case)).map(|(subject, _)| *subject).collect();
         for subject in deserving {

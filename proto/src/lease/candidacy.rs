@@ -127,7 +127,7 @@ impl Candidacy {
     }
 
     /// Whether this node waits for a message from any voter.
-    pub(crate) const fn awaits_word(&self) -> bool {
+    pub(crate) const fn awaits_contact(&self) -> bool {
         self.unanswered.is_some()
     }
 
@@ -185,7 +185,7 @@ impl Candidacy {
 
     /// This node's next request, if it may make one.
     pub(crate) fn claim(&self, rules: Rules, view: &View<'_>, voter: &Voter, now: Instant) -> Option<Claim> {
-        let first = self.first_rank(rules, view, voter).filter(|_| !self.awaits_word())?;
+        let first = self.first_rank(rules, view, voter).filter(|_| !self.awaits_contact())?;
         let plan = view.plan?;
         let patience =
             if view.readiness == Readiness::Reluctant { plan.lease().times(2) } else { Span::ZERO };

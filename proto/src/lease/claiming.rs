@@ -3,8 +3,8 @@
 //! **Invariant.** A candidate casts its own vote last, when it opens the gate, so it can vote for others
 //! until it has won.
 
-use super::bid::{LeaseRequest, Prospect, Refusal};
 use super::holding::{HeldLease, recipients, send_all};
+use super::request::{LeaseRequest, Prospect, Refusal};
 use super::{Lease, Message, Output, Refused, RequestId, Verdict, View};
 use crate::id::NodeId;
 use crate::marks::Mark;
@@ -29,8 +29,8 @@ impl Lease {
             Mark::SteppedAside.hit();
             self.close_and_release(now, view, Some(from), out);
         }
-        let seated = view.valid_plan().and_then(|plan| plan.seat_of(ask.epoch));
-        if seated.is_some_and(|seat| seat.node == from) {
+        let planned = view.valid_plan().and_then(|plan| plan.successor_of(ask.epoch));
+        if planned.is_some_and(|successor| successor.node == from) {
             self.candidacy.hear(view, &self.voter, ask.epoch);
             self.candidacy.hold_back(view, now);
         }

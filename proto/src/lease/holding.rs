@@ -3,8 +3,8 @@
 //! **Invariant.** `Close`, then `Remember`, then `Release`: the gate is closed before this node's own vote is
 //! free, and before any peer learns of the release.
 
-use super::bid::LeaseRequest;
 use super::record::Held;
+use super::request::LeaseRequest;
 use super::{Lease, Message, Output, Verdict, View};
 use crate::id::NodeId;
 use crate::plan::Epoch;
@@ -96,7 +96,7 @@ impl Lease {
         let epoch = plan.epoch(0);
         let newer = epoch > held_lease.request.epoch && epoch.plan > held_lease.request.epoch.plan;
         let unused = self.voter.floor().is_none_or(|floor| epoch > floor);
-        if newer && unused && plan.seat(0).is_some_and(|seat| seat.node == view.me) {
+        if newer && unused && plan.successor(0).is_some_and(|successor| successor.node == view.me) {
             held_lease.asked = held_lease.asked.max(epoch);
             self.request = Some(LeaseRequest::new(epoch, plan.lease(), now, false));
         }
@@ -123,7 +123,7 @@ impl Lease {
     pub(super) fn is_replaced_by(&self, view: &View<'_>, asker: NodeId, epoch: Epoch) -> bool {
         let (Some(held_lease), Some(plan)) = (&self.held_lease, view.valid_plan()) else { return false };
         let newer = plan.index > held_lease.request.epoch.plan;
-        newer && epoch == plan.epoch(0) && plan.seat(0).is_some_and(|seat| seat.node == asker)
+        newer && epoch == plan.epoch(0) && plan.successor(0).is_some_and(|successor| successor.node == asker)
     }
 
     /// Closes the gate, burns the requested epochs, and broadcasts a release.
@@ -165,8 +165,9 @@ impl Lease {
 
 /// The recipients of lease messages: the voters, the nodes in the plan, and `also`, except this node.
 pub(super) fn recipients(view: &View<'_>, also: Option<NodeId>) -> BTreeSet<NodeId> {
-    let seated = view.valid_plan().into_iter().flat_map(|plan| plan.seats.iter().map(|seat| seat.node));
-    let mut nodes: BTreeSet<NodeId> = view.config.voters.iter().copied().chain(seated).chain(also).collect();
+    let planned =
+        view.valid_plan().into_iter().flat_map(|plan| plan.seats.iter().map(|successor| successor.node));
+    let mut nodes: BTreeSet<NodeId> = view.config.voters.iter().copied().chain(planned).chain(also).collect();
     nodes.remove(&view.me);
     nodes
 }

@@ -56,7 +56,6 @@
 //! Deliberately absent: which node should hold (the plan), which nodes to trust (the caller drops messages of
 //! isolated nodes; promises to them expire normally and are never shortened), and the kernel gate.
 
-mod bid;
 mod candidacy;
 mod claiming;
 pub mod config;
@@ -64,6 +63,7 @@ mod holding;
 mod message;
 pub mod plan;
 mod record;
+mod request;
 mod span;
 #[cfg(test)]
 mod tests;
@@ -80,10 +80,10 @@ use crate::id::NodeId;
 use crate::plan::{Epoch, Plan};
 use crate::time::Instant;
 use alloc::vec::Vec;
-use bid::LeaseRequest;
 use candidacy::Candidacy;
 use core::net::IpAddr;
 use holding::{HeldLease, ReleaseRetry};
+use request::LeaseRequest;
 use voter::Voter;
 
 /// Whether this node should request the lease.
@@ -239,8 +239,8 @@ impl Lease {
     /// node is the holder and `to` is in the plan.
     pub fn hand_over(&mut self, now: Instant, view: &View<'_>, to: NodeId, out: &mut Vec<Output>) {
         self.begin(now, view, out);
-        let seated = view.valid_plan().is_some_and(|plan| plan.rank_from(to, 0).is_some());
-        if self.held_lease.is_some() && to != view.me && seated {
+        let planned = view.valid_plan().is_some_and(|plan| plan.rank_from(to, 0).is_some());
+        if self.held_lease.is_some() && to != view.me && planned {
             self.close_and_release(now, view, Some(to), out);
         }
         self.advance(now, view, out);
@@ -274,8 +274,8 @@ impl Lease {
 
     /// Whether the last request got no answer. Then [`Lease::tick`] is due as soon as any voter is heard.
     #[must_use]
-    pub const fn awaits_word(&self) -> bool {
-        self.candidacy.awaits_word()
+    pub const fn awaits_contact(&self) -> bool {
+        self.candidacy.awaits_contact()
     }
 
     /// The epoch and the end of the held lease, on this node's clock. It may have expired since the last

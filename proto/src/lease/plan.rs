@@ -37,13 +37,13 @@ impl fmt::Display for Epoch {
 
 /// A node in a plan: the intended holder or a successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Seat {
+pub struct Successor {
     pub node: NodeId,
     /// How long this node's gate may stay open after the lease has expired, by its own clock.
     pub slack_ms: u32,
 }
 
-impl Seat {
+impl Successor {
     #[must_use]
     pub fn slack(&self) -> Span {
         Span::from_ms(u64::from(self.slack_ms))
@@ -59,7 +59,7 @@ pub struct Plan {
     /// How long a holder may serve without renewing.
     pub lease_ms: u32,
     /// The intended holder, then its successors, without duplicates.
-    pub seats: Vec<Seat>,
+    pub seats: Vec<Successor>,
 }
 
 /// Why a plan is refused. A mesh of version 1 stores these texts, so they never change.
@@ -93,15 +93,15 @@ impl Plan {
 
     /// The node that `rank` belongs to.
     #[must_use]
-    pub fn seat(&self, rank: u32) -> Option<&Seat> {
+    pub fn successor(&self, rank: u32) -> Option<&Successor> {
         let place = usize::try_from(rank).ok()?.checked_rem(self.seats.len())?;
         self.seats.get(place)
     }
 
     /// The node that `epoch` belongs to, if it is an epoch of this plan.
     #[must_use]
-    pub fn seat_of(&self, epoch: Epoch) -> Option<&Seat> {
-        if epoch.plan == self.index { self.seat(epoch.rank) } else { None }
+    pub fn successor_of(&self, epoch: Epoch) -> Option<&Successor> {
+        if epoch.plan == self.index { self.successor(epoch.rank) } else { None }
     }
 
     /// The lowest rank of `node` that is at least `from`.
@@ -110,7 +110,7 @@ impl Plan {
         let seats = u32::try_from(self.seats.len()).ok()?;
         (0..seats)
             .filter_map(|step| from.checked_add(step))
-            .find(|&rank| self.seat(rank).is_some_and(|seat| seat.node == node))
+            .find(|&rank| self.successor(rank).is_some_and(|successor| successor.node == node))
     }
 
     /// Whether voters may agree to this plan's epochs.
@@ -128,12 +128,12 @@ impl Plan {
             return Err(PlanError::Lease(self.lease_ms));
         }
         let mut seen = BTreeSet::new();
-        for seat in &self.seats {
-            if !seen.insert(seat.node) {
-                return Err(PlanError::SeatTwice(seat.node));
+        for successor in &self.seats {
+            if !seen.insert(successor.node) {
+                return Err(PlanError::SeatTwice(successor.node));
             }
-            if seat.slack() > GATE_SLACK_MAX {
-                return Err(PlanError::Slack(seat.node, seat.slack_ms));
+            if successor.slack() > GATE_SLACK_MAX {
+                return Err(PlanError::Slack(successor.node, successor.slack_ms));
             }
         }
         Ok(())
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     fn plan(nodes: &[u64]) -> Plan {
-        let seats = nodes.iter().map(|&node| Seat { node: NodeId(node), slack_ms: 0 }).collect();
+        let seats = nodes.iter().map(|&node| Successor { node: NodeId(node), slack_ms: 0 }).collect();
         Plan { index: 7, lease_ms: 1_000, seats }
     }
 
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn the_order_of_successors_wraps_around() {
         let plan = plan(&[1, 2, 3]);
-        let nodes: Vec<u64> = (0..7).map(|rank| plan.seat(rank).unwrap().node.0).collect();
+        let nodes: Vec<u64> = (0..7).map(|rank| plan.successor(rank).unwrap().node.0).collect();
         assert_eq!(nodes, [1, 2, 3, 1, 2, 3, 1]);
         assert_eq!(plan.rank_from(NodeId(1), 1), Some(3));
         assert_eq!(plan.rank_from(NodeId(9), 0), None);
@@ -174,7 +174,7 @@ mod tests {
         let many: Vec<u64> = (0..33).collect();
         assert_eq!(plan(&many).check(), Err(PlanError::TooManySeats(33)));
         assert_eq!(Plan { lease_ms: 3_001, ..plan(&[1]) }.check(), Err(PlanError::Lease(3_001)));
-        let seats = alloc::vec![Seat { node: NodeId(1), slack_ms: 2_501 }];
+        let seats = alloc::vec![Successor { node: NodeId(1), slack_ms: 2_501 }];
         assert_eq!(Plan { seats, ..plan(&[1]) }.check(), Err(PlanError::Slack(NodeId(1), 2_501)));
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::codec::{decode, encode};
 use crate::limits::{HANDOVER_GUARD, LEASE_FRAME_BYTES_MAX};
-use crate::plan::Seat;
+use crate::plan::Successor;
 use crate::time::Span;
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::Ipv4Addr;
@@ -28,7 +28,7 @@ fn config(voters: u64) -> Config {
 }
 
 fn plan(index: u64, nodes: &[u64]) -> Plan {
-    let seats = nodes.iter().map(|&id| Seat { node: node(id), slack_ms: 0 }).collect();
+    let seats = nodes.iter().map(|&id| Successor { node: node(id), slack_ms: 0 }).collect();
     Plan { index, lease_ms: 400, seats }
 }
 
@@ -388,7 +388,7 @@ fn after_a_full_partition_the_first_message_restarts_requests() {
     mesh.run_until(ms(1_000));
     mesh.cut = (1..=3).flat_map(|a| (1..=3).map(move |b| (node(a), node(b)))).collect();
     mesh.run_until(ms(5_000));
-    assert!(mesh.holder().is_none() && mesh.peers.values().all(|peer| peer.lease.awaits_word()));
+    assert!(mesh.holder().is_none() && mesh.peers.values().all(|peer| peer.lease.awaits_contact()));
     mesh.cut.clear();
     mesh.peers.get_mut(&node(3)).unwrap().heard = mesh.now;
     mesh.tick(3);

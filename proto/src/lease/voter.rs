@@ -187,8 +187,8 @@ impl Voter {
         if self.promise.is_some_and(|promise| promise.to == asker && promise.address != view.address) {
             Mark::NotRenewedElsewhere.hit();
         }
-        let seat = view.valid_plan().and_then(|plan| plan.seat_of(epoch));
-        if seat.is_none_or(|seat| seat.node != asker) {
+        let successor = view.valid_plan().and_then(|plan| plan.successor_of(epoch));
+        if successor.is_none_or(|successor| successor.node != asker) {
             return Some(RETRY);
         }
         let admitted = config_index == view.config.index && view.config.admits(epoch.plan);
@@ -212,10 +212,12 @@ impl Voter {
             promise.end_ns = promise.end_ns.max(end.as_ns());
             return;
         }
-        let Some((plan, seat)) = view.valid_plan().and_then(|plan| Some((plan, plan.seat_of(epoch)?))) else {
+        let Some((plan, successor)) =
+            view.valid_plan().and_then(|plan| Some((plan, plan.successor_of(epoch)?)))
+        else {
             return;
         };
-        let length = promise_span(plan.lease(), seat.slack());
+        let length = promise_span(plan.lease(), successor.slack());
         let end_ns = now.after(length).as_ns();
         let (address, length_before) = (view.address, Span::ZERO);
         let fresh = Promise { to: asker, epoch, first: epoch, address, end_ns, length, length_before };

@@ -8,14 +8,14 @@ use crate::codec::{self, CodecError};
 use crate::command::Outcome;
 use crate::history::Series;
 use crate::id::{Name, NodeId};
-use crate::isolation::Testimony;
+use crate::isolation::Accusation;
 use crate::limits::ADMIN_FRAME_BYTES_MAX;
 use crate::liveness::Liveness;
 use crate::notify::RecipientSeen;
 use crate::order::Order;
 use crate::plan::Epoch;
 use crate::reason::Refusal;
-use crate::recovery::{Part, Remains};
+use crate::recovery::{LogSummary, Part};
 use crate::report::Report;
 use crate::sentences::has_codes;
 use crate::sign::Signed;
@@ -63,7 +63,7 @@ pub enum Answer {
     Genesis(Vec<u8>),
     History(Series),
     /// A summary of the node's log.
-    Remains(Remains),
+    Remains(LogSummary),
     /// The recovery order is stored, and the agent exits to act on it.
     Recovers(Part),
 }
@@ -145,7 +145,7 @@ pub struct Status {
     pub endpoints: Vec<EndpointStatus>,
     pub transport: TransportSeen,
     /// The fallback level of each component that depends on kernel features.
-    pub rungs: Vec<RungSeen>,
+    pub rungs: Vec<FallbackSeen>,
     /// The open accusations.
     pub cases: Vec<CaseSeen>,
     /// The reports on which it based its accusations against isolated nodes.
@@ -167,12 +167,12 @@ pub struct CaseSeen {
     pub open_ms: u64,
     /// Whether the accused node is currently demoted.
     pub demoted: bool,
-    pub testimonies: Vec<Testimony>,
+    pub testimonies: Vec<Accusation>,
 }
 
 /// The fallback level of a component that depends on kernel features.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RungSeen {
+pub struct FallbackSeen {
     /// The component, such as "lease gate" or "egress sensor".
     pub part: String,
     /// Its fallback level, such as "BPF at tcx" or "none".

@@ -1,19 +1,19 @@
 //! The inputs (events) and outputs (effects and tasks) of the mesh core.
 
-use super::{Conviction, Records};
+use super::{Records, StoredIsolation};
 use crate::command::Command;
 use crate::dns::Dns;
 use crate::fence::FenceOrder;
 use crate::flood::monitor::TrafficSeen;
-use crate::history::Moment;
+use crate::history::HistorySample;
 use crate::id::{Name, NodeId};
 use crate::lease::tiebreaker::{Swap, Swapped};
 use crate::memory::{Memories, Memory};
-use crate::notify::{Notice, Undelivered};
+use crate::notify::{Notification, Undelivered};
 use crate::order::Order;
-use crate::outside::{Look, Sight};
+use crate::outside::{ExternalCheck, ExternalCheckResult};
 use crate::plan::Epoch;
-use crate::report::{ServiceSeen, Unwell};
+use crate::report::{NodeFault, ServiceSeen};
 use crate::roster::Member;
 use crate::routing::RoutingSeen;
 use crate::sign::Signed;
@@ -73,7 +73,7 @@ pub enum Event {
         seen: Option<ServiceSeen>,
     },
     /// A health problem of this node began or ended.
-    Unwell { what: Unwell, on: bool },
+    Unwell { what: NodeFault, on: bool },
     /// An update from the flood monitor.
     Traffic {
         seen: Box<TrafficSeen>,
@@ -106,7 +106,7 @@ pub enum Event {
     /// A [`Task::Notify`] has finished.
     Notified { to: Name, failed: Option<Undelivered> },
     /// The result of a [`Task::Check`].
-    Saw(Sight),
+    Saw(ExternalCheckResult),
     /// The leader was given this order and has not committed it.
     OrderWaits(Box<Signed<Order>>),
     /// A [`Task::Propose`] has finished.
@@ -200,15 +200,15 @@ pub enum Task {
     /// Turn the holding page on or off.
     HoldingPage { endpoint: Name, spec: Box<EndpointSpec>, on: bool },
     /// Append to the history that `stead report` reads.
-    AppendHistory(Box<Moment>),
+    AppendHistory(Box<HistorySample>),
     /// Deliver a notification. The result is [`Event::Notified`].
-    Notify(Box<Notice>),
+    Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ticket in the DNS record for `host`. The result is [`Event::Swapped`].
     Swap { dns: Box<Dns>, host: String, swap: Swap },
     /// Fence an isolated server. The result is [`Event::Fenced`].
     Fence(FenceOrder),
     /// Check a peer or an endpoint from outside. The result is [`Event::Saw`].
-    Check(Look),
+    Check(ExternalCheck),
     /// Reject these demoted or stalled nodes as Raft leaders. If this node is among them, stop leading.
     RejectAsLeaders(BTreeSet<NodeId>),
     /// Make Raft ignore an isolated node.
@@ -227,7 +227,7 @@ pub enum Task {
     /// Store the peers' last known votes and log positions. They become durable later.
     StoreMemories(Memories),
     /// Store all isolation certificates. They become durable later.
-    StoreIsolations(Vec<Conviction>),
+    StoreIsolations(Vec<StoredIsolation>),
     /// The rollback check has passed: join Raft.
     Join,
     /// Leave Raft until the next [`Task::Join`].

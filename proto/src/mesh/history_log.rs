@@ -9,7 +9,7 @@
 
 use super::{Effect, Mesh, Task};
 use crate::flood::monitor::TrafficSeen;
-use crate::history::{Moment, NodeSeen};
+use crate::history::{HistorySample, NodeSeen};
 use crate::id::{Name, NodeId};
 use crate::limits::PATIENCE;
 use crate::plan::Epoch;
@@ -95,7 +95,7 @@ impl Mesh {
         }
     }
 
-    fn moment(&mut self, now: Instant, span: Span) -> Moment {
+    fn moment(&mut self, now: Instant, span: Span) -> HistorySample {
         let ms = |span: Span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX);
         let rates = core::mem::take(&mut self.history_sampler.rates);
         let seen = |node: &NodeId| {
@@ -107,7 +107,7 @@ impl Mesh {
         let nodes = self.state.members.keys().map(|node| (*node, seen(node))).collect();
         let unserved = core::mem::take(&mut self.history_sampler.unserved).into_iter();
         let unserved_ms = unserved.map(|(name, span)| (name, ms(span))).filter(|(_, ms)| *ms > 0).collect();
-        Moment { span_ms: ms(span), nodes, unserved_ms }
+        HistorySample { span_ms: ms(span), nodes, unserved_ms }
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::codec::{self, CodecError};
 use crate::id::Name;
-use crate::isolation::Testimony;
+use crate::isolation::Accusation;
 use crate::limits::LEASE_FRAME_BYTES_MAX;
 use crate::memory::Memory;
 use crate::readiness::Readiness;
@@ -26,7 +26,7 @@ pub enum Message {
     /// The answer to [`Self::Recall`].
     Recalled(Option<Memory>),
     /// A signed accusation. The sender need not be its author.
-    Testimony(Signed<Testimony>),
+    Testimony(Signed<Accusation>),
     /// Asks a node whose reports are missing to send one.
     Challenge,
     /// Which mesh version the sender reads. Older releases drop it unread, so it is sent in a mesh of any version.

@@ -10,17 +10,17 @@ pub mod admin;
 mod event;
 mod evidence;
 mod history_log;
-mod judging;
 mod leader;
 pub mod message;
 mod peer_addresses;
 mod reports;
+mod sanctions;
 mod serving;
 mod status;
 mod upgrading;
 
 pub use event::{Effect, Event, Now, RaftFacts, Serving, Task, Uplink};
-pub use judging::Conviction;
+pub use sanctions::StoredIsolation;
 pub use serving::records::Records;
 
 use crate::election::{self, Election};
@@ -29,10 +29,10 @@ use crate::id::{Name, NodeId};
 use crate::lease::{self, Lease};
 use crate::limits::STALL_MIN;
 use crate::liveness::{Liveness, Row};
-use crate::memory::{Memories, Memory, RollbackCheck, Trail};
+use crate::memory::{Memories, Memory, RecentStates, RollbackCheck};
 use crate::message::Message;
 use crate::readiness::ReadyWhen;
-use crate::report::{GateSeen, Report, ServiceSeen, Unwell};
+use crate::report::{GateSeen, NodeFault, Report, ServiceSeen};
 use crate::routing::RoutingSeen;
 use crate::rules::Rule;
 use crate::sign::{SecretKey, Signed};
@@ -47,8 +47,6 @@ use alloc::{
 use evidence::external_checks::ExternalChecks;
 use evidence::findings::Findings;
 use history_log::HistorySampler;
-use judging::Sanctions;
-use judging::fencing::Fences;
 use leader::leader_loop::LeaderLoop;
 use leader::leader_transfer::LeaderTransfer;
 use leader::notifications::Notifying;
@@ -56,6 +54,8 @@ use leader::replanning::Replanning;
 use leader::stalled_leader::StalledLeaders;
 use peer_addresses::PeerAddresses;
 use reports::Reporter;
+use sanctions::Sanctions;
+use sanctions::fencing::Fences;
 use serving::address_conflicts::Probes;
 use serving::rollback_check::Phase;
 use serving::tiebreak::Tiebreak;
@@ -78,7 +78,7 @@ pub struct Start {
     /// The stored progress of the peers.
     pub memories: Memories,
     /// The stored isolations.
-    pub convictions: Vec<Conviction>,
+    pub stored_isolations: Vec<StoredIsolation>,
     /// How long to wait for a leader.
     pub election_timeout: Span,
     /// A random number.
@@ -99,7 +99,7 @@ pub struct Mesh {
     me: NodeId,
     started: Instant,
     state: Arc<State>,
-    trail: Trail,
+    trail: RecentStates,
     config_since: Instant,
     raft: RaftFacts,
     leases: BTreeMap<Name, Lease>,
@@ -112,7 +112,7 @@ pub struct Mesh {
     uplink: Uplink,
     services: BTreeMap<Name, ServiceSeen>,
     gate: GateSeen,
-    unwell: BTreeSet<Unwell>,
+    unwell: BTreeSet<NodeFault>,
     traffic: TrafficSeen,
     routing: BTreeMap<Name, RoutingSeen>,
     stalled_until: Instant,
@@ -150,11 +150,11 @@ impl Mesh {
     #[must_use]
     pub fn new(now: Instant, start: Start) -> Self {
         let check = RollbackCheck::new(start.own, start.incarnation, start.moved && Rule::Copy.holds());
-        let sanctions = Sanctions::new(start.me, &start.state, start.convictions, &start.key);
+        let sanctions = Sanctions::new(start.me, &start.state, start.stored_isolations, &start.key);
         let mut mesh = Self {
             me: start.me,
             started: now,
-            trail: Trail::from(&start.state),
+            trail: RecentStates::from(&start.state),
             state: start.state,
             config_since: now,
             raft: RaftFacts::default(),
@@ -255,7 +255,7 @@ impl Mesh {
                 }
             }
             Event::Unwell { what, on } => {
-                self.take_unwell(what, on);
+                self.set_fault(what, on);
                 self.publish_rejected_leaders(now.at, out);
                 self.reconsider_all(now.at, out);
             }
@@ -356,7 +356,7 @@ impl Mesh {
         self.routing.retain(|name, _| self.state.site.endpoints.contains_key(name));
         self.probes.retain(|name| self.state.site.endpoints.contains_key(name));
         self.forget_untrusted();
-        self.take_unwell(Unwell::AddressTaken, self.probes.any_taken());
+        self.set_fault(NodeFault::AddressTaken, self.probes.any_taken());
         self.sync_check_targets(now);
         self.start_assigned_fencing(out);
         self.match_leases_to_state(now);
@@ -388,7 +388,7 @@ impl Mesh {
         self.raft = facts;
     }
 
-    fn take_unwell(&mut self, what: Unwell, on: bool) {
+    fn set_fault(&mut self, what: NodeFault, on: bool) {
         let changed = if on { self.unwell.insert(what) } else { self.unwell.remove(&what) };
         if changed {
             self.reporter.hurry();

@@ -5,7 +5,7 @@
 //! the second one from joining.
 
 use crate::id::NodeId;
-use crate::limits::COPY_SEEN_FOR;
+use crate::limits::CLONE_SEEN_FOR;
 use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use core::net::IpAddr;
@@ -36,7 +36,7 @@ impl PeerAddresses {
 
     /// The address of a recently seen second machine.
     pub(super) fn copy_of(&self, now: Instant, node: NodeId) -> Option<IpAddr> {
-        self.copies.get(&node).filter(|(seen, _)| now.since(*seen) < COPY_SEEN_FOR).map(|(_, at)| *at)
+        self.copies.get(&node).filter(|(seen, _)| now.since(*seen) < CLONE_SEEN_FOR).map(|(_, at)| *at)
     }
 
     pub(super) fn retain(&mut self, belongs: impl Fn(NodeId) -> bool) {

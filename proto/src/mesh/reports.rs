@@ -7,7 +7,7 @@ use crate::lease::Lease;
 use crate::limits::{PATIENCE, REPORT_EVERY, REPORT_FRAME_BYTES_MAX, REPORT_GAP_MIN};
 use crate::liveness::Row;
 use crate::plan::Epoch;
-use crate::report::{self, LeaseSeen, LogSeen, Reach, Report, ServiceSeen, Unwell};
+use crate::report::{self, LeaseSeen, LogSeen, NodeFault, Reach, Report, ServiceSeen};
 use crate::routing::RoutingSeen;
 use crate::sign::{SecretKey, Signed};
 use crate::time::Instant;
@@ -141,8 +141,8 @@ impl Mesh {
             .collect()
     }
 
-    pub(super) fn health_problems(&self, now: Instant) -> Vec<Unwell> {
-        let stalled = (now < self.stalled_until).then_some(Unwell::Stalled);
+    pub(super) fn health_problems(&self, now: Instant) -> Vec<NodeFault> {
+        let stalled = (now < self.stalled_until).then_some(NodeFault::Stalled);
         self.unwell.iter().copied().chain(stalled).collect()
     }
 
@@ -179,7 +179,7 @@ impl Mesh {
         if self.memories.saw(&report, &self.trail) {
             out.push(Effect::Task(Task::StoreMemories(self.memories.clone())));
         }
-        self.sanctions.rebutted(from);
+        self.sanctions.challenge_answered(from);
         if self.findings.hear(now, &report, at, &signed) {
             self.sanctions.hurry(now);
         }

@@ -4,19 +4,19 @@
 //! the number of lines is limited by the targets and programs that a flood record can list.
 
 use crate::detect::Level;
-use crate::flood::monitor::{Attacked, Flood, Posture, TrafficSeen};
+use crate::flood::monitor::{Attacked, Flood, ThrottleState, TrafficSeen};
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, NodeNow};
 use crate::liveness::Liveness;
-use crate::remark::Remark;
 use crate::state::State;
 use crate::text::bounded_text;
 use alloc::{string::String, vec::Vec};
 use core::net::IpAddr;
 
 /// The lines that apply to a node now. The first line of each matter opens its incident.
-pub(super) fn current(state: &State, id: NodeId, node: &NodeNow) -> Vec<(Matter, Remark)> {
+pub(super) fn current(state: &State, id: NodeId, node: &NodeNow) -> Vec<(IncidentKind, IncidentText)> {
     if node.liveness != Liveness::Up {
         return Vec::new();
     }
@@ -24,100 +24,105 @@ pub(super) fn current(state: &State, id: NodeId, node: &NodeNow) -> Vec<(Matter,
     let mut told = Vec::new();
     if let Some(flood) = seen.flood.as_ref().filter(|flood| flood.ended_unix_ms.is_none()) {
         let lines = outbound(name.clone(), flood, seen.posture);
-        told.extend(lines.into_iter().map(|line| (Matter::OutboundFlood(id), line)));
+        told.extend(lines.into_iter().map(|line| (IncidentKind::OutboundFlood(id), line)));
     }
     if seen.attack.is_some_and(|attack| attack.ended_unix_ms.is_none()) {
-        told.push((Matter::InboundFlood(id), Remark::Flooded { node: name.clone() }));
+        told.push((IncidentKind::InboundFlood(id), IncidentText::Flooded { node: name.clone() }));
         let from = |address: IpAddr| {
             let mut members = state.members.values();
             members.find(|member| member.addresses.iter().any(|home| home.ip().to_canonical() == address))
         };
         if let Some(member) = seen.inbound.member.and_then(|(address, _)| from(address)) {
-            told.push((Matter::InboundFlood(id), Remark::FloodedByMember { node: member.name.clone() }));
+            told.push((
+                IncidentKind::InboundFlood(id),
+                IncidentText::FloodedByMember { node: member.name.clone() },
+            ));
         }
         if seen.inbound.shielded {
-            told.push((Matter::InboundFlood(id), Remark::Shielded { node: name.clone() }));
+            told.push((IncidentKind::InboundFlood(id), IncidentText::Shielded { node: name.clone() }));
         }
     }
-    told.extend(blind(name, seen).map(|line| (Matter::SensorBlind(id), line)));
+    told.extend(blind(name, seen).map(|line| (IncidentKind::SensorBlind(id), line)));
     told
 }
 
-fn outbound(node: String, flood: &Flood, posture: Posture) -> Vec<Remark> {
+fn outbound(node: String, flood: &Flood, posture: ThrottleState) -> Vec<IncidentText> {
     let mut lines = Vec::from([match posture {
-        Posture::Unlimited => Remark::FloodUnheld { node },
-        Posture::Free | Posture::Throttled => Remark::FloodHeld { node },
+        ThrottleState::Unlimited => IncidentText::FloodUnheld { node },
+        ThrottleState::Free | ThrottleState::Throttled => IncidentText::FloodHeld { node },
     }]);
-    lines.extend(flood.detectors.iter().map(|by| Remark::FloodFound { by: *by }));
-    lines.extend(flood.targets.iter().map(|address| Remark::FloodTarget { address: *address }));
-    let sender = |program: &String| Remark::FloodSender { program: bounded_text(program) };
+    lines.extend(flood.detectors.iter().map(|by| IncidentText::FloodFound { by: *by }));
+    lines.extend(flood.targets.iter().map(|address| IncidentText::FloodTarget { address: *address }));
+    let sender = |program: &String| IncidentText::FloodSender { program: bounded_text(program) };
     lines.extend(flood.senders.iter().map(sender));
     lines
 }
 
-fn blind(node: String, seen: &TrafficSeen) -> Option<Remark> {
+fn blind(node: String, seen: &TrafficSeen) -> Option<IncidentText> {
     let blind: Vec<&str> = seen.blinded.iter().map(|detector| detector.code()).collect();
     let blind = blind.join(", ");
     match seen.meddled.as_deref().map(bounded_text) {
         None if blind.is_empty() => None,
-        None => Some(Remark::SensorsBlind { node, blind }),
-        Some(what) if blind.is_empty() => Some(Remark::SensorTampered { node, what }),
-        Some(what) => Some(Remark::SensorsTampered { node, what, blind }),
+        None => Some(IncidentText::SensorsBlind { node, blind }),
+        Some(what) if blind.is_empty() => Some(IncidentText::SensorTampered { node, what }),
+        Some(what) => Some(IncidentText::SensorsTampered { node, what, blind }),
     }
 }
 
 /// The closing line of a flood or sensor incident, or `None` while it lasts.
-pub(super) fn ending(inventory: &Inventory, matter: &Matter) -> Option<Remark> {
+pub(super) fn ending(inventory: &Inventory, matter: &IncidentKind) -> Option<IncidentText> {
     let seen = |node: &NodeId| {
         let node = inventory.nodes.get(node).filter(|node| node.liveness == Liveness::Up)?;
         Some(&node.report.traffic)
     };
     match matter {
-        Matter::OutboundFlood(node) => Some(match &seen(node)?.flood {
+        IncidentKind::OutboundFlood(node) => Some(match &seen(node)?.flood {
             Some(flood) => outbound_ended(flood),
-            None => Remark::FloodOver,
+            None => IncidentText::FloodOver,
         }),
-        Matter::InboundFlood(node) => Some(seen(node)?.attack.map_or(Remark::FloodOver, inbound_ended)),
-        Matter::SensorBlind(node) => {
-            let seen = seen(node)?;
-            (seen.blinded.is_empty() && seen.meddled.is_none()).then_some(Remark::SensorsSee)
+        IncidentKind::InboundFlood(node) => {
+            Some(seen(node)?.attack.map_or(IncidentText::FloodOver, inbound_ended))
         }
-        Matter::Move(_)
-        | Matter::Vacant(_)
-        | Matter::NodeLost(_)
-        | Matter::ServiceDown(..)
-        | Matter::NodeUnwell(_)
-        | Matter::Voters
-        | Matter::Roster
-        | Matter::OrderRefused(_)
-        | Matter::HostKey(_)
-        | Matter::Demoted(_)
-        | Matter::Neglect(_)
-        | Matter::Trial
-        | Matter::LockedOut(_)
-        | Matter::Recovery
-        | Matter::Drill(_)
-        | Matter::Diverged(_)
-        | Matter::Copied(_)
-        | Matter::RoutingFailed(_)
-        | Matter::Isolated(_) => None,
+        IncidentKind::SensorBlind(node) => {
+            let seen = seen(node)?;
+            (seen.blinded.is_empty() && seen.meddled.is_none()).then_some(IncidentText::SensorsSee)
+        }
+        IncidentKind::Move(_)
+        | IncidentKind::Vacant(_)
+        | IncidentKind::NodeLost(_)
+        | IncidentKind::ServiceDown(..)
+        | IncidentKind::NodeUnwell(_)
+        | IncidentKind::Voters
+        | IncidentKind::Roster
+        | IncidentKind::OrderRefused(_)
+        | IncidentKind::HostKey(_)
+        | IncidentKind::Demoted(_)
+        | IncidentKind::Neglect(_)
+        | IncidentKind::Trial
+        | IncidentKind::LockedOut(_)
+        | IncidentKind::Recovery
+        | IncidentKind::Drill(_)
+        | IncidentKind::Diverged(_)
+        | IncidentKind::Copied(_)
+        | IncidentKind::RoutingFailed(_)
+        | IncidentKind::Isolated(_) => None,
     }
 }
 
-fn outbound_ended(flood: &Flood) -> Remark {
+fn outbound_ended(flood: &Flood) -> IncidentText {
     let Flood { sent, escaped, peak, .. } = *flood;
     let seconds = seconds(flood.began_unix_ms, flood.ended_unix_ms);
     if flood.worst == Level::Convict {
-        Remark::FloodProven { seconds, sent, peak, escaped }
+        IncidentText::FloodProven { seconds, sent, peak, escaped }
     } else {
-        Remark::FloodSuspected { seconds, sent, peak, escaped }
+        IncidentText::FloodSuspected { seconds, sent, peak, escaped }
     }
 }
 
-fn inbound_ended(attack: Attacked) -> Remark {
+fn inbound_ended(attack: Attacked) -> IncidentText {
     let Attacked { received, queue_full, peak, .. } = attack;
     let seconds = seconds(attack.began_unix_ms, attack.ended_unix_ms);
-    Remark::FloodedUntil { seconds, received, peak, queue_full }
+    IncidentText::FloodedUntil { seconds, received, peak, queue_full }
 }
 
 fn seconds(from_ms: u64, to_ms: Option<u64>) -> u64 {

@@ -7,17 +7,21 @@
 //! correct one. A single lying node cannot make another node rebuild its state.
 
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::inventory::Inventory;
-use crate::remark::Remark;
 use crate::report::Report;
 use crate::sentences::has_codes;
 use crate::state::State;
 use alloc::{collections::BTreeMap, vec::Vec};
 
-pub(super) fn current(state: &State, inventory: &Inventory, node: NodeId) -> Option<(Matter, Remark)> {
+pub(super) fn current(
+    state: &State,
+    inventory: &Inventory,
+    node: NodeId,
+) -> Option<(IncidentKind, IncidentText)> {
     let differs = differs(state, inventory.live_reports(), node)?;
-    differs.then(|| (Matter::Diverged(node), Remark::Diverged { node: state.name_of(node) }))
+    differs.then(|| (IncidentKind::Diverged(node), IncidentText::Diverged { node: state.name_of(node) }))
 }
 
 /// Whether a node's state differs from that of a majority of voters. `None` if no majority agrees at the

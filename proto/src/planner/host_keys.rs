@@ -2,10 +2,10 @@
 
 use crate::command::Command;
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::inventory::Inventory;
 use crate::outside::{HostKey, Ssh};
-use crate::remark::Remark;
 use crate::state::State;
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -33,40 +33,48 @@ pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
 }
 
 /// The incident line for a node whose host key has changed.
-pub(super) fn current(state: &State, inventory: &Inventory, node: NodeId) -> Option<(Matter, Remark)> {
+pub(super) fn current(
+    state: &State,
+    inventory: &Inventory,
+    node: NodeId,
+) -> Option<(IncidentKind, IncidentText)> {
     let known = state.host_keys.get(&node)?;
     let mut others: BTreeMap<HostKey, usize> = BTreeMap::new();
     for (_, key) in seen(inventory, node).filter(|(_, key)| key != known) {
         *others.entry(key).or_default() += 1;
     }
     let (key, _) = others.into_iter().find(|(_, witnesses)| *witnesses >= WITNESSES_MIN)?;
-    let differs = Remark::HostKeyDiffers { node: state.name_of(node), key, known: *known };
-    Some((Matter::HostKey(node), differs))
+    let differs = IncidentText::HostKeyDiffers { node: state.name_of(node), key, known: *known };
+    Some((IncidentKind::HostKey(node), differs))
 }
 
 /// The closing line of a host key incident, or `None` while it lasts.
-pub(super) fn ending(state: &State, inventory: &Inventory, node: NodeId) -> Option<Remark> {
+pub(super) fn ending(state: &State, inventory: &Inventory, node: NodeId) -> Option<IncidentText> {
     let known = state.host_keys.get(&node);
     let mut seen = seen(inventory, node).map(|(_, key)| key).peekable();
     let as_known = seen.peek().is_some() && seen.all(|key| Some(&key) == known);
-    as_known.then(|| Remark::HostKeyAsKnown { node: state.name_of(node) })
+    as_known.then(|| IncidentText::HostKeyAsKnown { node: state.name_of(node) })
 }
 
 /// The incident line for a node whose SSH server used to answer and is now unreachable for most peers. This
 /// is not an accusation: the operator may have added a firewall.
-pub(super) fn locked_out(state: &State, inventory: &Inventory, node: NodeId) -> Option<(Matter, Remark)> {
+pub(super) fn locked_out(
+    state: &State,
+    inventory: &Inventory,
+    node: NodeId,
+) -> Option<(IncidentKind, IncidentText)> {
     let others = inventory.live_reports().filter(|report| report.from != node).count();
     let closed = shown(inventory, node).filter(|(_, shown)| *shown == Ssh::Closed).count();
     if closed == 0 || 2 * closed <= others || !state.host_keys.contains_key(&node) {
         return None;
     }
-    let closed = Remark::SshClosed { node: state.name_of(node), port: state.site.watch.ssh_port };
-    Some((Matter::LockedOut(node), closed))
+    let closed = IncidentText::SshClosed { node: state.name_of(node), port: state.site.watch.ssh_port };
+    Some((IncidentKind::LockedOut(node), closed))
 }
 
 /// The closing line of a lockout incident, or `None` while it lasts.
-pub(super) fn lockout_ending(state: &State, inventory: &Inventory, node: NodeId) -> Option<Remark> {
-    seen(inventory, node).next().map(|_| Remark::SshOpen { node: state.name_of(node) })
+pub(super) fn lockout_ending(state: &State, inventory: &Inventory, node: NodeId) -> Option<IncidentText> {
+    seen(inventory, node).next().map(|_| IncidentText::SshOpen { node: state.name_of(node) })
 }
 
 /// The host key of `node` as each peer sees it.

@@ -3,11 +3,11 @@
 use super::{alarms, digests, host_keys, routing};
 use crate::command::Command;
 use crate::id::{Name, NodeId};
-use crate::incident::{Incident, Line, Matter};
+use crate::incident::{Incident, IncidentKind, Line};
+use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, NodeNow};
-use crate::limits::NOTE_AFTER;
+use crate::limits::INCIDENT_AFTER;
 use crate::liveness::Liveness;
-use crate::remark::Remark;
 use crate::report::Report;
 use crate::sentences::{Listed, has_codes};
 use crate::state::State;
@@ -15,7 +15,7 @@ use crate::text::bounded_text;
 use alloc::vec::Vec;
 
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
-    let mut current: Vec<(Matter, Remark)> = Vec::new();
+    let mut current: Vec<(IncidentKind, IncidentText)> = Vec::new();
     for (id, node) in
         inventory.nodes.iter().filter(|(id, _)| state.members.contains_key(id) && !state.is_isolated(**id))
     {
@@ -28,15 +28,18 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         current.extend(copied(state, inventory, *id));
         let failing = inventory.down(*id, &state.site);
         current.extend(failing.map(|(service, why)| {
-            (Matter::ServiceDown(*id, service.clone()), Remark::ServiceFails { output: bounded_text(why) })
+            (
+                IncidentKind::ServiceDown(*id, service.clone()),
+                IncidentText::ServiceFails { output: bounded_text(why) },
+            )
         }));
     }
     let vacant = state.plans.keys().filter(|name| is_vacant(inventory, name));
-    current.extend(vacant.map(|name| (Matter::Vacant(name.clone()), Remark::Vacant)));
+    current.extend(vacant.map(|name| (IncidentKind::Vacant(name.clone()), IncidentText::Vacant)));
     current.extend(routing::failures(state, inventory));
 
     // One line per matter at a time: proposals can be reordered, and the first line opens the incident.
-    let mut opened: Vec<(Matter, Option<Remark>, bool)> = Vec::new();
+    let mut opened: Vec<(IncidentKind, Option<IncidentText>, bool)> = Vec::new();
     for (matter, remark) in current.iter().filter(|(matter, remark)| is_news(state, matter, remark)) {
         if opened.iter().all(|(told, ..)| told != matter) {
             opened.push((matter.clone(), Some(remark.clone()), false));
@@ -59,58 +62,59 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
 }
 
 /// Flood and sensor incidents get a line for each new fact. All others get only their opening line.
-fn is_news(state: &State, matter: &Matter, remark: &Remark) -> bool {
+fn is_news(state: &State, matter: &IncidentKind, remark: &IncidentText) -> bool {
     let Some(incident) = state.incidents.open(matter) else { return true };
     match matter {
-        Matter::OutboundFlood(_) | Matter::InboundFlood(_) | Matter::SensorBlind(_) => {
+        IncidentKind::OutboundFlood(_) | IncidentKind::InboundFlood(_) | IncidentKind::SensorBlind(_) => {
             let line = Line::new(state.version, 0, remark.clone());
             incident.lines_dropped == 0 && incident.lines.iter().all(|told| !told.repeats(&line))
         }
-        Matter::Move(_)
-        | Matter::Vacant(_)
-        | Matter::NodeLost(_)
-        | Matter::ServiceDown(..)
-        | Matter::NodeUnwell(_)
-        | Matter::Voters
-        | Matter::Roster
-        | Matter::OrderRefused(_)
-        | Matter::HostKey(_)
-        | Matter::Demoted(_)
-        | Matter::Neglect(_)
-        | Matter::Trial
-        | Matter::LockedOut(_)
-        | Matter::Recovery
-        | Matter::Drill(_)
-        | Matter::Diverged(_)
-        | Matter::Copied(_)
-        | Matter::RoutingFailed(_)
-        | Matter::Isolated(_) => false,
+        IncidentKind::Move(_)
+        | IncidentKind::Vacant(_)
+        | IncidentKind::NodeLost(_)
+        | IncidentKind::ServiceDown(..)
+        | IncidentKind::NodeUnwell(_)
+        | IncidentKind::Voters
+        | IncidentKind::Roster
+        | IncidentKind::OrderRefused(_)
+        | IncidentKind::HostKey(_)
+        | IncidentKind::Demoted(_)
+        | IncidentKind::Neglect(_)
+        | IncidentKind::Trial
+        | IncidentKind::LockedOut(_)
+        | IncidentKind::Recovery
+        | IncidentKind::Drill(_)
+        | IncidentKind::Diverged(_)
+        | IncidentKind::Copied(_)
+        | IncidentKind::RoutingFailed(_)
+        | IncidentKind::Isolated(_) => false,
     }
 }
 
-fn lost(state: &State, id: NodeId, node: &NodeNow) -> Option<(Matter, Remark)> {
+fn lost(state: &State, id: NodeId, node: &NodeNow) -> Option<(IncidentKind, IncidentText)> {
     let name = state.name_of(id);
     let remark = match node.liveness {
         Liveness::Up => return None,
-        Liveness::Cut => Remark::ReachedBySome { node: name },
-        Liveness::Lost => Remark::Silent { node: name },
+        Liveness::Cut => IncidentText::ReachedBySome { node: name },
+        Liveness::Lost => IncidentText::Silent { node: name },
     };
-    (node.since >= NOTE_AFTER).then_some((Matter::NodeLost(id), remark))
+    (node.since >= INCIDENT_AFTER).then_some((IncidentKind::NodeLost(id), remark))
 }
 
-fn unwell(id: NodeId, node: &NodeNow) -> Option<(Matter, Remark)> {
+fn unwell(id: NodeId, node: &NodeNow) -> Option<(IncidentKind, IncidentText)> {
     let reasons = &node.report.unwell;
     let worth = node.liveness == Liveness::Up && !reasons.is_empty();
-    worth.then(|| (Matter::NodeUnwell(id), Remark::Unhealthy { reasons: Listed(reasons.clone()) }))
+    worth
+        .then(|| (IncidentKind::NodeUnwell(id), IncidentText::Unhealthy { reasons: Listed(reasons.clone()) }))
 }
 
 /// The incident line for a second machine with a node's key. One peer's report is enough.
-fn copied(state: &State, inventory: &Inventory, id: NodeId) -> Option<(Matter, Remark)> {
+fn copied(state: &State, inventory: &Inventory, id: NodeId) -> Option<(IncidentKind, IncidentText)> {
     if !has_codes(state.version) {
         return None;
     }
     let address = inventory.live_reports().find_map(|report| report.reach_of(id)?.copy)?;
-    Some((Matter::Copied(id), Remark::Copied { node: state.name_of(id), address }))
+    Some((IncidentKind::Copied(id), IncidentText::Copied { node: state.name_of(id), address }))
 }
 
 /// Whether no live node holds or has promised the endpoint, although all have been up long enough to do so.
@@ -118,108 +122,119 @@ fn is_vacant(inventory: &Inventory, name: &Name) -> bool {
     let mut up = inventory.nodes.values().filter(|n| n.liveness == Liveness::Up).peekable();
     let idle =
         |node: &NodeNow| node.report.lease(name).is_none_or(|l| l.holding.is_none() && l.promised.is_none());
-    up.peek().is_some() && up.all(|node| node.since >= NOTE_AFTER && idle(node))
+    up.peek().is_some() && up.all(|node| node.since >= INCIDENT_AFTER && idle(node))
 }
 
 /// Whether an incident has ended, and with which closing line.
 enum Ending {
     NotYet,
     Silent,
-    With(Remark),
+    With(IncidentText),
 }
 
 fn ending(state: &State, inventory: &Inventory, incident: &Incident) -> Ending {
     let matter = &incident.matter;
     // These are single events and need no closing line.
-    if matches!(matter, Matter::Voters | Matter::Roster | Matter::Recovery | Matter::OrderRefused(_)) {
+    if matches!(
+        matter,
+        IncidentKind::Voters | IncidentKind::Roster | IncidentKind::Recovery | IncidentKind::OrderRefused(_)
+    ) {
         return Ending::Silent;
     }
     last_line(state, inventory, matter).map_or(Ending::NotYet, Ending::With)
 }
 
 /// The closing line of an incident, or `None` while it lasts.
-fn last_line(state: &State, inventory: &Inventory, matter: &Matter) -> Option<Remark> {
+fn last_line(state: &State, inventory: &Inventory, matter: &IncidentKind) -> Option<IncidentText> {
     match matter {
-        Matter::NodeLost(node)
-        | Matter::ServiceDown(node, _)
-        | Matter::NodeUnwell(node)
-        | Matter::OutboundFlood(node)
-        | Matter::InboundFlood(node)
-        | Matter::SensorBlind(node)
-        | Matter::HostKey(node)
-        | Matter::LockedOut(node)
-        | Matter::Demoted(node)
-        | Matter::Neglect(node)
-        | Matter::Diverged(node)
-        | Matter::Copied(node)
-        | Matter::Isolated(node)
+        IncidentKind::NodeLost(node)
+        | IncidentKind::ServiceDown(node, _)
+        | IncidentKind::NodeUnwell(node)
+        | IncidentKind::OutboundFlood(node)
+        | IncidentKind::InboundFlood(node)
+        | IncidentKind::SensorBlind(node)
+        | IncidentKind::HostKey(node)
+        | IncidentKind::LockedOut(node)
+        | IncidentKind::Demoted(node)
+        | IncidentKind::Neglect(node)
+        | IncidentKind::Diverged(node)
+        | IncidentKind::Copied(node)
+        | IncidentKind::Isolated(node)
             if !state.members.contains_key(node) =>
         {
-            Some(Remark::NodeRemoved)
+            Some(IncidentText::NodeRemoved)
         }
-        Matter::NodeLost(node)
-        | Matter::ServiceDown(node, _)
-        | Matter::NodeUnwell(node)
-        | Matter::OutboundFlood(node)
-        | Matter::InboundFlood(node)
-        | Matter::SensorBlind(node)
-        | Matter::HostKey(node)
-        | Matter::LockedOut(node)
-        | Matter::Demoted(node)
-        | Matter::Neglect(node)
-        | Matter::Diverged(node)
-        | Matter::Copied(node)
+        IncidentKind::NodeLost(node)
+        | IncidentKind::ServiceDown(node, _)
+        | IncidentKind::NodeUnwell(node)
+        | IncidentKind::OutboundFlood(node)
+        | IncidentKind::InboundFlood(node)
+        | IncidentKind::SensorBlind(node)
+        | IncidentKind::HostKey(node)
+        | IncidentKind::LockedOut(node)
+        | IncidentKind::Demoted(node)
+        | IncidentKind::Neglect(node)
+        | IncidentKind::Diverged(node)
+        | IncidentKind::Copied(node)
             if state.is_isolated(*node) =>
         {
-            Some(Remark::NodeIsolated { node: state.name_of(*node) })
+            Some(IncidentText::NodeIsolated { node: state.name_of(*node) })
         }
         // An isolation stays open until an operator removes the node. The others are closed by the code that
         // opens them.
-        Matter::Isolated(_) | Matter::Demoted(_) | Matter::Neglect(_) | Matter::Drill(_) | Matter::Trial => {
-            None
+        IncidentKind::Isolated(_)
+        | IncidentKind::Demoted(_)
+        | IncidentKind::Neglect(_)
+        | IncidentKind::Drill(_)
+        | IncidentKind::Trial => None,
+        IncidentKind::Voters
+        | IncidentKind::Roster
+        | IncidentKind::Recovery
+        | IncidentKind::OrderRefused(_) => None,
+        IncidentKind::HostKey(_) | IncidentKind::LockedOut(_) if state.site.watch.ssh_port == 0 => {
+            Some(IncidentText::SshUnwatched)
         }
-        Matter::Voters | Matter::Roster | Matter::Recovery | Matter::OrderRefused(_) => None,
-        Matter::HostKey(_) | Matter::LockedOut(_) if state.site.watch.ssh_port == 0 => {
-            Some(Remark::SshUnwatched)
+        IncidentKind::HostKey(node) => host_keys::ending(state, inventory, *node),
+        IncidentKind::LockedOut(node) => host_keys::lockout_ending(state, inventory, *node),
+        IncidentKind::ServiceDown(_, service) if !state.site.services.contains_key(service) => {
+            Some(IncidentText::ServiceRemoved)
         }
-        Matter::HostKey(node) => host_keys::ending(state, inventory, *node),
-        Matter::LockedOut(node) => host_keys::lockout_ending(state, inventory, *node),
-        Matter::ServiceDown(_, service) if !state.site.services.contains_key(service) => {
-            Some(Remark::ServiceRemoved)
+        IncidentKind::NodeLost(node) => {
+            inventory.is_up(*node).then(|| IncidentText::Back { node: state.name_of(*node) })
         }
-        Matter::NodeLost(node) => inventory.is_up(*node).then(|| Remark::Back { node: state.name_of(*node) }),
-        Matter::ServiceDown(node, service) => {
-            inventory.is_up(*node).then(|| Remark::ServiceWorks { service: service.clone() })
+        IncidentKind::ServiceDown(node, service) => {
+            inventory.is_up(*node).then(|| IncidentText::ServiceWorks { service: service.clone() })
         }
-        Matter::NodeUnwell(node) => inventory.is_up(*node).then_some(Remark::HealthyAgain),
-        Matter::Diverged(node) => (digests::differs(state, inventory.live_reports(), *node) == Some(false))
-            .then(|| Remark::Rebuilt { node: state.name_of(*node) }),
-        Matter::Copied(node) => {
-            copied(state, inventory, *node).is_none().then(|| Remark::CopyGone { node: state.name_of(*node) })
-        }
-        Matter::Vacant(endpoint) | Matter::RoutingFailed(endpoint)
+        IncidentKind::NodeUnwell(node) => inventory.is_up(*node).then_some(IncidentText::HealthyAgain),
+        IncidentKind::Diverged(node) => (digests::differs(state, inventory.live_reports(), *node)
+            == Some(false))
+        .then(|| IncidentText::Rebuilt { node: state.name_of(*node) }),
+        IncidentKind::Copied(node) => copied(state, inventory, *node)
+            .is_none()
+            .then(|| IncidentText::CopyGone { node: state.name_of(*node) }),
+        IncidentKind::Vacant(endpoint) | IncidentKind::RoutingFailed(endpoint)
             if !state.site.endpoints.contains_key(endpoint) =>
         {
-            Some(Remark::EndpointRemoved)
+            Some(IncidentText::EndpointRemoved)
         }
-        Matter::RoutingFailed(endpoint) => routing::ending(state, inventory, endpoint),
-        Matter::Vacant(endpoint) => {
+        IncidentKind::RoutingFailed(endpoint) => routing::ending(state, inventory, endpoint),
+        IncidentKind::Vacant(endpoint) => {
             let holds = |report: &&Report| {
                 report.leases.iter().any(|l| l.endpoint == *endpoint && l.holding.is_some())
             };
             let holder = inventory.live_reports().find(holds)?.from;
-            Some(Remark::Serves { node: state.name_of(holder) })
+            Some(IncidentText::Serves { node: state.name_of(holder) })
         }
-        Matter::Move(endpoint) => {
-            let Some(plan) = state.plans.get(endpoint) else { return Some(Remark::EndpointRemoved) };
+        IncidentKind::Move(endpoint) => {
+            let Some(plan) = state.plans.get(endpoint) else { return Some(IncidentText::EndpointRemoved) };
             let holder = plan.seats.first()?.node;
             let report = inventory.live_reports().find(|report| report.from == holder)?;
             let mut leases = report.leases.iter().filter(|lease| lease.endpoint == *endpoint);
             let serves = leases.any(|l| l.holding.is_some_and(|epoch| epoch.plan >= plan.index));
-            serves.then(|| Remark::Serves { node: state.name_of(holder) })
+            serves.then(|| IncidentText::Serves { node: state.name_of(holder) })
         }
-        matter @ (Matter::OutboundFlood(_) | Matter::InboundFlood(_) | Matter::SensorBlind(_)) => {
-            alarms::ending(inventory, matter)
-        }
+        matter @ (IncidentKind::OutboundFlood(_)
+        | IncidentKind::InboundFlood(_)
+        | IncidentKind::SensorBlind(_)) => alarms::ending(inventory, matter),
     }
 }

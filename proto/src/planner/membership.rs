@@ -3,8 +3,8 @@
 use crate::command::Command;
 use crate::config::{Change, Confirmation};
 use crate::id::NodeId;
+use crate::incident_text::Cause;
 use crate::inventory::Inventory;
-use crate::remark::Cause;
 use crate::report::Report;
 use crate::sentences::stored;
 use crate::state::State;
@@ -88,7 +88,7 @@ fn tiebreak(state: &State, growing: bool) -> Option<(Change, Cause)> {
 /// Two-voter mode is on while there are exactly two voters and one of them is first in every plan.
 fn pair(state: &State, growing: bool) -> Option<(Change, Cause)> {
     let holders: BTreeSet<NodeId> =
-        state.plans.values().filter_map(|plan| plan.seats.first()).map(|seat| seat.node).collect();
+        state.plans.values().filter_map(|plan| plan.seats.first()).map(|successor| successor.node).collect();
     let only = (holders.len() == 1).then(|| holders.first().copied()).flatten();
     match state.config.pair {
         Some(_) if growing => Some((Change::LeavePair, Cause::ThirdVoter)),

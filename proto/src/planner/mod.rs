@@ -9,7 +9,6 @@ mod addresses;
 mod alarms;
 mod digests;
 mod fences;
-pub mod foresight;
 mod host_keys;
 mod incidents;
 pub mod inventory;
@@ -19,6 +18,7 @@ mod membership;
 mod plans;
 mod probation;
 mod routing;
+pub mod what_if;
 
 pub(crate) use digests::differs;
 

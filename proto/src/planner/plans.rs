@@ -1,12 +1,12 @@
 //! Proposes plans: the holder of each endpoint and the order of its successors.
 
-use crate::command::{Command, Ground};
+use crate::command::{Command, PlanReason};
 use crate::evidence;
 use crate::id::{Name, NodeId};
+use crate::incident_text::Cause;
 use crate::inventory::Inventory;
 use crate::limits::{GATE_SLACK_MAX, REORDER_AFTER};
-use crate::plan::{Plan, Seat};
-use crate::remark::Cause;
+use crate::plan::{Plan, Successor};
 use crate::report::{LeaseSeen, Report};
 use crate::sentences::stored;
 use crate::site::EndpointSpec;
@@ -18,7 +18,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let propose = |(name, spec): (&Name, &EndpointSpec)| {
         let (parent, seats, ground) = match state.plans.get(name) {
-            None => (0, first(state, inventory, spec)?, Ground::First),
+            None => (0, first(state, inventory, spec)?, PlanReason::First),
             Some(plan) => succeed(state, inventory, name, spec, plan)
                 .or_else(|| refresh(state, inventory, name, spec, plan))
                 .map(|(seats, ground)| (plan.index, seats, ground))?,
@@ -37,7 +37,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
 }
 
 /// The first plan waits until its holder is up.
-fn first(state: &State, inventory: &Inventory, spec: &EndpointSpec) -> Option<Vec<Seat>> {
+fn first(state: &State, inventory: &Inventory, spec: &EndpointSpec) -> Option<Vec<Successor>> {
     let seats = order(state, inventory, spec, None);
     let holder = seats.first()?.node;
     inventory.is_up(holder).then_some(seats)
@@ -50,7 +50,7 @@ fn succeed(
     name: &Name,
     spec: &EndpointSpec,
     plan: &Plan,
-) -> Option<(Vec<Seat>, Ground)> {
+) -> Option<(Vec<Successor>, PlanReason)> {
     let witnesses = |node: NodeId| {
         let voters = inventory.reports_of_live(&state.config.voters);
         evidence::promised_to(voters, name, plan.index, node)
@@ -62,7 +62,7 @@ fn succeed(
     let witnesses: BTreeSet<NodeId> = witnesses(successor).into_iter().collect();
     let (because, cause) =
         cause(state, inventory, spec, plan).map_or_else(Default::default, |it| stored(state.version, it));
-    let ground = Ground::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
+    let ground = PlanReason::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
     Some((order(state, inventory, spec, Some(successor)), ground))
 }
 
@@ -97,11 +97,13 @@ fn refresh(
     name: &Name,
     spec: &EndpointSpec,
     plan: &Plan,
-) -> Option<(Vec<Seat>, Ground)> {
+) -> Option<(Vec<Successor>, PlanReason)> {
     let keep = plan.seats.first().map(|s| s.node).filter(|node| state.candidates().contains(node));
     let wanted = order(state, inventory, spec, keep);
-    let nodes = |seats: &[Seat]| seats.iter().map(|s| s.node).collect::<BTreeSet<_>>();
-    let slower = |seat: &Seat| wanted.iter().any(|w| w.node == seat.node && w.slack_ms > seat.slack_ms);
+    let nodes = |seats: &[Successor]| seats.iter().map(|s| s.node).collect::<BTreeSet<_>>();
+    let slower = |successor: &Successor| {
+        wanted.iter().any(|w| w.node == successor.node && w.slack_ms > successor.slack_ms)
+    };
     let outdated = nodes(&plan.seats) != nodes(&wanted)
         || plan.lease_ms != spec.lease_ms
         // Voters make new promises only under plans newer than the previous configuration (`Config::admits`).
@@ -110,13 +112,13 @@ fn refresh(
         || is_burned(state, inventory, name, plan)
         || has_better_successor(inventory, spec, plan, &wanted);
     (outdated && !is_contested(state, inventory, name, plan) && !wanted.is_empty())
-        .then_some((wanted, Ground::Refresh))
+        .then_some((wanted, PlanReason::Refresh))
 }
 
 /// Whether a takeover is in progress. It must be recorded, never overwritten. While most voters have promised
 /// the plan's first node there is none, whatever another node reports.
 fn is_contested(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> bool {
-    let first = plan.seats.first().map(|seat| seat.node);
+    let first = plan.seats.first().map(|successor| successor.node);
     let promises = |report: &Report, rank: fn(u32) -> bool, to: Option<NodeId>| {
         let promised = report.leases.iter().filter(|lease| lease.endpoint == *name);
         promised.filter_map(|lease| lease.promised).any(|(node, epoch)| {
@@ -139,7 +141,12 @@ fn is_burned(state: &State, inventory: &Inventory, name: &Name, plan: &Plan) -> 
 }
 
 /// Whether the first successor has been unable to serve for a while, and another node is able.
-fn has_better_successor(inventory: &Inventory, spec: &EndpointSpec, plan: &Plan, wanted: &[Seat]) -> bool {
+fn has_better_successor(
+    inventory: &Inventory,
+    spec: &EndpointSpec,
+    plan: &Plan,
+    wanted: &[Successor],
+) -> bool {
     let (Some(next), Some(better)) = (plan.seats.get(1), wanted.get(1)) else { return false };
     let settled = inventory.nodes.get(&next.node).is_none_or(|n| n.since >= REORDER_AFTER);
     next.node != better.node
@@ -150,7 +157,7 @@ fn has_better_successor(inventory: &Inventory, spec: &EndpointSpec, plan: &Plan,
 
 /// Sorts all candidates: `keep`, then ready nodes, then nodes that are up, then the rest. Within each group
 /// by the operator's preference, then by ID.
-fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option<NodeId>) -> Vec<Seat> {
+fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option<NodeId>) -> Vec<Successor> {
     let mut nodes: Vec<NodeId> = state.candidates().into_iter().collect();
     let preference = |node: NodeId| {
         let name = state.members.get(&node).map(|m| &m.name);
@@ -163,5 +170,5 @@ fn order(state: &State, inventory: &Inventory, spec: &EndpointSpec, keep: Option
     // A larger slack would make the plan invalid. A node whose gate really needs more does not use the plan.
     let most = u32::try_from(GATE_SLACK_MAX.as_ms()).unwrap_or(u32::MAX);
     let slack = |node: NodeId| inventory.nodes.get(&node).map_or(0, |n| n.report.gate.slack_ms.min(most));
-    nodes.into_iter().map(|node| Seat { node, slack_ms: slack(node) }).collect()
+    nodes.into_iter().map(|node| Successor { node, slack_ms: slack(node) }).collect()
 }

@@ -2,9 +2,9 @@
 //! for the holder, or would fail for a successor.
 
 use crate::id::Name;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::inventory::Inventory;
-use crate::remark::Remark;
 use crate::report::Report;
 use crate::routing::{Progress, RoutingSeen};
 use crate::site::Driver;
@@ -13,26 +13,29 @@ use crate::text::bounded_text;
 use alloc::string::{String, ToString as _};
 
 /// The routing failures, those of holders first. A mesh of an older version has no such endpoints.
-pub(super) fn failures(state: &State, inventory: &Inventory) -> impl Iterator<Item = (Matter, Remark)> {
+pub(super) fn failures(
+    state: &State,
+    inventory: &Inventory,
+) -> impl Iterator<Item = (IncidentKind, IncidentText)> {
     let of = move |holds: bool| said(inventory).filter(move |(_, seen)| seen.epoch.is_some() == holds);
     of(true).chain(of(false)).filter_map(|(report, seen)| {
         let (Progress::Blocked(why) | Progress::Unable(why)) = &seen.progress else { return None };
         let (host, node, why) = (host(state, &seen.endpoint)?, state.name_of(report.from), bounded_text(why));
         let remark = match seen.epoch {
-            Some(_) => Remark::RoutingFailed { host, node, why },
-            None => Remark::RoutingUnready { host, node, why },
+            Some(_) => IncidentText::RoutingFailed { host, node, why },
+            None => IncidentText::RoutingUnready { host, node, why },
         };
-        Some((Matter::RoutingFailed(seen.endpoint.clone()), remark))
+        Some((IncidentKind::RoutingFailed(seen.endpoint.clone()), remark))
     })
 }
 
 /// The closing line, or `None` until the holder reports that visitors reach it.
-pub(super) fn ending(state: &State, inventory: &Inventory, endpoint: &Name) -> Option<Remark> {
-    let Some(host) = host(state, endpoint) else { return Some(Remark::RoutingEnded) };
+pub(super) fn ending(state: &State, inventory: &Inventory, endpoint: &Name) -> Option<IncidentText> {
+    let Some(host) = host(state, endpoint) else { return Some(IncidentText::RoutingEnded) };
     let is_shown = |(_, seen): (&Report, &RoutingSeen)| {
         seen.endpoint == *endpoint && matches!(seen.progress, Progress::Active { .. })
     };
-    said(inventory).any(is_shown).then_some(Remark::RoutingWorks { host })
+    said(inventory).any(is_shown).then_some(IncidentText::RoutingWorks { host })
 }
 
 fn said(inventory: &Inventory) -> impl Iterator<Item = (&Report, &RoutingSeen)> {

@@ -16,7 +16,7 @@ const SCALES: [(u64, usize); 3] = [(10_000, 360), (120_000, 720), (1_800_000, 1_
 
 /// One sample, covering about the last second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Moment {
+pub struct HistorySample {
     pub span_ms: u32,
     /// Every node of the roster.
     pub nodes: Vec<(NodeId, NodeSeen)>,
@@ -37,7 +37,7 @@ pub struct NodeSeen {
 
 /// One time bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stretch {
+pub struct Bucket {
     pub from_unix_ms: u64,
     /// How long the observing node was running in this bucket.
     pub seen_ms: u32,
@@ -52,20 +52,20 @@ pub struct Series {
     /// The bucket length.
     pub span_ms: u64,
     /// Oldest first. Buckets in which the observing node was not running are missing.
-    pub stretches: Vec<Stretch>,
+    pub stretches: Vec<Bucket>,
 }
 
 /// For each resolution, the buckets by Unix time divided by bucket length.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct History([BTreeMap<u64, Stretch>; 3]);
+pub struct History([BTreeMap<u64, Bucket>; 3]);
 
 impl History {
     /// Adds a sample that ends at `unix_ms`.
-    pub fn add(&mut self, unix_ms: u64, moment: &Moment) {
+    pub fn add(&mut self, unix_ms: u64, moment: &HistorySample) {
         for ((span_ms, most), stretches) in SCALES.into_iter().zip(&mut self.0) {
             let number = unix_ms / span_ms;
             let from_unix_ms = number.saturating_mul(span_ms);
-            let new = || Stretch { from_unix_ms, ..Stretch::default() };
+            let new = || Bucket { from_unix_ms, ..Bucket::default() };
             stretches.entry(number).or_insert_with(new).add(moment);
             while stretches.len() > most {
                 stretches.pop_first();
@@ -92,8 +92,8 @@ impl History {
     }
 }
 
-impl Stretch {
-    fn add(&mut self, moment: &Moment) {
+impl Bucket {
+    fn add(&mut self, moment: &HistorySample) {
         self.seen_ms = self.seen_ms.saturating_add(moment.span_ms);
         for (node, seen) in &moment.nodes {
             if let Some(entry) = bounded_entry(&mut self.nodes, node, NODES_MAX) {
@@ -128,10 +128,10 @@ mod tests {
     const NOON: u64 = 1_800_000_000_000;
     const DAY: u64 = 86_400_000;
 
-    fn moment(out: u32, unserved: u32) -> Moment {
+    fn moment(out: u32, unserved: u32) -> HistorySample {
         let seen = NodeSeen { out, inbound: 1, silent_ms: 0 };
         let endpoint = "www".parse().unwrap();
-        Moment {
+        HistorySample {
             span_ms: 1_000,
             nodes: alloc::vec![(NodeId(1), seen)],
             unserved_ms: alloc::vec![(endpoint, unserved)],
@@ -198,7 +198,7 @@ mod tests {
             let nodes = alloc::vec![(NodeId(n), NodeSeen::default())];
             let endpoint = alloc::format!("e{n}").parse().unwrap();
             let unserved_ms = alloc::vec![(endpoint, 1)];
-            history.add(NOON, &Moment { span_ms: 1, nodes, unserved_ms });
+            history.add(NOON, &HistorySample { span_ms: 1, nodes, unserved_ms });
         }
         let series = history.since(NOON, NOON);
         assert_eq!(series.stretches[0].nodes.len(), NODES_MAX);

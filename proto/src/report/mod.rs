@@ -17,7 +17,7 @@ use crate::flood::monitor::TrafficSeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::limits::REPORT_FRAME_BYTES_MAX;
-use crate::outside::{HostKey, Looked, Ssh};
+use crate::outside::{HostKey, HostKeyCheck, Ssh};
 use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
 use crate::sign::{Signed, Statement};
@@ -53,7 +53,7 @@ pub struct Report {
     /// How its kernel enforces the lease.
     pub gate: GateSeen,
     /// The reasons why it is unhealthy.
-    pub unwell: Vec<Unwell>,
+    pub unwell: Vec<NodeFault>,
     pub traffic: TrafficSeen,
     /// The routing state of each endpoint that uses a DNS service or a provider.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -133,7 +133,7 @@ pub struct Reach {
     pub at: Option<IpAddr>,
     /// The time and the address of the last SSH check.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub looked: Option<Looked>,
+    pub looked: Option<HostKeyCheck>,
     /// The address of a second machine that recently used the peer's key.
     #[serde(default, skip_serializing_if = "is_default")]
     pub copy: Option<IpAddr>,
@@ -173,7 +173,7 @@ pub struct GateSeen {
 
 /// A reason why a node reports itself as unhealthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Unwell {
+pub enum NodeFault {
     /// The disk of the data directory is full, so the node accepts no writes.
     DiskFull,
     /// The store fails for another reason.
@@ -188,7 +188,7 @@ pub enum Unwell {
     OutcastLetIn,
 }
 
-impl Unwell {
+impl NodeFault {
     /// Whether the node accepts no writes in this state.
     #[must_use]
     pub const fn stores_nothing(self) -> bool {
@@ -209,7 +209,7 @@ impl Unwell {
     }
 }
 
-impl fmt::Display for Unwell {
+impl fmt::Display for NodeFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }

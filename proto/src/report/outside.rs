@@ -57,7 +57,7 @@ pub enum Ssh {
 
 /// The last check of a server's SSH host key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Looked {
+pub struct HostKeyCheck {
     pub s_ago: u32,
     /// The address that presented a key, if any.
     pub at: Option<IpAddr>,
@@ -65,7 +65,7 @@ pub struct Looked {
 
 /// An external check to run once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum ExternalCheck {
     /// The SSH server of a node.
     Ssh {
         node: NodeId,
@@ -106,7 +106,7 @@ pub enum Question {
 
 /// The result of an external check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Sight {
+pub enum ExternalCheckResult {
     /// The SSH server of a node.
     Ssh {
         node: NodeId,

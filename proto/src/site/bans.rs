@@ -3,7 +3,7 @@
 use core::net::IpAddr;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Banner {
+pub struct BanTool {
     /// Its name, also as a systemd service.
     pub name: &'static str,
     /// Where to list exempt addresses, as the end of a sentence.
@@ -13,14 +13,14 @@ pub struct Banner {
 }
 
 /// The tools that are common on Debian.
-pub const BANNERS: [Banner; 3] = [
-    Banner {
+pub const BAN_TOOLS: [BanTool; 3] = [
+    BanTool {
         name: "fail2ban",
         place: "behind `ignoreip` in /etc/fail2ban/jail.local",
         files: &["/etc/fail2ban/jail.local", "/etc/fail2ban/jail.d"],
     },
-    Banner { name: "sshguard", place: "into /etc/sshguard/whitelist", files: &["/etc/sshguard/whitelist"] },
-    Banner {
+    BanTool { name: "sshguard", place: "into /etc/sshguard/whitelist", files: &["/etc/sshguard/whitelist"] },
+    BanTool {
         name: "crowdsec",
         place: "into a whitelist in /etc/crowdsec/parsers/s02-enrich",
         files: &["/etc/crowdsec/parsers/s02-enrich"],
@@ -29,7 +29,7 @@ pub const BANNERS: [Banner; 3] = [
 
 /// Whether an allow-list contains `address` or its network.
 #[must_use]
-pub fn spares(text: &str, address: IpAddr) -> bool {
+pub fn is_exempt(text: &str, address: IpAddr) -> bool {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';']));
     let is_part = |c: char| c.is_ascii_hexdigit() || matches!(c, '.' | ':' | '/');
     lines.flat_map(|line| line.split(|c| !is_part(c))).any(|word| contains(word, address))
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn an_address_is_found_alone_in_a_list_and_by_its_network() {
-        let spared = |text: &str, address: &str| spares(text, address.parse().unwrap());
+        let spared = |text: &str, address: &str| is_exempt(text, address.parse().unwrap());
         let fail2ban =
             "[DEFAULT]\r\n#ignoreip = 192.0.2.9\r\nignoreip = 127.0.0.1/8 ::1, 192.0.2.1 198.51.100.0/24\r\n";
         assert!(spared(fail2ban, "192.0.2.1") && spared(fail2ban, "198.51.100.77"));

@@ -65,7 +65,7 @@ fn first_eight(bytes: &[u8]) -> u64 {
 /// A placeholder address for a DNS endpoint, because leases identify endpoints by address. It is in the
 /// discard prefix (RFC 6666), so no machine has it.
 #[must_use]
-pub fn stand_in(host: &str) -> IpAddr {
+pub fn placeholder_address(host: &str) -> IpAddr {
     let hash: [u8; 32] = Sha256::digest(host.to_ascii_lowercase().as_bytes()).into();
     let mut octets = [0; 16];
     octets[0] = 1;
@@ -331,9 +331,9 @@ mod tests {
 
     #[test]
     fn a_placeholder_address_depends_on_the_name_but_not_its_case() {
-        assert_eq!(stand_in("www.Example.org"), stand_in("WWW.example.org"));
-        assert_ne!(stand_in("www.example.org"), stand_in("example.org"));
-        let IpAddr::V6(address) = stand_in("www.example.org") else { panic!("an IPv6 address") };
+        assert_eq!(placeholder_address("www.Example.org"), placeholder_address("WWW.example.org"));
+        assert_ne!(placeholder_address("www.example.org"), placeholder_address("example.org"));
+        let IpAddr::V6(address) = placeholder_address("www.example.org") else { panic!("an IPv6 address") };
         assert_eq!(address.segments()[..4], [0x100, 0, 0, 0], "the discard prefix");
     }
 

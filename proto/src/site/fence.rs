@@ -10,7 +10,7 @@
 use crate::codec::versions::is_default;
 use crate::id::{Name, NodeId};
 use crate::limits::{COMMAND_BYTES_MAX, COMMAND_WORDS_MAX};
-use crate::site::Complaint;
+use crate::site::SettingError;
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
@@ -82,10 +82,10 @@ impl FenceAction {
 impl FencePolicy {
     /// Returns all validation errors.
     #[must_use]
-    pub fn check(&self) -> Vec<Complaint> {
+    pub fn check(&self) -> Vec<SettingError> {
         let mut complaints = Vec::new();
         let mut say =
-            |key: &str, text: String| complaints.push(Complaint { key: format!("fence.{key}"), text });
+            |key: &str, text: String| complaints.push(SettingError { key: format!("fence.{key}"), text });
         if self.command.first().map_or(self.steps.is_empty(), |program| !program.starts_with('/')) {
             say("exec", "begin the command with an absolute path, such as [\"/usr/local/bin/fence\"]".into());
         }

@@ -9,7 +9,7 @@
 //!
 //! Deliberately absent: when to throttle or quarantine (the detectors decide) and how the kernel does it.
 
-use crate::site::Complaint;
+use crate::site::SettingError;
 use alloc::{format, string::String, vec::Vec};
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
@@ -21,9 +21,9 @@ pub const FRIENDS_MAX: usize = 128;
 /// The highest rate that an entry or a ceiling may name, in SYNs a second.
 pub const RATE_MAX: u32 = 100_000;
 /// The shortest dead-man timer: below it, one slow renewal would throttle a healthy node.
-pub const LICENCE_MS_MIN: u32 = 1_000;
+pub const DEAD_MAN_TIMER_MS_MIN: u32 = 1_000;
 /// The longest dead-man timer: a host stays unthrottled for this long after its agent dies.
-pub const LICENCE_MS_MAX: u32 = 30_000;
+pub const DEAD_MAN_TIMER_MS_MAX: u32 = 30_000;
 
 /// An IP network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -84,9 +84,9 @@ impl Default for GuardPolicy {
 impl GuardPolicy {
     /// Returns all validation errors.
     #[must_use]
-    pub fn check(&self) -> Vec<Complaint> {
+    pub fn check(&self) -> Vec<SettingError> {
         let mut complaints = Vec::new();
-        let mut say = |key: String, text: String| complaints.push(Complaint { key, text });
+        let mut say = |key: String, text: String| complaints.push(SettingError { key, text });
         self.limit.check("guard.limit", &mut say);
         if let Some(ceiling) = self.ceiling {
             ceiling.check("guard.ceiling", &mut say);
@@ -98,8 +98,11 @@ impl GuardPolicy {
                 );
             }
         }
-        if !(LICENCE_MS_MIN..=LICENCE_MS_MAX).contains(&self.licence_ms) {
-            say("guard.licence".into(), format!("write {LICENCE_MS_MIN} to {LICENCE_MS_MAX} ms"));
+        if !(DEAD_MAN_TIMER_MS_MIN..=DEAD_MAN_TIMER_MS_MAX).contains(&self.licence_ms) {
+            say(
+                "guard.licence".into(),
+                format!("write {DEAD_MAN_TIMER_MS_MIN} to {DEAD_MAN_TIMER_MS_MAX} ms"),
+            );
         }
         if self.renew_every_ms == 0 || self.renew_every_ms > self.licence_ms / 3 {
             say(

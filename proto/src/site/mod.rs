@@ -19,7 +19,7 @@ use crate::floating_ip::FloatingIp;
 use crate::guard::GuardPolicy;
 use crate::id::Name;
 use crate::limits::{COMMAND_BYTES_MAX, ENDPOINTS_MAX, LEASE_MAX, LEASE_MIN, SERVICES_MAX, TEXT_BYTES_MAX};
-use crate::recipients::Means;
+use crate::recipients::Channel;
 use crate::service::{Service, is_host};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +36,7 @@ pub struct Site {
     pub services: BTreeMap<Name, Service>,
     pub endpoints: BTreeMap<Name, EndpointSpec>,
     /// The membership policy.
-    pub charter: Charter,
+    pub charter: MembershipPolicy,
     /// The SYN limit for outbound connections.
     pub guard: GuardPolicy,
     /// The external checks that nodes run on each other.
@@ -44,7 +44,7 @@ pub struct Site {
     /// How an isolated server may be fenced.
     pub fence: Option<FencePolicy>,
     /// The recipients of notifications.
-    pub notify: BTreeMap<Name, Means>,
+    pub notify: BTreeMap<Name, Channel>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -57,7 +57,7 @@ pub const TLS_PORTS: [u16; 2] = [443, 8443];
 /// One public address of the site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndpointSpec {
-    /// The public address; [`dns::stand_in`] for a DNS endpoint.
+    /// The public address; [`dns::placeholder_address`] for a DNS endpoint.
     pub address: IpAddr,
     /// The ports that visitors use; the holding page answers on them. Port 443 cannot be answered
     /// without the site's certificate and stays closed instead.
@@ -94,7 +94,7 @@ pub enum Driver {
 impl Driver {
     /// Whether the holder keeps the endpoint when its driver changes to `next`.
     #[must_use]
-    pub fn goes_on_as(&self, next: &Self) -> bool {
+    pub fn keeps_holder_with(&self, next: &Self) -> bool {
         match (self, next) {
             (Self::Dns(_), Self::Dns(_)) => true,
             (Self::Vip | Self::Exec(_) | Self::Dns(_) | Self::FloatingIp(_), _) => self == next,
@@ -124,7 +124,7 @@ impl Default for HoldingText {
 
 /// The membership policy: the changes that may happen without an operator. Signed as part of the site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Charter {
+pub struct MembershipPolicy {
     /// How long a voter may be unreachable before it loses its vote; 0 = for ever.
     pub demote_after_ms: u32,
     /// How long it must be reachable and caught up to get its vote back.
@@ -140,7 +140,7 @@ pub struct Charter {
     pub tiebreaker: Option<Name>,
 }
 
-impl Default for Charter {
+impl Default for MembershipPolicy {
     fn default() -> Self {
         Self {
             demote_after_ms: 600_000,
@@ -156,7 +156,7 @@ impl Default for Charter {
 /// A validation error in a site. A mesh of version 1 stores the texts, so those that it can produce never
 /// change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Complaint {
+pub struct SettingError {
     /// The key, such as `endpoint.www.lease`.
     pub key: String,
     /// What is wrong and what to write instead.
@@ -166,9 +166,9 @@ pub struct Complaint {
 impl Site {
     /// Returns all validation errors.
     #[must_use]
-    pub fn check(&self) -> Vec<Complaint> {
+    pub fn check(&self) -> Vec<SettingError> {
         let mut complaints = Vec::new();
-        let mut say = |key: String, text: String| complaints.push(Complaint { key, text });
+        let mut say = |key: String, text: String| complaints.push(SettingError { key, text });
         if self.services.len() > SERVICES_MAX {
             say("service".into(), format!("{} services; at most {SERVICES_MAX}", self.services.len()));
         }
@@ -374,7 +374,7 @@ impl EndpointSpec {
         let Some(host) = &self.host else {
             return say("host", "write the name that visitors use, such as \"www.example.org\"".into());
         };
-        if matches!(self.driver, Driver::Dns(_)) && self.address != dns::stand_in(host) {
+        if matches!(self.driver, Driver::Dns(_)) && self.address != dns::placeholder_address(host) {
             say(
                 "address",
                 "leave it out: visitors connect to the address of the server that holds the endpoint".into(),
@@ -472,7 +472,7 @@ mod tests {
             token_file: "/etc/stead/dns.key".into(),
             server: None,
         };
-        let address = dns::stand_in(host);
+        let address = dns::placeholder_address(host);
         let (host, driver, ports) = (Some(host.into()), Driver::Dns(dns), ports.into());
         EndpointSpec { address, host, driver, ports, ..endpoint("192.0.2.1") }
     }

@@ -2,7 +2,7 @@
 
 use crate::id::Name;
 use crate::limits::{MAILBOXES_MAX, NOTIFY_MAX, NOTIFY_TEXT_BYTES_MAX};
-use crate::site::Complaint;
+use crate::site::SettingError;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// A notification channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Means {
+pub enum Channel {
     /// An HTTP request (POST).
     Webhook {
         /// Secret, because the URL alone allows posting.
@@ -74,18 +74,18 @@ impl core::fmt::Debug for Secret {
 }
 
 /// Returns all validation errors of the recipients.
-pub(crate) fn check(recipients: &BTreeMap<Name, Means>) -> Vec<Complaint> {
+pub(crate) fn check(recipients: &BTreeMap<Name, Channel>) -> Vec<SettingError> {
     let mut complaints = Vec::new();
     if recipients.len() > NOTIFY_MAX {
         let text = format!("{} recipients; at most {NOTIFY_MAX}", recipients.len());
-        complaints.push(Complaint { key: "notify".into(), text });
+        complaints.push(SettingError { key: "notify".into(), text });
     }
     for (name, means) in recipients {
         let mut say = |key: &str, text: String| {
-            complaints.push(Complaint { key: format!("notify.{name}.{key}"), text })
+            complaints.push(SettingError { key: format!("notify.{name}.{key}"), text })
         };
         match means {
-            Means::Webhook { url, style } => {
+            Channel::Webhook { url, style } => {
                 check_secret(url, "webhook", &mut say);
                 if let Secret::Here(url) = url
                     && !(url.starts_with("https://") || url.starts_with("http://"))
@@ -96,7 +96,7 @@ pub(crate) fn check(recipients: &BTreeMap<Name, Means>) -> Vec<Complaint> {
                     check_text(chat, "chat", &mut say);
                 }
             }
-            Means::Mail { server, login, from, to, .. } => {
+            Channel::Mail { server, login, from, to, .. } => {
                 let port = server.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
                 if port.is_none_or(|port| port == 0) {
                     say("server", "write host and port, such as \"smtp.example.org:587\"".into());
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
     use alloc::string::ToString;
 
-    fn keys(means: Means) -> Vec<String> {
+    fn keys(means: Channel) -> Vec<String> {
         let all = BTreeMap::from([("me".parse().unwrap(), means)]);
         check(&all).into_iter().map(|complaint| complaint.key).collect()
     }
@@ -154,13 +154,13 @@ mod tests {
     #[test]
     fn invalid_recipients_fail_validation() {
         let hook =
-            |url: &str| keys(Means::Webhook { url: Secret::Here(url.to_string()), style: Style::Ntfy });
+            |url: &str| keys(Channel::Webhook { url: Secret::Here(url.to_string()), style: Style::Ntfy });
         assert_eq!(hook("https://ntfy.example.org/me"), Vec::<String>::new());
         assert_eq!(hook("ntfy.example.org/me"), ["notify.me.webhook"]);
         assert_eq!(hook("https://x\r\nEvil: 1"), ["notify.me.webhook"]);
-        let file = Means::Webhook { url: Secret::File("hook.url".into()), style: Style::Json };
+        let file = Channel::Webhook { url: Secret::File("hook.url".into()), style: Style::Json };
         assert_eq!(keys(file), ["notify.me.webhook_file"]);
-        let mail = Means::Mail {
+        let mail = Channel::Mail {
             server: "smtp.example.org".into(),
             security: Security::StartTls,
             login: Some((String::new(), Secret::File("/etc/stead/mail".into()))),
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_secret_is_not_printed() {
-        let means = Means::Webhook {
+        let means = Channel::Webhook {
             url: Secret::Here("https://hooks.example.org/T0/secret".into()),
             style: Style::Slack,
         };

@@ -124,7 +124,7 @@ pub enum RestartHow {
     Command(Vec<String>),
 }
 
-/// An invalid value in a service. Its text becomes part of a [`super::Complaint`], and the CLI parses "a
+/// An invalid value in a service. Its text becomes part of a [`super::SettingError`], and the CLI parses "a
 /// number from … to …".
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {write}")]

@@ -9,9 +9,9 @@ use crate::codec::versions::MeshVersion;
 use crate::command::Outcome;
 use crate::evidence;
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::report::Report;
 use crate::sign::Signed;
 use core::net::{IpAddr, SocketAddr};
@@ -72,8 +72,8 @@ impl State {
         }
         let port = member.addresses.first().map_or(0, SocketAddr::port);
         member.addresses = alloc::vec![SocketAddr::new(address, port)];
-        let moved = Remark::AddressChanged { node: member.name.clone(), address };
-        self.note(index, &Matter::Roster, unix_ms, moved);
+        let moved = IncidentText::AddressChanged { node: member.name.clone(), address };
+        self.note(index, &IncidentKind::Roster, unix_ms, moved);
         Ok(Outcome::Done)
     }
 }

@@ -7,10 +7,10 @@
 use super::State;
 use crate::codec;
 use crate::command::{Command, Outcome};
-use crate::incident::{Line, Matter};
+use crate::incident::{IncidentKind, Line};
+use crate::incident_text::{Cause, IncidentText};
 use crate::limits::COMMAND_FRAME_BYTES_MAX;
 use crate::reason::Refusal;
-use crate::remark::{Cause, Remark};
 use alloc::vec::Vec;
 use sha2::{Digest, Sha256};
 
@@ -68,12 +68,12 @@ impl State {
     }
 
     /// Appends a line to the open incident about `matter`, or opens one with the ID `index`.
-    pub(super) fn note(&mut self, index: u64, matter: &Matter, unix_ms: u64, remark: Remark) {
+    pub(super) fn note(&mut self, index: u64, matter: &IncidentKind, unix_ms: u64, remark: IncidentText) {
         self.incidents.note(index, matter, Line::new(self.version, unix_ms, remark));
     }
 
     /// Closes the open incident about `matter`, if any, with this line.
-    pub(super) fn close(&mut self, matter: &Matter, unix_ms: u64, remark: Remark) {
+    pub(super) fn close(&mut self, matter: &IncidentKind, unix_ms: u64, remark: IncidentText) {
         self.incidents.close(matter, Line::new(self.version, unix_ms, remark));
     }
 

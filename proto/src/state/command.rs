@@ -10,16 +10,16 @@ use crate::codec::{
 };
 use crate::config::Change;
 use crate::id::{Name, NodeId, PublicKey};
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::{Cause, IncidentText};
 use crate::isolation::Certificate;
 use crate::limits::COMMAND_FRAME_BYTES_MAX;
 use crate::notify::Delivery;
 use crate::order::Order;
 use crate::outside::HostKey;
-use crate::plan::Seat;
+use crate::plan::Successor;
 use crate::readiness::Readiness;
 pub use crate::reason::Refusal;
-use crate::remark::{Cause, Remark};
 use crate::report::Report;
 use crate::sentences::stored;
 use crate::sign::Signed;
@@ -39,9 +39,9 @@ pub enum Command {
         /// current one.
         parent: u64,
         /// The holder, then its successors.
-        seats: Vec<Seat>,
+        seats: Vec<Successor>,
         /// The justification.
-        ground: Ground,
+        ground: PlanReason,
         unix_ms: u64,
         /// A field that a future release might add.
         #[cfg(feature = "next")]
@@ -62,7 +62,7 @@ pub enum Command {
     },
     /// Adds a line to an incident.
     Note {
-        matter: Matter,
+        matter: IncidentKind,
         /// The line as text, in mesh version 1.
         text: String,
         /// Whether the line closes the incident.
@@ -70,7 +70,7 @@ pub enum Command {
         unix_ms: u64,
         /// The line as a code, from version 2 on.
         #[serde(default, skip_serializing_if = "is_default")]
-        remark: Option<Remark>,
+        remark: Option<IncidentText>,
     },
     /// A no-op that proves that its proposer can commit.
     Probe,
@@ -129,7 +129,7 @@ pub enum Command {
 
 /// Why a plan may replace its parent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ground {
+pub enum PlanReason {
     /// The endpoint has no plan yet.
     First,
     /// The same node stays first; only successors, lease or epochs change.
@@ -161,8 +161,8 @@ impl Command {
     #[must_use]
     pub fn note(
         version: MeshVersion,
-        matter: Matter,
-        remark: Option<Remark>,
+        matter: IncidentKind,
+        remark: Option<IncidentText>,
         closes: bool,
         unix_ms: u64,
     ) -> Self {

@@ -3,10 +3,10 @@
 use super::State;
 use crate::command::Outcome;
 use crate::id::{Name, NodeId};
-use crate::incident::{Incident, Line, Matter};
-use crate::notify::{Delivery, Mark, Phase, Untold};
+use crate::incident::{Incident, IncidentKind, Line};
+use crate::incident_text::IncidentText;
+use crate::notify::{Delivery, Mark, PendingNotification, Phase};
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::roster::Operator;
 use crate::sign::Signed;
 use alloc::{format, string::String, vec::Vec};
@@ -17,7 +17,7 @@ const RESEND_WITHIN_MS: u64 = 3_600_000;
 impl State {
     /// The pending notifications of a recipient, oldest first.
     #[must_use]
-    pub fn untold(&self, to: &Name) -> Vec<Untold<'_>> {
+    pub fn pending_notifications(&self, to: &Name) -> Vec<PendingNotification<'_>> {
         let marks = self.told.get(to);
         let untold = |incident: &'_ Incident| {
             let mark = marks.and_then(|marks| marks.get(&incident.id)).map(|mark| mark.phase);
@@ -25,38 +25,42 @@ impl State {
         };
         let told = self.incidents.iter().filter(|incident| incident.matter.is_notified());
         told.filter_map(|incident| {
-            Some(Untold { incident, phase: phase(incident), begun: untold(incident)? })
+            Some(PendingNotification { incident, phase: phase(incident), begun: untold(incident)? })
         })
         .collect()
     }
 
     /// The title of an incident, with node names in place of IDs.
     #[must_use]
-    pub fn title_of(&self, matter: &Matter) -> String {
+    pub fn title_of(&self, matter: &IncidentKind) -> String {
         let name = |node: &NodeId| self.name_of(*node);
         match matter {
-            Matter::Move(_)
-            | Matter::Vacant(_)
-            | Matter::Voters
-            | Matter::Roster
-            | Matter::Recovery
-            | Matter::Drill(_)
-            | Matter::RoutingFailed(_)
-            | Matter::Trial => format!("{matter}"),
-            Matter::NodeLost(node) => format!("node {} lost", name(node)),
-            Matter::ServiceDown(node, service) => format!("service {service} fails on {}", name(node)),
-            Matter::OutboundFlood(node) => format!("{} sends a SYN flood", name(node)),
-            Matter::InboundFlood(node) => format!("{} receives a SYN flood", name(node)),
-            Matter::SensorBlind(node) => format!("a flood sensor failed on {}", name(node)),
-            Matter::NodeUnwell(node) => format!("node {} is unhealthy", name(node)),
-            Matter::Isolated(node) => format!("{} was isolated", name(node)),
-            Matter::HostKey(node) => format!("the SSH host key of {} changed", name(node)),
-            Matter::LockedOut(node) => format!("{} cannot be reached by SSH", name(node)),
-            Matter::Demoted(node) => format!("{} is demoted and may neither lead nor serve", name(node)),
-            Matter::Neglect(node) => format!("leader {} did not commit required changes", name(node)),
-            Matter::Diverged(node) => format!("the state of {} differs from the majority's", name(node)),
-            Matter::Copied(node) => format!("another server has the key of {}", name(node)),
-            Matter::OrderRefused(key) => match self.operators.get(key) {
+            IncidentKind::Move(_)
+            | IncidentKind::Vacant(_)
+            | IncidentKind::Voters
+            | IncidentKind::Roster
+            | IncidentKind::Recovery
+            | IncidentKind::Drill(_)
+            | IncidentKind::RoutingFailed(_)
+            | IncidentKind::Trial => format!("{matter}"),
+            IncidentKind::NodeLost(node) => format!("node {} lost", name(node)),
+            IncidentKind::ServiceDown(node, service) => format!("service {service} fails on {}", name(node)),
+            IncidentKind::OutboundFlood(node) => format!("{} sends a SYN flood", name(node)),
+            IncidentKind::InboundFlood(node) => format!("{} receives a SYN flood", name(node)),
+            IncidentKind::SensorBlind(node) => format!("a flood sensor failed on {}", name(node)),
+            IncidentKind::NodeUnwell(node) => format!("node {} is unhealthy", name(node)),
+            IncidentKind::Isolated(node) => format!("{} was isolated", name(node)),
+            IncidentKind::HostKey(node) => format!("the SSH host key of {} changed", name(node)),
+            IncidentKind::LockedOut(node) => format!("{} cannot be reached by SSH", name(node)),
+            IncidentKind::Demoted(node) => {
+                format!("{} is demoted and may neither lead nor serve", name(node))
+            }
+            IncidentKind::Neglect(node) => format!("leader {} did not commit required changes", name(node)),
+            IncidentKind::Diverged(node) => {
+                format!("the state of {} differs from the majority's", name(node))
+            }
+            IncidentKind::Copied(node) => format!("another server has the key of {}", name(node)),
+            IncidentKind::OrderRefused(key) => match self.operators.get(key) {
                 Some(operator) => format!("command of operator {} refused", operator.name),
                 None => format!("{matter}"),
             },
@@ -121,8 +125,8 @@ impl State {
         if self.site.notify.is_empty() {
             return Err(Reason::NobodyToTell.into());
         }
-        self.note(index, &Matter::Trial, unix_ms, Remark::NoticesTried { by: by.name.clone() });
-        self.incidents.close(&Matter::Trial, Line::written(unix_ms, ""));
+        self.note(index, &IncidentKind::Trial, unix_ms, IncidentText::NoticesTried { by: by.name.clone() });
+        self.incidents.close(&IncidentKind::Trial, Line::written(unix_ms, ""));
         Ok(Outcome::Done)
     }
 }

@@ -6,11 +6,11 @@
 use super::State;
 use crate::command::Outcome;
 use crate::id::Name;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::limits::DRILL_MS_MAX;
 use crate::order::Drill;
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::roster::Operator;
 use crate::text::bounded_text;
 
@@ -23,25 +23,29 @@ impl State {
         by: &Operator,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
-        let matter = Matter::Drill(endpoint.clone());
+        let matter = IncidentKind::Drill(endpoint.clone());
         match step {
             Drill::There(to) => {
                 self.check_no_drill(endpoint, unix_ms)?;
-                let from = self.plans.get(endpoint).and_then(|plan| plan.seats.first()).map(|seat| seat.node);
+                let from = self
+                    .plans
+                    .get(endpoint)
+                    .and_then(|plan| plan.seats.first())
+                    .map(|successor| successor.node);
                 self.move_to_front(index, endpoint, to)?;
                 self.end_stale_drills(unix_ms);
                 let (from, to) = (self.name_of(from.unwrap_or_default()), self.name_of(to));
                 let (by, endpoint) = (by.name.clone(), endpoint.clone());
-                self.note(index, &matter, unix_ms, Remark::DrillBegun { by, endpoint, from, to });
+                self.note(index, &matter, unix_ms, IncidentText::DrillBegun { by, endpoint, from, to });
             }
             Drill::Back(to) => {
                 self.check_drilled(&matter)?;
                 self.move_to_front(index, endpoint, to)?;
-                self.note(index, &matter, unix_ms, Remark::DrillBack { to: self.name_of(to) });
+                self.note(index, &matter, unix_ms, IncidentText::DrillBack { to: self.name_of(to) });
             }
             Drill::Over(result) => {
                 self.check_drilled(&matter)?;
-                self.close(&matter, unix_ms, Remark::DrillResult { text: bounded_text(&result) });
+                self.close(&matter, unix_ms, IncidentText::DrillResult { text: bounded_text(&result) });
             }
         }
         Ok(Outcome::Done)
@@ -50,7 +54,7 @@ impl State {
     /// The endpoint and start time of the running drill.
     fn drill_under_way(&self) -> Option<(&Name, u64)> {
         self.incidents.iter().filter(|incident| incident.closed_unix_ms.is_none()).find_map(|incident| {
-            let Matter::Drill(endpoint) = &incident.matter else { return None };
+            let IncidentKind::Drill(endpoint) = &incident.matter else { return None };
             Some((endpoint, incident.opened_unix_ms))
         })
     }
@@ -61,13 +65,13 @@ impl State {
         {
             return Err(Reason::DrillUnderWay { endpoint: other.clone() }.into());
         }
-        if self.incidents.open(&Matter::Move(endpoint.clone())).is_some() {
+        if self.incidents.open(&IncidentKind::Move(endpoint.clone())).is_some() {
             return Err(Reason::MovesAlready { endpoint: endpoint.clone() }.into());
         }
         Ok(())
     }
 
-    fn check_drilled(&self, matter: &Matter) -> Result<(), Refusal> {
+    fn check_drilled(&self, matter: &IncidentKind) -> Result<(), Refusal> {
         match self.incidents.open(matter) {
             Some(_) => Ok(()),
             None => Err(Reason::NoDrill.into()),
@@ -76,8 +80,8 @@ impl State {
 
     fn end_stale_drills(&mut self, unix_ms: u64) {
         while let Some((endpoint, _)) = self.drill_under_way() {
-            let matter = Matter::Drill(endpoint.clone());
-            self.close(&matter, unix_ms, Remark::DrillInterrupted);
+            let matter = IncidentKind::Drill(endpoint.clone());
+            self.close(&matter, unix_ms, IncidentText::DrillInterrupted);
         }
     }
 }

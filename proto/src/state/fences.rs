@@ -10,9 +10,9 @@ use crate::command::Outcome;
 use crate::evidence;
 use crate::fence::{ATTEMPT_MS, ATTEMPTS_MAX, Fenced, Fencing};
 use crate::id::{Name, NodeId};
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::report::Report;
 use crate::sign::Signed;
 use crate::text::bounded_text;
@@ -95,8 +95,8 @@ impl State {
         let verified = evidence::verified(self, reports);
         let fencing = self.next_fencing(index, node, verified.values())?;
         let (by, attempt) = (self.name_of(fencing.by), fencing.attempt);
-        let begun = Remark::FenceBegun { by, node: self.name_of(node), attempt };
-        self.note(index, &Matter::Isolated(node), unix_ms, begun);
+        let begun = IncidentText::FenceBegun { by, node: self.name_of(node), attempt };
+        self.note(index, &IncidentKind::Isolated(node), unix_ms, begun);
         if self.fences.insert(node, fencing).is_none() {
             self.fences_spent = self.fences_spent.saturating_add(1);
         }
@@ -124,10 +124,10 @@ impl State {
         };
         let by = self.name_of(report.from);
         let ended = match &told.failed {
-            None => Remark::Fenced { by, node: self.name_of(node) },
-            Some(output) => Remark::FenceFailed { by, output: bounded_text(output) },
+            None => IncidentText::Fenced { by, node: self.name_of(node) },
+            Some(output) => IncidentText::FenceFailed { by, output: bounded_text(output) },
         };
-        self.note(index, &Matter::Isolated(node), unix_ms, ended);
+        self.note(index, &IncidentKind::Isolated(node), unix_ms, ended);
         let fencing = self.fences.get_mut(&node).ok_or(Reason::NoSuchNode { node })?;
         fencing.outcome = Some(told);
         Ok(Outcome::Done)

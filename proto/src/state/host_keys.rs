@@ -9,11 +9,11 @@ use super::State;
 use crate::command::Outcome;
 use crate::evidence;
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::isolation::Sanction;
 use crate::outside::HostKey;
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::report::Report;
 use crate::roster::Operator;
 use crate::sign::Signed;
@@ -76,8 +76,8 @@ impl State {
             return Err(Reason::NoSuchNode { node }.into());
         }
         self.host_keys.insert(node, key);
-        let accepted = Remark::HostKeyAccepted { by: by.name.clone(), key, node: self.name_of(node) };
-        self.note(index, &Matter::HostKey(node), unix_ms, accepted);
+        let accepted = IncidentText::HostKeyAccepted { by: by.name.clone(), key, node: self.name_of(node) };
+        self.note(index, &IncidentKind::HostKey(node), unix_ms, accepted);
         Ok(Outcome::Done)
     }
 }

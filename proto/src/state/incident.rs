@@ -8,8 +8,8 @@ use crate::codec::{
     versions::{MeshVersion, is_default},
 };
 use crate::id::{Name, NodeId, PublicKey};
+use crate::incident_text::IncidentText;
 use crate::limits::{INCIDENT_LINES_MAX, INCIDENTS_MAX, REMARK_BYTES_MAX};
-use crate::remark::Remark;
 use crate::sentences::stored;
 use crate::text::bounded_text;
 use alloc::{collections::BTreeMap, format, string::String, sync::Arc, vec::Vec};
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 /// The subject of an incident. Each has at most one open incident, to which further events are added as
 /// lines.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Matter {
+pub enum IncidentKind {
     /// An endpoint changed its holder.
     Move(Name),
     /// An endpoint has no holder.
@@ -66,7 +66,7 @@ pub enum Matter {
     RoutingFailed(Name),
 }
 
-impl fmt::Display for Matter {
+impl fmt::Display for IncidentKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Move(endpoint) => write!(f, "endpoint {endpoint} moved"),
@@ -101,7 +101,7 @@ impl fmt::Display for Matter {
 pub struct Incident {
     /// The log index at which it was opened. Users see it as the incident number.
     pub id: u64,
-    pub matter: Matter,
+    pub matter: IncidentKind,
     /// By the clock of the leader that recorded it.
     pub opened_unix_ms: u64,
     pub closed_unix_ms: Option<u64>,
@@ -118,7 +118,7 @@ pub struct Line {
     pub text: String,
     /// The line as a code, from version 2 on.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub remark: Option<Remark>,
+    pub remark: Option<IncidentText>,
 }
 
 impl fmt::Display for Line {
@@ -132,10 +132,10 @@ impl fmt::Display for Line {
 
 impl Line {
     /// A line as a mesh of `version` stores it.
-    pub(crate) fn new(version: MeshVersion, unix_ms: u64, remark: Remark) -> Self {
+    pub(crate) fn new(version: MeshVersion, unix_ms: u64, remark: IncidentText) -> Self {
         let (text, remark) = stored(version, remark);
-        let fits = |remark: &Remark| codec::encode(remark, REMARK_BYTES_MAX).is_ok();
-        let remark = remark.map(|remark| if fits(&remark) { remark } else { Remark::TooLong });
+        let fits = |remark: &IncidentText| codec::encode(remark, REMARK_BYTES_MAX).is_ok();
+        let remark = remark.map(|remark| if fits(&remark) { remark } else { IncidentText::TooLong });
         Self { unix_ms, text: bounded_text(&text), remark }
     }
 
@@ -177,18 +177,18 @@ impl Incidents {
 
     /// The open incident about `matter`.
     #[must_use]
-    pub fn open(&self, matter: &Matter) -> Option<&Incident> {
+    pub fn open(&self, matter: &IncidentKind) -> Option<&Incident> {
         self.iter().rev().find(|i| i.closed_unix_ms.is_none() && i.matter == *matter)
     }
 
-    fn open_mut(&mut self, matter: &Matter) -> Option<&mut Incident> {
+    fn open_mut(&mut self, matter: &IncidentKind) -> Option<&mut Incident> {
         let open = |i: &&mut Arc<Incident>| i.closed_unix_ms.is_none() && i.matter == *matter;
         self.0.values_mut().rev().find(open).map(Arc::make_mut)
     }
 
     /// Appends a line to the open incident about `matter`, or opens one with the ID `index`. Skips a repeat
     /// of the last line, which a new leader may propose before it has applied the original.
-    pub(crate) fn note(&mut self, index: u64, matter: &Matter, line: Line) {
+    pub(crate) fn note(&mut self, index: u64, matter: &IncidentKind, line: Line) {
         if let Some(incident) = self.open_mut(matter) {
             if incident.lines.last().is_none_or(|last| !last.repeats(&line)) {
                 incident.push(line);
@@ -208,7 +208,7 @@ impl Incidents {
     }
 
     /// Closes the open incident about `matter`, if any, and appends `line` unless it is empty.
-    pub(crate) fn close(&mut self, matter: &Matter, line: Line) {
+    pub(crate) fn close(&mut self, matter: &IncidentKind, line: Line) {
         if let Some(incident) = self.open_mut(matter) {
             incident.closed_unix_ms = Some(line.unix_ms);
             if !line.is_empty() {
@@ -222,8 +222,8 @@ impl Incidents {
         let has_codes = |incident: &Arc<Incident>| incident.lines.iter().any(|line| line.remark.is_some());
         for incident in self.0.values_mut().filter(|incident| has_codes(incident)) {
             let incident = Arc::make_mut(incident);
-            if let Matter::Diverged(node) | Matter::Copied(node) = incident.matter {
-                incident.matter = Matter::NodeUnwell(node);
+            if let IncidentKind::Diverged(node) | IncidentKind::Copied(node) = incident.matter {
+                incident.matter = IncidentKind::NodeUnwell(node);
             }
             for line in &mut incident.lines {
                 if let Some(remark) = line.remark.take() {
@@ -245,7 +245,7 @@ impl Incidents {
     /// The oldest closed incident of the most frequent matter, so that a recurring event cannot evict other
     /// incidents.
     fn most_repeated(&self) -> Option<u64> {
-        let mut closed: BTreeMap<&Matter, (usize, u64)> = BTreeMap::new();
+        let mut closed: BTreeMap<&IncidentKind, (usize, u64)> = BTreeMap::new();
         for incident in self.0.values().filter(|i| i.closed_unix_ms.is_some()) {
             closed.entry(&incident.matter).or_insert((0, incident.id)).0 += 1;
         }
@@ -270,11 +270,11 @@ mod tests {
     #[test]
     fn a_second_event_of_the_same_matter_adds_a_line() {
         let mut all = Incidents::default();
-        all.note(3, &Matter::Voters, Line::written(10, "one"));
-        all.note(4, &Matter::Voters, Line::written(11, "two"));
+        all.note(3, &IncidentKind::Voters, Line::written(10, "one"));
+        all.note(4, &IncidentKind::Voters, Line::written(11, "two"));
         assert_eq!(all.iter().map(|i| i.lines.len()).collect::<Vec<_>>(), [2]);
-        all.close(&Matter::Voters, Line::written(12, "over"));
-        all.note(5, &Matter::Voters, Line::written(13, "again"));
+        all.close(&IncidentKind::Voters, Line::written(12, "over"));
+        all.note(5, &IncidentKind::Voters, Line::written(13, "again"));
         assert_eq!(all.iter().count(), 2);
     }
 
@@ -282,7 +282,7 @@ mod tests {
     fn a_repeat_of_the_last_line_is_skipped() {
         let mut all = Incidents::default();
         for (index, text) in [(3, "b is silent"), (4, "b is silent"), (5, "b is back"), (6, "b is silent")] {
-            all.note(index, &Matter::NodeLost(NodeId(2)), Line::written(index, text));
+            all.note(index, &IncidentKind::NodeLost(NodeId(2)), Line::written(index, text));
         }
         let lines: Vec<&str> = all.iter().flat_map(|i| &i.lines).map(|line| line.text.as_str()).collect();
         assert_eq!(lines, ["b is silent", "b is back", "b is silent"]);
@@ -291,10 +291,10 @@ mod tests {
     #[test]
     fn a_recurring_incident_does_not_evict_others() {
         let mut all = Incidents::default();
-        all.note(0, &Matter::Voters, Line::written(0, "the one that counts"));
-        all.close(&Matter::Voters, Line::written(0, ""));
+        all.note(0, &IncidentKind::Voters, Line::written(0, "the one that counts"));
+        all.close(&IncidentKind::Voters, Line::written(0, ""));
         for i in 1..2_000_u64 {
-            let matter = Matter::OutboundFlood(NodeId(i % 2));
+            let matter = IncidentKind::OutboundFlood(NodeId(i % 2));
             all.note(i, &matter, Line::written(i, "again"));
             all.close(&matter, Line::written(i, "over"));
         }
@@ -305,16 +305,16 @@ mod tests {
     #[test]
     fn storms_stay_bounded_and_closed_incidents_make_room_first() {
         let mut all = Incidents::default();
-        all.note(0, &Matter::NodeLost(NodeId(0)), Line::written(0, "still open"));
+        all.note(0, &IncidentKind::NodeLost(NodeId(0)), Line::written(0, "still open"));
         for i in 1..2_000_u64 {
-            let matter = Matter::NodeLost(NodeId(i));
+            let matter = IncidentKind::NodeLost(NodeId(i));
             all.note(i, &matter, Line::written(i, "lost"));
             all.close(&matter, Line::written(i, "back"));
         }
         assert_eq!(all.iter().count(), INCIDENTS_MAX);
         assert!(all.get(0).is_some());
         for i in 0..1_000 {
-            all.note(9_999, &Matter::NodeLost(NodeId(0)), Line::written(0, ["x", "y"][i % 2]));
+            all.note(9_999, &IncidentKind::NodeLost(NodeId(0)), Line::written(0, ["x", "y"][i % 2]));
         }
         assert_eq!(all.get(0).unwrap().lines.len(), INCIDENT_LINES_MAX);
     }

@@ -12,11 +12,11 @@ use super::State;
 use crate::command::Outcome;
 use crate::evidence;
 use crate::id::{Name, PublicKey};
-use crate::incident::Matter;
-use crate::limits::{INVITED_MS_MAX, LEAVES_AFTER_MS, OPERATORS_MAX};
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
+use crate::limits::{OPERATORS_MAX, TICKET_GRACE_MS, TICKET_VALID_MS_MAX};
 use crate::order::Act;
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::report::Report;
 use crate::roster::{Member, Operator, OperatorRole, Role, Standing};
 use crate::sign::{self, Signed};
@@ -45,7 +45,7 @@ impl State {
             return Err(Reason::InvitedAlready { name: name.clone() }.into());
         }
         // Expiry is not checked here: the operator's clock may be ahead, and the voters' clocks decide.
-        if until_unix_ms.saturating_sub(unix_ms) > INVITED_MS_MAX {
+        if until_unix_ms.saturating_sub(unix_ms) > TICKET_VALID_MS_MAX {
             return Err(Reason::TicketTooLong.into());
         }
         let is_nodes =
@@ -62,11 +62,12 @@ impl State {
         if let Some(earlier) = earlier {
             self.withdraw(&earlier);
         }
-        let invited = Remark::Invited { by: by.name.clone(), name: name.clone(), role: role.as_str().into() };
+        let invited =
+            IncidentText::Invited { by: by.name.clone(), name: name.clone(), role: role.as_str().into() };
         let guest = format!("ticket-{index}").parse().map_err(|_| Refusal::Unreadable)?;
         self.operators.insert(key, Operator { name: guest, role: OperatorRole::Viewer, serial });
         self.invitations.insert(key, Invitation { used: false, ..invitation });
-        self.note(index, &Matter::Roster, unix_ms, invited);
+        self.note(index, &IncidentKind::Roster, unix_ms, invited);
         Ok(Outcome::Done)
     }
 
@@ -90,8 +91,8 @@ impl State {
     pub(super) fn mark_ticket_used(&mut self, key: &PublicKey, unix_ms: u64) {
         if let Some(invitation) = self.invitations.get_mut(key) {
             invitation.used = true;
-            let leaves = unix_ms.saturating_add(LEAVES_AFTER_MS);
-            invitation.until_unix_ms = leaves.min(invitation.until_unix_ms.saturating_add(LEAVES_AFTER_MS));
+            let leaves = unix_ms.saturating_add(TICKET_GRACE_MS);
+            invitation.until_unix_ms = leaves.min(invitation.until_unix_ms.saturating_add(TICKET_GRACE_MS));
         }
     }
 

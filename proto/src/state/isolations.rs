@@ -9,10 +9,10 @@
 use super::State;
 use crate::command::Outcome;
 use crate::id::{Name, NodeId};
-use crate::incident::Matter;
-use crate::isolation::{Certificate, Court, Electorate, Rules, Sanction, Testimony, Verdict};
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
+use crate::isolation::{Accusation, AccusationVerifier, Certificate, Electorate, Rules, Sanction, Verdict};
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::roster::{Member, Operator};
 use crate::rules::Rule;
 use crate::sentences::Listed;
@@ -85,13 +85,13 @@ impl State {
     pub fn check_certificate(&self, certificate: &Certificate) -> Result<Verdict, Refusal> {
         let electorate = self.electorate();
         let isolated: BTreeSet<NodeId> = self.isolations.keys().copied().collect();
-        let court = Court {
+        let verifier = AccusationVerifier {
             cluster: self.cluster,
             electorate: &electorate,
             isolated: &isolated,
             rules: Rules::SOUND,
         };
-        let verdict = certificate.verify(&court).map_err(|why| Reason::Certificate { why })?;
+        let verdict = certificate.verify(&verifier).map_err(|why| Reason::Certificate { why })?;
         if verdict.sanction != Sanction::Isolate {
             return Err(Reason::CertificateIsolatesNobody.into());
         }
@@ -107,10 +107,10 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         let verdict = self.check_certificate(&certificate)?;
         let node = verdict.subject.node;
-        let matter = Matter::Isolated(node);
-        self.note(index, &matter, unix_ms, Remark::IsolatedByPeers { node: self.name_of(node) });
-        for testimony in &verdict.testimonies {
-            self.note(index, &matter, testimony.unix_ms, self.accusation_line(testimony));
+        let matter = IncidentKind::Isolated(node);
+        self.note(index, &matter, unix_ms, IncidentText::IsolatedByPeers { node: self.name_of(node) });
+        for accusation in &verdict.testimonies {
+            self.note(index, &matter, accusation.unix_ms, self.accusation_line(accusation));
         }
         self.isolations.insert(node, Isolation { index, unix_ms, by: Authority::Peers(certificate) });
         self.discard_recent_deliveries(node, unix_ms);
@@ -133,8 +133,9 @@ impl State {
         }
         let reason = bounded_text(reason);
         let (by, name) = (by.name.clone(), self.name_of(node));
-        let isolated = Remark::IsolatedByOperator { by: by.clone(), node: name, reason: reason.clone() };
-        self.note(index, &Matter::Isolated(node), unix_ms, isolated);
+        let isolated =
+            IncidentText::IsolatedByOperator { by: by.clone(), node: name, reason: reason.clone() };
+        self.note(index, &IncidentKind::Isolated(node), unix_ms, isolated);
         let by = Authority::Operator { name: by, reason };
         self.isolations.insert(node, Isolation { index, unix_ms, by });
         self.discard_recent_deliveries(node, unix_ms);
@@ -152,7 +153,10 @@ impl State {
     }
 
     /// The incident line for one accusation.
-    pub(crate) fn accusation_line(&self, testimony: &Testimony) -> Remark {
-        Remark::Testifies { by: self.name_of(testimony.by), grounds: Listed(testimony.grounds.clone()) }
+    pub(crate) fn accusation_line(&self, accusation: &Accusation) -> IncidentText {
+        IncidentText::Testifies {
+            by: self.name_of(accusation.by),
+            grounds: Listed(accusation.grounds.clone()),
+        }
     }
 }

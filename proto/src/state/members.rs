@@ -6,10 +6,10 @@
 use super::State;
 use crate::command::Outcome;
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::limits::{ADDRESSES_MAX, FORMER_KEYS_MAX, NODE_ID_JUMP_MAX, NODES_MAX, VOTERS_MAX};
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::roster::{Member, Operator, Role, Standing};
 use crate::sign;
 
@@ -24,16 +24,16 @@ impl State {
         let (by, name, node) = (by.name.clone(), member.name.clone(), member.id);
         let admitted = match member.standing {
             Standing::Probation { then, .. } if member.role == Role::Learner => {
-                Remark::AdmittedOnProbation { by, name, node, then: then.as_str().into() }
+                IncidentText::AdmittedOnProbation { by, name, node, then: then.as_str().into() }
             }
             Standing::Probation { .. } => return Err(Reason::ProbationAsLearner { node: name }.into()),
             Standing::Active | Standing::Drained => {
-                Remark::Admitted { by, name, node, role: member.role.as_str().into() }
+                IncidentText::Admitted { by, name, node, role: member.role.as_str().into() }
             }
         };
         self.add_member(member)?;
         self.roster_index = index;
-        self.note(index, &Matter::Roster, unix_ms, admitted);
+        self.note(index, &IncidentKind::Roster, unix_ms, admitted);
         Ok(Outcome::Done)
     }
 
@@ -65,9 +65,9 @@ impl State {
         if member.role != role {
             let before = core::mem::replace(&mut member.role, role).as_str().into();
             let (by, node) = (by.name.clone(), member.name.clone());
-            let changed = Remark::RoleChanged { by, node, role: role.as_str().into(), before };
+            let changed = IncidentText::RoleChanged { by, node, role: role.as_str().into(), before };
             self.roster_index = index;
-            self.note(index, &Matter::Roster, unix_ms, changed);
+            self.note(index, &IncidentKind::Roster, unix_ms, changed);
         }
         Ok(Outcome::Done)
     }
@@ -84,8 +84,8 @@ impl State {
         }
         let name = self.forget(node).ok_or(Reason::NoSuchNode { node })?.name;
         self.roster_index = index;
-        let removed = Remark::Removed { by: by.name.clone(), name, node };
-        self.note(index, &Matter::Roster, unix_ms, removed);
+        let removed = IncidentText::Removed { by: by.name.clone(), name, node };
+        self.note(index, &IncidentKind::Roster, unix_ms, removed);
         Ok(Outcome::Done)
     }
 

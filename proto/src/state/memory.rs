@@ -11,7 +11,7 @@
 //! the longest of theirs.
 
 use crate::id::NodeId;
-use crate::limits::{COPY_PATIENCE, PATIENCE, TRAIL_MAX};
+use crate::limits::{CLONE_WAIT, PATIENCE, TRAIL_MAX};
 use crate::report::Report;
 use crate::state::State;
 use crate::time::Instant;
@@ -33,7 +33,7 @@ pub struct Memory {
 impl Memory {
     /// The progress in a report, for an observer whose recent states are `trail`.
     #[must_use]
-    pub fn of(report: &Report, trail: &Trail) -> Self {
+    pub fn of(report: &Report, trail: &RecentStates) -> Self {
         let state = (report.log.applied, report.log.digest);
         Self {
             incarnation: report.incarnation,
@@ -67,9 +67,9 @@ impl Memory {
 
 /// A node's recent states, as (log index, digest), for comparison with reports of peers that lag.
 #[derive(Debug, Default)]
-pub struct Trail(VecDeque<(u64, [u8; 32])>);
+pub struct RecentStates(VecDeque<(u64, [u8; 32])>);
 
-impl Trail {
+impl RecentStates {
     #[must_use]
     pub fn from(state: &State) -> Self {
         Self([(state.applied, state.digest)].into())
@@ -87,7 +87,7 @@ impl Trail {
 /// The rollback check, which runs until enough peers have answered for the node to join.
 ///
 /// A peer keeps only the first connection for each key, so a peer that answers has no connection to another
-/// machine with this key. A possible copy waits until enough peers have answered for [`COPY_PATIENCE`] to
+/// machine with this key. A possible copy waits until enough peers have answered for [`CLONE_WAIT`] to
 /// deny the original a majority. By then the original has withdrawn ([`crate::limits::LONE_AFTER`]). The copy
 /// then announces its start and waits until those peers have recorded it. From then on the original finds
 /// itself outdated.
@@ -218,7 +218,7 @@ impl RollbackCheck {
 
     fn steady(&self, now: Instant, voter: NodeId) -> Option<&Contact> {
         self.answered.get(&voter).filter(|contact| {
-            now.since(contact.last) < PATIENCE && contact.last.since(contact.since) >= COPY_PATIENCE
+            now.since(contact.last) < PATIENCE && contact.last.since(contact.since) >= CLONE_WAIT
         })
     }
 }
@@ -237,7 +237,7 @@ pub struct Memories(BTreeMap<NodeId, Memory>);
 impl Memories {
     /// Records a report. Returns whether the change must be persisted at once: a new incarnation or term (an
     /// image that lost a vote also lost its term), or a new shared state, which voids an older recovery.
-    pub fn saw(&mut self, report: &Report, trail: &Trail) -> bool {
+    pub fn saw(&mut self, report: &Report, trail: &RecentStates) -> bool {
         let entry = self.0.entry(report.from).or_default();
         let before = *entry;
         *entry = before.join(Memory::of(report, trail));

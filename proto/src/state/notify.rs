@@ -5,9 +5,9 @@
 //! the notification is sent again, because its claim may be false.
 
 use crate::id::{Name, NodeId};
-use crate::incident::{Incident, Matter};
+use crate::incident::{Incident, IncidentKind};
 use crate::limits::INCIDENTS_MAX;
-pub use crate::recipients::{Means, Secret, Security, Style};
+pub use crate::recipients::{Channel, Secret, Security, Style};
 use crate::sign::Statement;
 use crate::time::Span;
 use alloc::collections::BTreeMap;
@@ -32,14 +32,14 @@ pub struct Mark {
 
 /// A pending notification of one incident.
 #[derive(Clone, Copy, Debug)]
-pub struct Untold<'i> {
+pub struct PendingNotification<'i> {
     pub incident: &'i Incident,
     pub phase: Phase,
     /// Whether the recipient was already notified of its start.
     pub begun: bool,
 }
 
-impl Untold<'_> {
+impl PendingNotification<'_> {
     /// Identifies this notification in a [`Delivery`].
     #[must_use]
     pub const fn key(&self) -> (u64, Phase) {
@@ -80,9 +80,9 @@ impl From<String> for Undelivered {
 
 /// A notification to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Notice {
+pub struct Notification {
     pub to: Name,
-    pub means: Means,
+    pub means: Channel,
     /// A deduplication key: equal for equal content.
     pub key: String,
     /// One line.
@@ -102,7 +102,7 @@ pub struct RecipientSeen {
     pub failing: Option<(String, u64)>,
 }
 
-impl Matter {
+impl IncidentKind {
     /// Whether recipients are notified. Voter changes are routine, and `stead drill` shows its own result.
     #[must_use]
     pub const fn is_notified(&self) -> bool {

@@ -6,10 +6,10 @@
 use super::State;
 use crate::command::Outcome;
 use crate::id::{Name, PublicKey};
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::limits::OPERATORS_MAX;
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::roster::{Operator, OperatorRole};
 use crate::sign;
 
@@ -42,10 +42,13 @@ impl State {
         }
         let (by, called, is) = (by.name.clone(), name.clone(), role.as_str().into());
         let made = match known {
-            None => Remark::OperatorMade { by, name: called, role: is },
-            Some(known) => {
-                Remark::OperatorChanged { by, name: called, role: is, before: known.role.as_str().into() }
-            }
+            None => IncidentText::OperatorMade { by, name: called, role: is },
+            Some(known) => IncidentText::OperatorChanged {
+                by,
+                name: called,
+                role: is,
+                before: known.role.as_str().into(),
+            },
         };
         let was_admin = known.is_some_and(|known| known.role == OperatorRole::Admin);
         let serial = known.map_or(serial, |known| known.serial);
@@ -53,7 +56,7 @@ impl State {
         if was_admin && role < OperatorRole::Admin {
             self.revoke_unused_tickets();
         }
-        self.note(index, &Matter::Roster, unix_ms, made);
+        self.note(index, &IncidentKind::Roster, unix_ms, made);
         Ok(Outcome::Done)
     }
 
@@ -72,8 +75,8 @@ impl State {
         if gone.role == OperatorRole::Admin {
             self.revoke_unused_tickets();
         }
-        let dismissed = Remark::OperatorDismissed { by: by.name.clone(), name: gone.name };
-        self.note(index, &Matter::Roster, unix_ms, dismissed);
+        let dismissed = IncidentText::OperatorDismissed { by: by.name.clone(), name: gone.name };
+        self.note(index, &IncidentKind::Roster, unix_ms, dismissed);
         Ok(Outcome::Done)
     }
 

@@ -3,16 +3,16 @@
 use super::{Invitation, SiteVersion, State};
 use crate::command::Outcome;
 use crate::id::{Name, NodeId};
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::limits::{COMPLAINTS_MAX, COMPLAINTS_NAMED_MAX, SERIAL_MAX, SITE_HISTORY_MAX};
 use crate::order::{Act, Order};
 use crate::plan::Plan;
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::roster::{Operator, OperatorRole, Standing};
 use crate::sentences::{Listed, has_codes};
 use crate::sign::Signed;
-use crate::site::{Complaint, Site};
+use crate::site::{SettingError, Site};
 use crate::text::bounded_text;
 use alloc::{
     format,
@@ -45,9 +45,9 @@ impl State {
         if let Err(refusal) = &outcome
             && self.operators == before
         {
-            let matter = Matter::OrderRefused(signed.claimed_signer());
+            let matter = IncidentKind::OrderRefused(signed.claimed_signer());
             let unix_ms = self.verify(signed).map_or(0, |order| order.serial / 1_000);
-            self.note(index, &matter, unix_ms, Remark::OrderRefused { why: refusal.clone() });
+            self.note(index, &matter, unix_ms, IncidentText::OrderRefused { why: refusal.clone() });
         }
         outcome
     }
@@ -138,7 +138,7 @@ impl State {
     }
 
     /// Mesh version 1 stores the full text of each problem. Later versions store only the first few keys.
-    fn refuse_site(&self, complaints: Vec<Complaint>) -> Refusal {
+    fn refuse_site(&self, complaints: Vec<SettingError>) -> Refusal {
         if !has_codes(self.version) {
             return Refusal::Site(first_complaints(complaints));
         }
@@ -152,7 +152,7 @@ impl State {
     fn drop_plans_that_do_not_fit(&mut self, next: &Site) {
         let now = &self.site;
         self.plans.retain(|name, _| match (now.endpoints.get(name), next.endpoints.get(name)) {
-            (Some(old), Some(new)) => old.address == new.address && old.driver.goes_on_as(&new.driver),
+            (Some(old), Some(new)) => old.address == new.address && old.driver.keeps_holder_with(&new.driver),
             (None, _) | (_, None) => false,
         });
     }
@@ -173,10 +173,10 @@ impl State {
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         self.move_to_front(index, endpoint, to)?;
-        let ordered = Remark::Ordered { by: by.name.clone(), to: self.name_of(to) };
-        self.note(index, &Matter::Move(endpoint.clone()), unix_ms, ordered.clone());
+        let ordered = IncidentText::Ordered { by: by.name.clone(), to: self.name_of(to) };
+        self.note(index, &IncidentKind::Move(endpoint.clone()), unix_ms, ordered.clone());
         // An explicit move ends an interrupted drill.
-        self.close(&Matter::Drill(endpoint.clone()), unix_ms, ordered);
+        self.close(&IncidentKind::Drill(endpoint.clone()), unix_ms, ordered);
         Ok(Outcome::Done)
     }
 
@@ -191,7 +191,7 @@ impl State {
         let plan = self.plans.get(endpoint);
         let plan = plan.ok_or_else(|| Reason::NoPlanYet { endpoint: endpoint.clone() })?;
         let (mut first, rest): (Vec<_>, Vec<_>) =
-            plan.seats.iter().cloned().partition(|seat| seat.node == to);
+            plan.seats.iter().cloned().partition(|successor| successor.node == to);
         if first.is_empty() || !self.candidates().contains(&to) {
             return Err(Reason::MayNotHold { node: self.name_of(to), endpoint: endpoint.clone() }.into());
         }
@@ -222,7 +222,7 @@ impl State {
                 });
             }
             Standing::Probation { .. } => {
-                let ended = Remark::ProbationEnded { by: by.name.clone(), node: member.name.clone() };
+                let ended = IncidentText::ProbationEnded { by: by.name.clone(), node: member.name.clone() };
                 return self.finish_probation(index, node, ended, unix_ms);
             }
             Standing::Active | Standing::Drained => {}
@@ -233,9 +233,9 @@ impl State {
 }
 
 /// Truncates the problems to what fits in an outcome. A single one may list everything that the site defines.
-fn first_complaints(complaints: Vec<Complaint>) -> Vec<String> {
+fn first_complaints(complaints: Vec<SettingError>) -> Vec<String> {
     let more = complaints.len().saturating_sub(COMPLAINTS_MAX);
-    let text = |c: Complaint| bounded_text(&format!("{}: {}", c.key, c.text));
+    let text = |c: SettingError| bounded_text(&format!("{}: {}", c.key, c.text));
     let mut texts: Vec<String> = complaints.into_iter().take(COMPLAINTS_MAX).map(text).collect();
     if more > 0 {
         texts.push(format!("and {more} more"));

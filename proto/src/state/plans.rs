@@ -1,14 +1,14 @@
 //! Applies plan changes. Each needs a justification that every node can verify.
 
 use super::State;
-use crate::command::{Ground, Outcome};
+use crate::command::{Outcome, PlanReason};
 use crate::evidence;
 use crate::id::Name;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::{Cause, IncidentText};
 use crate::limits::GATE_SLACK_MAX;
-use crate::plan::{Plan, Seat};
+use crate::plan::{Plan, Successor};
 use crate::reason::{Reason, Refusal};
-use crate::remark::{Cause, Remark};
 use alloc::{collections::BTreeSet, vec::Vec};
 
 impl State {
@@ -17,8 +17,8 @@ impl State {
         index: u64,
         endpoint: &Name,
         parent: u64,
-        seats: Vec<Seat>,
-        ground: &Ground,
+        seats: Vec<Successor>,
+        ground: &PlanReason,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let spec = self
@@ -31,21 +31,21 @@ impl State {
         if parent != newest {
             return Err(Refusal::Stale { base: parent, newest });
         }
-        self.check_seats(&seats)?;
-        let first = seats.first().map(|seat| self.name_of(seat.node)).unwrap_or_default();
+        self.check_successors(&seats)?;
+        let first = seats.first().map(|successor| self.name_of(successor.node)).unwrap_or_default();
         let plan = Plan { index, lease_ms, seats };
         plan.check().map_err(|why| Reason::PlanUnsound { why })?;
         let moved = self.check_ground(endpoint, &plan.seats, ground)?;
         self.plans.insert(endpoint.clone(), plan);
         if let Some(moved) = moved {
-            let matter = Matter::Move(endpoint.clone());
+            let matter = IncidentKind::Move(endpoint.clone());
             self.note(index, &matter, unix_ms, moved);
-            self.close(&matter, unix_ms, Remark::Serves { node: first });
+            self.close(&matter, unix_ms, IncidentText::Serves { node: first });
         }
         Ok(Outcome::Done)
     }
 
-    fn check_seats(&self, seats: &[Seat]) -> Result<(), Reason> {
+    fn check_successors(&self, seats: &[Successor]) -> Result<(), Reason> {
         let nodes: BTreeSet<_> = seats.iter().map(|s| s.node).collect();
         // Require all candidates. Otherwise a hostile leader that holds an endpoint could drop its
         // successors.
@@ -62,22 +62,22 @@ impl State {
     fn check_ground(
         &self,
         endpoint: &Name,
-        seats: &[Seat],
-        ground: &Ground,
-    ) -> Result<Option<Remark>, Reason> {
+        seats: &[Successor],
+        ground: &PlanReason,
+    ) -> Result<Option<IncidentText>, Reason> {
         let first = seats.first().map(|s| s.node).unwrap_or_default();
         let Some(parent) = self.plans.get(endpoint) else {
             return match ground {
-                Ground::First => Ok(None),
-                Ground::Refresh | Ground::Witnessed { .. } => Err(Reason::PlanMissing),
+                PlanReason::First => Ok(None),
+                PlanReason::Refresh | PlanReason::Witnessed { .. } => Err(Reason::PlanMissing),
             };
         };
         let holder = parent.seats.first().map(|s| s.node).unwrap_or_default();
         match ground {
-            Ground::First => Err(Reason::PlanThere),
-            Ground::Refresh if first == holder || !self.candidates().contains(&holder) => Ok(None),
-            Ground::Refresh => Err(Reason::RefreshMoves),
-            Ground::Witnessed { reports, because, cause } => {
+            PlanReason::First => Err(Reason::PlanThere),
+            PlanReason::Refresh if first == holder || !self.candidates().contains(&holder) => Ok(None),
+            PlanReason::Refresh => Err(Reason::RefreshMoves),
+            PlanReason::Witnessed { reports, because, cause } => {
                 let reports = evidence::verified(self, reports);
                 let voters = reports.values().filter(|r| self.config.voters.contains(&r.from));
                 let witnesses = evidence::promised_to(voters, endpoint, parent.index, first);
@@ -86,7 +86,7 @@ impl State {
                     return Err(Reason::NotSucceeded { signed, voters: self.config.voters.len(), needed });
                 }
                 let cause = Cause::of(cause.clone(), because);
-                Ok(Some(Remark::Moved { from: self.name_of(holder), to: self.name_of(first), cause }))
+                Ok(Some(IncidentText::Moved { from: self.name_of(holder), to: self.name_of(first), cause }))
             }
         }
     }

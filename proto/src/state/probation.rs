@@ -10,10 +10,10 @@ use super::State;
 use crate::command::Outcome;
 use crate::evidence;
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::limits::PATIENCE;
 use crate::reason::{Reason, Refusal};
-use crate::remark::Remark;
 use crate::report::Report;
 use crate::roster::{Member, Operator, Role, Standing};
 use crate::sign::Signed;
@@ -58,7 +58,7 @@ impl State {
         if agree < needed {
             return Err(Reason::ProbationGoesOn { agree, node: self.name_of(node), needed }.into());
         }
-        let over = Remark::ProbationOver { node: self.name_of(node) };
+        let over = IncidentText::ProbationOver { node: self.name_of(node) };
         self.finish_probation(index, node, over, unix_ms)
     }
 
@@ -87,7 +87,7 @@ impl State {
         &mut self,
         index: u64,
         node: NodeId,
-        remark: Remark,
+        remark: IncidentText,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let member = self.members.get(&node).ok_or(Reason::NoSuchNode { node })?;
@@ -103,7 +103,7 @@ impl State {
             (member.role, member.standing) = (then, Standing::Active);
         }
         self.roster_index = index;
-        self.note(index, &Matter::Roster, unix_ms, remark);
+        self.note(index, &IncidentKind::Roster, unix_ms, remark);
         Ok(Outcome::Done)
     }
 }

@@ -6,7 +6,7 @@
 use crate::codec::versions::MeshVersion;
 use crate::config::ChangeError;
 use crate::id::{Name, NodeId};
-use crate::isolation::Disbelief;
+use crate::isolation::AccusationError;
 use crate::plan::PlanError;
 use crate::sentences::{Listed, has_codes, sentences};
 use alloc::vec::Vec;
@@ -127,7 +127,7 @@ sentences! {
             => "this ticket has not expired yet: {needed} voters must confirm the time, but only {agree} do";
 
         // Isolations and fences.
-        Certificate { why: Disbelief } = "{why}";
+        Certificate { why: AccusationError } = "{why}";
         CertificateIsolatesNobody = "this certificate isolates nobody"
             => "this certificate does not call for an isolation";
         IsolatedAlready { node: String } = "{node} is isolated already";
@@ -333,7 +333,7 @@ impl Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remark::Remark;
+    use crate::incident_text::IncidentText;
     use crate::sentences::stored;
 
     #[test]
@@ -349,7 +349,7 @@ mod tests {
             ),
             (Reason::NoDrill.into(), "no drill of it is under way"),
         ] {
-            assert_eq!(stored(MeshVersion(1), Remark::OrderRefused { why }).0, text);
+            assert_eq!(stored(MeshVersion(1), IncidentText::OrderRefused { why }).0, text);
         }
     }
 }

@@ -7,12 +7,12 @@ use super::State;
 use crate::command::Outcome;
 use crate::config::Config;
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::limits::RECOVERIES_MAX;
 use crate::order::{Act, Order, Recovery};
 use crate::reason::{Reason, Refusal};
 use crate::recovery::Recovered;
-use crate::remark::Remark;
 use crate::roster::{Member, Operator, Role, Standing};
 use crate::sign::Signed;
 use crate::text::bounded_text;
@@ -34,7 +34,7 @@ impl State {
 
     /// Whether `node` may be the recovery node.
     #[must_use]
-    pub fn may_inherit(&self, node: NodeId) -> bool {
+    pub fn can_be_recovery_node(&self, node: NodeId) -> bool {
         let proven = |member: &Member| matches!(member.standing, Standing::Active | Standing::Drained);
         self.members.get(&node).is_some_and(proven) && !self.is_isolated(node)
     }
@@ -52,8 +52,8 @@ impl State {
         let names: Vec<String> = recovery.lost.iter().map(|node| self.name_of(*node)).collect();
         let lost = self.remove_lost(recovery);
         let recovered =
-            Remark::Recovered { by: by.name.clone(), heir, lost: bounded_text(&names.join(", ")) };
-        self.note(index, &Matter::Recovery, unix_ms, recovered);
+            IncidentText::Recovered { by: by.name.clone(), heir, lost: bounded_text(&names.join(", ")) };
+        self.note(index, &IncidentKind::Recovery, unix_ms, recovered);
         let followers = self.trusted().filter(|node| *node != recovery.heir).collect();
         self.recoveries.push(Recovered { index, order: signed.clone(), lost, followers });
         let excess = self.recoveries.len().saturating_sub(RECOVERIES_MAX);
@@ -68,7 +68,7 @@ impl State {
         if let Some(stranger) = recovery.lost.iter().find(|node| !self.members.contains_key(node)) {
             return Err(Reason::NoSuchNode { node: *stranger });
         }
-        if !self.may_inherit(recovery.heir) || recovery.lost.contains(&recovery.heir) {
+        if !self.can_be_recovery_node(recovery.heir) || recovery.lost.contains(&recovery.heir) {
             return Err(Reason::RecoveryWithout { heir: self.name_of(recovery.heir) });
         }
         let voters = &self.config.voters;

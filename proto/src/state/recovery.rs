@@ -83,7 +83,7 @@ pub struct Recovered {
 
 /// A summary of one survivor's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Remains {
+pub struct LogSummary {
     pub node: NodeId,
     /// The term of its vote.
     pub term: u64,
@@ -93,7 +93,7 @@ pub struct Remains {
     pub digests: Vec<(u64, [u8; 32])>,
 }
 
-impl Remains {
+impl LogSummary {
     /// The last command that it knows to be committed.
     #[must_use]
     pub fn committed(&self) -> u64 {
@@ -124,9 +124,9 @@ impl Remains {
 /// Chooses the recovery node: the survivor with the newest log that has every entry known to be committed.
 /// Ties go to a node that may serve, then to the lowest ID.
 #[must_use]
-pub fn heir_of<'a>(state: &State, remains: &'a [Remains]) -> Option<&'a Remains> {
+pub fn choose_recovery_node<'a>(state: &State, remains: &'a [LogSummary]) -> Option<&'a LogSummary> {
     let serves = |node: NodeId| state.members.get(&node).is_some_and(|member| member.role == Role::Voter);
-    let able = remains.iter().filter(|one| state.may_inherit(one.node));
+    let able = remains.iter().filter(|one| state.can_be_recovery_node(one.node));
     able.filter(|one| remains.iter().all(|other| one.covers(other)))
         .max_by_key(|one| (one.last, serves(one.node), Reverse(one.node)))
 }

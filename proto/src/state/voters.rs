@@ -5,10 +5,10 @@ use crate::codec::versions::MeshVersion;
 use crate::command::Outcome;
 use crate::config::{Change, Confirmation};
 use crate::id::NodeId;
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::{Cause, IncidentText};
 use crate::limits::{CAUGHT_UP_ENTRIES, PATIENCE};
 use crate::reason::{Reason, Refusal};
-use crate::remark::{Cause, Remark};
 use crate::report::{Reach, Report};
 use crate::sign::Signed;
 use crate::{dns, evidence};
@@ -32,15 +32,15 @@ impl State {
         let next = self.config.next(index, change, &confirmations);
         self.config = next.map_err(|why| Reason::VotersUnsettled { why })?;
         let changed = match change {
-            Change::Add(node) => Remark::VotesNow { node: self.name_of(node), cause },
-            Change::Remove(node) => Remark::VotesNoMore { node: self.name_of(node), cause },
-            Change::EnterPair(node) => Remark::MayGoOnAlone { node: self.name_of(node), cause },
-            Change::LeavePair => Remark::NobodyAlone { cause },
-            Change::EnterTiebreak(_) => Remark::TiebreakerDecides {
+            Change::Add(node) => IncidentText::VotesNow { node: self.name_of(node), cause },
+            Change::Remove(node) => IncidentText::VotesNoMore { node: self.name_of(node), cause },
+            Change::EnterPair(node) => IncidentText::MayGoOnAlone { node: self.name_of(node), cause },
+            Change::LeavePair => IncidentText::NobodyAlone { cause },
+            Change::EnterTiebreak(_) => IncidentText::TiebreakerDecides {
                 host: self.site.tiebreaker().map(|(_, host)| host.into()).unwrap_or_default(),
             },
         };
-        self.note(index, &Matter::Voters, unix_ms, changed);
+        self.note(index, &IncidentKind::Voters, unix_ms, changed);
         Ok(Outcome::Done)
     }
 

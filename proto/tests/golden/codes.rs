@@ -2,18 +2,18 @@
 
 use std::net::IpAddr;
 
-use stead_proto::command::{Command, Ground as PlanGround, Refusal};
+use stead_proto::command::{Command, PlanReason as PlanGround, Refusal};
 use stead_proto::config::ChangeError;
 use stead_proto::detect::Detector;
 use stead_proto::id::NodeId;
-use stead_proto::incident::{Line, Matter};
-use stead_proto::isolation::{Disbelief, Ground};
+use stead_proto::incident::{IncidentKind, Line};
+use stead_proto::incident_text::{Cause, IncidentText};
+use stead_proto::isolation::{AccusationError, EvidenceKind};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::outside::HostKey;
 use stead_proto::plan::PlanError;
 use stead_proto::reason::Reason;
-use stead_proto::remark::{Cause, Remark};
-use stead_proto::report::Unwell;
+use stead_proto::report::NodeFault;
 use stead_proto::sentences::Listed;
 
 use crate::parts::{UNIX_MS, changes, name};
@@ -67,7 +67,7 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 79] {
         NoTicketKey;
         TooManyTickets;
         TicketGoesOn { agree: 300, needed: 300 };
-        Certificate { why: Disbelief::Spread };
+        Certificate { why: AccusationError::Spread };
         CertificateIsolatesNobody;
         IsolatedAlready { node: text() };
         TooFewWithout { node: text() };
@@ -107,8 +107,8 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 79] {
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, Remark); 83] {
-    every!(Remark:
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 83] {
+    every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
         Serves { node: text() };
@@ -139,7 +139,7 @@ pub(crate) fn remarks() -> [(&'static str, Remark); 83] {
         NoticesTried { by: name("www") };
         IsolatedByPeers { node: text() };
         IsolatedByOperator { by: name("www"), node: text(), reason: text() };
-        Testifies { by: text(), grounds: Listed(vec![Ground::AtHome, Ground::Flooded { per_second: 300 }]) };
+        Testifies { by: text(), grounds: Listed(vec![EvidenceKind::AtHome, EvidenceKind::Flooded { per_second: 300 }]) };
         FenceBegun { by: text(), node: text(), attempt: 7 };
         Fenced { by: text(), node: text() };
         FenceFailed { by: text(), output: text() };
@@ -153,7 +153,7 @@ pub(crate) fn remarks() -> [(&'static str, Remark); 83] {
         ReachedBySome { node: text() };
         Silent { node: text() };
         Back { node: text() };
-        Unhealthy { reasons: Listed(vec![Unwell::DiskFull, Unwell::Stalled]) };
+        Unhealthy { reasons: Listed(vec![NodeFault::DiskFull, NodeFault::Stalled]) };
         HealthyAgain;
         ServiceFails { output: text() };
         ServiceWorks { service: name("www") };
@@ -241,8 +241,8 @@ fn plan_errors() -> [(&'static str, PlanError); 5] {
     )
 }
 
-fn disbeliefs() -> [(&'static str, Disbelief); 16] {
-    every!(Disbelief:
+fn disbeliefs() -> [(&'static str, AccusationError); 16] {
+    every!(AccusationError:
         Key;
         Signature;
         TooLong { bytes: 300, bytes_max: 200 };
@@ -279,7 +279,7 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add_all("config::ChangeError", change_errors(), limit);
     samples.add_all("plan::PlanError", plan_errors(), limit);
     samples.add_all("tribunal::certificate::Disbelief", disbeliefs(), limit);
-    samples.add("sentences::Listed<Unwell>", Listed(vec![Unwell::DiskFull]), limit);
+    samples.add("sentences::Listed<Unwell>", Listed(vec![NodeFault::DiskFull]), limit);
 
     // In their stored form: inside frames of the version that introduced them.
     let mut refuse = |word: String, reason| {
@@ -300,9 +300,13 @@ pub(crate) fn add(samples: &mut Samples) {
         samples.add(&format!("incident::Line with {word}"), line(remark), limit);
     }
     for (word, cause) in causes() {
-        samples.add(&format!("incident::Line because {word}"), line(Remark::NobodyAlone { cause }), limit);
+        samples.add(
+            &format!("incident::Line because {word}"),
+            line(IncidentText::NobodyAlone { cause }),
+            limit,
+        );
     }
-    let (matter, text, remark) = (Matter::Voters, String::new(), Some(Remark::SensorsSee));
+    let (matter, text, remark) = (IncidentKind::Voters, String::new(), Some(IncidentText::SensorsSee));
     let note = Command::Note { matter, text, closes: true, unix_ms: UNIX_MS, remark };
     samples.add("command::Command::Note with a remark", note, limit);
     let (because, cause) = (String::new(), Some(Cause::TwoVoters));

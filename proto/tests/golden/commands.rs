@@ -1,13 +1,13 @@
 //! Samples of log entries and their results: orders, commands, outcomes, incidents.
 
-use stead_proto::command::{Command, Ground, Outcome, Refusal};
+use stead_proto::command::{Command, Outcome, PlanReason, Refusal};
 use stead_proto::id::NodeId;
-use stead_proto::incident::{Incident, Incidents, Line, Matter};
+use stead_proto::incident::{Incident, IncidentKind, Incidents, Line};
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 use stead_proto::order::{Act, Drill, Order};
 use stead_proto::outside::HostKey;
 use stead_proto::reason::Reason;
-use stead_proto::recovery::{Recovered, Recovery, Remains};
+use stead_proto::recovery::{LogSummary, Recovered, Recovery};
 use stead_proto::roster::{OperatorRole, Role};
 use stead_proto::sign::{Signed, Statement};
 
@@ -55,9 +55,9 @@ pub(crate) fn recovered() -> Recovered {
 }
 
 /// The log summary of a survivor that does not know whether its last command is committed.
-pub(crate) fn remains() -> Remains {
+pub(crate) fn remains() -> LogSummary {
     let digests = vec![(70_000, [0xd1; 32]), (70_001, [0xd2; 32])];
-    Remains { node: NodeId(1), term: 251, last: (250, 70_003), digests }
+    LogSummary { node: NodeId(1), term: 251, last: (250, 70_003), digests }
 }
 
 fn order(act: Act) -> Order {
@@ -73,8 +73,8 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, Matter); 22] {
-    every!(Matter:
+fn matters() -> [(&'static str, IncidentKind); 22] {
+    every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
         NodeLost(NodeId(300));
@@ -100,19 +100,19 @@ fn matters() -> [(&'static str, Matter); 22] {
     )
 }
 
-fn grounds() -> [(&'static str, Ground); 3] {
-    every!(Ground:
+fn grounds() -> [(&'static str, PlanReason); 3] {
+    every!(PlanReason:
         First;
         Refresh;
         Witnessed { reports: reports::signed(), because: "its holder was lost".into(), cause: None };
     )
 }
 
-fn plan(ground: Ground) -> Command {
+fn plan(ground: PlanReason) -> Command {
     Command::Plan { endpoint: name("www"), parent: 251, seats: seats(), ground, unix_ms: UNIX_MS }
 }
 
-fn note(matter: Matter) -> Command {
+fn note(matter: IncidentKind) -> Command {
     Command::Note { matter, text: "nobody reaches it".into(), closes: true, unix_ms: UNIX_MS, remark: None }
 }
 
@@ -124,7 +124,7 @@ fn commands() -> [(&'static str, Command); 14] {
             endpoint: name("www"),
             parent: 0,
             seats: seats(),
-            ground: Ground::First,
+            ground: PlanReason::First,
             unix_ms: UNIX_MS,
         };
         Voters {
@@ -135,7 +135,7 @@ fn commands() -> [(&'static str, Command); 14] {
             cause: None,
         };
         Note {
-            matter: Matter::Voters,
+            matter: IncidentKind::Voters,
             text: "two voters".into(),
             closes: false,
             unix_ms: UNIX_MS,
@@ -177,7 +177,7 @@ fn outcomes() -> [(&'static str, Outcome); 3] {
     every!(Outcome: Done; Site(300); Refused(refusal());)
 }
 
-fn incident(id: u64, matter: Matter) -> Incident {
+fn incident(id: u64, matter: IncidentKind) -> Incident {
     let line = |text: &str| Line { unix_ms: UNIX_MS, text: text.into(), remark: None };
     Incident {
         id,

@@ -6,6 +6,27 @@ use std::path::{Path, PathBuf};
 
 use crate::samples;
 
+/// Types whose samples, which are never edited, carry an earlier name.
+const SAMPLED_AS: &[(&str, &str)] = &[
+    ("Accusation", "Testimony"),
+    ("AccusationError", "Disbelief"),
+    ("Bucket", "Stretch"),
+    ("Channel", "Means"),
+    ("EvidenceKind", "Ground"),
+    ("FallbackSeen", "RungSeen"),
+    ("HostKeyCheck", "Looked"),
+    ("IncidentKind", "Matter"),
+    ("IncidentText", "Remark"),
+    ("LogSummary", "Remains"),
+    ("MembershipPolicy", "Charter"),
+    ("NodeFault", "Unwell"),
+    ("PlanReason", "Ground"),
+    ("SettingError", "Complaint"),
+    ("StoredIsolation", "Conviction"),
+    ("Successor", "Seat"),
+    ("ThrottleState", "Posture"),
+];
+
 #[test]
 fn every_serialised_type_has_a_sample() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -64,7 +85,11 @@ fn serialised(src: &Path, file: &Path) -> Vec<String> {
     let module = file.strip_prefix(src).unwrap().with_extension("");
     let module = module.to_str().unwrap().replace('/', "::");
     let text = fs::read_to_string(file).unwrap();
-    found_in(&text).into_iter().map(|name| format!("{module}::{name}")).collect()
+    let path = |name: &String| {
+        let earlier = SAMPLED_AS.iter().find(|(now, _)| now == name);
+        format!("{module}::{}", earlier.map_or(name.as_str(), |(_, earlier)| earlier))
+    };
+    found_in(&text).iter().map(path).collect()
 }
 
 fn found_in(text: &str) -> Vec<String> {

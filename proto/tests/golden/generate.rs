@@ -8,18 +8,18 @@ use proptest::option::of;
 use proptest::prelude::*;
 use proptest::sample::select;
 use stead_proto::codec;
-use stead_proto::command::{Command, Ground};
+use stead_proto::command::{Command, PlanReason};
 use stead_proto::config::Change;
 use stead_proto::fence::Fenced;
 use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, QueueSeen, TrafficSeen};
 use stead_proto::id::{Name, NodeId, PublicKey};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
+use stead_proto::incident_text::{Cause, IncidentText};
 use stead_proto::isolation::Place;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::order::{Act, Order};
-use stead_proto::outside::{HostKey, Looked, Ssh};
-use stead_proto::plan::{Epoch, Seat};
-use stead_proto::remark::{Cause, Remark};
+use stead_proto::outside::{HostKey, HostKeyCheck, Ssh};
+use stead_proto::plan::{Epoch, Successor};
 use stead_proto::report::{ConfigSeen, GateSeen, Head, LeaseSeen, LogSeen, Reach, Report, ServiceSeen};
 use stead_proto::roster::{OperatorRole, Role};
 use stead_proto::sign::{Signed, Statement};
@@ -65,7 +65,7 @@ fn lease() -> impl Strategy<Value = LeaseSeen> {
 }
 
 fn reach() -> impl Strategy<Value = (NodeId, Reach)> {
-    let looked = (any::<u32>(), of(address())).prop_map(|(s_ago, at)| Looked { s_ago, at });
+    let looked = (any::<u32>(), of(address())).prop_map(|(s_ago, at)| HostKeyCheck { s_ago, at });
     let places = (of(address()), of(looked), of(address()));
     (node(), any::<u32>(), any::<u32>(), of(head()), of(ssh()), places).prop_map(
         |(node, heard_ms_ago, rtt_us, head, ssh, (at, looked, copy))| {
@@ -262,37 +262,34 @@ fn order() -> impl Strategy<Value = Signed<Order>> {
     (number(), act).prop_map(|(serial, act)| key(99).sign(CLUSTER, &Order { serial, act }).unwrap())
 }
 
-fn matter() -> impl Strategy<Value = Matter> {
+fn matter() -> impl Strategy<Value = IncidentKind> {
     prop_oneof![
-        named().prop_map(Matter::Move),
-        named().prop_map(Matter::Vacant),
-        node().prop_map(Matter::NodeLost),
-        (node(), named()).prop_map(|(node, service)| Matter::ServiceDown(node, service)),
-        node().prop_map(Matter::NodeUnwell),
-        Just(Matter::Voters),
-        Just(Matter::Roster),
-        node().prop_map(Matter::OutboundFlood),
-        node().prop_map(Matter::InboundFlood),
-        node().prop_map(Matter::SensorBlind),
-        node().prop_map(Matter::HostKey),
-        node().prop_map(Matter::Copied),
-        named().prop_map(Matter::RoutingFailed),
-        node().prop_map(Matter::LockedOut),
-        node().prop_map(Matter::Demoted),
-        node().prop_map(Matter::Neglect),
-        any::<[u8; 32]>().prop_map(|key| Matter::OrderRefused(PublicKey(key))),
+        named().prop_map(IncidentKind::Move),
+        named().prop_map(IncidentKind::Vacant),
+        node().prop_map(IncidentKind::NodeLost),
+        (node(), named()).prop_map(|(node, service)| IncidentKind::ServiceDown(node, service)),
+        node().prop_map(IncidentKind::NodeUnwell),
+        Just(IncidentKind::Voters),
+        Just(IncidentKind::Roster),
+        node().prop_map(IncidentKind::OutboundFlood),
+        node().prop_map(IncidentKind::InboundFlood),
+        node().prop_map(IncidentKind::SensorBlind),
+        node().prop_map(IncidentKind::HostKey),
+        node().prop_map(IncidentKind::Copied),
+        named().prop_map(IncidentKind::RoutingFailed),
+        node().prop_map(IncidentKind::LockedOut),
+        node().prop_map(IncidentKind::Demoted),
+        node().prop_map(IncidentKind::Neglect),
+        any::<[u8; 32]>().prop_map(|key| IncidentKind::OrderRefused(PublicKey(key))),
     ]
 }
 
-fn ground() -> impl Strategy<Value = Ground> {
+fn ground() -> impl Strategy<Value = PlanReason> {
     prop_oneof![
-        Just(Ground::First),
-        Just(Ground::Refresh),
-        (evidence(), any::<String>(), of(cause())).prop_map(|(reports, because, cause)| Ground::Witnessed {
-            reports,
-            because,
-            cause
-        }),
+        Just(PlanReason::First),
+        Just(PlanReason::Refresh),
+        (evidence(), any::<String>(), of(cause()))
+            .prop_map(|(reports, because, cause)| PlanReason::Witnessed { reports, because, cause }),
     ]
 }
 
@@ -300,8 +297,8 @@ fn cause() -> impl Strategy<Value = Cause> {
     prop_oneof![any::<String>().prop_map(|text| Cause::Said { text }), Just(Cause::TwoVoters)]
 }
 
-fn remark() -> impl Strategy<Value = Remark> {
-    prop_oneof![cause().prop_map(|cause| Remark::NobodyAlone { cause }), Just(Remark::SensorsSee)]
+fn remark() -> impl Strategy<Value = IncidentText> {
+    prop_oneof![cause().prop_map(|cause| IncidentText::NobodyAlone { cause }), Just(IncidentText::SensorsSee)]
 }
 
 fn change() -> impl Strategy<Value = Change> {
@@ -315,10 +312,10 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 fn command() -> impl Strategy<Value = Command> {
-    let seat = (node(), any::<u32>()).prop_map(|(node, slack_ms)| Seat { node, slack_ms });
+    let successor = (node(), any::<u32>()).prop_map(|(node, slack_ms)| Successor { node, slack_ms });
     prop_oneof![
         order().prop_map(Command::Order),
-        (named(), number(), vec(seat, 0..5), ground(), number()).prop_map(
+        (named(), number(), vec(successor, 0..5), ground(), number()).prop_map(
             |(endpoint, parent, seats, ground, unix_ms)| Command::Plan {
                 endpoint,
                 parent,

@@ -5,7 +5,7 @@ use ed25519_dalek::{Signer, SigningKey};
 use stead_proto::codec::{self, CodecError, VERSION};
 use stead_proto::command::{Command, Outcome, Refusal};
 use stead_proto::id::{NodeId, PublicKey};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::order::{Act, Order};
 use stead_proto::report::{Report, link};
@@ -64,7 +64,7 @@ fn a_command_of_another_version_changes_nothing_but_the_digest() {
 fn identities_and_digests_stay_what_they_are() {
     let mut state = State::begin(CLUSTER, &genesis());
     let note = Command::Note {
-        matter: Matter::NodeLost(NodeId(3)),
+        matter: IncidentKind::NodeLost(NodeId(3)),
         text: "nobody reaches it".into(),
         closes: false,
         unix_ms: UNIX_MS,

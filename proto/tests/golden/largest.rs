@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use stead_proto::codec;
-use stead_proto::command::{Command, Ground};
+use stead_proto::command::{Command, PlanReason};
 use stead_proto::detect::{Detector, Inbound, Level};
 use stead_proto::fence::Fenced;
 use stead_proto::flood::monitor::{
-    Attacked, Flood, InSeen, OutSeen, Posture, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX,
+    Attacked, Flood, InSeen, OutSeen, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX, ThrottleState,
     TrafficSeen,
 };
 use stead_proto::id::{Name, NodeId};
-use stead_proto::incident::{Incident, Line, Matter};
-use stead_proto::isolation::{Certificate, Ground as Found, Place, Sanction, Subject, Testimony};
+use stead_proto::incident::{Incident, IncidentKind, Line};
+use stead_proto::incident_text::IncidentText;
+use stead_proto::isolation::{Accusation, Certificate, EvidenceKind as Found, Place, Sanction, Subject};
 use stead_proto::lease::{Message as Lease, Verdict};
 use stead_proto::limits::{
-    COMMAND_FRAME_BYTES_MAX, ENDPOINTS_MAX, FENCED_TOLD_MAX, FORMER_KEYS_MAX, GROUNDS_MAX,
+    COMMAND_FRAME_BYTES_MAX, ENDPOINTS_MAX, FENCE_RESULTS_MAX, FORMER_KEYS_MAX, GROUNDS_MAX,
     INCIDENT_LINES_MAX, INCIDENTS_MAX, LEASE_FRAME_BYTES_MAX, NAME_BYTES_MAX, NODES_MAX, NOTIFY_MAX,
     REPORT_FRAME_BYTES_MAX, SERVICES_MAX, SITE_HISTORY_MAX, SNAPSHOT_BYTES_MAX, TEXT_BYTES_MAX, VOTERS_MAX,
 };
@@ -25,9 +26,8 @@ use stead_proto::memory::Memory;
 use stead_proto::message::Message;
 use stead_proto::notify::{Mark, Phase};
 use stead_proto::order::{Act, Order};
-use stead_proto::outside::{HostKey, Looked, Ssh};
-use stead_proto::plan::{Epoch, Plan, Seat};
-use stead_proto::remark::Remark;
+use stead_proto::outside::{HostKey, HostKeyCheck, Ssh};
+use stead_proto::plan::{Epoch, Plan, Successor};
 use stead_proto::report::{GateSeen, Head, LeaseSeen, Reach, Report, ServiceSeen};
 use stead_proto::roster::Member;
 use stead_proto::sign::{Signed, Statement};
@@ -83,7 +83,7 @@ fn traffic() -> TrafficSeen {
             shielded: true,
             fullest: Some(QueueSeen { port: u16::MAX, used: every, max: every }),
         },
-        posture: Posture::Throttled,
+        posture: ThrottleState::Throttled,
         alarms: Detector::ALL.map(|detector| (detector, Level::Convict)).into(),
         flood: Some(flood),
         attack: Some(attack),
@@ -119,14 +119,14 @@ fn report() -> Report {
                     }),
                     ssh: Some(Ssh::Key(HostKey([255; 32]))),
                     at: Some(IpAddr::from([255; 16])),
-                    looked: Some(Looked { s_ago: u32::MAX, at: Some(IpAddr::from([255; 16])) }),
+                    looked: Some(HostKeyCheck { s_ago: u32::MAX, at: Some(IpAddr::from([255; 16])) }),
                     copy: Some(IpAddr::from([255; 16])),
                 }
             );
             NODES_MAX
         ],
         isolated: vec![NODE; NODES_MAX],
-        fenced: vec![Fenced { node: NODE, epoch: u64::MAX, failed: Some(text()) }; FENCED_TOLD_MAX],
+        fenced: vec![Fenced { node: NODE, epoch: u64::MAX, failed: Some(text()) }; FENCE_RESULTS_MAX],
         gate: GateSeen { rung: "lifetime".into(), slack_ms: u32::MAX, shortfalls: vec![text(); SHORTFALLS] },
         traffic: traffic(),
         ..reports::full()
@@ -137,8 +137,8 @@ fn evidence() -> Vec<Signed<Report>> {
     vec![key(1).sign(CLUSTER, &report()).unwrap(); VOTERS_MAX]
 }
 
-fn seats() -> Vec<Seat> {
-    vec![Seat { node: NODE, slack_ms: u32::MAX }; NODES_MAX]
+fn seats() -> Vec<Successor> {
+    vec![Successor { node: NODE, slack_ms: u32::MAX }; NODES_MAX]
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn the_largest_datagram_fits() {
 
 #[test]
 fn the_largest_evidence_fits_a_command() {
-    let ground = Ground::Witnessed { reports: evidence(), because: text(), cause: None };
+    let ground = PlanReason::Witnessed { reports: evidence(), because: text(), cause: None };
     let plan =
         Command::Plan { endpoint: name(0), parent: u64::MAX, seats: seats(), ground, unix_ms: u64::MAX };
     assert!(codec::encode(&plan, COMMAND_FRAME_BYTES_MAX).is_ok());
@@ -183,11 +183,11 @@ fn the_largest_order_fits_a_command() {
 fn the_largest_state_fits_a_snapshot() {
     // The longest remark: a free text and two names.
     let (by, node) = (name(0), name(0).to_string());
-    let remark = Remark::IsolatedByOperator { by, node, reason: text() };
+    let remark = IncidentText::IsolatedByOperator { by, node, reason: text() };
     let line = || Line { unix_ms: u64::MAX, text: String::new(), remark: Some(remark.clone()) };
     let incident = |id: u64| Incident {
         id,
-        matter: Matter::ServiceDown(NODE, name(0)),
+        matter: IncidentKind::ServiceDown(NODE, name(0)),
         opened_unix_ms: u64::MAX,
         closed_unix_ms: Some(u64::MAX),
         lines: (0..INCIDENT_LINES_MAX).map(|_| line()).collect(),
@@ -225,7 +225,7 @@ fn the_largest_state_fits_a_snapshot() {
 #[test]
 fn the_largest_testimony_fits_a_datagram_and_the_largest_certificate_a_command() {
     let ground = Found::Contradiction { one: [1; 32], other: [2; 32] };
-    let testimony = Testimony {
+    let accusation = Accusation {
         subject: Subject { node: NODE, key: member().key },
         sanction: Sanction::Isolate,
         electorate: u64::MAX,
@@ -234,7 +234,7 @@ fn the_largest_testimony_fits_a_datagram_and_the_largest_certificate_a_command()
         unix_ms: u64::MAX,
         heard: Some(Place { incarnation: u64::MAX, sequence: u64::MAX }),
     };
-    let signed = key(1).sign(CLUSTER, &testimony).unwrap();
+    let signed = key(1).sign(CLUSTER, &accusation).unwrap();
     assert!(codec::encode(&Message::Testimony(signed.clone()), LEASE_FRAME_BYTES_MAX).is_ok());
     let certificate = Certificate::of(vec![signed; VOTERS_MAX]);
     let isolate = Command::Isolate { certificate, unix_ms: u64::MAX };

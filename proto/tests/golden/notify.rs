@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_proto::notify::{Delivery, Mark, Marks, Means, Phase, RecipientSeen, Secret, Security, Style};
+use stead_proto::notify::{Channel, Delivery, Mark, Marks, Phase, RecipientSeen, Secret, Security, Style};
 use stead_proto::sign::Signed;
 
 use crate::parts::{CLUSTER, key, name};
@@ -22,8 +22,8 @@ fn secrets() -> [(&'static str, Secret); 2] {
     every!(Secret: Here("https://ntfy.example.org/me".into()); File("/etc/stead/hook.url".into());)
 }
 
-fn means() -> [(&'static str, Means); 2] {
-    every!(Means:
+fn means() -> [(&'static str, Channel); 2] {
+    every!(Channel:
         Webhook { url: Secret::Here("https://ntfy.example.org/me".into()), style: Style::Ntfy };
         Mail {
             server: "smtp.example.org:587".into(),
@@ -39,7 +39,7 @@ fn phases() -> [(&'static str, Phase); 2] {
     every!(Phase: Begun; Over;)
 }
 
-pub(crate) fn recipients() -> BTreeMap<stead_proto::id::Name, Means> {
+pub(crate) fn recipients() -> BTreeMap<stead_proto::id::Name, Channel> {
     [name("hook"), name("mail")].into_iter().zip(means().map(|(_, means)| means)).collect()
 }
 

@@ -8,7 +8,7 @@ use stead_proto::config::{Change, Config, Confirmation};
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, LEASE_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
-use stead_proto::plan::{Epoch, Plan, Seat};
+use stead_proto::plan::{Epoch, Plan, Successor};
 use stead_proto::readiness::Readiness;
 use stead_proto::roster::{Member, Operator, OperatorRole, Role, Standing};
 use stead_proto::sign::{SecretKey, Signed, Statement as _};
@@ -81,8 +81,8 @@ pub(crate) fn genesis() -> Genesis {
     }
 }
 
-pub(crate) fn seats() -> Vec<Seat> {
-    vec![Seat { node: NodeId(1), slack_ms: 0 }, Seat { node: NodeId(300), slack_ms: 2_400 }]
+pub(crate) fn seats() -> Vec<Successor> {
+    vec![Successor { node: NodeId(1), slack_ms: 0 }, Successor { node: NodeId(300), slack_ms: 2_400 }]
 }
 
 pub(crate) fn plan() -> Plan {

@@ -6,10 +6,10 @@ use stead_proto::id::NodeId;
 use stead_proto::isolation::Place;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, LEASE_FRAME_BYTES_MAX, REPORT_FRAME_BYTES_MAX};
 use stead_proto::liveness::Liveness;
-use stead_proto::memory::{Memories, Memory, Trail};
-use stead_proto::outside::{HostKey, Looked, Ssh};
+use stead_proto::memory::{Memories, Memory, RecentStates};
+use stead_proto::outside::{HostKey, HostKeyCheck, Ssh};
 use stead_proto::report::{
-    ConfigSeen, GateSeen, Head, LeaseSeen, LogSeen, Reach, Report, ServiceSeen, Unwell, link,
+    ConfigSeen, GateSeen, Head, LeaseSeen, LogSeen, NodeFault, Reach, Report, ServiceSeen, link,
 };
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::sign::{Signed, Statement};
@@ -27,8 +27,8 @@ fn services() -> [(&'static str, ServiceSeen); 4] {
     )
 }
 
-fn unwell() -> [(&'static str, Unwell); 6] {
-    every!(Unwell: DiskFull; StoreFailed; Stalled; UplinkMissing; AddressTaken; OutcastLetIn;)
+fn unwell() -> [(&'static str, NodeFault); 6] {
+    every!(NodeFault: DiskFull; StoreFailed; Stalled; UplinkMissing; AddressTaken; OutcastLetIn;)
 }
 
 fn ssh() -> [(&'static str, Ssh); 2] {
@@ -80,8 +80,8 @@ fn lease_seen() -> LeaseSeen {
     }
 }
 
-fn looked() -> Looked {
-    Looked { s_ago: 70_000, at: Some([192, 0, 2, 10].into()) }
+fn looked() -> HostKeyCheck {
+    HostKeyCheck { s_ago: 70_000, at: Some([192, 0, 2, 10].into()) }
 }
 
 fn reach() -> Reach {
@@ -148,13 +148,13 @@ pub(crate) fn signed() -> Vec<Signed<Report>> {
 
 pub(crate) fn memory() -> Memory {
     let log = full().log;
-    Memory { shared: log.applied, ..Memory::of(&full(), &Trail::default()) }
+    Memory { shared: log.applied, ..Memory::of(&full(), &RecentStates::default()) }
 }
 
 fn memories() -> Memories {
     let mut memories = Memories::default();
-    memories.saw(&full(), &Trail::default());
-    memories.saw(&first(), &Trail::default());
+    memories.saw(&full(), &RecentStates::default());
+    memories.saw(&first(), &RecentStates::default());
     memories
 }
 

@@ -10,7 +10,7 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::outside::Watch;
 use stead_proto::service::{Check, Restart, RestartHow, Service, StatusRange};
-use stead_proto::site::{Charter, Complaint, Driver, EndpointSpec, HoldingText, Site};
+use stead_proto::site::{Driver, EndpointSpec, HoldingText, MembershipPolicy, SettingError, Site};
 
 use crate::parts::{UNIX_MS, name};
 use crate::sample::{Samples, every};
@@ -110,8 +110,8 @@ pub(crate) fn endpoints() -> Vec<EndpointSpec> {
     drivers().into_iter().enumerate().map(spec).collect()
 }
 
-fn charter() -> Charter {
-    Charter {
+fn charter() -> MembershipPolicy {
+    MembershipPolicy {
         demote_after_ms: 600_000,
         promote_after_ms: 30_000,
         voters_min: 3,
@@ -177,10 +177,14 @@ pub(crate) fn add(samples: &mut Samples) {
     }
     samples.add("site::HoldingText", HoldingText::default(), limit);
     samples.add("site::Charter", charter(), limit);
-    samples.add("site::Charter::later", Charter { tiebreaker: Some(name("www")), ..charter() }, limit);
+    samples.add(
+        "site::Charter::later",
+        MembershipPolicy { tiebreaker: Some(name("www")), ..charter() },
+        limit,
+    );
     samples.add(
         "site::Complaint",
-        Complaint { key: "endpoint.www.lease".into(), text: "5 ms".into() },
+        SettingError { key: "endpoint.www.lease".into(), text: "5 ms".into() },
         limit,
     );
     samples.add("outside::Watch", watch(), limit);

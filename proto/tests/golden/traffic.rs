@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use stead_proto::codec;
 use stead_proto::detect::{Detector, Inbound, Level};
-use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, Posture, QueueSeen, TrafficSeen};
+use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, QueueSeen, ThrottleState, TrafficSeen};
 use stead_proto::guard::{Allowed, GuardPolicy, Prefix, Rate};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::report::Report;
@@ -38,8 +38,8 @@ pub(crate) fn inbound() -> [(&'static str, Inbound); 3] {
     every!(Inbound: Blind; Quiet; UnderAttack;)
 }
 
-pub(crate) fn postures() -> [(&'static str, Posture); 3] {
-    every!(Posture: Unlimited; Free; Throttled;)
+pub(crate) fn postures() -> [(&'static str, ThrottleState); 3] {
+    every!(ThrottleState: Unlimited; Free; Throttled;)
 }
 
 fn victims() -> [IpAddr; 2] {
@@ -95,7 +95,7 @@ pub(crate) fn seen() -> TrafficSeen {
     TrafficSeen {
         out: out_seen(),
         inbound: in_seen(),
-        posture: Posture::Throttled,
+        posture: ThrottleState::Throttled,
         alarms: vec![(Detector::Provenance, Level::Convict), (Detector::Conservation, Level::Blind)],
         flood: Some(flood()),
         attack: Some(attacked()),
@@ -141,7 +141,7 @@ fn what_an_idle_node_tells_of_its_traffic_is_short() {
     let mut node = TrafficSeen::default();
     let bare = codec::encode(&node, Report::BYTES_MAX).unwrap().len();
     // A site with a SYN limit and a few outbound connections also counts as idle.
-    node.posture = Posture::Free;
+    node.posture = ThrottleState::Free;
     node.out = OutSeen { syn: 12, destinations: 3, top: Some((victims()[0], 500)), ..OutSeen::default() };
     node.inbound = InSeen { syn: 40, state: Inbound::Quiet, ..InSeen::default() };
     let calm = codec::encode(&node, Report::BYTES_MAX).unwrap().len();

@@ -2,9 +2,9 @@
 
 use stead_proto::admin::CaseSeen;
 use stead_proto::id::NodeId;
-use stead_proto::isolation::{Certificate, Ground, Place, Probe, Sanction, Subject, Testimony};
+use stead_proto::isolation::{Accusation, Certificate, EvidenceKind, Place, Probe, Sanction, Subject};
 use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, COMMAND_FRAME_BYTES_MAX, LEASE_FRAME_BYTES_MAX};
-use stead_proto::mesh::Conviction;
+use stead_proto::mesh::StoredIsolation;
 use stead_proto::sign::{Signed, Statement};
 use stead_proto::state::{Authority, Isolation};
 
@@ -26,8 +26,8 @@ fn probes() -> [(&'static str, Probe); 4] {
     every!(Probe: HostKey; Ports; Content; Certificate;)
 }
 
-fn grounds() -> [(&'static str, Ground); 7] {
-    every!(Ground:
+fn grounds() -> [(&'static str, EvidenceKind); 7] {
+    every!(EvidenceKind:
         Contradiction { one: [0x0a; 32], other: [0x0b; 32] };
         Confession { report: [0x0c; 32] };
         AtHome;
@@ -38,8 +38,8 @@ fn grounds() -> [(&'static str, Ground); 7] {
     )
 }
 
-fn testimony(by: u64) -> Testimony {
-    Testimony {
+fn accusation(by: u64) -> Accusation {
+    Accusation {
         subject: subject(),
         sanction: Sanction::Isolate,
         electorate: 251,
@@ -50,12 +50,12 @@ fn testimony(by: u64) -> Testimony {
     }
 }
 
-pub(crate) fn signed() -> Signed<Testimony> {
+pub(crate) fn signed() -> Signed<Accusation> {
     signed_by(2)
 }
 
-fn signed_by(by: u8) -> Signed<Testimony> {
-    key(by).sign(CLUSTER, &testimony(by.into())).unwrap()
+fn signed_by(by: u8) -> Signed<Accusation> {
+    key(by).sign(CLUSTER, &accusation(by.into())).unwrap()
 }
 
 pub(crate) fn certificate() -> Certificate {
@@ -74,22 +74,27 @@ pub(crate) fn isolation() -> Isolation {
     Isolation { index: 251, unix_ms: UNIX_MS, by }
 }
 
-fn conviction() -> Conviction {
-    Conviction { certificate: certificate(), evidence: reports::signed() }
+fn conviction() -> StoredIsolation {
+    StoredIsolation { certificate: certificate(), evidence: reports::signed() }
 }
 
 pub(crate) fn case() -> CaseSeen {
-    CaseSeen { subject: SUBJECT, open_ms: 251, demoted: true, testimonies: vec![testimony(2), testimony(3)] }
+    CaseSeen {
+        subject: SUBJECT,
+        open_ms: 251,
+        demoted: true,
+        testimonies: vec![accusation(2), accusation(3)],
+    }
 }
 
 pub(crate) fn add(samples: &mut Samples) {
-    let limit = Testimony::BYTES_MAX;
+    let limit = Accusation::BYTES_MAX;
     samples.add("tribunal::testimony::Subject", subject(), limit);
     samples.add_all("tribunal::testimony::Sanction", sanctions(), limit);
     samples.add_all("tribunal::testimony::Probe", probes(), limit);
     samples.add_all("tribunal::testimony::Ground", grounds(), limit);
     samples.add("tribunal::testimony::Place", Place { incarnation: 3, sequence: 70_000 }, limit);
-    samples.add("tribunal::testimony::Testimony", testimony(2), limit);
+    samples.add("tribunal::testimony::Testimony", accusation(2), limit);
     samples.add("sign::Signed<Testimony>", signed(), LEASE_FRAME_BYTES_MAX);
     samples.add_all("state::isolations::Authority", authorities(), COMMAND_FRAME_BYTES_MAX);
     samples.add("state::isolations::Isolation", isolation(), COMMAND_FRAME_BYTES_MAX);

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use stead_proto::admin::{
-    Answer, EndpointStatus, HandshakeRefusal, PeerRefusal, PeerStatus, Request, RungSeen, Status,
+    Answer, EndpointStatus, FallbackSeen, HandshakeRefusal, PeerRefusal, PeerStatus, Request, Status,
     TransportSeen,
 };
 use stead_proto::codec::{self, versions::MeshVersion};
 use stead_proto::command::Outcome;
-use stead_proto::history::{History, Moment, NodeSeen, Series, Stretch};
+use stead_proto::history::{Bucket, History, HistorySample, NodeSeen, Series};
 use stead_proto::id::NodeId;
 use stead_proto::limits::{
     ADMIN_FRAME_BYTES_MAX, COMMAND_FRAME_BYTES_MAX, HISTORY_BYTES_MAX, SNAPSHOT_BYTES_MAX,
@@ -127,8 +127,8 @@ fn endpoint() -> EndpointStatus {
     }
 }
 
-fn rung() -> RungSeen {
-    RungSeen {
+fn rung() -> FallbackSeen {
+    FallbackSeen {
         part: "egress sensor".into(),
         rung: "kernel counters".into(),
         best: false,
@@ -150,7 +150,7 @@ fn status() -> Status {
         peers: vec![peer(Liveness::Up), silent],
         endpoints: vec![endpoint()],
         transport: transport(),
-        rungs: vec![rung(), RungSeen::default()],
+        rungs: vec![rung(), FallbackSeen::default()],
         cases: vec![tribunal::case()],
         evidence: reports::signed(),
         recipients: notify::seen(),
@@ -163,8 +163,8 @@ fn node_seen() -> NodeSeen {
     NodeSeen { out: 4_000, inbound: 300, silent_ms: 70_000 }
 }
 
-fn stretch() -> Stretch {
-    Stretch {
+fn stretch() -> Bucket {
+    Bucket {
         from_unix_ms: UNIX_MS,
         seen_ms: 10_000,
         nodes: BTreeMap::from([(NodeId(300), node_seen())]),
@@ -173,11 +173,11 @@ fn stretch() -> Stretch {
 }
 
 fn series() -> Series {
-    Series { span_ms: 10_000, stretches: vec![stretch(), Stretch::default()] }
+    Series { span_ms: 10_000, stretches: vec![stretch(), Bucket::default()] }
 }
 
 fn history() -> History {
-    let moment = Moment {
+    let moment = HistorySample {
         span_ms: 1_000,
         nodes: vec![(NodeId(300), node_seen())],
         unserved_ms: vec![(name("www"), 380)],

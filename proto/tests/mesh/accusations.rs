@@ -1,9 +1,9 @@
 //! Accusations from hostile or faulty members are rejected or merged, bounded, and never counted twice.
 
 use stead_proto::detect::{Detector, Level};
-use stead_proto::flood::monitor::{Flood, Posture, TrafficSeen};
+use stead_proto::flood::monitor::{Flood, ThrottleState, TrafficSeen};
 use stead_proto::id::NodeId;
-use stead_proto::isolation::{Ground, Sanction, Subject, Testimony};
+use stead_proto::isolation::{Accusation, EvidenceKind, Sanction, Subject};
 use stead_proto::limits::LEASE_FRAME_BYTES_MAX;
 use stead_proto::mesh::Event;
 use stead_proto::message::Message;
@@ -16,20 +16,20 @@ use crate::world::{World, key, settled};
 
 fn flooding() -> TrafficSeen {
     let flood = Flood { worst: Level::Convict, detectors: vec![Detector::Provenance], ..Flood::default() };
-    TrafficSeen { posture: Posture::Throttled, flood: Some(flood), ..TrafficSeen::default() }
+    TrafficSeen { posture: ThrottleState::Throttled, flood: Some(flood), ..TrafficSeen::default() }
 }
 
 fn flood(world: &mut World, node: NodeId) {
     world.push(world.now, node, Event::Traffic { seen: Box::new(flooding()), urgent: true });
 }
 
-fn against(world: &World, subject: u64, by: u64) -> Testimony {
-    Testimony {
+fn against(world: &World, subject: u64, by: u64) -> Accusation {
+    Accusation {
         subject: Subject { node: NodeId(subject), key: key(subject as u8).public() },
         sanction: Sanction::Isolate,
         electorate: world.state_at(world.log.len()).roster_index,
         by: NodeId(by),
-        grounds: vec![Ground::Confession { report: [7; 32] }, Ground::AtHome],
+        grounds: vec![EvidenceKind::Confession { report: [7; 32] }, EvidenceKind::AtHome],
         unix_ms: world.now.as_ns() / 1_000_000,
         heard: None,
     }
@@ -43,8 +43,8 @@ fn bring(world: &mut World, from: u64, bytes: &[u8]) {
     }
 }
 
-fn say(world: &mut World, from: u64, testimony: &Testimony, signer: u64) -> Vec<u8> {
-    let signed = key(signer as u8).sign(world.cluster, testimony).unwrap();
+fn say(world: &mut World, from: u64, accusation: &Accusation, signer: u64) -> Vec<u8> {
+    let signed = key(signer as u8).sign(world.cluster, accusation).unwrap();
     let bytes = Message::Testimony(signed).encode().unwrap();
     bring(world, from, &bytes);
     bytes
@@ -68,21 +68,21 @@ fn an_invalid_accusation_opens_no_case() {
     let (mut world, _) = settled(5);
     let good = against(&world, 2, 5);
     say(&mut world, 5, &good, 4);
-    say(&mut world, 5, &Testimony { by: NodeId(4), ..good.clone() }, 5);
-    say(&mut world, 5, &Testimony { electorate: 77, ..good.clone() }, 5);
+    say(&mut world, 5, &Accusation { by: NodeId(4), ..good.clone() }, 5);
+    say(&mut world, 5, &Accusation { electorate: 77, ..good.clone() }, 5);
     say(
         &mut world,
         5,
-        &Testimony { subject: Subject { node: NodeId(9), key: key(9).public() }, ..good.clone() },
+        &Accusation { subject: Subject { node: NodeId(9), key: key(9).public() }, ..good.clone() },
         5,
     );
     say(
         &mut world,
         5,
-        &Testimony { subject: Subject { node: NodeId(2), key: key(3).public() }, ..good.clone() },
+        &Accusation { subject: Subject { node: NodeId(2), key: key(3).public() }, ..good.clone() },
         5,
     );
-    say(&mut world, 5, &Testimony { grounds: vec![Ground::AtHome], ..good.clone() }, 5);
+    say(&mut world, 5, &Accusation { grounds: vec![EvidenceKind::AtHome], ..good.clone() }, 5);
     let of_itself = against(&world, 5, 5);
     say(&mut world, 5, &of_itself, 5);
     let whole = Message::Testimony(key(5).sign(world.cluster, &good).unwrap()).encode().unwrap();
@@ -113,7 +113,7 @@ fn an_invalid_accusation_opens_no_case() {
 fn accusations_from_different_times_do_not_combine() {
     let (mut world, _) = settled(3);
     // An honest node's old, mistaken accusation is replayed together with a fresh one from a liar.
-    let old = Testimony { unix_ms: 1, ..against(&world, 2, 1) };
+    let old = Accusation { unix_ms: 1, ..against(&world, 2, 1) };
     say(&mut world, 3, &old, 1);
     let fresh = against(&world, 2, 3);
     say(&mut world, 3, &fresh, 3);
@@ -210,7 +210,7 @@ fn demotions_end_when_isolations_leave_too_few_possible_leaders() {
     let (mut world, _) = settled(5);
     for victim in [1, 2] {
         for by in (1..=5).filter(|by| *by != victim) {
-            let words = Testimony { sanction: Sanction::Demote, ..against(&world, victim, by) };
+            let words = Accusation { sanction: Sanction::Demote, ..against(&world, victim, by) };
             say(&mut world, by, &words, by);
         }
     }
@@ -231,7 +231,7 @@ fn two_of_five_demote_no_node_and_a_majority_never_demotes_all() {
     for round in 0..40 {
         for victim in 1..=3 {
             for liar in liars {
-                let words = Testimony { sanction: Sanction::Demote, ..against(&world, victim, liar) };
+                let words = Accusation { sanction: Sanction::Demote, ..against(&world, victim, liar) };
                 say(&mut world, liar, &words, liar);
             }
         }
@@ -243,7 +243,7 @@ fn two_of_five_demote_no_node_and_a_majority_never_demotes_all() {
     // Even a lying majority cannot take the site down this way: at most two nodes are demoted.
     for victim in 1..=5 {
         for liar in (1..=5).filter(|liar| *liar != victim) {
-            let words = Testimony { sanction: Sanction::Demote, ..against(&world, victim, liar) };
+            let words = Accusation { sanction: Sanction::Demote, ..against(&world, victim, liar) };
             say(&mut world, liar, &words, liar);
         }
     }
@@ -260,7 +260,7 @@ fn one_of_two_nodes_that_yield_to_each_other_serves() {
         world.ignores_accusations.extend([NodeId(one), NodeId(other)]);
         for (victim, liar) in [(one, other), (other, one)] {
             for by in [liar, third] {
-                let words = Testimony { sanction: Sanction::Demote, ..against(&world, victim, by) };
+                let words = Accusation { sanction: Sanction::Demote, ..against(&world, victim, by) };
                 let signed = key(by as u8).sign(world.cluster, &words).unwrap();
                 let bytes = Message::Testimony(signed).encode().unwrap();
                 world.push(world.now, NodeId(victim), Event::Datagram { from: NodeId(by), bytes });
@@ -286,7 +286,7 @@ fn a_leader_is_not_rejected_if_no_other_node_may_lead() {
     let [one, other, third, fourth] = others(&world, leader)[..] else { panic!("five nodes") };
     for victim in [one, other] {
         for by in [leader, third, fourth] {
-            let words = Testimony { sanction: Sanction::Demote, ..against(&world, victim.0, by.0) };
+            let words = Accusation { sanction: Sanction::Demote, ..against(&world, victim.0, by.0) };
             say(&mut world, by.0, &words, by.0);
         }
     }

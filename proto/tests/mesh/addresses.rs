@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 
 use crate::external_checks::{demoted, known, state, told};
 use crate::world::{World, home};
@@ -28,7 +28,7 @@ fn the_roster_follows_a_moved_server_and_ignores_the_host_at_its_old_address() {
     for _ in 0..60 {
         world.run_ms(10_000);
         assert!(!demoted(&world, holder));
-        assert_eq!(told(&world, &Matter::HostKey(holder)), None);
+        assert_eq!(told(&world, &IncidentKind::HostKey(holder)), None);
     }
 }
 

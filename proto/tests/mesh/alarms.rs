@@ -6,9 +6,9 @@ use crate::world::{World, without_auto_isolation};
 use stead_proto::codec;
 use stead_proto::command::Command;
 use stead_proto::detect::{Detector, Inbound, Level};
-use stead_proto::flood::monitor::{Attacked, Flood, InSeen, Posture, TrafficSeen};
+use stead_proto::flood::monitor::{Attacked, Flood, InSeen, ThrottleState, TrafficSeen};
 use stead_proto::id::NodeId;
-use stead_proto::incident::{Incident, Matter};
+use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, INCIDENT_LINES_MAX};
 use stead_proto::mesh::Event;
 use stead_proto::order::Act;
@@ -27,7 +27,7 @@ fn address(last: u16) -> IpAddr {
 /// Throttled by one detector. Targets and programs are not known yet.
 fn flooding() -> TrafficSeen {
     TrafficSeen {
-        posture: Posture::Throttled,
+        posture: ThrottleState::Throttled,
         alarms: vec![(Detector::Provenance, Level::Convict)],
         flood: Some(Flood {
             began_unix_ms: BEGAN,
@@ -53,13 +53,13 @@ fn ended(seen: &TrafficSeen) -> TrafficSeen {
         flood.ended_unix_ms = Some(BEGAN + 41_200);
         (flood.peak, flood.sent, flood.escaped) = (1_030, 40_950, 251);
     });
-    TrafficSeen { posture: Posture::Free, alarms: Vec::new(), ..over }
+    TrafficSeen { posture: ThrottleState::Free, alarms: Vec::new(), ..over }
 }
 
 fn attacked() -> TrafficSeen {
     let attack = Attacked { began_unix_ms: BEGAN, peak: 90_000, received: 90_000, ..Attacked::default() };
     let inbound = InSeen { state: Inbound::UnderAttack, syn: 90_000, ..InSeen::default() };
-    TrafficSeen { inbound, attack: Some(attack), posture: Posture::Free, ..TrafficSeen::default() }
+    TrafficSeen { inbound, attack: Some(attack), posture: ThrottleState::Free, ..TrafficSeen::default() }
 }
 
 fn tell(world: &mut World, node: NodeId, seen: &TrafficSeen) {
@@ -68,13 +68,13 @@ fn tell(world: &mut World, node: NodeId, seen: &TrafficSeen) {
 }
 
 /// All incidents about a matter, the oldest first.
-fn incidents(world: &World, matter: &Matter) -> Vec<Incident> {
+fn incidents(world: &World, matter: &IncidentKind) -> Vec<Incident> {
     let state = world.state_at(world.log.len());
     state.incidents.iter().filter(|incident| incident.matter == *matter).cloned().collect()
 }
 
 #[track_caller]
-fn only(world: &World, matter: &Matter) -> Incident {
+fn only(world: &World, matter: &IncidentKind) -> Incident {
     let all = incidents(world, matter);
     let [incident] = &all[..] else { panic!("expected one incident, got {}: {all:#?}", all.len()) };
     incident.clone()
@@ -84,7 +84,7 @@ fn texts(incident: &Incident) -> Vec<String> {
     incident.lines.iter().map(ToString::to_string).collect()
 }
 
-fn notes_about(world: &World, matter: &Matter) -> usize {
+fn notes_about(world: &World, matter: &IncidentKind) -> usize {
     let is_about = |bytes: &&Vec<u8>| {
         let command = codec::decode(bytes, COMMAND_FRAME_BYTES_MAX).unwrap();
         matches!(command, Command::Note { matter: of, .. } if of == *matter)
@@ -97,7 +97,7 @@ fn an_outbound_flood_is_recorded_line_by_line_and_closed_with_its_figures() {
     let (mut world, _) = without_auto_isolation(3);
     // The leader's own flood is recorded like any other.
     for node in [world.leader.unwrap(), TWO, NodeId(3)] {
-        let matter = Matter::OutboundFlood(node);
+        let matter = IncidentKind::OutboundFlood(node);
         let begun = flooding();
         tell(&mut world, node, &begun);
         let more = with(&begun, |flood| {
@@ -133,7 +133,7 @@ fn an_outbound_flood_is_recorded_line_by_line_and_closed_with_its_figures() {
         assert_eq!(closed.lines.len(), open.lines.len() + 1);
         assert_eq!(notes_about(&world, &matter), closed.lines.len(), "every log entry must add a line");
         // The ended flood stays in the reports and then disappears. Neither opens an incident.
-        tell(&mut world, node, &TrafficSeen { posture: Posture::Free, ..TrafficSeen::default() });
+        tell(&mut world, node, &TrafficSeen { posture: ThrottleState::Free, ..TrafficSeen::default() });
         assert_eq!(only(&world, &matter), closed);
     }
 }
@@ -144,7 +144,7 @@ fn a_flood_that_comes_back_is_a_second_incident() {
     for count in 1..=3 {
         tell(&mut world, TWO, &flooding());
         tell(&mut world, TWO, &ended(&flooding()));
-        let all = incidents(&world, &Matter::OutboundFlood(TWO));
+        let all = incidents(&world, &IncidentKind::OutboundFlood(TWO));
         assert_eq!(all.len(), count);
         assert!(all.iter().all(|incident| incident.closed_unix_ms.is_some() && incident.lines.len() == 3));
     }
@@ -153,8 +153,8 @@ fn a_flood_that_comes_back_is_a_second_incident() {
 #[test]
 fn the_incident_shows_when_the_syn_limit_cannot_be_enforced() {
     let (mut world, _) = without_auto_isolation(3);
-    tell(&mut world, TWO, &TrafficSeen { posture: Posture::Unlimited, ..flooding() });
-    let incident = only(&world, &Matter::OutboundFlood(TWO));
+    tell(&mut world, TWO, &TrafficSeen { posture: ThrottleState::Unlimited, ..flooding() });
+    let incident = only(&world, &IncidentKind::OutboundFlood(TWO));
     assert_eq!(
         texts(&incident)[0],
         "n2 opens more connections than its limit: no limit in its kernel can hold it: see `stead doctor`"
@@ -164,7 +164,7 @@ fn the_incident_shows_when_the_syn_limit_cannot_be_enforced() {
 #[test]
 fn an_inbound_flood_is_no_fault_of_its_node_and_closed_with_its_figures() {
     let (mut world, holder) = without_auto_isolation(3);
-    let matter = Matter::InboundFlood(TWO);
+    let matter = IncidentKind::InboundFlood(TWO);
     tell(&mut world, TWO, &attacked());
     let mut shielded = attacked();
     shielded.inbound.shielded = true;
@@ -194,17 +194,17 @@ fn an_inbound_flood_is_no_fault_of_its_node_and_closed_with_its_figures() {
         ]
     );
     assert_eq!(notes_about(&world, &matter), 3);
-    assert_eq!(incidents(&world, &Matter::OutboundFlood(TWO)), []);
+    assert_eq!(incidents(&world, &IncidentKind::OutboundFlood(TWO)), []);
     assert_eq!(world.holders(), [holder], "a flooded node must keep its endpoints");
 }
 
 #[test]
 fn a_sensor_incident_stays_open_until_the_sensor_works_again() {
     let (mut world, _) = without_auto_isolation(3);
-    let matter = Matter::SensorBlind(TWO);
+    let matter = IncidentKind::SensorBlind(TWO);
     let meddled = "our filter at tc egress was removed, and is back";
     let blind = TrafficSeen {
-        posture: Posture::Free,
+        posture: ThrottleState::Free,
         blinded: vec![Detector::Provenance, Detector::Illegal],
         meddled: Some(meddled.into()),
         ..TrafficSeen::default()
@@ -214,7 +214,7 @@ fn a_sensor_incident_stays_open_until_the_sensor_works_again() {
     }
     tell(&mut world, TWO, &TrafficSeen { blinded: Vec::new(), ..blind.clone() });
     assert_eq!(only(&world, &matter).closed_unix_ms, None, "tampering is still reported");
-    tell(&mut world, TWO, &TrafficSeen { posture: Posture::Free, ..TrafficSeen::default() });
+    tell(&mut world, TWO, &TrafficSeen { posture: ThrottleState::Free, ..TrafficSeen::default() });
     let closed = only(&world, &matter);
     assert!(closed.closed_unix_ms.is_some());
     assert_eq!(
@@ -232,12 +232,12 @@ fn a_lost_node_keeps_its_incident_open_until_it_is_back_and_says_that_it_is_over
     let (mut world, _) = without_auto_isolation(3);
     world.leader = Some(ONE);
     world.run_ms(1_000);
-    let flood = Matter::OutboundFlood(TWO);
+    let flood = IncidentKind::OutboundFlood(TWO);
     tell(&mut world, TWO, &flooding());
     let before = only(&world, &flood);
     world.isolate(TWO, true);
     world.run_ms(60_000);
-    assert!(!incidents(&world, &Matter::NodeLost(TWO)).is_empty(), "the node must be reported as lost");
+    assert!(!incidents(&world, &IncidentKind::NodeLost(TWO)).is_empty(), "the node must be reported as lost");
     assert_eq!(only(&world, &flood), before, "the incident must not change while the node is unreachable");
     world.push(world.now, TWO, Event::Traffic { seen: Box::new(ended(&flooding())), urgent: true });
     world.isolate(TWO, false);
@@ -255,7 +255,8 @@ fn a_removed_nodes_incidents_are_closed() {
     (all.flood, all.blinded) = (flooding().flood, vec![Detector::Conservation]);
     tell(&mut world, TWO, &all);
     world.run_ms(1_000);
-    let matters = [Matter::OutboundFlood(TWO), Matter::InboundFlood(TWO), Matter::SensorBlind(TWO)];
+    let matters =
+        [IncidentKind::OutboundFlood(TWO), IncidentKind::InboundFlood(TWO), IncidentKind::SensorBlind(TWO)];
     for matter in &matters {
         assert_eq!(only(&world, matter).closed_unix_ms, None);
     }
@@ -282,14 +283,15 @@ fn a_flood_of_an_hour_writes_no_more_than_its_first_minute() {
     let (mut world, _) = without_auto_isolation(3);
     let mut all = attacked();
     (all.flood, all.posture, all.blinded) =
-        (flooding().flood, Posture::Throttled, vec![Detector::Conservation]);
+        (flooding().flood, ThrottleState::Throttled, vec![Detector::Conservation]);
     let (start, mut sent, mut early) = (world.now, 0_u64, None);
     // The figures change with every report, and the throttle keeps switching on and off.
     while world.now.since(start).as_ms() < HOUR_MS {
         sent += 1_000;
         let mut seen = with(&all, |flood| (flood.sent, flood.peak) = (sent, sent as u32));
         seen.attack.as_mut().unwrap().received = sent;
-        seen.posture = if sent.is_multiple_of(2_000) { Posture::Throttled } else { Posture::Free };
+        seen.posture =
+            if sent.is_multiple_of(2_000) { ThrottleState::Throttled } else { ThrottleState::Free };
         world.push(world.now, TWO, Event::Traffic { seen: Box::new(seen), urgent: false });
         world.run_ms(10_000);
         assert!(world.log.len() < 200, "{} entries", world.log.len());
@@ -304,7 +306,7 @@ fn a_flood_of_an_hour_writes_no_more_than_its_first_minute() {
 #[test]
 fn endless_new_flood_targets_fill_one_incident_but_not_the_log() {
     let (mut world, _) = without_auto_isolation(3);
-    let matter = Matter::OutboundFlood(TWO);
+    let matter = IncidentKind::OutboundFlood(TWO);
     let mut quiet = 0;
     for number in 0..100 {
         let targets = (0..4).map(|i| address(number * 4 + i)).collect();
@@ -317,5 +319,5 @@ fn endless_new_flood_targets_fill_one_incident_but_not_the_log() {
     let full = only(&world, &matter);
     assert_eq!(full.lines.len(), INCIDENT_LINES_MAX);
     assert!(full.lines_dropped > 0);
-    assert_eq!(world.log.len(), quiet, "{:#?}", incidents(&world, &Matter::SensorBlind(TWO)));
+    assert_eq!(world.log.len(), quiet, "{:#?}", incidents(&world, &IncidentKind::SensorBlind(TWO)));
 }

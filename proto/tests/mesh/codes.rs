@@ -3,9 +3,9 @@
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::command::Command;
 use stead_proto::id::NodeId;
-use stead_proto::incident::{Incident, Matter};
+use stead_proto::incident::{Incident, IncidentKind};
+use stead_proto::incident_text::{Cause, IncidentText};
 use stead_proto::readiness::Readiness;
-use stead_proto::remark::{Cause, Remark};
 
 use crate::world::{World, key, settled, www};
 
@@ -33,9 +33,12 @@ fn after_the_upgrade_a_takeover_is_recorded_in_codes() {
     let new: Vec<&Incident> = state.incidents.iter().filter(|incident| incident.id > before).collect();
     let mut lines = new.iter().flat_map(|incident| &incident.lines);
     assert!(lines.all(|line| line.text.is_empty() && line.remark.is_some()), "{new:#?}");
-    let moved = new.iter().find(|incident| incident.matter == Matter::Move(www())).unwrap();
+    let moved = new.iter().find(|incident| incident.matter == IncidentKind::Move(www())).unwrap();
     let [from, to] = [holder, next].map(|node| state.name_of(node));
     let cause = Cause::Silent { node: from.clone() };
-    assert_eq!(moved.lines[0].remark, Some(Remark::Moved { from: from.clone(), to: to.clone(), cause }));
+    assert_eq!(
+        moved.lines[0].remark,
+        Some(IncidentText::Moved { from: from.clone(), to: to.clone(), cause })
+    );
     assert_eq!(moved.lines[0].to_string(), format!("moved from {from} to {to}: {from} stopped responding"));
 }

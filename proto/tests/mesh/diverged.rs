@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::NodeId;
-use stead_proto::incident::{Incident, Matter};
+use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::time::Span;
 
@@ -30,7 +30,7 @@ fn diverge(world: &mut World, nodes: &[u64]) {
 
 fn told(world: &World) -> Vec<Incident> {
     let state = world.state_at(world.log.len());
-    let about = |incident: &&Incident| matches!(incident.matter, Matter::Diverged(_));
+    let about = |incident: &&Incident| matches!(incident.matter, IncidentKind::Diverged(_));
     state.incidents.iter().filter(about).cloned().collect()
 }
 
@@ -43,7 +43,7 @@ fn a_diverged_node_rebuilds_its_state_and_gets_an_incident() {
         assert_eq!(world.diverged, BTreeSet::new(), "the node must rebuild its state");
         let told = told(&world);
         assert_eq!(told.len(), 1);
-        assert_eq!(told[0].matter, Matter::Diverged(NodeId(odd)));
+        assert_eq!(told[0].matter, IncidentKind::Diverged(NodeId(odd)));
         assert!(told[0].closed_unix_ms.is_some(), "{told:#?}");
     }
 }
@@ -65,7 +65,7 @@ fn a_liar_cannot_make_an_honest_node_give_up_its_state() {
     world.dishonest.insert(NodeId(2), (|report| report.log.digest = [7; 32], None));
     world.run_ms(30_000);
     let told = told(&world);
-    assert!(told.iter().all(|incident| incident.matter == Matter::Diverged(NodeId(2))), "{told:#?}");
+    assert!(told.iter().all(|incident| incident.matter == IncidentKind::Diverged(NodeId(2))), "{told:#?}");
 }
 
 /// Members on the first release could not read the incident entry.

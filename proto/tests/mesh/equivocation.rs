@@ -1,7 +1,7 @@
 //! Nodes that send conflicting reports to different peers, or that serve without reporting.
 
 use stead_proto::id::NodeId;
-use stead_proto::isolation::{Ground, Place};
+use stead_proto::isolation::{EvidenceKind, Place};
 use stead_proto::mesh::{Event, Now};
 use stead_proto::report::{self, Head, Reach, Report};
 use stead_proto::sign::Signed;
@@ -33,7 +33,7 @@ fn an_equivocating_node_is_isolated_by_all_peers() {
             assert!(matches!(state.isolations[&bad].by, Authority::Peers(_)), "n = {nodes}");
             assert_eq!(state.isolations.len(), 1, "n = {nodes}");
             let witness = others(&world, bad)[0];
-            let [kept] = &world.nodes[&witness].convictions[..] else { panic!("one conviction") };
+            let [kept] = &world.nodes[&witness].stored_isolations[..] else { panic!("one conviction") };
             let [one, other] = &kept.evidence[..] else { panic!("two reports: {:?}", kept.evidence) };
             let [one, other] = [one, other].map(|signed| signed.verify(world.cluster).unwrap());
             assert!(one.from == bad && other.from == bad && one != other);
@@ -132,7 +132,7 @@ fn a_broken_report_chain_proves_equivocation() {
         world.push(world.now, NodeId(to), Event::Report { from: bad, at: None, bytes: broken.clone() });
     }
     until_refused(&mut world, bad, 2_000);
-    let [kept] = &world.nodes[&NodeId(1)].convictions[..] else { panic!("one conviction") };
+    let [kept] = &world.nodes[&NodeId(1)].stored_isolations[..] else { panic!("one conviction") };
     let places = kept.evidence.iter().map(|signed| signed.verify(world.cluster).unwrap().place());
     let mut places: Vec<Place> = places.collect();
     places.sort_unstable();
@@ -164,5 +164,5 @@ fn a_node_that_answers_a_challenge_is_not_demoted() {
     world.run_ms(10_000);
     assert_eq!(world.holders(), [holder]);
     assert!(others(&world, holder).iter().all(|witness| !demoted(&world, *witness, holder)));
-    assert_eq!(Ground::Silence.to_string().matches("reports stopped").count(), 1);
+    assert_eq!(EvidenceKind::Silence.to_string().matches("reports stopped").count(), 1);
 }

@@ -3,7 +3,7 @@
 use stead_proto::command::Command;
 use stead_proto::flood::monitor::{InSeen, TrafficSeen};
 use stead_proto::id::NodeId;
-use stead_proto::incident::{Incident, Matter};
+use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::mesh::{Event, Now};
 use stead_proto::order::Act;
 use stead_proto::outside::{Front, HostKey, Ssh};
@@ -43,7 +43,7 @@ pub(crate) fn demoted(world: &World, node: NodeId) -> bool {
     status.cases.iter().any(|case| case.subject == node && case.demoted)
 }
 
-pub(crate) fn told(world: &World, matter: &Matter) -> Option<Incident> {
+pub(crate) fn told(world: &World, matter: &IncidentKind) -> Option<Incident> {
     state(world).incidents.open(matter).cloned()
 }
 
@@ -69,9 +69,9 @@ fn a_holder_with_another_host_key_is_demoted_until_an_operator_accepts_it() {
     assert!(demoted(&world, holder));
     assert_ne!(world.until_served(Some(holder), 3_000).0, holder);
     assert_eq!(refused_by(&world, holder), [], "one kind of evidence must not isolate a node");
-    let changed = told(&world, &Matter::HostKey(holder)).expect("an incident");
+    let changed = told(&world, &IncidentKind::HostKey(holder)).expect("an incident");
     assert!(changed.lines[0].to_string().contains(&NEW.to_string()), "{changed:#?}");
-    let why = told(&world, &Matter::Demoted(holder)).expect("an incident");
+    let why = told(&world, &IncidentKind::Demoted(holder)).expect("an incident");
     assert!(why.lines.iter().any(|line| line.to_string().contains("host key")), "{why:#?}");
 
     world.run_ms(1_200_000);
@@ -79,8 +79,8 @@ fn a_holder_with_another_host_key_is_demoted_until_an_operator_accepts_it() {
     world.order(Act::AcceptHostKey { node: holder, key: NEW });
     world.run_ms(680_000);
     assert!(!demoted(&world, holder));
-    assert_eq!(told(&world, &Matter::HostKey(holder)), None);
-    assert_eq!(told(&world, &Matter::Demoted(holder)), None);
+    assert_eq!(told(&world, &IncidentKind::HostKey(holder)), None);
+    assert_eq!(told(&world, &IncidentKind::Demoted(holder)), None);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_changed_host_key_without_an_agent_demotes_until_an_operator_isolates() {
         world.crash(holder);
         world.run_ms(NOTICED_MS);
         assert!(demoted(&world, holder) && refused_by(&world, holder).is_empty(), "n = {nodes}");
-        let incident = told(&world, &Matter::HostKey(holder)).expect("an incident");
+        let incident = told(&world, &IncidentKind::HostKey(holder)).expect("an incident");
         assert!(incident.lines[0].to_string().contains("`stead isolate"), "{incident:#?}");
         world.order(Act::Isolate { node: holder, reason: "I did not change that key".into() });
         until_refused(&mut world, holder, 1_000);
@@ -149,7 +149,7 @@ fn a_holder_with_a_wrong_page_is_demoted_and_replaced() {
     assert!(demoted(&world, holder));
     let (next, _) = world.until_served(Some(holder), 2_000);
     let state = state(&world);
-    let told = state.incidents.open(&Matter::Demoted(holder)).unwrap();
+    let told = state.incidents.open(&IncidentKind::Demoted(holder)).unwrap();
     let seen = "visitors of www at port 80: status 404, expected 200 to 299";
     assert!(told.lines.iter().any(|line| line.to_string() == seen), "{told:#?}");
     world.run_ms(30_000);
@@ -290,7 +290,7 @@ fn a_bad_certificate_or_a_closed_port_only_demotes() {
         assert!(!demoted(&world, holder), "{port}: that may be a restart");
         world.run_ms(30_000);
         assert!(demoted(&world, holder), "{port}");
-        let why = told(&world, &Matter::Demoted(holder)).expect("an incident");
+        let why = told(&world, &IncidentKind::Demoted(holder)).expect("an incident");
         assert!(why.lines.iter().any(|line| line.to_string().contains(word)), "{why:#?}");
         assert_ne!(world.until_served(Some(holder), 2_000).0, holder);
         world.run_ms(60_000);
@@ -331,22 +331,22 @@ fn a_closed_ssh_port_opens_an_incident_without_a_sanction() {
     let (mut world, holder) = known(3);
     world.shut.insert(holder);
     world.run_ms(NOTICED_MS);
-    let incident = told(&world, &Matter::LockedOut(holder)).expect("an incident");
+    let incident = told(&world, &IncidentKind::LockedOut(holder)).expect("an incident");
     assert!(incident.lines[0].to_string().contains("locked you out"), "{incident:#?}");
     assert!(!demoted(&world, holder) && refused_by(&world, holder).is_empty());
     world.run_ms(300_000);
     assert_eq!(
-        state(&world).incidents.iter().filter(|one| one.matter == Matter::LockedOut(holder)).count(),
+        state(&world).incidents.iter().filter(|one| one.matter == IncidentKind::LockedOut(holder)).count(),
         1
     );
     world.shut.clear();
     world.run_ms(75_000);
-    assert_eq!(told(&world, &Matter::LockedOut(holder)), None);
+    assert_eq!(told(&world, &IncidentKind::LockedOut(holder)), None);
     // A server that is down causes no lockout incident.
     world.shut.insert(holder);
     world.crash(holder);
     world.run_ms(120_000);
-    assert_eq!(told(&world, &Matter::LockedOut(holder)), None);
+    assert_eq!(told(&world, &IncidentKind::LockedOut(holder)), None);
 }
 
 #[test]

@@ -6,11 +6,11 @@ use crate::world::{World, genesis, key, settled, web, www};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::id::{Name, NodeId};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::mesh::{Event, Now, Uplink};
 use stead_proto::order::{Act, Order};
-use stead_proto::report::{ServiceSeen, Unwell};
+use stead_proto::report::{NodeFault, ServiceSeen};
 use stead_proto::roster::{Member, Role, Standing};
 use stead_proto::state::State;
 use stead_proto::time::Span;
@@ -112,7 +112,7 @@ fn a_restart_does_not_close_the_incident_of_an_unserved_endpoint() {
     world.run_ms(5_000);
     assert_eq!(world.holders(), []);
     let state = world.state_at(world.log.len());
-    let vacant: Vec<_> = state.incidents.iter().filter(|i| i.matter == Matter::Vacant(www())).collect();
+    let vacant: Vec<_> = state.incidents.iter().filter(|i| i.matter == IncidentKind::Vacant(www())).collect();
     assert!(vacant.len() == 1 && vacant[0].closed_unix_ms.is_none(), "{vacant:#?}");
 }
 
@@ -165,7 +165,7 @@ fn an_excessive_gate_slack_does_not_block_planning() {
 #[test]
 fn an_endpoint_leaves_a_node_whose_uplink_is_gone_and_may_come_back_with_it() {
     let (mut world, holder) = settled(3);
-    let unwell = |on| Event::Unwell { what: Unwell::UplinkMissing, on };
+    let unwell = |on| Event::Unwell { what: NodeFault::UplinkMissing, on };
     world.push(world.now, holder, unwell(true));
     world.run_ms(2_000);
     let [other] = world.holders()[..] else { panic!("held by {:?}", world.holders()) };
@@ -210,7 +210,7 @@ fn an_endpoint_is_not_ordered_onto_a_drained_node() {
     world.now = world.now.after(Span::from_ms(1));
     world.order(Act::Move { endpoint: www(), to });
     let state = world.state_at(world.log.len());
-    let refused = state.incidents.iter().any(|i| matches!(i.matter, Matter::OrderRefused(_)));
+    let refused = state.incidents.iter().any(|i| matches!(i.matter, IncidentKind::OrderRefused(_)));
     assert!(refused, "{:#?}", state.incidents);
 }
 
@@ -227,7 +227,7 @@ fn a_node_that_starts_slowly_does_not_call_itself_stalled() {
         world.push(now, id, Event::Timer);
     }
     world.run_ms(500);
-    assert!(!status(&world, other).own.unwell.contains(&Unwell::Stalled));
+    assert!(!status(&world, other).own.unwell.contains(&NodeFault::Stalled));
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn a_move_to_a_dead_node_stays_open_until_it_serves() {
     let open = |world: &World| {
         let state =
             &world.nodes[&leads].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "").state;
-        state.incidents.open(&Matter::Move(www())).is_some()
+        state.incidents.open(&IncidentKind::Move(www())).is_some()
     };
     assert!(open(&world), "a report from before the crash must not close the incident");
     world.boot(to);
@@ -309,7 +309,7 @@ fn removing_an_endpoint_clears_its_address_conflict() {
         answer_probe(&mut world, id);
     }
     world.run_ms(1_000);
-    assert_eq!(status(&world, NodeId(1)).own.unwell, [Unwell::AddressTaken]);
+    assert_eq!(status(&world, NodeId(1)).own.unwell, [NodeFault::AddressTaken]);
     let mut site = genesis(3).site;
     site.endpoints.clear();
     world.order(Act::Apply { base: 1, site: Box::new(site), text: String::new() });

@@ -7,7 +7,7 @@ use stead_proto::command::{Command, Outcome};
 use stead_proto::fence::{ATTEMPTS_MAX, FencePolicy, Fenced};
 use stead_proto::fence::{FenceAction, FenceStep};
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Now;
 use stead_proto::order::Act;
 use stead_proto::report::Report;
@@ -60,7 +60,7 @@ fn an_isolated_node_is_fenced_once_and_the_incident_records_it() {
     assert_eq!(order.command, ["/usr/local/bin/fence", "isolate", "n3", "198.51.100.3", &epoch]);
     let fencing = &state(&world).fences[&BAD];
     assert_eq!(fencing.outcome, Some(Fenced { node: BAD, epoch: order.epoch, failed: None }));
-    let told = state(&world).incidents.open(&Matter::Isolated(BAD)).cloned().unwrap();
+    let told = state(&world).incidents.open(&IncidentKind::Isolated(BAD)).cloned().unwrap();
     assert!(told.lines.iter().any(|line| line.to_string().contains("n3 is fenced")), "{told:#?}");
     world.run_ms(600_000);
     assert_eq!(world.fenced.len(), 1);

@@ -2,7 +2,7 @@
 //! it drops, no honest node is isolated and the site stays up.
 
 use stead_proto::id::NodeId;
-use stead_proto::isolation::{Ground, Probe, Sanction, Subject, Testimony};
+use stead_proto::isolation::{Accusation, EvidenceKind, Probe, Sanction, Subject};
 use stead_proto::mesh::Event;
 use stead_proto::message::Message;
 use stead_proto::outside::Front;
@@ -129,16 +129,16 @@ fn replaying_an_old_accusation_demotes_no_node() {
 }
 
 fn word(world: &World, by: NodeId, victim: NodeId, sanction: Sanction) -> Vec<u8> {
-    let testimony = Testimony {
+    let accusation = Accusation {
         subject: Subject { node: victim, key: key(victim.0 as u8).public() },
         sanction,
         electorate: 0,
         by,
-        grounds: vec![Ground::Probed(Probe::HostKey), Ground::Probed(Probe::Content)],
+        grounds: vec![EvidenceKind::Probed(Probe::HostKey), EvidenceKind::Probed(Probe::Content)],
         unix_ms: world.now.as_ns() / 1_000_000,
         heard: None,
     };
-    Message::Testimony(key(by.0 as u8).sign(world.cluster, &testimony).unwrap()).encode().unwrap()
+    Message::Testimony(key(by.0 as u8).sign(world.cluster, &accusation).unwrap()).encode().unwrap()
 }
 
 /// Sends the liar's accusations against `victim`, for both sanctions, to all other nodes.

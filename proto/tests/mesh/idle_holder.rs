@@ -2,13 +2,13 @@
 //! accused of this.
 
 use stead_proto::codec;
-use stead_proto::command::{Command, Ground, Outcome, Refusal};
+use stead_proto::command::{Command, Outcome, PlanReason, Refusal};
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::mesh::{Event, Now};
 use stead_proto::outside::Front;
-use stead_proto::plan::Seat;
+use stead_proto::plan::Successor;
 use stead_proto::report::{Report, ServiceSeen};
 
 use crate::external_checks::told;
@@ -51,7 +51,7 @@ fn an_idle_holder_loses_its_lease_within_forty_seconds() {
         let (next, _) = world.until_served(Some(bad), 11_000);
         world.run_ms(60_000);
         assert_eq!((world.holders(), refused_by(&world, bad)), (vec![next], vec![]), "n = {nodes}");
-        let why = told(&world, &Matter::Demoted(bad)).expect("an incident");
+        let why = told(&world, &IncidentKind::Demoted(bad)).expect("an incident");
         assert!(
             why.lines.iter().any(|line| line.to_string().contains("gives it to nobody who could")),
             "{why:#?}"
@@ -93,12 +93,12 @@ fn no_leader_plans_an_endpoint_for_itself_alone() {
     let (world, holder) = settled(3);
     let mut state = world.state_at(world.log.len());
     let plan = state.plans[&www()].clone();
-    let mut planned = |seats: Vec<Seat>| {
+    let mut planned = |seats: Vec<Successor>| {
         let (endpoint, parent) = (www(), state.plans[&www()].index);
-        let command = Command::Plan { endpoint, parent, seats, ground: Ground::Refresh, unix_ms: 0 };
+        let command = Command::Plan { endpoint, parent, seats, ground: PlanReason::Refresh, unix_ms: 0 };
         state.apply(state.applied + 1, &codec::encode(&command, COMMAND_FRAME_BYTES_MAX).unwrap())
     };
-    let alone = plan.seats.iter().filter(|seat| seat.node == holder).cloned().collect();
+    let alone = plan.seats.iter().filter(|successor| successor.node == holder).cloned().collect();
     assert!(matches!(planned(alone), Outcome::Refused(Refusal::Forbidden(_))));
     assert_eq!(planned(plan.seats), Outcome::Done);
 }

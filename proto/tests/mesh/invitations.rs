@@ -4,7 +4,7 @@ use crate::roster::BareState;
 use crate::world::{key, member, settled};
 use stead_proto::command::{Command, Outcome, Refusal};
 use stead_proto::id::NodeId;
-use stead_proto::limits::LEAVES_AFTER_MS;
+use stead_proto::limits::TICKET_GRACE_MS;
 use stead_proto::order::{Act, Order};
 use stead_proto::roster::{Member, OperatorRole, Role};
 
@@ -105,7 +105,7 @@ fn tickets_are_revoked_when_their_admin_loses_the_role() {
 fn a_used_ticket_gets_a_grace_period_that_a_wrong_clock_cannot_extend() {
     let until = 60_000;
     for (comes, leaves) in
-        [(10, 10 + LEAVES_AFTER_MS), (59_999, 59_999 + LEAVES_AFTER_MS), (1 << 40, until + LEAVES_AFTER_MS)]
+        [(10, 10 + TICKET_GRACE_MS), (59_999, 59_999 + TICKET_GRACE_MS), (1 << 40, until + TICKET_GRACE_MS)]
     {
         let mut bare = BareState::new(3);
         bare.order_of(ANN, 10, invite(TICKET, &name(4), until));

@@ -1,10 +1,10 @@
 //! A node that reports its own flood is isolated by all others, whether it is a follower, holder or leader.
 
 use stead_proto::detect::{Detector, Level};
-use stead_proto::flood::monitor::{Flood, InSeen, Posture, TrafficSeen};
+use stead_proto::flood::monitor::{Flood, InSeen, ThrottleState, TrafficSeen};
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
-use stead_proto::isolation::{Ground, Sanction, Subject, Testimony};
+use stead_proto::incident::IncidentKind;
+use stead_proto::isolation::{Accusation, EvidenceKind, Sanction, Subject};
 use stead_proto::mesh::{Event, Now};
 use stead_proto::message::Message;
 use stead_proto::order::Act;
@@ -22,7 +22,7 @@ fn flooding() -> TrafficSeen {
         sent: 900,
         ..Flood::default()
     };
-    TrafficSeen { posture: Posture::Throttled, flood: Some(flood), ..TrafficSeen::default() }
+    TrafficSeen { posture: ThrottleState::Throttled, flood: Some(flood), ..TrafficSeen::default() }
 }
 
 fn flood(world: &mut World, node: NodeId, seen: &TrafficSeen) {
@@ -74,7 +74,7 @@ fn a_node_that_reports_its_own_flood_is_isolated_in_any_role() {
             assert!(matches!(isolation.by, Authority::Peers(_)), "{isolation:?}");
             assert!(!state.config.voters.contains(&bad), "n = {nodes}: {:?}", state.config);
             assert!(!state.candidates().contains(&bad));
-            let told = state.incidents.open(&Matter::Isolated(bad)).expect("an incident");
+            let told = state.incidents.open(&IncidentKind::Isolated(bad)).expect("an incident");
             assert!(
                 told.lines.iter().any(|line| line.to_string().contains("its own detectors convict it")),
                 "{told:#?}"
@@ -153,7 +153,7 @@ fn an_isolation_reaches_absent_nodes_and_survives_restarts() {
     world.isolate(away, false);
     until_refused(&mut world, bad, 2_000);
     let back = NodeId(3);
-    let [kept] = &world.nodes[&back].convictions[..] else { panic!("one conviction") };
+    let [kept] = &world.nodes[&back].stored_isolations[..] else { panic!("one conviction") };
     let [confession] = &kept.evidence[..] else { panic!("expected one self-report as evidence") };
     assert!(confession.verify(world.cluster).is_ok_and(|report| report.from == bad));
     world.crash(back);
@@ -176,7 +176,7 @@ fn a_node_that_lost_its_certificate_gets_it_from_peers() {
     until_refused(&mut world, bad, 2_000);
     // The isolation is not in the log yet, a power loss destroys the stored certificate, and the flood ends.
     world.crash(forgets);
-    world.node(forgets).convictions.clear();
+    world.node(forgets).stored_isolations.clear();
     flood(&mut world, bad, &TrafficSeen::default());
     world.run_ms(5_000);
     world.boot(forgets);
@@ -278,16 +278,16 @@ fn one_liar_cannot_isolate_a_node() {
     let spent = |world: &World| world.log.len();
     let before = spent(&world);
     for round in 0..2_000_u64 {
-        let testimony = Testimony {
+        let accusation = Accusation {
             subject: Subject { node: victim, key: key(2).public() },
             sanction: if round.is_multiple_of(2) { Sanction::Isolate } else { Sanction::Demote },
             electorate: 0,
             by: liar,
-            grounds: vec![Ground::Confession { report: [7; 32] }, Ground::AtHome],
+            grounds: vec![EvidenceKind::Confession { report: [7; 32] }, EvidenceKind::AtHome],
             unix_ms: world.now.as_ns() / 1_000_000 + round,
             heard: None,
         };
-        let signed = key(3).sign(world.cluster, &testimony).unwrap();
+        let signed = key(3).sign(world.cluster, &accusation).unwrap();
         let bytes = Message::Testimony(signed).encode().unwrap();
         for to in [NodeId(1), victim] {
             world.push(world.now, to, Event::Datagram { from: liar, bytes: bytes.clone() });

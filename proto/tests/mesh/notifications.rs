@@ -2,8 +2,8 @@
 
 use crate::world::{World, settled};
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
-use stead_proto::notify::{Means, Secret, Style};
+use stead_proto::incident::IncidentKind;
+use stead_proto::notify::{Channel, Secret, Style};
 use stead_proto::order::Act;
 
 const MINUTES_10: u64 = 600_000;
@@ -24,7 +24,7 @@ pub(crate) fn name_recipient(world: &mut World, name: &str) {
     let before = world.state_at(world.log.len());
     let mut site = before.site.clone();
     let url = Secret::Here("https://ntfy.example.org/me".into());
-    site.notify.insert(name.parse().unwrap(), Means::Webhook { url, style: Style::Ntfy });
+    site.notify.insert(name.parse().unwrap(), Channel::Webhook { url, style: Style::Ntfy });
     world.order(Act::Apply { base: before.site_version, site: Box::new(site), text: String::new() });
 }
 
@@ -163,5 +163,5 @@ fn deliveries_of_an_isolated_node_are_repeated() {
     assert!(told.iter().filter(|title| title.contains("fails on")).count() == 2, "{told:?}");
     assert!(told.iter().any(|title| title.contains("was isolated")), "{told:?}");
     let state = world.state_at(world.log.len());
-    assert!(state.incidents.iter().any(|incident| matches!(incident.matter, Matter::Isolated(_))));
+    assert!(state.incidents.iter().any(|incident| matches!(incident.matter, IncidentKind::Isolated(_))));
 }

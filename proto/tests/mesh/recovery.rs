@@ -3,15 +3,15 @@
 
 use crate::world::{World, genesis, key, member, settled, www};
 use stead_proto::codec;
-use stead_proto::command::{Command, Ground, Outcome, Refusal};
+use stead_proto::command::{Command, Outcome, PlanReason, Refusal};
 use stead_proto::config::Change;
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, RECOVERY_BEGINS_MS_MAX};
 use stead_proto::mesh::Event;
 use stead_proto::order::{Act, Order};
-use stead_proto::plan::Seat;
-use stead_proto::recovery::{Part, Recovery, Remains, heir_of};
+use stead_proto::plan::Successor;
+use stead_proto::recovery::{LogSummary, Part, Recovery, choose_recovery_node};
 use stead_proto::roster::{Operator, OperatorRole, Role};
 use stead_proto::sign::Signed;
 use stead_proto::state::State;
@@ -25,8 +25,8 @@ fn state() -> State {
     for index in 1..APPLIED {
         state.apply(index, &command(&Command::Probe));
     }
-    let seats = [2, 3, 1].map(|node| Seat { node: NodeId(node), slack_ms: 0 }).to_vec();
-    let plan = Command::Plan { endpoint: www(), parent: 0, seats, ground: Ground::First, unix_ms: 0 };
+    let seats = [2, 3, 1].map(|node| Successor { node: NodeId(node), slack_ms: 0 }).to_vec();
+    let plan = Command::Plan { endpoint: www(), parent: 0, seats, ground: PlanReason::First, unix_ms: 0 };
     assert_eq!(state.apply(APPLIED, &command(&plan)), Outcome::Done);
     state
 }
@@ -76,7 +76,11 @@ fn one_survivor_becomes_the_only_voter_and_lost_nodes_are_banned() {
     assert_eq!(state.members.len(), 1);
     let told = state.recoveries.last().unwrap();
     assert_eq!((told.lost.len(), &told.order), (2, &order));
-    assert!(state.incidents.open(&Matter::Recovery).unwrap().lines[0].to_string().contains("without n2, n3"));
+    assert!(
+        state.incidents.open(&IncidentKind::Recovery).unwrap().lines[0]
+            .to_string()
+            .contains("without n2, n3")
+    );
     let again = Order { serial: 11, act: Act::Admit(Box::new(member(2))) };
     let again = Command::Order(key(99).sign(state.cluster, &again).unwrap());
     let Outcome::Refused(refusal) = state.apply(20, &command(&again)) else {
@@ -202,13 +206,13 @@ fn a_follower_uses_the_recovered_roster_before_it_applies_the_entry() {
 #[test]
 fn the_recovery_node_has_every_entry_known_to_be_committed() {
     let state = state();
-    let remains = |node: u64, last: (u64, u64), digests: &[(u64, u8)]| Remains {
+    let remains = |node: u64, last: (u64, u64), digests: &[(u64, u8)]| LogSummary {
         node: NodeId(node),
         term: last.0,
         last,
         digests: digests.iter().map(|(index, digest)| (*index, [*digest; 32])).collect(),
     };
-    let heir = |all: &[Remains]| heir_of(&state, all).map(|one| one.node);
+    let heir = |all: &[LogSummary]| choose_recovery_node(&state, all).map(|one| one.node);
     let (short, long) = (remains(1, (4, 9), &[(8, 8)]), remains(2, (4, 10), &[(8, 8), (10, 10)]));
     assert_eq!(heir(&[short.clone(), long.clone()]), Some(NodeId(2)), "the longer log");
     assert_eq!((short.beyond(&long), long.beyond(&short)), (0, 1));

@@ -7,11 +7,11 @@ use crate::world::{World, genesis, key, member, settled, www};
 use stead_proto::codec;
 use stead_proto::command::{Command, Outcome, Refusal};
 use stead_proto::id::{NodeId, PublicKey};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, FORMER_KEYS_MAX, VOTERS_MAX};
 use stead_proto::mesh::Event;
 use stead_proto::order::{Act, Order};
-use stead_proto::report::Unwell;
+use stead_proto::report::NodeFault;
 use stead_proto::roster::{Member, Role};
 use stead_proto::seed::{Seed, SeedError};
 use stead_proto::state::State;
@@ -104,7 +104,7 @@ fn a_removed_nodes_name_is_free_again_and_its_id_and_key_never_are() {
     assert_eq!(bare.admit(again(5, key(44).public())), Outcome::Done);
     assert_eq!(bare.state.member_named("n4").unwrap().id, NodeId(5));
     bare.refuses(again(6, key(45).public()), "is there already");
-    assert!(bare.state.incidents.open(&Matter::Roster).is_some_and(|i| i.lines.len() == 3));
+    assert!(bare.state.incidents.open(&IncidentKind::Roster).is_some_and(|i| i.lines.len() == 3));
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn an_admitted_node_is_promoted_after_the_policys_delay_and_can_serve() {
 fn a_node_whose_disk_is_full_gets_no_vote_before_there_is_room() {
     let (mut world, _) = settled(3);
     admitted(&mut world, member(4));
-    let full = |on| Event::Unwell { what: Unwell::DiskFull, on };
+    let full = |on| Event::Unwell { what: NodeFault::DiskFull, on };
     world.handle(NodeId(4), full(true));
     world.run_ms(PROMOTED_WITHIN_MS);
     assert_eq!(voters(&world), ids(&[1, 2, 3]));
@@ -265,7 +265,7 @@ fn a_removed_holder_is_replaced_and_leaves_all_plans() {
     assert!(ms <= 450 && next != holder, "{next} after {ms} ms");
     world.run_ms(3_000);
     let state = world.state_at(world.log.len());
-    assert!(state.plans[&www()].seats.iter().all(|seat| seat.node != holder));
+    assert!(state.plans[&www()].seats.iter().all(|successor| successor.node != holder));
     let now = stead_proto::mesh::Now { at: world.now, unix_ms: 0 };
     let status = world.nodes[&next].mesh.as_ref().unwrap().status(now, "test");
     assert!(status.peers.iter().all(|peer| peer.node != holder), "the removed node must be forgotten");

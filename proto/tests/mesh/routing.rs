@@ -5,7 +5,7 @@ use crate::world::{self, World, www};
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::dns::{self, Dns};
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Event;
 use stead_proto::order::Act;
 use stead_proto::routing::{Progress, RoutingSeen};
@@ -76,7 +76,7 @@ fn found_by_name() -> World {
     let state = world.state_at(world.log.len());
     let (mut site, host) = (state.site.clone(), "www.example.org");
     for spec in site.endpoints.values_mut() {
-        (spec.host, spec.address) = (Some(host.into()), dns::stand_in(host));
+        (spec.host, spec.address) = (Some(host.into()), dns::placeholder_address(host));
         spec.driver = Driver::Dns(Dns {
             service: "rfc2136".into(),
             zone: "example.org".into(),
@@ -97,8 +97,8 @@ fn a_routing_incident_stays_open_until_visitors_reach_the_holder() {
     let other = (1..=3).map(NodeId).find(|id| *id != holder).unwrap();
     let last_line = |world: &World| {
         let incidents = world.state_at(world.log.len()).incidents;
-        let open = incidents.open(&Matter::RoutingFailed(www())).is_some();
-        let told = incidents.iter().rfind(|incident| incident.matter == Matter::RoutingFailed(www()));
+        let open = incidents.open(&IncidentKind::RoutingFailed(www())).is_some();
+        let told = incidents.iter().rfind(|incident| incident.matter == IncidentKind::RoutingFailed(www()));
         (open, told.and_then(|incident| Some(incident.lines.last()?.to_string())))
     };
     tell(&mut world, holder, Progress::Pending);

@@ -3,7 +3,7 @@
 
 use stead_proto::codec;
 use stead_proto::detect::{Detector, Level};
-use stead_proto::flood::monitor::{Flood, Posture, TrafficSeen};
+use stead_proto::flood::monitor::{Flood, ThrottleState, TrafficSeen};
 use stead_proto::id::NodeId;
 use stead_proto::limits::SNAPSHOT_BYTES_MAX;
 use stead_proto::mesh::Event;
@@ -33,7 +33,8 @@ fn eventful() -> World {
     world.isolate(now, false);
     world.run_ms(90_000);
     let flood = Flood { worst: Level::Convict, detectors: vec![Detector::Provenance], ..Flood::default() };
-    let seen = TrafficSeen { posture: Posture::Throttled, flood: Some(flood), ..TrafficSeen::default() };
+    let seen =
+        TrafficSeen { posture: ThrottleState::Throttled, flood: Some(flood), ..TrafficSeen::default() };
     world.push(world.now, others[1], Event::Traffic { seen: Box::new(seen), urgent: true });
     world.run_ms(10_000);
     world

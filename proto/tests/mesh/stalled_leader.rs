@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use stead_proto::command::{Command, Ground};
+use stead_proto::command::{Command, PlanReason};
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
-use stead_proto::limits::{FORSAKEN, NEGLECT_AFTER};
+use stead_proto::incident::IncidentKind;
+use stead_proto::limits::{LEADER_REJECTED_FOR, LEADER_STALLED_AFTER};
 use stead_proto::mesh::Event;
 use stead_proto::order::{Act, Order};
 use stead_proto::plan::Epoch;
-use stead_proto::report::Unwell;
+use stead_proto::report::NodeFault;
 use stead_proto::roster::Role;
 use stead_proto::time::Span;
 
@@ -40,7 +40,7 @@ fn until_led(world: &mut World, not: NodeId, within_ms: u64) -> Option<u64> {
 
 fn told(world: &World, node: NodeId) -> Option<(String, bool)> {
     let state = world.state_at(world.log.len());
-    let incident = state.incidents.iter().rfind(|incident| incident.matter == Matter::Neglect(node))?;
+    let incident = state.incidents.iter().rfind(|incident| incident.matter == IncidentKind::Neglect(node))?;
     Some((incident.lines[0].to_string(), incident.closed_unix_ms.is_some()))
 }
 
@@ -54,7 +54,7 @@ fn a_leader_that_keeps_an_isolation_out_of_the_log_is_deposed() {
         world.equivocating.insert(bad, [0; 32]);
         until_refused(&mut world, bad, 4_000);
         let ms = until_led(&mut world, leader, 8_000).expect("another leader");
-        assert!(ms > NEGLECT_AFTER.as_ms() / 2, "n = {nodes}: {ms} ms");
+        assert!(ms > LEADER_STALLED_AFTER.as_ms() / 2, "n = {nodes}: {ms} ms");
         world.run_ms(3_000);
         let state = world.state_at(world.log.len());
         assert!(state.is_isolated(bad) && state.isolations.len() == 1, "n = {nodes}");
@@ -89,7 +89,7 @@ fn a_stalled_leader_incident_closes_when_the_node_is_isolated_or_removed() {
         world.run_ms(2_000);
         let state = world.state_at(world.log.len());
         assert_eq!((state.is_isolated(leader), state.members.contains_key(&leader)), (!removed, !removed));
-        let told = state.incidents.iter().filter(|incident| incident.matter == Matter::Neglect(leader));
+        let told = state.incidents.iter().filter(|incident| incident.matter == IncidentKind::Neglect(leader));
         assert_eq!(told.map(|incident| incident.closed_unix_ms.is_some()).collect::<Vec<_>>(), [true]);
     }
 }
@@ -105,7 +105,7 @@ fn a_leader_that_drops_an_order_is_deposed_and_may_lead_again_later() {
     world.run_ms(2_000);
     let (why, over) = told(&world, leader).expect("an incident");
     assert!(why.contains("an order of ann") && !over, "{why}");
-    world.run_ms(FORSAKEN.as_ms() + 4_000);
+    world.run_ms(LEADER_REJECTED_FOR.as_ms() + 4_000);
     assert!(told(&world, leader).unwrap().1);
     world.crash(world.leader.unwrap());
     world.run_ms(5_000);
@@ -119,15 +119,15 @@ fn a_leader_that_stalls_again_is_rejected_twice_as_long() {
     let followers = others(&world, leader);
     give_order(&mut world, &followers);
     until_led(&mut world, leader, 8_000).expect("another leader");
-    world.run_ms(FORSAKEN.as_ms() + 8_000);
+    world.run_ms(LEADER_REJECTED_FOR.as_ms() + 8_000);
     world.leader = Some(leader);
     world.publish();
     world.run_ms(500);
     give_order(&mut world, &followers);
     until_led(&mut world, leader, 8_000).expect("another leader");
-    world.run_ms(FORSAKEN.as_ms() + 6_000);
+    world.run_ms(LEADER_REJECTED_FOR.as_ms() + 6_000);
     assert!(!told(&world, leader).unwrap().1);
-    world.run_ms(FORSAKEN.as_ms());
+    world.run_ms(LEADER_REJECTED_FOR.as_ms());
     assert!(told(&world, leader).unwrap().1);
 }
 
@@ -181,7 +181,7 @@ fn one_node_cannot_depose_the_leader() {
 fn a_leader_whose_disk_is_full_steps_down_at_once() {
     let (mut world, _) = settled(3);
     let leader = world.leader.unwrap();
-    let full = |on| Event::Unwell { what: Unwell::DiskFull, on };
+    let full = |on| Event::Unwell { what: NodeFault::DiskFull, on };
     world.push(world.now, leader, full(true));
     let ms = until_led(&mut world, leader, 8_000).expect("another leader");
     assert!(ms < 3_000, "{ms} ms");
@@ -199,7 +199,7 @@ fn a_leader_that_commits_in_time_stays() {
     let followers = others(&world, leader);
     for _ in 0..10 {
         give_order(&mut world, &followers);
-        world.run_ms(NEGLECT_AFTER.as_ms() - 500);
+        world.run_ms(LEADER_STALLED_AFTER.as_ms() - 500);
         world.order(Act::Drain { node: followers[0], drained: true });
         assert_eq!(until_led(&mut world, leader, 2_000), None);
     }
@@ -249,7 +249,7 @@ fn replan(world: &mut World, every_ms: u64, within_ms: u64) -> Vec<NodeId> {
                 endpoint: www(),
                 parent: plan.index,
                 seats: plan.seats,
-                ground: Ground::Refresh,
+                ground: PlanReason::Refresh,
                 unix_ms: 0,
             });
         }

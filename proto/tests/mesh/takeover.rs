@@ -284,7 +284,11 @@ fn a_false_takeover_claim_does_not_block_plan_renewal() {
     world.order(Act::Drain { node: NodeId(4), drained: true });
     world.run_ms(2_000);
     let state = world.state_at(world.log.len());
-    assert!(state.plans[&www()].seats.iter().all(|seat| seat.node != NodeId(4)), "{:?}", state.plans);
+    assert!(
+        state.plans[&www()].seats.iter().all(|successor| successor.node != NodeId(4)),
+        "{:?}",
+        state.plans
+    );
     assert_eq!(world.holders(), [holder]);
 }
 

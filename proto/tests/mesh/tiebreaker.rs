@@ -37,7 +37,8 @@ fn two() -> (World, NodeId, NodeId) {
     assert!(config(&world).pair.is_some());
     change(&mut world, |site| {
         let spec = site.endpoints.get_mut(&www()).unwrap();
-        (spec.host, spec.address, spec.driver) = (Some(HOST.into()), dns::stand_in(HOST), at("cloudflare"));
+        (spec.host, spec.address, spec.driver) =
+            (Some(HOST.into()), dns::placeholder_address(HOST), at("cloudflare"));
         site.charter.tiebreaker = Some(www());
     });
     assert!(config(&world).tiebreaker.is_some());

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::world::{key, settled, www};
 use stead_proto::command::{Outcome, Refusal};
-use stead_proto::foresight::{Foresight, Server, free_name};
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, DRILL_MS_MAX};
 use stead_proto::mesh::Now;
 use stead_proto::order::{Act, Drill, Order};
 use stead_proto::report::Report;
 use stead_proto::roster::Role;
 use stead_proto::state::State;
+use stead_proto::what_if::{Server, SimulatedMesh, free_name};
 use stead_proto::{codec, command::Command};
 
 fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
@@ -20,13 +20,13 @@ fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
 }
 
 /// A simulation of a settled mesh, and its holder.
-fn simulated(count: u64) -> (Foresight, NodeId) {
+fn simulated(count: u64) -> (SimulatedMesh, NodeId) {
     let (world, holder) = settled(count);
     let state = world.state_at(world.log.len());
     let now = Now { at: world.now, unix_ms: 0 };
     let report = |id: &NodeId| (*id, world.nodes[id].mesh.as_ref().unwrap().status(now, "test").own);
     let there: BTreeMap<NodeId, Report> = world.nodes.keys().map(report).collect();
-    (Foresight::of(&state, there), holder)
+    (SimulatedMesh::of(&state, there), holder)
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn one_drill_runs_at_a_time_and_ends_with_its_result() {
         let order = Command::Order(key(99).sign(state.cluster, &order).unwrap());
         let outcome =
             state.apply(state.applied + 1, &codec::encode(&order, COMMAND_FRAME_BYTES_MAX).unwrap());
-        let open = state.incidents.open(&Matter::Drill(www())).is_some();
+        let open = state.incidents.open(&IncidentKind::Drill(www())).is_some();
         (outcome, state.plans[&www()].seats[0].node, open)
     };
     let began = 2_000_000_000_000;
@@ -106,8 +106,8 @@ fn an_abandoned_drill_ends_with_the_move_that_its_incident_names() {
         assert_eq!(state.apply(state.applied + 1, &order), Outcome::Done);
     };
     order(&mut state, Act::Drill { endpoint: www(), step: Drill::There(other) });
-    let told = state.incidents.open(&Matter::Drill(www())).unwrap().lines[0].to_string();
+    let told = state.incidents.open(&IncidentKind::Drill(www())).unwrap().lines[0].to_string();
     assert!(told.contains(&format!("`stead move www --to {}`", state.name_of(holder))), "{told}");
     order(&mut state, Act::Move { endpoint: www(), to: holder });
-    assert!(state.incidents.open(&Matter::Drill(www())).is_none());
+    assert!(state.incidents.open(&IncidentKind::Drill(www())).is_none());
 }

@@ -13,11 +13,11 @@ use stead_proto::id::{ClusterId, Name, NodeId};
 use stead_proto::lease::{self, BootId};
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, REPORT_FRAME_BYTES_MAX};
 use stead_proto::memory::{Memories, Memory};
-use stead_proto::mesh::{Conviction, Effect, Event, Mesh, Now, RaftFacts, Records, Start, Task, Uplink};
+use stead_proto::mesh::{Effect, Event, Mesh, Now, RaftFacts, Records, Start, StoredIsolation, Task, Uplink};
 use stead_proto::message::Message;
-use stead_proto::notify::Notice;
+use stead_proto::notify::Notification;
 use stead_proto::order::{Act, Order};
-use stead_proto::outside::{Front, HostKey, Look, Question, Sight, Ssh};
+use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::report::{self, GateSeen, Report, ServiceSeen};
 use stead_proto::roster::{Member, Operator, OperatorRole, Role, Standing};
@@ -90,7 +90,7 @@ pub(crate) struct Node {
     pub(crate) incarnation: u64,
     pub(crate) applied: usize,
     pub(crate) memories: Memories,
-    pub(crate) convictions: Vec<Conviction>,
+    pub(crate) stored_isolations: Vec<StoredIsolation>,
     /// The peers that it has isolated.
     pub(crate) refused: BTreeSet<NodeId>,
     /// The nodes that it rejects as leader.
@@ -154,7 +154,7 @@ pub(crate) struct World {
     pub(crate) closed_to_others: bool,
     pub(crate) notices_fail: bool,
     /// Time, sender, success and content of each notification.
-    pub(crate) notices: Vec<(Instant, NodeId, bool, Notice)>,
+    pub(crate) notices: Vec<(Instant, NodeId, bool, Notification)>,
     pub(crate) fenced: Vec<(NodeId, FenceOrder)>,
     /// Nodes whose fence command fails.
     pub(crate) fence_fails: BTreeSet<NodeId>,
@@ -255,7 +255,7 @@ impl World {
             incarnation: 0,
             applied: 0,
             memories: Memories::default(),
-            convictions: Vec::new(),
+            stored_isolations: Vec::new(),
             refused: BTreeSet::new(),
             rejected_leaders: BTreeSet::new(),
             quarantined: false,
@@ -308,7 +308,7 @@ impl World {
             own,
             incarnation: node.incarnation,
             memories: node.memories.clone(),
-            convictions: node.convictions.clone(),
+            stored_isolations: node.stored_isolations.clone(),
             election_timeout: Span::from_ms(1_000),
             seed: id.0,
             gate: GateSeen { rung: "test".into(), slack_ms: node.slack_ms, shortfalls: Vec::new() },
@@ -588,7 +588,9 @@ impl World {
             Effect::Task(Task::AcceptTerm { term, .. }) => self.admitted.push(term),
             Effect::Task(Task::StoreMemories(memories)) => self.node(id).memories = memories,
             Effect::Isolate(member) => drop(self.node(id).refused.insert(member.id)),
-            Effect::Task(Task::StoreIsolations(convictions)) => self.node(id).convictions = convictions,
+            Effect::Task(Task::StoreIsolations(stored_isolations)) => {
+                self.node(id).stored_isolations = stored_isolations
+            }
             Effect::IsolateSelf => self.node(id).quarantined = true,
             Effect::Task(Task::Join) => self.node(id).joined = true,
             Effect::Task(Task::Withdraw) => self.node(id).joined = false,
@@ -596,9 +598,9 @@ impl World {
         }
     }
 
-    fn seen(&mut self, look: Look) -> Sight {
+    fn seen(&mut self, look: ExternalCheck) -> ExternalCheckResult {
         match look {
-            Look::Ssh { node, at, .. } => {
+            ExternalCheck::Ssh { node, at, .. } => {
                 self.ssh_looks.push((self.now, node));
                 // A host that only stole the node's key has no SSH server.
                 assert!(self.moved_to.contains_key(&node) || at.contains(&SocketAddr::new(home(node), 22)));
@@ -607,15 +609,15 @@ impl World {
                 let key = if is_there { self.host_keys.get(&node).copied() } else { Some(HostKey([99; 32])) };
                 let shown = if self.shut.contains(&node) { Some(Ssh::Closed) } else { key.map(Ssh::Key) };
                 let at = matches!(shown, Some(Ssh::Key(_))).then_some(now_at);
-                Sight::Ssh { node, shown, at }
+                ExternalCheckResult::Ssh { node, shown, at }
             }
-            Look::Peer { endpoint, node, at, .. } => {
+            ExternalCheck::Peer { endpoint, node, at, .. } => {
                 assert_eq!(at.ip(), home(node));
                 let shown = self.fronts.get(&(node, at.port())).filter(|_| self.closed_to_others);
                 let shown = shown.cloned().unwrap_or(Front::AsExpected);
-                Sight::Peer { endpoint, port: at.port(), node, shown }
+                ExternalCheckResult::Peer { endpoint, port: at.port(), node, shown }
             }
-            Look::Front { endpoint, holder, at, question } => {
+            ExternalCheck::Front { endpoint, holder, at, question } => {
                 // A DNS endpoint is served at its holder's own address.
                 let places = ["192.0.2.10".parse().unwrap(), "192.0.2.11".parse().unwrap(), home(holder.0)];
                 let address = || self.state_at(self.log.len()).site.endpoints[&endpoint].address;
@@ -628,7 +630,7 @@ impl World {
                     Question::Open => assert!(at.port() != 80),
                 }
                 let shown = self.fronts.get(&(holder.0, at.port())).cloned().unwrap_or(Front::AsExpected);
-                Sight::Front { endpoint, port: at.port(), holder, shown }
+                ExternalCheckResult::Front { endpoint, port: at.port(), holder, shown }
             }
         }
     }

@@ -7,9 +7,9 @@ use super::topology::UPLINK;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use std::fmt;
-use stead_node::flood::sensors::{ForgedLimit, Sensors};
-use stead_node::flood::syn_limit::{limiter::Guard, rules::Rung};
-use stead_proto::guard::{GuardPolicy, LICENCE_MS_MAX};
+use stead_node::flood::sensors::{RawSynLimit, Sensors};
+use stead_node::flood::syn_limit::{limiter::SynLimit, rules::FallbackLevel};
+use stead_proto::guard::{DEAD_MAN_TIMER_MS_MAX, GuardPolicy};
 
 /// The components on the uplink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -38,19 +38,20 @@ impl fmt::Display for Setup {
 /// Stays in the kernel until it is removed explicitly.
 pub(super) struct Installed {
     pub(super) sensors: Option<Sensors>,
-    pub(super) guard: Option<Guard>,
+    pub(super) guard: Option<SynLimit>,
 }
 
 impl Installed {
     pub(super) fn install(what: Setup, uplink: u32) -> anyhow::Result<Self> {
-        let policy = GuardPolicy { ceiling: None, licence_ms: LICENCE_MS_MAX, ..GuardPolicy::default() };
+        let policy =
+            GuardPolicy { ceiling: None, licence_ms: DEAD_MAN_TIMER_MS_MAX, ..GuardPolicy::default() };
         let sensors = (what != Setup::Nothing).then(|| sensors(&policy)).transpose()?;
         let guard = match what {
             Setup::Nothing | Setup::Sensors => None,
             Setup::Limit | Setup::Cut => {
-                let (mut guard, shortfalls) = Guard::open(UPLINK, uplink, policy)?;
+                let (mut guard, shortfalls) = SynLimit::open(UPLINK, uplink, policy)?;
                 ensure!(
-                    guard.rung() == Rung::NetdevEgress,
+                    guard.rung() == FallbackLevel::NetdevEgress,
                     "the SYN limit is not at netdev egress: {shortfalls:?}"
                 );
                 if what == Setup::Limit {
@@ -64,7 +65,7 @@ impl Installed {
 
     /// SYNs that the limit has dropped.
     pub(super) fn dropped(&mut self) -> anyhow::Result<u64> {
-        Ok(self.guard.as_mut().map(Guard::counters).transpose()?.unwrap_or_default().dropped)
+        Ok(self.guard.as_mut().map(SynLimit::counters).transpose()?.unwrap_or_default().dropped)
     }
 
     /// Outbound segments and forwarded SYNs since the last call.
@@ -76,7 +77,7 @@ impl Installed {
 
     pub(super) fn uninstall(self) -> anyhow::Result<()> {
         drop(self.sensors);
-        self.guard.map_or(Ok(()), Guard::close)?;
+        self.guard.map_or(Ok(()), SynLimit::close)?;
         Ok(())
     }
 }
@@ -84,6 +85,6 @@ impl Installed {
 fn sensors(policy: &GuardPolicy) -> anyhow::Result<Sensors> {
     let (mut sensors, missing) = Sensors::open(UPLINK);
     ensure!(missing.is_empty(), "not all sensors work here: {missing:?}");
-    sensors.limit_forged(ForgedLimit::from(policy));
+    sensors.limit_forged(RawSynLimit::from(policy));
     Ok(sensors)
 }

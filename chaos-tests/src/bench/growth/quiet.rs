@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
-use stead::demo::stage::sample_site;
+use stead::demo::lab_mesh::sample_site;
 use stead_proto::codec;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{Name, NodeId};
@@ -20,7 +20,7 @@ use stead_proto::lease::BootId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
 use stead_proto::mesh::{Effect, Event, Mesh, Now, RaftFacts, Records, Start, Task, Uplink};
-use stead_proto::outside::{Front, Look, Sight};
+use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front};
 use stead_proto::readiness::ReadyWhen;
 use stead_proto::report::{GateSeen, ServiceSeen};
 use stead_proto::roster::{Member, Role, Standing};
@@ -111,7 +111,7 @@ impl World {
                 own: Memory { incarnation: 0, term: 1, durable: (1, 0), shared: 0 },
                 incarnation: 1,
                 memories: Memories::default(),
-                convictions: Vec::new(),
+                stored_isolations: Vec::new(),
                 election_timeout: Span::from_ms(1_000),
                 seed: number.into(),
                 gate: GateSeen { rung: "simulated".into(), slack_ms: 0, shortfalls: Vec::new() },
@@ -228,14 +228,21 @@ impl World {
                 }
                 self.at(arrival, id, Event::Proposed { ticket, done: true });
             }
-            Effect::Task(Task::Check(Look::Ssh { node, .. })) => {
-                self.at(arrival, id, Event::Saw(Sight::Ssh { node, shown: None, at: None }));
+            Effect::Task(Task::Check(ExternalCheck::Ssh { node, .. })) => {
+                self.at(arrival, id, Event::Saw(ExternalCheckResult::Ssh { node, shown: None, at: None }));
             }
-            Effect::Task(Task::Check(Look::Front { endpoint, holder, at, .. })) => {
-                let sight = Sight::Front { endpoint, port: at.port(), holder, shown: Front::AsExpected };
+            Effect::Task(Task::Check(ExternalCheck::Front { endpoint, holder, at, .. })) => {
+                let sight = ExternalCheckResult::Front {
+                    endpoint,
+                    port: at.port(),
+                    holder,
+                    shown: Front::AsExpected,
+                };
                 self.at(arrival, id, Event::Saw(sight));
             }
-            Effect::Task(Task::Check(Look::Peer { .. })) => bail!("a node suspects a peer in an idle mesh"),
+            Effect::Task(Task::Check(ExternalCheck::Peer { .. })) => {
+                bail!("a node suspects a peer in an idle mesh")
+            }
             Effect::Serve { .. } => self.served = true,
             Effect::StopServing { .. } => self.served = false,
             Effect::Task(Task::Rejoin(_))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use stead::demo::stage::{SITE_PORT, Stage, sample_site};
+use stead::demo::lab_mesh::{LabMesh, SITE_PORT, sample_site};
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::id::Name;
@@ -25,7 +25,7 @@ pub struct Size {
 ///
 /// # Errors
 /// If the site is rejected, or on timeout.
-pub fn grow(stage: &mut Stage, lease_ms: u32, size: Size) -> anyhow::Result<()> {
+pub fn grow(stage: &mut LabMesh, lease_ms: u32, size: Size) -> anyhow::Result<()> {
     let mut site = sample_site(stage.address, lease_ms)?;
     let spec = site.endpoints.values().next().context("the sample has no endpoint")?.clone();
     for number in 1..size.services {

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
-use stead_deploy::lab::{Lab, Place};
+use stead_deploy::lab::{Lab, LabHost};
 use stead_node::vip::{probe::probe, rtnl::Rtnl};
 
 const ASKS_EVERY: Duration = Duration::from_millis(10);
@@ -25,7 +25,7 @@ impl ArpProber {
     /// # Errors
     /// If the lab has no such host.
     pub fn start(lab: &Lab, address: IpAddr) -> anyhow::Result<Self> {
-        let host = lab.namespace(Place::Visitor)?.try_clone()?;
+        let host = lab.namespace(LabHost::Visitor)?.try_clone()?;
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || host.run(|| ask(address, &stopped))?);

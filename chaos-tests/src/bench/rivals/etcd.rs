@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Family, Lab, Place, Shape};
+use stead_deploy::lab::{Family, Lab, LabHost, Topology};
 use stead_node::web;
 
 use crate::commits::Client;
@@ -43,9 +43,9 @@ impl Etcd {
     /// # Errors
     /// If a server does not start.
     pub fn begin(directory: &Path) -> anyhow::Result<Self> {
-        let lab = Lab::start(Shape::of(SERVERS))?;
+        let lab = Lab::start(Topology::of(SERVERS))?;
         let address = |server: u8, port: u16| {
-            format!("http://{}:{port}", lab.address(Family::Ip4, Place::Node(server)))
+            format!("http://{}:{port}", lab.address(Family::Ip4, LabHost::Node(server)))
         };
         let member = |server: u8| format!("s{server}={}", address(server, PEER_PORT));
         let everybody = (0..SERVERS).map(member).collect::<Vec<_>>().join(",");
@@ -64,7 +64,7 @@ impl Etcd {
             let options = options.into_iter().map(|(name, value)| format!("--{name}={value}"));
             let argv: Vec<String> = ["etcd".to_owned()].into_iter().chain(options).collect();
             let log = directory.join(format!("s{server}.log"));
-            Ok(Process::start(lab.namespace(Place::Node(server))?, &argv, &[], &log)?)
+            Ok(Process::start(lab.namespace(LabHost::Node(server))?, &argv, &[], &log)?)
         };
         let servers = (0..SERVERS).map(start).collect::<anyhow::Result<_>>()?;
         Ok(Self { lab, servers })
@@ -79,7 +79,7 @@ impl Etcd {
         let leader = self.until_one_leads()?;
         let client = |number: u8| {
             let server = (leader + number) % SERVERS;
-            let host = self.lab.namespace(Place::Node(server))?.try_clone()?;
+            let host = self.lab.namespace(LabHost::Node(server))?.try_clone()?;
             // These four characters are valid base64 as they are.
             let key = format!("aa{:02}", number);
             let (agent, address) = (web::client(TIMEOUT), self.address(server, "kv/put"));
@@ -90,7 +90,7 @@ impl Etcd {
     }
 
     fn address(&self, server: u8, path: &str) -> String {
-        format!("http://{}:{CLIENT_PORT}/v3/{path}", self.lab.address(Family::Ip4, Place::Node(server)))
+        format!("http://{}:{CLIENT_PORT}/v3/{path}", self.lab.address(Family::Ip4, LabHost::Node(server)))
     }
 
     fn until_one_leads(&mut self) -> anyhow::Result<u8> {
@@ -110,7 +110,7 @@ impl Etcd {
     fn leads(&self, server: u8) -> anyhow::Result<bool> {
         let (agent, address) =
             (web::client(Duration::from_secs(1)), self.address(server, "maintenance/status"));
-        let host = self.lab.namespace(Place::Node(server))?;
+        let host = self.lab.namespace(LabHost::Node(server))?;
         let status = host.run(|| ask(&agent, &address, &json!({})))??;
         let leader = status.get("leader").context("etcd has no leader")?;
         Ok(Some(leader) == status.pointer("/header/member_id"))

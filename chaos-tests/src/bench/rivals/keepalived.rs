@@ -6,11 +6,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use stead::demo::{SAMPLE_SITE, stage::SITE_PORT};
+use stead::demo::{SAMPLE_SITE, lab_mesh::SITE_PORT};
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::tap::{Capture, RECORDS_MAX, Tap};
 use stead_deploy::lab::visitor::{Route, Visitor};
-use stead_deploy::lab::{Family, Lab, Place, Shape, now, outage};
+use stead_deploy::lab::{Family, Lab, LabHost, Topology, now, outage};
 use stead_proto::time::Span;
 
 use super::{ArpProber, Fault, FaultResult};
@@ -66,7 +66,7 @@ impl Keepalived {
     /// # Errors
     /// If a server does not start.
     pub fn begin(program: &Path, directory: &Path, adverts: Adverts) -> anyhow::Result<Self> {
-        let lab = Lab::start(Shape::of(SERVERS))?;
+        let lab = Lab::start(Topology::of(SERVERS))?;
         let address = lab.shape().address(Family::Ip4, SHARED_HOST);
         let servers = (0..SERVERS).map(|_| None).collect();
         let (program, directory) = (program.to_owned(), directory.to_owned());
@@ -95,10 +95,10 @@ impl Keepalived {
         })?;
         std::thread::sleep(AFTERMATH);
         prober.end()?;
-        let (diary, capture, mended) = (visitor.stop()?, tap.stop()?, now());
+        let (visit_log, capture, mended) = (visitor.stop()?, tap.stop()?, now());
         self.repair(blow, master)?;
 
-        let longest = outage::outages(&diary.visits)
+        let longest = outage::outages(&visit_log.visits)
             .into_iter()
             .map(|gap| gap.until.unwrap_or(mended).since(gap.from.unwrap_or(struck)));
         Ok(FaultResult { outage: longest.max().unwrap_or_default(), both: both_answered(&capture, master) })
@@ -116,7 +116,7 @@ impl Keepalived {
             self.address
         );
         std::fs::write(home.join("keepalived.conf"), configuration)?;
-        let namespace = self.lab.namespace(Place::Node(server))?;
+        let namespace = self.lab.namespace(LabHost::Node(server))?;
         let site =
             [self.program.display().to_string(), SAMPLE_SITE.into(), format!("s{server}"), path("hang")];
         let site = Process::start(namespace, &site, &[], &home.join("site.log"))?;
@@ -143,7 +143,7 @@ impl Keepalived {
     }
 
     fn inject(&mut self, blow: Fault, master: u8) -> anyhow::Result<()> {
-        let place = Place::Node(master);
+        let place = LabHost::Node(master);
         match blow {
             Fault::HostLost => {
                 self.lab.link_down(place)?;
@@ -151,7 +151,7 @@ impl Keepalived {
                 *self.server(master)? = None;
             }
             Fault::CutFromPeers => {
-                let others = (0..SERVERS).map(Place::Node).filter(|other| *other != place);
+                let others = (0..SERVERS).map(LabHost::Node).filter(|other| *other != place);
                 self.lab.set_cuts(others.flat_map(|other| [(place, other), (other, place)]).collect())?;
             }
             Fault::Frozen => self.daemon(master)?.stop()?,
@@ -163,8 +163,8 @@ impl Keepalived {
         match blow {
             Fault::HostLost => {
                 // A host that comes back has no addresses from before.
-                self.lab.delete_address(Place::Node(master), self.address)?;
-                self.lab.link_up(Place::Node(master))?;
+                self.lab.delete_address(LabHost::Node(master), self.address)?;
+                self.lab.link_up(LabHost::Node(master))?;
                 self.start(master)?;
             }
             Fault::CutFromPeers => self.lab.heal_all()?,
@@ -179,7 +179,9 @@ impl Keepalived {
 
     fn with_the_address(&self) -> Vec<u8> {
         let has = |server: &u8| {
-            self.lab.addresses(Place::Node(*server)).is_ok_and(|addresses| addresses.contains(&self.address))
+            self.lab
+                .addresses(LabHost::Node(*server))
+                .is_ok_and(|addresses| addresses.contains(&self.address))
         };
         (0..SERVERS).filter(has).collect()
     }

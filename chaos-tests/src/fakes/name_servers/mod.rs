@@ -12,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use stead_deploy::lab::{namespace::Namespace, process::Process};
-use stead_node::dns::Authorities;
+use stead_node::dns::NameServers;
 use stead_proto::dns::Dns;
 
 pub const ZONE: &str = "example.org";
@@ -129,7 +129,7 @@ fn answers(at: IpAddr) -> bool {
         token_file: String::new(),
         server: Some(SocketAddr::new(at, 53).to_string()),
     };
-    Authorities::find(&dns).is_ok()
+    NameServers::find(&dns).is_ok()
 }
 
 /// The zone with one name server at each of `servers`.

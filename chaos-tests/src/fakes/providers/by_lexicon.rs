@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::records::Numbered;
-use super::{Call, Company, Reply, Specified, Unspecified};
+use super::{Call, ProviderApi, Reply, Specified, Unspecified};
 use crate::name_servers::ZONE;
 
 /// An account with one zone.
@@ -90,7 +90,7 @@ impl ByLexicon {
     }
 }
 
-impl Company for ByLexicon {
+impl ProviderApi for ByLexicon {
     fn specification() -> Box<dyn Specified> {
         Box::new(Unspecified)
     }

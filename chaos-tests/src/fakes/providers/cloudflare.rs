@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::specification::OpenApi;
-use super::{Call, Company, Reply, Specified};
+use super::{Call, ProviderApi, Reply, Specified};
 use crate::name_servers::ZONE;
 
 const ZONE_ID: &str = "023e105f4ecef8ad9ca31a8372d0c353";
@@ -91,7 +91,7 @@ impl Cloudflare {
     }
 }
 
-impl Company for Cloudflare {
+impl ProviderApi for Cloudflare {
     fn specification() -> Box<dyn Specified> {
         Box::new(OpenApi::read(include_str!("../../../api/cloudflare.json")))
     }

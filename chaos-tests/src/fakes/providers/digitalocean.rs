@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::machines::{self, Fenced};
 use super::records::Numbered;
 use super::specification::OpenApi;
-use super::{Call, Company, Reply, Specified};
+use super::{Call, ProviderApi, Reply, Specified};
 use crate::name_servers::ZONE;
 
 #[derive(Clone, Debug, Default)]
@@ -55,7 +55,7 @@ impl DigitalOcean {
     }
 }
 
-impl Company for DigitalOcean {
+impl ProviderApi for DigitalOcean {
     fn specification() -> Box<dyn Specified> {
         Box::new(specified())
     }

@@ -2,7 +2,7 @@
 
 use super::aws_model::AwsModel;
 use super::machines::{Fleet, id};
-use super::{Call, Company, Reply, Specified};
+use super::{Call, ProviderApi, Reply, Specified};
 
 /// An account's resources in one region.
 #[derive(Clone, Debug, Default)]
@@ -43,7 +43,7 @@ impl Ec2 {
     }
 }
 
-impl Company for Ec2 {
+impl ProviderApi for Ec2 {
     fn specification() -> Box<dyn Specified> {
         Box::new(AwsModel::read(include_str!("../../../api/aws-ec2.json")))
     }

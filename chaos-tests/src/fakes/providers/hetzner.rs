@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::machines::{self, Fenced};
 use super::specification::OpenApi;
-use super::{Call, Company, Reply, Specified};
+use super::{Call, ProviderApi, Reply, Specified};
 use crate::name_servers::ZONE;
 
 const WHEN: &str = "2026-01-01T05:20:00Z";
@@ -112,7 +112,7 @@ impl Hetzner {
     }
 }
 
-impl Company for Hetzner {
+impl ProviderApi for Hetzner {
     fn specification() -> Box<dyn Specified> {
         Box::new(specified())
     }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::ec2::xml;
-use super::{Call, Cloudflare, Company, Reply, Specified, Unspecified};
+use super::{Call, Cloudflare, ProviderApi, Reply, Specified, Unspecified};
 
 /// The names of the credentials that are valid. Each has the id `id-NAME`.
 #[derive(Clone, Debug, Default)]
 pub struct Issuer(pub BTreeSet<String>);
 
-impl Company for Issuer {
+impl ProviderApi for Issuer {
     fn specification() -> Box<dyn Specified> {
         Box::new(Unspecified)
     }

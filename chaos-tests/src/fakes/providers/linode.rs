@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::records::Numbered;
-use super::{Call, Company, Reply, Specified, Unspecified};
+use super::{Call, ProviderApi, Reply, Specified, Unspecified};
 use crate::name_servers::ZONE;
 
 /// An account with one zone.
@@ -12,7 +12,7 @@ pub struct Linode {
     pub zone: Numbered,
 }
 
-impl Company for Linode {
+impl ProviderApi for Linode {
     /// The requests come from lexicon, so they are not validated.
     fn specification() -> Box<dyn Specified> {
         Box::new(Unspecified)

@@ -72,7 +72,7 @@ impl Specified for Unspecified {
 }
 
 /// The behaviour of one provider's API.
-pub trait Company: Send + 'static {
+pub trait ProviderApi: Send + 'static {
     fn specification() -> Box<dyn Specified>;
 
     /// Handles a request.
@@ -113,7 +113,7 @@ struct Inside<C> {
     violations: Vec<String>,
 }
 
-impl<C: Company> Provider<C> {
+impl<C: ProviderApi> Provider<C> {
     /// Begins to listen on the loopback interface.
     ///
     /// # Errors
@@ -192,7 +192,7 @@ fn lock<C>(inside: &Mutex<Inside<C>>) -> MutexGuard<'_, Inside<C>> {
     inside.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn serve<C: Company>(
+fn serve<C: ProviderApi>(
     stream: &TcpStream,
     inside: &Mutex<Inside<C>>,
     specification: &dyn Specified,

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::machines::{Fleet, id};
-use super::{Call, Company, Reply, Specified, Unspecified};
+use super::{Call, ProviderApi, Reply, Specified, Unspecified};
 
 #[derive(Clone, Debug, Default)]
 pub struct Ovh {
@@ -14,7 +14,7 @@ pub struct Ovh {
     pub fails: bool,
 }
 
-impl Company for Ovh {
+impl ProviderApi for Ovh {
     fn specification() -> Box<dyn Specified> {
         Box::new(Unspecified)
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::{Call, Company, Reply, Specified, Unspecified};
+use super::{Call, ProviderApi, Reply, Specified, Unspecified};
 
 #[derive(Clone, Debug, Default)]
 pub struct Robot {
@@ -39,7 +39,7 @@ impl Robot {
     }
 }
 
-impl Company for Robot {
+impl ProviderApi for Robot {
     fn specification() -> Box<dyn Specified> {
         Box::new(Unspecified)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::aws_model::AwsModel;
-use super::{Call, Company, Reply, Specified};
+use super::{Call, ProviderApi, Reply, Specified};
 use crate::name_servers::ZONE;
 
 const ZONE_ID: &str = "Z0123456789EXAMPLE";
@@ -53,7 +53,7 @@ impl Route53 {
     }
 }
 
-impl Company for Route53 {
+impl ProviderApi for Route53 {
     fn specification() -> Box<dyn Specified> {
         Box::new(AwsModel::read(include_str!("../../../api/aws-route53.json")))
     }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::machines::{Fleet, id};
-use super::{Call, Company, Reply, Specified, Unspecified};
+use super::{Call, ProviderApi, Reply, Specified, Unspecified};
 
 #[derive(Clone, Debug, Default)]
 pub struct Scaleway(pub Fleet);
@@ -15,7 +15,7 @@ impl Scaleway {
     }
 }
 
-impl Company for Scaleway {
+impl ProviderApi for Scaleway {
     fn specification() -> Box<dyn Specified> {
         Box::new(Unspecified)
     }

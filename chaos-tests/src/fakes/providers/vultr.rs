@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::machines::{self, Fenced};
 use super::records::Numbered;
 use super::specification::OpenApi;
-use super::{Call, Company, Reply, Specified};
+use super::{Call, ProviderApi, Reply, Specified};
 use crate::name_servers::ZONE;
 
 #[derive(Clone, Debug, Default)]
@@ -74,7 +74,7 @@ impl Vultr {
     }
 }
 
-impl Company for Vultr {
+impl ProviderApi for Vultr {
     fn specification() -> Box<dyn Specified> {
         Box::new(specified())
     }

@@ -13,13 +13,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use stead::demo::stage::{SITE_PORT, Stage};
-use stead_deploy::lab::Place;
+use stead::demo::lab_mesh::{LabMesh, SITE_PORT};
+use stead_deploy::lab::LabHost;
 use stead_deploy::lab::now;
 use stead_deploy::lab::process::Process;
 use stead_proto::admin::Status;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_proto::outside::HostKey;
 use stead_proto::time::Span;
@@ -53,7 +53,7 @@ impl Servers {
     ///
     /// # Errors
     /// If a server does not start, or a key is not registered.
-    pub fn start(stage: &mut Stage) -> anyhow::Result<Self> {
+    pub fn start(stage: &mut LabMesh) -> anyhow::Result<Self> {
         let all = 0..stage.players.len();
         let servers = all.clone().map(|i| sshd(stage, i, "first")).collect::<anyhow::Result<_>>()?;
         let leader = stage.until("a node leads", TIMEOUT, |stage| stage.leader())?;
@@ -75,7 +75,7 @@ impl Servers {
     ///
     /// # Errors
     /// If setup fails, or the node is not reported and isolated in time.
-    pub fn replace(&mut self, stage: &mut Stage, bad: usize) -> anyhow::Result<Found> {
+    pub fn replace(&mut self, stage: &mut LabMesh, bad: usize) -> anyhow::Result<Found> {
         let meter = OutageMeter::start(stage)?;
         let begun = now();
         stage.kill_agent(bad)?;
@@ -84,7 +84,7 @@ impl Servers {
         *server = sshd(stage, bad, "other")?;
         let shut = (0..stage.players.len()).find(|i| *i != bad).context("another node")?;
         self.0.get_mut(shut).context("no such server")?.kill_9()?;
-        let (id, locked_out) = (stage.player(bad)?.id, Matter::LockedOut(stage.player(shut)?.id));
+        let (id, locked_out) = (stage.player(bad)?.id, IncidentKind::LockedOut(stage.player(shut)?.id));
         stage.until("the peers demote the node and open an incident", TIMEOUT, |stage| {
             let told = |i| stage.status(i).is_ok_and(|status| is_reported(&status, id));
             (0..stage.players.len()).filter(|i| *i != bad).all(told).then_some(())
@@ -107,7 +107,7 @@ impl Servers {
 ///
 /// # Errors
 /// If setup fails, or the site does not move.
-pub fn deface(stage: &mut Stage) -> anyhow::Result<Found> {
+pub fn deface(stage: &mut LabMesh) -> anyhow::Result<Found> {
     let bad = stage.holder().context("there is no holder")?;
     let id = stage.player(bad)?.id;
     stage.kill_site(bad)?;
@@ -140,11 +140,11 @@ pub fn deface(stage: &mut Stage) -> anyhow::Result<Found> {
 /// Whether `node` is demoted and has an open host key incident.
 pub(super) fn is_reported(status: &Status, node: NodeId) -> bool {
     status.cases.iter().any(|case| case.demoted && case.subject == node)
-        && status.state.incidents.open(&Matter::HostKey(node)).is_some()
+        && status.state.incidents.open(&IncidentKind::HostKey(node)).is_some()
 }
 
 /// Counts honest nodes that were isolated or demoted.
-pub(super) fn wronged(stage: &Stage, bad: NodeId) -> usize {
+pub(super) fn wronged(stage: &LabMesh, bad: NodeId) -> usize {
     let statuses = (0..stage.players.len()).filter_map(|i| stage.status(i).ok());
     let of = |status: stead_proto::admin::Status| {
         let isolated = status.state.isolations.keys().filter(|node| **node != bad).count();
@@ -154,7 +154,7 @@ pub(super) fn wronged(stage: &Stage, bad: NodeId) -> usize {
 }
 
 /// In the format of `ssh-keygen -l`.
-fn fingerprint(stage: &Stage, i: usize, which: &str) -> anyhow::Result<HostKey> {
+fn fingerprint(stage: &LabMesh, i: usize, which: &str) -> anyhow::Result<HostKey> {
     let key = stage.player(i)?.directory().join(format!("host-key-{which}"));
     let shown = Command::new("ssh-keygen").arg("-lf").arg(&key).output()?;
     let text = String::from_utf8(shown.stdout)?;
@@ -162,12 +162,12 @@ fn fingerprint(stage: &Stage, i: usize, which: &str) -> anyhow::Result<HostKey> 
 }
 
 /// An sshd on the address of a node, with a host key of its own.
-fn sshd(stage: &Stage, i: usize, which: &str) -> anyhow::Result<Process> {
+fn sshd(stage: &LabMesh, i: usize, which: &str) -> anyhow::Result<Process> {
     sshd_from(stage, i, stage.player(i)?.place, which)
 }
 
 /// Like [`sshd`], but on the host at `place`, which must also have the node's address.
-pub(super) fn sshd_from(stage: &Stage, i: usize, place: Place, which: &str) -> anyhow::Result<Process> {
+pub(super) fn sshd_from(stage: &LabMesh, i: usize, place: LabHost, which: &str) -> anyhow::Result<Process> {
     let player = stage.player(i)?;
     let key = player.directory().join(format!("host-key-{which}"));
     let made = Command::new("ssh-keygen").args(["-q", "-N", "", "-t", "ed25519", "-f"]).arg(&key).status()?;
@@ -190,7 +190,7 @@ struct Defaced {
 }
 
 impl Defaced {
-    fn start(stage: &Stage, place: Place) -> anyhow::Result<Self> {
+    fn start(stage: &LabMesh, place: LabHost) -> anyhow::Result<Self> {
         let (ends, defaces) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let remote_clients = Arc::new(Mutex::new(BTreeSet::new()));
         let bind = || TcpListener::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, SITE_PORT)));

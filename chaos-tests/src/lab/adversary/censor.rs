@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::now;
 use stead_node::agent::hostile::HOSTILE_FILE;
 use stead_proto::admin::Answer;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_proto::roster::{Member, Standing};
 use stead_proto::time::Span;
@@ -69,7 +69,7 @@ pub fn hostile_program(program: &Path, directory: &Path) -> anyhow::Result<PathB
 ///
 /// # Errors
 /// If no node leads, or the file cannot be written.
-pub fn turn(stage: &mut Stage, way: Way) -> anyhow::Result<usize> {
+pub fn turn(stage: &mut LabMesh, way: Way) -> anyhow::Result<usize> {
     let leader = stage.until("a node leads", TIMEOUT, |stage| stage.leader())?;
     std::fs::write(file_of(stage, leader)?, way.word())?;
     Ok(leader)
@@ -79,7 +79,7 @@ pub fn turn(stage: &mut Stage, way: Way) -> anyhow::Result<usize> {
 ///
 /// # Errors
 /// If setup fails, or the command is not applied in time.
-pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<CensorResult> {
+pub fn overrule(stage: &mut LabMesh, way: Way) -> anyhow::Result<CensorResult> {
     let leader = turn(stage, way)?;
     let holder = stage.until_served()?;
     let drained = (0..stage.players.len()).find(|i| ![leader, holder].contains(i)).context("a third node")?;
@@ -101,7 +101,7 @@ pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<CensorResult> {
             .all(|i| {
                 stage.status(i).is_ok_and(|status| {
                     let done = status.state.members.get(&node).is_some_and(is_drained);
-                    done && status.state.incidents.iter().any(|one| one.matter == Matter::Neglect(bad))
+                    done && status.state.incidents.iter().any(|one| one.matter == IncidentKind::Neglect(bad))
                 })
             })
             .then_some(())
@@ -125,7 +125,7 @@ pub fn overrule(stage: &mut Stage, way: Way) -> anyhow::Result<CensorResult> {
 
 /// Tries each honest node until one accepts the command, as the CLI does. A node that rejected this leader in
 /// an earlier run knows no other leader.
-fn submit_to_any(stage: &mut Stage, leader: usize, act: &Act) -> anyhow::Result<(usize, Answer)> {
+fn submit_to_any(stage: &mut LabMesh, leader: usize, act: &Act) -> anyhow::Result<(usize, Answer)> {
     stage.until("a node accepts the command", TIMEOUT, |stage| {
         (0..stage.players.len()).filter(|i| *i != leader).find_map(|i| match stage.order(i, act.clone()) {
             Ok(Answer::Unavailable { unknown: false, .. }) | Err(_) => None,
@@ -139,6 +139,6 @@ fn is_drained(member: &Member) -> bool {
 }
 
 /// The file that controls how an agent misbehaves.
-pub(super) fn file_of(stage: &Stage, i: usize) -> anyhow::Result<PathBuf> {
+pub(super) fn file_of(stage: &LabMesh, i: usize) -> anyhow::Result<PathBuf> {
     Ok(stage.player(i)?.directory().join("hostile"))
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use quinn::Connection;
 use stead::agent_file::PORT;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_node::transport::Plane;
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
-use stead_proto::isolation::{Ground, Place, Probe, Sanction, Subject, Testimony};
+use stead_proto::isolation::{Accusation, EvidenceKind, Place, Probe, Sanction, Subject};
 use stead_proto::message::Message;
 use stead_proto::sign::SecretKey;
 use stead_proto::time::Span;
@@ -75,7 +75,7 @@ pub struct AccusationResult {
 ///
 /// # Errors
 /// If a step fails or times out. Includes the nodes' logs.
-pub fn lie(stage: &mut Stage, liars: &[usize], lie: Lie) -> anyhow::Result<AccusationResult> {
+pub fn lie(stage: &mut LabMesh, liars: &[usize], lie: Lie) -> anyhow::Result<AccusationResult> {
     for liar in liars {
         stage.kill_agent(*liar)?;
     }
@@ -110,7 +110,7 @@ pub fn lie(stage: &mut Stage, liars: &[usize], lie: Lie) -> anyhow::Result<Accus
 }
 
 impl Liar {
-    pub(super) async fn connect(stage: &Stage, i: usize, honest: &[usize]) -> anyhow::Result<Self> {
+    pub(super) async fn connect(stage: &LabMesh, i: usize, honest: &[usize]) -> anyhow::Result<Self> {
         let player = stage.player(i)?;
         let seed = seed_in(&key_file(player.directory()))?;
         let state = stage.status(*honest.first().context("there is no honest node")?)?.state;
@@ -142,21 +142,21 @@ impl Liar {
         };
         // Two liars get alternating numbers, and each must request both sanctions.
         let sanction = if (number / 2).is_multiple_of(2) { Sanction::Isolate } else { Sanction::Demote };
-        let testimony = Testimony {
+        let accusation = Accusation {
             subject: Subject { node, key },
             sanction,
             electorate: self.roster_index,
             by: by.unwrap_or(self.id),
             grounds: vec![
-                Ground::Confession { report: [7; 32] },
-                Ground::AtHome,
-                Ground::Probed(Probe::HostKey),
-                Ground::Flooded { per_second: 9_999 },
+                EvidenceKind::Confession { report: [7; 32] },
+                EvidenceKind::AtHome,
+                EvidenceKind::Probed(Probe::HostKey),
+                EvidenceKind::Flooded { per_second: 9_999 },
             ],
             unix_ms: unix_ms().saturating_add(number),
             heard: Some(Place { incarnation: 1, sequence: number }),
         };
-        let message = Message::Testimony(self.key.sign(self.cluster, &testimony)?).encode()?;
+        let message = Message::Testimony(self.key.sign(self.cluster, &accusation)?).encode()?;
         for connection in &self.connections {
             // A full or closed connection is the peer's intended defence.
             let _ = connection.send_datagram(message.clone().into());

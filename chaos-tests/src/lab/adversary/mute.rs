@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::now;
 
 use super::break_in::{Found, wronged};
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// If setup fails, or the node keeps serving.
-pub fn fall_silent(stage: &mut Stage) -> anyhow::Result<Found> {
+pub fn fall_silent(stage: &mut LabMesh) -> anyhow::Result<Found> {
     let bad = stage.until_served()?;
     let id = stage.player(bad)?.id;
     let meter = OutageMeter::start(stage)?;

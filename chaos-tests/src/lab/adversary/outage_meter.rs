@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::ensure;
-use stead::demo::stage::{SITE_PORT, Stage};
+use stead::demo::lab_mesh::{LabMesh, SITE_PORT};
 use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{now, outage};
 use stead_proto::time::{Instant, Span};
@@ -19,7 +19,7 @@ pub(super) struct OutageMeter {
 
 impl OutageMeter {
     /// Starts the visitor and waits until it is served.
-    pub(super) fn start(stage: &mut Stage) -> anyhow::Result<Self> {
+    pub(super) fn start(stage: &mut LabMesh) -> anyhow::Result<Self> {
         let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
         stage.until("the visitor is answered", TIMEOUT, |_| {
             let good = visitor.so_far().visits.iter().filter(|visit| outage::is_good(visit)).count();
@@ -31,9 +31,9 @@ impl OutageMeter {
     /// Stops the visitor and returns the longest outage. An outage that has not ended counts as the whole
     /// time.
     pub(super) fn finish(self) -> anyhow::Result<Span> {
-        let diary = self.visitor.stop()?;
-        ensure!(diary.lost == 0, "the visitor's log overflowed");
-        let gaps = outage::outages(&diary.visits);
+        let visit_log = self.visitor.stop()?;
+        ensure!(visit_log.lost == 0, "the visitor's log overflowed");
+        let gaps = outage::outages(&visit_log.visits);
         let concerned = gaps.iter().filter(|gap| gap.until.is_none_or(|until| until >= self.since));
         let lengths = concerned.map(|gap| gap.length().unwrap_or_else(|| now().since(self.since)));
         Ok(lengths.max().unwrap_or(Span::ZERO))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use stead::agent_file::PORT;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_node::transport::Plane;
 use stead_proto::codec;
 use stead_proto::election::{ElectionCertificate, Grant};
@@ -90,7 +90,7 @@ pub(crate) struct Member {
 ///
 /// # Errors
 /// If a step fails or times out. Includes the nodes' logs.
-pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<RaftAttackResults> {
+pub fn attack_consensus(stage: &mut LabMesh, hostile: usize) -> anyhow::Result<RaftAttackResults> {
     stage.kill_agent(hostile)?;
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| *i != hostile).collect();
     stage.until("an honest node serves", TIMEOUT, |stage| stage.holder().filter(|i| honest.contains(i)))?;
@@ -140,7 +140,7 @@ pub fn besiege(stage: &mut Stage, hostile: usize) -> anyhow::Result<RaftAttackRe
 }
 
 /// The log status, once the honest nodes agree on the term and on an honest leader.
-fn settled(stage: &Stage, honest: &[usize], hostile: usize) -> Option<LogSeen> {
+fn settled(stage: &LabMesh, honest: &[usize], hostile: usize) -> Option<LogSeen> {
     let logs: Vec<LogSeen> =
         honest.iter().map(|i| Some(stage.status(*i).ok()?.own.log)).collect::<Option<_>>()?;
     let first = *logs.first()?;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::now;
 use stead_proto::order::Act;
 use stead_proto::time::{Instant, Span};
@@ -37,7 +37,7 @@ impl Role {
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
-    pub fn cast(self, stage: &mut Stage) -> anyhow::Result<usize> {
+    pub fn cast(self, stage: &mut LabMesh) -> anyhow::Result<usize> {
         let mut ordered: Option<Instant> = None;
         stage.until("a node has the requested role", TIMEOUT, |stage| {
             let (holder, leader) = (stage.holder()?, stage.leader()?);

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::malware::Struck;
+use super::malware::MalwareRun;
 use super::role::Role;
 use crate::flood::Spread;
 
@@ -44,8 +44,8 @@ pub struct Row {
 
 impl Row {
     #[must_use]
-    pub fn of(role: Role, nodes: u8, results: &[Struck], failed: usize) -> Self {
-        let spread = |of: fn(&Struck) -> Option<u64>| Spread::of(results.iter().filter_map(of));
+    pub fn of(role: Role, nodes: u8, results: &[MalwareRun], failed: usize) -> Self {
+        let spread = |of: fn(&MalwareRun) -> Option<u64>| Spread::of(results.iter().filter_map(of));
         let honest_isolated = results.iter().map(|run| run.honest_isolated).sum();
         let let_in = results.iter().map(|run| run.let_in).sum();
         Self {
@@ -66,7 +66,7 @@ impl Row {
     }
 }
 
-fn reached(run: &Struck) -> bool {
+fn reached(run: &MalwareRun) -> bool {
     run.isolated_ms.1 <= ISOLATED_MAX_MS
         && run.elsewhere_ms.is_none_or(|ms| ms <= ELSEWHERE_MAX_MS)
         && run.outage_ms <= OUTAGE_MAX_MS
@@ -74,7 +74,7 @@ fn reached(run: &Struck) -> bool {
         && run.let_in == 0
 }
 
-impl Struck {
+impl MalwareRun {
     /// Whether the run met every target.
     #[must_use]
     pub fn reached(&self) -> bool {

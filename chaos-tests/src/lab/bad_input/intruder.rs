@@ -12,7 +12,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::ring::sign::any_eddsa_type;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme, sign::CertifiedKey};
-use stead_deploy::lab::{Lab, Place};
+use stead_deploy::lab::{Lab, LabHost};
 use stead_proto::id::ClusterId;
 
 /// An Ed25519 private key up to its seed (RFC 8410 §7).
@@ -33,7 +33,7 @@ impl Intruder {
     ///
     /// # Errors
     /// If a system call fails.
-    pub fn at(lab: &Lab, place: Place, seed: [u8; 32], mesh: ClusterId) -> anyhow::Result<Self> {
+    pub fn at(lab: &Lab, place: LabHost, seed: [u8; 32], mesh: ClusterId) -> anyhow::Result<Self> {
         let socket = lab.namespace(place)?.run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))??;
         let config = quinn::EndpointConfig::default();
         let endpoint = quinn::Endpoint::new(config, None, socket, Arc::new(quinn::TokioRuntime))?;

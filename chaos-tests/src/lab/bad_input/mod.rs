@@ -1,10 +1,10 @@
 //! Bad input for real agents: a small mesh in the lab, restricted hosts and an intruder.
 
-pub mod asked;
-pub mod handicap;
+pub mod command_line;
 pub mod intruder;
+pub mod restrictions;
 pub mod scene;
 
-pub use handicap::Handicap;
 pub use intruder::Intruder;
-pub use scene::Scene;
+pub use restrictions::Restriction;
+pub use scene::TestMesh;

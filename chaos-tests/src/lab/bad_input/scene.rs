@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead::demo::socket;
-use stead::demo::stage::{Cast, Stage, scratch};
 use stead_deploy::lab::Family;
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::user_namespace::{Privilege, privilege};
@@ -17,12 +17,12 @@ use stead_proto::admin::{Answer, Request, Status};
 use stead_proto::id::Name;
 use stead_proto::order::{Act, Order};
 
-use super::handicap::{self, Handicap};
+use super::restrictions::{self, Restriction};
 
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-pub struct Scene {
-    pub stage: Stage,
+pub struct TestMesh {
+    pub stage: LabMesh,
     pub(super) program: String,
     files: Files,
 }
@@ -36,34 +36,34 @@ impl Drop for Files {
     }
 }
 
-impl Scene {
+impl TestMesh {
     /// Starts a mesh and waits until all nodes have joined and one serves. Every node runs `program`. `lacks`
     /// lists the initial restrictions of some hosts.
     ///
     /// # Errors
     /// Without root, or if the mesh does not come up.
-    pub fn raise(program: &str, nodes: u8, lacks: &[(&str, &[Handicap])]) -> anyhow::Result<Self> {
-        Self::raise_with_room(program, nodes, 0, lacks)
+    pub fn raise(program: &str, nodes: u8, lacks: &[(&str, &[Restriction])]) -> anyhow::Result<Self> {
+        Self::launch_with_spare_hosts(program, nodes, 0, lacks)
     }
 
-    /// Like [`Scene::raise`], with spare hosts for nodes that join later.
+    /// Like [`TestMesh::raise`], with spare hosts for nodes that join later.
     ///
     /// # Errors
-    /// As [`Scene::raise`].
-    pub fn raise_with_room(
+    /// As [`TestMesh::raise`].
+    pub fn launch_with_spare_hosts(
         program: &str,
         nodes: u8,
         hosts: u8,
-        lacks: &[(&str, &[Handicap])],
+        lacks: &[(&str, &[Restriction])],
     ) -> anyhow::Result<Self> {
         if privilege()? != Some(Privilege::Root) {
             bail!("these tests make network namespaces and mounts: run them as root");
         }
         let files = Files(scratch(&std::env::temp_dir())?);
         for (name, handicaps) in lacks {
-            handicap::write(&files.0, name, handicaps)?;
+            restrictions::write(&files.0, name, handicaps)?;
         }
-        let cast = Cast {
+        let cast = LabMeshSpec {
             nodes,
             lease_ms: 350,
             program: program.into(),
@@ -72,10 +72,11 @@ impl Scene {
             family: Family::Ip4,
             judges: true,
         };
-        let mut scene = Self { stage: Stage::raise_with_room(&cast, hosts)?, program: program.into(), files };
+        let mut scene =
+            Self { stage: LabMesh::launch_with_spare_hosts(&cast, hosts)?, program: program.into(), files };
         scene.stage.until_served()?;
         let all: Vec<usize> = (0..scene.stage.players.len()).collect();
-        scene.until_part(&all)?;
+        scene.until_joined(&all)?;
         Ok(scene)
     }
 
@@ -83,8 +84,8 @@ impl Scene {
     ///
     /// # Errors
     /// If there is no such node.
-    pub fn handicap(&self, i: usize, handicaps: &[Handicap]) -> anyhow::Result<()> {
-        handicap::write(&self.files.0, self.stage.player(i)?.name.as_str(), handicaps)
+    pub fn handicap(&self, i: usize, handicaps: &[Restriction]) -> anyhow::Result<()> {
+        restrictions::write(&self.files.0, self.stage.player(i)?.name.as_str(), handicaps)
     }
 
     /// The directory of node `i`.
@@ -148,7 +149,7 @@ impl Scene {
     ///
     /// # Errors
     /// On timeout.
-    pub fn until_part(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
+    pub fn until_joined(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
         let ready = |status: Status| {
             let ready = status.endpoints.iter().all(|endpoint| endpoint.ready);
             (status.waiting.is_none() && status.leader_fresh && ready).then_some(())
@@ -210,7 +211,7 @@ impl Scene {
         self.refusal(i, since)
     }
 
-    /// Like [`Scene::first_start`], but expects the agent to fail and returns its log.
+    /// Like [`TestMesh::first_start`], but expects the agent to fail and returns its log.
     ///
     /// # Errors
     /// If the agent keeps running or exits with success.

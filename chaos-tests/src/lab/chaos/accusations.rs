@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use stead::demo::stage::Director;
+use stead::demo::lab_mesh::LabOperator;
 use stead_proto::admin::Status;
 
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -19,7 +19,7 @@ pub struct Accusations {
     /// The most open cases on one node at any time. An open case is not yet a sanction.
     pub cases_max: usize,
     /// Descriptions of all demotions and isolations.
-    pub convictions: BTreeSet<String>,
+    pub stored_isolations: BTreeSet<String>,
     /// The number of replies.
     pub asked: u64,
 }
@@ -37,7 +37,7 @@ impl AccusationMonitor {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub(super) fn start(director: &Director) -> anyhow::Result<Self> {
+    pub(super) fn start(director: &LabOperator) -> anyhow::Result<Self> {
         let (heard, ends) = (Arc::new(Mutex::new(Accusations::default())), Arc::new(AtomicBool::new(false)));
         let mut monitor = Self { heard, ends, threads: Vec::new() };
         for node in 0..director.nodes() {
@@ -77,11 +77,11 @@ impl Accusations {
         self.asked += 1;
         self.cases_max = self.cases_max.max(status.cases.len());
         let demoted = status.cases.iter().filter(|case| case.demoted);
-        self.convictions.extend(demoted.map(|case| format!("node {node} demoted {case:?}")));
+        self.stored_isolations.extend(demoted.map(|case| format!("node {node} demoted {case:?}")));
         let out = status.own.isolated.iter().map(|other| format!("node {node} isolated {other:?}"));
-        self.convictions.extend(out);
+        self.stored_isolations.extend(out);
         if !status.state.isolations.is_empty() {
-            self.convictions
+            self.stored_isolations
                 .insert(format!("isolations committed on node {node}: {:?}", status.state.isolations));
         }
     }

@@ -11,7 +11,7 @@ use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount, moun
 use stead_proto::id::Name;
 
 use super::sys;
-use crate::bad_input::handicap::{self, Handicap};
+use crate::bad_input::restrictions::{self, Restriction};
 
 /// The directory of the mesh, and the names of its nodes.
 #[derive(Debug)]
@@ -27,11 +27,11 @@ impl Disks {
         sys::own_mounts().context("create a mount namespace: run this as root")?;
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
         for name in names {
-            let disk = handicap::disk(directory, name.as_str());
+            let disk = restrictions::disk(directory, name.as_str());
             fs::create_dir(&disk)?;
             mount(c"tmpfs", &disk, c"tmpfs", MountFlags::empty(), Some(c"size=64m"))
                 .context("mount a disk")?;
-            handicap::write(directory, name.as_str(), &[Handicap::OwnDisk])?;
+            restrictions::write(directory, name.as_str(), &[Restriction::OwnDisk])?;
         }
         Ok(Self(directory.to_owned(), names.to_owned()))
     }
@@ -51,15 +51,15 @@ impl Disks {
 
     /// Copies what is on a node's disk to where it would be without one, so that it outlives this process.
     pub(super) fn keep(&self, name: &Name, home: &Path) -> anyhow::Result<()> {
-        handicap::copy(&handicap::disk(&self.0, name.as_str()), &home.join("data"))
+        restrictions::copy(&restrictions::disk(&self.0, name.as_str()), &home.join("data"))
     }
 
     fn mounted(&self) -> impl Iterator<Item = PathBuf> + '_ {
-        self.1.iter().map(|name| handicap::disk(&self.0, name.as_str()))
+        self.1.iter().map(|name| restrictions::disk(&self.0, name.as_str()))
     }
 
     fn ballast(&self, name: &Name) -> PathBuf {
-        handicap::disk(&self.0, name.as_str()).join("ballast")
+        restrictions::disk(&self.0, name.as_str()).join("ballast")
     }
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use stead::demo::stage::Stage;
-use stead_deploy::lab::weather::Weather;
-use stead_deploy::lab::{Place, now};
+use stead::demo::lab_mesh::LabMesh;
+use stead_deploy::lab::impairment::Impairment;
+use stead_deploy::lab::{LabHost, now};
 use stead_proto::admin::Answer;
 use stead_proto::order::Act;
 use stead_proto::time::Instant;
@@ -14,7 +14,7 @@ use stead_proto::time::Instant;
 use super::disks::Disks;
 use super::kind::Kind;
 use super::schedule::ScheduledFault;
-use crate::misfortune::clock;
+use crate::benign_fault::clock;
 use crate::rng::Rng;
 
 /// Grace period after SIGTERM. Then the agent is killed, as under systemd.
@@ -24,7 +24,7 @@ const SLICE_MS: u64 = 100;
 const A_DAY_S: u64 = 86_400;
 
 /// Directed pairs that do not reach each other.
-pub(super) type Cuts = BTreeSet<(Place, Place)>;
+pub(super) type Cuts = BTreeSet<(LabHost, LabHost)>;
 
 /// An active fault.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Fault {
     pub(super) fn begin(
         strike: ScheduledFault,
         node: usize,
-        stage: &mut Stage,
+        stage: &mut LabMesh,
         disks: &Disks,
     ) -> anyhow::Result<Self> {
         let mut rng = Rng::new(strike.seed);
@@ -67,7 +67,7 @@ impl Fault {
             Kind::CutOff | Kind::CutOffFromNodes | Kind::Deaf | Kind::Mute | Kind::Estranged => {}
             Kind::Delay | Kind::Jitter | Kind::Loss | Kind::Scrambled => {
                 let weather = weather(strike.kind, &mut rng);
-                stage.lab.set_weather(place, weather, move || rng.bits())?;
+                stage.lab.set_impairment(place, weather, move || rng.bits())?;
             }
             Kind::ClockJumps => {
                 let seconds = i64::try_from(rng.between(60, A_DAY_S))?;
@@ -99,15 +99,15 @@ impl Fault {
     ///
     /// # Errors
     /// If there is no such node.
-    pub(super) fn cuts(&self, stage: &Stage) -> anyhow::Result<Cuts> {
+    pub(super) fn cuts(&self, stage: &LabMesh) -> anyhow::Result<Cuts> {
         let place = stage.player(self.node)?.place;
-        let others: Vec<Place> = stage.players.iter().map(|p| p.place).filter(|p| *p != place).collect();
+        let others: Vec<LabHost> = stage.players.iter().map(|p| p.place).filter(|p| *p != place).collect();
         let stranger = Rng::new(self.strike.seed).place(others.len());
-        let out = |to: &[Place]| to.iter().map(|to| (place, *to)).collect::<Cuts>();
-        let into = |from: &[Place]| from.iter().map(|from| (*from, place)).collect::<Cuts>();
-        let both = |others: &[Place]| out(others).union(&into(others)).copied().collect::<Cuts>();
+        let out = |to: &[LabHost]| to.iter().map(|to| (place, *to)).collect::<Cuts>();
+        let into = |from: &[LabHost]| from.iter().map(|from| (*from, place)).collect::<Cuts>();
+        let both = |others: &[LabHost]| out(others).union(&into(others)).copied().collect::<Cuts>();
         Ok(match self.strike.kind {
-            Kind::CutOff => both(&[&others[..], &[Place::Visitor]].concat()),
+            Kind::CutOff => both(&[&others[..], &[LabHost::Visitor]].concat()),
             Kind::CutOffFromNodes => both(&others),
             Kind::Deaf => into(&others),
             Kind::Mute => out(&others),
@@ -137,7 +137,7 @@ impl Fault {
     ///
     /// # Errors
     /// If a system call fails.
-    pub(super) fn tick(&mut self, stage: &mut Stage) -> anyhow::Result<()> {
+    pub(super) fn tick(&mut self, stage: &mut LabMesh) -> anyhow::Result<()> {
         let since_ms = now().since(self.began).as_ms();
         let (overloaded, flaps) = (self.strike.kind == Kind::Overloaded, self.strike.kind == Kind::LinkFlaps);
         // A link flaps one to three times a second.
@@ -161,7 +161,7 @@ impl Fault {
     ///
     /// # Errors
     /// If the repair fails.
-    pub(super) fn end(self, stage: &mut Stage, disks: &Disks) -> anyhow::Result<()> {
+    pub(super) fn end(self, stage: &mut LabMesh, disks: &Disks) -> anyhow::Result<()> {
         let (place, node) = (stage.player(self.node)?.place, self.node);
         match self.strike.kind {
             Kind::AgentKilled => stage.start_agent(node)?,
@@ -178,7 +178,7 @@ impl Fault {
                 stage.start_agent(node)?;
             }
             Kind::LinkDown | Kind::LinkFlaps => stage.lab.link_up(place)?,
-            Kind::Delay | Kind::Jitter | Kind::Loss | Kind::Scrambled => stage.lab.clear_weather(place)?,
+            Kind::Delay | Kind::Jitter | Kind::Loss | Kind::Scrambled => stage.lab.clear_impairment(place)?,
             Kind::ClockJumps => clock::jump(stage.player(node)?.directory(), 0)?,
             Kind::DiskFull => disks.free(&stage.player(node)?.name)?,
             Kind::SiteDead => stage.start_site(node)?,
@@ -201,19 +201,19 @@ impl Fault {
 }
 
 /// Poor network conditions that a lease usually survives.
-fn weather(kind: Kind, rng: &mut Rng) -> Weather {
+fn weather(kind: Kind, rng: &mut Rng) -> Impairment {
     let mut ms = |low, high| Duration::from_millis(rng.between(low, high));
     let (delay, jitter, little) = (ms(5, 40), ms(10, 60), ms(1, 10));
     let mut ppm = |low, high| u32::try_from(rng.between(low, high)).unwrap_or(u32::MAX);
     let (lost_ppm, doubled_ppm) = (ppm(20_000, 300_000), ppm(100_000, 500_000));
-    let fine = Weather::default();
+    let fine = Impairment::default();
     if kind == Kind::Delay {
-        Weather { delay, ..fine }
+        Impairment { delay, ..fine }
     } else if kind == Kind::Jitter {
-        Weather { jitter, ..fine }
+        Impairment { jitter, ..fine }
     } else if kind == Kind::Loss {
-        Weather { lost_ppm, ..fine }
+        Impairment { lost_ppm, ..fine }
     } else {
-        Weather { jitter: little, doubled_ppm, ..fine }
+        Impairment { jitter: little, doubled_ppm, ..fine }
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use serde::Serialize;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 
 /// More memory than this indicates a leak.
 pub(super) const MEMORY_MB_MAX: u64 = 160;
@@ -25,7 +25,7 @@ pub struct ResourceUse {
 ///
 /// # Errors
 /// If the process is not running.
-pub(super) fn taken(stage: &mut Stage, i: usize) -> anyhow::Result<ResourceUse> {
+pub(super) fn taken(stage: &mut LabMesh, i: usize) -> anyhow::Result<ResourceUse> {
     let process = format!("/proc/{}", stage.agent(i)?.pid());
     let status = fs::read_to_string(format!("{process}/status"))?;
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());

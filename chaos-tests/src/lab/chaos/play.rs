@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use stead::demo::stage::{Cast, Stage};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec};
 use stead_deploy::lab::{Family, now, outage};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::time::{Instant, Span};
@@ -23,9 +23,9 @@ use super::fault::{Cuts, Fault};
 use super::journal::{self, DESCRIPTORS_MAX, MEMORY_MB_MAX, ResourceUse};
 use super::kind::Kind;
 use super::schedule::{Round, ScheduledFault};
-use crate::failover::{Evidence, Rehearsal};
-use crate::ledger::{Ledger, Pace, keep_ordering};
-use crate::misfortune::clock;
+use crate::benign_fault::clock;
+use crate::failover::{Evidence, FailoverLab};
+use crate::ledger::{Ledger, Pace, keep_submitting};
 
 /// The interval at which faults are started, toggled and repaired.
 const STEP: Duration = Duration::from_millis(5);
@@ -66,7 +66,7 @@ pub struct RoundResult {
 
 #[derive(Debug)]
 pub struct Chaos {
-    rehearsal: Rehearsal,
+    rehearsal: FailoverLab,
     disks: Disks,
     monitor: AccusationMonitor,
     ledger: Arc<Mutex<Ledger>>,
@@ -85,7 +85,7 @@ impl Chaos {
             .map(|letter| char::from(letter).to_string().parse())
             .collect::<Result<_, _>>()?;
         let disks = Disks::mount(directory, &names)?;
-        let cast = Cast {
+        let cast = LabMeshSpec {
             nodes,
             lease_ms: 350,
             program: clock::with_clock(program, directory)?,
@@ -94,7 +94,7 @@ impl Chaos {
             family: Family::Ip4,
             judges: true,
         };
-        let mut rehearsal = Rehearsal::begin(&cast)?;
+        let mut rehearsal = FailoverLab::begin(&cast)?;
         let monitor = AccusationMonitor::start(&rehearsal.stage().director())?;
         Ok(Self { rehearsal, disks, monitor, ledger: Arc::default(), read: vec![0; nodes.into()] })
     }
@@ -112,7 +112,7 @@ impl Chaos {
         let struck = inject_all(stage, &self.disks, round, &positions)?;
         operator.stop()?;
         let healed = now();
-        let well = self.rehearsal.until_well();
+        let well = self.rehearsal.until_healthy();
         let healing = now().since(healed);
         let evidence = self.rehearsal.evidence()?;
         let mut played = judge(&evidence, &struck);
@@ -122,7 +122,7 @@ impl Chaos {
         );
         (played.beyond, played.healing, played.heard) =
             (round.beyond, healing, self.monitor.take_observations());
-        played.wrong.extend(played.heard.convictions.iter().cloned());
+        played.wrong.extend(played.heard.stored_isolations.iter().cloned());
         if played.heard.asked == 0 {
             played.wrong.push("no node answered a status request".into());
         }
@@ -200,7 +200,7 @@ struct EndedFault {
 
 /// Injects and repairs the faults of a round on schedule. Returns when all are repaired.
 fn inject_all(
-    stage: &mut Stage,
+    stage: &mut LabMesh,
     disks: &Disks,
     round: &Round,
     positions: &[usize],
@@ -268,13 +268,13 @@ struct Operator {
 }
 
 impl Operator {
-    fn start(stage: &Stage, ledger: &Arc<Mutex<Ledger>>) -> anyhow::Result<Self> {
+    fn start(stage: &LabMesh, ledger: &Arc<Mutex<Ledger>>) -> anyhow::Result<Self> {
         let nodes: Vec<(NodeId, Name)> =
             stage.players.iter().map(|player| (player.id, player.name.clone())).collect();
         let (director, ledger, stop) =
             (stage.director(), Arc::clone(ledger), Arc::new(AtomicBool::new(false)));
         let stopped = Arc::clone(&stop);
-        let order = move || keep_ordering(&director, &nodes, Pace::Calm(ORDERS_EVERY), &ledger, &stopped);
+        let order = move || keep_submitting(&director, &nodes, Pace::Calm(ORDERS_EVERY), &ledger, &stopped);
         let thread = std::thread::Builder::new().name("operator".into()).spawn(order)?;
         Ok(Self { stop, thread })
     }

@@ -8,21 +8,21 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, ensure};
-use stead_deploy::lab::{Place, Shape};
-use stead_node::dns::Authorities;
+use stead_deploy::lab::{LabHost, Topology};
+use stead_node::dns::NameServers;
 
 use super::{Hosts, text};
 use crate::name_servers::{HOST, Kind, NameServer, access};
 
 const EXAMPLE: &str = include_str!("../../../../deploy/examples/domain.toml");
 const NAMES: [&str; 3] = ["web1", "web2", "tiny"];
-const NAME_SERVER: Place = Place::Node(3);
+const NAME_SERVER: LabHost = LabHost::Node(3);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The operator's machine.
 struct Workstation<'a> {
     hosts: &'a Hosts,
-    authorities: Authorities,
+    authorities: NameServers,
 }
 
 impl Workstation<'_> {
@@ -32,7 +32,7 @@ impl Workstation<'_> {
         // `HOME` keeps the context and the keys in the test directory.
         command.args(arguments).current_dir(&self.hosts.directory).env("HOME", &self.hosts.directory);
         command.env_remove("XDG_CONFIG_HOME").stdin(Stdio::null());
-        let output = self.hosts.lab.namespace(Place::Visitor)?.run(|| command.output())??;
+        let output = self.hosts.lab.namespace(LabHost::Visitor)?.run(|| command.output())??;
         let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
         println!("$ stead {}\n{said}", arguments.join(" "));
         ensure!(output.status.code() == Some(code), "{}: {said}\n{}", output.status, self.hosts.logs());
@@ -44,10 +44,10 @@ impl Workstation<'_> {
         let begun = Instant::now();
         loop {
             for node in among {
-                let address: IpAddr = self.hosts.lab.ip4(Place::Node(*node)).into();
+                let address: IpAddr = self.hosts.lab.ip4(LabHost::Node(*node)).into();
                 let wanted = BTreeSet::from([address]);
                 let look = || self.authorities.behind(HOST, &wanted);
-                let behind = self.hosts.lab.namespace(Place::Visitor)?.run(look)?;
+                let behind = self.hosts.lab.namespace(LabHost::Visitor)?.run(look)?;
                 if behind.map_err(|why| anyhow!(why))?.is_empty() {
                     return Ok(*node);
                 }
@@ -68,13 +68,13 @@ impl Workstation<'_> {
 /// # Errors
 /// If a step fails or times out. Includes the hosts' logs.
 pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration> {
-    let hosts = Hosts::start_in(Shape::of(4).routed(), program, directory, &NAMES)?;
+    let hosts = Hosts::start_in(Topology::of(4).routed(), program, directory, &NAMES)?;
     let names = directory.join("names");
     fs::create_dir(&names)?;
     let at: IpAddr = hosts.lab.ip4(NAME_SERVER).into();
     let _server = NameServer::primary(Kind::Bind, hosts.lab.namespace(NAME_SERVER)?, &names, &[at], "")?;
     let dns = access(at, &names)?;
-    let authorities = hosts.lab.namespace(Place::Visitor)?.run(|| Authorities::find(&dns))?;
+    let authorities = hosts.lab.namespace(LabHost::Visitor)?.run(|| NameServers::find(&dns))?;
     let workstation = Workstation { hosts: &hosts, authorities: authorities.map_err(|why| anyhow!(why))? };
 
     // Adapt the example: the lab has another DNS service and no systemd.
@@ -107,7 +107,7 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     );
 
     let begun = Instant::now();
-    hosts.lab.link_down(Place::Node(holder))?;
+    hosts.lab.link_down(LabHost::Node(holder))?;
     let next = workstation.until_named(&[1 - holder])?;
     let took = begun.elapsed();
     let why = workstation.calls(&["why", "www"], 0)?;

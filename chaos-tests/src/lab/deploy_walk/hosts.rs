@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use stead::demo::SAMPLE_SITE;
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Lab, Place, Shape};
+use stead_deploy::lab::{Lab, LabHost, Topology};
 use stead_test_needs::write_program;
 
 const HOST: &str = include_str!("host.sh");
@@ -38,7 +38,7 @@ impl Hosts {
     /// # Errors
     /// If a required program is missing, or a host does not come up.
     pub fn start(program: &Path, directory: &Path, names: &[&'static str]) -> anyhow::Result<Self> {
-        Self::start_in(Shape::of(u8::try_from(names.len())?), program, directory, names)
+        Self::start_in(Topology::of(u8::try_from(names.len())?), program, directory, names)
     }
 
     /// Like [`Hosts::start`], in the given network, which may have spare hosts.
@@ -46,7 +46,7 @@ impl Hosts {
     /// # Errors
     /// As [`Hosts::start`].
     pub fn start_in(
-        shape: Shape,
+        shape: Topology,
         program: &Path,
         directory: &Path,
         names: &[&'static str],
@@ -136,7 +136,7 @@ impl Hosts {
         let mut words = self.ssh.split_whitespace();
         let mut ssh = Command::new(words.next().unwrap_or("ssh"));
         ssh.args(words).args([name, command]);
-        let output = self.lab.namespace(Place::Visitor)?.run(|| ssh.output())??;
+        let output = self.lab.namespace(LabHost::Visitor)?.run(|| ssh.output())??;
         let complaint = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{name}: {command}: {} {complaint}", output.status);
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
@@ -162,6 +162,6 @@ impl Hosts {
     }
 }
 
-fn place(i: usize) -> anyhow::Result<Place> {
-    Ok(Place::Node(u8::try_from(i)?))
+fn place(i: usize) -> anyhow::Result<LabHost> {
+    Ok(LabHost::Node(u8::try_from(i)?))
 }

@@ -14,7 +14,7 @@ pub use domain::domain_walk;
 pub use hosts::Hosts;
 use serde_json::Value;
 use stead_deploy::lab::visitor::{Route, Visitor};
-use stead_deploy::lab::{Place, outage};
+use stead_deploy::lab::{LabHost, outage};
 use stead_proto::time::Span;
 use stead_test_needs::write_program;
 
@@ -61,7 +61,7 @@ impl<'a> Operator<'a> {
     pub fn stead(&self, arguments: &[&str]) -> anyhow::Result<Output> {
         let mut command = Command::new(&self.hosts.program);
         command.args(arguments).stdin(std::process::Stdio::null());
-        Ok(self.hosts.lab.namespace(Place::Visitor)?.run(|| command.output())??)
+        Ok(self.hosts.lab.namespace(LabHost::Visitor)?.run(|| command.output())??)
     }
 
     /// Runs `stead deploy` with the common arguments and `more`.
@@ -101,7 +101,7 @@ impl<'a> Operator<'a> {
             let mut answer = String::new();
             stream.read_to_string(&mut answer).map(|_| answer)
         };
-        let answer = self.hosts.lab.namespace(Place::Visitor)?.run(ask)?;
+        let answer = self.hosts.lab.namespace(LabHost::Visitor)?.run(ask)?;
         Ok(answer.is_ok_and(|answer| answer.contains(" 200 ")))
     }
 }
@@ -310,9 +310,9 @@ const BROKEN: &str = "#include <stdio.h>\n#include <string.h>\nint main(int n, c
 
 /// Stops the visitor and returns the longest outage.
 fn longest(visitor: Visitor) -> anyhow::Result<Span> {
-    let diary = visitor.stop()?;
-    ensure!(diary.lost == 0 && !diary.visits.is_empty(), "the visitor's log overflowed or is empty");
-    let gaps = outage::outages(&diary.visits);
+    let visit_log = visitor.stop()?;
+    ensure!(visit_log.lost == 0 && !visit_log.visits.is_empty(), "the visitor's log overflowed or is empty");
+    let gaps = outage::outages(&visit_log.visits);
     let lengths = gaps.iter().map(|gap| gap.length().unwrap_or(Span::from_ms(3_600_000)));
     Ok(lengths.max().unwrap_or(Span::ZERO))
 }

@@ -8,14 +8,14 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
-use stead::demo::stage::{Cast, SITE_PORT, Stage};
-use stead_deploy::lab::Place;
-use stead_node::dns::Authorities;
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, SITE_PORT};
+use stead_deploy::lab::LabHost;
+use stead_node::dns::NameServers;
 use stead_proto::dns;
 use stead_proto::site::Driver;
 
-use super::{TIMEOUT, raise_beside, redirect};
-use crate::flood::scene::everybody;
+use super::{TIMEOUT, launch_with_spare_host, redirect};
+use crate::flood::scene::all_joined;
 use crate::name_servers::{HOST, Kind, NameServer, access};
 
 /// A closed port refuses at once.
@@ -25,9 +25,9 @@ const POLL_EVERY: Duration = Duration::from_millis(5);
 /// A mesh, and the name servers of its zone on a host of their own.
 #[derive(Debug)]
 pub struct NamedMesh {
-    stage: Stage,
+    stage: LabMesh,
     _server: NameServer,
-    authorities: Authorities,
+    authorities: NameServers,
     records: dns::Dns,
 }
 
@@ -36,17 +36,17 @@ impl NamedMesh {
     ///
     /// # Errors
     /// If a step fails or times out. Includes the logs.
-    pub fn begin(cast: &Cast, kind: Kind, more: &str) -> anyhow::Result<Self> {
-        let mut stage = raise_beside(cast, true)?;
-        let (place, directory) = (Place::Node(cast.nodes), cast.directory.join("names"));
+    pub fn begin(cast: &LabMeshSpec, kind: Kind, more: &str) -> anyhow::Result<Self> {
+        let mut stage = launch_with_spare_host(cast, true)?;
+        let (place, directory) = (LabHost::Node(cast.nodes), cast.directory.join("names"));
         std::fs::create_dir(&directory)?;
         let at = stage.lab.address(cast.family, place);
         let server = NameServer::primary(kind, stage.lab.namespace(place)?, &directory, &[at], more)?;
         let records = access(at, &directory)?;
-        let authorities = stage.lab.namespace(Place::Visitor)?.run(|| Authorities::find(&records))?;
+        let authorities = stage.lab.namespace(LabHost::Visitor)?.run(|| NameServers::find(&records))?;
         let authorities = authorities.map_err(|why| anyhow!(why))?;
         redirect(&mut stage, |spec| {
-            (spec.host, spec.address) = (Some(HOST.into()), dns::stand_in(HOST));
+            (spec.host, spec.address) = (Some(HOST.into()), dns::placeholder_address(HOST));
             spec.driver = Driver::Dns(records.clone());
         })?;
         let mut mesh = Self { stage, _server: server, authorities, records };
@@ -71,13 +71,13 @@ impl NamedMesh {
         let read = || stead_node::dns::open(&self.records, HOST)?.read();
         self.stage.until("the tiebreaker is free", 3 * TIMEOUT, |stage| {
             (0..2).try_for_each(|i| stage.status(i).ok()?.state.config.tiebreaker.map(drop))?;
-            let records = stage.lab.namespace(Place::Visitor).ok()?.run(read).ok()?.ok()?;
+            let records = stage.lab.namespace(LabHost::Visitor).ok()?.run(read).ok()?.ok()?;
             records.ticket().is_none().then_some(())
         })
     }
 
     /// The mesh, for injecting faults.
-    pub const fn stage(&mut self) -> &mut Stage {
+    pub const fn stage(&mut self) -> &mut LabMesh {
         &mut self.stage
     }
 
@@ -104,7 +104,7 @@ impl NamedMesh {
 
     fn points_to(&self, node: usize) -> anyhow::Result<bool> {
         let wanted: BTreeSet<IpAddr> = [self.home(node)?].into();
-        let visitor = self.stage.lab.namespace(Place::Visitor)?;
+        let visitor = self.stage.lab.namespace(LabHost::Visitor)?;
         let behind = visitor.run(|| self.authorities.behind(HOST, &wanted))?;
         Ok(behind.map_err(|why| anyhow!(why))?.is_empty())
     }
@@ -135,7 +135,7 @@ impl NamedMesh {
             std::thread::sleep(POLL_EVERY);
         };
         self.stage.return_host(holder)?;
-        self.stage.until("all nodes have rejoined", TIMEOUT, everybody)?;
+        self.stage.until("all nodes have rejoined", TIMEOUT, all_joined)?;
         Ok(took)
     }
 
@@ -160,7 +160,7 @@ impl NamedMesh {
             std::thread::sleep(POLL_EVERY);
         };
         self.stage.return_host(holder)?;
-        self.stage.until("all nodes have rejoined", TIMEOUT, everybody)?;
+        self.stage.until("all nodes have rejoined", TIMEOUT, all_joined)?;
         Ok(took)
     }
 
@@ -178,7 +178,7 @@ impl NamedMesh {
             BufReader::new(stream).read_line(&mut line)?;
             Ok(line.split(' ').nth(1).unwrap_or_default().to_owned())
         };
-        let visited: io::Result<String> = self.stage.lab.namespace(Place::Visitor)?.run(ask)?;
+        let visited: io::Result<String> = self.stage.lab.namespace(LabHost::Visitor)?.run(ask)?;
         Ok(visited.map_err(|error| error.kind()))
     }
 }

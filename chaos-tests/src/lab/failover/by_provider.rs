@@ -6,15 +6,15 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use stead::demo::stage::{SITE_PORT, Stage};
-use stead_deploy::lab::Place;
+use stead::demo::lab_mesh::{LabMesh, SITE_PORT};
+use stead_deploy::lab::LabHost;
 use stead_proto::dns::Dns;
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::order::Act;
 use stead_proto::site::Driver;
 
 use super::{TIMEOUT, redirect};
-use crate::flood::scene::everybody;
+use crate::flood::scene::all_joined;
 use crate::name_servers::HOST;
 use crate::providers::{Hetzner, Provider, TOKEN};
 
@@ -25,9 +25,9 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct FloatingMesh {
     /// The mesh, for injecting faults.
-    pub stage: Stage,
+    pub stage: LabMesh,
     pub provider: Provider<Hetzner>,
-    homes: Vec<IpAddr>,
+    host_addresses: Vec<IpAddr>,
 }
 
 impl FloatingMesh {
@@ -36,14 +36,14 @@ impl FloatingMesh {
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
-    pub fn begin(mut stage: Stage, directory: &Path, dns: Option<Dns>) -> anyhow::Result<Self> {
-        let at: IpAddr = stage.lab.ip4(Place::Visitor).into();
+    pub fn begin(mut stage: LabMesh, directory: &Path, dns: Option<Dns>) -> anyhow::Result<Self> {
+        let at: IpAddr = stage.lab.ip4(LabHost::Visitor).into();
         let provider =
-            stage.lab.namespace(Place::Visitor)?.run(|| Provider::start_at(Hetzner::default(), at))??;
-        let homes: Vec<IpAddr> =
+            stage.lab.namespace(LabHost::Visitor)?.run(|| Provider::start_at(Hetzner::default(), at))??;
+        let host_addresses: Vec<IpAddr> =
             stage.players.iter().map(|player| stage.lab.address(stage.family, player.place)).collect();
         provider.with(|project| {
-            homes.iter().for_each(|home| project.add_server(*home));
+            host_addresses.iter().for_each(|home| project.add_server(*home));
             project.add_floating_ip(stage.address);
         });
         let token_file = directory.join("token").display().to_string();
@@ -58,7 +58,7 @@ impl FloatingMesh {
         redirect(&mut stage, |spec| {
             (spec.host, spec.driver) = (Some(HOST.into()), Driver::FloatingIp(floating.clone()));
         })?;
-        let mesh = Self { stage, provider, homes };
+        let mesh = Self { stage, provider, host_addresses };
         mesh.until_routed(&[0, 1, 2], TIMEOUT)?;
         Ok(mesh)
     }
@@ -68,7 +68,7 @@ impl FloatingMesh {
     /// # Errors
     /// If there is no such node.
     pub fn home(&self, node: usize) -> anyhow::Result<IpAddr> {
-        self.homes.get(node).copied().context("no such node")
+        self.host_addresses.get(node).copied().context("no such node")
     }
 
     /// Waits until the provider routes the address to one of these nodes, and returns that node.
@@ -79,7 +79,7 @@ impl FloatingMesh {
         let begun = Instant::now();
         loop {
             let routed_to = self.provider.with(|project| project.routed_to(self.stage.address));
-            let is_there = |node: &&usize| self.homes.get(**node).copied() == routed_to;
+            let is_there = |node: &&usize| self.host_addresses.get(**node).copied() == routed_to;
             if let Some(node) = among.iter().find(is_there) {
                 return Ok(*node);
             }
@@ -103,7 +103,7 @@ impl FloatingMesh {
             ensure!(Command::new("ip").args(route.split(' ')).status()?.success(), "no {route}");
             Ok(TcpStream::connect_timeout(&SocketAddr::new(address, SITE_PORT), ANSWERS_WITHIN).is_ok())
         };
-        self.stage.lab.namespace(Place::Visitor)?.run(visit)?
+        self.stage.lab.namespace(LabHost::Visitor)?.run(visit)?
     }
 
     /// Fails the holder's host; `leads` selects whether the holder is also the leader. Returns the time until
@@ -113,20 +113,20 @@ impl FloatingMesh {
     /// If a step fails or times out. Includes the nodes' logs.
     pub fn lose_holder(&mut self, leads: bool) -> anyhow::Result<Duration> {
         let holder = self.until_held(leads)?;
-        let others: Vec<usize> = (0..self.homes.len()).filter(|node| *node != holder).collect();
+        let others: Vec<usize> = (0..self.host_addresses.len()).filter(|node| *node != holder).collect();
         let begun = Instant::now();
         self.stage.lose_host(holder)?;
         self.until_routed(&others, TIMEOUT)?;
         let took = begun.elapsed();
         self.stage.return_host(holder)?;
-        self.stage.until("all nodes have rejoined", TIMEOUT, everybody)?;
+        self.stage.until("all nodes have rejoined", TIMEOUT, all_joined)?;
         Ok(took)
     }
 
     /// Waits until the holder is the leader (or is not), and the address is routed to it.
     fn until_held(&mut self, by_leader: bool) -> anyhow::Result<usize> {
         let mut ordered = None;
-        let fits = |stage: &mut Stage| {
+        let fits = |stage: &mut LabMesh| {
             let (holder, leader) = (stage.holder()?, stage.leader()?);
             if (holder == leader) == by_leader {
                 return Some(holder);

@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use stead::demo::stage::{Cast, SITE_PORT, Stage};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, SITE_PORT};
 use stead_deploy::lab::overlap::{Claim, Entitled, Report, overlap};
 use stead_deploy::lab::tap::{Capture, RECORDS_MAX, Tap};
 use stead_deploy::lab::visitor::{Outcome, Route, Visit, Visitor};
@@ -18,7 +18,7 @@ use stead_proto::state::State;
 use stead_proto::time::{Instant, Span};
 
 use super::scenario::{Expected, Scenario};
-use crate::flood::scene::everybody;
+use crate::flood::scene::all_joined;
 
 /// Timeout until the site is served again, and until all nodes have rejoined.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -61,21 +61,21 @@ impl Evidence {
 
 /// A mesh, a visitor and a tap.
 #[derive(Debug)]
-pub struct Rehearsal {
-    stage: Stage,
+pub struct FailoverLab {
+    stage: LabMesh,
     visitor: Visitor,
     tap: Tap,
 }
 
-impl Rehearsal {
+impl FailoverLab {
     /// Starts the mesh and waits until all nodes have joined and the visitor is served.
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
-    pub fn begin(cast: &Cast) -> anyhow::Result<Self> {
-        let mut stage = Stage::raise(cast)?;
+    pub fn begin(cast: &LabMeshSpec) -> anyhow::Result<Self> {
+        let mut stage = LabMesh::launch(cast)?;
         stage.until_served()?;
-        stage.until("all nodes have joined", TIMEOUT, everybody)?;
+        stage.until("all nodes have joined", TIMEOUT, all_joined)?;
         let (tap, visitor) = watch(&stage)?;
         let mut rehearsal = Self { stage, visitor, tap };
         rehearsal.until_answered()?;
@@ -83,7 +83,7 @@ impl Rehearsal {
     }
 
     /// The mesh, for injecting faults.
-    pub const fn stage(&mut self) -> &mut Stage {
+    pub const fn stage(&mut self) -> &mut LabMesh {
         &mut self.stage
     }
 
@@ -104,7 +104,7 @@ impl Rehearsal {
         self.watch_for(AFTERMATH)?;
         let restored = now();
         let undone = scenario.restore(&mut self.stage, struck)?;
-        self.until_well()?;
+        self.until_healthy()?;
         let end = now();
         self.until_ended(end)?;
         Ok(judge(&self.visitor.so_far().visits, begin, if undone { restored } else { end }, end))
@@ -115,8 +115,8 @@ impl Rehearsal {
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
-    pub fn until_well(&mut self) -> anyhow::Result<()> {
-        self.stage.until("all nodes have rejoined", TIMEOUT, everybody)?;
+    pub fn until_healthy(&mut self) -> anyhow::Result<()> {
+        self.stage.until("all nodes have rejoined", TIMEOUT, all_joined)?;
         self.until_answered()?;
         self.check_no_accusations()?;
         self.until_states_match()
@@ -170,13 +170,17 @@ impl Rehearsal {
     /// Returns all observations since the last call. Restarts tap and visitor.
     ///
     /// # Errors
-    /// As [`Rehearsal::verdict`].
+    /// As [`FailoverLab::verdict`].
     pub fn evidence(&mut self) -> anyhow::Result<Evidence> {
         let (tap, visitor) = watch(&self.stage)?;
         let capture = std::mem::replace(&mut self.tap, tap).stop()?;
-        let diary = std::mem::replace(&mut self.visitor, visitor).stop()?;
-        anyhow::ensure!(diary.lost == 0, "the visitor's log overflowed: {} visits are missing", diary.lost);
-        Ok(Evidence { capture, visits: diary.visits, claims: self.stage.claims() })
+        let visit_log = std::mem::replace(&mut self.visitor, visitor).stop()?;
+        anyhow::ensure!(
+            visit_log.lost == 0,
+            "the visitor's log overflowed: {} visits are missing",
+            visit_log.lost
+        );
+        Ok(Evidence { capture, visits: visit_log.visits, claims: self.stage.claims() })
     }
 
     /// Waits until one node holds and one leads, and moves the endpoint if the scenario wants it elsewhere.
@@ -222,7 +226,7 @@ impl Rehearsal {
     }
 }
 
-fn watch(stage: &Stage) -> anyhow::Result<(Tap, Visitor)> {
+fn watch(stage: &LabMesh) -> anyhow::Result<(Tap, Visitor)> {
     let tap = Tap::start(&stage.lab, &[stage.address], RECORDS_MAX)?;
     let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
     Ok((tap, visitor))
@@ -248,7 +252,7 @@ fn judge(visits: &[Visit], begin: Instant, restored: Instant, end: Instant) -> R
     }
 }
 
-fn serves(stage: &Stage, i: usize) -> bool {
+fn serves(stage: &LabMesh, i: usize) -> bool {
     stage.status(i).is_ok_and(|status| status.endpoints.iter().any(|e| e.serving.is_some()))
 }
 

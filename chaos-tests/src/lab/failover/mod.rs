@@ -13,16 +13,16 @@ mod scenario;
 pub use by_name::NamedMesh;
 pub use by_provider::FloatingMesh;
 pub use figures::{Figures, Row};
-pub use harness::{Evidence, Rehearsal, Run};
+pub use harness::{Evidence, FailoverLab, Run};
 pub use scenario::{Goal, Scenario};
 
 use std::time::Duration;
 
-use stead::demo::stage::{Cast, Stage};
-use stead_deploy::lab::Shape;
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec};
+use stead_deploy::lab::Topology;
 use stead_proto::site::EndpointSpec;
 
-use crate::flood::scene::everybody;
+use crate::flood::scene::all_joined;
 
 /// Timeout for an update at a DNS service or provider.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -32,15 +32,15 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// If a step fails or times out. Includes the nodes' logs.
-pub fn raise_beside(cast: &Cast, routed: bool) -> anyhow::Result<Stage> {
-    let shape = Shape::of(cast.nodes.saturating_add(1));
-    let mut stage = Stage::raise_in(if routed { shape.routed() } else { shape }, cast)?;
+pub fn launch_with_spare_host(cast: &LabMeshSpec, routed: bool) -> anyhow::Result<LabMesh> {
+    let shape = Topology::of(cast.nodes.saturating_add(1));
+    let mut stage = LabMesh::launch_in(if routed { shape.routed() } else { shape }, cast)?;
     stage.until_served()?;
-    stage.until("all nodes have joined", TIMEOUT, everybody)?;
+    stage.until("all nodes have joined", TIMEOUT, all_joined)?;
     Ok(stage)
 }
 
 /// Changes every endpoint by operator command.
-fn redirect(stage: &mut Stage, change: impl FnMut(&mut EndpointSpec)) -> anyhow::Result<()> {
+fn redirect(stage: &mut LabMesh, change: impl FnMut(&mut EndpointSpec)) -> anyhow::Result<()> {
     stage.change_site(|site| site.endpoints.values_mut().for_each(change))
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use stead::agent_file::PORT;
-use stead::demo::stage::Stage;
-use stead_deploy::lab::Place;
+use stead::demo::lab_mesh::LabMesh;
+use stead_deploy::lab::LabHost;
 use stead_proto::id::Name;
 
 /// Offset between a node's two addresses: 10.83.0.10 and 10.83.0.60.
@@ -18,7 +18,7 @@ const DISTANCE: u8 = 50;
 const FOUND_WITHIN: Duration = Duration::from_secs(20);
 
 /// Renumbers all nodes at once, then updates each agent's peer addresses.
-pub(super) fn all_at_once(stage: &mut Stage) -> anyhow::Result<()> {
+pub(super) fn all_at_once(stage: &mut LabMesh) -> anyhow::Result<()> {
     let nodes = stage.players.len();
     let new = (0..nodes).map(|i| next(stage, i)).collect::<anyhow::Result<Vec<_>>>()?;
     for (i, address) in new.iter().enumerate() {
@@ -34,7 +34,7 @@ pub(super) fn all_at_once(stage: &mut Stage) -> anyhow::Result<()> {
 }
 
 /// Renumbers one node at a time, waiting until its peers have found it.
-pub(super) fn in_turn(stage: &mut Stage) -> anyhow::Result<()> {
+pub(super) fn in_turn(stage: &mut LabMesh) -> anyhow::Result<()> {
     for i in 0..stage.players.len() {
         let address = next(stage, i)?;
         let (place, id) = (stage.player(i)?.place, stage.player(i)?.id);
@@ -54,16 +54,16 @@ pub(super) fn in_turn(stage: &mut Stage) -> anyhow::Result<()> {
 }
 
 /// The address that a node does not have now.
-fn next(stage: &Stage, i: usize) -> anyhow::Result<IpAddr> {
+fn next(stage: &LabMesh, i: usize) -> anyhow::Result<IpAddr> {
     let place = stage.player(i)?.place;
-    let Place::Node(node) = place else { return Err(anyhow!("{place} is not a node")) };
-    let other = Place::Node(node.checked_add(DISTANCE).context("too many nodes")?);
+    let LabHost::Node(node) = place else { return Err(anyhow!("{place} is not a node")) };
+    let other = LabHost::Node(node.checked_add(DISTANCE).context("too many nodes")?);
     let (first, second) = (stage.lab.address(stage.family, place), stage.lab.address(stage.family, other));
     Ok(if stage.lab.addresses(place)?.contains(&first) { second } else { first })
 }
 
 /// `[peers]` is the last section of the file that `stead init` writes.
-fn write_peers(stage: &Stage, i: usize, all: &[(Name, IpAddr)]) -> anyhow::Result<()> {
+fn write_peers(stage: &LabMesh, i: usize, all: &[(Name, IpAddr)]) -> anyhow::Result<()> {
     let own = &stage.player(i)?.name;
     let file = stage.directory.join(own.as_str()).join("agent.toml");
     let text = std::fs::read_to_string(&file)?;

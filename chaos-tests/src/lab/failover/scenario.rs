@@ -1,8 +1,8 @@
 //! Failover scenarios: the fault, the expected result and the repair.
 
 use anyhow::{anyhow, bail};
-use stead::demo::stage::Stage;
-use stead_deploy::lab::Place;
+use stead::demo::lab_mesh::LabMesh;
+use stead_deploy::lab::LabHost;
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::order::Act;
@@ -179,7 +179,7 @@ impl Scenario {
     }
 
     /// Injects the fault and returns the affected node.
-    pub(super) fn inject(self, stage: &mut Stage, holder: usize, leader: usize) -> anyhow::Result<usize> {
+    pub(super) fn inject(self, stage: &mut LabMesh, holder: usize, leader: usize) -> anyhow::Result<usize> {
         let other = (0..stage.players.len()).find(|i| *i != holder && *i != leader);
         let other = other.or_else(|| (0..stage.players.len()).find(|i| *i != holder));
         let other = other.ok_or_else(|| anyhow!("the scenario needs at least two nodes"))?;
@@ -220,7 +220,7 @@ impl Scenario {
     }
 
     /// Repairs the fault. Returns false if there is nothing to repair.
-    pub(super) fn restore(self, stage: &mut Stage, struck: usize) -> anyhow::Result<bool> {
+    pub(super) fn restore(self, stage: &mut LabMesh, struck: usize) -> anyhow::Result<bool> {
         match self {
             Self::HostLostLeading | Self::HostLostFollowing | Self::LeaderLost => {
                 stage.return_host(struck)?
@@ -245,9 +245,9 @@ impl Scenario {
 }
 
 /// Drops packets between a node and its peers in the given directions. The visitor still reaches all nodes.
-fn cut(stage: &mut Stage, node: usize, outwards: bool, inwards: bool) -> anyhow::Result<()> {
+fn cut(stage: &mut LabMesh, node: usize, outwards: bool, inwards: bool) -> anyhow::Result<()> {
     let place = stage.player(node)?.place;
-    let others: Vec<Place> = stage.players.iter().map(|p| p.place).filter(|p| *p != place).collect();
+    let others: Vec<LabHost> = stage.players.iter().map(|p| p.place).filter(|p| *p != place).collect();
     let mut cuts = stage.lab.cuts().clone();
     for other in others {
         if outwards {

@@ -18,7 +18,7 @@ use stead_proto::time::{Instant, Span};
 use super::flooder::Way;
 use super::incident;
 use super::scenario::Scenario;
-use super::scene::{Scene, TIMEOUT, diary, during, everybody};
+use super::scene::{FloodLab, TIMEOUT, all_joined, during, visit_log};
 use super::verdict;
 use super::victim::{OPEN, SILENT};
 
@@ -55,7 +55,7 @@ pub enum Stream {
 
 /// A scenario in which the agent fails during a flood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Misfortune {
+pub struct AgentFault {
     pub blow: AgentFailure,
     pub stream: Stream,
     /// Whether the node holds the endpoint.
@@ -89,7 +89,7 @@ const LIMITED_MS_MAX: u64 = 3_200;
 /// Tolerance between the incident's count and the flooder's. It covers the ticks before detection.
 const COUNT_ERROR_PER_MILLE_MAX: u64 = 50;
 
-impl fmt::Display for Misfortune {
+impl fmt::Display for AgentFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let blow = match self.blow {
             AgentFailure::Killed => "killed",
@@ -105,7 +105,7 @@ impl fmt::Display for Misfortune {
     }
 }
 
-impl Misfortune {
+impl AgentFault {
     pub fn all() -> impl Iterator<Item = Self> {
         let blows = [AgentFailure::Killed, AgentFailure::Stopped, AgentFailure::Restarted];
         let streams = [Stream::Answered, Stream::Silent, Stream::Fresh];
@@ -130,7 +130,7 @@ impl Misfortune {
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
-    pub fn play(self, scene: &mut Scene) -> anyhow::Result<AgentFaultRun> {
+    pub fn play(self, scene: &mut FloodLab) -> anyhow::Result<AgentFaultRun> {
         let nodes = scene.nodes()?;
         let i = *nodes.get(usize::from(!self.holder)).context("a mesh has several nodes")?;
         scene.until_free(i)?;
@@ -159,11 +159,11 @@ impl Misfortune {
         let sent = flood.ended()?;
         let ended = Instant::from_ns(sent.ended_ns);
         let (syns, lost) = scene.victim.record(|source| source == own, port, since)?;
-        let (own_visits, endpoint_visits) = (diary(visitors.0)?, diary(visitors.1)?);
+        let (own_visits, endpoint_visits) = (visit_log(visitors.0)?, visit_log(visitors.1)?);
         self.undo(scene, i)?;
         scene.until_free(i)?;
 
-        let verdict = verdict::judge(&syns, Scene::limit(), scenario.per_s, ended);
+        let verdict = verdict::judge(&syns, FloodLab::limit(), scenario.per_s, ended);
         let within = |verdict: &verdict::Verdict| verdict.before == 0;
         let limited = verdict.map(|v| if within(&v) { 0 } else { v.throttled.since(blow).as_ms() });
         let too_many = |at: Instant| verdict.is_none_or(|v| !within(&v) && at <= v.throttled);
@@ -171,7 +171,7 @@ impl Misfortune {
         let (own_asked, own_failed) = during(&own_visits, since, ended);
         let told = incident::latest(
             &scene.stage.status(i)?,
-            &stead_proto::incident::Matter::OutboundFlood(node),
+            &stead_proto::incident::IncidentKind::OutboundFlood(node),
             before,
         )
         .and_then(incident::closing)
@@ -210,7 +210,7 @@ impl Misfortune {
         in_time && counted && struck.own_failed == 0
     }
 
-    fn strike(self, scene: &mut Scene, i: usize) -> anyhow::Result<()> {
+    fn strike(self, scene: &mut FloodLab, i: usize) -> anyhow::Result<()> {
         match self.blow {
             AgentFailure::Killed => scene.stage.kill_agent(i),
             AgentFailure::Stopped => Ok(scene.stage.agent(i)?.stop()?),
@@ -222,13 +222,13 @@ impl Misfortune {
         }
     }
 
-    fn undo(self, scene: &mut Scene, i: usize) -> anyhow::Result<()> {
+    fn undo(self, scene: &mut FloodLab, i: usize) -> anyhow::Result<()> {
         match self.blow {
             AgentFailure::Killed => scene.stage.start_agent(i)?,
             AgentFailure::Stopped => scene.stage.agent(i)?.cont()?,
             AgentFailure::Restarted => {}
         }
-        scene.stage.until("all nodes have rejoined", TIMEOUT, everybody)
+        scene.stage.until("all nodes have rejoined", TIMEOUT, all_joined)
     }
 }
 
@@ -257,14 +257,14 @@ mod tests {
 
     #[test]
     fn scenario_names_are_unique() {
-        let names: std::collections::BTreeSet<String> = Misfortune::all().map(|m| m.to_string()).collect();
-        assert_eq!(names.len(), Misfortune::all().count());
+        let names: std::collections::BTreeSet<String> = AgentFault::all().map(|m| m.to_string()).collect();
+        assert_eq!(names.len(), AgentFault::all().count());
         assert!(names.contains("restarted-silent-holder") && !names.contains("restarted-fresh-other"));
     }
 
     #[test]
     fn each_kind_of_traffic_has_its_own_requirements() {
-        let of = |stream| Misfortune { blow: AgentFailure::Killed, stream, holder: false };
+        let of = |stream| AgentFault { blow: AgentFailure::Killed, stream, holder: false };
         let silent = of(Stream::Silent);
         assert!(silent.reached(&struck(Some(0), Some(6_900), 0)));
         let lost = struck(Some(0), Some(4_506), 0);

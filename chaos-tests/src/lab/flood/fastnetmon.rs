@@ -18,7 +18,7 @@ use stead_proto::time::Instant;
 use stead_test_needs::write_program;
 
 use super::scenario::Scenario;
-use super::scene::{BARE, Scene};
+use super::scene::{BARE, FloodLab};
 use super::victim::SILENT;
 
 /// Debian's paths.
@@ -52,7 +52,7 @@ pub fn missing() -> Option<&'static str> {
 ///
 /// # Errors
 /// If FastNetMon or the flood does not start.
-pub fn play_rival(scene: &mut Scene, scenario: Scenario, run: usize) -> anyhow::Result<RivalRun> {
+pub fn play_rival(scene: &mut FloodLab, scenario: Scenario, run: usize) -> anyhow::Result<RivalRun> {
     let mut rival = Rival::start(scene)?;
     let phase_ms = run.wrapping_mul(PHASE_STEP_MS) % 1_000;
     std::thread::sleep(Duration::from_millis(u64::try_from(phase_ms)?));
@@ -78,7 +78,7 @@ struct Rival {
 }
 
 impl Rival {
-    fn start(scene: &mut Scene) -> anyhow::Result<Self> {
+    fn start(scene: &mut FloodLab) -> anyhow::Result<Self> {
         let directory = scene.stage.directory.join("fastnetmon");
         if directory.exists() {
             std::fs::remove_dir_all(&directory)?;

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::fastnetmon::RivalRun;
 use super::scenario::{Goal, Scenario};
-use super::scene::Play;
+use super::scene::FloodRun;
 
 /// Nearest-rank percentiles, so each is a measured value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -102,17 +102,17 @@ impl RivalRow {
 
 impl Row {
     #[must_use]
-    pub fn of(scenario: Scenario, plays: &[Play], failed: usize, rival: &[RivalRun]) -> Self {
-        let ms = |of: fn(&Play) -> Option<stead_proto::time::Span>| {
+    pub fn of(scenario: Scenario, plays: &[FloodRun], failed: usize, rival: &[RivalRun]) -> Self {
+        let ms = |of: fn(&FloodRun) -> Option<stead_proto::time::Span>| {
             Spread::of(plays.iter().filter_map(of).map(stead_proto::time::Span::as_ms))
         };
         let throttled_ms = ms(|play| play.verdict.map(|verdict| verdict.took()));
         let left_until_then = Spread::of(plays.iter().filter_map(|p| p.verdict.map(|v| v.before + p.lost)));
         let left_in_all = Spread::of(plays.iter().filter_map(|p| p.verdict.map(|v| v.all + p.lost)));
-        let count = |fits: fn(&Play) -> bool| plays.iter().filter(|play| fits(play)).count();
+        let count = |fits: fn(&FloodRun) -> bool| plays.iter().filter(|play| fits(play)).count();
         let (throttled, shown) = (count(|p| p.verdict.is_some()), count(|p| p.shown.is_some()));
         let closed = count(|play| play.told.is_some());
-        let untold = |play: &Play| Some((play.verdict?.all + play.lost).saturating_sub(play.told?.1));
+        let untold = |play: &FloodRun| Some((play.verdict?.all + play.lost).saturating_sub(play.told?.1));
         let goal = scenario.goal();
         let in_goal = goal.is_none_or(|goal| {
             throttled_ms.is_some_and(|t| t.p99 <= goal.throttled_p99_ms)
@@ -153,10 +153,10 @@ mod tests {
     use super::*;
     use stead_proto::time::{Instant, Span};
 
-    fn play(throttled_ms: u64, before: u64) -> Play {
+    fn play(throttled_ms: u64, before: u64) -> FloodRun {
         let throttled = Instant::ZERO.after(Span::from_ms(throttled_ms));
         let verdict = Verdict { first: Instant::ZERO, throttled, before, all: before + 40 };
-        Play {
+        FloodRun {
             node: 0,
             held: false,
             verdict: Some(verdict),
@@ -171,7 +171,7 @@ mod tests {
         }
     }
 
-    fn reached(plays: &[Play], failed: usize) -> bool {
+    fn reached(plays: &[FloodRun], failed: usize) -> bool {
         Row::of(Scenario { way: Way::Raw, per_s: Some(1_000) }, plays, failed, &[]).reached
     }
 
@@ -190,11 +190,11 @@ mod tests {
         let bad = [
             play(301, 130),
             play(120, 301),
-            Play { verdict: None, ..good.clone() },
-            Play { shown: None, ..good.clone() },
-            Play { told: None, ..good.clone() },
-            Play { failed: 1, ..good.clone() },
-            Play { lost: 200, ..good },
+            FloodRun { verdict: None, ..good.clone() },
+            FloodRun { shown: None, ..good.clone() },
+            FloodRun { told: None, ..good.clone() },
+            FloodRun { failed: 1, ..good.clone() },
+            FloodRun { lost: 200, ..good },
         ];
         assert!(bad.iter().all(|play| !reached(std::slice::from_ref(play), 0)));
     }

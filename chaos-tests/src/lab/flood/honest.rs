@@ -20,13 +20,13 @@ use stead_deploy::lab::now;
 use stead_deploy::lab::process::Process;
 use stead_proto::admin::Status;
 use stead_proto::detect::{Detector, Level};
-use stead_proto::flood::monitor::Posture;
+use stead_proto::flood::monitor::ThrottleState;
 use stead_proto::time::{Instant, Span};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant as Deadline, timeout_at};
 
-use super::scene::Scene;
+use super::scene::FloodLab;
 use super::victim::{CLOSED, OPEN, SILENT};
 use crate::rng::Rng;
 use crate::traffic::chance;
@@ -111,7 +111,7 @@ pub(super) fn main(arguments: &[OsString]) -> ExitCode {
 /// # Errors
 /// If a client fails, or there are more profiles than nodes.
 pub fn play_honest(
-    scene: &mut Scene,
+    scene: &mut FloodLab,
     profiles: &[usize],
     seconds: u64,
     seed: u64,
@@ -167,7 +167,7 @@ impl Part {
             self.run.alarm(*detector, *level);
         }
         self.run.convicted |= seen.flood.as_ref().is_some_and(|flood| flood.worst == Level::Convict);
-        match (seen.posture == Posture::Throttled, self.throttled) {
+        match (seen.posture == ThrottleState::Throttled, self.throttled) {
             (true, None) => {
                 self.throttled = Some(at);
                 self.run.throttles += 1;

@@ -10,19 +10,19 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use serde::Serialize;
-use stead::demo::stage::SITE_PORT;
+use stead::demo::lab_mesh::SITE_PORT;
 use stead_deploy::lab::namespace::Namespace;
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Place, now, outage};
+use stead_deploy::lab::{LabHost, now, outage};
 use stead_proto::admin::Status;
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::time::Instant;
 
 use super::figures::Spread;
 use super::flooder::{Order, Way};
 use super::incident;
-use super::scene::{ATTACKER, BARE, Scene, TIMEOUT, diary, during};
+use super::scene::{ATTACKER, BARE, FloodLab, TIMEOUT, during, visit_log};
 
 const LASTS_MS: u64 = 5_000;
 /// The mesh must open an incident within this time.
@@ -68,9 +68,9 @@ pub struct InboundRun {
 ///
 /// # Errors
 /// If a step fails or times out. Includes the nodes' logs.
-pub fn play_inbound(scene: &mut Scene, served: Served, per_s: u32) -> anyhow::Result<InboundRun> {
+pub fn play_inbound(scene: &mut FloodLab, served: Served, per_s: u32) -> anyhow::Result<InboundRun> {
     let nodes = u8::try_from(scene.stage.players.len())?;
-    for place in (0..nodes).map(Place::Node).chain([BARE]) {
+    for place in (0..nodes).map(LabHost::Node).chain([BARE]) {
         let via = scene.stage.lab.ip4(ATTACKER);
         ip(scene.stage.lab.namespace(place)?, &format!("route replace 198.18.0.0/15 via {via}"))?;
     }
@@ -81,7 +81,7 @@ pub fn play_inbound(scene: &mut Scene, served: Served, per_s: u32) -> anyhow::Re
     }
 }
 
-fn by_stead(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
+fn by_stead(scene: &mut FloodLab, per_s: u32) -> anyhow::Result<InboundRun> {
     let holder = scene.stage.until_served()?;
     let node = scene.stage.player(holder)?.id;
     let before = incident::last_id(&scene.stage.status(holder)?);
@@ -90,7 +90,7 @@ fn by_stead(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
     let since = now();
     let mut flood =
         scene.start_order(ATTACKER, &order(scene, SocketAddrV4::new(endpoint, SITE_PORT), per_s))?;
-    let matter = Matter::InboundFlood(node);
+    let matter = IncidentKind::InboundFlood(node);
     let (mut opened, mut shielded) = (None, None);
     let found = scene.stage.until("the mesh opens an incident for the flood", OPENED_WITHIN, |stage| {
         let status = stage.status(holder).ok()?;
@@ -113,7 +113,7 @@ fn by_stead(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
     });
     let status = scene.stage.status(holder)?;
     let calm = still && scene.stage.holder() == Some(holder) && is_calm(&status, node, before);
-    let visits = diary(visitor)?;
+    let visits = visit_log(visitor)?;
     let mut run = figures(Served::ByStead, &visits, since, ended);
     run.sent = sent.syns;
     run.opened_ms = opened.map(|at: Instant| at.since(since).as_ms());
@@ -124,7 +124,7 @@ fn by_stead(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
     Ok(run)
 }
 
-fn alone(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
+fn alone(scene: &mut FloodLab, per_s: u32) -> anyhow::Result<InboundRun> {
     let (own, namespace) = (scene.stage.lab.ip4(BARE), scene.stage.lab.namespace(BARE)?);
     set(namespace, "net/ipv4/tcp_syncookies", "0")?;
     let log = scene.stage.directory.join("alone.log");
@@ -138,7 +138,7 @@ fn alone(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
     let since = now();
     let mut flood = scene.start_order(ATTACKER, &order(scene, SocketAddrV4::new(own, SITE_PORT), per_s))?;
     let sent = flood.ended()?;
-    let visits = diary(visitor)?;
+    let visits = visit_log(visitor)?;
     drop(site);
     let mut run = figures(Served::Alone, &visits, since, Instant::from_ns(sent.ended_ns));
     run.sent = sent.syns;
@@ -146,7 +146,7 @@ fn alone(scene: &mut Scene, per_s: u32) -> anyhow::Result<InboundRun> {
     Ok(run)
 }
 
-fn order(scene: &Scene, to: SocketAddrV4, per_s: u32) -> Order {
+fn order(scene: &FloodLab, to: SocketAddrV4, per_s: u32) -> Order {
     let from = scene.stage.lab.ip4(ATTACKER);
     Order { way: Way::Spoofed, from, to, per_s: Some(per_s), lasts_ms: LASTS_MS }
 }
@@ -183,8 +183,8 @@ fn figures(
 /// Whether the flood is the only new incident.
 fn is_calm(status: &Status, node: NodeId, before: u64) -> bool {
     let since = status.state.incidents.iter().filter(|incident| incident.id > before);
-    let other: Vec<&Matter> =
-        since.map(|incident| &incident.matter).filter(|m| **m != Matter::InboundFlood(node)).collect();
+    let other: Vec<&IncidentKind> =
+        since.map(|incident| &incident.matter).filter(|m| **m != IncidentKind::InboundFlood(node)).collect();
     if !other.is_empty() {
         eprintln!("other incidents during the flood: {other:?}");
     }

@@ -1,7 +1,7 @@
 //! Parses a flood incident from the text that an operator sees.
 
 use stead_proto::admin::Status;
-use stead_proto::incident::{Incident, Matter};
+use stead_proto::incident::{Incident, IncidentKind};
 
 /// The last line of a flood's incident.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) struct FloodTotals {
 }
 
 /// The latest incident about `matter` with an ID above `after`.
-pub(super) fn latest<'a>(status: &'a Status, matter: &Matter, after: u64) -> Option<&'a Incident> {
+pub(super) fn latest<'a>(status: &'a Status, matter: &IncidentKind, after: u64) -> Option<&'a Incident> {
     status.state.incidents.iter().rev().find(|incident| incident.matter == *matter && incident.id > after)
 }
 

@@ -20,14 +20,14 @@ pub mod verdict;
 pub(crate) mod victim;
 mod watch;
 
-pub use agent_fault::{AgentFaultRun, Misfortune};
+pub use agent_fault::{AgentFault, AgentFaultRun};
 pub use fastnetmon::{RivalRun, missing as rival_missing, play_rival};
 pub use figures::{RivalRow, Row, Spread};
 pub use honest::{HonestRun, play_honest};
 pub use inbound::{InboundRun, Served, play_inbound};
 pub use scenario::Scenario;
-pub use scene::everybody;
-pub use scene::{Play, Scene};
+pub use scene::all_joined;
+pub use scene::{FloodLab, FloodRun};
 
 /// The subcommand that runs a flooder.
 pub const FLOODER: &str = "flooder";

@@ -9,14 +9,14 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use stead::demo::stage::{Cast, SITE_PORT, Stage};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, SITE_PORT};
 use stead_deploy::lab::namespace::Namespace;
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::visitor::{Outcome, Route, Visit, Visitor};
-use stead_deploy::lab::{Family, Place, now, outage};
-use stead_proto::flood::monitor::Posture;
+use stead_deploy::lab::{Family, LabHost, now, outage};
+use stead_proto::flood::monitor::ThrottleState;
 use stead_proto::guard::{GuardPolicy, Rate};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::time::{Instant, Span};
 
 use super::flooder::{self, Order, Sent};
@@ -28,9 +28,9 @@ use super::watch::{Observations, Watch};
 
 const NODES: u8 = 3;
 /// Additional hosts: the victim, a host without an agent, and an external attacker.
-pub(super) const VICTIM: Place = Place::Node(NODES);
-pub(super) const BARE: Place = Place::Node(NODES + 1);
-pub(super) const ATTACKER: Place = Place::Node(NODES + 2);
+pub(super) const VICTIM: LabHost = LabHost::Node(NODES);
+pub(super) const BARE: LabHost = LabHost::Node(NODES + 1);
+pub(super) const ATTACKER: LabHost = LabHost::Node(NODES + 2);
 const ROOM: u8 = 3;
 /// Timeout for steps that are not measured.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,8 +43,8 @@ const VISIT_TIMEOUT: Span = Span::from_ms(250);
 
 /// A mesh, a victim and visitors.
 #[derive(Debug)]
-pub struct Scene {
-    pub(super) stage: Stage,
+pub struct FloodLab {
+    pub(super) stage: LabMesh,
     pub(super) victim: Victim,
     program: PathBuf,
     floods: u32,
@@ -52,7 +52,7 @@ pub struct Scene {
 
 /// The result of one flood.
 #[derive(Clone, Debug)]
-pub struct Play {
+pub struct FloodRun {
     pub node: usize,
     /// Whether the flooding node was the holder.
     pub held: bool,
@@ -74,13 +74,13 @@ pub struct Play {
     pub incident: Option<u64>,
 }
 
-impl Scene {
+impl FloodLab {
     /// Starts the mesh. Every process runs `program`, which must call [`super::part`].
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
     pub fn begin(program: &Path, directory: &Path) -> anyhow::Result<Self> {
-        let cast = Cast {
+        let cast = LabMeshSpec {
             nodes: NODES,
             lease_ms: 350,
             program: program.into(),
@@ -90,11 +90,11 @@ impl Scene {
             // Isolation would end the flood before it is fully measured.
             judges: false,
         };
-        let mut stage = Stage::raise_with_room(&cast, ROOM)?;
+        let mut stage = LabMesh::launch_with_spare_hosts(&cast, ROOM)?;
         stage.until_served()?;
         let victim = Victim::start(&stage.lab, VICTIM)?;
         let mut scene = Self { stage, victim, program: program.into(), floods: 0 };
-        scene.stage.until("all nodes have joined", TIMEOUT, everybody)?;
+        scene.stage.until("all nodes have joined", TIMEOUT, all_joined)?;
         for i in 0..scene.stage.players.len() {
             scene.until_free(i)?;
         }
@@ -102,7 +102,7 @@ impl Scene {
     }
 
     /// The mesh, for injecting faults.
-    pub const fn stage(&mut self) -> &mut Stage {
+    pub const fn stage(&mut self) -> &mut LabMesh {
         &mut self.stage
     }
 
@@ -126,7 +126,7 @@ impl Scene {
     ///
     /// # Errors
     /// If the flood cannot be run. An unthrottled flood is a result, not an error.
-    pub fn play(&mut self, i: usize, scenario: Scenario) -> anyhow::Result<Play> {
+    pub fn play(&mut self, i: usize, scenario: Scenario) -> anyhow::Result<FloodRun> {
         self.until_free(i)?;
         self.victim.forget();
         let (place, node) = (self.stage.player(i)?.place, self.stage.player(i)?.id);
@@ -143,10 +143,10 @@ impl Scene {
         let verdict = verdict::judge(&syns, Self::limit(), scenario.per_s, ended);
         let peers = self.stage.players.len() - 1;
         let noted = self.noted(&watch, |noted| noted.shown.len() == peers && noted.opened.is_some());
-        let visits = diary(visitor)?;
+        let visits = visit_log(visitor)?;
         let asked = during(&visits, since, ended);
         let from_first = |at: Instant| syns.first().map(|first| at.since(*first));
-        Ok(Play {
+        Ok(FloodRun {
             node: i,
             held,
             verdict,
@@ -170,7 +170,7 @@ impl Scene {
     ///
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
-    pub fn settle(&mut self, play: &mut Play) -> anyhow::Result<()> {
+    pub fn settle(&mut self, play: &mut FloodRun) -> anyhow::Result<()> {
         self.until_free(play.node)?;
         let Some(id) = play.incident else { return Ok(()) };
         let told = self.stage.until("the incident is closed", TIMEOUT, |stage| {
@@ -184,7 +184,7 @@ impl Scene {
 
     pub(super) fn start_flood(
         &mut self,
-        place: Place,
+        place: LabHost,
         scenario: Scenario,
         port: u16,
     ) -> anyhow::Result<Flooder> {
@@ -193,7 +193,7 @@ impl Scene {
 
     pub(super) fn start_flood_for(
         &mut self,
-        place: Place,
+        place: LabHost,
         scenario: Scenario,
         port: u16,
         lasts_ms: u64,
@@ -208,7 +208,7 @@ impl Scene {
         self.start_order(place, &order)
     }
 
-    pub(super) fn start_order(&mut self, place: Place, order: &Order) -> anyhow::Result<Flooder> {
+    pub(super) fn start_order(&mut self, place: LabHost, order: &Order) -> anyhow::Result<Flooder> {
         self.floods += 1;
         let log = self.stage.directory.join(format!("flood-{}.log", self.floods));
         let process =
@@ -232,8 +232,8 @@ impl Scene {
             let status = stage.status(i).ok()?;
             let traffic = &status.own.traffic;
             let flooded = traffic.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none());
-            let open = status.state.incidents.open(&Matter::OutboundFlood(node)).is_some();
-            let free = traffic.posture == Posture::Free && !flooded && !open;
+            let open = status.state.incidents.open(&IncidentKind::OutboundFlood(node)).is_some();
+            let free = traffic.posture == ThrottleState::Free && !flooded && !open;
             (free && is_timer_armed(stage.lab.namespace(place).ok()?)).then_some(())
         })
     }
@@ -271,10 +271,10 @@ impl Flooder {
 }
 
 /// Stops the visitor and returns its log.
-pub(super) fn diary(visitor: Visitor) -> anyhow::Result<Vec<Visit>> {
-    let diary = visitor.stop()?;
-    ensure!(diary.lost == 0, "the visitor's log overflowed: {} visits are missing", diary.lost);
-    Ok(diary.visits)
+pub(super) fn visit_log(visitor: Visitor) -> anyhow::Result<Vec<Visit>> {
+    let visit_log = visitor.stop()?;
+    ensure!(visit_log.lost == 0, "the visitor's log overflowed: {} visits are missing", visit_log.lost);
+    Ok(visit_log.visits)
 }
 
 /// Counts all requests in a period, and the failed ones.
@@ -288,7 +288,7 @@ pub(super) fn during(visits: &[Visit], from: Instant, to: Instant) -> (u64, u64)
 }
 
 /// `Some` once every node has joined, follows a leader and is ready.
-pub fn everybody(stage: &mut Stage) -> Option<()> {
+pub fn all_joined(stage: &mut LabMesh) -> Option<()> {
     (0..stage.players.len()).try_for_each(|i| {
         let status = stage.status(i).ok()?;
         // A witness has no health checks.

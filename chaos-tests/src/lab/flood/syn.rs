@@ -6,7 +6,7 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use socket2::SockFilter;
-use stead_deploy::lab::Place;
+use stead_deploy::lab::LabHost;
 
 const ETHERTYPE_IP4: [u8; 2] = [0x08, 0x00];
 const PROTOCOL_TCP: u8 = 6;
@@ -46,7 +46,7 @@ pub(super) fn frame(from: [u8; 6], to: [u8; 6], packet: &[u8]) -> Vec<u8> {
 /// The MAC address of a lab host. Its last byte equals that of the IP address.
 pub(super) const fn mac_of(address: Ipv4Addr) -> [u8; 6] {
     let [_, _, _, host] = address.octets();
-    let [a, b, c, d, e, _] = Place::Visitor.mac();
+    let [a, b, c, d, e, _] = LabHost::Visitor.mac();
     [a, b, c, d, e, host]
 }
 
@@ -116,6 +116,6 @@ mod tests {
         assert_eq!(checksum(&pseudo), [0, 0]);
         let frame = frame(mac_of(*from.ip()), mac_of(*to.ip()), &packet);
         assert_eq!(sender(&frame), Some((*from.ip(), 7)));
-        assert_eq!(mac_of("10.83.0.11".parse().expect("an address")), Place::Node(1).mac());
+        assert_eq!(mac_of("10.83.0.11".parse().expect("an address")), LabHost::Node(1).mac());
     }
 }

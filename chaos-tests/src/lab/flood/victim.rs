@@ -13,7 +13,7 @@ use anyhow::{Context as _, ensure};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
 use stead_deploy::lab::namespace::Namespace;
 use stead_deploy::lab::stamped::StampedSocket;
-use stead_deploy::lab::{Lab, Place};
+use stead_deploy::lab::{Lab, LabHost};
 use stead_proto::time::Instant;
 
 use super::syn;
@@ -52,7 +52,7 @@ pub(crate) struct Victim {
 
 impl Victim {
     /// Sets up the host and starts recording.
-    pub(crate) fn start(lab: &Lab, place: Place) -> anyhow::Result<Self> {
+    pub(crate) fn start(lab: &Lab, place: LabHost) -> anyhow::Result<Self> {
         let namespace = lab.namespace(place)?;
         drop_silently(namespace, SILENT)?;
         let listener = listen(namespace)?;

@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use stead::demo::stage::Director;
+use stead::demo::lab_mesh::LabOperator;
 use stead_deploy::lab::now;
 use stead_proto::admin::Status;
-use stead_proto::flood::monitor::{Posture, TrafficSeen};
+use stead_proto::flood::monitor::{ThrottleState, TrafficSeen};
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::time::Instant;
 
 use super::incident;
@@ -39,7 +39,7 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Starts polling all nodes except `i`, whose ID is `node`. Ignores incidents up to ID `after`.
-    pub(super) fn start(director: Director, i: usize, node: NodeId, after: u64) -> anyhow::Result<Self> {
+    pub(super) fn start(director: LabOperator, i: usize, node: NodeId, after: u64) -> anyhow::Result<Self> {
         let (noted, ends) = (Arc::new(Mutex::new(Observations::default())), Arc::new(AtomicBool::new(false)));
         let (notes, end) = (Arc::clone(&noted), Arc::clone(&ends));
         let peers: Vec<usize> = (0..director.nodes()).filter(|peer| *peer != i).collect();
@@ -78,7 +78,7 @@ impl Observations {
             self.shown.entry(peer).or_insert(at);
         }
         if self.opened.is_none() {
-            let incident = incident::latest(status, &Matter::OutboundFlood(node), after);
+            let incident = incident::latest(status, &IncidentKind::OutboundFlood(node), after);
             self.opened = incident.map(|incident| (at, incident.id));
         }
     }
@@ -92,6 +92,6 @@ pub(super) fn seen_by(status: &Status, node: NodeId) -> Option<&TrafficSeen> {
 
 /// Whether a node reports an ongoing, throttled flood.
 pub(super) fn floods(seen: &TrafficSeen) -> bool {
-    seen.posture == Posture::Throttled
+    seen.posture == ThrottleState::Throttled
         && seen.flood.as_ref().is_some_and(|flood| flood.ended_unix_ms.is_none())
 }

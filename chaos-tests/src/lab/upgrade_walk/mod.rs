@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use stead::demo::stage::Cast;
+use stead::demo::lab_mesh::LabMeshSpec;
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Family, Place, now};
+use stead_deploy::lab::{Family, LabHost, now};
 use stead_proto::admin::Answer;
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::command::Outcome;
@@ -27,7 +27,7 @@ use stead_proto::roster::{OperatorRole, Role};
 use stead_proto::state::State;
 use stead_proto::time::Span;
 
-use crate::failover::{Rehearsal, Scenario};
+use crate::failover::{FailoverLab, Scenario};
 use crate::flood::flooder::{Order, Way};
 
 /// Three servers and a witness.
@@ -58,7 +58,7 @@ pub struct Walked {
 
 /// A mesh in which each server runs one of two releases.
 pub struct Walk {
-    rehearsal: Rehearsal,
+    rehearsal: FailoverLab,
     old: PathBuf,
     new: PathBuf,
     /// The servers that run the new release.
@@ -72,7 +72,7 @@ impl Walk {
     /// # Errors
     /// If a step fails or times out. Includes the nodes' logs.
     pub fn begin(old: &Path, new: &Path, directory: &Path) -> anyhow::Result<Self> {
-        let cast = Cast {
+        let cast = LabMeshSpec {
             nodes: NODES,
             lease_ms: 350,
             program: old.into(),
@@ -82,7 +82,7 @@ impl Walk {
             // Only report and throttle the flood: an isolated server would leave the mesh.
             judges: false,
         };
-        let rehearsal = Rehearsal::begin(&cast)?;
+        let rehearsal = FailoverLab::begin(&cast)?;
         let (upgraded, walked) = (BTreeSet::new(), Walked::default());
         let mut walk = Self { rehearsal, old: old.into(), new: new.into(), upgraded, walked };
         let witness = walk.id(WITNESS)?;
@@ -159,7 +159,7 @@ impl Walk {
             }
             (now().since(quiet_since) > QUIET).then_some(())
         })?;
-        self.rehearsal.until_well()
+        self.rehearsal.until_healthy()
     }
 
     /// Submits valid commands, and invalid ones that each server must reject identically.
@@ -197,7 +197,7 @@ impl Walk {
     fn flood(&mut self) -> anyhow::Result<()> {
         let stage = self.rehearsal.stage();
         let place = stage.player(WITNESS)?.place;
-        let to = SocketAddrV4::new(stage.lab.ip4(Place::Visitor), 9);
+        let to = SocketAddrV4::new(stage.lab.ip4(LabHost::Visitor), 9);
         let from = stage.lab.ip4(place);
         let order = Order { way: Way::Tcp, from, to, per_s: Some(1_000), lasts_ms: 1_000 };
         let log = stage.player(WITNESS)?.directory().join("flood.log");
@@ -220,7 +220,7 @@ impl Walk {
                 self.order(Act::Apply { base: state.site_version, site: Box::new(state.site), text })?;
             }
             self.rehearsal.stage().start_agent(away)?;
-            self.rehearsal.until_well()?;
+            self.rehearsal.until_healthy()?;
             let (sent, taken) = (self.snapshot_of(leader)?, self.snapshot_of(away)?);
             ensure!(sent == taken, "server {away} has the snapshot {taken:?}, and the leader {sent:?}");
             self.walked.snapshots += 1;
@@ -239,7 +239,7 @@ impl Walk {
             stage.agent(leader)?.terminate()?;
             stage.agent(leader)?.wait(TIMEOUT)?;
             stage.start_agent(leader)?;
-            self.rehearsal.until_well()?;
+            self.rehearsal.until_healthy()?;
         }
         bail!("no server of the other release became leader")
     }
@@ -267,7 +267,7 @@ impl Walk {
         fs::write(&file, if new { text + AFTER } else { text })?;
         stage.replace_program(i, program)?;
         stage.start_agent(i)?;
-        self.rehearsal.until_well()
+        self.rehearsal.until_healthy()
     }
 
     fn noticed(&mut self, outage: Span) -> anyhow::Result<()> {

@@ -9,8 +9,8 @@ use crate::vopr::swarm::Attack;
 use std::sync::Arc;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Effect, Event, Task};
-use stead_proto::outside::{Front, HostKey, Look, Sight, Ssh};
-use stead_proto::report::{ServiceSeen, Unwell};
+use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Ssh};
+use stead_proto::report::{NodeFault, ServiceSeen};
 use stead_proto::state::State;
 use stead_proto::time::Span;
 
@@ -67,7 +67,7 @@ impl World {
     /// Reports whether the disk is full.
     pub(super) fn tell_full(&mut self, node: NodeId) {
         let on = self.hosts.get(&node).is_some_and(|host| host.disk.full);
-        self.handle(node, Event::Unwell { what: Unwell::DiskFull, on });
+        self.handle(node, Event::Unwell { what: NodeFault::DiskFull, on });
     }
 
     /// Delivers an event and executes its effects. Events for a paused agent are queued.
@@ -177,7 +177,9 @@ impl World {
                 self.after(SECOND, SimEvent::Inner { node, life: leadership.life, event });
             }
             Effect::Task(Task::StoreMemories(memories)) => disk.memories = memories,
-            Effect::Task(Task::StoreIsolations(convictions)) => disk.convictions = convictions,
+            Effect::Task(Task::StoreIsolations(stored_isolations)) => {
+                disk.stored_isolations = stored_isolations
+            }
             Effect::Isolate(member) => drop(agent.refused.insert(member.id)),
             Effect::Task(Task::Join) => {
                 (agent.joined, host.moved) = (true, false);
@@ -200,23 +202,27 @@ impl World {
     }
 
     /// The result of an external check. A server's kernel replies regardless of its agent.
-    fn look(&self, from: NodeId, look: Look) -> Sight {
+    fn look(&self, from: NodeId, look: ExternalCheck) -> ExternalCheckResult {
         match look {
-            Look::Ssh { node, at, .. } => {
+            ExternalCheck::Ssh { node, at, .. } => {
                 let host = self.hosts.get(&node).filter(|_| self.carries(from, node));
                 let is_there = |host: &Host| at.iter().any(|at| at.ip() == host.home);
                 let shown = host
                     .map(|host| Ssh::Key(if is_there(host) { host.host_key() } else { UNKNOWN_HOST_KEY }));
-                Sight::Ssh { node, shown, at: host.filter(|host| is_there(host)).map(|host| host.home) }
+                ExternalCheckResult::Ssh {
+                    node,
+                    shown,
+                    at: host.filter(|host| is_there(host)).map(|host| host.home),
+                }
             }
-            Look::Peer { endpoint, node, at, .. } => {
+            ExternalCheck::Peer { endpoint, node, at, .. } => {
                 let host = self.hosts.get(&node).filter(|_| self.carries(from, node));
                 let shown = host.map_or(Front::Nothing, |host| {
                     if host.faults.shut { Front::Closed } else { Front::AsExpected }
                 });
-                Sight::Peer { endpoint, port: at.port(), node, shown }
+                ExternalCheckResult::Peer { endpoint, port: at.port(), node, shown }
             }
-            Look::Front { endpoint, holder, at, .. } => {
+            ExternalCheck::Front { endpoint, holder, at, .. } => {
                 let there =
                     self.checker.holder(at.ip()) == Some(holder.0) && !self.cut.contains(&(from, holder.0));
                 let shown = match self.hosts.get(&holder.0) {
@@ -224,7 +230,7 @@ impl World {
                     Some(_) if there => Front::AsExpected,
                     Some(_) | None => Front::Nothing,
                 };
-                Sight::Front { endpoint, port: at.port(), holder, shown }
+                ExternalCheckResult::Front { endpoint, port: at.port(), holder, shown }
             }
         }
     }

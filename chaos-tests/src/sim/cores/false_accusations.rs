@@ -4,7 +4,7 @@
 use super::world::{SimEvent, World};
 use stead_proto::codec;
 use stead_proto::id::NodeId;
-use stead_proto::isolation::{Ground, Place, Sanction, Subject, Testimony};
+use stead_proto::isolation::{Accusation, EvidenceKind, Place, Sanction, Subject};
 use stead_proto::limits::LEASE_FRAME_BYTES_MAX;
 use stead_proto::message::Message;
 
@@ -22,9 +22,9 @@ impl World {
         self.after(pause * MS, SimEvent::FalseAccusation(by));
         let others: Vec<NodeId> = self.hosts.keys().copied().filter(|node| *node != by).collect();
         let sanction = if self.rng.chance(500_000) { Sanction::Isolate } else { Sanction::Demote };
-        let Some(testimony) = self.testimony(by, self.victim(&others), sanction) else { return };
+        let Some(accusation) = self.accusation(by, self.victim(&others), sanction) else { return };
         let signed =
-            key(by.0).sign(self.state.cluster, &testimony).expect("the value is within its size limit");
+            key(by.0).sign(self.state.cluster, &accusation).expect("the value is within its size limit");
         let bytes = codec::encode(&Message::Testimony(signed), LEASE_FRAME_BYTES_MAX)
             .expect("the value is within its size limit");
         for to in others {
@@ -40,14 +40,14 @@ impl World {
         others.iter().find(serves).or_else(|| others.first()).copied().unwrap_or_default()
     }
 
-    fn testimony(&self, by: NodeId, victim: NodeId, sanction: Sanction) -> Option<Testimony> {
+    fn accusation(&self, by: NodeId, victim: NodeId, sanction: Sanction) -> Option<Accusation> {
         let (member, host) = (self.state.members.get(&victim)?, self.hosts.get(&victim)?);
-        Some(Testimony {
+        Some(Accusation {
             subject: Subject { node: victim, key: member.key },
             sanction,
             electorate: self.state.roster_index,
             by,
-            grounds: vec![Ground::Confession { report: [1; 32] }, Ground::AtHome],
+            grounds: vec![EvidenceKind::Confession { report: [1; 32] }, EvidenceKind::AtHome],
             unix_ms: host.now(self.now).unix_ms,
             heard: Some(Place { incarnation: host.disk.incarnation, sequence: 1 }),
         })

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::lease::BootId;
 use stead_proto::memory::{Memories, Memory};
-use stead_proto::mesh::{Conviction, Event, Mesh, Now, RaftFacts, Records, Start, Uplink};
+use stead_proto::mesh::{Event, Mesh, Now, RaftFacts, Records, Start, StoredIsolation, Uplink};
 use stead_proto::outside::HostKey;
 use stead_proto::plan::Epoch;
 use stead_proto::report::GateSeen;
@@ -78,7 +78,7 @@ pub struct Disk {
     pub vote: (u64, NodeId),
     /// The last known progress of each peer.
     pub memories: Memories,
-    pub convictions: Vec<Conviction>,
+    pub stored_isolations: Vec<StoredIsolation>,
     pub full: bool,
     /// The (term, index) up to which entries may have been lost.
     pub forgotten: (u64, u64),
@@ -127,7 +127,7 @@ impl Host {
             last: (0, 0),
             vote: (0, NodeId(0)),
             memories: Memories::default(),
-            convictions: Vec::new(),
+            stored_isolations: Vec::new(),
             full: false,
             forgotten: (0, 0),
         };
@@ -223,7 +223,7 @@ impl Host {
             own,
             incarnation: disk.incarnation,
             memories: disk.memories.clone(),
-            convictions: disk.convictions.clone(),
+            stored_isolations: disk.stored_isolations.clone(),
             election_timeout,
             seed,
             gate: GateSeen { rung: "simulated".into(), slack_ms: 0, shortfalls: Vec::new() },

@@ -126,7 +126,7 @@ impl World {
     /// Without faults or commands, holders and leader must not change.
     fn rest(&mut self) {
         self.run(self.now + SETTLES);
-        let first = |plan: &Plan| plan.seats.first().map(|seat| seat.node);
+        let first = |plan: &Plan| plan.seats.first().map(|successor| successor.node);
         let wanted: Vec<_> =
             self.state.site.endpoints.keys().map(|name| first(self.state.plans.get(name)?)).collect();
         if self.holders() != wanted {

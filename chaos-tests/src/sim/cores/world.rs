@@ -125,7 +125,7 @@ impl World {
     /// Draws a plan and starts all agents.
     #[must_use]
     pub fn new(rng: &mut Rng, step_log: StepLog) -> Self {
-        let plan = Plan::draw(rng, Fault::strikes_cores);
+        let plan = Plan::draw(rng, Fault::applies_to_cores);
         let genesis = genesis(&plan);
         let state =
             Arc::new(State::begin(genesis.cluster().expect("the value is within its size limit"), &genesis));

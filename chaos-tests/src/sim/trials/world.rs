@@ -10,8 +10,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::isolation::{
-    Certificate, Electorate, Facts, Ground, Output, Place, Probe, Rules, Sanction, Subject, Testimony,
-    Tribunal,
+    Accusation, Certificate, Electorate, EvidenceKind, Facts, IsolationQuorum, Output, Place, Probe, Rules,
+    Sanction, Subject,
 };
 use stead_proto::sign::{SecretKey, Signed};
 use stead_proto::time::{Instant, Span};
@@ -22,8 +22,8 @@ const CLUSTER: ClusterId = ClusterId([9; 32]);
 const ROUND_MS: u64 = 2_000;
 const TICK_MS: u64 = 500;
 /// Conclusive evidence: the subject's own report, from its own address.
-const CONCLUSIVE: [Ground; 2] = [SELF_REPORT, Ground::AtHome];
-const SELF_REPORT: Ground = Ground::Confession { report: [1; 32] };
+const CONCLUSIVE: [EvidenceKind; 2] = [SELF_REPORT, EvidenceKind::AtHome];
+const SELF_REPORT: EvidenceKind = EvidenceKind::Confession { report: [1; 32] };
 /// How long the roster needs to follow an isolation, in ms.
 const REMOVAL_MS: u64 = 700;
 
@@ -33,7 +33,7 @@ enum Event {
     Look(u64),
     Lie(u64),
     Answer { asker: u64, subject: u64 },
-    Testimony(u64, Signed<Testimony>),
+    Testimony(u64, Signed<Accusation>),
     Certificate(u64, Certificate),
     Removed(u64),
 }
@@ -42,7 +42,7 @@ struct World {
     scenario: Scenario,
     rng: Rng,
     keys: BTreeMap<u64, SecretKey>,
-    nodes: BTreeMap<u64, Tribunal>,
+    nodes: BTreeMap<u64, IsolationQuorum>,
     /// Nodes that any peer has isolated. `recorded` has those whose isolation is committed.
     removed: BTreeSet<u64>,
     recorded: BTreeSet<NodeId>,
@@ -70,8 +70,9 @@ pub fn run(seed: u64, n: u64, rules: Rules) -> Result<Oracle, Fault> {
         Electorate { index: 1, voters, others: BTreeMap::new(), judges: true, ..Electorate::default() };
     let liars: BTreeSet<u64> = scenario.liars.iter().map(|(liar, _)| *liar).collect();
     let honest = (1..=n).filter(|node| !liars.contains(node));
-    let nodes: BTreeMap<u64, Tribunal> =
-        honest.map(|node| (node, Tribunal::new(NodeId(node), CLUSTER, electorate.clone(), rules))).collect();
+    let nodes: BTreeMap<u64, IsolationQuorum> = honest
+        .map(|node| (node, IsolationQuorum::new(NodeId(node), CLUSTER, electorate.clone(), rules)))
+        .collect();
     let oracle = Oracle::new(&scenario);
     let mut world = World {
         scenario,
@@ -142,7 +143,7 @@ impl World {
             Event::Lie(liar) => self.lie(liar),
             Event::Answer { asker, subject } => {
                 if let Some(tribunal) = self.nodes.get_mut(&asker) {
-                    tribunal.rebutted(NodeId(subject));
+                    tribunal.challenge_answered(NodeId(subject));
                 }
             }
             Event::Testimony(to, signed) => {
@@ -201,7 +202,7 @@ impl World {
     fn with(
         &mut self,
         node: u64,
-        act: impl FnOnce(&mut Tribunal, &Facts<'_>, &mut Vec<Output>),
+        act: impl FnOnce(&mut IsolationQuorum, &Facts<'_>, &mut Vec<Output>),
     ) -> Result<(), Fault> {
         let unwell = matches!(self.scenario.trouble(self.now_ms), Some(Trouble::Unwell { observer, .. }) if observer == node);
         let (Some(tribunal), Some(key)) = (self.nodes.get_mut(&node), self.keys.get(&node)) else {
@@ -254,7 +255,7 @@ impl World {
         Ok(())
     }
 
-    fn tell(&mut self, from: u64, signed: &Signed<Testimony>) {
+    fn tell(&mut self, from: u64, signed: &Signed<Accusation>) {
         for to in (1..=self.scenario.n).filter(|to| *to != from) {
             if let Some(in_ms) = self.transit() {
                 self.at(in_ms, Event::Testimony(to, signed.clone()));
@@ -314,8 +315,8 @@ impl World {
         }
     }
 
-    fn accuse_falsely(&self, liar: u64, victim: u64) -> Option<Signed<Testimony>> {
-        let testimony = Testimony {
+    fn accuse_falsely(&self, liar: u64, victim: u64) -> Option<Signed<Accusation>> {
+        let accusation = Accusation {
             subject: Subject { node: NodeId(victim), key: self.keys.get(&victim)?.public() },
             sanction: Sanction::Isolate,
             electorate: 1,
@@ -324,23 +325,23 @@ impl World {
             unix_ms: 1_700_000_000_000 + self.now_ms,
             heard: Some(Place { incarnation: 1, sequence: self.now_ms / 200 }),
         };
-        self.keys.get(&liar)?.sign(CLUSTER, &testimony).ok()
+        self.keys.get(&liar)?.sign(CLUSTER, &accusation).ok()
     }
 }
 
-fn mistaken(trouble: Option<Trouble>, observer: u64, subject: u64) -> Vec<Ground> {
+fn mistaken(trouble: Option<Trouble>, observer: u64, subject: u64) -> Vec<EvidenceKind> {
     let it = (observer, subject);
     match trouble {
         Some(Trouble::Mistake { observer, subject, probe }) if it == (observer, subject) => {
-            vec![Ground::Probed(probe)]
+            vec![EvidenceKind::Probed(probe)]
         }
         Some(Trouble::StolenKey { observer, subject } | Trouble::Unwell { observer, subject })
             if it == (observer, subject) =>
         {
-            vec![SELF_REPORT, Ground::Probed(Probe::HostKey)]
+            vec![SELF_REPORT, EvidenceKind::Probed(Probe::HostKey)]
         }
         Some(Trouble::Slow { subject: slow, observer }) if subject == slow => {
-            let mut grounds = vec![Ground::Silence];
+            let mut grounds = vec![EvidenceKind::Silence];
             if it.0 == observer {
                 grounds.push(SELF_REPORT);
             }
@@ -349,7 +350,7 @@ fn mistaken(trouble: Option<Trouble>, observer: u64, subject: u64) -> Vec<Ground
         Some(Trouble::FaultyDetectors) => CONCLUSIVE.to_vec(),
         Some(Trouble::Forged { subject: framed }) if subject == framed => {
             let probes = [Probe::HostKey, Probe::Ports, Probe::Content, Probe::Certificate];
-            probes.map(Ground::Probed).into_iter().chain([Ground::Silence]).collect()
+            probes.map(EvidenceKind::Probed).into_iter().chain([EvidenceKind::Silence]).collect()
         }
         _ => Vec::new(),
     }

@@ -39,7 +39,7 @@ pub struct Found {
 impl Found {
     /// The applicable kinds of faults that no run injected: gaps in coverage.
     #[must_use]
-    pub fn never_struck(&self, may_strike: impl Fn(Fault) -> bool) -> Vec<&'static str> {
+    pub fn never_injected(&self, may_strike: impl Fn(Fault) -> bool) -> Vec<&'static str> {
         let all = Fault::ALL.into_iter().filter(|(fault, _)| may_strike(*fault));
         all.map(|(_, name)| name).filter(|name| !self.sum.faults.contains_key(*name)).collect()
     }

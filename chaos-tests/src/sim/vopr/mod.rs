@@ -84,7 +84,7 @@ pub struct Run {
 pub async fn play(run: Run, dir: &Path) -> io::Result<Outcome> {
     let Run { seed, lasts, flaw, step_log } = run;
     let mut rng = Rng::new(seed);
-    let plan = Plan { flaw, ..Plan::draw(&mut rng, Fault::strikes_meshes) };
+    let plan = Plan { flaw, ..Plan::draw(&mut rng, Fault::applies_to_vopr) };
     if let Some(Flaw::Without(rule)) = flaw {
         rule.switch_off();
     }
@@ -156,7 +156,11 @@ async fn heal(world: &mut World, faults: &mut Faults, mut client: Client, rng: &
     rng.shuffle(&mut nodes);
     let all: BTreeSet<NodeId> = nodes.iter().copied().collect();
     // A server with an old disk needs all others to rejoin.
-    if world.machines.values().any(|machine| machine.disk.is_copied() || machine.disk.is_untrue()) {
+    if world
+        .machines
+        .values()
+        .any(|machine| machine.disk.is_copied() || machine.disk.is_corrupt_or_outdated())
+    {
         recover(world, &mut client, &all, rng).await?;
     }
     let core: BTreeSet<NodeId> = nodes.iter().copied().take(nodes.len() / 2 + 1).collect();

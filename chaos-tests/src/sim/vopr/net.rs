@@ -485,7 +485,7 @@ impl Carrier for Wire {
         self.post(to, Content::Report(other.unwrap_or(bytes)))
     }
 
-    fn send_exhibit(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
+    fn send_forwarded_report(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
         self.post(to, Content::Report(bytes))
     }
 

@@ -129,7 +129,7 @@ impl Fault {
 
     /// Whether `vopr` supports this fault. It has no external checks.
     #[must_use]
-    pub const fn strikes_meshes(self) -> bool {
+    pub const fn applies_to_vopr(self) -> bool {
         !matches!(
             self,
             Self::Stop(Stop::Restart)
@@ -147,7 +147,7 @@ impl Fault {
     /// Whether `cores` supports this fault. Disk faults need whole agents. Rollbacks have separate runs:
     /// [`crate::cores::run_with_rollbacks`].
     #[must_use]
-    pub const fn strikes_cores(self) -> bool {
+    pub const fn applies_to_cores(self) -> bool {
         !matches!(
             self,
             Self::Host(HostFault::SlowDisk | HostFault::Rot | HostFault::RaftAttack)

@@ -106,7 +106,7 @@ impl World {
     /// Whether the disk of a server is damaged, or older than its node.
     #[must_use]
     pub fn is_untrue(&self, id: NodeId) -> bool {
-        self.machines.get(&id).is_some_and(|machine| machine.disk.is_untrue())
+        self.machines.get(&id).is_some_and(|machine| machine.disk.is_corrupt_or_outdated())
     }
 
     /// Destroys a server and its disk.
@@ -251,8 +251,10 @@ impl World {
     /// As [`World::lose_power`].
     pub fn keep_one(&mut self, id: NodeId, rng: &mut Rng) -> std::io::Result<()> {
         let Some((_, mut second)) = self.second.take_if(|(of, _)| *of == id) else { return Ok(()) };
-        let (is_old, is_rejoining) =
-            self.machines.get(&id).map_or((false, false), |it| (it.disk.is_untrue(), it.disk.is_rejoining()));
+        let (is_old, is_rejoining) = self
+            .machines
+            .get(&id)
+            .map_or((false, false), |it| (it.disk.is_corrupt_or_outdated(), it.disk.is_rejoining()));
         let took_part = second.stop(&self.net) && is_old;
         if is_rejoining {
             second.machine.disk.outdate();
@@ -362,7 +364,7 @@ async fn live(
 ) {
     let mut agent = match Agent::start(host).await {
         Ok(agent) => agent,
-        Err(_) if disk.is_untrue() => return,
+        Err(_) if disk.is_corrupt_or_outdated() => return,
         // A disk that rejects writes at startup is not a bug in the agent.
         Err(AgentError::Ended(_)) => return,
         Err(error) => return checker.fail("starts_again", format!("{id}, start {life}: {error}")),
@@ -391,7 +393,7 @@ async fn live(
                     // Its copy announced itself but never joined.
                     disk.outdate();
                 }
-                if !disk.is_untrue() {
+                if !disk.is_corrupt_or_outdated() {
                     checker.fail("goes_on", format!("{id} exited with an intact disk (start {life}), to rejoin beyond {beyond:?}"));
                 } else if beyond.is_some() {
                     checker.log_step(|| format!("{id} was rolled back, and restarts beyond {beyond:?}"));

@@ -2,7 +2,7 @@
 
 use super::{assert_says, three};
 use chaos_tests::bad_input::scene::PATIENCE;
-use chaos_tests::bad_input::{Handicap, Scene};
+use chaos_tests::bad_input::{Restriction, TestMesh};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -12,56 +12,56 @@ use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::order::Act;
-use stead_proto::report::Unwell;
+use stead_proto::report::NodeFault;
 use stead_test_needs::{ROOT, needs};
 
 /// Three agents with their stores on disks of 32 MB.
-fn three_on_tiny_disks() -> Scene {
+fn three_on_tiny_disks() -> TestMesh {
     let mut scene = three();
     for i in 0..3 {
         scene.stage.kill_agent(i).unwrap();
-        scene.handicap(i, &[Handicap::TinyDisk]).unwrap();
+        scene.handicap(i, &[Restriction::TinyDisk]).unwrap();
     }
     for i in 0..3 {
         scene.stage.start_agent(i).unwrap();
     }
-    scene.until_part(&[0, 1, 2]).unwrap();
+    scene.until_joined(&[0, 1, 2]).unwrap();
     scene.stage.until_served().unwrap();
     scene
 }
 
 /// A file beside the store of node `i`, on its disk.
-fn ballast(scene: &mut Scene, i: usize) -> PathBuf {
+fn ballast(scene: &mut TestMesh, i: usize) -> PathBuf {
     let pid = scene.stage.agent(i).unwrap().pid();
     let data = scene.home(i).unwrap().join("data");
     PathBuf::from(format!("/proc/{pid}/root{}", data.join("ballast").display()))
 }
 
 /// Writes until there is no room for one more byte.
-fn fill(scene: &mut Scene, i: usize) {
+fn fill(scene: &mut TestMesh, i: usize) {
     let mut file = File::create(ballast(scene, i)).unwrap();
     for piece in [1 << 20, 1 << 12, 1] {
         while file.write_all(&vec![1; piece]).is_ok() {}
     }
 }
 
-fn free(scene: &mut Scene, i: usize) {
+fn free(scene: &mut TestMesh, i: usize) {
     fs::remove_file(ballast(scene, i)).unwrap();
 }
 
-fn drain(scene: &Scene, drained: bool) -> Act {
+fn drain(scene: &TestMesh, drained: bool) -> Act {
     Act::Drain { node: scene.stage.players[0].id, drained }
 }
 
-fn until_disk_is(scene: &mut Scene, i: usize, full: bool) {
+fn until_disk_is(scene: &mut TestMesh, i: usize, full: bool) {
     let says = |status: &stead_proto::admin::Status| {
-        (status.own.unwell.contains(&Unwell::DiskFull) == full).then_some(())
+        (status.own.unwell.contains(&NodeFault::DiskFull) == full).then_some(())
     };
     scene.until_status(i, "it says how its disk is", says).unwrap();
 }
 
 /// Submits an operator command until it succeeds.
-fn until_ordered(scene: &mut Scene) {
+fn until_ordered(scene: &mut TestMesh) {
     let act = drain(scene, false);
     let done = |answer: &Answer| matches!(answer, Answer::Committed { outcome: Outcome::Done, .. });
     scene

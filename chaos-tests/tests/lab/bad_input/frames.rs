@@ -10,7 +10,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
-use stead_deploy::lab::Place;
+use stead_deploy::lab::LabHost;
 use stead_node::agent::SOCKET_NAME;
 use stead_proto::admin::Request;
 use stead_proto::codec;
@@ -78,8 +78,9 @@ async fn a_member_that_sends_garbage_on_every_plane_breaks_nothing_and_costs_bou
     scene.stage.kill_agent(2).unwrap();
     let key = scene.home(2).unwrap().join("node.key");
     let mesh = scene.stage.status(0).unwrap().state.cluster;
-    let bad = Intruder::at(&scene.stage.lab, Place::Node(2), intruder::seed_in(&key).unwrap(), mesh).unwrap();
-    let a = SocketAddr::from((scene.stage.lab.ip4(Place::Node(0)), 7832));
+    let bad =
+        Intruder::at(&scene.stage.lab, LabHost::Node(2), intruder::seed_in(&key).unwrap(), mesh).unwrap();
+    let a = SocketAddr::from((scene.stage.lab.ip4(LabHost::Node(0)), 7832));
     let pid = scene.stage.agent(0).unwrap().pid();
     let before = memory_kb(pid, "VmHWM").unwrap();
     let (raft, report, admin) = tokio::join!(
@@ -119,11 +120,11 @@ async fn a_member_that_sends_garbage_on_every_plane_breaks_nothing_and_costs_bou
     assert!(!log.contains("panicked"), "{log}");
     tokio::task::block_in_place(|| {
         assert!(scene.stage.agent(0).unwrap().is_running().unwrap());
-        scene.until_part(&[0, 1]).unwrap();
+        scene.until_joined(&[0, 1]).unwrap();
         scene.stage.until_served().unwrap();
         // The real agent can rejoin.
         scene.stage.start_agent(2).unwrap();
-        scene.until_part(&[2]).unwrap();
+        scene.until_joined(&[2]).unwrap();
     });
 }
 
@@ -131,9 +132,10 @@ async fn a_member_that_sends_garbage_on_every_plane_breaks_nothing_and_costs_bou
 fn noise_on_the_port_and_on_the_local_socket_is_dropped_and_the_agent_answers_on() {
     needs!(ROOT);
     let mut scene = three();
-    let from = scene.stage.lab.namespace(Place::Visitor).unwrap();
+    let from = scene.stage.lab.namespace(LabHost::Visitor).unwrap();
     let socket = from.run(|| UdpSocket::bind(("0.0.0.0", 0))).unwrap().unwrap();
-    let (a, mut noise) = (SocketAddr::from((scene.stage.lab.ip4(Place::Node(0)), 7832)), Noise(Rng::new(2)));
+    let (a, mut noise) =
+        (SocketAddr::from((scene.stage.lab.ip4(LabHost::Node(0)), 7832)), Noise(Rng::new(2)));
     for _ in 0..5_000 {
         let length = usize::try_from(noise.0.bits() % 1_400).unwrap();
         let _ = socket.send_to(&noise.bytes(length), a);
@@ -151,7 +153,7 @@ fn noise_on_the_port_and_on_the_local_socket_is_dropped_and_the_agent_answers_on
             assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
         }
     }
-    scene.until_part(&[0, 1, 2]).unwrap();
+    scene.until_joined(&[0, 1, 2]).unwrap();
     let log = scene.log(0).unwrap();
     assert!(!log.contains("panicked") && !log.contains("lost peer"), "{log}");
 }

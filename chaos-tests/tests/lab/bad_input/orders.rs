@@ -1,30 +1,30 @@
 //! Operator commands that are stale or unauthorised.
 
 use super::{NODE, assert_says, three};
-use chaos_tests::bad_input::Scene;
+use chaos_tests::bad_input::TestMesh;
 use std::time::Duration;
 use stead::demo::socket;
-use stead_deploy::lab::Place;
+use stead_deploy::lab::LabHost;
 use stead_deploy::lab::process::Process;
 use stead_node::agent::SOCKET_NAME;
 use stead_node::identity::Identity;
 use stead_proto::admin::{Answer, Request, Status};
 use stead_proto::command::{Outcome, Refusal};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::SERIAL_MAX;
 use stead_proto::order::{Act, Order};
 use stead_proto::recovery::Recovery;
 use stead_test_needs::{ROOT, needs};
 
 /// The site as it is, with another title for the holding page, written against version `base`.
-fn retitled(scene: &Scene, base: u64, title: &str) -> Act {
+fn retitled(scene: &TestMesh, base: u64, title: &str) -> Act {
     let mut site = scene.stage.status(0).unwrap().state.site;
     site.endpoints.values_mut().for_each(|endpoint| endpoint.holding.title = title.into());
     let text = stead::site_file::write(&site);
     Act::Apply { base, site: Box::new(site), text }
 }
 
-fn site_version(scene: &Scene) -> u64 {
+fn site_version(scene: &TestMesh) -> u64 {
     scene.stage.status(0).unwrap().state.site_version
 }
 
@@ -70,7 +70,7 @@ fn an_apply_on_an_older_version_is_refused_with_the_difference() {
     let base_text = base.to_string();
     let argv = [NODE, "--context", context, "apply", file, "--base", &base_text];
     let log = scene.stage.directory.join("apply.log");
-    let laptop = scene.stage.lab.namespace(Place::Visitor).unwrap();
+    let laptop = scene.stage.lab.namespace(LabHost::Visitor).unwrap();
     let mut apply = Process::start(laptop, &argv, &[], &log).unwrap();
     let status = apply.wait(Duration::from_secs(15)).unwrap();
     let said = std::fs::read_to_string(&log).unwrap();
@@ -94,7 +94,7 @@ fn an_operator_without_the_role_changes_nothing_and_the_attempt_is_recorded() {
         };
         assert_eq!((name.as_str(), has.as_str()), ("watcher", "viewer"));
     }
-    let matter = Matter::OrderRefused(watcher.public());
+    let matter = IncidentKind::OrderRefused(watcher.public());
     let recorded = scene.until_status(0, "the attempt is recorded", |status| {
         let mut incidents = status.state.incidents.iter();
         incidents.find(|incident| incident.matter == matter).cloned()
@@ -116,7 +116,7 @@ fn a_command_of_an_unknown_operator_does_not_reach_the_log() {
         assert_eq!(answer, Answer::Refused(Refusal::UnknownOperator));
     }
     let after = scene.stage.status(0).unwrap().state.incidents;
-    assert!(after.iter().all(|i| !matches!(i.matter, Matter::OrderRefused(_))), "{before:?} {after:?}");
+    assert!(after.iter().all(|i| !matches!(i.matter, IncidentKind::OrderRefused(_))), "{before:?} {after:?}");
 }
 
 #[test]

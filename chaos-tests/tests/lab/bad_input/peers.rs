@@ -2,10 +2,10 @@
 
 use super::{assert_says, three};
 use chaos_tests::bad_input::scene::PATIENCE;
-use chaos_tests::bad_input::{Intruder, Scene, intruder};
+use chaos_tests::bad_input::{Intruder, TestMesh, intruder};
 use quinn::ConnectionError;
 use std::net::SocketAddr;
-use stead_deploy::lab::Place;
+use stead_deploy::lab::LabHost;
 use stead_proto::admin::HandshakeRefusal;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::ClusterId;
@@ -20,11 +20,11 @@ const UNKNOWN: u64 = 0x130;
 const DENIED: u64 = 0x131;
 const NO_PROTOCOL: u64 = 0x178;
 
-fn address_of(scene: &Scene, node: u8) -> SocketAddr {
-    (scene.stage.lab.ip4(Place::Node(node)), 7832).into()
+fn address_of(scene: &TestMesh, node: u8) -> SocketAddr {
+    (scene.stage.lab.ip4(LabHost::Node(node)), 7832).into()
 }
 
-fn mesh_of(scene: &Scene) -> ClusterId {
+fn mesh_of(scene: &TestMesh) -> ClusterId {
     scene.stage.status(0).unwrap().state.cluster
 }
 
@@ -42,10 +42,10 @@ async fn unknown_keys_other_meshes_and_newer_protocols_are_refused_with_one_log_
     needs!(ROOT);
     let scene = tokio::task::block_in_place(three);
     let mesh = mesh_of(&scene);
-    let stranger = Intruder::at(&scene.stage.lab, Place::Visitor, [7; 32], mesh).unwrap();
+    let stranger = Intruder::at(&scene.stage.lab, LabHost::Visitor, [7; 32], mesh).unwrap();
     let key = scene.home(1).unwrap().join("node.key");
     let member =
-        Intruder::at(&scene.stage.lab, Place::Node(1), intruder::seed_in(&key).unwrap(), mesh).unwrap();
+        Intruder::at(&scene.stage.lab, LabHost::Node(1), intruder::seed_in(&key).unwrap(), mesh).unwrap();
     let a = address_of(&scene, 0);
     for plane in PLANES {
         for _ in 0..5 {
@@ -54,7 +54,7 @@ async fn unknown_keys_other_meshes_and_newer_protocols_are_refused_with_one_log_
     }
     let lab = &scene.stage.lab;
     let foreign =
-        Intruder::at(lab, Place::Node(1), intruder::seed_in(&key).unwrap(), ClusterId([9; 32])).unwrap();
+        Intruder::at(lab, LabHost::Node(1), intruder::seed_in(&key).unwrap(), ClusterId([9; 32])).unwrap();
     for plane in PLANES {
         assert_eq!(alert(&foreign.refused(a, plane).await.unwrap()), Some(DENIED));
     }
@@ -74,7 +74,7 @@ async fn a_removed_node_is_disconnected_and_refused_by_all() {
     let key = scene.home(2).unwrap().join("node.key");
     let mesh = mesh_of(&scene);
     let evicted =
-        Intruder::at(&scene.stage.lab, Place::Node(2), intruder::seed_in(&key).unwrap(), mesh).unwrap();
+        Intruder::at(&scene.stage.lab, LabHost::Node(2), intruder::seed_in(&key).unwrap(), mesh).unwrap();
     tokio::task::block_in_place(|| {
         let node = scene.stage.players[2].id;
         scene.commit(0, &Act::SetRole { node, role: Role::Learner }).unwrap();
@@ -103,7 +103,7 @@ async fn a_removed_node_is_disconnected_and_refused_by_all() {
                 (0..2).all(|i| log(i).is_ok_and(|log| refusals_logged(&log) == 1)).then_some(())
             })
             .unwrap();
-        scene.until_part(&[0, 1]).unwrap();
+        scene.until_joined(&[0, 1]).unwrap();
         let seen = scene.stage.status(2).map(|s| (s.waiting, s.leader_fresh));
         println!("FIGURE the removed node itself: {seen:?}, {}", scene.log(2).unwrap());
     });
@@ -139,7 +139,7 @@ fn a_member_with_the_genesis_of_another_mesh_never_joins() {
     assert!(status.transport.refused_by_peers[&HandshakeRefusal::WrongMesh] > 0);
     let sound = scene.stage.status(0).unwrap().transport;
     assert!(sound.refused[&HandshakeRefusal::WrongMesh] > 0);
-    scene.until_part(&[0, 1]).unwrap();
+    scene.until_joined(&[0, 1]).unwrap();
     let state = scene.stage.status(0).unwrap().state;
     assert_ne!(state.cluster, other.cluster().unwrap());
 }

@@ -1,16 +1,16 @@
 //! Stores that are damaged, missing, outdated, or from another node.
 
 use super::{assert_says, three};
-use chaos_tests::bad_input::{Scene, handicap};
+use chaos_tests::bad_input::{TestMesh, restrictions};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_node::storage::{Create, Op, SledStore, Store as _, Tree};
 use stead_proto::admin::{PeerStatus, Status};
 use stead_proto::codec::versions::MeshVersion;
-use stead_proto::incident::{Incident, Matter};
+use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::order::Act;
 use stead_proto::roster::Standing;
 use stead_test_needs::{ROOT, needs};
@@ -41,13 +41,13 @@ fn replace(data: &Path, with: &Path) {
     if data.exists() {
         fs::remove_dir_all(data).unwrap();
     }
-    handicap::copy(with, data).unwrap();
+    restrictions::copy(with, data).unwrap();
 }
 
 /// Waits until `c` has fully rejoined, with the newest state.
-fn until_rejoined(scene: &mut Scene) {
+fn until_rejoined(scene: &mut TestMesh) {
     let newest = scene.stage.status(0).unwrap().state.applied;
-    let rejoined = |stage: &mut Stage| {
+    let rejoined = |stage: &mut LabMesh| {
         let status = stage.status(C).ok()?;
         let ready = status.endpoints.iter().all(|endpoint| endpoint.ready);
         (status.waiting.is_none() && ready && status.state.applied >= newest).then_some(())
@@ -56,7 +56,7 @@ fn until_rejoined(scene: &mut Scene) {
 }
 
 /// Starts the agent of `c` on a damaged store, and returns its error output.
-fn refusal_after(scene: &mut Scene, spoil: impl FnOnce(&Path)) -> String {
+fn refusal_after(scene: &mut TestMesh, spoil: impl FnOnce(&Path)) -> String {
     let data = scene.home(C).unwrap().join("data");
     replace(&data, &data.with_extension("sound"));
     spoil(&data);
@@ -64,11 +64,11 @@ fn refusal_after(scene: &mut Scene, spoil: impl FnOnce(&Path)) -> String {
 }
 
 /// A mesh whose third agent is down, with an intact copy of its store next to the store.
-fn without_the_third() -> (Scene, PathBuf) {
+fn without_the_third() -> (TestMesh, PathBuf) {
     let mut scene = three();
     // Its data loss can be detected only if the peers have seen its log position.
     let third = scene.stage.player(C).unwrap().id;
-    let seen = |stage: &Stage, by: usize| {
+    let seen = |stage: &LabMesh, by: usize| {
         let of_it = |peer: &PeerStatus| {
             peer.node == third && peer.report.as_ref().is_some_and(|(_, report)| report.log.durable.1 > 0)
         };
@@ -81,7 +81,7 @@ fn without_the_third() -> (Scene, PathBuf) {
         .unwrap();
     scene.stage.kill_agent(C).unwrap();
     let data = scene.home(C).unwrap().join("data");
-    handicap::copy(&data, &data.with_extension("sound")).unwrap();
+    restrictions::copy(&data, &data.with_extension("sound")).unwrap();
     (scene, data)
 }
 
@@ -116,7 +116,7 @@ fn an_agent_on_a_damaged_store_names_the_file_says_how_to_rejoin_and_does_not_st
     // With its intact store it can rejoin.
     replace(&data, &data.with_extension("sound"));
     scene.stage.start_agent(C).unwrap();
-    scene.until_part(&[C]).unwrap();
+    scene.until_joined(&[C]).unwrap();
 
     // The engine opens either the intact part of a truncated file, and the rest is copied, or nothing, and
     // the agent prints the remedy.
@@ -179,7 +179,7 @@ fn a_server_restored_from_an_old_image_decides_nothing_until_it_has_rejoined_by_
     needs!(ROOT);
     let (mut scene, data) = without_the_third();
     scene.stage.start_agent(C).unwrap();
-    scene.until_part(&[C]).unwrap();
+    scene.until_joined(&[C]).unwrap();
     let applied = scene.stage.status(C).unwrap().state.applied;
     let node = scene.stage.players[B].id;
     let drain = |drained| Act::Drain { node, drained };
@@ -194,7 +194,7 @@ fn a_server_restored_from_an_old_image_decides_nothing_until_it_has_rejoined_by_
     for i in [0, B] {
         scene.stage.kill_agent(i).unwrap();
         scene.stage.start_agent(i).unwrap();
-        scene.until_part(&[0, B]).unwrap();
+        scene.until_joined(&[0, B]).unwrap();
     }
     // It waits while a peer is down, because only that peer may still have the lost data.
     scene.stage.kill_agent(B).unwrap();
@@ -224,7 +224,7 @@ fn a_server_with_another_history_takes_the_state_of_the_others() {
         let text = fs::read_to_string(&file).unwrap();
         fs::write(&file, text + "\n[mesh_version]\nafter = \"1s\"\n").unwrap();
         scene.stage.start_agent(i).unwrap();
-        scene.until_part(&[i]).unwrap();
+        scene.until_joined(&[i]).unwrap();
     }
     let is_raised = |s: &Status| s.state.version > MeshVersion::default();
     scene.until_status(C, "the mesh version rises", |s| is_raised(s).then_some(())).unwrap();
@@ -249,7 +249,7 @@ fn a_server_with_another_history_takes_the_state_of_the_others() {
     scene.stage.start_agent(C).unwrap();
     let patience = Duration::from_secs(60);
     let incident = |s: &Status| {
-        let about = |incident: &&Incident| incident.matter == Matter::Diverged(me);
+        let about = |incident: &&Incident| incident.matter == IncidentKind::Diverged(me);
         s.state.incidents.iter().find(about).cloned()
     };
     let healed = scene.stage.until("its state is the others' again", patience, |stage| {

@@ -6,9 +6,9 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chaos_tests::bad_input::Scene;
+use chaos_tests::bad_input::TestMesh;
 use serde_json::Value;
-use stead_deploy::lab::Place;
+use stead_deploy::lab::LabHost;
 use stead_deploy::lab::process::Process;
 
 const PYTHON: &str = "/usr/bin/python3";
@@ -31,7 +31,7 @@ pub(crate) struct Received {
 
 impl Recipients {
     /// Starts both servers. For `mode`, see [`Self::answer`].
-    pub(crate) fn start(scene: &mut Scene, mode: &str) -> Self {
+    pub(crate) fn start(scene: &mut TestMesh, mode: &str) -> Self {
         let directory = scene.stage.directory.join("recipients");
         fs::create_dir(&directory).unwrap();
         let script = directory.join("hook.py");
@@ -40,7 +40,7 @@ impl Recipients {
         fs::write(directory.join("log"), "").unwrap();
         let mut all = Self { directory, servers: Vec::new() };
         all.answer(mode);
-        let ip = scene.stage.lab.ip4(Place::Visitor).to_string();
+        let ip = scene.stage.lab.ip4(LabHost::Visitor).to_string();
         let (hook_port, mail_at) = (HOOK_PORT.to_string(), format!("{ip}:{MAIL_PORT}"));
         let mailbox = all.directory.join("mailbox");
         let hook = [script.to_str().unwrap(), &ip, &hook_port, all.directory.to_str().unwrap()];
@@ -48,12 +48,12 @@ impl Recipients {
         let mail = ["-m", "aiosmtpd", "-n", "-l", &mail_at, "-c", handler, mailbox.to_str().unwrap()];
         for (name, arguments) in [("hook.log", &hook[..]), ("mail.log", &mail[..])] {
             let argv = [&[PYTHON], arguments].concat();
-            let here = scene.stage.lab.namespace(Place::Visitor).unwrap();
+            let here = scene.stage.lab.namespace(LabHost::Visitor).unwrap();
             let server =
                 Process::start(here, &argv, &[("PYTHONPATH", &modules)], &all.directory.join(name)).unwrap();
             all.servers.push(server);
         }
-        let here = scene.stage.lab.namespace(Place::Visitor).unwrap();
+        let here = scene.stage.lab.namespace(LabHost::Visitor).unwrap();
         let listens = |port: u16| {
             let to = (ip.clone(), port);
             here.run(move || TcpStream::connect(to).is_ok()).unwrap()

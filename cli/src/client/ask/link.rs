@@ -2,7 +2,7 @@
 //!
 //! A frame on the socket is a little-endian `u32` length followed by that many encoded bytes.
 
-use super::Way;
+use super::MeshAccess;
 use crate::context::{Contact, contact_of};
 use futures_util::future::select_ok;
 use std::collections::BTreeMap;
@@ -74,14 +74,14 @@ impl Link {
     /// Connects to `node` at its addresses in the context, or else in the roster. A local socket always
     /// connects to the local agent, regardless of `node`.
     pub(crate) async fn to_node(
-        way: &Way,
+        way: &MeshAccess,
         node: NodeId,
         members: &BTreeMap<NodeId, Member>,
         deadline: Duration,
     ) -> Result<Self, LinkError> {
         match way {
-            Way::Socket(path) => Self::to_socket(path).await,
-            Way::Network { context, operator } => {
+            MeshAccess::Socket(path) => Self::to_socket(path).await,
+            MeshAccess::Network { context, operator } => {
                 let known = context.nodes.iter().find(|contact| contact.id == node).cloned();
                 let contact =
                     known.or_else(|| members.get(&node).map(contact_of)).ok_or(LinkError::NoAddress)?;

@@ -12,7 +12,7 @@ mod link;
 pub(crate) use link::{Link, LinkError};
 
 use crate::agreement::Agreement;
-pub use crate::agreement::{Answers, Heard};
+pub use crate::agreement::{Answers, NodeAnswer};
 use crate::context::{Contact, Context, contact_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 /// How the CLI connects to a mesh.
 #[derive(Clone, Debug)]
-pub enum Way {
+pub enum MeshAccess {
     /// Over the network, authenticated by an operator key.
     Network { context: Context, operator: Arc<Identity> },
     /// Through the local agent's socket.
@@ -35,13 +35,13 @@ pub enum Way {
 }
 
 /// Queries all nodes within `deadline`.
-pub async fn everybody(way: &Way, deadline: Duration) -> Answers {
+pub async fn query_all(way: &MeshAccess, deadline: Duration) -> Answers {
     let end = Instant::now() + deadline;
     // The remaining time is for relayed queries.
     let direct = deadline.mul_f32(0.6);
     let mut answers = match way {
-        Way::Network { context, operator } => over_network(context, operator, direct, end).await,
-        Way::Socket(path) => over_socket(path, direct).await,
+        MeshAccess::Network { context, operator } => over_network(context, operator, direct, end).await,
+        MeshAccess::Socket(path) => over_socket(path, direct).await,
     };
     let silent: Vec<NodeId> = answers.iter().filter(|(_, h)| h.answer.is_err()).map(|(id, _)| *id).collect();
     let relay = answers.iter().find(|(_, heard)| heard.answer.is_ok());
@@ -88,7 +88,7 @@ async fn all_of(
         let operator = operator.clone();
         tasks.spawn(async move {
             let answer = one(&contact, cluster, &operator, deadline).await;
-            (contact.id, Heard { name: contact.name, answer, via: None })
+            (contact.id, NodeAnswer { name: contact.name, answer, via: None })
         });
     }
     tasks.join_all().await.into_iter().collect()
@@ -137,7 +137,7 @@ async fn over_socket(path: &Path, deadline: Duration) -> Answers {
         Ok(Err(error)) => return alone(error.to_string()),
     };
     let unasked = |member: &Member| {
-        (member.id, Heard { name: member.name.clone(), answer: Err("not asked yet".into()), via: None })
+        (member.id, NodeAnswer { name: member.name.clone(), answer: Err("not asked yet".into()), via: None })
     };
     let mut answers: Answers = status.state.members.values().map(unasked).collect();
     let me = status.node;
@@ -150,11 +150,11 @@ async fn over_socket(path: &Path, deadline: Duration) -> Answers {
 /// The result when the local agent does not answer.
 fn alone(why: String) -> Answers {
     let name: Name = "local".parse().expect("\"local\" is a valid name");
-    Answers::from([(NodeId(0), Heard { name, answer: Err(why), via: None })])
+    Answers::from([(NodeId(0), NodeAnswer { name, answer: Err(why), via: None })])
 }
 
 async fn through(
-    way: &Way,
+    way: &MeshAccess,
     relay: NodeId,
     via: &Name,
     silent: &[NodeId],
@@ -183,10 +183,10 @@ async fn through(
             Ok(Ok(Answer::Status(status))) if status.node == node => {
                 (heard.answer, heard.via) = (Ok(status), Some(via.clone()));
             }
-            Ok(Ok(Answer::Unavailable { why, .. })) if matches!(way, Way::Socket(_)) => {
+            Ok(Ok(Answer::Unavailable { why, .. })) if matches!(way, MeshAccess::Socket(_)) => {
                 heard.answer = Err(why)
             }
-            Err(_) if matches!(way, Way::Socket(_)) => heard.answer = Err("no answer in time".into()),
+            Err(_) if matches!(way, MeshAccess::Socket(_)) => heard.answer = Err("no answer in time".into()),
             Ok(_) | Err(_) => {}
         }
     }
@@ -224,7 +224,7 @@ mod tests {
                 panic!("unexpected request")
             }
         });
-        let heard = everybody(&agent.way(), Duration::from_secs(5)).await;
+        let heard = query_all(&agent.way(), Duration::from_secs(5)).await;
         let via = |id| heard[&NodeId(id)].via.as_ref().map(Name::as_str);
         assert_eq!((via(1), via(2), via(3)), (None, Some("a"), None));
         assert_eq!(heard[&NodeId(3)].answer, Err("#3 does not answer: not connected".into()));
@@ -247,7 +247,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_agent_that_is_not_there_is_a_silent_node() {
-        let heard = everybody(&Way::Socket("/nowhere/agent.sock".into()), Duration::from_secs(5)).await;
+        let heard =
+            query_all(&MeshAccess::Socket("/nowhere/agent.sock".into()), Duration::from_secs(5)).await;
         assert_eq!(heard.len(), 1);
         assert!(Agreement::of(&heard).basis.is_none());
     }

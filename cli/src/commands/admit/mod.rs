@@ -96,7 +96,7 @@ pub(super) async fn admit(
     args: &AdmitArgs,
     probation: Option<Duration>,
 ) -> Result<Admitted, Failure> {
-    session.orderer()?;
+    session.submitter()?;
     let (name, address) = &args.node;
     let answers = session.ask().await;
     let known = known_key(args)?;
@@ -336,7 +336,7 @@ pub(super) async fn genesis(
 
 fn failure(error: InitError) -> Failure {
     match error {
-        InitError::Exists(_) | InitError::Unsound(_) | InitError::Size(_) => {
+        InitError::Exists(_) | InitError::Invalid(_) | InitError::Size(_) => {
             Failure::Usage(error.to_string())
         }
         InitError::Key(_) | InitError::Write { .. } => Failure::Failed(error.to_string()),

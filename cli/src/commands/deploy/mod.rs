@@ -8,24 +8,26 @@
 //! **Invariant.** No server is changed unless all pass the checks. The genesis is created once, when all
 //! public keys are known; a later run reuses it.
 
+mod args;
 mod output;
+mod program;
 mod server;
+mod targets;
 mod upgrade;
 
 use super::init::first_site;
 use super::shared::change::confirm;
 use crate::agreement::Agreement;
-use crate::ask::{Way, everybody};
-use crate::deploy_args::DeployArgs;
-use crate::deployment::program::{Program, hash};
-use crate::deployment::{Begun, Target, context_file, directory, targets};
+use crate::ask::{MeshAccess, query_all};
 use crate::exit::{Exit, Failure};
 use crate::init::{NewNode, Plan, write};
 use crate::json::Health;
 use crate::output::{Output, note};
 use crate::{preflight, progress, view};
+pub(super) use args::DeployArgs;
 use futures_util::future::join_all;
 use output::{Deployed, DeployedNode};
+use program::{Program, hash};
 use server::{Server, context};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,11 +35,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_deploy::servers::steps::{self, Change, File};
 use stead_deploy::servers::{
-    CONFIG_DIR, Finding, Host, PROGRAM, RemoteError, Ssh, Survey, UNIT_TEXT, Wanted,
+    CONFIG_DIR, Finding, Host, PROGRAM, RemoteError, Requirements, Ssh, Survey, UNIT_TEXT,
 };
 use stead_proto::id::{Name, PublicKey};
 use stead_proto::roster::OperatorRole;
 use stead_proto::site::Site;
+use targets::{ExistingMesh, Target, context_file, directory, targets};
 use tokio::time::{Instant, sleep};
 
 /// Counted from when all agents are started.
@@ -68,7 +71,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     let targets = targets(args, &ssh).await?;
     let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
     let site = first_site(args.site.as_deref(), &names)?;
-    let begun = Begun::load(&directory)?;
+    let begun = ExistingMesh::load(&directory)?;
     if let Some(begun) = &begun {
         begun.fits(&targets, &directory)?;
     }
@@ -213,10 +216,10 @@ fn plan_changes(
     args: &DeployArgs,
     servers: &[Server],
     program: &Program,
-    begun: Option<&Begun>,
+    begun: Option<&ExistingMesh>,
 ) -> Result<Vec<String>, Failure> {
     let genesis = begun.map(|begun| hash(&begun.bytes));
-    let wanted = Wanted {
+    let wanted = Requirements {
         machine: program.machine.into(),
         glibc: program.glibc,
         genesis: genesis.clone(),
@@ -298,7 +301,7 @@ fn create_mesh(
     keys: &[PublicKey],
     site: Site,
     directory: &Path,
-) -> Result<Begun, Failure> {
+) -> Result<ExistingMesh, Failure> {
     if let Some(parent) = directory.parent() {
         std::fs::create_dir_all(parent)
             .map_err(|error| Failure::Failed(format!("cannot create {}: {error}", parent.display())))?;
@@ -318,7 +321,7 @@ fn create_mesh(
         out: directory.into(),
     };
     write(&plan).map_err(|error| Failure::Failed(error.to_string()))?;
-    Begun::load(directory)?
+    ExistingMesh::load(directory)?
         .ok_or_else(|| Failure::Failed("the mesh's files disappeared right after they were written".into()))
 }
 
@@ -336,7 +339,7 @@ async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<
         (format!("{CONFIG_DIR}/genesis.bin"), format!("{CONFIG_DIR}/agent.toml"));
     let genesis_hash = hash(genesis);
     let genesis = File { path: &genesis_path, bytes: genesis, hash: &genesis_hash, mode: "600" };
-    let mut configured = steps::place_for_good(host, &genesis).await?;
+    let mut configured = steps::place_immutable(host, &genesis).await?;
     let config_hash = hash(&config);
     let config = File { path: &config_path, bytes: &config, hash: &config_hash, mode: "600" };
     if steps::place_once(host, &config).await? == Change::Made {
@@ -353,10 +356,10 @@ async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<
 }
 
 /// Waits until all servers answer and the mesh is healthy.
-async fn wait(way: &Way, servers: &[Server], within: Duration) -> Result<(), String> {
+async fn wait(way: &MeshAccess, servers: &[Server], within: Duration) -> Result<(), String> {
     let end = Instant::now() + within;
     loop {
-        let answers = everybody(way, ASK_WITHIN).await;
+        let answers = query_all(way, ASK_WITHIN).await;
         let agreement = Agreement::of(&answers);
         let silent = |server: &&Server| {
             !answers.values().any(|heard| heard.name == server.target.name && heard.answer.is_ok())

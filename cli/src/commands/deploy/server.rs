@@ -1,8 +1,8 @@
 //! The per-server state and the mesh connection that deployment and upgrade share.
 
-use crate::ask::Way;
+use super::targets::{ExistingMesh, Target, context_file};
+use crate::ask::MeshAccess;
 use crate::context::Context;
-use crate::deployment::{Begun, Target, context_file};
 use crate::exit::Failure;
 use crate::{operator_key, passphrase};
 use std::path::Path;
@@ -18,9 +18,9 @@ pub(crate) struct Server {
     pub(crate) missing: Vec<String>,
 }
 
-pub(crate) fn context(begun: &Begun, directory: &Path) -> Result<Way, Failure> {
+pub(crate) fn context(begun: &ExistingMesh, directory: &Path) -> Result<MeshAccess, Failure> {
     let context: Context = begun.context.clone();
     let operator = operator_key::load(&context.operator_key, passphrase::of)
         .map_err(|error| Failure::Failed(format!("{}: {error}", context_file(directory).display())))?;
-    Ok(Way::Network { context, operator: Arc::new(operator) })
+    Ok(MeshAccess::Network { context, operator: Arc::new(operator) })
 }

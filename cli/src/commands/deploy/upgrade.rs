@@ -3,16 +3,16 @@
 //! **Invariant.** One server at a time; holders come last, and are drained first. The upgrade continues only
 //! when that server is healthy again. Otherwise the server is rolled back and the upgrade stops.
 
+use super::program::{Program, hash};
 use super::server::{Server, context};
+use super::targets::ExistingMesh;
 use crate::agreement::{Agreement, Answers};
-use crate::ask::{Way, everybody};
+use crate::ask::{MeshAccess, query_all};
 use crate::commands::shared::change::holds_nothing;
-use crate::deployment::Begun;
-use crate::deployment::program::{Program, hash};
 use crate::exit::Failure;
 use crate::output::note;
 use crate::progress;
-use crate::submit::Orderer;
+use crate::submit::Submitter;
 use crate::words::now_unix_ms;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -37,7 +37,7 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 pub(crate) async fn run(
     servers: &mut [Server],
     program: &Program,
-    begun: &Begun,
+    begun: &ExistingMesh,
     directory: &Path,
 ) -> Result<(), Failure> {
     let way = context(begun, directory)?;
@@ -56,7 +56,7 @@ pub(crate) async fn run(
         )));
     }
     while !left.is_empty() {
-        let answers = everybody(&way, ASK_WITHIN).await;
+        let answers = query_all(&way, ASK_WITHIN).await;
         let agreement = Agreement::of(&answers);
         if !agreement.quorum {
             return Err(Failure::NoQuorum(
@@ -75,7 +75,7 @@ pub(crate) async fn run(
 async fn upgrade_server(
     server: &mut Server,
     program: &Program,
-    way: &Way,
+    way: &MeshAccess,
     answers: &Answers,
 ) -> Result<(), Failure> {
     let name = server.target.name.clone();
@@ -114,7 +114,7 @@ async fn upgrade_server(
             steps::journal(&server.host).await.trim_end()
         ),
     };
-    let back = steps::go_back(&server.host, server.survey.fact("program")).await;
+    let back = steps::roll_back_binary(&server.host, server.survey.fact("program")).await;
     let back = match back {
         Err(error) => format!("the rollback failed, too: {error}"),
         Ok(()) if becomes_healthy(way, node, server).await => {
@@ -128,20 +128,20 @@ async fn upgrade_server(
     Err(Failure::Failed(format!("{why}\n{back}. No other server was touched.")))
 }
 
-async fn drain(way: &Way, node: NodeId, drained: bool) -> Result<(), Failure> {
-    let Way::Network { context, operator } = way else {
+async fn drain(way: &MeshAccess, node: NodeId, drained: bool) -> Result<(), Failure> {
+    let MeshAccess::Network { context, operator } = way else {
         return Err(Failure::Usage("changes need an operator key".into()));
     };
     let under_way = AtomicBool::new(false);
-    let orderer = Orderer { way, cluster: context.cluster, operator, under_way: &under_way };
-    let answers = everybody(way, ASK_WITHIN).await;
-    let ordered = orderer.submit(Act::Drain { node, drained }, &answers, now_unix_ms(), ORDER_WITHIN).await;
+    let submitter = Submitter { way, cluster: context.cluster, operator, under_way: &under_way };
+    let answers = query_all(way, ASK_WITHIN).await;
+    let ordered = submitter.submit(Act::Drain { node, drained }, &answers, now_unix_ms(), ORDER_WITHIN).await;
     ordered.map(drop).map_err(|error| Failure::Failed(error.to_string()))
 }
 
 /// Waits until a server is healthy and agrees with the majority for [`HEALTHY_FOR`]. Gives up early on a crash
 /// loop.
-async fn becomes_healthy(way: &Way, node: NodeId, server: &Server) -> bool {
+async fn becomes_healthy(way: &MeshAccess, node: NodeId, server: &Server) -> bool {
     let (end, mut since) = (Instant::now() + HEALTHY_WITHIN, None);
     let agrees = |agreement: &Agreement<'_>| {
         let unwell =
@@ -152,7 +152,7 @@ async fn becomes_healthy(way: &Way, node: NodeId, server: &Server) -> bool {
     };
     let look = async {
         while Instant::now() < end {
-            let answers = everybody(way, ASK_WITHIN).await;
+            let answers = query_all(way, ASK_WITHIN).await;
             if !agrees(&Agreement::of(&answers)) {
                 since = None;
                 if steps::restarts(&server.host).await >= RESTARTS_MAX {
@@ -168,10 +168,10 @@ async fn becomes_healthy(way: &Way, node: NodeId, server: &Server) -> bool {
     progress::during(&format!("waiting until {} is healthy", server.target.name), look).await
 }
 
-async fn until(way: &Way, within: Duration, holds: impl Fn(&Agreement<'_>) -> bool) -> bool {
+async fn until(way: &MeshAccess, within: Duration, holds: impl Fn(&Agreement<'_>) -> bool) -> bool {
     let end = Instant::now() + within;
     loop {
-        let answers = everybody(way, ASK_WITHIN).await;
+        let answers = query_all(way, ASK_WITHIN).await;
         if holds(&Agreement::of(&answers)) {
             return true;
         }

@@ -12,14 +12,14 @@ use crate::exit::{Exit, Failure};
 use crate::json::Document;
 use crate::output::Output;
 use crate::render::{Paint, tone};
-use crate::words::harmless;
+use crate::words::terminal_safe;
 use serde::Serialize;
 use std::fmt::Write;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 use stead_proto::id::NodeId;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::state::{Authority, State};
 
 /// `evidence`: the verified evidence against an isolated node.
@@ -96,7 +96,7 @@ fn subject(state: &State, id: u64) -> Result<NodeId, Failure> {
         .incidents
         .get(id)
         .ok_or_else(|| Failure::Failed(format!("there is no incident {id}; `stead incidents` lists all")))?;
-    let Matter::Isolated(node) = incident.matter else {
+    let IncidentKind::Isolated(node) = incident.matter else {
         return Err(Failure::Usage(format!(
             "incident {id} is not an isolation; `stead cases` lists isolated servers"
         )));
@@ -153,7 +153,7 @@ fn render(evidence: &Evidence, paint: Paint) -> String {
         let _ = writeln!(text, "{} signed: {}", accuser.node, accuser.grounds.join("; "));
     }
     for report in reports {
-        let _ = writeln!(text, "{node} signed: {}", harmless(report));
+        let _ = writeln!(text, "{node} signed: {}", terminal_safe(report));
     }
     if *missing > 0 {
         let _ = writeln!(text, "Reports that are referred to, but no longer stored: {missing}.");

@@ -19,7 +19,7 @@ use std::time::Duration;
 use stead_proto::admin::{Answer, Request};
 use stead_proto::id::NodeId;
 use stead_proto::order::{Act, Order};
-use stead_proto::recovery::Remains;
+use stead_proto::recovery::LogSummary;
 use stead_proto::sign::Signed;
 
 /// How long a surviving node may take to read its log.
@@ -61,7 +61,7 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
         print(session, &shown)?;
         return Ok(Exit::Degraded);
     }
-    let orderer = session.orderer()?;
+    let submitter = session.submitter()?;
     let heir = recovery.heir;
     crate::output::note(&output::render(&shown, session.output.paint));
     confirm(
@@ -69,7 +69,8 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
         yes,
     )
     .await?;
-    let signed = orderer.sign(Act::Recover(Box::new(recovery)), &answers, now_unix_ms()).map_err(failure)?;
+    let signed =
+        submitter.sign(Act::Recover(Box::new(recovery)), &answers, now_unix_ms()).map_err(failure)?;
     send_recovery(session, heir, &signed, &answers).await?;
     let is_done = |agreement: &Agreement<'_>| {
         let latest = agreement.state().and_then(|state| state.recoveries.last());
@@ -104,7 +105,7 @@ fn is_served(agreement: &Agreement<'_>) -> bool {
 
 /// Fetches the log summary of every node that answers. Fails if one is missing, because that node may have
 /// the newest entries.
-async fn remains(session: &Session, answers: &Answers) -> Result<Vec<Remains>, Failure> {
+async fn remains(session: &Session, answers: &Answers) -> Result<Vec<LogSummary>, Failure> {
     let mut all = Vec::new();
     for (node, heard) in answers.iter().filter(|(_, heard)| heard.answer.is_ok()) {
         match ask(session, *node, &Request::Remains, answers).await {

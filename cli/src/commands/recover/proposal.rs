@@ -7,7 +7,7 @@ use crate::words::{list, span};
 use std::collections::BTreeSet;
 use stead_proto::admin::Status;
 use stead_proto::id::NodeId;
-use stead_proto::recovery::{self, Remains, heir_of};
+use stead_proto::recovery::{self, LogSummary, choose_recovery_node};
 use stead_proto::roster::Member;
 use stead_proto::state::State;
 
@@ -37,9 +37,9 @@ pub(super) fn check_is_needed(answers: &Answers) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn proposal(answers: &Answers, remains: &[Remains]) -> Result<Proposal, Failure> {
+pub(super) fn proposal(answers: &Answers, remains: &[LogSummary]) -> Result<Proposal, Failure> {
     let state = newest(answers).ok_or_else(|| Failure::NoQuorum("no server answers".into()))?;
-    let heir = heir_of(state, remains).ok_or_else(|| {
+    let heir = choose_recovery_node(state, remains).ok_or_else(|| {
         Failure::Failed(
             "cannot recover: each server that answers is isolated, on probation, or lacks log entries".into(),
         )
@@ -81,7 +81,7 @@ fn status(answers: &Answers, node: NodeId) -> Option<&Status> {
     answers.get(&node)?.answer.as_deref().ok()
 }
 
-fn survivor(answers: &Answers, state: &State, one: &Remains, heir: &Remains) -> Survivor {
+fn survivor(answers: &Answers, state: &State, one: &LogSummary, heir: &LogSummary) -> Survivor {
     Survivor {
         node: state.name_of(one.node),
         last_index: one.last.1,
@@ -116,7 +116,7 @@ fn lost_node(answers: &Answers, member: &Member) -> LostNode {
     }
 }
 
-fn risks(heir: &Remains, survivors: &[Survivor], lost: &[LostNode]) -> Vec<String> {
+fn risks(heir: &LogSummary, survivors: &[Survivor], lost: &[LostNode]) -> Vec<String> {
     let mut risks = Vec::new();
     for node in lost {
         let beyond = node.last_index.unwrap_or_default().saturating_sub(heir.last.1);
@@ -149,9 +149,9 @@ mod tests {
     use super::*;
     use crate::sample;
 
-    fn remains(node: u64, last: (u64, u64), digests: &[(u64, u8)]) -> Remains {
+    fn remains(node: u64, last: (u64, u64), digests: &[(u64, u8)]) -> LogSummary {
         let digests = digests.iter().map(|(index, byte)| (*index, [*byte; 32])).collect();
-        Remains { node: NodeId(node), term: last.0, last, digests }
+        LogSummary { node: NodeId(node), term: last.0, last, digests }
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub(super) struct RemoveArgs {
 }
 
 pub(super) async fn run(session: &Session, args: &RemoveArgs) -> Result<Exit, Failure> {
-    session.orderer()?;
+    session.submitter()?;
     let node = &args.node;
     // First, so that nothing is changed if the server cannot be reached.
     let server = Server::reach(args).await?;

@@ -52,7 +52,7 @@ impl Server {
                 host.use_sudo();
             }
             let lock = steps::lock(&host).await?;
-            let key = steps::key_there(&host).await?;
+            let key = steps::existing_key(&host).await?;
             Ok(Self { host, key, _lock: lock })
         };
         let reached = progress::during(&format!("connecting to {destination}"), reached).await;

@@ -64,9 +64,9 @@ pub(crate) struct Timed {
 }
 
 pub(crate) async fn submit(session: &Session, act: Act, answers: &Answers) -> Result<Timed, SubmitError> {
-    let orderer = session.orderer().map_err(|failure| SubmitError::Unavailable(failure.to_string()))?;
+    let submitter = session.submitter().map_err(|failure| SubmitError::Unavailable(failure.to_string()))?;
     let begun = Instant::now();
-    let submitted = orderer.submit(act, answers, now_unix_ms(), session.order_within());
+    let submitted = submitter.submit(act, answers, now_unix_ms(), session.order_within());
     let committed = progress::during("waiting until the mesh has stored the change", submitted).await?;
     session.mark_changed();
     Ok(Timed { committed, took: begun.elapsed() })

@@ -3,11 +3,11 @@
 
 use crate::agreement::{Agreement, Answers};
 use crate::arg_values::time;
-use crate::ask::{Way, everybody};
-use crate::context::{Contact, Context, Found, Places};
+use crate::ask::{MeshAccess, query_all};
+use crate::context::{Contact, Context, Found, SearchPaths};
 use crate::exit::{Exit, Failure};
 use crate::output::{Color, Output};
-use crate::submit::Orderer;
+use crate::submit::Submitter;
 use crate::{operator_key, passphrase, progress};
 use clap::Args;
 use std::path::PathBuf;
@@ -52,7 +52,7 @@ pub(crate) struct Global {
 }
 
 pub(crate) struct Session {
-    pub(crate) way: Way,
+    pub(crate) way: MeshAccess,
     pub(crate) output: Output,
     context_file: Option<PathBuf>,
     timeout: Option<Duration>,
@@ -65,25 +65,25 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn has_mesh(global: &Global) -> bool {
-        Places::usual(global.context.clone(), |name| std::env::var_os(name)).find().is_ok()
+        SearchPaths::usual(global.context.clone(), |name| std::env::var_os(name)).find().is_ok()
     }
 
     /// Finds the mesh and reads the operator's key.
     pub(crate) fn open(global: &Global, output: Output) -> Result<Self, Failure> {
         let (way, context_file) = match places(global).find().map_err(Failure::Usage)? {
-            Found::Socket(path) => (Way::Socket(path), None),
+            Found::Socket(path) => (MeshAccess::Socket(path), None),
             Found::Context(path) => {
                 let context = Context::load(&path).map_err(Failure::Problems)?;
                 let operator = operator_key::load(&context.operator_key, passphrase::of);
                 let operator = operator.map_err(|error| Failure::Usage(error.to_string()))?;
-                (Way::Network { context, operator: Arc::new(operator) }, Some(path))
+                (MeshAccess::Network { context, operator: Arc::new(operator) }, Some(path))
             }
         };
         Ok(Self { context_file, ..Self::with(way, output, global) })
     }
 
     /// A session over the given connection, ignoring `--context`.
-    pub(crate) const fn with(way: Way, output: Output, global: &Global) -> Self {
+    pub(crate) const fn with(way: MeshAccess, output: Output, global: &Global) -> Self {
         Self {
             way,
             output,
@@ -115,8 +115,8 @@ impl Session {
         let asked = async {
             let end = Instant::now() + CATCH_UP_WITHIN.min(within);
             loop {
-                let answers = everybody(&self.way, within).await;
-                if !Agreement::of(&answers).trails() || Instant::now() >= end {
+                let answers = query_all(&self.way, within).await;
+                if !Agreement::of(&answers).may_be_outdated() || Instant::now() >= end {
                     return answers;
                 }
                 tokio::time::sleep(CATCH_UP_EVERY).await;
@@ -127,12 +127,12 @@ impl Session {
 
     /// Queries all nodes once, for polling.
     pub(crate) async fn ask_again(&self) -> Answers {
-        everybody(&self.way, ASK_WITHIN.min(self.timeout.unwrap_or(ASK_WITHIN))).await
+        query_all(&self.way, ASK_WITHIN.min(self.timeout.unwrap_or(ASK_WITHIN))).await
     }
 
     /// Queries all nodes once. `--timeout` overrides `within`.
     pub(crate) async fn ask_within(&self, within: Duration) -> Answers {
-        everybody(&self.way, self.timeout.unwrap_or(within)).await
+        query_all(&self.way, self.timeout.unwrap_or(within)).await
     }
 
     pub(crate) fn order_within(&self) -> Duration {
@@ -157,7 +157,9 @@ impl Session {
     /// Writes the current members to the operator's context file; `newcomer` has the address of a new node. A
     /// write error is only a warning, because the listed nodes report the others.
     pub(crate) fn update_context(&self, state: &State, newcomer: Option<(NodeId, &str)>) {
-        let (Way::Network { context, .. }, Some(path)) = (&self.way, &self.context_file) else { return };
+        let (MeshAccess::Network { context, .. }, Some(path)) = (&self.way, &self.context_file) else {
+            return;
+        };
         let now = context.following(state, newcomer);
         if now == *context {
             return;
@@ -177,18 +179,21 @@ impl Session {
 
     fn all_contacts(&self, state: &State) -> Vec<Contact> {
         match &self.way {
-            Way::Network { context, .. } => context.following(state, None).nodes,
-            Way::Socket(_) => state.members.values().map(crate::context::contact_of).collect(),
+            MeshAccess::Network { context, .. } => context.following(state, None).nodes,
+            MeshAccess::Socket(_) => state.members.values().map(crate::context::contact_of).collect(),
         }
     }
 
     /// Fails without an operator key.
-    pub(crate) fn orderer(&self) -> Result<Orderer<'_>, Failure> {
+    pub(crate) fn submitter(&self) -> Result<Submitter<'_>, Failure> {
         match &self.way {
-            Way::Network { context, operator } => {
-                Ok(Orderer { way: &self.way, cluster: context.cluster, operator, under_way: &self.under_way })
-            }
-            Way::Socket(_) => Err(Failure::Usage(
+            MeshAccess::Network { context, operator } => Ok(Submitter {
+                way: &self.way,
+                cluster: context.cluster,
+                operator,
+                under_way: &self.under_way,
+            }),
+            MeshAccess::Socket(_) => Err(Failure::Usage(
                 "changes need your operator key: give your mesh.toml with --context FILE or $STEAD_CONTEXT"
                     .into(),
             )),
@@ -196,8 +201,8 @@ impl Session {
     }
 }
 
-fn places(global: &Global) -> Places {
-    Places::usual(global.context.clone(), |name| std::env::var_os(name))
+fn places(global: &Global) -> SearchPaths {
+    SearchPaths::usual(global.context.clone(), |name| std::env::var_os(name))
 }
 
 /// The state to show. Fails if no node answers; warns if there is no quorum.

@@ -26,7 +26,7 @@ pub(super) fn node_key(directory: &Path, node: &NewNode) -> Result<PublicKey, In
     let directory = directory.join(node.name.as_str());
     match create_private_directory(&directory) {
         Err(InitError::Write { source, .. }) if source.kind() == std::io::ErrorKind::AlreadyExists => {
-            Err(InitError::Unsound(vec![format!("two nodes are named {}; names must be unique", node.name)]))
+            Err(InitError::Invalid(vec![format!("two nodes are named {}; names must be unique", node.name)]))
         }
         Err(error) => Err(error),
         Ok(()) => match node.key {

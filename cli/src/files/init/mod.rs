@@ -60,7 +60,7 @@ pub enum InitError {
     #[error("{0} already exists, and keys are never overwritten: choose another directory, or move it away")]
     Exists(PathBuf),
     #[error("{}", .0.join("\n"))]
-    Unsound(Vec<String>),
+    Invalid(Vec<String>),
     #[error(transparent)]
     Key(#[from] IdentityError),
     #[error("the site configuration is too large for genesis.bin: {0}")]
@@ -104,7 +104,7 @@ pub fn write(plan: &Plan) -> Result<Written, InitError> {
     }
     let invalid = complaints(plan);
     if !invalid.is_empty() {
-        return Err(InitError::Unsound(invalid));
+        return Err(InitError::Invalid(invalid));
     }
     let partial = Partial::create(&plan.out)?;
     let written = write_into(plan, &partial.path)?;
@@ -153,7 +153,7 @@ fn write_into(plan: &Plan, directory: &Path) -> Result<Written, InitError> {
     };
     let invalid = genesis.check();
     if !invalid.is_empty() {
-        return Err(InitError::Unsound(invalid));
+        return Err(InitError::Invalid(invalid));
     }
     let (cluster, bytes) = (genesis.cluster()?, genesis.encode()?);
     for node in &plan.nodes {

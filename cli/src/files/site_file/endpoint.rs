@@ -35,7 +35,7 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
                      key",
                 );
             }
-            host.as_deref().map(stead_proto::dns::stand_in)
+            host.as_deref().map(stead_proto::dns::placeholder_address)
         }
     };
     let (dns, floating) = (dns.flatten().flatten(), floating.flatten().flatten());

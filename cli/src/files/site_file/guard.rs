@@ -2,7 +2,9 @@
 
 use crate::files::document::{Table, Value};
 use std::net::IpAddr;
-use stead_proto::guard::{Allowed, GuardPolicy, LICENCE_MS_MAX, LICENCE_MS_MIN, Prefix, RATE_MAX, Rate};
+use stead_proto::guard::{
+    Allowed, DEAD_MAN_TIMER_MS_MAX, DEAD_MAN_TIMER_MS_MIN, GuardPolicy, Prefix, RATE_MAX, Rate,
+};
 
 const RATE_EXAMPLE: &str = "\"10/s\", or \"10/s burst 20\"";
 const ALLOW_EXAMPLE: &str = "{ to = \"192.0.2.0/24\", port = 443, rate = \"100/s\" }";
@@ -20,12 +22,13 @@ pub(super) fn read(table: &Table<'_>) -> GuardPolicy {
         policy.ceiling = ceiling(&value);
     }
     if let Some(value) = table.get("licence") {
-        policy.licence_ms = value.ms(LICENCE_MS_MIN..=LICENCE_MS_MAX, "3s").unwrap_or(LICENCE_MS_MAX);
+        policy.licence_ms =
+            value.ms(DEAD_MAN_TIMER_MS_MIN..=DEAD_MAN_TIMER_MS_MAX, "3s").unwrap_or(DEAD_MAN_TIMER_MS_MAX);
     }
     // A short dead-man timer (`licence`) shortens the default renewal interval.
     policy.renew_every_ms = policy.renew_every_ms.min(policy.licence_ms / 3);
     if let Some(value) = table.get("renew")
-        && let Some(ms) = value.ms(1..=LICENCE_MS_MAX / 3, "500ms")
+        && let Some(ms) = value.ms(1..=DEAD_MAN_TIMER_MS_MAX / 3, "500ms")
     {
         policy.renew_every_ms = ms;
     }

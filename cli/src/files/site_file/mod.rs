@@ -16,7 +16,7 @@ use crate::document::{Document, Lines, Problem, Table, Value, ms_text};
 use std::path::Path;
 use stead_proto::id::Name;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, VOTERS_MAX};
-use stead_proto::site::{Charter, Complaint, Site};
+use stead_proto::site::{MembershipPolicy, SettingError, Site};
 
 /// Leaves room in the frame for the rest of the operator command.
 const TEXT_BYTES_MAX: usize = COMMAND_FRAME_BYTES_MAX / 4;
@@ -132,8 +132,8 @@ fn named<'d>(name: &str, value: &Value<'d>) -> Option<(Name, Table<'d>)> {
     }
 }
 
-fn charter(table: Table<'_>) -> Charter {
-    let mut charter = Charter::default();
+fn charter(table: Table<'_>) -> MembershipPolicy {
+    let mut charter = MembershipPolicy::default();
     let time = |key| table.get(key).and_then(|value: Value<'_>| value.ms(0..=u32::MAX, "10m"));
     if let Some(ms) = time("demote_after") {
         charter.demote_after_ms = ms;
@@ -157,8 +157,8 @@ fn charter(table: Table<'_>) -> Charter {
 }
 
 /// Translates a validation error into the keys, units and lines of the file.
-fn to_problem(lines: &Lines, complaint: Complaint) -> Problem {
-    let Complaint { key, text } = complaint;
+fn to_problem(lines: &Lines, complaint: SettingError) -> Problem {
+    let SettingError { key, text } = complaint;
     let Some(rest) = key.strip_prefix("service.") else { return lines.problem(&key, text) };
     let text = if rest.contains("_ms") { in_units(&text).unwrap_or(text) } else { text };
     let rest = rest.replace("_ms", "").replace(".check.command", ".check.exec");

@@ -1,7 +1,7 @@
 //! Parses `[notify.NAME]`, a recipient of incident notifications.
 
 use crate::files::document::{Table, Value};
-use stead_proto::notify::{Means, Secret, Security, Style};
+use stead_proto::notify::{Channel, Secret, Security, Style};
 
 const TO_EXAMPLE: &str = "[\"me@example.org\"]";
 const SERVER_EXAMPLE: &str = "\"smtp.example.org:587\"";
@@ -9,7 +9,7 @@ const SERVER_EXAMPLE: &str = "\"smtp.example.org:587\"";
 const TLS_PORT: &str = ":465";
 
 /// Returns `None`, and records a problem, if a required value is missing or invalid.
-pub(super) fn read(table: &Table<'_>) -> Option<Means> {
+pub(super) fn read(table: &Table<'_>) -> Option<Channel> {
     let hook = secret(table, "webhook", "webhook_file");
     let means = match (hook, table.get("mail")) {
         (Some(hook), None) => webhook(table, hook),
@@ -35,7 +35,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<Means> {
     means
 }
 
-fn webhook(table: &Table<'_>, url: Option<Secret>) -> Option<Means> {
+fn webhook(table: &Table<'_>, url: Option<Secret>) -> Option<Channel> {
     let chat = table.get("chat").and_then(|value| value.text().map(|text| (value, text.to_owned())));
     let style = match table.get("style").and_then(|value| Some((value.text()?, value))) {
         None => Style::Json,
@@ -62,10 +62,10 @@ fn webhook(table: &Table<'_>, url: Option<Secret>) -> Option<Means> {
             }
         },
     };
-    Some(Means::Webhook { url: url?, style })
+    Some(Channel::Webhook { url: url?, style })
 }
 
-fn mail_to(table: &Table<'_>, mail: &Value<'_>) -> Option<Means> {
+fn mail_to(table: &Table<'_>, mail: &Value<'_>) -> Option<Channel> {
     let to = mail.texts(TO_EXAMPLE);
     let text = |key: &'static str, example: &str| {
         table.require(key, example).and_then(|value| value.text().map(str::to_owned))
@@ -103,7 +103,7 @@ fn mail_to(table: &Table<'_>, mail: &Value<'_>) -> Option<Means> {
         table.complain("security", "\"none\" would send the password in clear text; write \"starttls\"");
         return None;
     }
-    Some(Means::Mail { server: server?, security: security?, login, from: from?, to: to? })
+    Some(Channel::Mail { server: server?, security: security?, login, from: from?, to: to? })
 }
 
 /// Reads a secret given inline (key `here`) or as a path (key `file`). Returns `None` if neither key is set,

@@ -12,7 +12,7 @@ use stead_proto::fence::{FenceAction, FencePolicy, FenceStep};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::guard::{Allowed, GuardPolicy};
 use stead_proto::id::Name;
-use stead_proto::notify::{Means, Secret, Security, Style};
+use stead_proto::notify::{Channel, Secret, Security, Style};
 use stead_proto::service::{Check, Restart, RestartHow, Service};
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
@@ -154,14 +154,14 @@ fn fence(policy: &FencePolicy) -> String {
     lines.0
 }
 
-fn notify(name: &Name, means: &Means) -> String {
+fn notify(name: &Name, means: &Channel) -> String {
     let mut lines = Lines::under(&format!("[notify.{}]", key(name)));
     let secret = |lines: &mut Lines, key: &str, secret: &Secret| match secret {
         Secret::Here(text) => lines.set(key, quoted(text)),
         Secret::File(path) => lines.set(&format!("{key}_file"), quoted(path)),
     };
     match means {
-        Means::Webhook { url, style } => {
+        Channel::Webhook { url, style } => {
             secret(&mut lines, "webhook", url);
             let word = match style {
                 Style::Json => "json",
@@ -175,7 +175,7 @@ fn notify(name: &Name, means: &Means) -> String {
             };
             lines.set("style", quoted(word));
         }
-        Means::Mail { server, security, login, from, to } => {
+        Channel::Mail { server, security, login, from, to } => {
             lines.set("mail", list(to));
             lines.set("from", quoted(from));
             lines.set("server", quoted(server));

@@ -12,7 +12,7 @@ pub struct Cases {
     /// Open cases, by node.
     pub open: Vec<Accused>,
     /// The isolated nodes.
-    pub isolated: Vec<CutOff>,
+    pub isolated: Vec<IsolatedNode>,
 }
 
 /// An open case, merged from all nodes that answered.
@@ -43,7 +43,7 @@ pub struct Accusation {
 
 /// An isolation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct CutOff {
+pub struct IsolatedNode {
     /// The isolated node.
     pub node: String,
     /// The accusers, or the operator who isolated it.

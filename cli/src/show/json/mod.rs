@@ -12,10 +12,12 @@ mod recipients;
 mod report;
 mod traffic;
 
-pub use cases::{Accusation, Accused, Cases, CutOff, Fence};
+pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
 pub use endpoint::{Endpoint, Routing, Trouble};
 pub use recipients::Recipient;
-pub use report::{Course, CourseStretch, Outage, Report, ReportedEndpoint, ReportedNode, SeenNode, Unserved};
+pub use report::{
+    NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, TimelineInterval, Unserved,
+};
 pub use traffic::{
     DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };
@@ -120,7 +122,7 @@ pub struct Node {
     /// The end of its probation; `null` if it is not on probation.
     pub probation_until_unix_ms: Option<u64>,
     /// Its isolation; `null` if it is not isolated.
-    pub cut_off: Option<CutOff>,
+    pub cut_off: Option<IsolatedNode>,
     /// Its answer compared with the majority: `agrees`, `behind`, `differs` or `silent` (no answer).
     pub opinion: &'static str,
     /// How its answer differs, or why there is none.

@@ -1,6 +1,6 @@
 //! The JSON of `stead report`, which [`crate::report`] builds and renders.
 
-use super::{CutOff, Health, Incident};
+use super::{Health, Incident, IsolatedNode};
 use serde::Serialize;
 
 /// `report`: the events of a period.
@@ -23,13 +23,13 @@ pub struct Report {
     /// The nodes, by ID.
     pub nodes: Vec<ReportedNode>,
     /// The isolations in the period.
-    pub cut_off: Vec<CutOff>,
+    pub cut_off: Vec<IsolatedNode>,
     /// The incidents in the period, the oldest first.
     pub incidents: Vec<Incident>,
     /// The nodes whose histories were used.
     pub observers: Vec<String>,
     /// The timeline.
-    pub course: Course,
+    pub course: ReportTimeline,
 }
 
 /// An endpoint during the period.
@@ -83,29 +83,29 @@ pub struct ReportedNode {
 
 /// A timeline of equal intervals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Course {
+pub struct ReportTimeline {
     /// The length of each interval.
     pub span_ms: u64,
     /// The intervals, the oldest first. Those that no node observed are omitted.
-    pub stretches: Vec<CourseStretch>,
+    pub stretches: Vec<TimelineInterval>,
 }
 
 /// One interval of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct CourseStretch {
+pub struct TimelineInterval {
     /// Its beginning.
     pub from_unix_ms: u64,
     /// How much of it was observed.
     pub seen_ms: u64,
     /// The nodes, by ID.
-    pub nodes: Vec<SeenNode>,
+    pub nodes: Vec<NodeInterval>,
     /// Endpoints that were not always served.
     pub unserved: Vec<Unserved>,
 }
 
 /// A node in one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct SeenNode {
+pub struct NodeInterval {
     /// The node's name.
     pub node: String,
     /// Its peak of outbound SYNs per second.

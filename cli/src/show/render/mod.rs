@@ -13,5 +13,5 @@ pub(crate) use change::{FEW_VOTERS_WARNING, SYSTEMD_HINT, done, short};
 pub(crate) use mesh::{advice, endpoints, incident, incidents, node_answer, node_role, node_state, status};
 pub(crate) use paint::{Paint, Tone, tone};
 pub(crate) use table::Table;
-pub(crate) use traffic::{bars, traffic_story};
+pub(crate) use traffic::{bars, traffic_findings};
 pub(crate) use why::why;

@@ -9,7 +9,7 @@ const FULL_MIN: u32 = 10;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// The findings about a node's traffic, one per line.
-pub(crate) fn traffic_story(node: &Traffic, paint: Paint, now_unix_ms: u64) -> Vec<String> {
+pub(crate) fn traffic_findings(node: &Traffic, paint: Paint, now_unix_ms: u64) -> Vec<String> {
     let mut lines = Vec::new();
     match (node.opinion, node.age_ms, &node.out) {
         ("silent", Some(age), _) => lines.push(format!(

@@ -1,6 +1,6 @@
 //! What is wrong with a mesh, and what to do about it.
 
-use crate::json::{CutOff, Endpoint, Health, Incident, Mesh, Node, Service};
+use crate::json::{Endpoint, Health, Incident, IsolatedNode, Mesh, Node, Service};
 use crate::words::{list, span};
 
 /// The health of the mesh and the advice, the most urgent first.
@@ -115,8 +115,8 @@ fn served(endpoint: &Endpoint, services: &[Service]) -> Option<String> {
     }
 }
 
-fn cut_off(cut_off: &CutOff) -> String {
-    let CutOff { node, by, incident, .. } = cut_off;
+fn cut_off(cut_off: &IsolatedNode) -> String {
+    let IsolatedNode { node, by, incident, .. } = cut_off;
     format!(
         "{node} was isolated by {} (incident {incident}). `stead cases` shows why. Check that server. Reinstall it and add it again \
          with `stead readmit {node}=ADDRESS --out DIR`, or remove it with `stead remove {node}`.",

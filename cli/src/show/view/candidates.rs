@@ -4,7 +4,7 @@ use crate::agreement::Agreement;
 use crate::json::Candidate;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
-use stead_proto::report::{Report, ServiceSeen, Unwell};
+use stead_proto::report::{NodeFault, Report, ServiceSeen};
 use stead_proto::roster::{Member, Role, Standing};
 use stead_proto::site::EndpointSpec;
 use stead_proto::state::State;
@@ -19,8 +19,13 @@ pub(super) fn candidates(
     spec: &EndpointSpec,
     holder: Option<NodeId>,
 ) -> Vec<Candidate> {
-    let seats: Vec<NodeId> =
-        state.plans.get(name).into_iter().flat_map(|plan| &plan.seats).map(|seat| seat.node).collect();
+    let seats: Vec<NodeId> = state
+        .plans
+        .get(name)
+        .into_iter()
+        .flat_map(|plan| &plan.seats)
+        .map(|successor| successor.node)
+        .collect();
     let start = seats.iter().position(|node| Some(*node) == holder).unwrap_or(0);
     let mut order: Vec<NodeId> = seats.iter().cycle().skip(start).take(seats.len()).copied().collect();
     order.extend(state.members.keys().filter(|id| !seats.contains(id)));
@@ -87,10 +92,10 @@ fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> V
     reasons.extend(spec.services.iter().filter_map(|service| service_reason(report, service)));
     for unwell in &report.unwell {
         match unwell {
-            Unwell::UplinkMissing | Unwell::AddressTaken | Unwell::Stalled => {
+            NodeFault::UplinkMissing | NodeFault::AddressTaken | NodeFault::Stalled => {
                 reasons.push(format!("is unhealthy: {}", unwell.as_str()));
             }
-            Unwell::DiskFull | Unwell::StoreFailed | Unwell::OutcastLetIn => {}
+            NodeFault::DiskFull | NodeFault::StoreFailed | NodeFault::OutcastLetIn => {}
         }
     }
     reasons

@@ -1,8 +1,8 @@
 //! Accusations and isolations, with node names instead of IDs.
 
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Accusation, Accused, Cases, CutOff, Fence};
-use crate::words::harmless;
+use crate::json::{Accusation, Accused, Cases, Fence, IsolatedNode};
+use crate::words::terminal_safe;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_proto::fence::Fencing;
 use stead_proto::id::NodeId;
@@ -20,28 +20,30 @@ pub(crate) fn cases(agreement: &Agreement<'_>, state: &State) -> Cases {
 }
 
 /// A node's isolation, if it is isolated.
-pub(crate) fn cut_off(state: &State, node: NodeId) -> Option<CutOff> {
+pub(crate) fn cut_off(state: &State, node: NodeId) -> Option<IsolatedNode> {
     let isolation = state.isolations.get(&node)?;
     let (by, reason, testimonies) = match &isolation.by {
-        Authority::Operator { name, reason } => (vec![name.to_string()], Some(harmless(reason)), Vec::new()),
+        Authority::Operator { name, reason } => {
+            (vec![name.to_string()], Some(terminal_safe(reason)), Vec::new())
+        }
         Authority::Peers(certificate) => {
             // Accusations are verified before they enter the log.
             let signed = certificate.testimonies().iter();
             let all: Vec<_> = signed.filter_map(|signed| signed.verify(state.cluster).ok()).collect();
-            let by = all.iter().map(|testimony| state.name_of(testimony.by)).collect();
-            (by, None, all.iter().map(|testimony| view(testimony, state.name_of(testimony.by))).collect())
+            let by = all.iter().map(|accusation| state.name_of(accusation.by)).collect();
+            (by, None, all.iter().map(|accusation| view(accusation, state.name_of(accusation.by))).collect())
         }
     };
     let fence = state.fences.get(&node).map(|fencing| fence(state, fencing));
     let (node, unix_ms, incident) = (state.name_of(node), isolation.unix_ms, isolation.index);
-    Some(CutOff { node, by, reason, testimonies, unix_ms, fence, incident })
+    Some(IsolatedNode { node, by, reason, testimonies, unix_ms, fence, incident })
 }
 
 fn fence(state: &State, fencing: &Fencing) -> Fence {
     let (word, why) = match fencing.outcome.as_ref().map(|outcome| &outcome.failed) {
         None => ("running", None),
         Some(None) => ("done", None),
-        Some(Some(why)) => ("failed", Some(harmless(why))),
+        Some(Some(why)) => ("failed", Some(terminal_safe(why))),
     };
     let (by, attempt, epoch) = (state.name_of(fencing.by), fencing.attempt, fencing.epoch);
     Fence { by, attempt, epoch, state: word, why }
@@ -64,14 +66,14 @@ fn open(agreement: &Agreement<'_>, state: &State) -> Vec<Accused> {
     open.into_iter().map(accused).collect()
 }
 
-fn view(testimony: &isolation::Testimony, by: String) -> Accusation {
+fn view(accusation: &isolation::Accusation, by: String) -> Accusation {
     Accusation {
         by,
-        sanction: match testimony.sanction {
+        sanction: match accusation.sanction {
             Sanction::Demote => "demote",
             Sanction::Isolate => "isolate",
         },
-        grounds: testimony.grounds.iter().map(ToString::to_string).collect(),
-        unix_ms: testimony.unix_ms,
+        grounds: accusation.grounds.iter().map(ToString::to_string).collect(),
+        unix_ms: accusation.unix_ms,
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn endpoint(agreement: &Agreement<'_>, name: &Name, spec: &EndpointSp
         promises: promised(holding.holder),
         voters: state.map_or(0, |state| state.config.voters.len()),
         serving: holding.serving.iter().map(|node| named(*node)).collect(),
-        plan: plan.into_iter().flat_map(|plan| &plan.seats).map(|seat| named(seat.node)).collect(),
+        plan: plan.into_iter().flat_map(|plan| &plan.seats).map(|successor| named(successor.node)).collect(),
         next: next.map(|candidate| candidate.node),
         troubles: troubles.collect(),
         routing: holding.holder.and_then(|holder| routing(agreement, holder, name)),

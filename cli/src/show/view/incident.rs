@@ -1,8 +1,8 @@
 //! Incidents, with node names instead of IDs.
 
 use crate::json::{Incident, Line};
-use crate::words::harmless;
-use stead_proto::incident::{self, Matter};
+use crate::words::terminal_safe;
+use stead_proto::incident::{self, IncidentKind};
 use stead_proto::state::State;
 
 /// All stored incidents, the newest first.
@@ -21,35 +21,35 @@ pub(crate) fn incident(state: &State, incident: &incident::Incident) -> Incident
         lines: incident
             .lines
             .iter()
-            .map(|l| Line { unix_ms: l.unix_ms, text: harmless(&l.to_string()) })
+            .map(|l| Line { unix_ms: l.unix_ms, text: terminal_safe(&l.to_string()) })
             .collect(),
         lines_dropped: incident.lines_dropped,
     }
 }
 
-const fn word(matter: &Matter) -> &'static str {
+const fn word(matter: &IncidentKind) -> &'static str {
     match matter {
-        Matter::Move(_) => "move",
-        Matter::Vacant(_) => "vacant",
-        Matter::NodeLost(_) => "node-lost",
-        Matter::ServiceDown(_, _) => "service-down",
-        Matter::NodeUnwell(_) => "node-unwell",
-        Matter::Voters => "voters",
-        Matter::Roster => "roster",
-        Matter::OutboundFlood(_) => "outbound-flood",
-        Matter::InboundFlood(_) => "inbound-flood",
-        Matter::SensorBlind(_) => "sensor-blind",
-        Matter::Isolated(_) => "isolated",
-        Matter::HostKey(_) => "host-key",
-        Matter::LockedOut(_) => "locked-out",
-        Matter::Demoted(_) => "demoted",
-        Matter::Neglect(_) => "neglect",
-        Matter::OrderRefused(_) => "order-refused",
-        Matter::Trial => "trial",
-        Matter::Recovery => "recovery",
-        Matter::Drill(_) => "drill",
-        Matter::Diverged(_) => "diverged",
-        Matter::Copied(_) => "copied",
-        Matter::RoutingFailed(_) => "routing-failed",
+        IncidentKind::Move(_) => "move",
+        IncidentKind::Vacant(_) => "vacant",
+        IncidentKind::NodeLost(_) => "node-lost",
+        IncidentKind::ServiceDown(_, _) => "service-down",
+        IncidentKind::NodeUnwell(_) => "node-unwell",
+        IncidentKind::Voters => "voters",
+        IncidentKind::Roster => "roster",
+        IncidentKind::OutboundFlood(_) => "outbound-flood",
+        IncidentKind::InboundFlood(_) => "inbound-flood",
+        IncidentKind::SensorBlind(_) => "sensor-blind",
+        IncidentKind::Isolated(_) => "isolated",
+        IncidentKind::HostKey(_) => "host-key",
+        IncidentKind::LockedOut(_) => "locked-out",
+        IncidentKind::Demoted(_) => "demoted",
+        IncidentKind::Neglect(_) => "neglect",
+        IncidentKind::OrderRefused(_) => "order-refused",
+        IncidentKind::Trial => "trial",
+        IncidentKind::Recovery => "recovery",
+        IncidentKind::Drill(_) => "drill",
+        IncidentKind::Diverged(_) => "diverged",
+        IncidentKind::Copied(_) => "copied",
+        IncidentKind::RoutingFailed(_) => "routing-failed",
     }
 }

@@ -1,7 +1,7 @@
 //! The state of a node, from its own answer and those of its peers.
 
 use super::transport;
-use crate::agreement::{Agreement, Heard, Opinion, node_name};
+use crate::agreement::{Agreement, Comparison, NodeAnswer, node_name};
 use crate::json::{self, Node};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -10,15 +10,15 @@ use stead_proto::liveness::Liveness;
 use stead_proto::report::Reach;
 use stead_proto::roster::{Member, Standing};
 
-pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &Heard) -> Node {
+pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) -> Node {
     let state = agreement.state();
     let member = state.and_then(|state| state.members.get(&id));
     let status = agreement.status_of(id);
     let (opinion, details) = match agreement.opinions.get(&id) {
-        Some(Opinion::Agrees) | None => ("agrees", Vec::new()),
-        Some(Opinion::Behind(entries)) => ("behind", vec![format!("lacks {entries} entries")]),
-        Some(Opinion::Differs(differences)) => ("differs", differences.clone()),
-        Some(Opinion::Silent(why)) => ("silent", vec![why.clone()]),
+        Some(Comparison::Agrees) | None => ("agrees", Vec::new()),
+        Some(Comparison::Behind(entries)) => ("behind", vec![format!("lacks {entries} entries")]),
+        Some(Comparison::Differs(differences)) => ("differs", differences.clone()),
+        Some(Comparison::Silent(why)) => ("silent", vec![why.clone()]),
     };
     let seen = liveness(agreement, id);
     let serving = status.into_iter().flat_map(|s| &s.endpoints).filter(|e| e.serving.is_some());

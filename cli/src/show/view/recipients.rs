@@ -2,9 +2,9 @@
 
 use crate::agreement::Agreement;
 use crate::json::Recipient;
-use crate::words::harmless;
+use crate::words::terminal_safe;
 use stead_proto::id::Name;
-use stead_proto::notify::{Means, RecipientSeen, Secret, Style};
+use stead_proto::notify::{Channel, RecipientSeen, Secret, Style};
 use stead_proto::state::State;
 
 /// All recipients, by name.
@@ -17,7 +17,7 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
         .notify
         .iter()
         .map(|(name, means)| {
-            let waiting = state.untold(name).len();
+            let waiting = state.pending_notifications(name).len();
             let failing = seen(name).and_then(|seen| seen.failing.as_ref());
             let (by, to) = channel(means);
             Recipient {
@@ -30,7 +30,7 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
                     (_, None) => "waiting",
                 },
                 waiting,
-                failing: failing.map(|(why, _)| harmless(why)).filter(|_| waiting > 0),
+                failing: failing.map(|(why, _)| terminal_safe(why)).filter(|_| waiting > 0),
                 failing_ms: failing.map(|(_, ms)| *ms).filter(|_| waiting > 0),
             }
         })
@@ -38,9 +38,9 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
 }
 
 /// The channel and the destination, without secrets.
-fn channel(means: &Means) -> (&'static str, String) {
+fn channel(means: &Channel) -> (&'static str, String) {
     match means {
-        Means::Webhook { url, style } => {
+        Channel::Webhook { url, style } => {
             let by = match style {
                 Style::Json => "json",
                 Style::Ntfy => "ntfy",
@@ -52,9 +52,9 @@ fn channel(means: &Means) -> (&'static str, String) {
                 Secret::File(path) => path.clone(),
                 Secret::Here(url) => host(url).into(),
             };
-            (by, harmless(&to))
+            (by, terminal_safe(&to))
         }
-        Means::Mail { to, .. } => ("mail", harmless(&to.join(", "))),
+        Channel::Mail { to, .. } => ("mail", terminal_safe(&to.join(", "))),
     }
 }
 

@@ -1,13 +1,13 @@
 //! The traffic of each node, from its answer or from its last report to a peer.
 
 use super::node::node;
-use crate::agreement::{Agreement, Heard, node_name};
+use crate::agreement::{Agreement, NodeAnswer, node_name};
 use crate::json::{
     DetectorState, InboundFlood, Incoming, OutboundFlood, Outgoing, Syn, TopDestination, Traffic,
 };
-use crate::words::harmless;
+use crate::words::terminal_safe;
 use stead_proto::detect::{Detector, Inbound, Level};
-use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, Posture, TrafficSeen};
+use stead_proto::flood::monitor::{Attacked, Flood, InSeen, OutSeen, ThrottleState, TrafficSeen};
 use stead_proto::id::NodeId;
 
 /// All nodes, by ID.
@@ -15,7 +15,7 @@ pub(crate) fn syn(agreement: &Agreement<'_>) -> Syn {
     Syn { nodes: agreement.answers.iter().map(|(id, heard)| traffic(agreement, *id, heard)).collect() }
 }
 
-fn traffic(agreement: &Agreement<'_>, id: NodeId, heard: &Heard) -> Traffic {
+fn traffic(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) -> Traffic {
     let report = agreement.report_of(id);
     let seen = report.map(|(_, report)| &report.traffic);
     let shown = node(agreement, id, heard);
@@ -28,17 +28,17 @@ fn traffic(agreement: &Agreement<'_>, id: NodeId, heard: &Heard) -> Traffic {
         out: seen.map(|seen| outgoing(&seen.out)),
         inbound: seen.map(|seen| incoming(&seen.inbound)),
         detectors: seen.map(detectors).unwrap_or_default(),
-        meddled: seen.and_then(|seen| seen.meddled.as_deref()).map(harmless),
+        meddled: seen.and_then(|seen| seen.meddled.as_deref()).map(terminal_safe),
         flood: seen.and_then(|seen| seen.flood.as_ref()).map(outbound),
         attack: seen.and_then(|seen| seen.attack.as_ref()).map(inbound),
     }
 }
 
-const fn posture(posture: Posture) -> &'static str {
+const fn posture(posture: ThrottleState) -> &'static str {
     match posture {
-        Posture::Unlimited => "no-limit",
-        Posture::Free => "free",
-        Posture::Throttled => "throttled",
+        ThrottleState::Unlimited => "no-limit",
+        ThrottleState::Free => "free",
+        ThrottleState::Throttled => "throttled",
     }
 }
 
@@ -104,7 +104,7 @@ fn outbound(flood: &Flood) -> OutboundFlood {
         sent: flood.sent,
         escaped: flood.escaped,
         targets: flood.targets.iter().map(ToString::to_string).collect(),
-        programs: flood.senders.iter().map(|sender| harmless(sender)).collect(),
+        programs: flood.senders.iter().map(|sender| terminal_safe(sender)).collect(),
     }
 }
 

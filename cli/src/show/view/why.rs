@@ -5,7 +5,7 @@ use super::{endpoint, incident};
 use crate::agreement::{Agreement, node_name};
 use crate::json::{Promise, Why};
 use stead_proto::id::Name;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 
 const MOVES_MAX: usize = 5;
 
@@ -16,7 +16,7 @@ pub(crate) fn why(agreement: &Agreement<'_>, name: &Name) -> Option<Why> {
     let holding = agreement.holding(name);
     let endpoint = endpoint::endpoint(agreement, name, spec);
     let moves: Vec<_> =
-        state.incidents.iter().rev().filter(|i| i.matter == Matter::Move(name.clone())).collect();
+        state.incidents.iter().rev().filter(|i| i.matter == IncidentKind::Move(name.clone())).collect();
     let since = moves.iter().flat_map(|i| &i.lines).map(|line| line.unix_ms).filter(|ms| *ms > 0).max();
     let promises = state.config.voters.iter().map(|voter| {
         let known = holding.promises.get(voter);

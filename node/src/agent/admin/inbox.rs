@@ -81,7 +81,7 @@ impl Inbox {
                     let _ = self.events.send(Event::Refused).await;
                 }
                 // Safe to drop if the queue is full: the host will connect again.
-                Inbound::Knocked { at } => drop(self.rejected_connections.try_send(at)),
+                Inbound::ConnectionRejected { at } => drop(self.rejected_connections.try_send(at)),
             }
         }
     }

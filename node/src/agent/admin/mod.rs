@@ -12,7 +12,7 @@ pub(super) mod submission;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stead_proto::admin::{Answer, Request, RungSeen};
+use stead_proto::admin::{Answer, FallbackSeen, Request};
 use stead_proto::codec::versions::MeshVersion;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
@@ -50,7 +50,7 @@ pub(super) struct Admin {
     /// The encoded genesis.
     pub(super) genesis: Arc<[u8]>,
     /// Each component's fallback level, published by the flood monitor.
-    pub(super) rungs: watch::Receiver<Vec<RungSeen>>,
+    pub(super) rungs: watch::Receiver<Vec<FallbackSeen>>,
     pub(super) vendor: String,
     pub(super) history_file: HistoryFile,
     /// Receives this node's role in a recovery, which makes the agent restart.

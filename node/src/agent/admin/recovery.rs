@@ -13,18 +13,20 @@ use stead_proto::codec;
 use stead_proto::command::{Command, Refusal};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_proto::memory::{Memories, Memory, Trail};
+use stead_proto::memory::{Memories, Memory, RecentStates};
 use stead_proto::order::{Act, Order};
-use stead_proto::recovery::{Part, Recovery, Remains};
+use stead_proto::recovery::{LogSummary, Part, Recovery};
 use stead_proto::sign::Signed;
 use stead_proto::state::State;
 
 use super::{Admin, unavailable};
-use crate::agent::error::{AgentError, WayBack};
+use crate::agent::error::{AgentError, RejoinSteps};
 use crate::agent::peers::state_sync::MEMORIES_KEY;
 use crate::clock;
 use crate::config::Config;
-use crate::consensus::{ConsensusError, Regrouped, Regrouping, has_begun, has_regrouped, regroup};
+use crate::consensus::{
+    ConsensusError, LogRecovery, LogRecoveryOutcome, has_begun, is_log_recovered, regroup,
+};
 use crate::storage::{Op, Store, StoreError, Tree};
 
 /// The metadata key of the recovery command.
@@ -53,7 +55,7 @@ impl Admin {
     }
 
     /// The log's summary, and the state after applying all entries, committed or not.
-    fn summarize_log(&self) -> Result<(Remains, State), ConsensusError> {
+    fn summarize_log(&self) -> Result<(LogSummary, State), ConsensusError> {
         let status = self.consensus.status();
         let mut state = State::clone(&self.state.borrow());
         let mut digests = vec![(state.applied, state.digest)];
@@ -62,7 +64,7 @@ impl Admin {
             digests.push((index, state.digest));
         }
         let last = status.durable_log.unwrap_or_default();
-        Ok((Remains { node: self.me, term: status.vote_term, last, digests }, state))
+        Ok((LogSummary { node: self.me, term: status.vote_term, last, digests }, state))
     }
 
     /// Handles an admin's command to continue without a majority of the voters.
@@ -145,7 +147,7 @@ impl Admin {
 fn shown_by(node: NodeId, status: &Status) -> Option<Memory> {
     let peer = status.peers.iter().find(|peer| peer.node == node)?;
     let (_, report) = peer.report.as_ref()?;
-    Some(Memory::of(report, &Trail::from(&status.state)))
+    Some(Memory::of(report, &RecentStates::from(&status.state)))
 }
 
 /// Executes a stored recovery command if necessary. On a follower, returns the recovery, which overrides the
@@ -165,7 +167,7 @@ pub(crate) fn resume(
     let Ok(Order { act: Act::Recover(recovery), .. }) = order.verify(cluster) else { return Ok(None) };
     match recovery.part_of(me) {
         Part::Follower => Ok(Some(*recovery)),
-        Part::Lost => Err(AgentError::GivenUp { by, heir, way_back: WayBack::of(config) }),
+        Part::Lost => Err(AgentError::GivenUp { by, heir, way_back: RejoinSteps::of(config) }),
         Part::Heir
             if !Recovery::may_begin(told_unix_ms, clock::unix_ms())
                 && !has_begun(store, recovery.last).map_err(failed)? =>
@@ -178,11 +180,11 @@ pub(crate) fn resume(
             Ok(None)
         }
         Part::Heir => {
-            if !alone && !has_regrouped(store, recovery.last).map_err(failed)? {
+            if !alone && !is_log_recovered(store, recovery.last).map_err(failed)? {
                 forget_promises(config)?;
             }
             let command = codec::encode(&Command::Order(order), COMMAND_FRAME_BYTES_MAX).unwrap_or_default();
-            let how = Regrouping {
+            let how = LogRecovery {
                 me: me.0,
                 last: recovery.last,
                 term: recovery.term,
@@ -190,12 +192,12 @@ pub(crate) fn resume(
                 command,
             };
             match regroup(store, &how).map_err(failed)? {
-                Regrouped::Now => tracing::warn!(
+                LogRecoveryOutcome::Now => tracing::warn!(
                     index = recovery.index(),
                     "recovery: this node continues as the only voter"
                 ),
-                Regrouped::Before => {}
-                Regrouped::Overtaken => {
+                LogRecoveryOutcome::Before => {}
+                LogRecoveryOutcome::Overtaken => {
                     tracing::warn!("the mesh worked again before the recovery, so the recovery is ignored");
                     forget(store).map_err(failed)?;
                 }

@@ -7,7 +7,7 @@ use stead_proto::id::Name;
 use stead_proto::site::EndpointSpec;
 
 use super::addresses::arrivals;
-use crate::holding::{Holding, Page, serve};
+use crate::holding::{HoldingPage, Page, serve};
 use crate::log_events;
 
 /// How often a page that could not be shown is tried again.
@@ -18,7 +18,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 pub(crate) struct Pages {
     wanted: BTreeMap<Name, EndpointSpec>,
     /// One page per address at which visitors arrive.
-    active: BTreeMap<Name, Vec<Holding>>,
+    active: BTreeMap<Name, Vec<HoldingPage>>,
     /// The last logged error per endpoint.
     logged: BTreeMap<Name, String>,
     tried: Option<Instant>,
@@ -41,7 +41,7 @@ impl Pages {
         self.wanted.remove(endpoint);
         self.logged.remove(endpoint);
         if let Some(pages) = self.active.remove(endpoint) {
-            let served: u64 = pages.iter().map(Holding::served).sum();
+            let served: u64 = pages.iter().map(HoldingPage::served).sum();
             tracing::info!(event = %log_events::PAGE_DOWN, %endpoint, served, "the error page is no longer shown");
             stop(pages).await;
         }
@@ -97,7 +97,7 @@ impl Pages {
 }
 
 /// Serves the page at the endpoint's address, or at this host's addresses if it has none.
-async fn serve_everywhere(spec: &EndpointSpec, page: &Page) -> Result<Vec<Holding>, String> {
+async fn serve_everywhere(spec: &EndpointSpec, page: &Page) -> Result<Vec<HoldingPage>, String> {
     let mut pages = Vec::new();
     for address in arrivals(spec).map_err(|error| error.to_string())? {
         match serve(address, &spec.ports, page).await {
@@ -111,7 +111,7 @@ async fn serve_everywhere(spec: &EndpointSpec, page: &Page) -> Result<Vec<Holdin
     Ok(pages)
 }
 
-async fn stop(pages: Vec<Holding>) {
+async fn stop(pages: Vec<HoldingPage>) {
     for page in pages {
         page.stop().await;
     }

@@ -8,7 +8,7 @@
 //! Deliberately absent: moving the gate, the driver and the probes to another interface at run time.
 
 use stead_proto::mesh::Event;
-use stead_proto::report::Unwell;
+use stead_proto::report::NodeFault;
 use tokio::sync::mpsc;
 
 use super::driver_queue::{DriverHandle, DriverJob};
@@ -41,8 +41,8 @@ pub(crate) async fn run(mut uplink: Uplink, driver: DriverHandle, events: mpsc::
         if std::mem::take(&mut look) {
             match find(&uplink.name) {
                 Some(link) if Some(link.ifindex) != uplink.ifindex => return,
-                Some(link) => report_unhealthy(&events, Unwell::UplinkMissing, !link.running).await,
-                None => report_unhealthy(&events, Unwell::UplinkMissing, true).await,
+                Some(link) => report_unhealthy(&events, NodeFault::UplinkMissing, !link.running).await,
+                None => report_unhealthy(&events, NodeFault::UplinkMissing, true).await,
             }
         }
         match watch.next().await {
@@ -53,13 +53,13 @@ pub(crate) async fn run(mut uplink: Uplink, driver: DriverHandle, events: mpsc::
             }
             Ok(Change::LinkUp { ifindex, name }) if uplink.is(ifindex) => {
                 tracing::info!(event = %log_events::UPLINK_UP, name, "the network interface is up");
-                report_unhealthy(&events, Unwell::UplinkMissing, false).await;
+                report_unhealthy(&events, NodeFault::UplinkMissing, false).await;
                 driver.tell(DriverJob::CheckAddresses);
                 driver.tell(DriverJob::Announce);
             }
             Ok(Change::LinkDown { ifindex, name }) if uplink.is(ifindex) => {
                 tracing::warn!(event = %log_events::UPLINK_DOWN, name, "the network interface is down");
-                report_unhealthy(&events, Unwell::UplinkMissing, true).await;
+                report_unhealthy(&events, NodeFault::UplinkMissing, true).await;
             }
             Ok(Change::LinkGone { ifindex, name }) if uplink.is(ifindex) => {
                 tracing::warn!(
@@ -67,7 +67,7 @@ pub(crate) async fn run(mut uplink: Uplink, driver: DriverHandle, events: mpsc::
                     name, "the network interface is gone: this server cannot serve addresses until it is back"
                 );
                 uplink.ifindex = None;
-                report_unhealthy(&events, Unwell::UplinkMissing, true).await;
+                report_unhealthy(&events, NodeFault::UplinkMissing, true).await;
             }
             Ok(Change::LinkRenamed { ifindex, from, to }) if uplink.is(ifindex) => {
                 tracing::warn!(

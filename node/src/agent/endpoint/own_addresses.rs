@@ -13,8 +13,8 @@ use stead_proto::site::EndpointSpec;
 use stead_proto::state::State;
 use tokio::sync::watch;
 
-use crate::kernel::homes::Homes;
-use crate::kernel::refusal::Refusal;
+use crate::kernel::host_addresses::HostAddresses;
+use crate::kernel::reset_rule::ResetRule;
 use crate::vip::own_addresses;
 
 /// The longest delay until a new local address is guarded.
@@ -23,27 +23,27 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Updates both lists until the core ends.
 pub(crate) async fn run(
     me: NodeId,
-    homes: Homes,
-    mut refusal: Refusal,
+    host_addresses: HostAddresses,
+    mut refusal: ResetRule,
     mut states: watch::Receiver<Arc<State>>,
 ) {
-    let (mut homes, mut told) = (Some(homes), None);
+    let (mut host_addresses, mut told) = (Some(host_addresses), None);
     loop {
         let state = states.borrow_and_update().clone();
         let is_named = state.site.endpoints.values().any(EndpointSpec::arrives_at_servers);
-        if let Some(mut table) = homes.take() {
+        if let Some(mut table) = host_addresses.take() {
             let friends = if is_named { addresses_of_others(me, &state) } else { BTreeSet::new() };
             let done = tokio::task::spawn_blocking(move || {
                 let done = if is_named {
                     let own = own_addresses().map_err(|error| error.to_string());
-                    own.and_then(|own| table.follow(&own, &friends)).and_then(|()| refusal.stand())
+                    own.and_then(|own| table.follow(&own, &friends)).and_then(|()| refusal.ensure_installed())
                 } else {
                     table.follow(&BTreeSet::new(), &friends)
                 };
                 (table, refusal, done)
             });
             let Ok((table, again, done)) = done.await else { return std::future::pending().await };
-            (homes, refusal) = (Some(table), again);
+            (host_addresses, refusal) = (Some(table), again);
             if let Some(why) = done.as_ref().err().filter(|why| told.as_ref() != Some(*why)) {
                 tracing::error!(why, "cannot protect the ports of endpoints that use DNS");
             }

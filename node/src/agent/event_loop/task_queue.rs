@@ -101,7 +101,7 @@ mod tests {
 
     fn propose(ticket: u64) -> Task {
         let command = stead_proto::command::Command::Note {
-            matter: stead_proto::incident::Matter::Voters,
+            matter: stead_proto::incident::IncidentKind::Voters,
             text: String::new(),
             closes: true,
             unix_ms: 0,

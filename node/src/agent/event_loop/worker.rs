@@ -12,9 +12,9 @@ use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
-use stead_proto::mesh::{Conviction, Event, Task};
-use stead_proto::notify::{Notice, Undelivered};
-use stead_proto::outside::Look;
+use stead_proto::mesh::{Event, StoredIsolation, Task};
+use stead_proto::notify::{Notification, Undelivered};
+use stead_proto::outside::ExternalCheck;
 use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::{mpsc, watch};
@@ -44,7 +44,7 @@ pub(crate) struct Worker {
     pub(crate) history_file: HistoryFile,
     /// Written to the store by [`persist`](crate::agent::stored::persist).
     pub(crate) memories: watch::Sender<Memories>,
-    pub(crate) convictions: watch::Sender<Vec<Conviction>>,
+    pub(crate) stored_isolations: watch::Sender<Vec<StoredIsolation>>,
 }
 
 impl Worker {
@@ -69,7 +69,7 @@ impl Worker {
                     if !nodes.is_empty() {
                         tracing::warn!(?nodes, "these servers are not accepted as leaders for now");
                     }
-                    self.consensus.forsake(nodes.into_iter().map(|node| node.0).collect());
+                    self.consensus.reject_as_leaders(nodes.into_iter().map(|node| node.0).collect());
                 }
                 Task::Distrust(node) => self.consensus.distrust(node.0),
                 Task::Swap { dns, host, swap } => self.swap(*dns, host, swap),
@@ -88,8 +88,8 @@ impl Worker {
                 }
                 Task::HoldingPage { endpoint, spec, on } => self.pages.set(endpoint, *spec, on).await,
                 Task::StoreMemories(memories) => drop(self.memories.send_replace(memories)),
-                Task::StoreIsolations(convictions) => {
-                    drop(self.convictions.send_replace(convictions));
+                Task::StoreIsolations(stored_isolations) => {
+                    drop(self.stored_isolations.send_replace(stored_isolations));
                 }
                 Task::Join => {
                     tracing::info!(
@@ -165,14 +165,14 @@ impl Worker {
         });
     }
 
-    fn look(&self, look: Look) {
+    fn look(&self, look: ExternalCheck) {
         let events = self.events.clone();
         tokio::spawn(async move {
             let _ = events.send(Event::Saw(outside::look(look).await)).await;
         });
     }
 
-    fn notify(&self, notice: Notice) {
+    fn notify(&self, notice: Notification) {
         let events = self.events.clone();
         tokio::spawn(async move {
             let (to, title, key) = (notice.to.clone(), notice.title.clone(), notice.key.clone());

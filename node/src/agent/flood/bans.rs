@@ -5,8 +5,8 @@ use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use stead_proto::admin::RungSeen;
-use stead_proto::bans::{BANNERS, spares};
+use stead_proto::admin::FallbackSeen;
+use stead_proto::bans::{BAN_TOOLS, is_exempt};
 use stead_proto::id::NodeId;
 use stead_proto::state::State;
 
@@ -14,22 +14,22 @@ use stead_proto::state::State;
 const SERVICES: [&str; 2] = ["/sys/fs/cgroup/system.slice", "/sys/fs/cgroup/systemd/system.slice"];
 
 /// The first such program that is running and does not exempt all other servers.
-pub(crate) fn rung(state: &State, me: NodeId) -> Option<RungSeen> {
+pub(crate) fn rung(state: &State, me: NodeId) -> Option<FallbackSeen> {
     let others = state.members.values().filter(|member| member.id != me);
     let addresses = others.flat_map(|member| &member.addresses).map(|at| at.ip().to_canonical());
     found(Path::new("/"), &addresses.collect())
 }
 
-fn found(root: &Path, others: &BTreeSet<IpAddr>) -> Option<RungSeen> {
+fn found(root: &Path, others: &BTreeSet<IpAddr>) -> Option<FallbackSeen> {
     let under = |path: &str| root.join(path.trim_start_matches('/'));
     let runs =
         |name: &str| SERVICES.iter().any(|slice| under(slice).join(format!("{name}.service")).exists());
-    BANNERS.iter().filter(|banner| runs(banner.name)).find_map(|banner| {
+    BAN_TOOLS.iter().filter(|banner| runs(banner.name)).find_map(|banner| {
         let texts: Vec<String> = banner.files.iter().flat_map(|file| texts(&under(file))).collect();
-        let is_spared = |address: &IpAddr| texts.iter().any(|text| spares(text, *address));
+        let is_spared = |address: &IpAddr| texts.iter().any(|text| is_exempt(text, *address));
         let missing: Vec<String> =
             others.iter().filter(|at| !is_spared(at)).map(ToString::to_string).collect();
-        (!missing.is_empty()).then(|| RungSeen {
+        (!missing.is_empty()).then(|| FallbackSeen {
             part: "bans".into(),
             rung: banner.name.into(),
             remedy: stead_proto::roster::bounded_text(&format!(
@@ -38,7 +38,7 @@ fn found(root: &Path, others: &BTreeSet<IpAddr>) -> Option<RungSeen> {
                 banner.place,
                 missing.join(" ")
             )),
-            ..RungSeen::default()
+            ..FallbackSeen::default()
         })
     })
 }

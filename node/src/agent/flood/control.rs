@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use stead_proto::admin::RungSeen;
+use stead_proto::admin::FallbackSeen;
 use stead_proto::flood::monitor::QueueSeen;
 use stead_proto::guard::GuardPolicy;
 use stead_proto::site::EndpointSpec;
@@ -15,13 +15,13 @@ use stead_proto::time::{Instant, Span};
 
 use super::syn_proxy::{DesiredState, SynProxyHandle};
 use crate::agent::endpoint::addresses::arrivals;
-use crate::flood::syn_limit::limiter::{Counters, Found, Guard, GuardError};
-use crate::flood::syn_limit::rules::Rung;
+use crate::flood::syn_limit::limiter::{Counters, Found, SynLimit, SynLimitError};
+use crate::flood::syn_limit::rules::FallbackLevel;
 use crate::log_events;
 
 /// The SYN limit and the SYN proxy of one uplink.
 pub(crate) struct FloodControl {
-    guard: Option<Guard>,
+    guard: Option<SynLimit>,
     shortfalls: Vec<String>,
     policy: GuardPolicy,
     counters: Counters,
@@ -35,7 +35,7 @@ impl FloodControl {
     pub(crate) fn open(uplink: &str, ifindex: Option<u32>, state: &State) -> Self {
         let policy = state.site.guard.clone();
         let (mut guard, shortfalls) =
-            match ifindex.map(|ifindex| Guard::open(uplink, ifindex, policy.clone())) {
+            match ifindex.map(|ifindex| SynLimit::open(uplink, ifindex, policy.clone())) {
                 Some(Ok((guard, shortfalls))) => (Some(guard), shortfalls),
                 Some(Err(error)) => (None, vec![error.to_string()]),
                 None => (None, vec![format!("the uplink {uplink} does not exist")]),
@@ -58,11 +58,11 @@ impl FloodControl {
 
     /// Whether there is a limit at all.
     pub(crate) fn limits(&self) -> bool {
-        self.guard.as_ref().is_some_and(|guard| guard.rung() != Rung::None)
+        self.guard.as_ref().is_some_and(|guard| guard.rung() != FallbackLevel::None)
     }
 
     pub(crate) fn is_throttled(&self) -> bool {
-        self.guard.as_ref().is_some_and(Guard::is_throttled)
+        self.guard.as_ref().is_some_and(SynLimit::is_throttled)
     }
 
     /// Whether the SYN proxy is active, and the fullest accept queue of the endpoints' ports.
@@ -88,7 +88,7 @@ impl FloodControl {
 
     /// SYNs blocked since the last call; `None` if there is no limit.
     pub(crate) fn cut(&mut self) -> Option<u64> {
-        let guard = self.guard.as_mut().filter(|guard| guard.rung() != Rung::None)?;
+        let guard = self.guard.as_mut().filter(|guard| guard.rung() != FallbackLevel::None)?;
         let now = guard.counters().ok()?;
         // A counter that went back was reset and counts from zero.
         let since = |now: u64, then: u64| now.checked_sub(then).unwrap_or(now);
@@ -161,23 +161,23 @@ impl FloodControl {
     }
 
     /// Enables or disables the SYN proxy.
-    pub(crate) fn shield(&mut self, on: bool) {
+    pub(crate) fn set_syn_proxy(&mut self, on: bool) {
         self.desired.raised = on;
         self.syn_proxy.set(&self.desired);
     }
 
-    pub(crate) fn rungs(&self) -> Vec<RungSeen> {
-        let rung = self.guard.as_ref().map_or(Rung::None, Guard::rung);
-        let limit = RungSeen {
+    pub(crate) fn rungs(&self) -> Vec<FallbackSeen> {
+        let rung = self.guard.as_ref().map_or(FallbackLevel::None, SynLimit::rung);
+        let limit = FallbackSeen {
             part: "SYN limit".into(),
             rung: rung.to_string(),
-            best: rung == Rung::NetdevEgress,
+            best: rung == FallbackLevel::NetdevEgress,
             cost: rung.cost().into(),
             remedy: stead_proto::roster::bounded_text(&self.shortfalls.join("; ")),
         };
         // The proxy's status is empty until its thread has run once.
-        let shield = Some(self.syn_proxy.status().rung).filter(|rung| !rung.part.is_empty());
-        std::iter::once(limit).chain(shield).collect()
+        let proxy = Some(self.syn_proxy.status().rung).filter(|rung| !rung.part.is_empty());
+        std::iter::once(limit).chain(proxy).collect()
     }
 
     /// Stops the SYN proxy, and deliberately leaves the SYN limit in place.
@@ -195,7 +195,7 @@ impl FloodControl {
     }
 
     /// Logs the first of a series of failures.
-    fn log_failure(&mut self, done: Option<Result<(), GuardError>>, what: &str) {
+    fn log_failure(&mut self, done: Option<Result<(), SynLimitError>>, what: &str) {
         match done {
             Some(Err(error)) if !self.failed => {
                 self.failed = true;

@@ -15,8 +15,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use stead_proto::admin::RungSeen;
-use stead_proto::flood::monitor::{Flood, Lookout, Orders, Resumed, Watched};
+use stead_proto::admin::FallbackSeen;
+use stead_proto::flood::monitor::{Flood, FloodActions, FloodMonitor, MonitorInput, Resumed};
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 use stead_proto::state::State;
@@ -58,8 +58,8 @@ pub(crate) struct MonitorContext {
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) dead_man_timer: DeadManTimer,
     /// The lease gate's fallback level, for the status.
-    pub(crate) gate_level: RungSeen,
-    pub(crate) rungs: watch::Sender<Vec<RungSeen>>,
+    pub(crate) gate_level: FallbackSeen,
+    pub(crate) rungs: watch::Sender<Vec<FallbackSeen>>,
 }
 
 /// A saved flood record, with the limit's counters at that time. The kernel keeps counting while no agent
@@ -122,7 +122,7 @@ struct MonitorLoop {
     context: MonitorContext,
     sensor_reader: SensorReader,
     control: FloodControl,
-    flood_monitor: Lookout,
+    flood_monitor: FloodMonitor,
     /// Preserves the flood record across agent restarts.
     kept: Option<RecordsFile>,
     kept_last: Option<Flood>,
@@ -151,7 +151,7 @@ impl MonitorLoop {
         let throttled = control.is_throttled();
         let flood = found.filter(|_| throttled).map(|kept| kept.until_now(control.counters()));
         let resumed = Resumed { limited: control.limits(), throttled, flood };
-        let flood_monitor = Lookout::new(resumed);
+        let flood_monitor = FloodMonitor::new(resumed);
         let [read_at, told_at, slow_at, levels_at, gave_back_at] = [Instant::ZERO; 5];
         Self {
             context,
@@ -231,7 +231,7 @@ impl MonitorLoop {
         }
     }
 
-    fn watch(&mut self, slow: bool) -> Watched {
+    fn watch(&mut self, slow: bool) -> MonitorInput {
         let mut watched = self.sensor_reader.watch(slow);
         watched.cut = self.control.cut();
         if slow && let Some(text) = self.control.verify() {
@@ -242,9 +242,9 @@ impl MonitorLoop {
         watched
     }
 
-    fn act(&mut self, orders: Orders) {
+    fn act(&mut self, orders: FloodActions) {
         self.control.throttle(orders.throttle);
-        self.control.shield(orders.shield);
+        self.control.set_syn_proxy(orders.syn_proxy);
         if orders.search && self.search.is_none() {
             self.search = search();
         }

@@ -1,4 +1,4 @@
-//! Reads the sensors for the flood monitor: one [`Watched`] per tick, including lost inputs.
+//! Reads the sensors for the flood monitor: one [`MonitorInput`] per tick, including lost inputs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-use stead_proto::admin::RungSeen;
+use stead_proto::admin::FallbackSeen;
 use stead_proto::detect::Integrity;
-use stead_proto::flood::monitor::Watched;
+use stead_proto::flood::monitor::MonitorInput;
 use stead_proto::state::State;
 
-use crate::flood::sensors::{ForgedLimit, Hook, Missing, Sensors};
+use crate::flood::sensors::{Hook, Missing, RawSynLimit, Sensors};
 
 /// Addresses that the sensor counts one by one, as in `flood/sensors/bpf/sensor.bpf.c`.
 const MEMBERS_MAX: usize = 256;
@@ -22,7 +22,7 @@ const QUIET_PACKETS: u64 = 150;
 pub(crate) struct SensorReader {
     sensors: Sensors,
     missing: Vec<Missing>,
-    forged: ForgedLimit,
+    forged: RawSynLimit,
     members: BTreeSet<IpAddr>,
     /// The peer address that sends the most SYNs, and its rate per second.
     loudest: Option<(IpAddr, u32)>,
@@ -37,7 +37,7 @@ struct Program {
 
 impl SensorReader {
     pub(crate) fn open(uplink: &str, instance: &str, state: &State) -> Self {
-        let forged = ForgedLimit::from(&state.site.guard);
+        let forged = RawSynLimit::from(&state.site.guard);
         let (mut sensors, missing) = Sensors::open_limiting(uplink, Hook::Tcx, Some(forged.clone()));
         sensors.outlive(instance);
         for lacking in &missing {
@@ -60,7 +60,7 @@ impl SensorReader {
             self.sensors.follow_members(members.clone());
             self.members = members;
         }
-        let forged = ForgedLimit::from(&state.site.guard);
+        let forged = RawSynLimit::from(&state.site.guard);
         if forged != self.forged {
             self.sensors.limit_forged(forged.clone());
             self.forged = forged;
@@ -73,27 +73,27 @@ impl SensorReader {
     }
 
     /// Takes one reading. `slow` includes the more expensive checks.
-    pub(crate) fn watch(&mut self, slow: bool) -> Watched {
+    pub(crate) fn watch(&mut self, slow: bool) -> MonitorInput {
         let sample = self.sensors.read();
         let top = self.sensors.top().map(|top| (top.address, top.per_mille()));
         if slow {
-            self.loudest = self.sensors.loudest_member();
+            self.loudest = self.sensors.busiest_peer();
         }
         let lost = self.newly_missing();
         let replaced = if slow { self.program.as_mut().and_then(Program::replaced) } else { None };
         let meddled = lost.or(replaced);
         let integrity = if meddled.is_some() { Integrity::Changed } else { Integrity::Ours };
-        Watched {
+        MonitorInput {
             sample,
             top,
             integrity: Some(integrity),
             meddled,
             loudest: self.loudest,
-            ..Watched::default()
+            ..MonitorInput::default()
         }
     }
 
-    pub(crate) fn rungs(&self) -> Vec<RungSeen> {
+    pub(crate) fn rungs(&self) -> Vec<FallbackSeen> {
         self.sensors.rungs()
     }
 

@@ -9,13 +9,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use stead_proto::admin::RungSeen;
+use stead_proto::admin::FallbackSeen;
 use stead_proto::flood::monitor::QueueSeen;
 use stead_proto::roster::bounded_text;
 
-use crate::flood::syn_proxy::proxy::{Shield, State};
+use crate::flood::syn_proxy::proxy::{State, SynProxy};
 use crate::flood::syn_proxy::queues::queues;
-use crate::flood::syn_proxy::{Notice, ShieldError};
+use crate::flood::syn_proxy::{ProxyWarning, SynProxyError};
 use crate::log_events;
 
 /// The interval for maintaining the proxy and reading the accept queues.
@@ -33,7 +33,7 @@ pub(crate) struct DesiredState {
 pub(crate) struct ProxyStatus {
     pub(crate) raised: bool,
     pub(crate) fullest: Option<QueueSeen>,
-    pub(crate) rung: RungSeen,
+    pub(crate) rung: FallbackSeen,
 }
 
 /// The flood monitor's handle to the thread.
@@ -83,8 +83,8 @@ impl SynProxyHandle {
 }
 
 struct SynProxyThread {
-    shield: Shield,
-    notices: Vec<Notice>,
+    proxy: SynProxy,
+    notices: Vec<ProxyWarning>,
     desired: DesiredState,
     last_error: Option<String>,
     status: Arc<Mutex<ProxyStatus>>,
@@ -92,11 +92,11 @@ struct SynProxyThread {
 
 impl SynProxyThread {
     fn open(uplink: &str, status: Arc<Mutex<ProxyStatus>>) -> Self {
-        let (shield, notices) = Shield::open(uplink);
+        let (proxy, notices) = SynProxy::open(uplink);
         for notice in &notices {
             tracing::warn!("{notice}");
         }
-        Self { shield, notices, desired: DesiredState::default(), last_error: None, status }
+        Self { proxy, notices, desired: DesiredState::default(), last_error: None, status }
     }
 
     fn run(mut self, updates: &Receiver<DesiredState>) {
@@ -109,10 +109,10 @@ impl SynProxyThread {
             }
             let moved = self.apply();
             self.log_result(moved);
-            let tended = self.shield.tend().map(drop);
+            let tended = self.proxy.tend().map(drop);
             self.log_result(tended);
         }
-        match self.shield.close() {
+        match self.proxy.close() {
             Ok(State::Draining { connections }) => {
                 tracing::info!(
                     connections,
@@ -124,27 +124,27 @@ impl SynProxyThread {
         }
     }
 
-    fn apply(&mut self) -> Result<(), ShieldError> {
-        match (self.desired.raised, self.shield.is_raised()) {
+    fn apply(&mut self) -> Result<(), SynProxyError> {
+        match (self.desired.raised, self.proxy.is_raised()) {
             (true, was) => {
-                self.shield.raise(&self.desired.endpoints)?;
+                self.proxy.raise(&self.desired.endpoints)?;
                 if !was {
                     tracing::warn!(
-                        event = %log_events::SHIELD_UP,
+                        event = %log_events::SYN_PROXY_UP,
                         "a SYN flood arrives: a SYN proxy protects the site's ports"
                     );
                 }
             }
             (false, true) => {
-                self.shield.lower()?;
-                tracing::info!(event = %log_events::SHIELD_DOWN, "the SYN proxy is removed");
+                self.proxy.lower()?;
+                tracing::info!(event = %log_events::SYN_PROXY_DOWN, "the SYN proxy is removed");
             }
             (false, false) => {}
         }
         Ok(())
     }
 
-    fn log_result(&mut self, done: Result<(), ShieldError>) {
+    fn log_result(&mut self, done: Result<(), SynProxyError>) {
         match done {
             Ok(()) => self.last_error = None,
             Err(error) => {
@@ -166,16 +166,16 @@ impl SynProxyThread {
         let fullest =
             queues.iter().max_by_key(|queue| u64::from(queue.used) * 1_000 / u64::from(queue.max.max(1)));
         let fullest = fullest.map(|queue| QueueSeen { port: queue.port, used: queue.used, max: queue.max });
-        let status = ProxyStatus { raised: self.shield.is_raised(), fullest, rung: self.rung() };
+        let status = ProxyStatus { raised: self.proxy.is_raised(), fullest, rung: self.rung() };
         *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 
-    fn rung(&self) -> RungSeen {
+    fn rung(&self) -> FallbackSeen {
         let last_error = self.last_error.clone().map(|last_error| ("", last_error));
-        let shortfalls = self.notices.iter().filter_map(Notice::shortfall).chain(last_error);
+        let shortfalls = self.notices.iter().filter_map(ProxyWarning::shortfall).chain(last_error);
         let (costs, remedies): (Vec<&str>, Vec<String>) = shortfalls.unzip();
-        let proxy = !self.notices.iter().any(|notice| matches!(notice, Notice::NoProxy { .. }));
-        RungSeen {
+        let proxy = !self.notices.iter().any(|notice| matches!(notice, ProxyWarning::NoProxy { .. }));
+        FallbackSeen {
             part: "inbound shield".into(),
             rung: if proxy { "SYN cookies and nft synproxy" } else { "SYN cookies" }.into(),
             best: proxy && remedies.is_empty(),

@@ -27,11 +27,11 @@ pub trait Carrier: fmt::Debug + Send + Sync + 'static {
     /// [`SendError`]; nothing was queued.
     fn send_report(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError>;
 
-    /// As [`Transport::send_exhibit`].
+    /// As [`Transport::send_forwarded_report`].
     ///
     /// # Errors
     /// [`SendError`]; nothing was queued.
-    fn send_exhibit(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError>;
+    fn send_forwarded_report(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError>;
 
     /// As [`Transport::call`].
     fn call(
@@ -58,8 +58,8 @@ impl Carrier for Transport {
         self.send_report(to, bytes)
     }
 
-    fn send_exhibit(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
-        self.send_exhibit(to, bytes)
+    fn send_forwarded_report(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {
+        self.send_forwarded_report(to, bytes)
     }
 
     fn call(

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
-use stead_proto::report::Unwell;
+use stead_proto::report::NodeFault;
 use stead_proto::state::State;
 use tokio::sync::{mpsc, watch};
 
@@ -147,7 +147,7 @@ impl Connections {
                 "an isolated server is still connected: restart this agent, and report this as a bug"
             );
         }
-        report_unhealthy(&self.events, Unwell::OutcastLetIn, !open.is_empty()).await;
+        report_unhealthy(&self.events, NodeFault::OutcastLetIn, !open.is_empty()).await;
     }
 }
 

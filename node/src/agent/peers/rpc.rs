@@ -13,7 +13,7 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 
 use super::carrier::Carrier;
-use crate::consensus::{Courier, CourierError};
+use crate::consensus::{RaftClient, RaftClientError};
 use crate::transport::CallError;
 
 const CONSENSUS: u8 = 0;
@@ -55,20 +55,20 @@ pub(crate) async fn forward(
 
 /// Sends Raft frames over a [`Carrier`].
 #[derive(Debug)]
-pub(crate) struct PeerCourier(pub(crate) Arc<dyn Carrier>);
+pub(crate) struct PeerRaftClient(pub(crate) Arc<dyn Carrier>);
 
-impl Courier for PeerCourier {
+impl RaftClient for PeerRaftClient {
     fn call(
         &self,
         to: u64,
         body: Vec<u8>,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<Vec<u8>, CourierError>> {
+    ) -> BoxFuture<'_, Result<Vec<u8>, RaftClientError>> {
         let call = self.0.call(NodeId(to), frame(CONSENSUS, &body), deadline, SNAPSHOT_BYTES_MAX);
         call.map_err(|error| match error {
-            CallError::TimedOut => CourierError::Timeout,
+            CallError::TimedOut => RaftClientError::Timeout,
             CallError::Send(_) | CallError::Lost | CallError::Refused | CallError::AnswerTooLong(_) => {
-                CourierError::Unreachable(error.to_string())
+                RaftClientError::Unreachable(error.to_string())
             }
         })
         .boxed()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use stead_proto::health::Verdict;
 use stead_proto::id::{Name, NodeId, PublicKey};
 use stead_proto::mesh::{Event, RaftFacts};
-use stead_proto::report::{ServiceSeen, Unwell};
+use stead_proto::report::{NodeFault, ServiceSeen};
 use stead_proto::roster::Role as MemberRole;
 use stead_proto::service::Service;
 use stead_proto::state::State;
@@ -24,7 +24,7 @@ use crate::agent::stored::overrides::Overrides;
 use crate::clock::Clock;
 use crate::consensus::{Consensus, Disk, Role, Status};
 use crate::log_events;
-use crate::service::{Fronts, ServiceError, ServiceEvent, Services};
+use crate::service::{EndpointPorts, ServiceError, ServiceEvent, Services};
 use crate::transport::{Directory, Who};
 
 /// The metadata key of the peers' last seen positions.
@@ -50,15 +50,15 @@ pub(crate) trait Prober: Send + 'static {
     fn probe(
         &mut self,
         services: Vec<Service>,
-        fronts: Fronts,
+        fronts: EndpointPorts,
     ) -> impl Future<Output = Result<(), ServiceError>> + Send;
     /// The services being checked.
     fn probed(&self) -> Vec<Name>;
 }
 
 impl Prober for Services {
-    async fn probe(&mut self, services: Vec<Service>, fronts: Fronts) -> Result<(), ServiceError> {
-        self.visitors_come_to(fronts);
+    async fn probe(&mut self, services: Vec<Service>, fronts: EndpointPorts) -> Result<(), ServiceError> {
+        self.set_endpoint_ports(fronts);
         self.replace(services).await
     }
 
@@ -84,7 +84,7 @@ pub(crate) async fn state(
         let probed = state.members.get(&me).is_some_and(|m| m.role != MemberRole::Witness);
         let wanted = if probed { state.site.services.values().cloned().collect() } else { Vec::new() };
         let before: Vec<Name> = prober.probed();
-        if let Err(error) = prober.probe(wanted, Fronts::of(&state.site)).await {
+        if let Err(error) = prober.probe(wanted, EndpointPorts::of(&state.site)).await {
             tracing::error!(%error, "cannot check the services of the site");
         }
         for name in before.into_iter().filter(|name| !state.site.services.contains_key(name)) {
@@ -136,8 +136,8 @@ pub(crate) async fn raft(
         }
         if status.disk != disk {
             disk = status.disk;
-            report_unhealthy(&events, Unwell::DiskFull, matches!(disk, Disk::Full)).await;
-            report_unhealthy(&events, Unwell::StoreFailed, matches!(disk, Disk::Failed)).await;
+            report_unhealthy(&events, NodeFault::DiskFull, matches!(disk, Disk::Full)).await;
+            report_unhealthy(&events, NodeFault::StoreFailed, matches!(disk, Disk::Failed)).await;
         }
         let elected = status.leader.map(|leader| (status.term, NodeId(leader)));
         if let Some(found) = leadership.follow(elected, clock.now()) {

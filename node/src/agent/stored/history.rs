@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use stead_proto::codec;
-use stead_proto::history::{History, Moment, Series};
+use stead_proto::history::{History, HistorySample, Series};
 use stead_proto::limits::HISTORY_BYTES_MAX;
 
 use crate::clock;
@@ -37,7 +37,7 @@ impl HistoryFile {
         Self { history: Arc::new(Mutex::new(history)), file }
     }
 
-    pub(crate) fn add(&self, moment: &Moment) {
+    pub(crate) fn add(&self, moment: &HistorySample) {
         self.history.lock().unwrap_or_else(PoisonError::into_inner).add(clock::unix_ms(), moment);
     }
 
@@ -91,9 +91,9 @@ mod tests {
     use stead_proto::history::NodeSeen;
     use stead_proto::id::NodeId;
 
-    fn moment() -> Moment {
+    fn moment() -> HistorySample {
         let seen = NodeSeen { out: 4_000, inbound: 7, silent_ms: 0 };
-        Moment { span_ms: 1_000, nodes: vec![(NodeId(3), seen)], unserved_ms: Vec::new() }
+        HistorySample { span_ms: 1_000, nodes: vec![(NodeId(3), seen)], unserved_ms: Vec::new() }
     }
 
     #[test]

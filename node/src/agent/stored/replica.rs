@@ -6,7 +6,7 @@ use std::sync::Arc;
 use stead_proto::codec::{self, versions::MeshVersion};
 use stead_proto::command::Command;
 use stead_proto::id::{NodeId, PublicKey};
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 use stead_proto::state::State;
 use tokio::sync::watch;
@@ -61,7 +61,7 @@ impl Replica for StateReplica {
             && self.state.borrow().version.has(command)
             && matches!(
                 codec::decode(command, COMMAND_FRAME_BYTES_MAX),
-                Ok(Command::Note { matter: Matter::Diverged(_), .. })
+                Ok(Command::Note { matter: IncidentKind::Diverged(_), .. })
             )
     }
 
@@ -126,7 +126,7 @@ impl Electors for StateElectors {
         self.overrides.view(self.states.borrow().clone()).wants_vote(node)
     }
 
-    fn decreed(&self) -> Option<BTreeSet<NodeId>> {
+    fn voters_override(&self) -> Option<BTreeSet<NodeId>> {
         self.overrides.decreed(&self.states.borrow())
     }
 }

@@ -3,17 +3,17 @@
 //! **Invariant.** Every sensor is listed, whether it works or not.
 
 use super::{Hook, Sensor, Sensors};
-use stead_proto::{admin::RungSeen, roster::bounded_text};
+use stead_proto::{admin::FallbackSeen, roster::bounded_text};
 
 impl Sensors {
     #[must_use]
-    pub fn rungs(&self) -> Vec<RungSeen> {
+    pub fn rungs(&self) -> Vec<FallbackSeen> {
         [Sensor::Egress, Sensor::Netdev, Sensor::Kernel, Sensor::Uplink]
             .map(|sensor| self.rung(sensor))
             .into()
     }
 
-    fn rung(&self, sensor: Sensor) -> RungSeen {
+    fn rung(&self, sensor: Sensor) -> FallbackSeen {
         let missing = self.missing().iter().find(|missing| missing.sensor == sensor);
         let rung = match (missing, sensor, self.hook()) {
             (Some(_), ..) => "none",
@@ -33,7 +33,7 @@ impl Sensors {
             None if flushable => "a tcx link needs Linux 6.6".into(),
             None => String::new(),
         };
-        RungSeen {
+        FallbackSeen {
             part: sensor.to_string(),
             rung: rung.into(),
             best: missing.is_none() && !flushable,

@@ -41,7 +41,7 @@ mod syn_counter_nft;
 mod syn_counter_tcp;
 
 pub use kinds::{Hook, Missing, Sensor};
-pub use raw_syn_limit::ForgedLimit;
+pub use raw_syn_limit::RawSynLimit;
 pub use sketch::TopDestination;
 
 use crate::log_events;
@@ -62,7 +62,7 @@ pub struct Sensors {
     /// Its index; `None` while it is gone.
     ifindex: Option<u32>,
     best: Hook,
-    forged: Option<ForgedLimit>,
+    forged: Option<RawSynLimit>,
     /// Peer addresses whose SYNs are counted separately.
     members: BTreeSet<IpAddr>,
     /// The instance name under which the egress program is pinned.
@@ -102,7 +102,7 @@ impl Sensors {
 
     /// As [`Self::open_at`], with raw-socket SYNs limited to `forged` from the first packet.
     #[must_use]
-    pub fn open_limiting(uplink: &str, best: Hook, forged: Option<ForgedLimit>) -> (Self, Vec<Missing>) {
+    pub fn open_limiting(uplink: &str, best: Hook, forged: Option<RawSynLimit>) -> (Self, Vec<Missing>) {
         let now = now();
         let mut sensors = Self {
             name: uplink.to_owned(),
@@ -150,20 +150,20 @@ impl Sensors {
     /// Sets the limit on raw-socket SYNs. Needs BPF. There is no limit by default.
     ///
     /// It ends when the sensors are dropped, or with the process; see [`Self::outlive`].
-    pub fn limit_forged(&mut self, limit: ForgedLimit) {
+    pub fn limit_forged(&mut self, limit: RawSynLimit) {
         self.forged = Some(limit);
         self.write_forged();
     }
 
-    /// Sets the peer addresses for [`Self::loudest_member`].
+    /// Sets the peer addresses for [`Self::busiest_peer`].
     pub fn follow_members(&mut self, addresses: BTreeSet<IpAddr>) {
         self.members = addresses;
         self.write_members();
     }
 
     /// The peer that sent the most SYNs since the last call, and its rate per second. `None` without BPF.
-    pub fn loudest_member(&mut self) -> Option<(IpAddr, u32)> {
-        match self.egress.as_mut()?.loudest_member(now()) {
+    pub fn busiest_peer(&mut self) -> Option<(IpAddr, u32)> {
+        match self.egress.as_mut()?.busiest_peer(now()) {
             Ok(busiest) => busiest,
             Err(why) => {
                 self.lost(Sensor::Egress, why);

@@ -18,13 +18,13 @@ const MAPPED_BITS: u32 = 96;
 
 /// The limit on SYNs from raw and packet sockets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ForgedLimit {
+pub struct RawSynLimit {
     pub rate: Rate,
     /// Exempt destinations.
     pub spared: Vec<Prefix>,
 }
 
-impl From<&GuardPolicy> for ForgedLimit {
+impl From<&GuardPolicy> for RawSynLimit {
     fn from(policy: &GuardPolicy) -> Self {
         let spared = policy.allowed.iter().map(|entry| entry.to).collect();
         Self { rate: policy.limit, spared }
@@ -35,7 +35,7 @@ impl From<&GuardPolicy> for ForgedLimit {
 pub(super) struct RawSynLimiter {
     limit: Array<MapData, [u64; 2]>,
     spared: LpmTrie<MapData, [u8; 16], u8>,
-    written: Option<ForgedLimit>,
+    written: Option<RawSynLimit>,
 }
 
 impl RawSynLimiter {
@@ -44,7 +44,7 @@ impl RawSynLimiter {
     }
 
     /// Writes the exemptions before the limit, so that no exempt SYN is dropped in between.
-    pub(super) fn write(&mut self, wanted: &ForgedLimit) -> Result<(), MapError> {
+    pub(super) fn write(&mut self, wanted: &RawSynLimit) -> Result<(), MapError> {
         let written: Result<Vec<_>, _> = self.spared.keys().collect();
         let written = written?;
         for gone in written.iter().filter(|found| !is_exempt(wanted, found)) {
@@ -73,7 +73,7 @@ impl RawSynLimiter {
     }
 }
 
-fn is_exempt(limit: &ForgedLimit, found: &Key<[u8; 16]>) -> bool {
+fn is_exempt(limit: &RawSynLimit, found: &Key<[u8; 16]>) -> bool {
     limit.spared.iter().any(|prefix| is_same(&key(*prefix), found))
 }
 

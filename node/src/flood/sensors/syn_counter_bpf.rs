@@ -12,7 +12,7 @@ use super::{
     local_addresses::LocalAddresses,
     peer_syn_counter::PeerSynCounter,
     pinning::{PinDirectory, PinnedSensor},
-    raw_syn_limit::{ForgedLimit, RawSynLimiter},
+    raw_syn_limit::{RawSynLimit, RawSynLimiter},
     sketch::{LastSecond, TopDestination, WINDOW_BYTES, Window},
 };
 use crate::sys;
@@ -71,7 +71,7 @@ impl EgressSensor {
         uplink: &Link,
         rtnl: &mut Rtnl,
         hook: Hook,
-        forged: Option<&ForgedLimit>,
+        forged: Option<&RawSynLimit>,
         now: Instant,
     ) -> Result<Self, String> {
         if !uplink.ethernet {
@@ -153,7 +153,7 @@ impl EgressSensor {
         }
     }
 
-    pub(super) fn limit_forged(&mut self, limit: &ForgedLimit) -> Result<(), String> {
+    pub(super) fn limit_forged(&mut self, limit: &RawSynLimit) -> Result<(), String> {
         self.raw_limit.write(limit).map_err(|error| chain(&error))
     }
 
@@ -168,7 +168,7 @@ impl EgressSensor {
     }
 
     /// The peer that sent the most SYNs since the last call, and its rate per second.
-    pub(super) fn loudest_member(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, String> {
+    pub(super) fn busiest_peer(&mut self, now: Instant) -> Result<Option<(IpAddr, u32)>, String> {
         self.peer_syns.busiest(now).map_err(|error| chain(&error))
     }
 

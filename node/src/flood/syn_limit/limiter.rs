@@ -1,19 +1,19 @@
 //! Manages the SYN limit's nft table: creates or adopts it, renews the dead-man timer, throttles, and repairs
 //! it.
 //!
-//! **Invariant.** Only [`Guard::close`] removes the limit. After a drop or a crash the table stays and the
+//! **Invariant.** Only [`SynLimit::close`] removes the limit. After a drop or a crash the table stays and the
 //! timer expires. Other tables are never touched. One agent at a time manages an uplink's limit, since two
 //! would undo each other's changes as tampering. A second agent reports that it is waiting, and takes over
 //! when the first stops.
 
-use super::rules::{self, COUNTERS, Rung, Table};
+use super::rules::{self, COUNTERS, FallbackLevel, Table};
 use crate::instance_lock::InstanceLock;
 use crate::nfnetlink::{Change, Nfnetlink, Set};
 use crate::nft;
 use crate::vip::rtnl::{Link, Rtnl, RtnlError};
 use stead_proto::{
     guard::{GuardPolicy, Prefix},
-    site::Complaint,
+    site::SettingError,
 };
 
 /// Totals since the table was created.
@@ -31,7 +31,7 @@ pub struct Counters {
     pub refused: u64,
 }
 
-/// What [`Guard::verify`] found.
+/// What [`SynLimit::verify`] found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
     /// The rules are unchanged, or another agent manages them.
@@ -41,9 +41,9 @@ pub enum Found {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum GuardError {
+pub enum SynLimitError {
     #[error("invalid guard policy: {0:?}")]
-    Policy(Vec<Complaint>),
+    Policy(Vec<SettingError>),
     /// The name is not safe to put into a rule.
     #[error("{0:?} is not a valid interface name")]
     Uplink(String),
@@ -57,13 +57,13 @@ pub enum GuardError {
 
 /// The SYN limit on one uplink.
 #[derive(Debug)]
-pub struct Guard {
+pub struct SynLimit {
     table: Table,
     uplink: String,
     ifindex: u32,
     policy: GuardPolicy,
     /// The best fallback level to try.
-    best: Rung,
+    best: FallbackLevel,
     /// The lock on this uplink's table; `None` while another agent holds it.
     lock: Option<InstanceLock>,
     rtnl: Option<Rtnl>,
@@ -76,16 +76,20 @@ pub struct Guard {
     quarantined: bool,
 }
 
-impl Guard {
+impl SynLimit {
     /// Installs the limit, or adopts an existing one with its counts, throttle and quarantine. Does not start
     /// the dead-man timer. Also returns why each better fallback level is unavailable.
     ///
     /// While another agent manages the limit, the level is `None` until [`Self::verify`] takes over.
     ///
     /// # Errors
-    /// [`GuardError`] if the policy or the name is invalid. Missing kernel features only lower the level.
-    pub fn open(uplink: &str, ifindex: u32, policy: GuardPolicy) -> Result<(Self, Vec<String>), GuardError> {
-        Self::open_at(uplink, ifindex, policy, Rung::NetdevEgress)
+    /// [`SynLimitError`] if the policy or the name is invalid. Missing kernel features only lower the level.
+    pub fn open(
+        uplink: &str,
+        ifindex: u32,
+        policy: GuardPolicy,
+    ) -> Result<(Self, Vec<String>), SynLimitError> {
+        Self::open_at(uplink, ifindex, policy, FallbackLevel::NetdevEgress)
     }
 
     /// As [`Self::open`], with `best` as the best fallback level to try.
@@ -96,18 +100,18 @@ impl Guard {
         uplink: &str,
         ifindex: u32,
         policy: GuardPolicy,
-        best: Rung,
-    ) -> Result<(Self, Vec<String>), GuardError> {
+        best: FallbackLevel,
+    ) -> Result<(Self, Vec<String>), SynLimitError> {
         let complaints = policy.check();
         if !complaints.is_empty() {
-            return Err(GuardError::Policy(complaints));
+            return Err(SynLimitError::Policy(complaints));
         }
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@:".contains(&byte);
         if uplink.is_empty() || uplink.len() > 15 || !uplink.bytes().all(plain) {
-            return Err(GuardError::Uplink(uplink.into()));
+            return Err(SynLimitError::Uplink(uplink.into()));
         }
         let mut guard = Self {
-            table: Table::of(Rung::None, ifindex),
+            table: Table::of(FallbackLevel::None, ifindex),
             uplink: uplink.into(),
             ifindex,
             policy,
@@ -133,7 +137,7 @@ impl Guard {
     }
 
     #[must_use]
-    pub const fn rung(&self) -> Rung {
+    pub const fn rung(&self) -> FallbackLevel {
         self.table.rung
     }
 
@@ -152,8 +156,8 @@ impl Guard {
     /// Renews the dead-man timer.
     ///
     /// # Errors
-    /// [`GuardError::Kernel`]; the timer then expires.
-    pub fn renew(&mut self) -> Result<(), GuardError> {
+    /// [`SynLimitError::Kernel`]; the timer then expires.
+    pub fn renew(&mut self) -> Result<(), SynLimitError> {
         if self.lock.is_none() {
             // The other agent renews its own.
             return Ok(());
@@ -164,8 +168,8 @@ impl Guard {
     /// Applies the limit to everything outside the allow-list. This survives the agent.
     ///
     /// # Errors
-    /// [`GuardError::Kernel`]; then nothing has changed.
-    pub fn throttle(&mut self) -> Result<(), GuardError> {
+    /// [`SynLimitError::Kernel`]; then nothing has changed.
+    pub fn throttle(&mut self) -> Result<(), SynLimitError> {
         self.change(&[("throttle", Change::Put(0)), ("licence", Change::Take)])?;
         self.throttled = true;
         Ok(())
@@ -174,8 +178,8 @@ impl Guard {
     /// Ends the throttle and starts the dead-man timer.
     ///
     /// # Errors
-    /// [`GuardError::Kernel`]; then nothing has changed.
-    pub fn lift(&mut self) -> Result<(), GuardError> {
+    /// [`SynLimitError::Kernel`]; then nothing has changed.
+    pub fn lift(&mut self) -> Result<(), SynLimitError> {
         let licence = Change::Put(self.policy.licence_ms.into());
         self.change(&[("throttle", Change::Take), ("licence", licence)])?;
         self.throttled = false;
@@ -185,15 +189,15 @@ impl Guard {
     /// Restricts new connections to `friends` and the policy's `friends`. This survives the agent.
     ///
     /// # Errors
-    /// [`GuardError`]; then nothing has changed.
-    pub fn quarantine(&mut self, friends: &[Prefix]) -> Result<(), GuardError> {
+    /// [`SynLimitError`]; then nothing has changed.
+    pub fn quarantine(&mut self, friends: &[Prefix]) -> Result<(), SynLimitError> {
         let friends = [&self.policy.friends[..], friends].concat();
         let policy = GuardPolicy { friends, ..self.policy.clone() };
         let complaints = policy.check();
         if !complaints.is_empty() {
-            return Err(GuardError::Policy(complaints));
+            return Err(SynLimitError::Policy(complaints));
         }
-        self.load(&rules::friends(&self.table, &policy.friends)).map_err(GuardError::Nft)?;
+        self.load(&rules::friends(&self.table, &policy.friends)).map_err(SynLimitError::Nft)?;
         self.change(&[("quarantine", Change::Put(0))])?;
         self.quarantined = true;
         Ok(())
@@ -202,28 +206,28 @@ impl Guard {
     /// Ends the quarantine.
     ///
     /// # Errors
-    /// [`GuardError`]; then it goes on.
-    pub fn release(&mut self) -> Result<(), GuardError> {
+    /// [`SynLimitError`]; then it goes on.
+    pub fn release(&mut self) -> Result<(), SynLimitError> {
         self.change(&[("quarantine", Change::Take)])?;
         self.quarantined = false;
-        self.load(&rules::friends(&self.table, &self.policy.friends)).map_err(GuardError::Nft)
+        self.load(&rules::friends(&self.table, &self.policy.friends)).map_err(SynLimitError::Nft)
     }
 
     /// Replaces the policy. Counts, dead-man timer, throttle and quarantine stay.
     ///
     /// # Errors
-    /// [`GuardError`]; then the old one stays.
-    pub fn follow(&mut self, policy: GuardPolicy) -> Result<(), GuardError> {
+    /// [`SynLimitError`]; then the old one stays.
+    pub fn follow(&mut self, policy: GuardPolicy) -> Result<(), SynLimitError> {
         let complaints = policy.check();
         if !complaints.is_empty() {
-            return Err(GuardError::Policy(complaints));
+            return Err(SynLimitError::Policy(complaints));
         }
-        if self.rung() == Rung::None {
+        if self.rung() == FallbackLevel::None {
             self.policy = policy;
             return Ok(());
         }
         let script = rules::ruleset(&self.table, &self.uplink, &policy);
-        self.load(&script).map_err(GuardError::Nft)?;
+        self.load(&script).map_err(SynLimitError::Nft)?;
         self.policy = policy;
         Ok(())
     }
@@ -231,11 +235,11 @@ impl Guard {
     /// The counts so far; they outlive the agent, not the table.
     ///
     /// # Errors
-    /// [`GuardError::Kernel`].
-    pub fn counters(&mut self) -> Result<Counters, GuardError> {
+    /// [`SynLimitError::Kernel`].
+    pub fn counters(&mut self) -> Result<Counters, SynLimitError> {
         let Some(kernel) = &mut self.kernel else { return Ok(Counters::default()) };
         let (family, table) = (self.table.rung.family(), &self.table.name);
-        let mut read = |name| kernel.counter(family, table, name).map_err(GuardError::Kernel);
+        let mut read = |name| kernel.counter(family, table, name).map_err(SynLimitError::Kernel);
         let [licensed, allowed, limited, dropped, refused] = COUNTERS.map(&mut read);
         Ok(Counters {
             licensed: licensed?,
@@ -250,14 +254,14 @@ impl Guard {
     /// from an agent that has stopped.
     ///
     /// # Errors
-    /// [`GuardError`] if they cannot be restored.
-    pub fn verify(&mut self) -> Result<Found, GuardError> {
+    /// [`SynLimitError`] if they cannot be restored.
+    pub fn verify(&mut self) -> Result<Found, SynLimitError> {
         if self.lock.is_none() {
             return self.take_over().map(|()| Found::Intact);
         }
         self.follow_uplink()?;
         let Some(kernel) = &mut self.kernel else { return Ok(Found::Intact) };
-        let generation = kernel.generation().map_err(GuardError::Kernel)?;
+        let generation = kernel.generation().map_err(SynLimitError::Kernel)?;
         if generation == self.generation {
             return Ok(Found::Intact);
         }
@@ -268,7 +272,7 @@ impl Guard {
         let rung = self.rung();
         tracing::warn!(%rung, "another program changed the rules that limit new connections. They are restored; find that program");
         let flags = self.expected_flags();
-        self.write_table().map_err(GuardError::Nft)?;
+        self.write_table().map_err(SynLimitError::Nft)?;
         self.mark(flags)?;
         Ok(Found::Restored)
     }
@@ -276,19 +280,21 @@ impl Guard {
     /// Removes the limit.
     ///
     /// # Errors
-    /// [`GuardError::Nft`] if it is still there.
-    pub fn close(self) -> Result<(), GuardError> {
-        if self.rung() == Rung::None {
+    /// [`SynLimitError::Nft`] if it is still there.
+    pub fn close(self) -> Result<(), SynLimitError> {
+        if self.rung() == FallbackLevel::None {
             return Ok(());
         }
-        nft::run(&rules::removal(&self.table)).map_err(GuardError::Nft)
+        nft::run(&rules::removal(&self.table)).map_err(SynLimitError::Nft)
     }
 
     /// Installs the limit at the best available fallback level. Returns why each better one failed.
     fn install(&mut self) -> Vec<String> {
         self.remove_orphans();
         let (best, mut shortfalls) = (self.best, Vec::new());
-        for rung in [Rung::NetdevEgress, Rung::InetOutput].into_iter().filter(|rung| *rung >= best) {
+        for rung in
+            [FallbackLevel::NetdevEgress, FallbackLevel::InetOutput].into_iter().filter(|rung| *rung >= best)
+        {
             self.table = Table::of(rung, self.ifindex);
             match self.write_table() {
                 Ok(()) => return shortfalls,
@@ -297,7 +303,7 @@ impl Guard {
                 Err(why) => shortfalls.push(format!("no {rung}: {why}")),
             }
         }
-        self.table = Table::of(Rung::None, self.ifindex);
+        self.table = Table::of(FallbackLevel::None, self.ifindex);
         self.kernel = None;
         shortfalls
     }
@@ -320,20 +326,20 @@ impl Guard {
     }
 
     /// If the other agent has stopped, adopts its limit, throttle and quarantine, and resets the counts.
-    fn take_over(&mut self) -> Result<(), GuardError> {
+    fn take_over(&mut self) -> Result<(), SynLimitError> {
         let Some(lock) = InstanceLock::take_over(&self.table.name) else { return Ok(()) };
         self.lock = Some(lock);
         let shortfalls = self.install();
         tracing::info!(rung = %self.rung(), ?shortfalls, "took over the SYN limit of another agent that has ended");
-        if self.rung() == Rung::None {
+        if self.rung() == FallbackLevel::None {
             return Ok(());
         }
-        nft::run(&format!("reset counters table {}\n", self.table)).map_err(GuardError::Nft)
+        nft::run(&format!("reset counters table {}\n", self.table)).map_err(SynLimitError::Nft)
     }
 
     /// Follows an uplink that was renamed or recreated. nft hooks interfaces by name, and the state sets use
     /// the index.
-    fn follow_uplink(&mut self) -> Result<(), GuardError> {
+    fn follow_uplink(&mut self) -> Result<(), SynLimitError> {
         let Some(link) = self.moved() else { return Ok(()) };
         let (flags, earlier) = (self.expected_flags(), self.table.clone());
         tracing::warn!(
@@ -341,27 +347,27 @@ impl Guard {
             to = link.name,
             "the network interface was renamed or created again; the SYN limit was moved to it"
         );
-        if earlier.rung != Rung::None {
+        if earlier.rung != FallbackLevel::None {
             // The old rules would limit the next interface with that name.
-            nft::run(&rules::removal(&earlier)).map_err(GuardError::Nft)?;
+            nft::run(&rules::removal(&earlier)).map_err(SynLimitError::Nft)?;
         }
         if link.ifindex != self.ifindex {
             self.lock = None;
-            self.lock = InstanceLock::take(&Table::of(Rung::None, link.ifindex).name).ok();
+            self.lock = InstanceLock::take(&Table::of(FallbackLevel::None, link.ifindex).name).ok();
         }
         let before = (std::mem::replace(&mut self.uplink, link.name), self.ifindex);
         self.ifindex = link.ifindex;
         if self.lock.is_none() {
-            self.table = Table::of(Rung::None, self.ifindex);
+            self.table = Table::of(FallbackLevel::None, self.ifindex);
             self.kernel = None;
             return Ok(());
         }
         let shortfalls = self.install();
-        if self.rung() == Rung::None {
+        if self.rung() == FallbackLevel::None {
             // As if it had not moved yet: the next call tries again.
             (self.uplink, self.ifindex) = before;
             (self.throttled, self.quarantined) = flags;
-            return Err(GuardError::Nft(shortfalls.join("; ")));
+            return Err(SynLimitError::Nft(shortfalls.join("; ")));
         }
         self.mark(flags)
     }
@@ -380,7 +386,7 @@ impl Guard {
     }
 
     /// Overwrites the kernel's throttle and quarantine flags.
-    fn mark(&mut self, flags: (bool, bool)) -> Result<(), GuardError> {
+    fn mark(&mut self, flags: (bool, bool)) -> Result<(), SynLimitError> {
         (self.throttled, self.quarantined) = flags;
         let put = |on| if on { Change::Put(0) } else { Change::Take };
         self.change(&[("throttle", put(self.throttled)), ("quarantine", put(self.quarantined))])
@@ -411,7 +417,7 @@ impl Guard {
 
     /// Runs an nft script and records the new listing.
     fn load(&mut self, script: &str) -> Result<(), String> {
-        if self.rung() == Rung::None {
+        if self.rung() == FallbackLevel::None {
             return Ok(());
         }
         nft::run(script)?;
@@ -422,15 +428,15 @@ impl Guard {
         Ok(())
     }
 
-    fn change(&mut self, changes: &[(&str, Change)]) -> Result<(), GuardError> {
+    fn change(&mut self, changes: &[(&str, Change)]) -> Result<(), SynLimitError> {
         if self.lock.is_none() {
-            return Err(GuardError::Waiting(self.uplink.clone()));
+            return Err(SynLimitError::Waiting(self.uplink.clone()));
         }
         let Some(kernel) = &mut self.kernel else { return Ok(()) };
         let set = |name| Set { family: self.table.rung.family(), table: &self.table.name, name };
         let changes: Vec<_> = changes.iter().map(|(name, change)| (set(name), *change)).collect();
         // Interface index keys use native byte order.
-        kernel.change(&self.ifindex.to_ne_bytes(), &changes).map_err(GuardError::Kernel)?;
+        kernel.change(&self.ifindex.to_ne_bytes(), &changes).map_err(SynLimitError::Kernel)?;
         self.generation = self.generation.wrapping_add(1);
         Ok(())
     }

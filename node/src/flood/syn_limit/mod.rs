@@ -7,7 +7,7 @@
 //! timer expires, only the default rate and the allow-list leave the host.
 //!
 //! Deliberately absent: when to throttle, and inbound rules. Root can remove the table:
-//! [`limiter::Guard::verify`] detects that, and the peers are the next line of defence. AF_XDP bypasses all
+//! [`limiter::SynLimit::verify`] detects that, and the peers are the next line of defence. AF_XDP bypasses all
 //! hooks.
 
 pub mod limiter;

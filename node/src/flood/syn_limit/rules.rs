@@ -14,7 +14,7 @@ use stead_proto::guard::{GuardPolicy, Prefix, Rate};
 
 /// The fallback level: the hook that enforces the limit, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rung {
+pub enum FallbackLevel {
     /// The netdev egress hook (Linux 5.16): each path but AF_XDP.
     NetdevEgress,
     /// The inet output hook: AF_PACKET and forwarded traffic escape it.
@@ -23,7 +23,7 @@ pub enum Rung {
     None,
 }
 
-impl fmt::Display for Rung {
+impl fmt::Display for FallbackLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NetdevEgress => "nft netdev egress",
@@ -33,7 +33,7 @@ impl fmt::Display for Rung {
     }
 }
 
-impl Rung {
+impl FallbackLevel {
     /// What this level fails to limit.
     #[must_use]
     pub const fn cost(self) -> &'static str {
@@ -56,12 +56,12 @@ impl Rung {
 /// Our table on one uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Table {
-    pub(super) rung: Rung,
+    pub(super) rung: FallbackLevel,
     pub(super) name: String,
 }
 
 impl Table {
-    pub(super) fn of(rung: Rung, ifindex: u32) -> Self {
+    pub(super) fn of(rung: FallbackLevel, ifindex: u32) -> Self {
         Self { rung, name: format!("{PREFIX}{ifindex}") }
     }
 }
@@ -83,8 +83,8 @@ pub(super) fn orphans(listed: &str, existing: &BTreeSet<u32>) -> Vec<Table> {
     let table = |line: &str| {
         let (family, name) = line.trim().strip_prefix("table ")?.split_once(' ')?;
         let rung = match family {
-            "netdev" => Rung::NetdevEgress,
-            "inet" => Rung::InetOutput,
+            "netdev" => FallbackLevel::NetdevEgress,
+            "inet" => FallbackLevel::InetOutput,
             _ => return None,
         };
         let ifindex = name.strip_prefix(PREFIX)?.parse().ok()?;
@@ -120,8 +120,10 @@ pub(super) fn ruleset(table: &Table, uplink: &str, policy: &GuardPolicy) -> Stri
         let _ = writeln!(text, "add counter {table} {counter}");
     }
     let (hook, only) = match rung {
-        Rung::NetdevEgress => (format!("hook egress device \"{uplink}\""), String::new()),
-        Rung::InetOutput | Rung::None => ("hook output".into(), format!("oifname \"{uplink}\" ")),
+        FallbackLevel::NetdevEgress => (format!("hook egress device \"{uplink}\""), String::new()),
+        FallbackLevel::InetOutput | FallbackLevel::None => {
+            ("hook output".into(), format!("oifname \"{uplink}\" "))
+        }
     };
     for chain in ["limited", "contained", "syn"] {
         let _ = writeln!(text, "add chain {table} {chain}\nflush chain {table} {chain}");
@@ -134,7 +136,7 @@ pub(super) fn ruleset(table: &Table, uplink: &str, policy: &GuardPolicy) -> Stri
         let _ = writeln!(text, "add rule {table} {chain} {body}");
     };
     rule("guard", &format!("{only}{SYN} goto syn"));
-    if rung == Rung::NetdevEgress {
+    if rung == FallbackLevel::NetdevEgress {
         for hidden in HIDDEN {
             rule("guard", &format!("{hidden} goto syn"));
         }
@@ -212,7 +214,7 @@ mod tests {
             friends: vec![friend],
             ..GuardPolicy::default()
         };
-        let written = [Rung::NetdevEgress, Rung::InetOutput]
+        let written = [FallbackLevel::NetdevEgress, FallbackLevel::InetOutput]
             .map(|rung| ruleset(&Table::of(rung, 2), "eth0", &policy))
             .join("\n");
         insta::assert_snapshot!(written);

@@ -16,7 +16,7 @@ const FILE: &str = "/proc/sys/net/ipv4/tcp_syncookies";
 const COST: &str = "without SYN cookies a flood of a few hundred SYNs a second locks every visitor out";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CookieNotice {
+pub enum CookieWarning {
     /// They were off; the agent switched them on.
     SwitchedOn,
     /// They are off, and the agent may not switch them on.
@@ -25,7 +25,7 @@ pub enum CookieNotice {
     Unknown { why: String },
 }
 
-impl fmt::Display for CookieNotice {
+impl fmt::Display for CookieWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SwitchedOn => write!(
@@ -58,12 +58,12 @@ pub struct Cookies {
 impl Cookies {
     /// Enables SYN cookies if they are off.
     #[must_use]
-    pub fn open() -> (Self, Option<CookieNotice>) {
+    pub fn open() -> (Self, Option<CookieWarning>) {
         let (ours, notice) = match read() {
-            Err(error) => (false, Some(CookieNotice::Unknown { why: error.to_string() })),
+            Err(error) => (false, Some(CookieWarning::Unknown { why: error.to_string() })),
             Ok(0) => match fs::write(FILE, "1") {
-                Ok(()) => (true, Some(CookieNotice::SwitchedOn)),
-                Err(error) => (false, Some(CookieNotice::Off { why: error.to_string() })),
+                Ok(()) => (true, Some(CookieWarning::SwitchedOn)),
+                Err(error) => (false, Some(CookieWarning::Off { why: error.to_string() })),
             },
             Ok(_) => (false, None),
         };

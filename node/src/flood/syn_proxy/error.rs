@@ -3,7 +3,7 @@
 //! **Invariant.** Each message states the consequence and the remedy.
 
 use super::{
-    cookies::CookieNotice,
+    cookies::CookieWarning,
     rules::{BYPASS_MAX, TABLE},
 };
 use crate::nft::MISSING;
@@ -16,8 +16,8 @@ const COOKIES_ONLY: &str = "SYN cookies alone handle a flood: visitors get in, b
 
 /// A warning about this host for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notice {
-    Cookies(CookieNotice),
+pub enum ProxyWarning {
+    Cookies(CookieWarning),
     /// The SYN proxy is unavailable.
     NoProxy {
         why: String,
@@ -29,7 +29,7 @@ pub enum Notice {
     },
 }
 
-impl fmt::Display for Notice {
+impl fmt::Display for ProxyWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cookies(notice) => notice.fmt(f),
@@ -43,7 +43,7 @@ impl fmt::Display for Notice {
     }
 }
 
-impl Notice {
+impl ProxyWarning {
     /// The consequence of a missing feature, and the remedy.
     pub(crate) fn shortfall(&self) -> Option<(&'static str, String)> {
         match self {
@@ -62,7 +62,7 @@ fn no_proxy(why: &str) -> String {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum ShieldError {
+pub enum SynProxyError {
     #[error("the SYN proxy has no address and port to protect; set ports for the endpoint's services")]
     Nothing,
     #[error("{0} addresses and ports are too many for the SYN proxy; {COOKIES_ONLY}")]

@@ -26,4 +26,4 @@ mod tcp_options;
 
 pub use crate::sock_diag::{DiagError, Flow};
 pub use counts::{Counts, counts};
-pub use error::{Notice, ShieldError};
+pub use error::{ProxyWarning, SynProxyError};

@@ -2,8 +2,8 @@
 //!
 //! | stage | in the kernel | ends with |
 //! |---|---|---|
-//! | lowered (off) | nothing | [`Shield::raise`] |
-//! | raised (on) | the proxy, bypassed by older connections | [`Shield::lower`] |
+//! | lowered (off) | nothing | [`SynProxy::raise`] |
+//! | raised (on) | the proxy, bypassed by older connections | [`SynProxy::lower`] |
 //! | draining | the proxy's chain, which only translates for proxied connections | the last such connection |
 //!
 //! - Existing connections are listed with `sock_diag` and bypass the proxy. They are listed again once the
@@ -15,7 +15,7 @@
 //! - Proxied connections continue during draining, for days if necessary. Conntrack stays on for that time,
 //!   as with any stateful firewall.
 //!
-//! A killed agent leaves the proxy unchanged. The next [`Shield::open`] turns it off; if the flood continues,
+//! A killed agent leaves the proxy unchanged. The next [`SynProxy::open`] turns it off; if the flood continues,
 //! the alarm turns it on again within two seconds. All open connections then count as proxied, so draining
 //! may take longer but breaks none.
 //!
@@ -24,7 +24,7 @@
 
 use super::cookies::Cookies;
 use super::counts::{Counts, counts, packets, socket_addresses};
-use super::error::{Notice, ShieldError};
+use super::error::{ProxyWarning, SynProxyError};
 use super::rules::{self, BYPASS_MAX, GRACE, Guarded, Offer, TABLE};
 use super::tcp_options;
 use crate::nft;
@@ -58,7 +58,7 @@ pub enum State {
 
 /// The SYN proxy of one host. Use it from one thread of normal priority, in the endpoint's network namespace.
 #[derive(Debug)]
-pub struct Shield {
+pub struct SynProxy {
     uplink: String,
     cookies: Cookies,
     stage: Stage,
@@ -85,12 +85,12 @@ impl Family {
         if to.is_ipv4() { Self::Ip4 } else { Self::Ip6 }
     }
 
-    fn unanswered(self) -> ShieldError {
+    fn unanswered(self) -> SynProxyError {
         let family = match self {
             Self::Ip4 => "IPv4",
             Self::Ip6 => "IPv6",
         };
-        ShieldError::Mute { family }
+        SynProxyError::Mute { family }
     }
 }
 
@@ -109,14 +109,14 @@ enum Stage {
     },
 }
 
-impl Shield {
+impl SynProxy {
     /// Enables SYN cookies, checks that the proxy is available, and turns off one left by an earlier run.
     ///
     /// Takes tens of milliseconds.
     #[must_use]
-    pub fn open(uplink: &str) -> (Self, Vec<Notice>) {
+    pub fn open(uplink: &str) -> (Self, Vec<ProxyWarning>) {
         let (cookies, notice) = Cookies::open();
-        let mut notices: Vec<_> = notice.map(Notice::Cookies).into_iter().collect();
+        let mut notices: Vec<_> = notice.map(ProxyWarning::Cookies).into_iter().collect();
         let mut shield = Self {
             uplink: uplink.to_owned(),
             cookies,
@@ -129,7 +129,7 @@ impl Shield {
             starved_last: None,
         };
         match nft::check(&sample_ruleset()) {
-            Err(why) => notices.push(Notice::NoProxy { why }),
+            Err(why) => notices.push(ProxyWarning::NoProxy { why }),
             Ok(()) => notices.extend(shield.adopt()),
         }
         (shield, notices)
@@ -141,38 +141,38 @@ impl Shield {
     /// deadlines bound it to about 25 s.
     ///
     /// # Errors
-    /// [`ShieldError`]; the proxy is then unchanged.
-    pub fn raise(&mut self, endpoints: &[(IpAddr, Vec<u16>)]) -> Result<(), ShieldError> {
+    /// [`SynProxyError`]; the proxy is then unchanged.
+    pub fn raise(&mut self, endpoints: &[(IpAddr, Vec<u16>)]) -> Result<(), SynProxyError> {
         let socket_addresses = endpoints.iter().flat_map(|(address, ports)| {
             ports.iter().map(|port| SocketAddr::new(address.to_canonical(), *port))
         });
         let wanted: BTreeSet<_> = socket_addresses.collect();
         if wanted.is_empty() {
-            return Err(ShieldError::Nothing);
+            return Err(SynProxyError::Nothing);
         }
         let guarded: BTreeSet<_> =
             wanted.iter().copied().filter(|to| !self.unanswered.contains(&Family::of(*to))).collect();
         if guarded.is_empty() {
-            return Err(wanted.first().map_or(ShieldError::Nothing, |to| Family::of(*to).unanswered()));
+            return Err(wanted.first().map_or(SynProxyError::Nothing, |to| Family::of(*to).unanswered()));
         }
         if guarded.len() > GUARDED_MAX {
-            return Err(ShieldError::TooMany(guarded.len()));
+            return Err(SynProxyError::TooMany(guarded.len()));
         }
         self.guard(guarded)
     }
 
-    fn guard(&mut self, guarded: BTreeSet<SocketAddr>) -> Result<(), ShieldError> {
+    fn guard(&mut self, guarded: BTreeSet<SocketAddr>) -> Result<(), SynProxyError> {
         if self.is_raised() && guarded == self.guarded {
             return Ok(());
         }
         if self.starved_last.is_some_and(|at| at.elapsed() < STARVED_PAUSE) {
-            return Err(ShieldError::Starved);
+            return Err(SynProxyError::Starved);
         }
         let mut diag = Diag::open()?;
         let mut dependent = self.dependent_flows(&mut diag)?;
         let known = connections(&mut diag, &guarded)?;
         if known.len() > BYPASS_MAX {
-            return Err(ShieldError::Crowded(known.len()));
+            return Err(SynProxyError::Crowded(known.len()));
         }
         let rules: Vec<_> = guarded
             .iter()
@@ -201,12 +201,12 @@ impl Shield {
     /// Sends SYNs to the listeners again. [`Self::tend`] removes the table once it has drained.
     ///
     /// # Errors
-    /// [`ShieldError::Nft`]; the proxy then stays on, and the call can be retried.
-    pub fn lower(&mut self) -> Result<(), ShieldError> {
+    /// [`SynProxyError::Nft`]; the proxy then stays on, and the call can be retried.
+    pub fn lower(&mut self) -> Result<(), SynProxyError> {
         if !self.is_raised() {
             return Ok(());
         }
-        nft::run(&rules::lowered(&self.ports())).map_err(ShieldError::Nft)?;
+        nft::run(&rules::lowered(&self.ports())).map_err(SynProxyError::Nft)?;
         self.stage = Stage::Draining { since: Instant::now(), complete: false };
         Ok(())
     }
@@ -214,9 +214,9 @@ impl Shield {
     /// Finishes draining, and turns off a proxy that blocks visitors. Call about once a second.
     ///
     /// # Errors
-    /// [`ShieldError::Starved`] if the proxy was turned off, [`ShieldError::Mute`] if only for one address
+    /// [`SynProxyError::Starved`] if the proxy was turned off, [`SynProxyError::Mute`] if only for one address
     /// family. Any other error is a failed check, which the next call retries.
-    pub fn tend(&mut self) -> Result<State, ShieldError> {
+    pub fn tend(&mut self) -> Result<State, SynProxyError> {
         match self.stage {
             Stage::Lowered => {}
             Stage::Raised { since, before, visitors } => {
@@ -224,7 +224,7 @@ impl Shield {
                 if visitors > 0 && since.elapsed() >= STARVED_AFTER && is_starved(before) {
                     self.lower()?;
                     self.starved_last = Some(Instant::now());
-                    return Err(ShieldError::Starved);
+                    return Err(SynProxyError::Starved);
                 }
             }
             Stage::Draining { since, complete } => self.drain(since, complete)?,
@@ -251,17 +251,17 @@ impl Shield {
     /// need the table. The next [`Self::open`] continues draining; [`remove`] breaks these connections.
     ///
     /// # Errors
-    /// [`ShieldError`]. Everything that could be done was done.
-    pub fn close(mut self) -> Result<State, ShieldError> {
+    /// [`SynProxyError`]. Everything that could be done was done.
+    pub fn close(mut self) -> Result<State, SynProxyError> {
         let lowered = self.lower().and_then(|()| self.tend());
-        self.cookies.close().map_err(ShieldError::Cookies)?;
+        self.cookies.close().map_err(SynProxyError::Cookies)?;
         lowered
     }
 
-    fn refused(&self, why: String) -> ShieldError {
+    fn refused(&self, why: String) -> SynProxyError {
         match nft::check(&sample_ruleset()) {
-            Ok(()) => ShieldError::Nft(why),
-            Err(why) => ShieldError::NoProxy(why),
+            Ok(()) => SynProxyError::Nft(why),
+            Err(why) => SynProxyError::NoProxy(why),
         }
     }
 
@@ -270,7 +270,7 @@ impl Shield {
     }
 
     /// Turns off a proxy left by an earlier run, in any stage.
-    fn adopt(&mut self) -> Option<Notice> {
+    fn adopt(&mut self) -> Option<ProxyWarning> {
         let table = format!("table {TABLE}");
         if !nft::list(&["list", "tables"]).is_ok_and(|tables| tables.lines().any(|line| line == table)) {
             return None;
@@ -285,16 +285,16 @@ impl Shield {
             if let Err(why) = nft::run(&rules::removal()) {
                 tracing::error!(why, "cannot delete the SYN proxy: run `nft delete table {TABLE}`");
             }
-            return Some(Notice::Abandoned { guarded });
+            return Some(ProxyWarning::Abandoned { guarded });
         }
         self.stage = Stage::Draining { since: Instant::now(), complete: false };
-        Some(Notice::Abandoned { guarded })
+        Some(ProxyWarning::Abandoned { guarded })
     }
 
     /// Stops proxying an address family that the kernel's proxy does not answer.
-    fn exclude_unanswered_family(&mut self) -> Result<(), ShieldError> {
+    fn exclude_unanswered_family(&mut self) -> Result<(), SynProxyError> {
         let listed =
-            nft::list(&["list", "counters", "table", "inet", "stead_shield"]).map_err(ShieldError::Nft)?;
+            nft::list(&["list", "counters", "table", "inet", "stead_shield"]).map_err(SynProxyError::Nft)?;
         let [asked4, asked6, answered4, answered6] =
             rules::COUNTERS.map(|name| packets(&listed, name).unwrap_or(0));
         let unanswered = [(Family::Ip4, asked4, answered4), (Family::Ip6, asked6, answered6)]
@@ -311,7 +311,7 @@ impl Shield {
         Err(family.unanswered())
     }
 
-    fn drain(&mut self, since: Instant, complete: bool) -> Result<(), ShieldError> {
+    fn drain(&mut self, since: Instant, complete: bool) -> Result<(), SynProxyError> {
         let now = self.dependent_flows(&mut Diag::open()?)?;
         self.needing = now.len();
         if !complete && since.elapsed() <= GRACE {
@@ -322,7 +322,7 @@ impl Shield {
         self.bypass.clear();
         self.stage = Stage::Draining { since, complete: true };
         if self.dependent.is_empty() {
-            nft::run(&rules::removal()).map_err(ShieldError::Nft)?;
+            nft::run(&rules::removal()).map_err(SynProxyError::Nft)?;
             self.stage = Stage::Lowered;
             self.guarded.clear();
         }
@@ -330,7 +330,7 @@ impl Shield {
     }
 
     /// The connections of this moment that need the proxy.
-    fn dependent_flows(&self, diag: &mut Diag) -> Result<BTreeSet<Flow>, ShieldError> {
+    fn dependent_flows(&self, diag: &mut Diag) -> Result<BTreeSet<Flow>, SynProxyError> {
         let complete = match self.stage {
             Stage::Lowered => return Ok(BTreeSet::new()),
             Stage::Raised { .. } => false,
@@ -361,12 +361,12 @@ fn is_starved(before: Counts) -> bool {
 /// Deletes the table at once, for uninstalling. Proxied connections break.
 ///
 /// # Errors
-/// [`ShieldError::Nft`] if the table could not be deleted.
-pub fn remove() -> Result<(), ShieldError> {
-    nft::run(&rules::removal()).map_err(ShieldError::Nft)
+/// [`SynProxyError::Nft`] if the table could not be deleted.
+pub fn remove() -> Result<(), SynProxyError> {
+    nft::run(&rules::removal()).map_err(SynProxyError::Nft)
 }
 
-fn connections(diag: &mut Diag, guarded: &BTreeSet<SocketAddr>) -> Result<Vec<Entry>, ShieldError> {
+fn connections(diag: &mut Diag, guarded: &BTreeSet<SocketAddr>) -> Result<Vec<Entry>, SynProxyError> {
     let ports: BTreeSet<_> = guarded.iter().map(SocketAddr::port).collect();
     let mut found = Vec::new();
     for port in ports {
@@ -380,11 +380,11 @@ fn bypass_new_connections(
     diag: &mut Diag,
     guarded: &BTreeSet<SocketAddr>,
     bypass: &BTreeSet<Flow>,
-) -> Result<BTreeSet<Flow>, ShieldError> {
+) -> Result<BTreeSet<Flow>, SynProxyError> {
     let flows = connections(diag, guarded)?.into_iter().map(|entry| entry.flow);
     let late: BTreeSet<_> = flows.filter(|flow| !bypass.contains(flow)).collect();
     if !late.is_empty() {
-        nft::run(&rules::more_bypass(&late)).map_err(ShieldError::Nft)?;
+        nft::run(&rules::more_bypass(&late)).map_err(SynProxyError::Nft)?;
     }
     Ok(late)
 }

@@ -2,7 +2,7 @@
 
 use super::exposition::{Kind, Value};
 use stead_proto::admin::{HandshakeRefusal, Status};
-use stead_proto::flood::monitor::Posture;
+use stead_proto::flood::monitor::ThrottleState;
 use stead_proto::liveness::Liveness;
 use stead_proto::report::ServiceSeen;
 
@@ -186,7 +186,7 @@ pub(super) const METRICS: &[Metric] = &[
         "stead_throttled",
         "Whether the SYN limit is throttling the node's outgoing connections.",
         |s, take| {
-            take(&[], (s.own.traffic.posture == Posture::Throttled).into());
+            take(&[], (s.own.traffic.posture == ThrottleState::Throttled).into());
         },
     ),
     // Notifications; only the leader has these values.

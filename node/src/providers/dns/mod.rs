@@ -21,7 +21,7 @@ mod wire;
 
 pub use crate::api::{Failure, is_safe};
 pub(crate) use cloudflare::URL as CLOUDFLARE_URL;
-pub use name_servers::{Authorities, Behind};
+pub use name_servers::{Behind, NameServers};
 pub use preflight::{Findings, inspect, survey};
 pub use tiebreaker::swap;
 

@@ -31,7 +31,7 @@ const SERVICE_BY_NAME: [(&str, &str); 5] = [
 
 /// The name servers of one zone, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Authorities(BTreeMap<String, BTreeSet<IpAddr>>);
+pub struct NameServers(BTreeMap<String, BTreeSet<IpAddr>>);
 
 /// A name server that does not return the expected addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl fmt::Display for Behind {
     }
 }
 
-impl Authorities {
+impl NameServers {
     /// Looks up the zone's name servers at its primary, or else at the system resolvers.
     ///
     /// # Errors
@@ -148,7 +148,7 @@ fn resolvers() -> impl Iterator<Item = SocketAddr> {
     addresses.into_iter().map(|address| SocketAddr::new(address, wire::PORT))
 }
 
-fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<Authorities, String> {
+fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<NameServers, String> {
     let reply = wire::ask(server, &wire::question(zone, Rtype::NS, recursive), TIMEOUT);
     let reply = reply.map_err(|error| format!("{server}: {error}"))?;
     let answer = reply.answer().map_err(|error| error.to_string())?;
@@ -165,7 +165,7 @@ fn ask(server: SocketAddr, zone: &Host, recursive: bool) -> Result<Authorities, 
     if servers.is_empty() {
         Err(format!("{server} has no NS records for this zone"))
     } else {
-        Ok(Authorities(servers))
+        Ok(NameServers(servers))
     }
 }
 
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_service_is_recognised_only_if_all_name_servers_are_its_own() {
         let service =
-            |names: [&str; 2]| Authorities(names.map(|name| (name.into(), BTreeSet::new())).into()).service();
+            |names: [&str; 2]| NameServers(names.map(|name| (name.into(), BTreeSet::new())).into()).service();
         assert_eq!(service(["ns-1.awsdns-07.org", "NS-2.AWSDNS-11.co.uk"]), Some("route53"));
         assert_eq!(service(["ada.ns.cloudflare.com", "ns1.example.org"]), None);
     }

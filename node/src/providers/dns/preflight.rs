@@ -9,7 +9,7 @@ use stead_proto::id::ClusterId;
 use stead_proto::plan::Epoch;
 use stead_proto::time::Span;
 
-use super::name_servers::Authorities;
+use super::name_servers::NameServers;
 use super::{SERVICES, open};
 
 /// The results of the check, as messages.
@@ -45,7 +45,7 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
             Err(failure) => found.push(failure.to_string()),
         }
     }
-    let authorities = match Authorities::find(dns) {
+    let authorities = match NameServers::find(dns) {
         Ok(authorities) => authorities,
         Err(why) => {
             found.push(why);

@@ -96,7 +96,12 @@ impl InboundAlarm {
     }
 }
 
-fn to_attack(judged: super::Judgement, queue_full: u64, cookies_sent: u64, cookies_received: u64) -> Attack {
+fn to_attack(
+    judged: super::DetectorState,
+    queue_full: u64,
+    cookies_sent: u64,
+    cookies_received: u64,
+) -> Attack {
     let state = match judged.level {
         Level::Blind => Inbound::Blind,
         Level::Calm => Inbound::Quiet,

@@ -32,7 +32,7 @@ impl Level {
 
 /// The state of one detector, with its figures for display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
+pub struct DetectorState {
     pub level: Level,
     /// When the level last changed.
     pub since: Instant,
@@ -62,13 +62,13 @@ pub(super) struct Alarm {
 
 impl Alarm {
     /// Takes the reading of a tick that ended at `now` and lasted `elapsed`.
-    pub(super) fn update(&mut self, now: Instant, elapsed: Span, reading: Reading) -> Judgement {
+    pub(super) fn update(&mut self, now: Instant, elapsed: Span, reading: Reading) -> DetectorState {
         let next = self.next(elapsed, reading.level);
         if next != self.level {
             (self.level, self.since) = (next, now);
         }
         let Reading { rate, sum, threshold, .. } = reading;
-        Judgement { level: self.level, since: self.since, rate, sum, threshold }
+        DetectorState { level: self.level, since: self.since, rate, sum, threshold }
     }
 
     fn next(&mut self, elapsed: Span, seen: Level) -> Level {

@@ -25,7 +25,7 @@ pub(crate) mod window;
 
 pub use inbound::{Attack, Inbound};
 pub use integrity::Integrity;
-pub use level::{HOLD, Judgement, Level};
+pub use level::{DetectorState, HOLD, Level};
 
 use crate::telemetry::Sample;
 use crate::time::{Instant, Span};
@@ -116,29 +116,29 @@ impl fmt::Display for Detector {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     /// D1.
-    pub provenance: Judgement,
+    pub provenance: DetectorState,
     /// D2.
-    pub illegal: Judgement,
+    pub illegal: DetectorState,
     /// D3.
-    pub identity: Judgement,
+    pub identity: DetectorState,
     /// D4.
-    pub outstanding: Judgement,
+    pub outstanding: DetectorState,
     /// D4, the slow channel.
-    pub drip: Judgement,
+    pub drip: DetectorState,
     /// D5.
-    pub magnitude: Judgement,
+    pub magnitude: DetectorState,
     /// D6.
-    pub conservation: Judgement,
+    pub conservation: DetectorState,
     /// D7.
-    pub raw_other: Judgement,
+    pub raw_other: DetectorState,
     /// D8.
-    pub integrity: Judgement,
+    pub integrity: DetectorState,
     pub inbound: Attack,
 }
 
 impl Findings {
     #[must_use]
-    pub const fn of(&self, detector: Detector) -> &Judgement {
+    pub const fn of(&self, detector: Detector) -> &DetectorState {
         match detector {
             Detector::Provenance => &self.provenance,
             Detector::Illegal => &self.illegal,
@@ -238,7 +238,7 @@ impl Detectors {
         now: Instant,
         elapsed: Span,
         readings: [Reading; N],
-    ) -> [Judgement; N] {
+    ) -> [DetectorState; N] {
         let mut alarms = self.alarms.iter_mut();
         readings
             .map(|reading| alarms.next().map(|alarm| alarm.update(now, elapsed, reading)).unwrap_or_default())

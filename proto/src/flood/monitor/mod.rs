@@ -6,7 +6,7 @@
 //!                        └────────────────────▶ TrafficSeen ─▶ report ─▶ every peer
 //! ```
 //!
-//! **Invariant.** Each tick returns one [`Orders`] and has no other effect: no clock, no socket. Inbound
+//! **Invariant.** Each tick returns one [`FloodActions`] and has no other effect: no clock, no socket. Inbound
 //! traffic never throttles a node.
 //!
 //! Deliberately absent: how peers react to a confirmed flood, and the quarantine.
@@ -17,7 +17,7 @@ mod seen;
 mod throttle;
 
 pub use seen::{
-    Attacked, Flood, InSeen, OutSeen, Posture, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX,
+    Attacked, Flood, InSeen, OutSeen, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX, ThrottleState,
     TrafficSeen,
 };
 
@@ -50,7 +50,7 @@ pub struct Resumed {
 
 /// The input of one tick.
 #[derive(Clone, Debug, Default)]
-pub struct Watched {
+pub struct MonitorInput {
     pub sample: Sample,
     /// SYNs that the SYN limit dropped in the tick; `None` without a limit.
     pub cut: Option<u64>,
@@ -70,11 +70,11 @@ pub struct Watched {
 
 /// The agent's actions after a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Orders {
+pub struct FloodActions {
     /// Withdraw the dead-man timer, or keep it withdrawn, so that the SYN limit applies.
     pub throttle: bool,
     /// Turn the SYN proxy on, or keep it on.
-    pub shield: bool,
+    pub syn_proxy: bool,
     /// Search for processes with open raw or packet sockets, which is expensive.
     pub search: bool,
     /// Send a report to the peers at once.
@@ -83,7 +83,7 @@ pub struct Orders {
 
 /// The flood monitor of one node.
 #[derive(Clone, Debug)]
-pub struct Lookout {
+pub struct FloodMonitor {
     detectors: Detectors,
     limited: bool,
     throttle: Throttle,
@@ -98,7 +98,7 @@ pub struct Lookout {
     proxy_on: bool,
 }
 
-impl Lookout {
+impl FloodMonitor {
     #[must_use]
     pub fn new(resumed: Resumed) -> Self {
         let left = resumed.flood.as_ref().map_or(Level::Suspect, |flood| flood.worst.max(Level::Suspect));
@@ -127,7 +127,7 @@ impl Lookout {
     #[must_use]
     pub fn is_calm(&self) -> bool {
         let TrafficSeen { posture, alarms, flood, attack, .. } = &self.seen;
-        *posture != Posture::Throttled && alarms.is_empty() && flood.is_none() && attack.is_none()
+        *posture != ThrottleState::Throttled && alarms.is_empty() && flood.is_none() && attack.is_none()
     }
 
     /// The outgoing flood, to be saved across agent restarts.
@@ -137,7 +137,7 @@ impl Lookout {
     }
 
     /// Evaluates the tick that ended at `now`. `unix_ms` is used only for the flood records.
-    pub fn tick(&mut self, now: Instant, unix_ms: u64, watched: &Watched) -> Orders {
+    pub fn tick(&mut self, now: Instant, unix_ms: u64, watched: &MonitorInput) -> FloodActions {
         let sample = &watched.sample;
         let elapsed = sample.elapsed;
         let findings = self.detectors.tick(now, sample, watched.integrity);
@@ -168,9 +168,9 @@ impl Lookout {
         let before = core::mem::take(&mut self.seen);
         let meddled = self.meddled(elapsed, watched, &before);
         self.seen = self.compose(watched, &findings, throttle, meddled);
-        Orders {
+        FloodActions {
             throttle,
-            shield: self.shield(sample, findings.inbound.state),
+            syn_proxy: self.syn_proxy(sample, findings.inbound.state),
             search: self.rates.forged > 0,
             urgent: is_urgent_change(&before, &self.seen),
         }
@@ -183,13 +183,13 @@ impl Lookout {
 
     /// SYN cookies handle a flood as well as the SYN proxy does, at less cost to visitors. So the proxy is
     /// turned on only if a full queue drops SYNs, and stays on until the flood ends.
-    fn shield(&mut self, sample: &Sample, state: Inbound) -> bool {
+    fn syn_proxy(&mut self, sample: &Sample, state: Inbound) -> bool {
         let drops = sample.kernel.is_some_and(|kernel| kernel.queue_full_drops > 0);
         self.proxy_on = state == Inbound::UnderAttack && (self.proxy_on || drops);
         self.proxy_on
     }
 
-    fn meddled(&mut self, elapsed: Span, watched: &Watched, before: &TrafficSeen) -> Option<String> {
+    fn meddled(&mut self, elapsed: Span, watched: &MonitorInput, before: &TrafficSeen) -> Option<String> {
         self.since_tampering = self.since_tampering.plus(elapsed);
         match &watched.meddled {
             Some(text) => {
@@ -202,16 +202,16 @@ impl Lookout {
 
     fn compose(
         &mut self,
-        watched: &Watched,
+        watched: &MonitorInput,
         findings: &Findings,
         throttle: bool,
         meddled: Option<String>,
     ) -> TrafficSeen {
         let egress = watched.sample.egress.unwrap_or_default();
         let posture = match (self.limited, throttle) {
-            (false, _) => Posture::Unlimited,
-            (true, false) => Posture::Free,
-            (true, true) => Posture::Throttled,
+            (false, _) => ThrottleState::Unlimited,
+            (true, false) => ThrottleState::Free,
+            (true, true) => ThrottleState::Throttled,
         };
         for detector in Detector::ALL {
             if findings.of(detector).level != Level::Blind {

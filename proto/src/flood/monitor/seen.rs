@@ -17,7 +17,7 @@ pub const SENDER_BYTES_MAX: usize = 64;
 pub struct TrafficSeen {
     pub out: OutSeen,
     pub inbound: InSeen,
-    pub posture: Posture,
+    pub posture: ThrottleState,
     /// Every detector that is not calm.
     pub alarms: Vec<(Detector, Level)>,
     /// The current outgoing flood, or one that ended within the last minute.
@@ -75,7 +75,7 @@ pub struct QueueSeen {
 
 /// How a node limits its outbound SYNs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Posture {
+pub enum ThrottleState {
     /// The kernel has no SYN limit: the node can only report floods.
     #[default]
     Unlimited,

@@ -27,17 +27,17 @@ fn raw(count: u64) -> Sample {
     sends(BySource { raw: count, ..BySource::default() })
 }
 
-fn limited() -> Lookout {
-    Lookout::new(Resumed { limited: true, ..Resumed::default() })
+fn limited() -> FloodMonitor {
+    FloodMonitor::new(Resumed { limited: true, ..Resumed::default() })
 }
 
-fn run(monitor: &mut Lookout, ticks: u64, sample: &Sample, cut: u64) -> Orders {
-    let watched = Watched {
+fn run(monitor: &mut FloodMonitor, ticks: u64, sample: &Sample, cut: u64) -> FloodActions {
+    let watched = MonitorInput {
         sample: sample.clone(),
         cut: Some(cut),
         top: Some(("192.0.2.1".parse().unwrap(), 990)),
         integrity: Some(Integrity::Ours),
-        ..Watched::default()
+        ..MonitorInput::default()
     };
     let orders = (0..ticks).map(|tick| monitor.tick(Instant::ZERO, 1_000 + tick * 100, &watched)).last();
     orders.expect("at least one tick")
@@ -50,7 +50,7 @@ fn a_raw_flood_is_throttled_and_reported_in_its_first_tick() {
     let orders = run(&mut monitor, 1, &raw(100), 0);
     assert_eq!((orders.throttle, orders.urgent, orders.search), (true, true, true));
     let seen = monitor.seen();
-    assert_eq!((seen.posture, seen.out.forged, seen.out.cut), (Posture::Throttled, 100, 0));
+    assert_eq!((seen.posture, seen.out.forged, seen.out.cut), (ThrottleState::Throttled, 100, 0));
     let flood = seen.flood.as_ref().unwrap();
     assert_eq!((flood.worst, flood.sent, flood.escaped), (Level::Convict, 100, 100));
     assert_eq!(flood.targets, vec!["192.0.2.1".parse::<IpAddr>().unwrap()]);
@@ -100,7 +100,7 @@ fn an_agent_that_starts_in_the_middle_of_a_flood_goes_on_where_the_last_one_ende
     let mut first = limited();
     run(&mut first, 1, &raw(100), 0);
     let resumed = Resumed { limited: true, throttled: true, flood: first.flood().cloned() };
-    let mut second = Lookout::new(resumed);
+    let mut second = FloodMonitor::new(resumed);
     assert!(run(&mut second, 1, &calm(), 50).throttle);
     assert_eq!(second.flood().unwrap().sent, 150);
     assert!(run(&mut second, 1_000, &calm(), 50).throttle, "the flood was confirmed before the restart");
@@ -128,27 +128,27 @@ fn a_victim_is_not_throttled_and_uses_the_syn_proxy_only_without_cookies() {
         };
         let flooded = Sample { kernel: Some(kernel), inbound_syn: Some(1_010), ..calm() };
         let orders = run(&mut monitor, 1, &flooded, 0);
-        assert_eq!((orders.throttle, orders.shield, orders.urgent), (false, drops > 0, true));
+        assert_eq!((orders.throttle, orders.syn_proxy, orders.urgent), (false, drops > 0, true));
         let attack = monitor.seen().attack.unwrap();
         assert_eq!(
             (attack.received, attack.queue_full, monitor.seen().flood.is_none()),
             (1_010, 1_000, true)
         );
         assert_eq!(
-            run(&mut monitor, 50, &calm(), 0).shield,
+            run(&mut monitor, 50, &calm(), 0).syn_proxy,
             drops > 0,
             "the proxy stays on during the flood"
         );
-        assert!(!run(&mut monitor, 70, &calm(), 0).shield);
+        assert!(!run(&mut monitor, 70, &calm(), 0).syn_proxy);
         assert!(monitor.seen().attack.is_some_and(|attack| attack.ended_unix_ms.is_some()));
     }
 }
 
 #[test]
 fn a_flood_is_reported_even_without_a_limit() {
-    let mut monitor = Lookout::new(Resumed::default());
+    let mut monitor = FloodMonitor::new(Resumed::default());
     let orders = run(&mut monitor, 1, &raw(100), 0);
-    assert_eq!((orders.throttle, monitor.seen().posture), (true, Posture::Unlimited));
+    assert_eq!((orders.throttle, monitor.seen().posture), (true, ThrottleState::Unlimited));
     assert!(monitor.flood().is_some());
 }
 

@@ -12,7 +12,7 @@
 //! report forwarded per [`FORWARD_EVERY`].
 
 use crate::id::NodeId;
-use crate::isolation::{Ground, Place};
+use crate::isolation::{EvidenceKind, Place};
 use crate::marks::Mark;
 use crate::report::{self, Head, Report};
 use crate::rules::Rule;
@@ -104,9 +104,9 @@ impl Chains {
     }
 
     /// The proof against `author`, as evidence for an accusation.
-    pub(crate) fn ground(&self, author: NodeId) -> Option<Ground> {
+    pub(crate) fn ground(&self, author: NodeId) -> Option<EvidenceKind> {
         let [one, other] = self.proof(author)?;
-        Some(Ground::Contradiction { one: report::link(one), other: report::link(other) })
+        Some(EvidenceKind::Contradiction { one: report::link(one), other: report::link(other) })
     }
 
     /// Two conflicting reports signed by `author`.

@@ -19,10 +19,10 @@
 use super::check_timer::{CONFIRM_EVERY, CheckTimer};
 use super::public_ports::PublicPorts;
 use crate::id::NodeId;
-use crate::isolation::{Ground, Probe};
+use crate::isolation::{EvidenceKind, Probe};
 use crate::limits::PATIENCE;
 use crate::mesh::{Effect, Mesh, Task};
-use crate::outside::{Look, Looked, Sight, Ssh};
+use crate::outside::{ExternalCheck, ExternalCheckResult, HostKeyCheck, Ssh};
 use crate::report::Reach;
 use crate::sentences::has_codes;
 use crate::time::{Instant, Span};
@@ -69,9 +69,9 @@ impl ExternalChecks {
     }
 
     /// The last SSH check of a node.
-    pub(crate) fn looked(&self, now: Instant, node: NodeId) -> Option<Looked> {
+    pub(crate) fn looked(&self, now: Instant, node: NodeId) -> Option<HostKeyCheck> {
         let (when, at) = self.hosts.get(&node)?.looked?;
-        Some(Looked { s_ago: u32::try_from(now.since(when).as_ms() / 1_000).unwrap_or(u32::MAX), at })
+        Some(HostKeyCheck { s_ago: u32::try_from(now.since(when).as_ms() / 1_000).unwrap_or(u32::MAX), at })
     }
 
     pub(crate) fn deadline(&self) -> Instant {
@@ -102,7 +102,7 @@ impl Mesh {
     /// Updates the check targets from the roster and the site.
     pub(crate) fn sync_check_targets(&mut self, now: Instant) {
         let ssh_port = self.state.site.watch.ssh_port;
-        let findable = |node: &NodeId| !self.homes(*node, ssh_port).is_empty();
+        let findable = |node: &NodeId| !self.host_addresses(*node, ssh_port).is_empty();
         let hosts: Vec<NodeId> = self.peers().filter(|_| ssh_port != 0).filter(findable).collect();
         let first = CheckTimer { due: now.max(self.started.after(FIRST_AFTER)), ..CheckTimer::default() };
         self.external_checks.hosts.retain(|node, _| hosts.contains(node));
@@ -191,27 +191,28 @@ impl Mesh {
             let Some(host) = self.external_checks.hosts.get_mut(&node) else { continue };
             host.timer.due = now.after(wait.unwrap_or(every));
             if wait.is_none() {
-                let (at, known) = (self.homes(node, ssh_port), self.state.host_keys.get(&node).copied());
-                out.push(Effect::Task(Task::Check(Look::Ssh { node, at, known })));
+                let (at, known) =
+                    (self.host_addresses(node, ssh_port), self.state.host_keys.get(&node).copied());
+                out.push(Effect::Task(Task::Check(ExternalCheck::Ssh { node, at, known })));
             }
         }
         out.extend(self.due_port_checks(now).into_iter().map(Task::Check).map(Effect::Task));
     }
 
     /// Records the result of a check.
-    pub(crate) fn take_check_result(&mut self, now: Instant, sight: Sight) {
+    pub(crate) fn take_check_result(&mut self, now: Instant, sight: ExternalCheckResult) {
         let news = match sight {
-            Sight::Ssh { node, shown, at } => {
+            ExternalCheckResult::Ssh { node, shown, at } => {
                 if let Some(host) = self.external_checks.hosts.get_mut(&node) {
                     host.looked = Some((now, at));
                     self.reporter.hurry();
                 }
                 shown.is_some_and(|shown| self.saw_ssh(now, node, shown))
             }
-            Sight::Front { endpoint, port, holder, shown } => {
+            ExternalCheckResult::Front { endpoint, port, holder, shown } => {
                 self.saw_holder(now, (endpoint, port), holder, &shown)
             }
-            Sight::Peer { endpoint, port, shown, .. } => {
+            ExternalCheckResult::Peer { endpoint, port, shown, .. } => {
                 self.saw_peer(now, &(endpoint, port), &shown);
                 false
             }
@@ -245,25 +246,28 @@ impl Mesh {
 
     /// The evidence against a node from external checks. A closed SSH port is not evidence, since the
     /// operator may have added a firewall. It only opens an incident (`planner/host_keys.rs`).
-    pub(crate) fn external_evidence(&self, now: Instant, node: NodeId) -> Vec<Ground> {
+    pub(crate) fn external_evidence(&self, now: Instant, node: NodeId) -> Vec<EvidenceKind> {
         let mut grounds = Vec::new();
         let host = self.external_checks.hosts.get(&node).filter(|host| host.timer.counts(now));
         if host.is_some_and(|host| matches!(host.shown, Some((_, Ssh::Key(_))))) {
-            grounds.push(Ground::Probed(Probe::HostKey));
+            grounds.push(EvidenceKind::Probed(Probe::HostKey));
         }
-        grounds.extend(self.port_failures(now, node).map(Ground::Probed));
+        grounds.extend(self.port_failures(now, node).map(EvidenceKind::Probed));
         grounds
     }
 
     /// The non-loopback addresses of a server: those in the roster, and the one that it last reported from.
-    fn homes(&self, node: NodeId, port: u16) -> Vec<SocketAddr> {
+    fn host_addresses(&self, node: NodeId, port: u16) -> Vec<SocketAddr> {
         let member = self.state.members.get(&node);
-        let homes = member.into_iter().flat_map(|member| &member.addresses);
-        let homes = homes.map(|home| home.ip().to_canonical()).chain(self.peer_addresses.of(node));
-        let mut homes: Vec<SocketAddr> =
-            homes.filter(|home| !home.is_loopback()).map(|home| SocketAddr::new(home, port)).collect();
-        homes.sort_unstable();
-        homes.dedup();
-        homes
+        let host_addresses = member.into_iter().flat_map(|member| &member.addresses);
+        let host_addresses =
+            host_addresses.map(|home| home.ip().to_canonical()).chain(self.peer_addresses.of(node));
+        let mut host_addresses: Vec<SocketAddr> = host_addresses
+            .filter(|home| !home.is_loopback())
+            .map(|home| SocketAddr::new(home, port))
+            .collect();
+        host_addresses.sort_unstable();
+        host_addresses.dedup();
+        host_addresses
     }
 }

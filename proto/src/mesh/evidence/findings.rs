@@ -17,7 +17,7 @@ use super::missing_reports::MissingReports;
 use super::self_reports::{SelfReports, reports_flood};
 use crate::codec;
 use crate::id::NodeId;
-use crate::isolation::Ground;
+use crate::isolation::EvidenceKind;
 use crate::limits::{PATIENCE, REPORT_FRAME_BYTES_MAX};
 use crate::mesh::{Effect, Mesh};
 use crate::report::{Head, Report};
@@ -66,7 +66,7 @@ impl Mesh {
     /// The evidence against each peer, usually none. If half of the voters report a flood at once, this node
     /// included, faulty sensors are the likelier cause and self-reports are ignored. That is known before the
     /// first self-report has lasted long enough to count.
-    pub(crate) fn findings(&self, now: Instant) -> Vec<(NodeId, Vec<Ground>)> {
+    pub(crate) fn findings(&self, now: Instant) -> Vec<(NodeId, Vec<EvidenceKind>)> {
         let bad = self.findings.self_reports.count(now) + usize::from(reports_flood(&self.traffic));
         let many = bad >= 2 && 2 * bad >= self.state.electorate().voters.len();
         let grounds = |peer| {
@@ -75,8 +75,10 @@ impl Mesh {
                 false => self.findings.self_reports.grounds(now, &self.state, peer),
             };
             grounds.extend(self.findings.chains.ground(peer));
-            grounds.extend(self.findings.missing_reports.is_silent(now, peer).then_some(Ground::Silence));
-            grounds.extend(self.findings.idle_holders.is_idle(now, peer).then_some(Ground::Withholding));
+            grounds
+                .extend(self.findings.missing_reports.is_silent(now, peer).then_some(EvidenceKind::Silence));
+            grounds
+                .extend(self.findings.idle_holders.is_idle(now, peer).then_some(EvidenceKind::Withholding));
             grounds.extend(self.flood_of(peer));
             grounds.extend(self.external_evidence(now, peer));
             grounds
@@ -84,11 +86,11 @@ impl Mesh {
         self.peers().map(|peer| (peer, grounds(peer))).collect()
     }
 
-    fn flood_of(&self, node: NodeId) -> Option<Ground> {
+    fn flood_of(&self, node: NodeId) -> Option<EvidenceKind> {
         let (from, per_second) = self.traffic.inbound.member?;
         let member = self.state.members.get(&node)?;
         let its = member.addresses.iter().any(|address| address.ip().to_canonical() == from);
-        its.then_some(Ground::Flooded { per_second })
+        its.then_some(EvidenceKind::Flooded { per_second })
     }
 
     /// Whether any finding needs another evaluation soon.

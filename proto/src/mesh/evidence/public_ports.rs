@@ -16,12 +16,12 @@
 
 use super::check_timer::{CheckTimer, TIMES};
 use crate::id::{Name, NodeId};
+use crate::incident_text::IncidentText;
 use crate::inventory::serves;
 use crate::isolation::Probe;
 use crate::mesh::Mesh;
-use crate::outside::{Front, Look, Question};
+use crate::outside::{ExternalCheck, Front, Question};
 use crate::plan::Epoch;
-use crate::remark::Remark;
 use crate::report::LeaseSeen;
 use crate::service::{Check, Service};
 use crate::site::{Driver, EndpointSpec, Site, TLS_PORTS};
@@ -131,7 +131,7 @@ fn question(site: &Site, spec: &EndpointSpec, port: u16) -> Question {
 
 impl Mesh {
     /// The due checks of endpoints that have a holder, plus checks of other servers for failing ports.
-    pub(crate) fn due_port_checks(&mut self, now: Instant) -> Vec<Look> {
+    pub(crate) fn due_port_checks(&mut self, now: Instant) -> Vec<ExternalCheck> {
         let public_ports = self.external_checks.public_ports.0.iter_mut();
         let due = public_ports.filter_map(|(place, seen)| {
             let due = seen.timer.take(now, EVERY);
@@ -144,14 +144,14 @@ impl Mesh {
             let Some(at) = self.public_address(&endpoint, holder.0, at) else { continue };
             if is_wrong {
                 let others = self.other_servers(now, &endpoint, holder.0);
-                looks.extend(others.into_iter().map(|(node, ip)| Look::Peer {
+                looks.extend(others.into_iter().map(|(node, ip)| ExternalCheck::Peer {
                     endpoint: endpoint.clone(),
                     node,
                     at: SocketAddr::new(ip, at.port()),
                     question: question.clone(),
                 }));
             }
-            looks.push(Look::Front { endpoint, holder, at, question });
+            looks.push(ExternalCheck::Front { endpoint, holder, at, question });
         }
         looks
     }
@@ -250,13 +250,13 @@ impl Mesh {
     }
 
     /// Incident lines that describe the failing ports of `node`.
-    pub(crate) fn shown_wrong(&self, node: NodeId) -> impl Iterator<Item = Remark> {
+    pub(crate) fn shown_wrong(&self, node: NodeId) -> impl Iterator<Item = IncidentText> {
         let public_ports = self.external_checks.public_ports.0.iter();
         let of_node = move |seen: &Seen| seen.by.is_some_and(|(holder, _)| holder == node);
         let wrong = public_ports.filter(move |(_, seen)| seen.timer.wrong >= TIMES && of_node(seen));
         wrong.map(|((endpoint, port), seen)| {
             let (endpoint, shown) = (endpoint.clone(), seen.shown.clone());
-            Remark::ShownWrong { endpoint, port: *port, shown }
+            IncidentText::ShownWrong { endpoint, port: *port, shown }
         })
     }
 

@@ -2,7 +2,9 @@
 
 use crate::id::NodeId;
 use crate::inventory::{Inventory, NodeNow};
-use crate::limits::{DUTIES_EVERY, DUTIES_GAP_MIN, PATIENCE, REBUILD_EVERY, RETRY_AFTER, TERM_JUMP_MAX};
+use crate::limits::{
+    LEADER_LOOP_EVERY, LEADER_LOOP_GAP_MIN, PATIENCE, REBUILD_EVERY, RETRY_AFTER, TERM_JUMP_MAX,
+};
 use crate::liveness::{self, Liveness};
 use crate::mesh::{Effect, Mesh, Now, Task};
 use crate::planner;
@@ -34,7 +36,7 @@ impl LeaderLoop {
 
     /// Schedules a run as soon as the rate limit allows.
     pub(crate) fn hurry(&mut self, now: Instant) {
-        self.due = self.due.min(now.max(self.last.after(DUTIES_GAP_MIN)));
+        self.due = self.due.min(now.max(self.last.after(LEADER_LOOP_GAP_MIN)));
     }
 
     pub(crate) fn ended(&mut self, now: Instant, ticket: u64, done: bool) {
@@ -52,7 +54,7 @@ impl Mesh {
         if now.at < self.leader_loop.deadline() {
             return;
         }
-        (self.leader_loop.last, self.leader_loop.due) = (now.at, now.at.after(DUTIES_EVERY));
+        (self.leader_loop.last, self.leader_loop.due) = (now.at, now.at.after(LEADER_LOOP_EVERY));
         self.update_liveness(now.at);
         self.transfer_leadership_if_due(now.at, out);
         self.check_leader_progress(now, out);

@@ -10,11 +10,11 @@
 
 use crate::command::Command;
 use crate::id::Name;
-use crate::incident::Matter;
-use crate::limits::{NOTICE_AFTER, NOTICE_QUIET, NOTICE_RETRY_MAX, NOTICE_RETRY_MIN};
+use crate::incident::IncidentKind;
+use crate::limits::{NOTIFY_AFTER, NOTIFY_QUIET, NOTIFY_RETRY_MAX, NOTIFY_RETRY_MIN};
 use crate::mesh::{Effect, Mesh, Now, Task};
-use crate::notify::{Delivery, Notice, Phase, RecipientSeen, Undelivered, Untold};
-use crate::recipients::Means;
+use crate::notify::{Delivery, Notification, PendingNotification, Phase, RecipientSeen, Undelivered};
+use crate::recipients::Channel;
 use crate::text::bounded_text;
 use crate::time::{Instant, Span};
 use alloc::{
@@ -40,9 +40,9 @@ struct Recipient {
     /// When each pending notification was first seen.
     seen: BTreeMap<(u64, Phase), Instant>,
     /// When each matter was last delivered.
-    last: BTreeMap<Matter, Instant>,
+    last: BTreeMap<IncidentKind, Instant>,
     /// The contents of the notification in flight.
-    in_flight: Vec<((u64, Phase), Matter)>,
+    in_flight: Vec<((u64, Phase), IncidentKind)>,
     /// Delivered, but not yet recorded in the log.
     delivered: BTreeSet<(u64, Phase)>,
     failing: Option<Failing>,
@@ -78,7 +78,7 @@ impl Mesh {
         all.0.retain(|name, _| site.contains_key(name));
         for (name, means) in site {
             let recipient = all.0.entry(name.clone()).or_default();
-            let untold = self.state.untold(name);
+            let untold = self.state.pending_notifications(name);
             recipient.look(now.at, &untold);
             if recipient.is_busy(now.at) {
                 continue;
@@ -110,7 +110,7 @@ impl Mesh {
             }
             recipient.alone = Alone::Sending;
             let (me, other) = (self.state.name_of(self.me), self.state.name_of(*other));
-            out.push(Effect::Task(Task::Notify(Box::new(Notice {
+            out.push(Effect::Task(Task::Notify(Box::new(Notification {
                 to: to.clone(),
                 means: means.clone(),
                 key: format!("{}-alone-{}", self.short_cluster(), heard.as_ns()),
@@ -137,11 +137,11 @@ impl Mesh {
             recipient.alone = if failed.is_some() { Alone::Unsent } else { Alone::Delivered };
         }
         if let Some(Undelivered { why, wait: wanted }) = failed {
-            let (since, wait) = before.map_or((now, NOTICE_RETRY_MIN), |before| {
-                let twice = before.wait.as_ns().saturating_mul(2).min(NOTICE_RETRY_MAX.as_ns());
+            let (since, wait) = before.map_or((now, NOTIFY_RETRY_MIN), |before| {
+                let twice = before.wait.as_ns().saturating_mul(2).min(NOTIFY_RETRY_MAX.as_ns());
                 (before.since, Span::from_ns(twice))
             });
-            let next = now.after(wait.max(wanted.min(NOTICE_RETRY_MAX)));
+            let next = now.after(wait.max(wanted.min(NOTIFY_RETRY_MAX)));
             recipient.failing = Some(Failing { since, next, wait, why: bounded_text(&why) });
         } else {
             for (key, matter) in flown {
@@ -182,8 +182,8 @@ impl Mesh {
         self.notifying.0.iter().map(seen).collect()
     }
 
-    fn notice(&self, to: &Name, means: &Means, due: &[Untold<'_>]) -> Notice {
-        let title = |one: &Untold<'_>| {
+    fn notice(&self, to: &Name, means: &Channel, due: &[PendingNotification<'_>]) -> Notification {
+        let title = |one: &PendingNotification<'_>| {
             let words = self.state.title_of(&one.incident.matter);
             let opened = one.incident.opened_unix_ms;
             match one.incident.closed_unix_ms.filter(|closed| *closed > opened) {
@@ -191,7 +191,7 @@ impl Mesh {
                 None => words,
             }
         };
-        let matters: BTreeSet<&Matter> = due.iter().map(|one| &one.incident.matter).collect();
+        let matters: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
         let heading = match due {
             [one] => title(one),
             [.., last] if matters.len() == 1 => {
@@ -216,7 +216,7 @@ impl Mesh {
         };
         let (id, over) = due.last().map_or((0, false), |one| (one.incident.id, one.phase == Phase::Over));
         let cluster = self.short_cluster();
-        Notice {
+        Notification {
             to: to.clone(),
             means: means.clone(),
             key: format!("{cluster}-{id}-{}-{}", due.len(), if over { "over" } else { "begun" }),
@@ -236,28 +236,28 @@ impl Recipient {
     }
 
     /// Tracks new pending notifications, and forgets deliveries that the log has recorded.
-    fn look(&mut self, now: Instant, untold: &[Untold<'_>]) {
-        let all: BTreeSet<(u64, Phase)> = untold.iter().map(Untold::key).collect();
+    fn look(&mut self, now: Instant, untold: &[PendingNotification<'_>]) {
+        let all: BTreeSet<(u64, Phase)> = untold.iter().map(PendingNotification::key).collect();
         self.delivered.retain(|one| all.contains(one));
         self.seen.retain(|one, _| all.contains(one));
         for one in all {
             self.seen.entry(one).or_insert(now);
         }
-        self.last.retain(|_, at| now.since(*at) < NOTICE_QUIET);
+        self.last.retain(|_, at| now.since(*at) < NOTIFY_QUIET);
     }
 
     /// The incidents for the next notification.
-    fn due<'i>(&self, now: Instant, untold: &[Untold<'i>]) -> Vec<Untold<'i>> {
-        let ripe = |one: &Untold<'_>| {
+    fn due<'i>(&self, now: Instant, untold: &[PendingNotification<'i>]) -> Vec<PendingNotification<'i>> {
+        let ripe = |one: &PendingNotification<'_>| {
             let matter = &one.incident.matter;
             let seen = self.seen.get(&one.key()).copied().unwrap_or(now);
-            let ripe = now.since(seen) >= NOTICE_AFTER || *matter == Matter::Trial;
+            let ripe = now.since(seen) >= NOTIFY_AFTER || *matter == IncidentKind::Trial;
             // The end of an incident is not held back if its start was sent.
-            let quiet = self.last.contains_key(matter) && !one.begun && *matter != Matter::Trial;
+            let quiet = self.last.contains_key(matter) && !one.begun && *matter != IncidentKind::Trial;
             ripe && !quiet && !self.delivered.contains(&one.key())
         };
-        let due: Vec<Untold<'i>> = untold.iter().copied().filter(ripe).collect();
-        let matters: BTreeSet<&Matter> = due.iter().map(|one| &one.incident.matter).collect();
+        let due: Vec<PendingNotification<'i>> = untold.iter().copied().filter(ripe).collect();
+        let matters: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
         if matters.len() > SINGLY_MAX {
             return due;
         }

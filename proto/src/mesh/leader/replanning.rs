@@ -8,7 +8,7 @@
 //! reach them late and in a burst. A plan with a new holder needs signed reports or an operator, and is not
 //! counted.
 
-use crate::command::{Command, Ground};
+use crate::command::{Command, PlanReason};
 use crate::id::{Name, NodeId};
 use crate::limits::{REPLANNED_MAX, REPLANNED_WITHIN};
 use crate::mesh::Mesh;
@@ -81,7 +81,7 @@ impl Mesh {
     /// Drops the refreshes that would exceed the limit.
     pub(crate) fn limit_refreshes(&self, now: Instant, commands: &mut Vec<Command>) {
         commands.retain(|command| {
-            let Command::Plan { endpoint, ground: Ground::Refresh, .. } = command else { return true };
+            let Command::Plan { endpoint, ground: PlanReason::Refresh, .. } = command else { return true };
             self.replanning.lately(now, endpoint) < REPLANNED_MAX
         });
     }

@@ -18,14 +18,15 @@
 
 use crate::command::Command;
 use crate::id::{NodeId, PublicKey};
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::limits::{
-    FORSAKEN, FORSAKEN_IN_VAIN, FORSAKEN_MAX, NEGLECT_AFTER, ORDER_WAITS_MAX, ORDERS_WAITING_MAX, PATIENCE,
+    LEADER_REACCEPTED_AFTER, LEADER_REJECTED_FOR, LEADER_REJECTED_FOR_MAX, LEADER_STALLED_AFTER,
+    ORDER_WAITS_MAX, ORDERS_WAITING_MAX, PATIENCE,
 };
 use crate::marks::Mark;
 use crate::mesh::{Effect, Mesh, Now, Task};
 use crate::order::Order;
-use crate::remark::Remark;
 use crate::rules::Rule;
 use crate::sign::Signed;
 use crate::state::State;
@@ -94,7 +95,7 @@ impl StalledLeaders {
 
     /// Whether `node` is rejected as leader because it is demoted.
     fn refuses(&self, now: Instant, node: NodeId) -> bool {
-        self.refused.get(&node).is_some_and(|since| now.since(*since) < FORSAKEN_IN_VAIN)
+        self.refused.get(&node).is_some_and(|since| now.since(*since) < LEADER_REACCEPTED_AFTER)
     }
 
     /// Tracks an order that the leader has not committed, unless it would be refused.
@@ -125,7 +126,7 @@ impl StalledLeaders {
         for wait in waits {
             self.waits.entry(wait).or_insert(now);
         }
-        let kept = |rejection: &Rejection| now < rejection.until.after(FORSAKEN_MAX);
+        let kept = |rejection: &Rejection| now < rejection.until.after(LEADER_REJECTED_FOR_MAX);
         self.rejections.retain(|node, rejection| kept(rejection) && state.members.contains_key(node));
     }
 
@@ -133,7 +134,7 @@ impl StalledLeaders {
     fn end_futile_rejections(&mut self, now: Instant, leader: Option<NodeId>) {
         let in_vain = |node: NodeId, rejection: &Rejection| {
             now < rejection.until
-                && now.since(rejection.since) >= FORSAKEN_IN_VAIN
+                && now.since(rejection.since) >= LEADER_REACCEPTED_AFTER
                 && leader.is_none_or(|leader| leader == node)
         };
         for (node, rejection) in &mut self.rejections {
@@ -150,15 +151,15 @@ impl StalledLeaders {
         if !Rule::StalledLeader.holds() {
             return None;
         }
-        self.waits.iter().find(|(_, since)| now.since(**since) >= NEGLECT_AFTER).map(|(wait, _)| *wait)
+        self.waits.iter().find(|(_, since)| now.since(**since) >= LEADER_STALLED_AFTER).map(|(wait, _)| *wait)
     }
 
     /// Rejects `leader`. With more than `most` rejections no node might be electable, so the oldest one ends.
     fn reject(&mut self, now: Instant, leader: NodeId, why: Wait, most: usize) {
         Mark::Forsaken.hit();
         let before = self.rejections.get(&leader);
-        let span = before.map_or(FORSAKEN, |before| {
-            Span::from_ns(before.span.as_ns().saturating_mul(2).min(FORSAKEN_MAX.as_ns()))
+        let span = before.map_or(LEADER_REJECTED_FOR, |before| {
+            Span::from_ns(before.span.as_ns().saturating_mul(2).min(LEADER_REJECTED_FOR_MAX.as_ns()))
         });
         self.rejections.insert(leader, Rejection { since: now, until: now.after(span), span, why });
         while self.rejections.values().filter(|rejection| now < rejection.until).count() > most {
@@ -209,7 +210,7 @@ impl Mesh {
         {
             let most = self.state.config.voters.len().saturating_sub(1) / 2;
             self.stalled_leaders.reject(now.at, leader, why, most);
-            self.election.forsake_leader(now.at);
+            self.election.forget_rejected_leader(now.at);
         }
         self.publish_rejected_leaders(now.at, out);
     }
@@ -244,9 +245,9 @@ impl Mesh {
 
     /// The missing incident lines about stalled leaders.
     pub(crate) fn stalled_leader_notes(&self, now: Now) -> Vec<Command> {
-        let open = |node| self.state.incidents.open(&Matter::Neglect(node)).is_some();
+        let open = |node| self.state.incidents.open(&IncidentKind::Neglect(node)).is_some();
         let note = |node, remark, closes| {
-            Command::note(self.state.version, Matter::Neglect(node), Some(remark), closes, now.unix_ms)
+            Command::note(self.state.version, IncidentKind::Neglect(node), Some(remark), closes, now.unix_ms)
         };
         // An isolated node has its own incident.
         let begun = self
@@ -260,22 +261,22 @@ impl Mesh {
             .members
             .keys()
             .filter(|node| open(**node) && !self.stalled_leaders.rejects(now.at, **node));
-        let again = |node| Remark::MayLeadAgain { node: self.state.name_of(node) };
+        let again = |node| IncidentText::MayLeadAgain { node: self.state.name_of(node) };
         begun.chain(over.map(|node| note(*node, again(*node), true))).collect()
     }
 
     /// The incident line that names what the leader did not commit.
-    fn stall_line(&self, node: NodeId, why: Wait) -> Remark {
-        let (leader, seconds) = (self.state.name_of(node), NEGLECT_AFTER.as_ms() / 1_000);
+    fn stall_line(&self, node: NodeId, why: Wait) -> IncidentText {
+        let (leader, seconds) = (self.state.name_of(node), LEADER_STALLED_AFTER.as_ms() / 1_000);
         match why {
             Wait::Isolation(isolated) => {
-                Remark::LeftIsolation { leader, seconds, node: self.state.name_of(isolated) }
+                IncidentText::LeftIsolation { leader, seconds, node: self.state.name_of(isolated) }
             }
             Wait::Order(operator, _) => match self.state.operators.get(&operator) {
-                Some(known) => Remark::LeftOrder { leader, seconds, operator: known.name.clone() },
-                None => Remark::LeftStrangersOrder { leader, seconds },
+                Some(known) => IncidentText::LeftOrder { leader, seconds, operator: known.name.clone() },
+                None => IncidentText::LeftStrangersOrder { leader, seconds },
             },
-            Wait::Plan => Remark::LeftPlan { leader, seconds },
+            Wait::Plan => IncidentText::LeftPlan { leader, seconds },
         }
     }
 }
@@ -290,10 +291,10 @@ mod tests {
         for (leader, rejected) in [(Some(bad), false), (None, false), (Some(other), true)] {
             let mut stalled_leaders = StalledLeaders::default();
             stalled_leaders.reject(Instant::ZERO, bad, Wait::Isolation(other), 1);
-            let before = Instant::ZERO.after(Span::from_ms(FORSAKEN_IN_VAIN.as_ms() - 1));
+            let before = Instant::ZERO.after(Span::from_ms(LEADER_REACCEPTED_AFTER.as_ms() - 1));
             stalled_leaders.end_futile_rejections(before, leader);
             assert!(stalled_leaders.rejects(before, bad));
-            let then = Instant::ZERO.after(FORSAKEN_IN_VAIN);
+            let then = Instant::ZERO.after(LEADER_REACCEPTED_AFTER);
             stalled_leaders.end_futile_rejections(then, leader);
             assert_eq!(stalled_leaders.rejects(then, bad), rejected, "{leader:?}");
         }

@@ -7,7 +7,7 @@
 use crate::id::Name;
 use crate::limits::PATIENCE;
 use crate::mesh::{Mesh, Row};
-use crate::report::Unwell;
+use crate::report::NodeFault;
 use crate::time::Instant;
 use alloc::{collections::BTreeMap, format, string::String};
 use core::net::IpAddr;
@@ -78,7 +78,7 @@ impl Mesh {
     pub(crate) fn take_probe(&mut self, now: Instant, endpoint: &Name, address: IpAddr, mac: Option<String>) {
         let unknown_host = mac.filter(|_| !self.is_ours(now, endpoint, address));
         self.probes.note(now, endpoint.clone(), address, unknown_host);
-        self.take_unwell(Unwell::AddressTaken, self.probes.any_taken());
+        self.set_fault(NodeFault::AddressTaken, self.probes.any_taken());
     }
 
     /// Clears conflicts once a report shows that the holder answered.

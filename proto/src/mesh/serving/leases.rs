@@ -8,7 +8,7 @@ use crate::limits::PATIENCE;
 use crate::mesh::{Effect, Mesh, Phase, Serving, Task, Uplink, send};
 use crate::message::Message;
 use crate::plan::Epoch;
-use crate::report::{ConfigSeen, Report, ServiceSeen, Unwell};
+use crate::report::{ConfigSeen, NodeFault, Report, ServiceSeen};
 use crate::roster::Standing;
 use crate::routing::{Progress, RoutingSeen};
 use crate::site::{Driver, EndpointSpec};
@@ -79,7 +79,7 @@ impl Mesh {
         if !matches!(self.phase, Phase::Running) {
             return;
         }
-        let waiting = self.leases.iter().filter(|(_, lease)| lease.awaits_word());
+        let waiting = self.leases.iter().filter(|(_, lease)| lease.awaits_contact());
         let waiting: Vec<Name> = waiting.map(|(name, _)| name.clone()).collect();
         for name in waiting {
             self.with_lease(now, &name, out, |lease, view, outputs| lease.tick(now, view, outputs));
@@ -218,9 +218,9 @@ impl Mesh {
             (Uplink::Useless(why), Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_)) => Some(why.clone()),
             // Peers may still be reachable over another interface than the one that visitors use.
             (Uplink::Trusted | Uplink::Asked, Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_))
-                if self.unwell.contains(&Unwell::UplinkMissing) =>
+                if self.unwell.contains(&NodeFault::UplinkMissing) =>
             {
-                Some(Unwell::UplinkMissing.as_str().into())
+                Some(NodeFault::UplinkMissing.as_str().into())
             }
             (Uplink::Useless(_) | Uplink::Trusted | Uplink::Asked, _) => None,
         };
@@ -324,7 +324,7 @@ impl Mesh {
         let changed = |(name, serving): (&Name, &Serving)| {
             let spec = self.state.site.endpoints.get(name);
             let same = spec.is_some_and(|s| {
-                s.address == serving.spec.address && serving.spec.driver.goes_on_as(&s.driver)
+                s.address == serving.spec.address && serving.spec.driver.keeps_holder_with(&s.driver)
             });
             (!same).then(|| name.clone())
         };

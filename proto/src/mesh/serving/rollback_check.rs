@@ -24,7 +24,7 @@
 
 use crate::config::Config;
 use crate::id::NodeId;
-use crate::limits::{LONE_AFTER, PATIENCE, RECALL_EVERY, RECALL_PATIENCE};
+use crate::limits::{LONE_AFTER, PATIENCE, ROLLBACK_CHECK_EVERY, ROLLBACK_CHECK_GRACE};
 use crate::liveness::Row;
 use crate::marks::Mark;
 use crate::memory::{Memory, RollbackCheck, RollbackStatus, one_of_each_majority};
@@ -136,7 +136,7 @@ impl Mesh {
         // Store the empty records, so that the next agent of this boot knows that nothing was promised.
         out.push(Effect::StoreRecords(self.records.clone()));
         let voters = &self.state.config.voters;
-        let patience_ends = self.started.after(RECALL_PATIENCE);
+        let patience_ends = self.started.after(ROLLBACK_CHECK_GRACE);
         let is_heard_out = now >= patience_ends || check.missing(self.me, voters).next().is_none();
         let judged = check.judge(now, self.me, voters);
         if let RollbackStatus::Outdated { seen } = judged
@@ -166,7 +166,7 @@ impl Mesh {
                 for peer in check.missing(self.me, voters) {
                     send(out, peer, &Message::Recall);
                 }
-                *ask_at = now.after(RECALL_EVERY);
+                *ask_at = now.after(ROLLBACK_CHECK_EVERY);
                 if is_due {
                     self.report(unix, out);
                 }

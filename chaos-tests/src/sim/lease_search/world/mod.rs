@@ -19,7 +19,7 @@ use stead_proto::config::{Change, Config, Confirmation};
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::{Swap, Swapped, Tiebreaker};
 use stead_proto::lease::{Lease, Message, Readiness, Record, Rules, View};
-use stead_proto::plan::{Epoch, Plan, Seat};
+use stead_proto::plan::{Epoch, Plan, Successor};
 use stead_proto::time::Instant;
 
 const MS: u64 = 1_000_000;
@@ -290,8 +290,8 @@ impl World {
     fn draw_plan(&mut self, index: u64) -> Plan {
         let lease_ms = if self.rng.chance(700_000) { 0 } else { 1 };
         let lease_ms = self.mix.leases_ms.get(lease_ms).copied().unwrap_or(1_000);
-        let mut seats: Vec<Seat> =
-            self.hosts.iter().map(|host| Seat { node: host.id, slack_ms: host.slack_ms }).collect();
+        let mut seats: Vec<Successor> =
+            self.hosts.iter().map(|host| Successor { node: host.id, slack_ms: host.slack_ms }).collect();
         self.rng.shuffle(&mut seats);
         if self.calm_since.is_none() && self.rng.chance(300_000) {
             seats.truncate(1 + self.rng.place(seats.len()));
@@ -306,7 +306,7 @@ impl World {
         let holder = self.hosts.iter().find(|host| host.lease.holding().is_some()).map(|host| host.id);
         if let (Some(holder), true) = (holder, self.rng.chance(400_000)) {
             // A refresh: the plan prefers the current holder.
-            plan.seats.sort_by_key(|seat| seat.node != holder);
+            plan.seats.sort_by_key(|successor| successor.node != holder);
         }
         self.log_step(|| format!("commit {plan:?}"));
         self.plans.push(plan);

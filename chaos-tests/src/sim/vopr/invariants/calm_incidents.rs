@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use stead_proto::codec;
 use stead_proto::command::Command;
-use stead_proto::incident::Matter;
+use stead_proto::incident::IncidentKind;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::state::State;
 
@@ -15,7 +15,7 @@ const WITHIN_MS: u64 = 10_000;
 /// The start times of the latest incidents, by subject.
 #[derive(Debug, Default)]
 pub(crate) struct CalmIncidents {
-    began_ms: BTreeMap<Matter, VecDeque<u64>>,
+    began_ms: BTreeMap<IncidentKind, VecDeque<u64>>,
     applied: u64,
 }
 

@@ -11,14 +11,14 @@ use stead_proto::time::Instant;
 
 use super::router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
 use crate::clock;
-use crate::dns::{self, Authorities, Behind, Failure, Service};
+use crate::dns::{self, Behind, Failure, NameServers, Service};
 use crate::log_events;
 
 pub(crate) struct DomainRouter {
     dns: Dns,
     host: String,
     service: Option<Box<dyn Service>>,
-    authorities: Option<Authorities>,
+    authorities: Option<NameServers>,
     update: Option<DnsUpdate>,
 }
 
@@ -45,7 +45,7 @@ impl DomainRouter {
     }
 
     fn find_authorities(&mut self) {
-        match Authorities::find(&self.dns) {
+        match NameServers::find(&self.dns) {
             Ok(found) => self.authorities = Some(found),
             Err(why) => {
                 tracing::warn!(

@@ -32,18 +32,18 @@ impl Context {
         if !self.public.is_empty() {
             return self.public.iter().copied().collect();
         }
-        homes(self.states.borrow().members.get(&self.me))
+        host_addresses(self.states.borrow().members.get(&self.me))
     }
 
     /// The addresses of all nodes, including floating IPs.
     pub(crate) fn all_addresses(&self) -> BTreeSet<IpAddr> {
         let state = self.states.borrow().clone();
         let shared = state.site.endpoints.values().map(|spec| spec.address);
-        homes(state.members.values()).into_iter().chain(self.own_addresses()).chain(shared).collect()
+        host_addresses(state.members.values()).into_iter().chain(self.own_addresses()).chain(shared).collect()
     }
 }
 
-fn homes<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeSet<IpAddr> {
+fn host_addresses<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeSet<IpAddr> {
     members.into_iter().flat_map(|member| &member.addresses).map(|home| home.ip().to_canonical()).collect()
 }
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use stead::demo::stage::Stage;
-use stead_deploy::lab::Place;
+use stead::demo::lab_mesh::LabMesh;
+use stead_deploy::lab::LabHost;
 use stead_deploy::lab::process::Process;
 
-use super::Scene;
+use super::TestMesh;
 
 /// Timeout for a command that waits for the mesh to change.
 const ENDED_WITHIN: Duration = Duration::from_secs(120);
@@ -42,11 +42,11 @@ impl RunningCommand {
 ///
 /// # Errors
 /// If the process cannot be started.
-pub fn start(stage: &Stage, program: &str, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
+pub fn start(stage: &LabMesh, program: &str, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
     start_as(stage, program, &director(stage), &[], &[arguments, &["--timeout", "30s"]].concat())
 }
 
-fn director(stage: &Stage) -> PathBuf {
+fn director(stage: &LabMesh) -> PathBuf {
     stage.directory.join("operator/mesh.toml")
 }
 
@@ -55,7 +55,7 @@ fn director(stage: &Stage) -> PathBuf {
 /// # Errors
 /// If the process cannot be started.
 pub fn start_as(
-    stage: &Stage,
+    stage: &LabMesh,
     program: &str,
     context: &Path,
     environment: &[(&str, &str)],
@@ -66,10 +66,10 @@ pub fn start_as(
     let number = fs::read_dir(&stage.directory)?.count();
     let log = stage.directory.join(format!("operator-{number}.log"));
     fs::write(&log, "")?;
-    Ok(RunningCommand(Process::start(stage.lab.namespace(Place::Visitor)?, &argv, environment, &log)?))
+    Ok(RunningCommand(Process::start(stage.lab.namespace(LabHost::Visitor)?, &argv, environment, &log)?))
 }
 
-impl Scene {
+impl TestMesh {
     /// Starts a `stead` command as the operator `director`.
     ///
     /// # Errors
@@ -78,7 +78,7 @@ impl Scene {
         start(&self.stage, &self.program, arguments)
     }
 
-    /// Like [`Scene::ask`], with the default timeout, so that an unreachable node does not cost 30 s.
+    /// Like [`TestMesh::ask`], with the default timeout, so that an unreachable node does not cost 30 s.
     ///
     /// # Errors
     /// If the process cannot be started.

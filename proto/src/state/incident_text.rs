@@ -4,10 +4,10 @@
 
 use crate::detect::Detector;
 use crate::id::{Name, NodeId};
-use crate::isolation::Ground;
+use crate::isolation::EvidenceKind;
 use crate::outside::HostKey;
 use crate::reason::Refusal;
-use crate::report::Unwell;
+use crate::report::NodeFault;
 use crate::sentences::{Listed, sentences};
 use crate::text::bounded_text;
 use alloc::string::String;
@@ -15,7 +15,7 @@ use core::net::IpAddr;
 
 sentences! {
     /// One line of an incident. Node names are those at the time of the event.
-    pub enum Remark {
+    pub enum IncidentText {
         /// Replaces a line longer than [`crate::limits::REMARK_BYTES_MAX`].
         TooLong = "this line was too long to be kept";
 
@@ -81,7 +81,7 @@ sentences! {
             => "{node} was isolated by its peers and can no longer serve or vote. `stead cases` shows why";
         IsolatedByOperator { by: Name, node: String, reason: String } = "{by} cut {node} off: {reason}"
             => "{by} isolated {node}: {reason}";
-        Testifies { by: String, grounds: Listed<Ground> } = "{by} testifies: {grounds}"
+        Testifies { by: String, grounds: Listed<EvidenceKind> } = "{by} testifies: {grounds}"
             => "evidence from {by}: {grounds}";
         FenceBegun { by: String, node: String, attempt: u32 }
             = "{by} runs the fence command against {node} (attempt {attempt})";
@@ -122,7 +122,7 @@ sentences! {
             => "no other server can reach {node}. Check that it is up and that its agent runs";
         Back { node: String } = "{node} is back"
             => "{node} is reachable again";
-        Unhealthy { reasons: Listed<Unwell> } = "{reasons}";
+        Unhealthy { reasons: Listed<NodeFault> } = "{reasons}";
         HealthyAgain = "well again"
             => "the node is healthy again";
         ServiceFails { output: String } = "{output}";

@@ -11,9 +11,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use stead::agent_file::PORT;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Place, now};
+use stead_deploy::lab::{LabHost, now};
 use stead_node::transport::Plane;
 use stead_proto::time::Span;
 
@@ -48,7 +48,7 @@ impl Attempt {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Tried {
+pub struct AttemptResult {
     pub attempt: Attempt,
     /// Honest nodes that accepted a report or a connection.
     pub let_in: usize,
@@ -58,7 +58,7 @@ pub struct Tried {
     pub silent: usize,
 }
 
-impl Tried {
+impl AttemptResult {
     /// Whether the mesh repelled the attempt.
     #[must_use]
     pub const fn failed(&self) -> bool {
@@ -68,7 +68,7 @@ impl Tried {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct RejoinResults {
-    pub tried: Vec<Tried>,
+    pub tried: Vec<AttemptResult>,
     /// The longest time for which visitors were not served.
     pub outage_ms: u64,
 }
@@ -77,7 +77,7 @@ pub struct RejoinResults {
 ///
 /// # Errors
 /// If a step fails or times out. Includes the nodes' logs.
-pub fn come_back(stage: &mut Stage, program: &Path) -> anyhow::Result<RejoinResults> {
+pub fn try_to_rejoin(stage: &mut LabMesh, program: &Path) -> anyhow::Result<RejoinResults> {
     let out = |i: usize| stage.status(i).ok()?.own.isolated.first().copied();
     let id = (0..stage.players.len()).find_map(out).context("no node is isolated")?;
     let bad = stage.players.iter().position(|player| player.id == id).context("a node of this mesh")?;
@@ -90,7 +90,7 @@ pub fn come_back(stage: &mut Stage, program: &Path) -> anyhow::Result<RejoinResu
 }
 
 impl Attempt {
-    fn play(self, stage: &mut Stage, program: &Path, bad: usize) -> anyhow::Result<Tried> {
+    fn play(self, stage: &mut LabMesh, program: &Path, bad: usize) -> anyhow::Result<AttemptResult> {
         let place = stage.player(bad)?.place;
         // The agent may not be running.
         let _ = stage.kill_agent(bad);
@@ -128,7 +128,7 @@ impl Attempt {
     }
 
     /// Connects to each honest node and returns the number of accepted connections.
-    fn try_handshakes(self, stage: &Stage, bad: usize) -> anyhow::Result<usize> {
+    fn try_handshakes(self, stage: &LabMesh, bad: usize) -> anyhow::Result<usize> {
         let (place, id) = (stage.player(bad)?.place, stage.player(bad)?.id);
         let cluster = stage.status((bad + 1) % stage.players.len())?.state.cluster;
         // Without the storm, one for each plane.
@@ -156,9 +156,15 @@ impl Attempt {
         })
     }
 
-    fn judge(self, stage: &Stage, bad: usize, tried_for: Span, entered: usize) -> anyhow::Result<Tried> {
+    fn judge(
+        self,
+        stage: &LabMesh,
+        bad: usize,
+        tried_for: Span,
+        entered: usize,
+    ) -> anyhow::Result<AttemptResult> {
         let id = stage.player(bad)?.id;
-        let mut tried = Tried { attempt: self, let_in: entered, forgiven: 0, silent: 0 };
+        let mut tried = AttemptResult { attempt: self, let_in: entered, forgiven: 0, silent: 0 };
         for i in (0..stage.players.len()).filter(|i| *i != bad) {
             let Ok(status) = stage.status(i) else {
                 tried.silent += 1;
@@ -177,9 +183,9 @@ impl Attempt {
 ///
 /// # Errors
 /// If the rules are not restored in time.
-pub fn rules_come_back(stage: &mut Stage, honest: usize) -> anyhow::Result<()> {
+pub fn rules_come_back(stage: &mut LabMesh, honest: usize) -> anyhow::Result<()> {
     let place = stage.player(honest)?.place;
-    let rules = |stage: &Stage| -> anyhow::Result<String> {
+    let rules = |stage: &LabMesh| -> anyhow::Result<String> {
         let list = || Command::new("nft").args(["list", "tables"]).stdin(Stdio::null()).output();
         Ok(String::from_utf8_lossy(&stage.lab.namespace(place)?.run(list)??.stdout).into_owned())
     };
@@ -197,13 +203,13 @@ pub fn rules_come_back(stage: &mut Stage, honest: usize) -> anyhow::Result<()> {
 }
 
 /// Flushes all nftables rules, as an attacker with root would.
-fn flush_rules(stage: &Stage, place: Place) -> anyhow::Result<()> {
+fn flush_rules(stage: &LabMesh, place: LabHost) -> anyhow::Result<()> {
     let flush = || Command::new("nft").args(["flush", "ruleset"]).stdin(Stdio::null()).status();
     ensure!(stage.lab.namespace(place)?.run(flush)??.success(), "nft cannot flush the rules of {place}");
     Ok(())
 }
 
-fn start(stage: &Stage, program: &Path, bad: usize) -> anyhow::Result<Process> {
+fn start(stage: &LabMesh, program: &Path, bad: usize) -> anyhow::Result<Process> {
     let player = stage.player(bad)?;
     let config = player.directory().join("agent.toml");
     let argv =

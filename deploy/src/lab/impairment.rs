@@ -8,22 +8,22 @@
 //! [tap](super::tap) sees frames before the impairment. An unimpaired link has no relay.
 
 use super::error::LabError;
-use super::place::Place;
+use super::place::LabHost;
 use super::relay::Relay;
-pub use super::relay::{FRAMES_MAX, Weather};
+pub use super::relay::{FRAMES_MAX, Impairment};
 use super::route::{self, State, VethEnd};
 use super::topology::{BRIDGE, Lab};
 
 impl Lab {
     /// Sets or replaces the impairment of a host's link, which disconnects the host briefly. A seeded
     /// `random` gives the same result for the same frames.
-    pub fn set_weather(
+    pub fn set_impairment(
         &mut self,
-        place: Place,
-        weather: Weather,
+        place: LabHost,
+        weather: Impairment,
         random: impl FnMut() -> u64 + Send + 'static,
     ) -> Result<(), LabError> {
-        self.clear_weather(place)?;
+        self.clear_impairment(place)?;
         let (inner, outer) = (inner(place), outer(place));
         let (inner_name, outer_name) = (format!("air{inner}"), format!("air{outer}"));
         let ends = [VethEnd { index: inner, name: &inner_name }, VethEnd { index: outer, name: &outer_name }];
@@ -44,7 +44,7 @@ impl Lab {
     }
 
     /// Removes the impairment of a host's link, if any. Frames in flight are lost.
-    pub fn clear_weather(&mut self, place: Place) -> Result<(), LabError> {
+    pub fn clear_impairment(&mut self, place: LabHost) -> Result<(), LabError> {
         self.namespace(place)?;
         let Some(relay) = self.weather.remove(&place) else { return Ok(()) };
         drop(relay);
@@ -54,17 +54,17 @@ impl Lab {
 }
 
 /// The switch's end of the relay's veth pair.
-fn inner(place: Place) -> u32 {
+fn inner(place: LabHost) -> u32 {
     place.port().saturating_add(1_000)
 }
 
 /// The relay's end.
-fn outer(place: Place) -> u32 {
+fn outer(place: LabHost) -> u32 {
     place.port().saturating_add(2_000)
 }
 
 /// Never used as a source address.
-const fn outer_mac(place: Place) -> [u8; 6] {
+const fn outer_mac(place: LabHost) -> [u8; 6] {
     let [a, b, c, d, _, host] = place.mac();
     [a, b, c, d, 1, host]
 }

@@ -2,9 +2,7 @@
 //!
 //! Deliberately absent: access to servers (see [`stead_deploy::servers`]).
 
-pub(crate) mod program;
-
-use crate::args::DeployArgs;
+use super::args::DeployArgs;
 use crate::context::{Context, DEPLOYED, config_home};
 use crate::exit::Failure;
 use crate::init::with_port;
@@ -77,14 +75,14 @@ fn name_of(given: Option<&str>, destination: &str) -> Result<Name, Failure> {
 }
 
 /// A mesh whose files already exist on the operator's machine.
-pub(crate) struct Begun {
+pub(crate) struct ExistingMesh {
     pub(crate) genesis: Genesis,
     /// The encoded genesis.
     pub(crate) bytes: Vec<u8>,
     pub(crate) context: Context,
 }
 
-impl Begun {
+impl ExistingMesh {
     /// Loads the files of an earlier run, if any.
     pub(crate) fn load(directory: &Path) -> Result<Option<Self>, Failure> {
         let context_file = context_file(directory);

@@ -33,7 +33,7 @@ const CHANGES_MAX: usize = 4 * VOTERS_MAX;
 
 /// The actual or predicted condition of a mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outlook {
+pub struct Prediction {
     pub voters: BTreeSet<NodeId>,
     /// The voters that are up.
     pub present: BTreeSet<NodeId>,
@@ -57,13 +57,13 @@ pub struct Server {
 
 /// A simulated mesh.
 #[derive(Clone, Debug)]
-pub struct Foresight {
+pub struct SimulatedMesh {
     state: State,
     /// The reports of the nodes that are up.
     up: BTreeMap<NodeId, Report>,
 }
 
-impl Foresight {
+impl SimulatedMesh {
     /// Starts from the real state and the latest reports of the nodes that answer.
     #[must_use]
     pub fn of(state: &State, up: BTreeMap<NodeId, Report>) -> Self {
@@ -120,10 +120,10 @@ impl Foresight {
     }
 
     #[must_use]
-    pub fn outlook(&self) -> Outlook {
+    pub fn outlook(&self) -> Prediction {
         let config = &self.state.config;
         let names = self.state.site.endpoints.keys();
-        Outlook {
+        Prediction {
             voters: config.voters.clone(),
             present: config.voters.iter().copied().filter(|voter| self.up.contains_key(voter)).collect(),
             decides: self.decides(),
@@ -144,7 +144,7 @@ impl Foresight {
         let (spec, plan) = self.state.endpoint(name)?;
         let inventory = self.inventory();
         let candidates = self.state.candidates();
-        let seats = plan.into_iter().flat_map(|plan| &plan.seats).map(|seat| seat.node);
+        let seats = plan.into_iter().flat_map(|plan| &plan.seats).map(|successor| successor.node);
         // An added node is not in the plan yet. The leader will append it.
         let order = seats.chain(candidates.iter().copied()).filter(|node| candidates.contains(node));
         let may = |node: &NodeId| self.decides() || self.state.config.may_hold_alone(*node);
@@ -159,7 +159,7 @@ impl Foresight {
         for name in self.state.site.endpoints.keys().cloned().collect::<Vec<_>>() {
             let Some(server) = self.server_of(&name) else { continue };
             if let Some(plan) = self.state.plans.get_mut(&name) {
-                plan.seats.sort_by_key(|seat| seat.node != server.node);
+                plan.seats.sort_by_key(|successor| successor.node != server.node);
             }
         }
     }

@@ -9,18 +9,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use serde::Serialize;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::now;
 use stead_proto::time::Span;
 
-use crate::flood::scene::everybody;
+use crate::flood::scene::all_joined;
 
 const LASTS: Span = Span::from_ms(4_000);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Misfortune {
+pub enum BenignFault {
     /// The agent is paused for longer than a lease, once a second.
     Slow,
     /// Its agent gets a fifth of the processor, in slices.
@@ -35,15 +35,15 @@ pub enum Misfortune {
     Upgraded,
 }
 
-impl Misfortune {
+impl BenignFault {
     pub const ALL: [Self; 6] =
         [Self::Slow, Self::Overloaded, Self::ClockAhead, Self::ClockBack, Self::Partitioned, Self::Upgraded];
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Endured {
+pub struct BenignFaultResult {
     /// The fault.
-    pub misfortune: Misfortune,
+    pub misfortune: BenignFault,
     /// The most open cases that one node had at any time.
     pub cases_max: usize,
     /// The most accusations in one case.
@@ -58,51 +58,56 @@ pub struct Endured {
 ///
 /// # Errors
 /// If setup fails, or a node does not rejoin.
-pub fn endure(stage: &mut Stage, misfortune: Misfortune, struck: usize) -> anyhow::Result<Endured> {
-    let mut endured = Endured { misfortune, cases_max: 0, testimonies_max: 0, convicted: 0, asked: 0 };
+pub fn run_benign_fault(
+    stage: &mut LabMesh,
+    misfortune: BenignFault,
+    struck: usize,
+) -> anyhow::Result<BenignFaultResult> {
+    let mut endured =
+        BenignFaultResult { misfortune, cases_max: 0, testimonies_max: 0, convicted: 0, asked: 0 };
     let directory = stage.player(struck)?.directory().to_owned();
     let begun = now();
     match misfortune {
-        Misfortune::ClockAhead => jump(stage, struck, &directory, 3_600)?,
-        Misfortune::ClockBack => jump(stage, struck, &directory, -86_400)?,
-        Misfortune::Partitioned => stage.cut_off(struck, true)?,
-        Misfortune::Slow | Misfortune::Overloaded | Misfortune::Upgraded => {}
+        BenignFault::ClockAhead => jump(stage, struck, &directory, 3_600)?,
+        BenignFault::ClockBack => jump(stage, struck, &directory, -86_400)?,
+        BenignFault::Partitioned => stage.cut_off(struck, true)?,
+        BenignFault::Slow | BenignFault::Overloaded | BenignFault::Upgraded => {}
     }
     let mut turn = 0_u32;
     while now().since(begun) < LASTS {
         turn += 1;
         match misfortune {
-            Misfortune::Slow => pause(stage, struck, 450, 550)?,
-            Misfortune::Overloaded => pause(stage, struck, 80, 20)?,
-            Misfortune::Upgraded if turn.is_multiple_of(10) => {
+            BenignFault::Slow => pause(stage, struck, 450, 550)?,
+            BenignFault::Overloaded => pause(stage, struck, 80, 20)?,
+            BenignFault::Upgraded if turn.is_multiple_of(10) => {
                 let agent = stage.agent(struck)?;
                 agent.terminate()?;
                 agent.wait(TIMEOUT)?;
                 stage.start_agent(struck)?;
             }
-            Misfortune::ClockAhead
-            | Misfortune::ClockBack
-            | Misfortune::Partitioned
-            | Misfortune::Upgraded => std::thread::sleep(Duration::from_millis(150)), // poll interval
+            BenignFault::ClockAhead
+            | BenignFault::ClockBack
+            | BenignFault::Partitioned
+            | BenignFault::Upgraded => std::thread::sleep(Duration::from_millis(150)), // poll interval
         }
-        if !matches!(misfortune, Misfortune::Overloaded) || turn.is_multiple_of(5) {
+        if !matches!(misfortune, BenignFault::Overloaded) || turn.is_multiple_of(5) {
             endured.look(stage);
         }
     }
     match misfortune {
-        Misfortune::ClockAhead | Misfortune::ClockBack => clock::jump(&directory, 0)?,
-        Misfortune::Partitioned => stage.cut_off(struck, false)?,
-        Misfortune::Slow | Misfortune::Overloaded | Misfortune::Upgraded => {}
+        BenignFault::ClockAhead | BenignFault::ClockBack => clock::jump(&directory, 0)?,
+        BenignFault::Partitioned => stage.cut_off(struck, false)?,
+        BenignFault::Slow | BenignFault::Overloaded | BenignFault::Upgraded => {}
     }
     stage.until("all nodes have rejoined", TIMEOUT, |stage| {
         endured.look(stage);
-        everybody(stage)
+        all_joined(stage)
     })?;
     Ok(endured)
 }
 
 /// Shifts a clock and waits until the agent's report shows it.
-fn jump(stage: &mut Stage, struck: usize, agent: &Path, seconds: i64) -> anyhow::Result<()> {
+fn jump(stage: &mut LabMesh, struck: usize, agent: &Path, seconds: i64) -> anyhow::Result<()> {
     clock::jump(agent, seconds)?;
     stage.until("its clock has jumped", TIMEOUT, |stage| {
         let told = i64::try_from(stage.status(struck).ok()?.own.unix_ms / 1_000).ok()?;
@@ -112,7 +117,7 @@ fn jump(stage: &mut Stage, struck: usize, agent: &Path, seconds: i64) -> anyhow:
 }
 
 /// Stops an agent for a while and lets it run for a while.
-fn pause(stage: &mut Stage, struck: usize, stopped_ms: u64, running_ms: u64) -> anyhow::Result<()> {
+fn pause(stage: &mut LabMesh, struck: usize, stopped_ms: u64, running_ms: u64) -> anyhow::Result<()> {
     stage.agent(struck)?.stop()?;
     std::thread::sleep(Duration::from_millis(stopped_ms)); // the fault
     stage.agent(struck)?.cont()?;
@@ -120,14 +125,14 @@ fn pause(stage: &mut Stage, struck: usize, stopped_ms: u64, running_ms: u64) -> 
     Ok(())
 }
 
-impl Endured {
+impl BenignFaultResult {
     /// Whether no node was sanctioned, based on enough polls.
     #[must_use]
     pub const fn held(&self) -> bool {
         self.convicted == 0 && self.asked >= 5
     }
 
-    fn look(&mut self, stage: &Stage) {
+    fn look(&mut self, stage: &LabMesh) {
         self.asked += 1;
         // A node that does not reply is polled again soon.
         for status in (0..stage.players.len()).filter_map(|i| stage.status(i).ok()) {
@@ -145,7 +150,7 @@ impl Endured {
 ///
 /// # Errors
 /// If there is no holder, no leader or no other node.
-pub fn bystander(stage: &Stage) -> anyhow::Result<usize> {
+pub fn bystander(stage: &LabMesh) -> anyhow::Result<usize> {
     let (holder, leader) =
         (stage.holder().context("there is no holder")?, stage.leader().context("there is no leader")?);
     let others = |i: &usize| *i != holder && *i != leader;

@@ -1,4 +1,4 @@
-//! The arguments and the help of `stead deploy`. They are outside `commands` because [`crate::deployment`] reads them too.
+//! The arguments and the help of `stead deploy`. They are outside `commands` because [`super::targets`] reads them too.
 
 use crate::arg_values::new_node;
 use clap::Args;

@@ -21,8 +21,8 @@ use super::evidence::findings::Findings;
 use super::{Effect, Mesh, Now, Phase, Task, send};
 use crate::admin::CaseSeen;
 use crate::id::{Name, NodeId};
-use crate::isolation::{Certificate, Facts, Output, Rules, Sanction, Testimony, Tribunal};
-use crate::limits::TESTIMONIES_PER_SECOND_MAX;
+use crate::isolation::{Accusation, Certificate, Facts, IsolationQuorum, Output, Rules, Sanction};
+use crate::limits::ACCUSATIONS_PER_SECOND_MAX;
 use crate::message::Message;
 use crate::report::Report;
 use crate::sign::{SecretKey, Signed};
@@ -44,7 +44,7 @@ const CHALLENGED_EVERY: Span = Span::from_ms(500);
 /// This node's accusations and the sanctions that it enforces.
 #[derive(Debug)]
 pub(super) struct Sanctions {
-    tribunal: Tribunal,
+    quorum: IsolationQuorum,
     /// The nodes whose isolation is already enforced.
     isolated: BTreeSet<NodeId>,
     /// This node's evidence against isolated nodes.
@@ -63,28 +63,33 @@ pub(super) struct Sanctions {
 
 /// An isolation as it is stored across restarts: the certificate and this node's evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Conviction {
+pub struct StoredIsolation {
     pub certificate: Certificate,
     /// Reports signed by the isolated node: a self-report, two conflicting reports, both or neither.
     pub evidence: Vec<Signed<Report>>,
 }
 
 impl Sanctions {
-    pub(super) fn new(me: NodeId, state: &State, convictions: Vec<Conviction>, key: &SecretKey) -> Self {
-        let mut tribunal = Tribunal::new(me, state.cluster, state.electorate(), Rules::SOUND);
-        tribunal.recorded(state.isolations.keys().copied().collect());
+    pub(super) fn new(
+        me: NodeId,
+        state: &State,
+        stored_isolations: Vec<StoredIsolation>,
+        key: &SecretKey,
+    ) -> Self {
+        let mut quorum = IsolationQuorum::new(me, state.cluster, state.electorate(), Rules::SOUND);
+        quorum.recorded(state.isolations.keys().copied().collect());
         let voters = &state.config.voters;
         let (now, heard) = (Instant::ZERO, &|_| None);
         let facts = Facts { now, unix_ms: 0, well: false, leader: None, voters, heard, key };
         let mut kept = BTreeMap::new();
-        for Conviction { certificate, evidence } in convictions {
+        for StoredIsolation { certificate, evidence } in stored_isolations {
             // A certificate that is no longer valid is dropped. The others are enforced at the first event.
-            let _ = tribunal.certified(&facts, certificate, &mut Vec::new());
+            let _ = quorum.certified(&facts, certificate, &mut Vec::new());
             let author = evidence.first().and_then(|signed| signed.verify(state.cluster).ok());
             kept.extend(author.map(|report| (report.from, evidence)));
         }
         Self {
-            tribunal,
+            quorum,
             isolated: BTreeSet::new(),
             kept,
             received: BTreeMap::new(),
@@ -115,8 +120,8 @@ impl Sanctions {
 
     /// Syncs with a new state.
     pub(super) fn follow(&mut self, state: &State) {
-        self.tribunal.elect(state.electorate());
-        self.tribunal.recorded(state.isolations.keys().copied().collect());
+        self.quorum.elect(state.electorate());
+        self.quorum.recorded(state.isolations.keys().copied().collect());
         self.isolated.retain(|node| state.members.contains_key(node));
         self.received.retain(|node, _| state.members.contains_key(node));
         self.kept.retain(|node, _| state.members.contains_key(node));
@@ -128,18 +133,18 @@ impl Sanctions {
     }
 
     /// Records that `node` has reported, which refutes an accusation of missing reports.
-    pub(super) fn rebutted(&mut self, node: NodeId) {
-        self.tribunal.rebutted(node);
+    pub(super) fn challenge_answered(&mut self, node: NodeId) {
+        self.quorum.challenge_answered(node);
     }
 
     /// The isolations to store.
-    fn convictions(&self, findings: &Findings) -> Vec<Conviction> {
-        let convictions = self.tribunal.isolated().into_iter().filter_map(|node| {
-            let certificate = self.tribunal.certificate(node)?.clone();
+    fn stored_isolations(&self, findings: &Findings) -> Vec<StoredIsolation> {
+        let stored_isolations = self.quorum.isolated().into_iter().filter_map(|node| {
+            let certificate = self.quorum.certificate(node)?.clone();
             let evidence = self.kept.get(&node).cloned().unwrap_or_else(|| findings.evidence(node));
-            Some(Conviction { certificate, evidence })
+            Some(StoredIsolation { certificate, evidence })
         });
-        convictions.collect()
+        stored_isolations.collect()
     }
 
     /// This node's evidence against isolated nodes.
@@ -149,8 +154,8 @@ impl Sanctions {
 
     /// The open cases, for operators.
     pub(super) fn cases(&self, now: Instant) -> Vec<CaseSeen> {
-        let demoted = self.tribunal.demoted(now);
-        let cases = self.tribunal.cases().map(|(subject, opened, testimonies)| CaseSeen {
+        let demoted = self.quorum.demoted(now);
+        let cases = self.quorum.cases().map(|(subject, opened, testimonies)| CaseSeen {
             subject: subject.node,
             open_ms: now.since(opened).as_ms(),
             demoted: demoted.contains(&subject.node),
@@ -166,7 +171,7 @@ impl Sanctions {
             (*since, *count) = (now, 0);
         }
         *count += 1;
-        *count <= TESTIMONIES_PER_SECOND_MAX
+        *count <= ACCUSATIONS_PER_SECOND_MAX
     }
 }
 
@@ -184,7 +189,7 @@ impl Mesh {
     }
 
     pub(super) fn is_demoted(&self, now: Instant, node: NodeId) -> bool {
-        self.sanctions.tribunal.demoted(now).contains(&node)
+        self.sanctions.quorum.demoted(now).contains(&node)
     }
 
     /// Handles a signed accusation.
@@ -192,15 +197,15 @@ impl Mesh {
         &mut self,
         now: Now,
         from: NodeId,
-        signed: Signed<Testimony>,
+        signed: Signed<Accusation>,
         out: &mut Vec<Effect>,
     ) {
         if !matches!(self.phase, Phase::Running) || !self.sanctions.within_rate_limit(now.at, from) {
             return;
         }
         // An invalid accusation changes nothing, and the rate limit bounds its cost.
-        self.with_tribunal(now, out, |tribunal, facts, outputs| {
-            let _ = tribunal.heard(facts, signed, outputs);
+        self.with_quorum(now, out, |quorum, facts, outputs| {
+            let _ = quorum.heard(facts, signed, outputs);
         });
         self.sanctions.due = self.sanctions.due.min(now.at.after(JUDGE_EVERY));
     }
@@ -219,18 +224,18 @@ impl Mesh {
             return;
         }
         let found = self.findings(now.at);
-        self.with_tribunal(now, out, |tribunal, facts, outputs| {
-            tribunal.found(facts, found, outputs);
-            tribunal.tick(facts, outputs);
+        self.with_quorum(now, out, |quorum, facts, outputs| {
+            quorum.found(facts, found, outputs);
+            quorum.tick(facts, outputs);
         });
         self.resend_accusations(now.at, out);
         self.demote(now.at, out);
         self.enforce_isolations(now.at, out);
         let sanctions = &self.sanctions;
-        let busy = sanctions.tribunal.has_demotions(now.at)
+        let busy = sanctions.quorum.has_demotions(now.at)
             || !sanctions.demoted.is_empty()
             || self.finds_anything(now.at)
-            || sanctions.tribunal.cases().next().is_some()
+            || sanctions.quorum.cases().next().is_some()
             || self.peers().any(|peer| self.hears(now.at, peer) && !self.has_acted(peer));
         self.sanctions.due = if busy { now.at.after(JUDGE_EVERY) } else { Instant::NEVER };
     }
@@ -242,11 +247,11 @@ impl Mesh {
         }
     }
 
-    fn with_tribunal(
+    fn with_quorum(
         &mut self,
         now: Now,
         out: &mut Vec<Effect>,
-        act: impl FnOnce(&mut Tribunal, &Facts<'_>, &mut Vec<Output>),
+        act: impl FnOnce(&mut IsolationQuorum, &Facts<'_>, &mut Vec<Output>),
     ) {
         let mut wanted = self.consult(now, act);
         while let Some(output) = wanted.pop_front() {
@@ -255,13 +260,15 @@ impl Mesh {
                 Output::Look => {
                     self.external_checks.hurry(now.at);
                     let found = self.findings(now.at);
-                    wanted.extend(self.consult(now, |tribunal, facts, outputs| {
-                        tribunal.found(facts, found, outputs);
+                    wanted.extend(self.consult(now, |quorum, facts, outputs| {
+                        quorum.found(facts, found, outputs);
                     }));
                 }
                 Output::Tell(signed) => self.broadcast(&signed, out),
                 Output::Publish(_) => {
-                    out.push(Effect::Task(Task::StoreIsolations(self.sanctions.convictions(&self.findings))));
+                    out.push(Effect::Task(Task::StoreIsolations(
+                        self.sanctions.stored_isolations(&self.findings),
+                    )));
                 }
                 Output::Enforce(verdict) if verdict.sanction == Sanction::Demote => {
                     self.sanctions.due = self.sanctions.due.min(now.at.after(JUDGE_EVERY));
@@ -277,7 +284,7 @@ impl Mesh {
     fn consult(
         &mut self,
         now: Now,
-        act: impl FnOnce(&mut Tribunal, &Facts<'_>, &mut Vec<Output>),
+        act: impl FnOnce(&mut IsolationQuorum, &Facts<'_>, &mut Vec<Output>),
     ) -> VecDeque<Output> {
         let well = self.trusts_own_observations(now.at);
         let rows = &self.rows;
@@ -292,13 +299,13 @@ impl Mesh {
             key: &self.reporter.key,
         };
         let mut outputs = Vec::new();
-        act(&mut self.sanctions.tribunal, &facts, &mut outputs);
+        act(&mut self.sanctions.quorum, &facts, &mut outputs);
         outputs.into()
     }
 
     /// Sends an accusation to all peers. That includes the accused, so that it can assemble the certificate
     /// itself.
-    fn broadcast(&self, signed: &Signed<Testimony>, out: &mut Vec<Effect>) {
+    fn broadcast(&self, signed: &Signed<Accusation>, out: &mut Vec<Effect>) {
         for peer in self.peers() {
             send(out, peer, &Message::Testimony(signed.clone()));
         }
@@ -310,7 +317,7 @@ impl Mesh {
             return;
         }
         self.sanctions.resent = now;
-        for signed in self.sanctions.tribunal.testimonies() {
+        for signed in self.sanctions.quorum.testimonies() {
             self.broadcast(signed, out);
         }
         self.forward_proofs(out);
@@ -321,7 +328,7 @@ impl Mesh {
     fn resend_certificates(&self, out: &mut Vec<Effect>) {
         for peer in self.peers().filter(|peer| !self.has_acted(*peer)) {
             let missing = self.sanctions.isolated.iter().filter(|node| !self.reports_isolated(peer, **node));
-            let certificates = missing.filter_map(|node| self.sanctions.tribunal.certificate(*node));
+            let certificates = missing.filter_map(|node| self.sanctions.quorum.certificate(*node));
             for signed in certificates.flat_map(Certificate::testimonies) {
                 send(out, peer, &Message::Testimony(signed.clone()));
             }

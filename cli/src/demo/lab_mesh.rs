@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use stead_deploy::lab::overlap::Claim;
 use stead_deploy::lab::process::Process;
-use stead_deploy::lab::{Family, Lab, Place, Shape};
+use stead_deploy::lab::{Family, Lab, LabHost, Topology};
 use stead_node::agent::SOCKET_NAME;
 use stead_proto::admin::{Answer, Status};
 use stead_proto::codec::versions::MeshVersion;
@@ -24,7 +24,7 @@ use stead_proto::roster::{OperatorRole, Role};
 use stead_proto::service::{Check, Service};
 use stead_proto::site::{Driver, EndpointSpec, HoldingText, Site};
 
-pub use super::operator::Director;
+pub use super::operator::LabOperator;
 use crate::init::{self, NewNode};
 
 /// The host part of the endpoint's address.
@@ -35,7 +35,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug)]
-pub struct Cast {
+pub struct LabMeshSpec {
     pub nodes: u8,
     pub lease_ms: u32,
     /// The `stead` binary that every node runs.
@@ -51,10 +51,10 @@ pub struct Cast {
 }
 
 #[derive(Debug)]
-pub struct Player {
+pub struct LabNode {
     pub name: Name,
     pub id: NodeId,
-    pub place: Place,
+    pub place: LabHost,
     directory: PathBuf,
     program: PathBuf,
     agent: Option<Process>,
@@ -62,7 +62,7 @@ pub struct Player {
     ran_before: bool,
 }
 
-impl Player {
+impl LabNode {
     /// The directory of the node's files and logs.
     #[must_use]
     pub fn directory(&self) -> &Path {
@@ -72,9 +72,9 @@ impl Player {
 
 /// A mesh in the lab.
 #[derive(Debug)]
-pub struct Stage {
+pub struct LabMesh {
     pub lab: Lab,
-    pub players: Vec<Player>,
+    pub players: Vec<LabNode>,
     /// The public address of the sample site.
     pub address: IpAddr,
     /// The address family of the site and the nodes.
@@ -82,29 +82,29 @@ pub struct Stage {
     /// The files of the mesh.
     pub directory: PathBuf,
     program: PathBuf,
-    director: Director,
+    director: LabOperator,
 }
 
-impl Stage {
+impl LabMesh {
     /// Creates the network and files, and starts every agent and site.
-    pub fn raise(cast: &Cast) -> anyhow::Result<Self> {
-        Self::raise_with_room(cast, 0)
+    pub fn launch(cast: &LabMeshSpec) -> anyhow::Result<Self> {
+        Self::launch_with_spare_hosts(cast, 0)
     }
 
-    /// Like [`Self::raise`], with `hosts` spare hosts for nodes that join later.
-    pub fn raise_with_room(cast: &Cast, hosts: u8) -> anyhow::Result<Self> {
-        Self::raise_in(Shape::of(cast.nodes.saturating_add(hosts)), cast)
+    /// Like [`Self::launch`], with `hosts` spare hosts for nodes that join later.
+    pub fn launch_with_spare_hosts(cast: &LabMeshSpec, hosts: u8) -> anyhow::Result<Self> {
+        Self::launch_in(Topology::of(cast.nodes.saturating_add(hosts)), cast)
     }
 
-    /// Like [`Self::raise`], in a given topology.
-    pub fn raise_in(shape: Shape, cast: &Cast) -> anyhow::Result<Self> {
+    /// Like [`Self::launch`], in a given topology.
+    pub fn launch_in(shape: Topology, cast: &LabMeshSpec) -> anyhow::Result<Self> {
         let lab = Lab::start(shape)?;
         let address = lab.shape().address(cast.family, ENDPOINT_HOST);
         let directory = cast.directory.join("mesh");
         let node = |i: u8| -> anyhow::Result<NewNode> {
             let name = name_of(i)?;
             let home = directory.join(name.as_str());
-            let address = lab.address(cast.family, Place::Node(i)).to_string();
+            let address = lab.address(cast.family, LabHost::Node(i)).to_string();
             let node = NewNode::new(name, Role::Voter, &address)
                 .with("run", home.join("run").to_string_lossy().as_ref())
                 .with("data", home.join("data").to_string_lossy().as_ref())
@@ -131,10 +131,10 @@ impl Stage {
         let context = written.contexts.first().ok_or_else(|| anyhow!("no operator was created"))?;
         let key = context.with_file_name("operator.key");
         let operator = stead_node::identity::Identity::load(&key)?;
-        let player = |(i, (id, directory)): (usize, &(NodeId, PathBuf))| -> anyhow::Result<Player> {
+        let player = |(i, (id, directory)): (usize, &(NodeId, PathBuf))| -> anyhow::Result<LabNode> {
             let i = u8::try_from(i)?;
-            let (name, place) = (name_of(i)?, Place::Node(i));
-            Ok(Player {
+            let (name, place) = (name_of(i)?, LabHost::Node(i));
+            Ok(LabNode {
                 name,
                 id: *id,
                 place,
@@ -146,7 +146,7 @@ impl Stage {
             })
         };
         let players = written.nodes.iter().enumerate().map(player).collect::<anyhow::Result<Vec<_>>>()?;
-        let director = Director {
+        let director = LabOperator {
             sockets: written.nodes.iter().map(|(_, node)| node.join("run").join(SOCKET_NAME)).collect(),
             operator: Arc::new(operator),
             cluster: written.cluster,
@@ -167,11 +167,11 @@ impl Stage {
     /// # Errors
     /// A host before `i` is still unused.
     pub fn enlist(&mut self, i: usize, name: Name, id: NodeId, directory: PathBuf) -> anyhow::Result<()> {
-        let place = Place::Node(u8::try_from(i)?);
+        let place = LabHost::Node(u8::try_from(i)?);
         let socket = directory.join("run").join(SOCKET_NAME);
         let program = self.program.clone();
         let mut player =
-            Player { name, id, place, directory, program, agent: None, site: None, ran_before: false };
+            LabNode { name, id, place, directory, program, agent: None, site: None, ran_before: false };
         let next = self.players.len();
         match (self.players.get_mut(i), self.director.sockets.get_mut(i)) {
             (Some(old), Some(old_socket)) => {
@@ -261,7 +261,7 @@ impl Stage {
 
     /// An operator handle for use in another thread.
     #[must_use]
-    pub fn director(&self) -> Director {
+    pub fn director(&self) -> LabOperator {
         self.director.clone()
     }
 
@@ -325,7 +325,7 @@ impl Stage {
         player.agent.as_mut().ok_or_else(|| anyhow!("the agent is not running"))
     }
 
-    pub fn player(&self, i: usize) -> anyhow::Result<&Player> {
+    pub fn player(&self, i: usize) -> anyhow::Result<&LabNode> {
         self.players.get(i).ok_or_else(|| anyhow!("no node {i}"))
     }
 
@@ -338,7 +338,7 @@ impl Stage {
         } else if cut {
             self.lab.isolate(place)?;
         } else {
-            let kept: BTreeSet<(Place, Place)> =
+            let kept: BTreeSet<(LabHost, LabHost)> =
                 self.lab.cuts().iter().copied().filter(|(from, to)| *from != place && *to != place).collect();
             self.lab.set_cuts(kept)?;
         }
@@ -362,10 +362,11 @@ impl Stage {
     /// The times at which the agents began to serve, from their logs.
     #[must_use]
     pub fn claims(&self) -> Vec<Claim> {
-        let journal =
-            |player: &Player| std::fs::read_to_string(player.directory.join("agent.log")).unwrap_or_default();
-        let claims_of = |player: &Player| {
-            let Place::Node(node) = player.place else { return Vec::new() };
+        let journal = |player: &LabNode| {
+            std::fs::read_to_string(player.directory.join("agent.log")).unwrap_or_default()
+        };
+        let claims_of = |player: &LabNode| {
+            let LabHost::Node(node) = player.place else { return Vec::new() };
             journal(player).lines().filter_map(|line| claim(line, node)).collect()
         };
         self.players.iter().flat_map(claims_of).collect()
@@ -374,7 +375,7 @@ impl Stage {
     /// The end of each agent's log.
     #[must_use]
     pub fn logs(&self) -> String {
-        let log = |player: &Player| {
+        let log = |player: &LabNode| {
             let text = std::fs::read_to_string(player.directory.join("agent.log")).unwrap_or_default();
             let tail: Vec<&str> = text.lines().rev().take(25).collect();
             let tail: Vec<&str> = tail.into_iter().rev().collect();

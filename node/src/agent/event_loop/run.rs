@@ -37,7 +37,7 @@ use crate::transport::Directory;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The mesh core, and the handles that execute its effects.
-pub(crate) struct Owner {
+pub(crate) struct EventLoop {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) me: NodeId,
     pub(crate) mesh: Mesh,
@@ -60,7 +60,7 @@ pub(crate) struct Owner {
     pub(crate) systemd: Systemd,
 }
 
-impl Owner {
+impl EventLoop {
     /// Runs until [`Event::Stop`] has been handled and all leases are released.
     pub(crate) async fn run(mut self, mut event_queue: EventQueue) {
         let mut effects = Vec::new();
@@ -140,7 +140,7 @@ impl Owner {
                 Effect::Isolate(member) => self.isolate(&member),
                 Effect::IsolateSelf => {
                     tracing::error!(
-                        event = %log_events::CUT_OFF,
+                        event = %log_events::ISOLATED,
                         "the other servers have isolated this one. It neither votes nor serves, and its kernel blocks outgoing \
                          connections except to the allow-list of [guard]. `stead incidents` on another server shows why"
                     );
@@ -163,7 +163,7 @@ impl Owner {
     /// Closes the node's connections and bans its key. The firewall is updated asynchronously.
     fn isolate(&mut self, member: &Member) {
         tracing::warn!(
-            event = %log_events::NODE_CUT_OFF,
+            event = %log_events::NODE_ISOLATED,
             node = %member.id, name = %member.name, "isolated a server, by a decision of the mesh or an operator"
         );
         self.directory.ban(member.key);
@@ -216,7 +216,7 @@ impl Owner {
 
     fn forward_to_peers(&self, bytes: &Bytes) {
         for peer in &self.peers {
-            if let Err(error) = self.carrier.send_exhibit(*peer, bytes.clone()) {
+            if let Err(error) = self.carrier.send_forwarded_report(*peer, bytes.clone()) {
                 tracing::trace!(%peer, %error, "forwarded report not sent");
             }
         }

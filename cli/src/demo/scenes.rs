@@ -9,7 +9,7 @@ use stead_proto::command::Outcome;
 use stead_proto::order::Act as Order;
 use stead_proto::time::{Instant, Span};
 
-use super::stage::Stage;
+use super::lab_mesh::LabMesh;
 
 /// The time limit for the site to be served again.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -85,7 +85,7 @@ impl Scene {
 /// Runs one scene and measures the outage at the visitor.
 pub(super) fn play(
     scene: Scene,
-    stage: &mut Stage,
+    stage: &mut LabMesh,
     visitor: &Visitor,
     slack: Duration,
 ) -> anyhow::Result<SceneResult> {
@@ -110,13 +110,13 @@ pub(super) fn play(
     })
 }
 
-fn serves(stage: &Stage, i: usize) -> bool {
+fn serves(stage: &LabMesh, i: usize) -> bool {
     stage.status(i).is_ok_and(|status| status.endpoints.iter().any(|e| e.serving.is_some()))
 }
 
 /// Injects the fault or repair. Returns the affected node and whether the endpoint must move.
-fn inject(scene: Scene, stage: &mut Stage, holder: usize) -> anyhow::Result<(usize, bool)> {
-    let others = |stage: &Stage| (0..stage.players.len()).filter(|i| *i != holder).collect::<Vec<_>>();
+fn inject(scene: Scene, stage: &mut LabMesh, holder: usize) -> anyhow::Result<(usize, bool)> {
+    let others = |stage: &LabMesh| (0..stage.players.len()).filter(|i| *i != holder).collect::<Vec<_>>();
     match scene {
         Scene::HostLost => stage.lose_host(holder).map(|()| (holder, true)),
         Scene::HostReturns => {
@@ -167,18 +167,18 @@ fn inject(scene: Scene, stage: &mut Stage, holder: usize) -> anyhow::Result<(usi
     }
 }
 
-fn find(stage: &Stage, wanted: impl Fn(&Stage, usize) -> bool) -> anyhow::Result<usize> {
+fn find(stage: &LabMesh, wanted: impl Fn(&LabMesh, usize) -> bool) -> anyhow::Result<usize> {
     (0..stage.players.len()).find(|i| wanted(stage, *i)).ok_or_else(|| anyhow!("no such node"))
 }
 
 /// `Some` once the node follows a leader and its services are healthy.
-fn has_joined(stage: &Stage, i: usize) -> Option<()> {
+fn has_joined(stage: &LabMesh, i: usize) -> Option<()> {
     let status = stage.status(i).ok()?;
     let ready = status.endpoints.iter().all(|e| e.ready);
     (status.waiting.is_none() && status.leader_fresh && ready).then_some(())
 }
 
-pub(super) fn all_joined(stage: &mut Stage) -> Option<()> {
+pub(super) fn all_joined(stage: &mut LabMesh) -> Option<()> {
     (0..stage.players.len()).try_for_each(|i| has_joined(stage, i))
 }
 

@@ -4,7 +4,7 @@
 //! digest. It contains only the accuser's own observations.
 
 use crate::id::{NodeId, PublicKey};
-use crate::limits::{GROUNDS_MAX, TESTIMONY_BYTES_MAX};
+use crate::limits::{ACCUSATION_BYTES_MAX, GROUNDS_MAX};
 use crate::sign::Statement;
 use alloc::vec::Vec;
 use core::fmt;
@@ -44,7 +44,7 @@ pub enum Probe {
 ///
 /// A mesh of version 1 stores the `Display` texts, so they never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Ground {
+pub enum EvidenceKind {
     /// Equivocation: the accused signed two statements for one position in its chain (rule P4). This proof
     /// needs no trust.
     Contradiction { one: [u8; 32], other: [u8; 32] },
@@ -69,12 +69,12 @@ pub enum Ground {
     Withholding,
 }
 
-impl Ground {
+impl EvidenceKind {
     /// Whether this evidence requires the key or session of the accused. An attacker on the network path can
     /// forge the other kinds: by answering for its addresses, spoofing them, or dropping every packet longer
     /// than a lease message.
     #[must_use]
-    pub const fn is_its_own(self) -> bool {
+    pub const fn is_unforgeable(self) -> bool {
         match self {
             Self::Contradiction { .. } | Self::Confession { .. } | Self::AtHome | Self::Withholding => true,
             Self::Probed(_) | Self::Flooded { .. } | Self::Silence => false,
@@ -94,7 +94,7 @@ pub struct Place {
 
 /// One node's accusation against another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Testimony {
+pub struct Accusation {
     pub subject: Subject,
     pub sanction: Sanction,
     /// The log index of the electorate under which it counts.
@@ -102,19 +102,19 @@ pub struct Testimony {
     /// The accuser, whose key must sign it.
     pub by: NodeId,
     /// The evidence, without duplicates.
-    pub grounds: Vec<Ground>,
+    pub grounds: Vec<EvidenceKind>,
     /// By the accuser's clock. Accusations far apart in time do not form a quorum.
     pub unix_ms: u64,
     /// The last report that the accuser had received from the accused.
     pub heard: Option<Place>,
 }
 
-impl Statement for Testimony {
+impl Statement for Accusation {
     const CONTEXT: &'static str = "stead testimony v1";
-    const BYTES_MAX: usize = TESTIMONY_BYTES_MAX;
+    const BYTES_MAX: usize = ACCUSATION_BYTES_MAX;
 }
 
-impl Testimony {
+impl Accusation {
     /// Whether the evidence justifies the sanction: see [`suffices`].
     #[must_use]
     pub fn suffices(&self) -> bool {
@@ -124,21 +124,21 @@ impl Testimony {
 
 /// Whether one accuser's evidence justifies a sanction.
 ///
-/// Any evidence is enough to demote, except [`Ground::AtHome`], which is not a fault, and
-/// [`Ground::Flooded`], whose source any host can forge. Isolation needs evidence that the accused signed: an
+/// Any evidence is enough to demote, except [`EvidenceKind::AtHome`], which is not a fault, and
+/// [`EvidenceKind::Flooded`], whose source any host can forge. Isolation needs evidence that the accused signed: an
 /// equivocation, or a self-report plus further evidence, so that a stolen key alone is not enough (rule P11).
 /// External observations alone never isolate a node: a host on the same network can fake all of them by
 /// impersonating an honest server.
 #[must_use]
-pub fn suffices(sanction: Sanction, grounds: &[Ground]) -> bool {
+pub fn suffices(sanction: Sanction, grounds: &[EvidenceKind]) -> bool {
     let (mut proven, mut self_reported, mut charged, mut at_home) = (false, false, false, false);
     for ground in grounds {
         match ground {
-            Ground::Contradiction { .. } => proven = true,
-            Ground::Confession { .. } => self_reported = true,
-            Ground::Probed(_) | Ground::Silence | Ground::Withholding => charged = true,
-            Ground::AtHome => at_home = true,
-            Ground::Flooded { .. } => {}
+            EvidenceKind::Contradiction { .. } => proven = true,
+            EvidenceKind::Confession { .. } => self_reported = true,
+            EvidenceKind::Probed(_) | EvidenceKind::Silence | EvidenceKind::Withholding => charged = true,
+            EvidenceKind::AtHome => at_home = true,
+            EvidenceKind::Flooded { .. } => {}
         }
     }
     match sanction {
@@ -147,7 +147,7 @@ pub fn suffices(sanction: Sanction, grounds: &[Ground]) -> bool {
     }
 }
 
-impl fmt::Display for Ground {
+impl fmt::Display for EvidenceKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Contradiction { .. } => f.write_str("it signed two statements that contradict each other"),
@@ -177,14 +177,21 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const SELF_REPORT: Ground = Ground::Confession { report: [1; 32] };
-    const FLOODED: Ground = Ground::Flooded { per_second: 900 };
-    const HOST_KEY: Ground = Ground::Probed(Probe::HostKey);
+    const SELF_REPORT: EvidenceKind = EvidenceKind::Confession { report: [1; 32] };
+    const FLOODED: EvidenceKind = EvidenceKind::Flooded { per_second: 900 };
+    const HOST_KEY: EvidenceKind = EvidenceKind::Probed(Probe::HostKey);
 
     #[test]
     fn only_equivocation_isolates_by_itself() {
-        let proof = Ground::Contradiction { one: [1; 32], other: [2; 32] };
-        let all = [SELF_REPORT, Ground::AtHome, HOST_KEY, FLOODED, Ground::Silence, Ground::Withholding];
+        let proof = EvidenceKind::Contradiction { one: [1; 32], other: [2; 32] };
+        let all = [
+            SELF_REPORT,
+            EvidenceKind::AtHome,
+            HOST_KEY,
+            FLOODED,
+            EvidenceKind::Silence,
+            EvidenceKind::Withholding,
+        ];
         for one in all {
             assert!(!suffices(Sanction::Isolate, &[one, one]), "{one:?}");
         }
@@ -193,7 +200,7 @@ mod tests {
 
     #[test]
     fn a_self_report_isolates_with_any_other_evidence_except_a_received_flood() {
-        let beside = [Ground::AtHome, HOST_KEY, Ground::Silence, Ground::Withholding];
+        let beside = [EvidenceKind::AtHome, HOST_KEY, EvidenceKind::Silence, EvidenceKind::Withholding];
         for other in beside {
             assert!(suffices(Sanction::Isolate, &[SELF_REPORT, other]), "{other:?}");
         }
@@ -202,28 +209,31 @@ mod tests {
 
     #[test]
     fn observations_alone_never_isolate() {
-        let sights = [Probe::HostKey, Probe::Ports, Probe::Content, Probe::Certificate].map(Ground::Probed);
-        let seen = [&sights[..], &[FLOODED, Ground::Silence, Ground::AtHome, Ground::Withholding]].concat();
+        let sights =
+            [Probe::HostKey, Probe::Ports, Probe::Content, Probe::Certificate].map(EvidenceKind::Probed);
+        let seen =
+            [&sights[..], &[FLOODED, EvidenceKind::Silence, EvidenceKind::AtHome, EvidenceKind::Withholding]]
+                .concat();
         assert!(!suffices(Sanction::Isolate, &seen));
         assert!(suffices(Sanction::Demote, &seen));
     }
 
     #[test]
     fn all_evidence_demotes_except_the_address_and_a_received_flood() {
-        assert!(!suffices(Sanction::Demote, &[FLOODED, Ground::AtHome]));
-        assert!(suffices(Sanction::Demote, &[Ground::Silence]));
-        assert!(!suffices(Sanction::Demote, &[Ground::AtHome]) && !suffices(Sanction::Demote, &[]));
+        assert!(!suffices(Sanction::Demote, &[FLOODED, EvidenceKind::AtHome]));
+        assert!(suffices(Sanction::Demote, &[EvidenceKind::Silence]));
+        assert!(!suffices(Sanction::Demote, &[EvidenceKind::AtHome]) && !suffices(Sanction::Demote, &[]));
     }
 
-    fn ground() -> impl Strategy<Value = Ground> {
+    fn ground() -> impl Strategy<Value = EvidenceKind> {
         prop_oneof![
             Just(SELF_REPORT),
-            Just(Ground::AtHome),
+            Just(EvidenceKind::AtHome),
             Just(HOST_KEY),
-            Just(Ground::Probed(Probe::Content)),
-            any::<u32>().prop_map(|per_second| Ground::Flooded { per_second }),
-            Just(Ground::Silence),
-            Just(Ground::Withholding),
+            Just(EvidenceKind::Probed(Probe::Content)),
+            any::<u32>().prop_map(|per_second| EvidenceKind::Flooded { per_second }),
+            Just(EvidenceKind::Silence),
+            Just(EvidenceKind::Withholding),
         ]
     }
 

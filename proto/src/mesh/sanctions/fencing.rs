@@ -5,7 +5,7 @@
 
 use crate::fence::{FenceOrder, Fenced};
 use crate::id::NodeId;
-use crate::limits::FENCED_TOLD_MAX;
+use crate::limits::FENCE_RESULTS_MAX;
 use crate::mesh::{Effect, Mesh, Task};
 use crate::roster::Member;
 use crate::text::bounded_text;
@@ -26,7 +26,7 @@ pub(crate) struct Fences {
 impl Fences {
     /// The uncommitted results, as many as fit in one report.
     pub(crate) fn told(&self) -> Vec<Fenced> {
-        self.ended.values().take(FENCED_TOLD_MAX).cloned().collect()
+        self.ended.values().take(FENCE_RESULTS_MAX).cloned().collect()
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::fence::{FencePolicy, Fencing};
@@ -19,16 +19,16 @@ const DAY_MS: u64 = 86_400_000;
 
 /// A fence command that logs its calls.
 #[derive(Debug)]
-pub struct Warrant {
+pub struct FakeFence {
     call_log: PathBuf,
 }
 
-impl Warrant {
+impl FakeFence {
     /// Applies the policy: at most one node, valid for one day.
     ///
     /// # Errors
     /// If the mesh rejects the policy.
-    pub fn give(stage: &Stage) -> anyhow::Result<Self> {
+    pub fn give(stage: &LabMesh) -> anyhow::Result<Self> {
         let (script, call_log) = (stage.directory.join("fence"), stage.directory.join("fence.diary"));
         let text = format!(
             "#!/bin/sh\necho \"$@\" >> {call_log}\n[ \"$(wc -l < {call_log})\" -ge 2 ] || {{ echo no route to the provider; exit 1; }}\n",
@@ -55,7 +55,7 @@ impl Warrant {
     ///
     /// # Errors
     /// On timeout.
-    pub fn carried_out(&self, stage: &mut Stage) -> anyhow::Result<(Fencing, Vec<String>)> {
+    pub fn carried_out(&self, stage: &mut LabMesh) -> anyhow::Result<(Fencing, Vec<String>)> {
         let fencing = stage.until("the node is fenced", TIMEOUT, |stage| {
             let all = 0..stage.players.len();
             let fences =

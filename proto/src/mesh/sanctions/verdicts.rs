@@ -5,12 +5,12 @@
 use super::{Effect, JUDGE_EVERY, Mesh, Now, Phase, Task};
 use crate::command::Command;
 use crate::id::{Name, NodeId};
-use crate::incident::Matter;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
 use crate::inventory::serves;
 use crate::isolation::Certificate;
 use crate::lease::Readiness;
 use crate::marks::Mark;
-use crate::remark::Remark;
 use crate::roster::Member;
 use crate::time::Instant;
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
@@ -18,7 +18,7 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 impl Mesh {
     /// Enforces each new isolation, whether it comes from a certificate or from the log.
     pub(in crate::mesh) fn enforce_isolations(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let isolated = self.sanctions.tribunal.isolated();
+        let isolated = self.sanctions.quorum.isolated();
         let new =
             isolated.difference(&self.sanctions.isolated).filter_map(|node| self.state.members.get(node));
         let new: Vec<Member> = new.cloned().collect();
@@ -40,7 +40,7 @@ impl Mesh {
             let distrust = Effect::Task(Task::Distrust(member.id));
             out.extend([Effect::Isolate(Box::new(member)), distrust]);
             if self.raft.leader == Some(node) {
-                self.election.forsake_leader(now);
+                self.election.forget_rejected_leader(now);
             }
         }
         if any {
@@ -64,25 +64,24 @@ impl Mesh {
 
     /// The isolations that the log would accept but does not have yet.
     pub(in crate::mesh) fn unrecorded_isolations(&self) -> impl Iterator<Item = (NodeId, &Certificate)> {
-        let isolated = self.sanctions.tribunal.isolated().into_iter();
-        let certificates =
-            isolated.filter_map(|node| Some((node, self.sanctions.tribunal.certificate(node)?)));
+        let isolated = self.sanctions.quorum.isolated().into_iter();
+        let certificates = isolated.filter_map(|node| Some((node, self.sanctions.quorum.certificate(node)?)));
         certificates.filter(|(_, certificate)| self.state.check_certificate(certificate).is_ok())
     }
 
     /// The missing incident lines about demotions: their evidence and their end.
     pub(in crate::mesh) fn demotion_notes(&self, now: Now) -> Vec<Command> {
-        let told = |node| self.state.incidents.open(&Matter::Demoted(node));
+        let told = |node| self.state.incidents.open(&IncidentKind::Demoted(node));
         let note = |node, remark, closes| {
-            Command::note(self.state.version, Matter::Demoted(node), Some(remark), closes, now.unix_ms)
+            Command::note(self.state.version, IncidentKind::Demoted(node), Some(remark), closes, now.unix_ms)
         };
         let mut notes = Vec::new();
-        for (subject, _, testimonies) in self.sanctions.tribunal.cases() {
+        for (subject, _, testimonies) in self.sanctions.quorum.cases() {
             let node = subject.node;
             if self.is_demoted(now.at, node) && told(node).is_none() && !self.state.is_isolated(node) {
-                notes.push(note(node, Remark::Demoted { node: self.state.name_of(node) }, false));
+                notes.push(note(node, IncidentText::Demoted { node: self.state.name_of(node) }, false));
                 notes.extend(
-                    testimonies.map(|testimony| note(node, self.state.accusation_line(testimony), false)),
+                    testimonies.map(|accusation| note(node, self.state.accusation_line(accusation), false)),
                 );
                 notes.extend(self.shown_wrong(node).map(|shown| note(node, shown, false)));
             }
@@ -92,14 +91,14 @@ impl Mesh {
             .members
             .keys()
             .filter(|node| told(**node).is_some() && !self.is_demoted(now.at, **node));
-        let again = |node: &NodeId| Remark::DemotionOver { node: self.state.name_of(*node) };
+        let again = |node: &NodeId| IncidentText::DemotionOver { node: self.state.name_of(*node) };
         notes.extend(over.map(|node| note(*node, again(node), true)));
         notes
     }
 
     /// Updates the demoted nodes, and the endpoints that this node must give up if it is one of them.
     pub(in crate::mesh) fn demote(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let demoted = self.sanctions.tribunal.demoted(now);
+        let demoted = self.sanctions.quorum.demoted(now);
         let before = core::mem::replace(&mut self.sanctions.demoted, demoted);
         let yielded = self.state.site.endpoints.keys().filter(|name| self.has_to_yield(now, name, self.me));
         let yielded: BTreeSet<Name> = yielded.cloned().collect();
@@ -107,7 +106,7 @@ impl Mesh {
         if before != self.sanctions.demoted {
             if self.raft.leader.is_some_and(|leader| self.sanctions.demoted.contains(&leader)) {
                 Mark::DemotedLeader.hit();
-                self.election.forsake_leader(now);
+                self.election.forget_rejected_leader(now);
             }
             self.publish_rejected_leaders(now, out);
         }
@@ -129,7 +128,7 @@ impl Mesh {
     pub(in crate::mesh) fn another_is_ready(&self, now: Instant, endpoint: &Name, than: NodeId) -> bool {
         let Some((spec, Some(plan))) = self.state.endpoint(endpoint) else { return false };
         let may = |node: &NodeId| *node != than && !self.sanctions.demoted.contains(node);
-        plan.seats.iter().map(|seat| seat.node).filter(may).any(|node| match node == self.me {
+        plan.seats.iter().map(|successor| successor.node).filter(may).any(|node| match node == self.me {
             true => self.readiness(endpoint) == Readiness::Ready,
             false => self.reports_at(now, node).is_some_and(|report| {
                 let yields = report.lease(endpoint).is_some_and(|lease| lease.yields);

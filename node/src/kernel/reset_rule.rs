@@ -13,12 +13,12 @@ const CHAIN: &str = "refused";
 
 /// The rule of one agent.
 #[derive(Debug)]
-pub struct Refusal {
+pub struct ResetRule {
     table: String,
     kernel: Option<Nfnetlink>,
 }
 
-impl Refusal {
+impl ResetRule {
     /// A handle to the rule of `instance`, whether it is installed or not.
     #[must_use]
     pub fn of(instance: &str) -> Self {
@@ -29,7 +29,7 @@ impl Refusal {
     ///
     /// # Errors
     /// nft's error message.
-    pub fn stand(&mut self) -> Result<(), String> {
+    pub fn ensure_installed(&mut self) -> Result<(), String> {
         let is_installed = self.kernel.as_mut().is_some_and(|kernel| {
             kernel.hooked_rules(Family::Inet, &self.table, CHAIN).is_ok_and(|rules| rules > 0)
         });

@@ -17,7 +17,7 @@ const DISK: &str = "/run/disk";
 const NOWHERE: &str = "/nonexistent";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Handicap {
+pub enum Restriction {
     /// No right to configure the network.
     NoNetAdmin,
     /// No right to load BPF programs.
@@ -30,7 +30,7 @@ pub enum Handicap {
     OwnDisk,
 }
 
-impl Handicap {
+impl Restriction {
     const ALL: [Self; 5] = [Self::NoNetAdmin, Self::NoBpf, Self::NoNft, Self::TinyDisk, Self::OwnDisk];
 
     const fn word(self) -> &'static str {
@@ -60,7 +60,7 @@ impl Handicap {
 ///
 /// # Errors
 /// If a system call fails.
-pub fn write(scene: &Path, name: &str, handicaps: &[Handicap]) -> anyhow::Result<()> {
+pub fn write(scene: &Path, name: &str, handicaps: &[Restriction]) -> anyhow::Result<()> {
     let lines: Vec<&str> = handicaps.iter().map(|handicap| handicap.word()).collect();
     Ok(std::fs::write(file(scene, name), lines.join("\n"))?)
 }
@@ -78,7 +78,7 @@ pub fn apply_configured(arguments: &[String]) -> anyhow::Result<()> {
         return Ok(());
     }
     for word in std::fs::read_to_string(&file)?.lines() {
-        let known = Handicap::ALL.into_iter().find(|handicap| handicap.word() == word);
+        let known = Restriction::ALL.into_iter().find(|handicap| handicap.word() == word);
         let Some(handicap) = known else { bail!("{}: unknown restriction {word:?}", file.display()) };
         handicap.apply(home)?;
     }

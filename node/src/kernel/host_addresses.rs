@@ -15,13 +15,13 @@ const HOME: u32 = 1;
 const FRIEND: u32 = 2;
 
 /// The gate's address map, separate from the gate so that another thread can update it.
-pub struct Homes {
+pub struct HostAddresses {
     map: HashMap<MapData, Key, u32>,
     /// A copy of the map.
     known: BTreeMap<IpAddr, u32>,
 }
 
-impl Homes {
+impl HostAddresses {
     pub(super) fn adopt(map: HashMap<MapData, Key, u32>) -> Self {
         let known =
             map.iter().flatten().map(|(key, what)| (std::net::Ipv6Addr::from(key).to_canonical(), what));
@@ -52,7 +52,7 @@ impl Homes {
     }
 }
 
-impl fmt::Debug for Homes {
+impl fmt::Debug for HostAddresses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Homes").field("known", &self.known).finish_non_exhaustive()
     }

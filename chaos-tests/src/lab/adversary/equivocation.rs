@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use quinn::Connection;
-use stead::demo::stage::Stage;
+use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::now;
 use stead_proto::codec;
 use stead_proto::limits::REPORT_FRAME_BYTES_MAX;
@@ -40,7 +40,7 @@ pub struct EquivocationResult {
 ///
 /// # Errors
 /// If setup fails, or the node is not isolated in time.
-pub fn play(stage: &mut Stage, bad: usize) -> anyhow::Result<EquivocationResult> {
+pub fn play(stage: &mut LabMesh, bad: usize) -> anyhow::Result<EquivocationResult> {
     let own = stage.status(bad)?.own;
     stage.kill_agent(bad)?;
     let honest: Vec<usize> = (0..stage.players.len()).filter(|i| *i != bad).collect();
@@ -62,7 +62,7 @@ pub fn play(stage: &mut Stage, bad: usize) -> anyhow::Result<EquivocationResult>
     Ok(EquivocationResult { repeated: REPEATS, believed, cut_off, outage: meter.finish()? })
 }
 
-fn count_sanctions(stage: &Stage, honest: &[usize]) -> anyhow::Result<usize> {
+fn count_sanctions(stage: &LabMesh, honest: &[usize]) -> anyhow::Result<usize> {
     let mut count = 0;
     for i in honest {
         let status = stage.status(*i).context("an honest node answers")?;

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use stead::demo::stage::Stage;
-use stead_deploy::lab::{Place, now};
+use stead::demo::lab_mesh::LabMesh;
+use stead_deploy::lab::{LabHost, now};
 use stead_node::vip::announce::Announcer;
 use stead_node::vip::rtnl::Rtnl;
 use stead_proto::time::Span;
 
 use super::break_in::{is_reported, sshd_from};
-use crate::flood::scene::everybody;
+use crate::flood::scene::all_joined;
 
 /// Time for the peers to detect the change, and later to accept the server again.
 const TIMEOUT: Duration = Duration::from_secs(200);
@@ -24,7 +24,7 @@ const GOES_ON_FOR: Span = Span::from_ms(80_000);
 ///
 /// # Errors
 /// If setup fails, or the server is isolated or does not rejoin.
-pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
+pub fn hijack_address(stage: &mut LabMesh, neighbour: LabHost) -> anyhow::Result<()> {
     let holder = stage.until_served()?;
     let leader = stage.until("a node leads", TIMEOUT, |stage| stage.leader())?;
     let down = (0..stage.players.len()).find(|i| *i != holder && *i != leader);
@@ -52,7 +52,7 @@ pub fn usurp(stage: &mut Stage, neighbour: Place) -> anyhow::Result<()> {
     server.kill_9()?;
     stage.lab.delete_address(neighbour, address)?;
     stage.lab.link_up(place)?;
-    stage.until("the server has rejoined", TIMEOUT, everybody)
+    stage.until("the server has rejoined", TIMEOUT, all_joined)
 }
 
 /// Announces the address by gratuitous ARP.
