@@ -85,7 +85,7 @@ fn open(accused: &Accused, needed: usize, paint: Paint, now_unix_ms: u64) -> Str
 }
 
 fn render_accusation(said: &Accusation, now_unix_ms: u64) -> String {
-    format!("  {} accuses it ({}): {}\n", said.by, ago(said.unix_ms, now_unix_ms), said.grounds.join("; "))
+    format!("  {} accuses it ({}): {}\n", said.by, ago(said.unix_ms, now_unix_ms), said.evidence.join("; "))
 }
 
 #[cfg(test)]

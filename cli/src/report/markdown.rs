@@ -72,7 +72,7 @@ fn evidence(one: &IsolatedNode) -> String {
         let _ = writeln!(text, "Isolated manually by {}: {}", list(&one.by), line(reason));
     }
     for accusation in &one.testimonies {
-        for ground in &accusation.grounds {
+        for ground in &accusation.evidence {
             let _ = writeln!(text, "- Evidence from {}: {}", accusation.by, line(ground));
         }
     }

@@ -201,7 +201,7 @@ fn evidence(one: &IsolatedNode) -> String {
     }
     for accusation in &one.testimonies {
         let grounds: String =
-            accusation.grounds.iter().map(|ground| format!("<li>{}</li>\n", escape(ground))).collect();
+            accusation.evidence.iter().map(|ground| format!("<li>{}</li>\n", escape(ground))).collect();
         let _ = writeln!(
             found,
             "<p>Evidence from <b>{}</b> at {}:</p>\n<ul>\n{grounds}</ul>",

@@ -41,8 +41,6 @@ pub enum Probe {
 }
 
 /// One piece of evidence. Signed evidence is referenced by the SHA-256 of its bytes.
-///
-/// A mesh of version 1 stores the `Display` texts, so they never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum EvidenceKind {
     /// Equivocation: the accused signed two statements for one position in its chain (rule P4). This proof
@@ -147,8 +145,28 @@ pub fn suffices(sanction: Sanction, grounds: &[EvidenceKind]) -> bool {
     }
 }
 
+/// `{:#}` prints the first wording, which mesh version 1 stores and which never changes.
 impl fmt::Display for EvidenceKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if f.alternate() {
+            return self.first_wording(f);
+        }
+        f.write_str(match self {
+            Self::Contradiction { .. } => "it signed two conflicting reports",
+            Self::Confession { .. } => "its own report proves that it sends a flood",
+            Self::AtHome => "the report came from its registered address",
+            Self::Probed(Probe::HostKey) => "its SSH host key changed",
+            Self::Probed(Probe::Ports) => "a port of the site is closed on it, or does not answer",
+            Self::Probed(Probe::Content) => "it serves different content than the other servers",
+            Self::Probed(Probe::Certificate) | Self::Flooded { .. } => return self.first_wording(f),
+            Self::Silence => "it stopped sending reports, although it is reachable",
+            Self::Withholding => "it holds the endpoint, but neither serves it nor hands it over",
+        })
+    }
+}
+
+impl EvidenceKind {
+    fn first_wording(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Contradiction { .. } => f.write_str("it signed two statements that contradict each other"),
             Self::Confession { .. } => f.write_str("its own detectors convict it"),

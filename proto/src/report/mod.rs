@@ -211,7 +211,13 @@ impl NodeFault {
 
 impl fmt::Display for NodeFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
+        f.write_str(match self {
+            // The first wording.
+            _ if f.alternate() => self.as_str(),
+            Self::Stalled => "the agent was paused, or got no CPU time",
+            Self::OutcastLetIn => "cannot block an isolated server: see the log",
+            Self::DiskFull | Self::StoreFailed | Self::UplinkMissing | Self::AddressTaken => self.as_str(),
+        })
     }
 }
 

@@ -36,6 +36,8 @@ pub struct Accusation {
     /// The requested sanction: `demote` or `isolate`.
     pub sanction: &'static str,
     /// The evidence, in sentences.
+    pub evidence: Vec<String>,
+    /// The same, in the fixed wording of release 0.1.0.
     pub grounds: Vec<String>,
     /// When it was signed, by the accuser's clock.
     pub unix_ms: u64,

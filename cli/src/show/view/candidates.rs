@@ -93,7 +93,7 @@ fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> V
     for unwell in &report.unwell {
         match unwell {
             NodeFault::UplinkMissing | NodeFault::AddressTaken | NodeFault::Stalled => {
-                reasons.push(format!("is unhealthy: {}", unwell.as_str()));
+                reasons.push(format!("is unhealthy: {unwell}"));
             }
             NodeFault::DiskFull | NodeFault::StoreFailed | NodeFault::OutcastLetIn => {}
         }

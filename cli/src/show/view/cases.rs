@@ -73,7 +73,8 @@ fn view(accusation: &isolation::Accusation, by: String) -> Accusation {
             Sanction::Demote => "demote",
             Sanction::Isolate => "isolate",
         },
-        grounds: accusation.grounds.iter().map(ToString::to_string).collect(),
+        grounds: accusation.grounds.iter().map(|ground| format!("{ground:#}")).collect(),
+        evidence: accusation.grounds.iter().map(ToString::to_string).collect(),
         unix_ms: accusation.unix_ms,
     }
 }

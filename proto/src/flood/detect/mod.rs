@@ -87,9 +87,24 @@ impl Detector {
         }
     }
 
-    /// A description for operators. A mesh of version 1 stores these texts, so they never change.
+    /// A description for operators.
     #[must_use]
     pub const fn finds(self) -> &'static str {
+        match self {
+            Self::Provenance => "SYNs from raw or packet sockets, which normal server software does not use",
+            Self::Illegal => "SYNs with a payload or a forged source address",
+            Self::Identity => "more SYNs than the kernel's TCP stack has sent",
+            Self::Outstanding => "a burst of unanswered connections",
+            Self::Drip => "a slow, lasting stream of unanswered connections",
+            Self::Magnitude => "more than 300 unanswered connections a second",
+            Self::Conservation => "packets that bypass the sensors on the uplink",
+            Self::RawOther => "a stream of raw-socket packets other than TCP",
+            Self::Integrity => "tampering with stead's kernel programs or rules",
+        }
+    }
+
+    /// Mesh version 1 stores these texts, so they never change. `{:#}` prints them.
+    const fn first_wording(self) -> &'static str {
         match self {
             Self::Provenance => {
                 "SYNs made by hand, from raw or packet sockets; no server's software does that"
@@ -108,7 +123,7 @@ impl Detector {
 
 impl fmt::Display for Detector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code(), self.finds())
+        write!(f, "{}: {}", self.code(), if f.alternate() { self.first_wording() } else { self.finds() })
     }
 }
 
