@@ -8,6 +8,7 @@
 
 pub mod bundle;
 mod client;
+#[cfg(feature = "demo")]
 pub mod demo;
 pub mod exit;
 mod files;

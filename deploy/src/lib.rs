@@ -1,7 +1,7 @@
-//! Puts a mesh onto machines: servers over SSH, or network namespaces of this machine.
+//! Installs a mesh on servers over SSH, or in network namespaces of this machine.
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", feature = "lab"))]
 pub mod lab;
 pub mod servers;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", feature = "lab"))]
 mod sys;

@@ -1,10 +1,13 @@
 //! `stead demo`, and the sample site that its nodes serve.
 
-use crate::demo::{self, Options};
 use crate::exit::{Exit, Failure};
 use clap::Args;
-use std::io::IsTerminal;
 use std::path::PathBuf;
+#[cfg(feature = "demo")]
+use {
+    crate::demo::{self, Options},
+    std::io::IsTerminal,
+};
 
 /// Run a mesh on this machine, break its servers, and measure outages
 #[derive(Debug, Args)]
@@ -46,6 +49,7 @@ pub(super) struct SampleSiteArgs {
     hang_while: PathBuf,
 }
 
+#[cfg(feature = "demo")]
 pub(super) fn run(args: &DemoArgs, json: bool) -> Result<Exit, Failure> {
     let watched = std::io::stdin().is_terminal() && !args.auto;
     let options =
@@ -57,9 +61,20 @@ pub(super) fn run(args: &DemoArgs, json: bool) -> Result<Exit, Failure> {
     }
 }
 
+#[cfg(feature = "demo")]
 pub(super) fn sample_site(args: &SampleSiteArgs) -> Result<Exit, Failure> {
     let SampleSiteArgs { name, hang_while } = args;
     match demo::sample_site(name, hang_while.into()) {
         Err(error) => Err(Failure::Failed(format!("{error:#}"))),
     }
+}
+
+#[cfg(not(feature = "demo"))]
+pub(super) fn run<A>(_: &A, _json: bool) -> Result<Exit, Failure> {
+    Err(Failure::Failed("this build is for servers and has no demo. In stead's source directory, run `cargo run --release -- demo`".into()))
+}
+
+#[cfg(not(feature = "demo"))]
+pub(super) fn sample_site(args: &SampleSiteArgs) -> Result<Exit, Failure> {
+    run(args, false)
 }

@@ -77,6 +77,12 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     }
     let mut servers = survey_servers(&ssh, targets).await?;
     let todo = plan_changes(args, &servers, &program, begun.as_ref())?;
+    if cfg!(feature = "demo") && args.program.is_none() && (args.upgrade || !todo.is_empty()) {
+        note(
+            "This build contains the demo and its SYN flooder. To keep them off your servers, deploy with the \
+             build from `cargo install --locked --path cli --no-default-features`.",
+        );
+    }
     if args.upgrade {
         let Some(begun) = &begun else {
             return Err(Failure::Usage(format!(
