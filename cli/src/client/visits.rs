@@ -24,6 +24,8 @@ pub(crate) struct OutageProbe {
     /// Sending or dropping stops the measurement.
     stop: oneshot::Sender<()>,
     visiting: JoinHandle<Vec<Attempt>>,
+    /// The start of the latest successful attempt.
+    answered: watch::Receiver<Instant>,
 }
 
 impl OutageProbe {
@@ -56,6 +58,7 @@ impl OutageProbe {
         let to = *address.borrow();
         timeout(TIMEOUT, TcpStream::connect(to)).await.ok()?.ok()?;
         let (stop, mut stopped) = oneshot::channel();
+        let (answer, answered) = watch::channel(Instant::now());
         let visiting = tokio::spawn(async move {
             let (first, mut turns, mut attempts) = (Instant::now(), interval(EVERY), JoinSet::new());
             while attempts.len() < ATTEMPTS_MAX {
@@ -64,15 +67,25 @@ impl OutageProbe {
                     _ = turns.tick() => {}
                 }
                 let (begun, to) = (first.elapsed(), *address.borrow());
+                let answer = answer.clone();
                 attempts.spawn(async move {
                     let through = matches!(timeout(TIMEOUT, TcpStream::connect(to)).await, Ok(Ok(_)));
+                    if through {
+                        answer.send_replace(first + begun);
+                    }
                     (begun, through.then(|| first.elapsed()))
                 });
             }
             // Include the attempts still in flight.
             attempts.join_all().await
         });
-        Some(Self { stop, visiting })
+        Some(Self { stop, visiting, answered })
+    }
+
+    /// Waits until an attempt that starts after this call succeeds. Returns whether one did in time.
+    pub(crate) async fn is_answered_within(&self, limit: Duration) -> bool {
+        let (called, mut answered) = (Instant::now(), self.answered.clone());
+        matches!(timeout(limit, answered.wait_for(|begun| *begun > called)).await, Ok(Ok(_)))
     }
 
     /// Stops and returns the worst-case wait of a visitor who keeps retrying.
@@ -116,5 +129,15 @@ mod tests {
         let slow = vec![quick(0), (ms(20), Some(ms(900))), quick(40)];
         assert_eq!(longest_wait(slow), ms(21), "the next attempt finished first");
         assert_eq!(longest_wait(vec![quick(0), (ms(20), None)]), TIMEOUT);
+    }
+
+    #[tokio::test]
+    async fn only_a_new_attempt_counts_as_answered() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, resolved) = watch::channel(listener.local_addr().unwrap());
+        let probe = OutageProbe::follow(resolved).await.unwrap();
+        assert!(probe.is_answered_within(Duration::from_secs(10)).await);
+        address.send_modify(|address| address.set_port(0));
+        assert!(!probe.is_answered_within(5 * EVERY).await);
     }
 }

@@ -29,6 +29,8 @@ use stead_proto::site::Driver;
 const ROUTED_WITHIN: Duration = Duration::from_secs(60);
 /// How often a visitor without a cache asks the name servers.
 const RESOLVE_EVERY: Duration = Duration::from_millis(200);
+/// How long that visitor may take to find the original holder again.
+const RESOLVED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Test failover for real: move an endpoint away and back
 ///
@@ -143,9 +145,9 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         back = back => back.map_err(|failure: Failure| lost(failure.to_string()))?,
         () = interruption.received() => return Err(lost("interrupted while moving it back".into())),
     };
-    if cached_visits.is_some() {
+    if let (Some(visits), Some(_)) = (&visits, &cached_visits) {
         // The visitor must resolve the name once more to reach the original holder.
-        tokio::time::sleep(3 * RESOLVE_EVERY).await;
+        visits.is_answered_within(RESOLVED_WITHIN).await;
     }
     let end = async |visits: Option<OutageProbe>| Some(visits?.end().await);
     let (waited, cached_waited) = tokio::join!(end(visits), end(cached_visits));
