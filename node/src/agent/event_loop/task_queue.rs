@@ -88,6 +88,7 @@ fn replaces(newer: &Task, older: &Task) -> bool {
             newer == older
         }
         (Task::Notify(newer), Task::Notify(older)) => newer.to == older.to,
+        (Task::Fence(newer), Task::Fence(older)) => newer.node == older.node,
         (Task::Distrust(newer), Task::Distrust(older)) => newer == older,
         _ => std::mem::discriminant(newer) == std::mem::discriminant(older),
     }
@@ -134,5 +135,21 @@ mod tests {
             "{arrived:?}"
         );
         assert!(!task_queue.waits());
+    }
+
+    #[test]
+    fn a_waiting_fence_is_replaced_only_by_one_for_the_same_node() {
+        let fence = |node| {
+            Task::Fence(stead_proto::fence::FenceOrder {
+                node: stead_proto::id::NodeId(node),
+                epoch: 1,
+                command: Vec::new(),
+                steps: Vec::new(),
+                name: "a".parse().unwrap(),
+                addresses: [].into(),
+            })
+        };
+        assert!(replaces(&fence(1), &fence(1)));
+        assert!(!replaces(&fence(2), &fence(1)));
     }
 }
