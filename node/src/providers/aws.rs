@@ -126,7 +126,10 @@ impl Reply {
 
     /// The body of a successful response.
     pub(crate) fn checked(self) -> Result<String, Failure> {
-        let Some(code) = self.code() else { return Ok(self.text) };
+        if self.status.is_success() {
+            return Ok(self.text);
+        }
+        let code = self.code().unwrap_or_else(|| "no error code".into());
         let message = element(&self.text, "Message").unwrap_or_default();
         let why = format!("AWS says: {message} ({code}, {})", self.status.as_u16());
         if code == "Throttling"
@@ -281,5 +284,13 @@ mod tests {
         let names = elements(xml, "B").iter().filter_map(|b| element(b, "Name")).collect::<Vec<_>>();
         assert_eq!(names, ["x", "\"y & z\""]);
         assert_eq!(element(xml, "C"), None);
+    }
+
+    #[test]
+    fn an_error_status_without_a_code_is_a_failure() {
+        let checked =
+            |status| Reply { status, text: "<?xml?><html/>".into(), key_file: "key".into() }.checked();
+        assert!(matches!(checked(StatusCode::BAD_GATEWAY), Err(Failure::Passing(_))));
+        assert!(matches!(checked(StatusCode::FORBIDDEN), Err(Failure::Refused(_))));
     }
 }
