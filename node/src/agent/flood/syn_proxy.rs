@@ -108,9 +108,8 @@ impl SynProxyThread {
                 Err(RecvTimeoutError::Disconnected) => break,
             }
             let moved = self.apply();
-            self.log_result(moved);
             let tended = self.proxy.tend().map(drop);
-            self.log_result(tended);
+            self.log_result(moved.and(tended));
         }
         match self.proxy.close() {
             Ok(State::Draining { connections }) => {
