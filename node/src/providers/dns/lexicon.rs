@@ -8,9 +8,10 @@
 //! read.
 
 use std::collections::BTreeSet;
-use std::io::{ErrorKind, Read as _};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -24,6 +25,7 @@ use super::{Failure, Service};
 pub(super) const PREFIX: &str = "lexicon:";
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(20);
+const OUTPUT_BYTES_MAX: u64 = 4 << 20;
 /// A UID from systemd's dynamic user range, so that no other process shares it.
 const SANDBOX_UID: u32 = 64_353;
 
@@ -208,6 +210,8 @@ fn secrets(service: &str, text: &str) -> Option<Vec<(String, Zeroizing<String>)>
 
 /// Returns success, standard output and standard error. Kills the child after [`TIMEOUT`].
 fn wait(mut child: Child) -> Result<(bool, String, String), Failure> {
+    // A child whose pipe is full never exits.
+    let (output, errors) = (read_in_background(child.stdout.take()), read_in_background(child.stderr.take()));
     let end = Instant::now() + TIMEOUT;
     let status = loop {
         match child.try_wait() {
@@ -219,11 +223,20 @@ fn wait(mut child: Child) -> Result<(bool, String, String), Failure> {
             }
         }
     };
-    let (mut output, mut errors) = (String::new(), String::new());
-    let read = child.stdout.take().map_or(Ok(0), |mut stdout| stdout.read_to_string(&mut output));
-    let read = read.and(child.stderr.take().map_or(Ok(0), |mut stderr| stderr.read_to_string(&mut errors)));
-    read.map_err(|error| Failure::Passing(format!("cannot read the output of lexicon: {error}")))?;
-    Ok((status.success(), output, errors))
+    let text = |read: Receiver<io::Result<String>>| {
+        let read = read.recv_timeout(TIMEOUT).map_err(io::Error::other).flatten();
+        read.map_err(|error| Failure::Passing(format!("cannot read the output of lexicon: {error}")))
+    };
+    Ok((status.success(), text(output)?, text(errors)?))
+}
+
+fn read_in_background(pipe: Option<impl Read + Send + 'static>) -> Receiver<io::Result<String>> {
+    let (sender, receiver) = sync_channel(1);
+    // If no thread can start, the receiver finds the channel closed.
+    let _ = thread::Builder::new().spawn(move || {
+        sender.send(pipe.map_or(Ok(String::new()), |pipe| io::read_to_string(pipe.take(OUTPUT_BYTES_MAX))))
+    });
+    receiver
 }
 
 #[cfg(test)]
@@ -247,5 +260,12 @@ mod tests {
         for text in ["", "abc", "auth_token:", "auth token: abc"] {
             assert_eq!(variables(text), None, "{text:?}");
         }
+    }
+
+    #[test]
+    fn output_that_is_longer_than_a_pipe_is_read() {
+        let child = Command::new("head").args(["-c", "200000", "/dev/zero"]).stdout(Stdio::piped()).spawn();
+        let (succeeded, output, _) = wait(child.unwrap()).unwrap();
+        assert_eq!((succeeded, output.len()), (true, 200_000));
     }
 }
