@@ -51,7 +51,7 @@ impl Output {
         if self.json {
             return text(&format!("{:#}\n", document.to_json()));
         }
-        text(&render(document))
+        text(&printable(&render(document), self.paint))
     }
 
     /// Prints a document as one line of JSON.
@@ -83,7 +83,7 @@ impl Output {
             text(&format!("{:#}\n", failed.to_json()))
         } else {
             let prefix = if failure.problems().is_empty() { "stead: " } else { "" };
-            note(&format!("{prefix}{failure}"));
+            note(&printable(&format!("{prefix}{failure}"), Paint::Plain));
             Ok(())
         };
         // A failure to print an error cannot be reported anywhere.
@@ -105,4 +105,35 @@ pub(crate) fn text(text: &str) -> Result<(), Failure> {
 pub(crate) fn note(text: &str) {
     // A closed standard error is not an error.
     let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// Replaces control characters, except line ends, tabs and colours. A hostile server chooses parts of the
+/// text, and must not move the cursor or write to the clipboard.
+fn printable(text: &str, paint: Paint) -> String {
+    let is_colour = |rest: &str| {
+        let code = rest.strip_prefix("\x1b[").and_then(|rest| rest.split_once('m'));
+        let is_known = |part| matches!(part, "0" | "31" | "32" | "33");
+        matches!(paint, Paint::Colour) && code.is_some_and(|(code, _)| code.split(';').all(is_known))
+    };
+    let is_allowed =
+        |rest: &str| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n") || is_colour(rest);
+    let safe = |(at, c): (usize, char)| {
+        if c.is_control() && !is_allowed(text.split_at(at).1) { '\u{fffd}' } else { c }
+    };
+    text.char_indices().map(safe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_from_a_server_cannot_control_the_terminal() {
+        for attack in ["\x1b[2J", "\x1b]52;c;cm0=\x07", "\x1b[8m", "\rmesh ok", "\u{9b}2J", "\x1b[1Am"] {
+            assert!(!printable(attack, Paint::Colour).contains(char::is_control), "{attack:?}");
+        }
+        let own = "\x1b[31mdown\x1b[0m\té\r\n";
+        assert_eq!(printable(own, Paint::Colour), own);
+        assert!(!printable(own, Paint::Plain).contains('\x1b'));
+    }
 }
