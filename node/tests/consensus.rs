@@ -461,7 +461,9 @@ async fn a_restart_of_all_keeps_everything_on_the_disk() {
             let consensus = Arc::new(Consensus::open(settings, ledger, wire).await.unwrap());
             let incarnation = consensus.meta_get("incarnation").unwrap().map_or(0, |bytes| bytes[0]);
             assert_eq!(u64::from(incarnation), start);
-            consensus.meta_put("incarnation", &[incarnation + 1]).await.unwrap();
+            // As large as the evidence for an isolation.
+            let value = vec![incarnation + 1; 2 * stead_proto::limits::REPORT_FRAME_BYTES_MAX];
+            consensus.meta_put("incarnation", &value).await.unwrap();
             consensus.initialize(voters.clone()).await.unwrap();
             cluster.net.0.lock().unwrap().running.insert(*node, consensus);
         }

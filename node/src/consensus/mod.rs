@@ -79,8 +79,8 @@ use stead_proto::sign::SecretKey;
 use stead_proto::time::Span;
 use tokio::sync::{RwLock, Semaphore, watch};
 
-/// The size limit of one local metadata value.
-pub const META_BYTES_MAX: usize = 4_000;
+/// The size limit of one local metadata value. Stored isolations contain whole reports.
+pub const META_BYTES_MAX: usize = stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 /// The timeout for a snapshot transfer.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(30);
 /// Entries in one message (their bytes are limited, too).
