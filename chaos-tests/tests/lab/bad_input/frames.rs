@@ -4,7 +4,7 @@ use super::three;
 use bytes::Bytes;
 use chaos_tests::bad_input::scene::memory_kb;
 use chaos_tests::bad_input::{Intruder, intruder};
-use chaos_tests::lease_search::rng::Rng;
+use chaos_tests::rng::Rng;
 use quinn::Connection;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, UdpSocket};

@@ -10,7 +10,7 @@
 //
 // Endpoints that are found by name have no address of their own: ports of this host's own addresses belong to them. A closed port refuses
 // TCP instead of keeping silent, so that a browser tries the next address at once: such a segment is marked with REFUSED_MARK, and nft
-// answers it with a reset (refusal.rs). Without nft nothing but resets leaves a closed port, and visitors wait. The other servers of the
+// answers it with a reset (reset_rule.rs). Without nft nothing but resets leaves a closed port, and visitors wait. The other servers of the
 // mesh get through: they look whether the site works there.
 //
 // What counts as belonging to an address:
@@ -31,7 +31,7 @@
 
 #define ADDRESSES_MAX 64 /* = gate_bpf.rs */
 #define HOMES_MAX 256
-#define REFUSED_MARK 0x5ead0c10 /* = refusal.rs */
+#define REFUSED_MARK 0x5ead0c10 /* = reset_rule.rs */
 #define TAGS_MAX 2
 #define EXTENSIONS_MAX 8
 

@@ -32,8 +32,8 @@
 #define OPTIONS_MAX 40
 #define AGAIN_MAX 10
 #define RECENT_MAX 65536
-#define OWN_MAX 1024    /* = own.rs */
-#define FOREIGN_MAX 256 /* = own.rs */
+#define OWN_MAX 1024    /* = local_addresses.rs */
+#define FOREIGN_MAX 256 /* = local_addresses.rs */
 #define MEMBERS_MAX 256 /* at least the addresses of a roster */
 #define REGISTERS 1024  /* = sketch.rs */
 #define BUCKETS 128     /* = sketch.rs */
@@ -54,7 +54,7 @@
 #define SOCK_STREAM 1
 #define SOCK_RAW 3
 
-/* The order of the fields is that of egress.rs. */
+/* The order of the fields is that of syn_counter_bpf.rs. */
 struct counts {
 	__u64 syn_tcp, syn_raw, syn_packet, syn_forwarded;
 	__u64 syn_with_payload, syn_foreign;
