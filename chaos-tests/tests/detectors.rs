@@ -15,7 +15,7 @@ fn legitimate_traffic_never_counts_as_a_proven_flood() {
     for profile in PROFILES {
         let alarms = honest(profile, SEED, TICKS);
         for (alarm, detector) in alarms.iter().zip(Detector::ALL) {
-            assert_eq!(alarm.stored_isolations, 0, "{} by {detector:?}: {alarms:?}", profile.name);
+            assert_eq!(alarm.convictions, 0, "{} by {detector:?}: {alarms:?}", profile.name);
         }
     }
 }

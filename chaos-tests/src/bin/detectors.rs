@@ -40,8 +40,7 @@ fn main() -> anyhow::Result<()> {
     } else {
         print_words(days, seed, honest_ms, &honest, &floods)?;
     }
-    let convicted: u64 =
-        honest.iter().flat_map(|(_, alarms)| alarms).map(|alarm| alarm.stored_isolations).sum();
+    let convicted: u64 = honest.iter().flat_map(|(_, alarms)| alarms).map(|alarm| alarm.convictions).sum();
     let missed = floods.iter().filter(|flood| flood.missed).count();
     if convicted > 0 || missed > 0 {
         bail!("{convicted} false alarms at level `convict`, {missed} detectable floods missed");
@@ -66,8 +65,8 @@ fn print_words(
     writeln!(out)?;
     for (name, alarms) in honest {
         write!(out, "{name:<18}")?;
-        for FalseAlarms { suspicions, stored_isolations, ticks } in alarms {
-            let cell = format!("{suspicions}/{stored_isolations} ({})", ticks / TICKS_PER_S);
+        for FalseAlarms { suspicions, convictions, ticks } in alarms {
+            let cell = format!("{suspicions}/{convictions} ({})", ticks / TICKS_PER_S);
             write!(out, "{cell:>16}")?;
         }
         writeln!(out)?;

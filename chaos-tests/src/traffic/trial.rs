@@ -25,7 +25,7 @@ pub struct FalseAlarms {
     /// How often the level rose to `Suspect`.
     pub suspicions: u64,
     /// How often the level rose to `Convict`.
-    pub stored_isolations: u64,
+    pub convictions: u64,
     /// Ticks with an alarm.
     pub ticks: u64,
 }
@@ -49,7 +49,7 @@ pub fn honest(profile: Profile, seed: u64, ticks: u64) -> Honest {
             alarm.ticks += u64::from(level > Level::Calm);
             if level > *before {
                 alarm.suspicions += u64::from(level == Level::Suspect);
-                alarm.stored_isolations += u64::from(level == Level::Convict);
+                alarm.convictions += u64::from(level == Level::Convict);
             }
             *before = level;
         }

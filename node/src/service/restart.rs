@@ -90,7 +90,10 @@ impl RestartTask {
         };
         if time_since_start.is_some_and(|age| age < START_MAX && since_healthy.is_none_or(|well| age < well))
         {
-            tracing::debug!(service = %self.service, ?time_since_start, "the service is still starting: not restarting it");
+            tracing::debug!(
+                service = %self.service, starts_since = ?time_since_start,
+                "the service is still starting: not restarting it"
+            );
             return;
         }
         self.stop().await;

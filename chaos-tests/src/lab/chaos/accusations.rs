@@ -19,7 +19,7 @@ pub struct Accusations {
     /// The most open cases on one node at any time. An open case is not yet a sanction.
     pub cases_max: usize,
     /// Descriptions of all demotions and isolations.
-    pub stored_isolations: BTreeSet<String>,
+    pub sanctions: BTreeSet<String>,
     /// The number of replies.
     pub asked: u64,
 }
@@ -77,11 +77,11 @@ impl Accusations {
         self.asked += 1;
         self.cases_max = self.cases_max.max(status.cases.len());
         let demoted = status.cases.iter().filter(|case| case.demoted);
-        self.stored_isolations.extend(demoted.map(|case| format!("node {node} demoted {case:?}")));
+        self.sanctions.extend(demoted.map(|case| format!("node {node} demoted {case:?}")));
         let out = status.own.isolated.iter().map(|other| format!("node {node} isolated {other:?}"));
-        self.stored_isolations.extend(out);
+        self.sanctions.extend(out);
         if !status.state.isolations.is_empty() {
-            self.stored_isolations
+            self.sanctions
                 .insert(format!("isolations committed on node {node}: {:?}", status.state.isolations));
         }
     }

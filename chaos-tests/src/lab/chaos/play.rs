@@ -122,7 +122,7 @@ impl Chaos {
         );
         (played.beyond, played.healing, played.heard) =
             (round.beyond, healing, self.monitor.take_observations());
-        played.wrong.extend(played.heard.stored_isolations.iter().cloned());
+        played.wrong.extend(played.heard.sanctions.iter().cloned());
         if played.heard.asked == 0 {
             played.wrong.push("no node answered a status request".into());
         }

@@ -10,8 +10,6 @@ pub mod mix;
 pub mod oracle;
 pub mod world;
 
-pub use crate::rng;
-
 use crate::rng::Rng;
 use oracle::{Checks, Seen, Violation};
 use std::num::NonZero;
