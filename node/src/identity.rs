@@ -49,6 +49,12 @@ pub struct Identity {
     key: SecretKey,
 }
 
+impl Clone for Identity {
+    fn clone(&self) -> Self {
+        Self::from_seed(self.seed.clone())
+    }
+}
+
 impl Identity {
     #[must_use]
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Self {

@@ -104,9 +104,9 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (owner_sender, owner) = oneshot::channel::<(EventLoop, EventQueue)>();
     let (bind, keys) = (config.listen, directory.clone());
     let profile = Profile { jitter_seed: seed(), ..Profile::default() };
-    let starter = Identity::load(&config.key_file)?;
+    let transport_identity = identity.clone();
     let thread = realtime::spawn(config.realtime, move || async move {
-        let started = Transport::start(&starter, (cluster, me), bind, keys, profile, inboxes);
+        let started = Transport::start(&transport_identity, (cluster, me), bind, keys, profile, inboxes);
         let transport = started.as_ref().ok().cloned();
         if transport_sender.send(started).is_ok()
             && let Ok((owner, event_queue)) = owner.await
@@ -124,7 +124,8 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let store = open_store(config, cluster, me).await?;
     overrides.recovery = recovery::resume(store.as_ref(), config, (cluster, me))?;
     let electors = StateElectors { states: states.clone(), overrides: overrides.clone() };
-    let consensus = open_consensus(store, config, (cluster, me), (replica, electors), &transport).await?;
+    let consensus =
+        open_consensus(store, config, &identity, (cluster, me), (replica, electors), &transport).await?;
     consensus.set_admission_term(overrides.seed.as_ref().map_or(0, |seed| seed.term));
     let own = begin_incarnation(&consensus).await?;
     if let Some(file) = &config.first_start {
@@ -154,7 +155,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let history_file = HistoryFile::open(config.data_dir.join("history"));
     let mut agent = assemble(Parts {
         me,
-        key: Identity::load(&config.key_file)?.into_key(),
+        key: identity.clone().into_key(),
         genesis: genesis_bytes.into(),
         overrides,
         states: states.clone(),
@@ -338,6 +339,7 @@ async fn open_store(config: &Config, cluster: ClusterId, me: NodeId) -> Result<A
 async fn open_consensus(
     store: Arc<dyn Store>,
     config: &Config,
+    identity: &Identity,
     (cluster, me): (ClusterId, NodeId),
     (replica, electors): (StateReplica, StateElectors),
     transport: &Transport,
@@ -349,7 +351,7 @@ async fn open_consensus(
         create: if config.create { Create::IfAbsent } else { Create::Never },
         timing: Timing { heartbeat: config.heartbeat, election_timeout: config.election_timeout },
         compaction: Compaction::default(),
-        key: Arc::new(Identity::load(&config.key_file)?.into_key()),
+        key: Arc::new(identity.clone().into_key()),
         electors: Arc::new(electors),
         clock: Arc::new(MachineClock),
     };
