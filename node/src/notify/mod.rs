@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use stead_proto::notify::{Channel, Notification, Undelivered};
 
-/// The deadline for one delivery, including DNS and handshakes.
+/// The timeout of the HTTP and SMTP clients. A DNS lookup can exceed it, so [`deliver`] has its own, longer
+/// deadline.
 const DELIVER_WITHIN: Duration = Duration::from_secs(20);
 
 /// Delivers a notification.

@@ -1,7 +1,7 @@
 //! Runs the external checks of other nodes that the core requests: one connection and one answer each.
 //!
 //! **Invariant.** The target cannot make a check last more than five seconds or use more than a few
-//! kilobytes.
+//! kilobytes. An SSH check may take ten seconds per address: five to connect and five to get the host key.
 //!
 //! Deliberately absent: scheduling the checks and interpreting the results (`stead_proto::mesh`).
 

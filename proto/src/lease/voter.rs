@@ -81,7 +81,7 @@ impl Voter {
         (self.config_index, self.config_since)
     }
 
-    /// The promise that is valid at `now`, unless it was given to `me`.
+    /// The promise that is valid at `now` and was given to a node other than `me`.
     pub(crate) fn bound(&self, me: NodeId, now: Instant) -> Option<&Promise> {
         self.promise.as_ref().filter(|promise| promise.binds_against(me, now))
     }

@@ -257,7 +257,9 @@ pub struct ServiceAt {
 pub struct Incident {
     /// The incident's number.
     pub id: u64,
-    /// Its kind, such as `move`, `vacant`, `node-lost` or `service-down`.
+    /// Its kind: `move`, `vacant`, `node-lost`, `service-down`, `node-unwell`, `voters`, `roster`,
+    /// `outbound-flood`, `inbound-flood`, `sensor-blind`, `isolated`, `host-key`, `locked-out`, `demoted`,
+    /// `neglect`, `order-refused`, `trial`, `recovery`, `drill`, `diverged`, `copied` or `routing-failed`.
     pub matter: &'static str,
     /// A one-line description.
     pub title: String,

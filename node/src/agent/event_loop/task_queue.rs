@@ -1,9 +1,9 @@
 //! The queue from the event loop to the worker, which may be slow.
 //!
-//! **Invariant.** The event loop never blocks. Tasks that the core issues only once (such as joining, a
-//! holding page or a write to the store) always arrive, in their newest form. Tasks that it repeats may be
-//! dropped, and a dropped proposal is reported to it. The backlog holds at most one task per kind and
-//! subject.
+//! **Invariant.** This queue never blocks the event loop. Tasks that the core issues only once (such as
+//! joining, a holding page or a write to the store) always arrive, in their newest form. Tasks that it
+//! repeats may be dropped, and a dropped proposal is reported to it. The backlog holds at most one task per
+//! kind and subject.
 
 use std::collections::VecDeque;
 use std::time::Duration;

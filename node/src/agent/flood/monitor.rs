@@ -1,8 +1,9 @@
 //! The flood monitor's thread. It reads the sensors ten times per second (twice when idle) and applies the
 //! monitor's decisions.
 //!
-//! It has normal priority and shares only a non-blocking queue with the lease thread. It updates the core
-//! twice per second, or at once if urgent, and the core puts the data in this node's reports.
+//! It has normal priority and communicates with the lease thread through a non-blocking queue and the
+//! [`DeadManTimer`]. It updates the core twice per second, or at once if urgent, and the core puts the data
+//! in this node's reports.
 //!
 //! **Invariant.** The SYN limit is applied before anything is reported. The kernel's timer is renewed only
 //! while the core's [`DeadManTimer`] runs and the monitor does not throttle.

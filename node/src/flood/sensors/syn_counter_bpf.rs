@@ -1,8 +1,9 @@
 //! Counts SYNs with BPF: loads and attaches `bpf/sensor.bpf.c`, and sums its per-CPU counters.
 //!
-//! The program runs first at tc, so it also counts packets that are dropped later. A tcx link ends with its
-//! process unless it is [pinned](EgressSensor::outlive). A clsact filter always survives, and the next run
-//! replaces it.
+//! With tcx the program is attached ahead of all present programs, including the gate, so it also counts
+//! packets that they drop. With clsact it runs directly after the gate. A tcx link ends with its process
+//! unless it is [pinned](EgressSensor::outlive). A clsact filter always survives, and the next run replaces
+//! it.
 //!
 //! **Invariant.** Dropping the sensor detaches it. Readings are differences; a counter that decreased counts
 //! from zero.

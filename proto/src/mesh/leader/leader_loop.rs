@@ -1,4 +1,7 @@
 //! The leader's periodic work: plans, membership, incidents and notifications.
+//!
+//! The first steps run on followers too: they track liveness, check the leader's progress, rebuild a diverged
+//! state, and notify if this node is alone.
 
 use crate::id::NodeId;
 use crate::inventory::{Inventory, NodeNow};

@@ -10,8 +10,8 @@
 //! A demoted node is rejected as leader too, with the same fallback.
 //!
 //! **Invariant.** A peer's claim alone never makes a node reject a leader: an order needs its operator's
-//! signature, and an isolation its certificate. A node that lags, has stalled or hears too few peers rejects
-//! no leader.
+//! signature, and an isolation its certificate. A node that lags, has stalled or hears too few peers does not
+//! declare a leader stalled; it still rejects isolated and demoted leaders.
 //!
 //! Deliberately absent: demoting a stalled leader. A slow disk looks the same, and that server can keep
 //! serving.
