@@ -4,7 +4,7 @@
 //!     cargo run --release -p chaos-tests --bin sensors -- --cost [--no-matrix] [--json]
 //!
 //! Needs root. Uses two hosts in network namespaces that end with this program. The senders come from
-//! `node/tests/telemetry.rs`, which asserts the same matrix. `chaos_tests::cost` measures the overhead.
+//! `node/tests/sensors.rs`, which asserts the same matrix. `chaos_tests::cost` measures the overhead.
 
 use chaos_tests::cost::{Costs, Plan};
 use clap::Parser;
@@ -32,10 +32,10 @@ mod common;
     clippy::panic,
     reason = "shared with tests, where a failure is a panic"
 )]
-#[path = "../../../node/tests/telemetry/senders.rs"]
+#[path = "../../../node/tests/sensors/senders.rs"]
 mod senders;
 #[allow(clippy::unwrap_used, clippy::panic, reason = "shared with tests, where a failure is a panic")]
-#[path = "../../../node/tests/telemetry/xdp.rs"]
+#[path = "../../../node/tests/sensors/xdp.rs"]
 mod xdp;
 
 use common::Bench;

@@ -26,7 +26,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::admin::Admin;
-use super::admin::inbox::Inbox;
 use super::endpoint::driver_queue::DriverHandle;
 use super::endpoint::gate_control::GateControl;
 use super::endpoint::holding_pages::Pages;
@@ -38,6 +37,7 @@ use super::event_loop::systemd::Systemd;
 use super::event_loop::task_queue::TaskQueue;
 use super::event_loop::worker::Worker;
 use super::flood::dead_man_timer::DeadManTimer;
+use super::inbox::Inbox;
 use super::peers::carrier::Carrier;
 use super::peers::state_sync;
 use super::peers::state_sync::{ISOLATIONS_KEY, MEMORIES_KEY, Prober};

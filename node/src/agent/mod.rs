@@ -20,6 +20,7 @@ mod events;
 mod flood;
 #[cfg(feature = "hostile")]
 pub mod hostile;
+mod inbox;
 mod peers;
 mod records_file;
 pub mod simulated;

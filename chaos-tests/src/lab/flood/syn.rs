@@ -1,7 +1,7 @@
 //! Builds SYN packets for the flooder and parses them for the victim.
 //!
 //! **Invariant.** Checksums are correct, so a listener would reply. Deliberately absent: IPv6
-//! (`node/tests/telemetry.rs` and `--bin sensors` show that the sensors treat both alike).
+//! (`node/tests/sensors.rs` and `--bin sensors` show that the sensors treat both alike).
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 

@@ -4,7 +4,6 @@
 //! log with its signature, and `apply` validates it on every node. Commands with an unknown key, a bad
 //! signature or a used serial number never reach the log, so outsiders cannot fill it.
 
-pub(super) mod inbox;
 pub(super) mod recovery;
 pub(super) mod socket;
 pub(super) mod submission;

@@ -4,19 +4,19 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 mod common;
-#[path = "telemetry/frames.rs"]
+#[path = "sensors/frames.rs"]
 mod frames;
-#[path = "telemetry/raw_syn_limit.rs"]
+#[path = "sensors/raw_syn_limit.rs"]
 mod raw_syn_limit;
-#[path = "telemetry/senders.rs"]
+#[path = "sensors/senders.rs"]
 mod senders;
-#[path = "telemetry/tampering.rs"]
+#[path = "sensors/tampering.rs"]
 mod tampering;
-#[path = "telemetry/two_agents.rs"]
+#[path = "sensors/two_agents.rs"]
 mod two_agents;
-#[path = "telemetry/uplinks.rs"]
+#[path = "sensors/uplinks.rs"]
 mod uplinks;
-#[path = "telemetry/xdp.rs"]
+#[path = "sensors/xdp.rs"]
 mod xdp;
 
 use aya::programs::{SchedClassifier, TcAttachType};

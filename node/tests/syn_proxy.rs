@@ -2,13 +2,13 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 mod common;
-#[path = "shield/flood.rs"]
+#[path = "syn_proxy/flood.rs"]
 mod flood;
-#[path = "shield/host.rs"]
+#[path = "syn_proxy/host.rs"]
 mod host;
-#[path = "shield/transitions.rs"]
+#[path = "syn_proxy/transitions.rs"]
 mod transitions;
-#[path = "shield/visitors.rs"]
+#[path = "syn_proxy/visitors.rs"]
 mod visitors;
 
 use common::{Bench, VIP4, VIP6, bench_with, ip, wait_for};

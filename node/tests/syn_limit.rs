@@ -10,9 +10,9 @@
     reason = "a test fails by panicking, and sends what only system calls can send"
 )]
 
-#[path = "guard/two_agents.rs"]
+#[path = "syn_limit/two_agents.rs"]
 mod two_agents;
-#[path = "guard/uplinks.rs"]
+#[path = "syn_limit/uplinks.rs"]
 mod uplinks;
 
 use std::{

@@ -13,8 +13,8 @@ use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::mesh::Event;
 use tokio::sync::mpsc;
 
-use super::{Admin, Requester, unavailable};
-use crate::agent::peers::rpc::PeerRequest;
+use super::admin::{Admin, Requester, unavailable};
+use super::peers::rpc::PeerRequest;
 use crate::consensus::Consensus;
 use crate::log_events;
 use crate::transport::{Inbound, Reply, Who};
@@ -23,19 +23,19 @@ use crate::transport::{Inbound, Reply, Who};
 const COPIES_LOGGED_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
-pub(crate) struct Inbox {
-    pub(crate) consensus: Arc<Consensus>,
-    pub(crate) admin: Admin,
-    pub(crate) events: mpsc::Sender<Event>,
+pub(super) struct Inbox {
+    pub(super) consensus: Arc<Consensus>,
+    pub(super) admin: Admin,
+    pub(super) events: mpsc::Sender<Event>,
     /// Whether the rollback check has passed. Until then this node ignores Raft requests.
-    pub(crate) joined: Arc<AtomicBool>,
+    pub(super) joined: Arc<AtomicBool>,
     /// The addresses of rejected connections, for the recovery notifier.
-    pub(crate) rejected_connections: mpsc::Sender<SocketAddr>,
+    pub(super) rejected_connections: mpsc::Sender<SocketAddr>,
 }
 
 impl Inbox {
     /// Serves until the transport is gone.
-    pub(crate) async fn run(self, mut messages: mpsc::Receiver<Inbound>) {
+    pub(super) async fn run(self, mut messages: mpsc::Receiver<Inbound>) {
         let mut copies_logged = BTreeMap::new();
         let mut is_news = |peer| {
             let told = copies_logged.insert(peer, Instant::now());
