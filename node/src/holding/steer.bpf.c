@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: GPL-2.0 OR Apache-2.0 OR MIT
 //
-// Takes new TCP connections to one address away from whoever listens there.
+// Redirects new TCP connections to one address away from the socket that listens there.
 //
-// The kernel asks this program before it looks for a listening socket (sk_lookup, Linux 5.9). A port in
-// PORTS is either steered to the socket in LISTENER or refused; everything else is left alone. So the
-// application may hold its port, hung, or take it again when it comes back: nobody has to bind it.
+// The kernel runs this program before it looks up a listening socket (sk_lookup, Linux 5.9). A connection to
+// a port in PORTS is either steered to the socket in LISTENER or refused; others are unaffected. The agent
+// need not bind the port, so a hung application can keep it, and a restarted one can bind it again.
 //
-// ADDRESS is filled in before loading: 16 bytes, IPv4 as ::ffff:a.b.c.d.
+// ADDRESS is set before loading: 16 bytes, IPv4 as ::ffff:a.b.c.d.
 
 #include <linux/bpf.h>
 #include <bpf/bpf_endian.h>
@@ -16,7 +16,7 @@
 #define FAMILY_INET6 10
 #define PROTOCOL_TCP 6
 
-// What is done with a port; anything else than these means to leave it alone.
+// The action for a port. Any other value means no action.
 #define STEER 1
 #define REFUSE 2
 
@@ -46,7 +46,8 @@ static __always_inline int is_ours(struct bpf_sk_lookup *ctx)
 	       ADDRESS[3] == ctx->local_ip6[3];
 }
 
-// Only a program of this machine can come from the address that it calls: the agent, to ask the application that holds the port.
+// Only a local connection has the same source and destination address. The agent uses one to check the
+// application.
 static __always_inline int is_from_here(struct bpf_sk_lookup *ctx)
 {
 	if (ctx->family == FAMILY_INET)
@@ -73,7 +74,7 @@ int steer(struct bpf_sk_lookup *ctx)
 	listener = bpf_map_lookup_elem(&LISTENER, &zero);
 	if (!listener)
 		return SK_PASS;
-	// If it cannot be assigned, the connection goes where it would have gone without us.
+	// If the assignment fails, the normal socket lookup applies.
 	bpf_sk_assign(ctx, listener, 0);
 	bpf_sk_release(listener);
 	return SK_PASS;

@@ -1,27 +1,26 @@
 // SPDX-License-Identifier: GPL-2.0 OR MIT
 //
-// The lease gate: drops frames that belong to a gated address once the clock has passed the expiry that
-// the agent last wrote. tc classifier for clsact or tcx, ingress and egress of an Ethernet uplink.
+// The lease gate: drops the frames of a gated address after the expiry that the agent last wrote. A tc
+// classifier for clsact or tcx, on ingress and egress of an Ethernet uplink.
 //
-// Invariant: it answers "drop" or "I do not care" (TC_ACT_UNSPEC, the same value as TCX_NEXT), so that other
-// people's programs on the same hook get their turn. It says "accept" only for a gated address that is open, and
-// only with FINAL: a gate of an earlier run is still attached then, and nobody can open it any more. A slot that
-// cannot be read counts as closed.
+// Invariant: it drops a frame or returns TC_ACT_UNSPEC (the same value as TCX_NEXT), so other programs on the
+// hook still run. It accepts a frame only for an open gated address, and only with FINAL, which means that a
+// gate of an earlier run is still attached and can no longer be opened. An unreadable slot counts as closed.
 //
-// Endpoints that are found by name have no address of their own: ports of this host's own addresses belong to them. A closed port refuses
-// TCP instead of keeping silent, so that a browser tries the next address at once: such a segment is marked with REFUSED_MARK, and nft
-// answers it with a reset (reset_rule.rs). Without nft nothing but resets leaves a closed port, and visitors wait. The other servers of the
-// mesh get through: they look whether the site works there.
+// DNS endpoints have no address of their own, so their ports on this host's addresses are gated. A closed
+// port refuses TCP connections, so that a browser tries the next address at once: the segment gets
+// REFUSED_MARK, and nft answers with a reset (reset_rule.rs). Without nft, only resets can leave a closed
+// port, and visitors wait. Peers are let through, because they check whether the site works here.
 //
-// What counts as belonging to an address:
+// A frame belongs to an address that appears as:
 //   egress   IPv4/IPv6 source; ARP sender; target of a neighbour advertisement.
 //   ingress  IPv4/IPv6 destination; target of an ARP request; target of a neighbour solicitation.
-// Deliberately not: soliciting *for* an address or receiving another host's announcement of it, or a node
-// that does not hold the address could neither reach it nor probe for it. Addresses inside tunnels.
+// Outgoing solicitations and incoming announcements pass, so that a node that does not hold the address can
+// reach and probe it. Addresses inside tunnels are ignored.
 //
-// An expiry has a map of its own: the address is looked up in a hash, its expiry lies in an array and is
-// overwritten in place. A hash element would be replaced and its memory reused at once, so that a virtual
-// CPU stalled between lookup and load might read another address's expiry.
+// Addresses are in a hash map, but expiries are in an array and are overwritten in place. An update would
+// replace a hash element and reuse its memory at once, so a virtual CPU that stalls between lookup and load
+// could read another address's expiry.
 //
 // Needs Linux 5.8 (bpf_ktime_get_boot_ns, bounded loops). Built by ./build into gate.bpf.o.
 
@@ -39,13 +38,13 @@
 #define TC_ACT_OK 0
 #define TC_ACT_SHOT 2
 
-/* What a frame belongs to. */
+/* The classification of a frame. */
 #define NOT_GATED 0
 #define CLOSED 1
 #define OPEN 2
 #define REFUSED 3
 
-/* Filled in before loading. */
+/* Set before loading. */
 const volatile __u32 FINAL;
 
 #define ETHERNET_BYTES 14
@@ -91,7 +90,7 @@ struct {
 	__type(value, __u64);
 } gate_expiries SEC(".maps");
 
-/* The slots of ports, in network order. */
+/* Maps a port (network order) to its slot. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, HOMES_MAX);
@@ -99,7 +98,7 @@ struct {
 	__type(value, __u32);
 } gate_ports SEC(".maps");
 
-/* This host's own addresses, and those of the other servers: HOME or FRIEND. */
+/* The addresses of this host (HOME) and of its peers (FRIEND). */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, HOMES_MAX);
@@ -118,7 +117,7 @@ static __always_inline int state_in(const __u32 *found)
 	const volatile __u64 *expiry = bpf_map_lookup_elem(&gate_expiries, &slot);
 	if (!expiry)
 		return CLOSED;
-	/* The expiry first: a stall between the two reads must close, not open. */
+	/* Read the expiry before the clock, so that a stall between the two fails closed. */
 	__u64 until = *expiry;
 	return bpf_ktime_get_boot_ns() >= until ? CLOSED : OPEN;
 }
@@ -148,7 +147,8 @@ static __always_inline int is(struct __sk_buff *skb, __u32 offset, int ipv4, __u
 	return found && *found == what;
 }
 
-/* The port of an own address; source and destination are where the header has these addresses, segment where the ports are. */
+/* Classifies a frame by its local port. `source` and `destination` are the offsets of the addresses, and
+ * `segment` is the offset of the ports. */
 static __always_inline int port(struct __sk_buff *skb, __u32 source, __u32 destination, __u32 segment, __u8 next,
 				int ipv4, int egress)
 {
@@ -193,7 +193,7 @@ static __always_inline int arp(struct __sk_buff *skb, __u32 offset, int egress)
 	return state_at(skb, target, 1);
 }
 
-/* Moves offset behind at most EXTENSIONS_MAX extension headers; the protocol there, or NEXT_FRAGMENT if there is none. */
+/* Skips at most EXTENSIONS_MAX extension headers. Returns the protocol, or NEXT_FRAGMENT if there is none. */
 static __always_inline __u8 transport(struct __sk_buff *skb, __u32 *at, __u8 next)
 {
 	__u32 offset = *at;
@@ -209,7 +209,7 @@ static __always_inline __u8 transport(struct __sk_buff *skb, __u32 *at, __u8 nex
 			return NEXT_FRAGMENT;
 		if (next == NEXT_FRAGMENT) {
 			if (header.fragment & bpf_htons(0xfff8))
-				return NEXT_FRAGMENT; /* not the first one: no transport header here */
+				return NEXT_FRAGMENT; /* a later fragment has no transport header */
 			offset += 8;
 		} else if (next == NEXT_AUTHENTICATION) {
 			offset += (header.length + 2) * 4;

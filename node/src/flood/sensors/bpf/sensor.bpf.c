@@ -1,24 +1,25 @@
 // SPDX-License-Identifier: GPL-2.0 OR MIT
 //
-// The SYN sensor: counts the TCP connections that leave by an Ethernet uplink, by the kind of socket that asked
-// for them, the answers that come back, and the SYNs that come in. tc classifier for tcx or clsact, egress and ingress.
+// The SYN sensor: counts outgoing TCP connection attempts on an Ethernet uplink by socket type, their
+// answers, and incoming SYNs. A tc classifier for tcx or clsact, egress and ingress.
 //
-// Invariant: it looks and counts, and takes hold of one thing only: SYNs of raw and packet sockets beyond the limit
-// that user space wrote, which it drops before anybody has woken up. No program that serves a site makes SYNs by
-// hand. To all else it answers "I do not care" (TC_ACT_UNSPEC, the same value as TCX_NEXT), so that other people's
-// programs get their turn. Counters are per CPU; a packet that cannot be read counts as a segment and as nothing else.
+// Invariant: it drops only SYNs from raw and packet sockets that exceed the limit set by user space, without
+// waiting for the agent. Programs that serve a site do not send such SYNs. For all other packets it returns
+// TC_ACT_UNSPEC (the same value as TCX_NEXT), so other programs on the hook still run. Counters are per CPU.
+// An unreadable packet counts only as a segment.
 //
-// What is a SYN here: TCP with SYN and without ACK, in IPv4 or IPv6 behind at most EXTENSIONS_MAX extension
-// headers and TAGS_MAX VLAN tags, not in a later fragment; and a TCP header made by hand that fragments tear apart. An offloaded packet counts once per segment that it
-// will become, for each of them is a SYN on the wire.
+// Terms:
+// - SYN: TCP with SYN and without ACK, over IPv4 or IPv6, after at most EXTENSIONS_MAX extension headers and
+//   TAGS_MAX VLAN tags, and not in a later fragment. A TCP header from a raw or packet socket that is split
+//   across fragments also counts. An offloaded packet counts once per segment, because each is a SYN on the
+//   wire.
+// - Retransmission (`again`): the same 4-tuple and sequence number as an unanswered SYN, at most AGAIN_MAX
+//   times. This matches the kernel's retransmissions, but not a flood from one port.
+// - Foreign: from a raw or packet socket, with a source address that is not local. A TCP socket cannot spoof
+//   its source: an unknown one is a container on a macvlan, or is local through a route (AnyIP).
+// - Answer: a SYN-ACK or RST that acknowledges a SYN's sequence number. Only the first per SYN counts.
 //
-// What is "again": the same 4-tuple *and* the same sequence number as a SYN without an answer, at most AGAIN_MAX
-// times. That is how a kernel repeats itself; a flood from one port is not excused by it.
-// What is foreign: a source that is not ours, of a raw or packet socket. A TCP socket has none of its own making:
-// what looks like one is a container on a macvlan, or an address that a local route makes ours (AnyIP).
-// What is an answer: a SYN-ACK or RST that acknowledges that sequence number; the first one per SYN counts.
-//
-// Deliberately absent: packets that never pass tc (PACKET_QDISC_BYPASS, AF_XDP), addresses inside tunnels,
+// Deliberately absent: packets that bypass tc (PACKET_QDISC_BYPASS, AF_XDP), addresses inside tunnels, and
 // non-IP frames in `raw_other`.
 //
 // Needs Linux 5.8, like the gate. Built by ./build into sensor.bpf.o.
@@ -54,7 +55,7 @@
 #define SOCK_STREAM 1
 #define SOCK_RAW 3
 
-/* The order of the fields is that of syn_counter_bpf.rs. */
+/* The field order must match syn_counter_bpf.rs. */
 struct counts {
 	__u64 syn_tcp, syn_raw, syn_packet, syn_forwarded;
 	__u64 syn_with_payload, syn_foreign;
@@ -70,8 +71,8 @@ struct bucket {
 	__u32 total;
 };
 
-/* What was asked for since user space last looked: registers of a HyperLogLog over the destinations, and the
- * most frequent destination of each of BUCKETS groups by majority vote (MV-Sketch; Tang, Huang, Lee 2019). */
+/* The destinations since the last read by user space: HyperLogLog registers, and the most frequent
+ * destination in each of BUCKETS groups, by majority vote (MV-Sketch; Tang, Huang, Lee 2019). */
 struct window {
 	__u8 registers[REGISTERS];
 	struct bucket buckets[BUCKETS];
@@ -119,8 +120,7 @@ struct {
 	__type(value, __u8);
 } sensor_own SEC(".maps");
 
-/* SYNs by source that was not ours when they left, so that user space can take back those of an address that
- * had become ours a moment before. */
+/* SYNs per foreign source address. User space subtracts those of an address that had just become local. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, FOREIGN_MAX);
@@ -128,7 +128,7 @@ struct {
 	__type(value, __u64);
 } sensor_foreign SEC(".maps");
 
-/* SYNs that came in from addresses that user space wants to know of: those of the mesh's other servers. */
+/* Incoming SYNs per peer address. User space adds the addresses. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, MEMBERS_MAX);
@@ -136,8 +136,8 @@ struct {
 	__type(value, __u64);
 } sensor_members SEC(".maps");
 
-/* What raw and packet sockets may ask for: one SYN each `interval` nanoseconds, and at once as many as fit into
- * `slack`. An interval of zero is no limit. */
+/* The limit for raw and packet sockets: one SYN per `interval` nanoseconds, with a burst of as many as fit
+ * into `slack`. An interval of zero means no limit. */
 struct limit {
 	__u64 interval, slack;
 };
@@ -149,8 +149,8 @@ struct {
 	__type(value, struct limit);
 } sensor_limit SEC(".maps");
 
-/* When the next such SYN is due (GCRA; ITU-T I.371). Two processors that write it in the same moment may let one
- * more through, which is cheaper than a lock. */
+/* When the next such SYN is due (GCRA; ITU-T I.371). Concurrent writes by two CPUs may let one extra SYN
+ * through, which is cheaper than a lock. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -163,7 +163,7 @@ struct prefix {
 	struct address address;
 };
 
-/* Destinations that the site allows at rates of their own, which the guard's rules know. */
+/* Exempt destinations. They have their own rates, which the SYN limit's nft rules enforce. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
 	__uint(max_entries, SPARED_MAX);
@@ -207,7 +207,7 @@ static __always_inline __u64 mix(__u64 x)
 	return x;
 }
 
-/* One more than the number of zero bits at the low end of `word`, at most 33. */
+/* The number of trailing zero bits of `word` plus one, at most 33. */
 static __always_inline __u8 rank(__u32 word)
 {
 	__u8 zeros = 0;
@@ -262,7 +262,7 @@ static __always_inline void note_destination(const struct address *to, __u32 tim
 	}
 }
 
-/* Bytes that a SYN carries, unless it says that it opens fast (RFC 7413, or the option it was tried with). */
+/* Whether a SYN has a payload without a TCP Fast Open option (RFC 7413, or the experimental option). */
 static __always_inline int illegal_payload(struct __sk_buff *skb, struct packet *packet)
 {
 	if (!packet->asked.payload)
@@ -276,7 +276,7 @@ static __always_inline int illegal_payload(struct __sk_buff *skb, struct packet 
 		__u32 at = packet->option;
 		if (at >= (packet->tcp.words >> 4) * 4u)
 			return 1;
-		/* Behind the last option there is payload, so four bytes can be read. */
+		/* Payload follows the last option, so four bytes can be read. */
 		if (bpf_skb_load_bytes(skb, packet->transport + at, &option, sizeof(option)) &&
 		    bpf_skb_load_bytes(skb, packet->transport + at, &option, 1))
 			return 1;
@@ -302,7 +302,7 @@ static __always_inline void note_foreign(const struct packet *packet)
 		bpf_map_update_elem(&sensor_foreign, &packet->connection.here, &times, BPF_ANY);
 }
 
-/* Whether a SYN is one more try of a known one; makes it known if not. */
+/* Whether a SYN is a retransmission. Records the SYN if it is not. */
 static __always_inline int again(const struct packet *packet)
 {
 	struct asked *known = bpf_map_lookup_elem(&sensor_recent, &packet->connection);
@@ -316,7 +316,7 @@ static __always_inline int again(const struct packet *packet)
 	return 1;
 }
 
-/* Whether a SYN made by hand is beyond the limit. */
+/* Whether a SYN from a raw or packet socket exceeds the limit. */
 static __always_inline int beyond_limit(const struct packet *packet)
 {
 	__u32 zero = 0;
@@ -376,7 +376,7 @@ int sensor_egress(struct __sk_buff *skb)
 	struct counts *counts = bpf_map_lookup_elem(&sensor_counts, &zero);
 	if (!counts)
 		return TC_ACT_UNSPEC;
-	/* Who builds a packet by hand may leave the number of segments to the kernel. */
+	/* A raw or packet socket may leave the number of segments to the kernel. */
 	__u32 times = skb->gso_segs;
 	if (!times)
 		times = skb->gso_size ? skb->len / skb->gso_size + 1 : 1;
@@ -397,7 +397,7 @@ int sensor_egress(struct __sk_buff *skb)
 	int by_hand = source == RAW || source == PACKET;
 	if (protocol == PROTOCOL_TCP && !packet->later_fragment) {
 		int torn = bpf_skb_load_bytes(skb, packet->transport, &packet->tcp, sizeof(packet->tcp));
-		/* Who tears a TCP header into fragments hides what it is; no kernel does. */
+		/* Splitting a TCP header across fragments hides its flags. No kernel does that. */
 		if (torn ? !by_hand : (packet->tcp.flags & (TCP_SYN | TCP_ACK)) != TCP_SYN)
 			return TC_ACT_UNSPEC;
 		if (torn)
