@@ -142,7 +142,7 @@ fn a_failed_update_is_reported_with_its_cause() {
         let nobody = Dns { server: Some("127.0.0.9".into()), ..dns.clone() };
         let told = tried(&nobody, HOST).unwrap_err();
         assert!(
-            matches!(&told, Failure::Passing(why) if why.contains("127.0.0.9 does not answer")),
+            matches!(&told, Failure::Transient(why) if why.contains("127.0.0.9 does not answer")),
             "{told:?}"
         );
         let asked = || {

@@ -103,10 +103,10 @@ fn reports_errors<C: ProviderApi>(name: &str, provider: &Provider<C>) {
     for (status, text) in busy {
         provider.fail([Fault::Says(status, text.clone())]);
         let failed = service.read().unwrap_err();
-        assert!(matches!(failed, Failure::Passing(_)), "{status} {text}: {failed:?}");
+        assert!(matches!(failed, Failure::Transient(_)), "{status} {text}: {failed:?}");
     }
     provider.fail([Fault::Dropped]);
-    assert!(matches!(service.read(), Err(Failure::Passing(_))));
+    assert!(matches!(service.read(), Err(Failure::Transient(_))));
 }
 
 /// Of two voters that saw an empty record one gets the vote, and the other records stay as they are.
@@ -139,7 +139,7 @@ fn cloudflare_follows_and_refuses_a_late_writer() {
     // The response is lost, but the change is applied, and the next read shows it.
     let (found, next) = (new.read().unwrap(), wanted(4, 2, &new.read().unwrap()));
     provider.fail([Fault::Lost]);
-    assert!(matches!(new.replace(&found, &next), Err(Failure::Passing(_))));
+    assert!(matches!(new.replace(&found, &next), Err(Failure::Transient(_))));
     assert_eq!(new.read().unwrap(), next);
     breaks_ties("cloudflare", &provider);
     reports_errors("cloudflare", &provider);
@@ -155,7 +155,7 @@ fn hetzner_follows_and_an_action_counts_once_it_has_ended() {
     provider.with(|project| (project.slowness, project.fails) = (0, true));
     let found = service.read().unwrap();
     let failed = service.replace(&found, &wanted(2, 3, &found)).unwrap_err();
-    assert!(matches!(&failed, Failure::Passing(why) if why.contains("Action failed")), "{failed:?}");
+    assert!(matches!(&failed, Failure::Transient(why) if why.contains("Action failed")), "{failed:?}");
     assert_eq!(provider.with(|project| project.at("A", "www")), ["192.0.2.2"], "accepted is not done");
     reports_errors("hetzner", &provider);
     assert_eq!(provider.violations(), Vec::<String>::new());
@@ -205,7 +205,7 @@ fn follows_one_by_one<C: ProviderApi>(name: &str, provider: &Provider<C>, zone: 
         let found = new.read().unwrap();
         let next = wanted(5 + calls, if found.addresses.contains(&address(1)) { 2 } else { 1 }, &found);
         provider.fail((0..calls).map(|_| Fault::Passes).chain([Fault::Lost]));
-        assert!(matches!(new.replace(&found, &next), Err(Failure::Passing(_))), "{name}, call {calls}");
+        assert!(matches!(new.replace(&found, &next), Err(Failure::Transient(_))), "{name}, call {calls}");
         let found = new.read().unwrap();
         if found != next {
             new.replace(&found, &next).unwrap();
@@ -295,14 +295,14 @@ fn moves_address<C: ProviderApi>(
     for (status, text) in [(423, "locked"), (429, "rate_limit_exceeded"), (503, "unavailable")] {
         provider.fail([Fault::Says(status, C::error(status, "1", text).text())]);
         let failed = second.route_here().unwrap_err();
-        assert!(matches!(&failed, Failure::Passing(why) if why.contains(text)), "{service}: {failed:?}");
+        assert!(matches!(&failed, Failure::Transient(why) if why.contains(text)), "{service}: {failed:?}");
     }
     let page = "<html><body>Please log in to the hotel's network</body></html>".to_owned();
     provider.fail([
         Fault::Says(200, page),
         Fault::Says(402, C::error(402, "1", "your card was declined").text()),
     ]);
-    assert!(matches!(second.is_routed_here(), Err(Failure::Passing(_))), "{service}");
+    assert!(matches!(second.is_routed_here(), Err(Failure::Transient(_))), "{service}");
     let unpaid = second.is_routed_here().unwrap_err();
     assert!(
         matches!(&unpaid, Failure::Refused(why) if why.contains("declined") && why.contains("account")),
@@ -314,7 +314,7 @@ fn moves_address<C: ProviderApi>(
         "{unknown:?}"
     );
     provider.fail(std::iter::repeat_n(Fault::Passes, calls_before).chain([Fault::Lost]));
-    assert!(matches!(first.route_here(), Err(Failure::Passing(_))), "{service}");
+    assert!(matches!(first.route_here(), Err(Failure::Transient(_))), "{service}");
     assert_eq!(first.is_routed_here(), Ok(true), "{service}: the answer was lost, and it was done");
     assert_eq!(provider.violations(), Vec::<String>::new());
 }
@@ -330,7 +330,7 @@ fn a_floating_ip_of_hetzner_moves_between_servers() {
     moves_address("hetzner", &provider, 0, |project| project.routed_to(FLOATING));
     provider.with(|project| (project.slowness, project.fails) = (0, true));
     let failed = floating("hetzner", &provider, 2).unwrap().route_here().unwrap_err();
-    assert!(matches!(&failed, Failure::Passing(why) if why.contains("Action failed")), "{failed:?}");
+    assert!(matches!(&failed, Failure::Transient(why) if why.contains("Action failed")), "{failed:?}");
     assert_eq!(
         provider.with(|project| project.routed_to(FLOATING)),
         Some(address(1)),
@@ -390,9 +390,9 @@ fn a_reserved_ip_of_digitalocean_moves_between_droplets() {
         let mut second = floating("digitalocean", &provider, 2).unwrap();
         let pending = r#"{"id": "unprocessable_entity", "message": "Droplet already has a pending event."}"#;
         provider.fail([Fault::Says(422, pending.into())]);
-        assert!(matches!(second.route_here(), Err(Failure::Passing(why)) if why.contains("pending event")));
+        assert!(matches!(second.route_here(), Err(Failure::Transient(why)) if why.contains("pending event")));
         provider.with(|team| team.fails = true);
-        assert!(matches!(second.route_here(), Err(Failure::Passing(_))), "accepted is not done");
+        assert!(matches!(second.route_here(), Err(Failure::Transient(_))), "accepted is not done");
     }
 }
 
@@ -408,7 +408,7 @@ fn a_reserved_ip_of_vultr_moves_between_servers() {
     provider.with(|account| account.slowness = 1);
     let mut second = floating("vultr", &provider, 2).unwrap();
     let failed = second.route_here().unwrap_err();
-    assert!(matches!(&failed, Failure::Passing(why) if why.contains("already attached")), "{failed:?}");
+    assert!(matches!(&failed, Failure::Transient(why) if why.contains("already attached")), "{failed:?}");
     assert_eq!((second.route_here(), second.is_routed_here()), (Ok(()), Ok(true)));
 }
 
@@ -440,7 +440,10 @@ fn an_additional_ip_of_ovh_moves_by_one_task_at_a_time() {
     let mut second = floating("ovh", &provider, 2).unwrap();
     for (is_busy, cause) in [(true, "another move"), (false, "ovhError")] {
         provider.with(|account| (account.is_busy, account.fails) = (is_busy, !is_busy));
-        assert!(matches!(second.route_here(), Err(Failure::Passing(why)) if why.contains(cause)), "{cause}");
+        assert!(
+            matches!(second.route_here(), Err(Failure::Transient(why)) if why.contains(cause)),
+            "{cause}"
+        );
         assert_eq!(second.is_routed_here(), Ok(false));
     }
 }
@@ -467,7 +470,7 @@ fn a_failover_ip_of_hetzner_robot_moves_between_servers() {
     };
     for (status, code) in [(409, "FAILOVER_LOCKED"), (403, "RATE_LIMIT_EXCEEDED"), (500, "FAILOVER_FAILED")] {
         says(status, code);
-        assert!(matches!(first.route_here(), Err(Failure::Passing(why)) if why.contains(code)), "{code}");
+        assert!(matches!(first.route_here(), Err(Failure::Transient(why)) if why.contains(code)), "{code}");
     }
     let stranger = floating("hetzner-robot", &provider, 9).unwrap_err().to_string();
     assert!(stranger.contains("192.0.2.9") && stranger.contains("agent.toml"), "{stranger}");

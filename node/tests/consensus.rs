@@ -69,7 +69,7 @@ impl Replica for Ledger {
         commands.len().to_le_bytes().to_vec()
     }
 
-    fn marks(&self, command: &[u8]) -> bool {
+    fn forces_checkpoint(&self, command: &[u8]) -> bool {
         command == rebuild::MARK
     }
 

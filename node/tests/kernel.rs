@@ -43,14 +43,14 @@ fn config(bench: &Bench, wanted: FallbackLevel) -> GateConfig {
 }
 
 /// The programs that a fallback level needs.
-fn tools(rung: FallbackLevel) -> &'static [&'static str] {
-    if rung == FallbackLevel::Nft { &["nft"] } else { &[] }
+fn tools(level: FallbackLevel) -> &'static [&'static str] {
+    if level == FallbackLevel::Nft { &["nft"] } else { &[] }
 }
 
 /// A gate at exactly this fallback level.
-fn gate_on(bench: &Bench, rung: FallbackLevel) -> Gate {
-    let (gate, shortfalls) = Gate::open(&config(bench, rung)).unwrap();
-    assert_eq!((gate.rung(), shortfalls), (rung, vec![]));
+fn gate_on(bench: &Bench, level: FallbackLevel) -> Gate {
+    let (gate, fallback_reasons) = Gate::open(&config(bench, level)).unwrap();
+    assert_eq!((gate.level(), fallback_reasons), (level, vec![]));
     gate
 }
 
@@ -71,10 +71,10 @@ fn late(heard: &[Datagram], expiry: Instant) -> Vec<i64> {
 
 #[test]
 fn nothing_leaves_after_the_expiry_while_the_owner_does_nothing() {
-    for rung in EXACT {
+    for level in EXACT {
         bench(move |bench| {
             bench.hold_addresses();
-            let mut gate = gate_on(bench, rung);
+            let mut gate = gate_on(bench, level);
             let tap = bench.tap();
             let (mut last_sent_us, mut last_read_us) = (vec![], vec![]);
             for round in 0..20 {
@@ -96,11 +96,11 @@ fn nothing_leaves_after_the_expiry_while_the_owner_does_nothing() {
                 last_read_us.push(signed_us(heard.iter().map(|d| d.read).max().unwrap(), expiry));
             }
             println!(
-                "FIGURE {rung}: last datagram handed to the kernel, µs after expiry: {}",
+                "FIGURE {level}: last datagram handed to the kernel, µs after expiry: {}",
                 percentiles(last_sent_us)
             );
             println!(
-                "FIGURE {rung}: last datagram read at the peer, µs after expiry: {}",
+                "FIGURE {level}: last datagram read at the peer, µs after expiry: {}",
                 percentiles(last_read_us)
             );
         });
@@ -109,31 +109,31 @@ fn nothing_leaves_after_the_expiry_while_the_owner_does_nothing() {
 
 #[test]
 fn a_closed_gate_stops_arp_icmp_tcp_and_nd_and_nothing_else() {
-    for rung in GATES {
-        bench_with(tools(rung), move |bench| {
+    for level in GATES {
+        bench_with(tools(level), move |bench| {
             bench.hold_addresses();
-            let mut gate = gate_on(bench, rung);
+            let mut gate = gate_on(bench, level);
             let own = [IpAddr::V4(HERE4), IpAddr::V6(HERE6)];
             for (address, own) in BOTH.into_iter().zip(own) {
-                assert!(!resolves(bench, address), "{rung}: {address} is closed from the start");
-                assert!(!echoes(bench, address) && !connects(bench, address), "{rung}: closed {address}");
+                assert!(!resolves(bench, address), "{level}: {address} is closed from the start");
+                assert!(!echoes(bench, address) && !connects(bench, address), "{level}: closed {address}");
                 gate.set(address, in_ms(20_000)).unwrap();
                 wait_for("the gate to open", || resolves(bench, address));
-                assert!(echoes(bench, address) && connects(bench, address), "{rung}: open {address}");
+                assert!(echoes(bench, address) && connects(bench, address), "{level}: open {address}");
                 gate.close(address).unwrap();
                 // The peer knows the hardware address now, so this is about IP alone.
                 assert!(
                     !echoes(bench, address) && !connects(bench, address),
-                    "{rung}: closed again {address}"
+                    "{level}: closed again {address}"
                 );
-                assert!(!resolves(bench, address), "{rung}: {address} is closed again");
+                assert!(!resolves(bench, address), "{level}: {address} is closed again");
                 assert!(
                     resolves(bench, own) && echoes(bench, own) && connects(bench, own),
-                    "{rung}: {own} must not be gated"
+                    "{level}: {own} must not be gated"
                 );
             }
             gate.forget(VIP4.into()).unwrap();
-            assert!(connects(bench, VIP4.into()), "{rung}: a forgotten address is not gated");
+            assert!(connects(bench, VIP4.into()), "{level}: a forgotten address is not gated");
             assert!(matches!(gate.set(VIP4.into(), in_ms(1)), Err(GateError::NotWatched(_))));
         });
     }
@@ -141,10 +141,10 @@ fn a_closed_gate_stops_arp_icmp_tcp_and_nd_and_nothing_else() {
 
 #[test]
 fn an_established_connection_stands_still_after_the_expiry_and_goes_on_when_reopened() {
-    for rung in GATES {
-        bench_with(tools(rung), move |bench| {
+    for level in GATES {
+        bench_with(tools(level), move |bench| {
             bench.hold_addresses();
-            let mut gate = gate_on(bench, rung);
+            let mut gate = gate_on(bench, level);
             gate.set(VIP4.into(), in_ms(20_000)).unwrap();
             wait_for("the gate to open", || resolves(bench, VIP4.into()));
             let listener = TcpListener::bind((VIP4, 0)).unwrap();
@@ -164,12 +164,12 @@ fn an_established_connection_stands_still_after_the_expiry_and_goes_on_when_reop
 
 #[test]
 fn renewals_keep_the_traffic_going_without_a_lost_datagram() {
-    for (rung, lease_ms, beat_ms) in
+    for (level, lease_ms, beat_ms) in
         [(FallbackLevel::Tcx, 500, 3), (FallbackLevel::Clsact, 500, 3), (FallbackLevel::Nft, 500, 25)]
     {
-        bench_with(tools(rung), move |bench| {
+        bench_with(tools(level), move |bench| {
             bench.hold_addresses();
-            let mut gate = gate_on(bench, rung);
+            let mut gate = gate_on(bench, level);
             gate.set(VIP4.into(), in_ms(20_000)).unwrap();
             wait_for("the gate to open", || resolves(bench, VIP4.into()));
             let tap = bench.tap();
@@ -185,9 +185,9 @@ fn renewals_keep_the_traffic_going_without_a_lost_datagram() {
             gate.set(VIP4.into(), in_ms(20_000)).unwrap();
             let sent = sender.stop();
             let numbers: Vec<u64> = heard(bench, &tap).iter().map(|datagram| datagram.number).collect();
-            assert_eq!(numbers, (0..sent).collect::<Vec<_>>(), "{rung}: every datagram arrived, in order");
+            assert_eq!(numbers, (0..sent).collect::<Vec<_>>(), "{level}: every datagram arrived, in order");
             println!(
-                "FIGURE {rung}: set() of a busy address, ns: {} ({sent} datagrams, 0 lost)",
+                "FIGURE {level}: set() of a busy address, ns: {} ({sent} datagrams, 0 lost)",
                 percentiles(cost_ns)
             );
         });
@@ -196,10 +196,10 @@ fn renewals_keep_the_traffic_going_without_a_lost_datagram() {
 
 #[test]
 fn when_close_returns_nothing_more_is_let_out() {
-    for rung in GATES {
-        bench_with(tools(rung), move |bench| {
+    for level in GATES {
+        bench_with(tools(level), move |bench| {
             bench.hold_addresses();
-            let mut gate = gate_on(bench, rung);
+            let mut gate = gate_on(bench, level);
             let tap = bench.tap();
             let mut took_us = vec![];
             for round in 0..10 {
@@ -219,10 +219,10 @@ fn when_close_returns_nothing_more_is_let_out() {
                 assert_eq!(
                     late(&heard, closed),
                     Vec::<i64>::new(),
-                    "{rung}: sent after close() had returned, and heard"
+                    "{level}: sent after close() had returned, and heard"
                 );
             }
-            println!("FIGURE {rung}: close() takes, µs: {}", percentiles(took_us));
+            println!("FIGURE {level}: close() takes, µs: {}", percentiles(took_us));
         });
     }
 }
@@ -307,14 +307,14 @@ fn the_lifetime_gate_closes_by_itself() {
 }
 
 /// The agent process of [`the_gate_outlives_its_agent`]: opens the gate, prints the expiry, and idles.
-fn be_the_agent(ifindex: u32, rung: &str) -> ! {
-    let rung = *FallbackLevel::ALL.iter().find(|known| known.to_string() == rung).unwrap();
+fn be_the_agent(ifindex: u32, level: &str) -> ! {
+    let level = *FallbackLevel::ALL.iter().find(|known| known.to_string() == level).unwrap();
     let config = GateConfig {
         uplink_ifindex: ifindex,
         instance: "test-mesh".into(),
         addresses: BOTH.to_vec(),
         notes: None,
-        wanted: Some(rung),
+        wanted: Some(level),
     };
     let (mut gate, _) = Gate::open(&config).unwrap();
     let expiry = in_ms(800);
@@ -325,10 +325,10 @@ fn be_the_agent(ifindex: u32, rung: &str) -> ! {
     }
 }
 
-fn spawn_agent(bench: &Bench, rung: FallbackLevel) -> (Child, Instant) {
+fn spawn_agent(bench: &Bench, level: FallbackLevel) -> (Child, Instant) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "--nocapture", "the_gate_outlives_its_agent"])
-        .env("STEAD_TEST_AGENT", format!("{}:{rung}", bench.uplink.ifindex))
+        .env("STEAD_TEST_AGENT", format!("{}:{level}", bench.uplink.ifindex))
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -341,18 +341,18 @@ fn spawn_agent(bench: &Bench, rung: FallbackLevel) -> (Child, Instant) {
 #[test]
 fn the_gate_outlives_its_agent() {
     if let Ok(role) = std::env::var("STEAD_TEST_AGENT") {
-        let (ifindex, rung) = role.split_once(':').unwrap();
-        be_the_agent(ifindex.parse().unwrap(), rung);
+        let (ifindex, level) = role.split_once(':').unwrap();
+        be_the_agent(ifindex.parse().unwrap(), level);
     }
-    for (rung, signal) in [
+    for (level, signal) in [
         (FallbackLevel::Tcx, "KILL"),
         (FallbackLevel::Clsact, "KILL"),
         (FallbackLevel::Nft, "KILL"),
         (FallbackLevel::Tcx, "STOP"),
     ] {
-        bench_with(tools(rung), move |bench| {
+        bench_with(tools(level), move |bench| {
             bench.hold_addresses();
-            let (mut agent, expiry) = spawn_agent(bench, rung);
+            let (mut agent, expiry) = spawn_agent(bench, level);
             let tap = bench.tap();
             wait_for("the gate to open", || resolves(bench, VIP4.into()));
             let sender = Sender::start(VIP4.into(), Duration::from_micros(20));
@@ -367,11 +367,11 @@ fn the_gate_outlives_its_agent() {
             agent.wait().unwrap();
             assert!(heard.iter().any(|datagram| datagram.sent > gone), "it stays open until the expiry");
             let allowed =
-                if rung == FallbackLevel::Nft { Span::from_ms(rung.slack_ms()) } else { Span::ZERO };
-            assert_eq!(late(&heard, expiry.after(allowed)), Vec::<i64>::new(), "{rung} after SIG{signal}");
+                if level == FallbackLevel::Nft { Span::from_ms(level.slack_ms()) } else { Span::ZERO };
+            assert_eq!(late(&heard, expiry.after(allowed)), Vec::<i64>::new(), "{level} after SIG{signal}");
             let last = heard.iter().map(|datagram| datagram.sent).max().unwrap();
             println!(
-                "FIGURE {rung}, agent SIG{signal}: last datagram {} µs after expiry",
+                "FIGURE {level}, agent SIG{signal}: last datagram {} µs after expiry",
                 signed_us(last, expiry)
             );
             assert!(!resolves(bench, VIP4.into()), "the gate stays closed");
@@ -381,18 +381,18 @@ fn the_gate_outlives_its_agent() {
 
 #[test]
 fn a_restarted_agent_finds_an_unexpired_lease_open_and_traffic_never_stops() {
-    for rung in EXACT {
+    for level in EXACT {
         bench(move |bench| {
             bench.hold_addresses();
             let expiry = in_ms(20_000);
-            let mut earlier = gate_on(bench, rung);
+            let mut earlier = gate_on(bench, level);
             earlier.set(VIP4.into(), expiry).unwrap();
             drop(earlier);
             assert!(resolves(bench, VIP4.into()));
             let tap = bench.tap();
             let open = Sender::start(VIP4.into(), Duration::from_micros(20));
             for _ in 0..5 {
-                let gate = gate_on(bench, rung);
+                let gate = gate_on(bench, level);
                 assert_eq!(
                     gate.expiries(),
                     [(VIP4.into(), Some(expiry)), (VIP6.into(), Some(Instant::ZERO))]
@@ -400,7 +400,7 @@ fn a_restarted_agent_finds_an_unexpired_lease_open_and_traffic_never_stops() {
             }
             let sent = open.stop();
             let numbers: Vec<u64> = heard(bench, &tap).iter().map(|datagram| datagram.number).collect();
-            assert_eq!(numbers, (0..sent).collect::<Vec<_>>(), "{rung}");
+            assert_eq!(numbers, (0..sent).collect::<Vec<_>>(), "{level}");
         });
     }
 }
@@ -436,7 +436,7 @@ fn a_closed_address_stays_closed_across_restarts_and_level_changes() {
         drop(gate_on(bench, FallbackLevel::Tcx));
         let tap = bench.tap();
         let closed = Sender::start(VIP6.into(), Duration::from_micros(20));
-        for rung in [
+        for level in [
             FallbackLevel::Tcx,
             FallbackLevel::Clsact,
             FallbackLevel::Clsact,
@@ -447,7 +447,7 @@ fn a_closed_address_stays_closed_across_restarts_and_level_changes() {
             FallbackLevel::Nft,
             FallbackLevel::Tcx,
         ] {
-            drop(gate_on(bench, rung));
+            drop(gate_on(bench, level));
         }
         assert!(closed.stop() > 1_000);
         assert_eq!(heard(bench, &tap).len(), 0);
@@ -487,22 +487,22 @@ fn an_uplink_that_vanished_and_came_back_is_gated_again() {
 
 #[test]
 fn uninstalling_leaves_nothing_behind() {
-    for rung in GATES {
-        bench_with(tools(rung), move |bench| {
+    for level in GATES {
+        bench_with(tools(level), move |bench| {
             bench.hold_addresses();
-            drop(gate_on(bench, rung));
+            drop(gate_on(bench, level));
             assert!(!connects(bench, VIP4.into()));
             Gate::uninstall("test-mesh").unwrap();
-            assert!(connects(bench, VIP4.into()) && connects(bench, VIP6.into()), "{rung}");
+            assert!(connects(bench, VIP4.into()) && connects(bench, VIP6.into()), "{level}");
             let left = std::fs::read_dir("/sys/fs/bpf/stead").map_or(0, |entries| entries.count());
-            assert_eq!(left, 0, "{rung}");
-            if rung == FallbackLevel::Nft {
+            assert_eq!(left, 0, "{level}");
+            if level == FallbackLevel::Nft {
                 let tables = Command::new("nft").args(["list", "tables"]).output().unwrap();
-                assert_eq!(String::from_utf8_lossy(&tables.stdout), "", "{rung}");
+                assert_eq!(String::from_utf8_lossy(&tables.stdout), "", "{level}");
             }
             let filters =
                 Command::new("tc").args(["filter", "show", "dev", "uplink", "egress"]).output().unwrap();
-            assert_eq!(String::from_utf8_lossy(&filters.stdout), "", "{rung}");
+            assert_eq!(String::from_utf8_lossy(&filters.stdout), "", "{level}");
             Gate::uninstall("test-mesh").unwrap();
         });
     }
@@ -515,22 +515,22 @@ fn unavailable_levels_are_reported_with_reason_and_cost() {
         // No BPF file system, and no place to mount one.
         mount("none", "/sys/fs", "tmpfs", MountFlags::empty(), None).unwrap();
         let wanted = GateConfig { wanted: None, ..config(bench, FallbackLevel::Tcx) };
-        let (gate, shortfalls) = Gate::open(&wanted).unwrap();
-        assert_eq!(gate.rung(), FallbackLevel::Nft);
-        assert_eq!(rungs(&shortfalls), [FallbackLevel::Clsact], "a shared cause is reported once");
-        assert!(shortfalls[0].to_string().contains("/sys/fs/bpf"), "{}", shortfalls[0]);
+        let (gate, fallback_reasons) = Gate::open(&wanted).unwrap();
+        assert_eq!(gate.level(), FallbackLevel::Nft);
+        assert_eq!(levels(&fallback_reasons), [FallbackLevel::Clsact], "a shared cause is reported once");
+        assert!(fallback_reasons[0].to_string().contains("/sys/fs/bpf"), "{}", fallback_reasons[0]);
         // No nft either.
         for path in ["/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft"] {
             if std::path::Path::new(path).exists() {
                 mount_bind("/dev/null", path).unwrap();
             }
         }
-        let (gate, shortfalls) = Gate::open(&wanted).unwrap();
-        assert_eq!(gate.rung(), FallbackLevel::Lifetime);
-        assert_eq!(rungs(&shortfalls), [FallbackLevel::Clsact, FallbackLevel::Nft]);
-        assert!(shortfalls[1].to_string().contains("nft"), "{}", shortfalls[1]);
-        for shortfall in shortfalls {
-            println!("SHORTFALL {shortfall}");
+        let (gate, fallback_reasons) = Gate::open(&wanted).unwrap();
+        assert_eq!(gate.level(), FallbackLevel::Lifetime);
+        assert_eq!(levels(&fallback_reasons), [FallbackLevel::Clsact, FallbackLevel::Nft]);
+        assert!(fallback_reasons[1].to_string().contains("nft"), "{}", fallback_reasons[1]);
+        for fallback_reason in fallback_reasons {
+            println!("SHORTFALL {fallback_reason}");
         }
     });
 }
@@ -555,9 +555,12 @@ fn bpf_is_not_used_if_its_pins_would_vanish_with_the_agent() {
     bench_with(&["nft"], |bench| {
         // Like a unit with a private mount namespace, on a host without a mounted BPF file system.
         rustix::mount::unmount("/sys/fs/bpf", rustix::mount::UnmountFlags::empty()).unwrap();
-        let (gate, shortfalls) = Gate::open(&config(bench, FallbackLevel::Tcx)).unwrap();
-        assert_eq!((gate.rung(), rungs(&shortfalls)), (FallbackLevel::Nft, vec![FallbackLevel::Clsact]));
-        assert!(shortfalls[0].to_string().contains("would end with it"), "{}", shortfalls[0]);
+        let (gate, fallback_reasons) = Gate::open(&config(bench, FallbackLevel::Tcx)).unwrap();
+        assert_eq!(
+            (gate.level(), levels(&fallback_reasons)),
+            (FallbackLevel::Nft, vec![FallbackLevel::Clsact])
+        );
+        assert!(fallback_reasons[0].to_string().contains("would end with it"), "{}", fallback_reasons[0]);
     });
 }
 
@@ -570,10 +573,10 @@ fn without_privileges_the_bpf_levels_are_unavailable() {
             .unwrap();
         // A child of uid 0 would get its capabilities back.
         rustix::thread::set_no_new_privs(true).unwrap();
-        let (gate, shortfalls) = Gate::open(&config(bench, FallbackLevel::Tcx)).unwrap();
-        assert!(gate.rung() > FallbackLevel::Clsact);
+        let (gate, fallback_reasons) = Gate::open(&config(bench, FallbackLevel::Tcx)).unwrap();
+        assert!(gate.level() > FallbackLevel::Clsact);
         // Both levels are reported once if they fail alike, but which map fails first is random.
-        assert!(rungs(&shortfalls).contains(&FallbackLevel::Clsact));
+        assert!(levels(&fallback_reasons).contains(&FallbackLevel::Clsact));
     });
 }
 
@@ -591,8 +594,8 @@ fn the_committed_objects_are_what_their_sources_compile_to() {
     }
 }
 
-fn rungs(shortfalls: &[FallbackReason]) -> Vec<FallbackLevel> {
-    shortfalls.iter().map(|shortfall| shortfall.rung).collect()
+fn levels(fallback_reasons: &[FallbackReason]) -> Vec<FallbackLevel> {
+    fallback_reasons.iter().map(|fallback_reason| fallback_reason.level).collect()
 }
 
 /// Whether the peer gets an answer to an ARP request or a solicitation for `address`.

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use stead_node::outside::look;
+use stead_node::outside::run_check;
 use stead_proto::id::NodeId;
 use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::plan::Epoch;
@@ -68,7 +68,7 @@ fn sshd(kind: &str, options: &[&str]) -> Option<Sshd> {
 }
 
 async fn ssh(at: &[SocketAddr]) -> Option<Ssh> {
-    match look(ExternalCheck::Ssh { node: NODE, at: at.to_vec(), known: None }).await {
+    match run_check(ExternalCheck::Ssh { node: NODE, at: at.to_vec(), known: None }).await {
         ExternalCheckResult::Ssh { node, shown, .. } if node == NODE => shown,
         other @ (ExternalCheckResult::Ssh { .. }
         | ExternalCheckResult::Front { .. }
@@ -141,7 +141,7 @@ async fn a_silent_or_endless_server_yields_no_key_within_the_deadline() {
 async fn front(at: SocketAddr, question: Question) -> Front {
     let endpoint: stead_proto::id::Name = "www".parse().unwrap();
     let holder = (NODE, Epoch { plan: 3, rank: 1 });
-    match look(ExternalCheck::Front { endpoint, holder, at, question }).await {
+    match run_check(ExternalCheck::Front { endpoint, holder, at, question }).await {
         ExternalCheckResult::Front { holder: seen, port, shown, .. }
             if (seen, port) == (holder, at.port()) =>
         {

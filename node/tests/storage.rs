@@ -430,7 +430,7 @@ fn an_engine_that_met_a_full_disk_is_opened_again_with_all_that_it_missed() {
         assert!(matches!(store.write(&[put(first, b"later")]), Err(StoreError::Full { .. })));
         disk.make_room();
         store.sync().unwrap();
-        store.tend();
+        store.maintain();
         for i in 0..12 {
             assert_eq!(store.get(Tree::Log, &key(first + i)).unwrap(), Some(long(i)), "entry {i}");
         }

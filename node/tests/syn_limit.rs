@@ -146,9 +146,9 @@ fn inside<T: Send>(host: &Peer, work: impl FnOnce() -> T + Send) -> T {
 }
 
 fn open(index: u32, policy: GuardPolicy) -> SynLimit {
-    let (guard, shortfalls) = SynLimit::open("up0", index, policy).unwrap();
-    assert_eq!((guard.rung(), shortfalls), (FallbackLevel::NetdevEgress, vec![]));
-    guard
+    let (syn_limit, fallback_reasons) = SynLimit::open("up0", index, policy).unwrap();
+    assert_eq!((syn_limit.level(), fallback_reasons), (FallbackLevel::NetdevEgress, vec![]));
+    syn_limit
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -252,19 +252,19 @@ fn each_way_of_sending_passes_until_it_is_throttled() {
     on_a_wire(|peer, index| {
         for way in [Way::Connect, Way::Raw, Way::Packet, Way::Bypass, Way::Disguised, Way::Tagged] {
             let policy = GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() };
-            let mut guard = open(index, policy);
-            guard.lift().unwrap();
+            let mut syn_limit = open(index, policy);
+            syn_limit.lift().unwrap();
             let free = peer.count(|| flood(way, index));
             assert!(free >= u64::from(PACE * SECONDS) * 9 / 10, "{way:?}: {free} passed unthrottled");
             let start = Instant::now();
-            guard.throttle().unwrap();
+            syn_limit.throttle().unwrap();
             let took = start.elapsed();
             let cut = peer.count(|| flood(way, index));
             println!(
                 "FIGURE {way:?}: {free} unthrottled, {cut} throttled in {SECONDS} s; throttle took {took:?}"
             );
             assert!((1..=TRICKLE_MAX).contains(&cut), "{way:?}: {cut} passed while throttled");
-            guard.close().unwrap();
+            syn_limit.close().unwrap();
         }
     });
 }
@@ -272,61 +272,61 @@ fn each_way_of_sending_passes_until_it_is_throttled() {
 #[test]
 fn what_happens_several_times_a_second_costs_microseconds() {
     on_a_wire(|_, index| {
-        let mut guard = open(index, GuardPolicy::default());
+        let mut syn_limit = open(index, GuardPolicy::default());
         let mut cost = |what: &str, calls: &mut dyn FnMut(&mut SynLimit)| {
             let start = Instant::now();
-            (0..200).for_each(|_| calls(&mut guard));
+            (0..200).for_each(|_| calls(&mut syn_limit));
             let each = start.elapsed() / 200;
             println!("FIGURE {what}: {each:?}");
             assert!(each < Duration::from_millis(5), "{what} takes {each:?}");
         };
-        cost("renew", &mut |guard| guard.renew().unwrap());
-        cost("counters", &mut |guard| assert_eq!(guard.counters().unwrap(), Counters::default()));
-        cost("verify", &mut |guard| assert_eq!(guard.verify().unwrap(), Found::Intact));
-        cost("throttle and lift", &mut |guard| {
-            guard.throttle().unwrap();
-            guard.lift().unwrap();
+        cost("renew", &mut |syn_limit| syn_limit.renew().unwrap());
+        cost("counters", &mut |syn_limit| assert_eq!(syn_limit.counters().unwrap(), Counters::default()));
+        cost("verify", &mut |syn_limit| assert_eq!(syn_limit.verify().unwrap(), Found::Intact));
+        cost("throttle and lift", &mut |syn_limit| {
+            syn_limit.throttle().unwrap();
+            syn_limit.lift().unwrap();
         });
-        assert_eq!(guard.verify().unwrap(), Found::Intact);
-        guard.close().unwrap();
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact);
+        syn_limit.close().unwrap();
     });
 }
 
 #[test]
 fn a_new_policy_keeps_counts_timer_and_throttle() {
     on_a_wire(|peer, index| {
-        let mut guard = open(index, GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() });
-        guard.renew().unwrap();
+        let mut syn_limit = open(index, GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() });
+        syn_limit.renew().unwrap();
         assert!(peer.count(|| flood(Way::Raw, index)) > 3_000);
-        let before = guard.counters().unwrap();
+        let before = syn_limit.counters().unwrap();
         let narrow = Rate { per_second: 100, burst: 10 };
         let policy = GuardPolicy { licence_ms: 30_000, ceiling: Some(narrow), ..GuardPolicy::default() };
-        guard.follow(policy).unwrap();
-        assert_eq!(guard.counters().unwrap(), before);
+        syn_limit.follow(policy).unwrap();
+        assert_eq!(syn_limit.counters().unwrap(), before);
         let capped = peer.count(|| flood(Way::Raw, index));
         assert!((150..=350).contains(&capped), "{capped} passed below a ceiling of 100/s");
-        guard.throttle().unwrap();
-        guard.follow(GuardPolicy::default()).unwrap();
-        assert!(guard.is_throttled());
+        syn_limit.throttle().unwrap();
+        syn_limit.follow(GuardPolicy::default()).unwrap();
+        assert!(syn_limit.is_throttled());
         assert!((1..=TRICKLE_MAX).contains(&peer.count(|| flood(Way::Raw, index))));
-        assert_eq!(guard.verify().unwrap(), Found::Intact);
-        guard.close().unwrap();
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact);
+        syn_limit.close().unwrap();
     });
 }
 
 #[test]
 fn without_the_netdev_hook_the_output_hook_limits_what_passes_it() {
     on_a_wire(|peer, index| {
-        let (mut guard, _) =
+        let (mut syn_limit, _) =
             SynLimit::open_at("up0", index, GuardPolicy::default(), FallbackLevel::InetOutput).unwrap();
-        assert_eq!(guard.rung(), FallbackLevel::InetOutput);
+        assert_eq!(syn_limit.level(), FallbackLevel::InetOutput);
         for way in [Way::Connect, Way::Raw] {
             assert!((1..=TRICKLE_MAX).contains(&peer.count(|| flood(way, index))), "{way:?}");
         }
         assert!(peer.count(|| flood(Way::Packet, index)) > 3_000, "packet sockets escape, as `cost` says");
-        guard.renew().unwrap();
+        syn_limit.renew().unwrap();
         assert!(peer.count(|| flood(Way::Raw, index)) > 3_000);
-        guard.close().unwrap();
+        syn_limit.close().unwrap();
     });
 }
 
@@ -343,15 +343,15 @@ fn missing_nft_is_reported_with_a_remedy() {
                 libc::mount(c"/dev/null".as_ptr(), nft.as_ptr(), root, libc::MS_BIND, std::ptr::null());
             }
         }
-        let (mut guard, shortfalls) = SynLimit::open("up0", index, GuardPolicy::default()).unwrap();
-        assert_eq!(guard.rung(), FallbackLevel::None);
-        let output = shortfalls.join("; ");
+        let (mut syn_limit, fallback_reasons) = SynLimit::open("up0", index, GuardPolicy::default()).unwrap();
+        assert_eq!(syn_limit.level(), FallbackLevel::None);
+        let output = fallback_reasons.join("; ");
         assert!(output.contains("install the package nftables"), "{output}");
         assert!(FallbackLevel::None.cost().contains("nothing limits"), "the consequence is stated");
-        guard.renew().unwrap();
-        assert_eq!(guard.verify().unwrap(), Found::Intact);
-        assert_eq!(guard.counters().unwrap(), Counters::default());
-        guard.close().unwrap();
+        syn_limit.renew().unwrap();
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact);
+        assert_eq!(syn_limit.counters().unwrap(), Counters::default());
+        syn_limit.close().unwrap();
     });
 }
 
@@ -362,22 +362,22 @@ fn a_quarantined_host_reaches_only_its_friends_and_an_allowed_destination_has_it
         let rate = Rate { per_second: 100, burst: 10 };
         let policy =
             GuardPolicy { allowed: vec![Allowed { to, port: Some(9), rate }], ..GuardPolicy::default() };
-        let mut guard = open(index, policy);
-        guard.throttle().unwrap();
+        let mut syn_limit = open(index, policy);
+        syn_limit.throttle().unwrap();
         let allowed = peer.count(|| flood(Way::Raw, index));
         assert!((150..=350).contains(&allowed), "{allowed} passed at 100/s");
-        guard.quarantine(&[Prefix::host([10, 78, 0, 3].into())]).unwrap();
+        syn_limit.quarantine(&[Prefix::host([10, 78, 0, 3].into())]).unwrap();
         assert_eq!(peer.count(|| flood(Way::Raw, index)), 0);
-        let refused = guard.counters().unwrap().refused;
+        let refused = syn_limit.counters().unwrap().refused;
         assert!(refused >= u64::from(PACE * SECONDS) * 9 / 10, "{refused} refused");
         let _listener = listen_at(peer, "10.78.0.3:80");
         TcpStream::connect_timeout(&"10.78.0.3:80".parse().unwrap(), Duration::from_secs(2)).unwrap();
-        guard.lift().unwrap();
+        syn_limit.lift().unwrap();
         assert_eq!(peer.count(|| flood(Way::Raw, index)), 0, "a quarantine outlasts a throttle");
-        guard.release().unwrap();
-        guard.renew().unwrap();
+        syn_limit.release().unwrap();
+        syn_limit.renew().unwrap();
         assert!(peer.count(|| flood(Way::Raw, index)) > 3_000);
-        guard.close().unwrap();
+        syn_limit.close().unwrap();
     });
 }
 
@@ -421,9 +421,9 @@ fn a_second_agent_takes_over_and_repairs_tampering() {
 #[test]
 fn helper_that_renews() {
     let Ok(index) = std::env::var("STEAD_TEST_RENEWS") else { return };
-    let mut guard = open(index.parse().unwrap(), GuardPolicy::default());
+    let mut syn_limit = open(index.parse().unwrap(), GuardPolicy::default());
     loop {
-        guard.renew().unwrap();
+        syn_limit.renew().unwrap();
         thread::sleep(Duration::from_millis(500));
     }
 }

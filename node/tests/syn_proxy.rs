@@ -76,9 +76,9 @@ fn endpoint() -> Vec<(IpAddr, Vec<u16>)> {
 
 /// Opens the SYN proxy and expects no warnings.
 fn open() -> SynProxy {
-    let (shield, notices) = SynProxy::open("uplink");
-    assert_eq!(notices, [], "nothing is missing on this machine");
-    shield
+    let (syn_proxy, warnings) = SynProxy::open("uplink");
+    assert_eq!(warnings, [], "nothing is missing on this machine");
+    syn_proxy
 }
 
 fn nft(script: &str) -> String {
@@ -105,10 +105,10 @@ fn tracked_of_flood() -> Vec<String> {
     table.lines().filter(of_flood).map(str::to_owned).collect()
 }
 
-fn tend_until(shield: &mut SynProxy, wanted: State) {
+fn tend_until(syn_proxy: &mut SynProxy, wanted: State) {
     let end = Instant::now() + Duration::from_secs(15);
     loop {
-        let state = shield.tend().unwrap();
+        let state = syn_proxy.maintain().unwrap();
         if state == wanted {
             return;
         }
@@ -156,9 +156,9 @@ fn visitors_are_served_beside_a_flood() {
             let cookies = visited(bench, ipv6);
             report("flood, cookies", &cookies, flood.stop());
 
-            let mut shield = open();
+            let mut syn_proxy = open();
             let flood = Flood::start(bench, ipv6, PORT);
-            shield.raise(&endpoint()).unwrap();
+            syn_proxy.enable(&endpoint()).unwrap();
             let (before, tracked) = (counts().unwrap(), tracked_of_flood());
             let shielded = visited(bench, ipv6);
             let sent = flood.stop();
@@ -173,8 +173,8 @@ fn visitors_are_served_beside_a_flood() {
             // busy machine.
             assert!(tracked.len() < 10_000, "{} of the flood are tracked", tracked.len());
             assert!(tracked_of_flood().len() <= tracked.len(), "the flood fills the connection table");
-            shield.lower().unwrap();
-            tend_until(&mut shield, State::Lowered);
+            syn_proxy.disable().unwrap();
+            tend_until(&mut syn_proxy, State::Lowered);
 
             for results in [&calm, &cookies, &shielded] {
                 assert_eq!(results.failures, [""; 0]);
@@ -215,7 +215,7 @@ fn the_proxy_offers_what_the_listener_would() {
         for mtu in ["1500", "1400"] {
             ip(&format!("link set uplink mtu {mtu}"));
             for ipv6 in [false, true] {
-                let mut shield = open();
+                let mut syn_proxy = open();
                 let options = || {
                     tap.drain();
                     bench.at_peer(|| visit(vip(ipv6)).unwrap());
@@ -223,11 +223,11 @@ fn the_proxy_offers_what_the_listener_would() {
                     syn_ack_options(&found.unwrap().1).unwrap()
                 };
                 let listener = options();
-                shield.raise(&endpoint()).unwrap();
+                syn_proxy.enable(&endpoint()).unwrap();
                 let before = counts().unwrap().syns;
                 assert_eq!((options(), counts().unwrap().syns), (listener, before + 1), "MTU {mtu}");
-                shield.lower().unwrap();
-                tend_until(&mut shield, State::Lowered);
+                syn_proxy.disable().unwrap();
+                tend_until(&mut syn_proxy, State::Lowered);
             }
         }
     });
@@ -263,8 +263,8 @@ fn a_syn_at_the_proxy_costs_little_more_than_at_the_listener() {
             // The queue is full, as it is in a flood.
             flood::cost_of_a_syn(bench, ipv6, PORT);
             let listener = flood::cost_of_a_syn(bench, ipv6, PORT);
-            let mut shield = open();
-            shield.raise(&endpoint()).unwrap();
+            let mut syn_proxy = open();
+            syn_proxy.enable(&endpoint()).unwrap();
             let before = counts().unwrap().syns;
             let proxy = flood::cost_of_a_syn(bench, ipv6, PORT);
             println!(
@@ -273,8 +273,8 @@ fn a_syn_at_the_proxy_costs_little_more_than_at_the_listener() {
                 counts().unwrap().syns - before
             );
             assert!(proxy < listener * 3, "{proxy:?} and {listener:?}");
-            shield.lower().unwrap();
-            tend_until(&mut shield, State::Lowered);
+            syn_proxy.disable().unwrap();
+            tend_until(&mut syn_proxy, State::Lowered);
         }
     });
 }

@@ -200,7 +200,7 @@ async fn evict((judge, a): (u8, Node), (evicted, mut b): (u8, Node)) {
     assert!(closed < Duration::from_millis(50), "{closed:?}");
     assert_eq!(a.transport.counters().evicted, 2);
 
-    b.transport.poke(id(judge));
+    b.transport.redial_now(id(judge));
     until("tried to come back", || a.transport.counters().refused.get(&Refusal::EvictedKey) >= Some(&4))
         .await;
     assert_eq!(a.transport.connected(), []);

@@ -84,7 +84,7 @@ fn keep_writing(write: &mut Write, time: Duration) -> anyhow::Result<Written> {
 /// If there is no leader, or an operator cannot be added.
 pub fn operators(stage: &LabMesh, count: usize) -> anyhow::Result<Vec<Client>> {
     let leader = stage.leader().context("there is no leader")?;
-    let director = stage.director();
+    let director = stage.operator_handle();
     let client = |number: usize| -> anyhow::Result<Client> {
         let at = (leader + number) % stage.players.len();
         let player = stage.player(at)?;

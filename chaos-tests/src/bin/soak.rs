@@ -74,7 +74,8 @@ fn main() -> anyhow::Result<ExitCode> {
     let mut mesh = FailoverLab::begin(&cast)?;
     let (stop, ledger) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Ledger::default())));
     let operator = {
-        let (director, stop, ledger) = (mesh.stage().director(), Arc::clone(&stop), Arc::clone(&ledger));
+        let (director, stop, ledger) =
+            (mesh.stage().operator_handle(), Arc::clone(&stop), Arc::clone(&ledger));
         let nodes: Vec<(NodeId, Name)> =
             mesh.stage().players.iter().map(|p| (p.id, p.name.clone())).collect();
         std::thread::spawn(move || {

@@ -36,7 +36,7 @@ fn acknowledged_commands_survive_a_crash_of_all_nodes() {
         stage.players.iter().map(|player| (player.id, player.name.clone())).collect();
     let told = Arc::new(Mutex::new(Ledger::default()));
     for round in 0..rounds {
-        let (director, stop) = (stage.director(), Arc::new(AtomicBool::new(false)));
+        let (director, stop) = (stage.operator_handle(), Arc::new(AtomicBool::new(false)));
         let moves_before = told.lock().unwrap().moves.len();
         let (teller, stopped, there) = (told.clone(), stop.clone(), nodes.clone());
         let orders = std::thread::spawn(move || {

@@ -86,7 +86,7 @@ impl Bundle {
             genesis: hex(genesis),
             subject: node.0,
             members: state.members.values().map(named).collect(),
-            testimonies: certificate.testimonies().iter().map(SignedStatement::of).collect(),
+            testimonies: certificate.accusations().iter().map(SignedStatement::of).collect(),
             reports,
         })
     }

@@ -12,7 +12,7 @@ pub(super) struct Accusation {
     pub(super) isolates: bool,
     pub(super) electorate: u64,
     pub(super) by: u64,
-    pub(super) grounds: Vec<Ground>,
+    pub(super) grounds: Vec<EvidenceItem>,
     pub(super) unix_ms: u64,
     /// The incarnation and sequence number of the last report that the accuser received from the accused.
     pub(super) heard: Option<(u64, u64)>,
@@ -20,7 +20,7 @@ pub(super) struct Accusation {
 
 /// One piece of evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ground {
+pub(super) enum EvidenceItem {
     Contradiction([u8; 32], [u8; 32]),
     Confession([u8; 32]),
     AtHome,
@@ -46,7 +46,7 @@ pub(super) fn accusation(bytes: &[u8]) -> Option<Accusation> {
     };
     let (electorate, by) = (reader.number()?, reader.number()?);
     let count = reader.number().filter(|count| *count <= GROUNDS_MAX)?;
-    let grounds = (0..count).map(|_| reader.ground()).collect::<Option<Vec<_>>>()?;
+    let grounds = (0..count).map(|_| reader.evidence_item()).collect::<Option<Vec<_>>>()?;
     let unix_ms = reader.number()?;
     let heard = match reader.byte()? {
         0 => None,
@@ -85,18 +85,18 @@ impl Reader<'_> {
         Some(little.iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
     }
 
-    fn ground(&mut self) -> Option<Ground> {
+    fn evidence_item(&mut self) -> Option<EvidenceItem> {
         Some(match self.number()? {
-            0 => Ground::Contradiction(self.array()?, self.array()?),
-            1 => Ground::Confession(self.array()?),
-            2 => Ground::AtHome,
-            3 => Ground::Probed(self.number().filter(|probe| *probe < 4)?),
+            0 => EvidenceItem::Contradiction(self.array()?, self.array()?),
+            1 => EvidenceItem::Confession(self.array()?),
+            2 => EvidenceItem::AtHome,
+            3 => EvidenceItem::Probed(self.number().filter(|probe| *probe < 4)?),
             4 => {
                 self.number()?;
-                Ground::Flooded
+                EvidenceItem::Flooded
             }
-            5 => Ground::Silence,
-            6 => Ground::Withholding,
+            5 => EvidenceItem::Silence,
+            6 => EvidenceItem::Withholding,
             _ => return None,
         })
     }

@@ -13,7 +13,7 @@
 //! **Invariant.** The file is not trusted. Its roster is compared with the genesis, and whatever the genesis
 //! does not confirm is reported.
 
-use super::reader::{self, Accusation, Ground};
+use super::reader::{self, Accusation, EvidenceItem};
 use super::{BYTES_MAX, Bundle, SignedStatement, VERSION, unhex};
 use ring::digest::{Context, SHA256, digest};
 use ring::signature::{ED25519, UnparsedPublicKey};
@@ -80,7 +80,7 @@ pub fn verify(text: &[u8], own_genesis: Option<&[u8]>) -> Result<Verdict, String
     let cluster = cluster(&genesis);
     let roster = roster(&bundle)?;
     let founded = genesis_members(&genesis)?;
-    let said = testimonies(&bundle, &cluster)?;
+    let said = accusations(&bundle, &cluster)?;
     let (subject, subject_key) = judge(&bundle, &roster, &said)?;
     let (reports, missing) = check_reports(&bundle, &cluster, subject_key, &said)?;
     let named = |id: &u64| roster.get(id).map_or_else(|| format!("#{id}"), |one| one.name.clone());
@@ -152,7 +152,7 @@ fn needed(roster: &BTreeMap<u64, RosterEntry>) -> usize {
     roster.values().filter(|one| one.judges).count() / 2 + 1
 }
 
-fn testimonies(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Accusation>, String> {
+fn accusations(bundle: &Bundle, cluster: &[u8; 32]) -> Result<Vec<Accusation>, String> {
     let read = |(number, sealed): (usize, &SignedStatement)| {
         let accusation = number + 1;
         let (key, statement) = verify_signature(sealed, ACCUSATION, cluster).ok_or_else(|| {
@@ -239,11 +239,11 @@ fn are_simultaneous(said: &[Accusation]) -> bool {
 /// Sufficient evidence is an equivocation, or a self-report plus any other evidence, even just that it came
 /// from the node's registered address. Observations alone are never sufficient and a received flood does not
 /// count, because third parties can forge both.
-fn suffices(grounds: &[Ground]) -> bool {
-    let confessions = grounds.iter().filter(|ground| matches!(ground, Ground::Confession(_))).count();
-    let floods = grounds.iter().filter(|ground| matches!(ground, Ground::Flooded)).count();
-    let contradicts = grounds.iter().any(|ground| matches!(ground, Ground::Contradiction(..)));
-    contradicts || (confessions > 0 && grounds.len() > confessions + floods)
+fn suffices(grounds: &[EvidenceItem]) -> bool {
+    let self_reports = grounds.iter().filter(|item| matches!(item, EvidenceItem::Confession(_))).count();
+    let floods = grounds.iter().filter(|item| matches!(item, EvidenceItem::Flooded)).count();
+    let contradicts = grounds.iter().any(|item| matches!(item, EvidenceItem::Contradiction(..)));
+    contradicts || (self_reports > 0 && grounds.len() > self_reports + floods)
 }
 
 /// Verifies and summarizes the cited reports, and counts those missing from the file.
@@ -267,19 +267,23 @@ fn check_reports(
         reports.insert(hash, report);
     }
     let (mut named, mut told) = (BTreeSet::new(), BTreeSet::new());
-    for ground in said.iter().flat_map(|one| &one.grounds) {
-        match ground {
-            Ground::Confession(hash) => {
+    for item in said.iter().flat_map(|one| &one.grounds) {
+        match item {
+            EvidenceItem::Confession(hash) => {
                 named.insert(*hash);
                 told.extend(reports.get(hash).map(self_report).transpose()?);
             }
-            Ground::Contradiction(one, other) => {
+            EvidenceItem::Contradiction(one, other) => {
                 named.extend([*one, *other]);
                 if let (Some(first), Some(second)) = (reports.get(one), reports.get(other)) {
                     told.insert(equivocation((*one, first), (*other, second))?);
                 }
             }
-            Ground::AtHome | Ground::Probed(_) | Ground::Flooded | Ground::Silence | Ground::Withholding => {}
+            EvidenceItem::AtHome
+            | EvidenceItem::Probed(_)
+            | EvidenceItem::Flooded
+            | EvidenceItem::Silence
+            | EvidenceItem::Withholding => {}
         }
     }
     if reports.keys().any(|hash| !named.contains(hash)) {
@@ -328,21 +332,21 @@ fn self_report(report: &Report) -> Result<String, String> {
     ))
 }
 
-fn describe(ground: &Ground) -> String {
-    match ground {
-        Ground::Contradiction(one, other) => {
+fn describe(item: &EvidenceItem) -> String {
+    match item {
+        EvidenceItem::Contradiction(one, other) => {
             let [one, other] = [one, other].map(|hash| super::hex(&hash[..4]));
             format!("its own reports {one}… and {other}… contradict each other")
         }
-        Ground::Confession(hash) => format!("its own report {}… shows a flood", super::hex(&hash[..4])),
-        Ground::AtHome => "the report came from its registered address".into(),
-        Ground::Probed(0) => "a changed SSH host key".into(),
-        Ground::Probed(1) => "a closed port of the site".into(),
-        Ground::Probed(2) => "different page content".into(),
-        Ground::Probed(_) => "a TLS certificate that browsers reject".into(),
-        Ground::Flooded => "a flood received from its address".into(),
-        Ground::Silence => "reports missing without explanation".into(),
-        Ground::Withholding => "an endpoint that it holds but does not serve".into(),
+        EvidenceItem::Confession(hash) => format!("its own report {}… shows a flood", super::hex(&hash[..4])),
+        EvidenceItem::AtHome => "the report came from its registered address".into(),
+        EvidenceItem::Probed(0) => "a changed SSH host key".into(),
+        EvidenceItem::Probed(1) => "a closed port of the site".into(),
+        EvidenceItem::Probed(2) => "different page content".into(),
+        EvidenceItem::Probed(_) => "a TLS certificate that browsers reject".into(),
+        EvidenceItem::Flooded => "a flood received from its address".into(),
+        EvidenceItem::Silence => "reports missing without explanation".into(),
+        EvidenceItem::Withholding => "an endpoint that it holds but does not serve".into(),
     }
 }
 

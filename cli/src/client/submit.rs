@@ -130,7 +130,7 @@ impl Submitter<'_> {
             sleep(PAUSE).await;
         }
         if doubtful {
-            return self.look(order.serial, last, end).await;
+            return self.find_outcome(order.serial, last, end).await;
         }
         Err(SubmitError::Unavailable(last))
     }
@@ -206,7 +206,7 @@ impl Submitter<'_> {
     }
 
     /// Polls for a command that may have been accepted.
-    async fn look(&self, serial: u64, why: String, end: Instant) -> Result<Committed, SubmitError> {
+    async fn find_outcome(&self, serial: u64, why: String, end: Instant) -> Result<Committed, SubmitError> {
         match self.shows(serial..=serial, end.max(Instant::now() + POLL_AT_LEAST)).await {
             true => Ok(self.found()),
             false => Err(SubmitError::Unknown(why)),
@@ -307,9 +307,9 @@ mod tests {
             known.serial = 9_000_000;
             operators.insert(operator.public(), known);
         }
-        let way = MeshAccess::Socket("/nowhere".into());
+        let access = MeshAccess::Socket("/nowhere".into());
         let (cluster, under_way) = (ClusterId([0; 32]), AtomicBool::new(false));
-        let submitter = Submitter { way: &way, cluster, operator: &operator, under_way: &under_way };
+        let submitter = Submitter { way: &access, cluster, operator: &operator, under_way: &under_way };
         for _ in 0..100 {
             assert!((9_000_001..9_001_001).contains(&submitter.serial(&answers, 8_000)));
             assert!((10_000_000..10_001_000).contains(&submitter.serial(&answers, 10_000)));
@@ -362,9 +362,9 @@ mod tests {
                 }
             }
         });
-        let (way, under_way) = (agent.way(), AtomicBool::new(false));
+        let (access, under_way) = (agent.way(), AtomicBool::new(false));
         let submitter = Submitter {
-            way: &way,
+            way: &access,
             cluster: ClusterId([0xab; 32]),
             operator: &operator,
             under_way: &under_way,

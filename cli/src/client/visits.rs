@@ -36,13 +36,14 @@ impl OutageProbe {
 
     /// Like [`Self::begin`], but resolves `host` at its name servers and caches each answer for `keep`.
     pub(crate) async fn by_name(
-        authorities: NameServers,
+        name_servers: NameServers,
         host: &str,
         port: u16,
         keep: Duration,
     ) -> Option<Self> {
         let host = host.to_owned();
-        let resolve = move || Some(SocketAddr::new(*authorities.look(&host).ok()??.addresses.first()?, port));
+        let resolve =
+            move || Some(SocketAddr::new(*name_servers.query_records(&host).ok()??.addresses.first()?, port));
         let (cache, cached) = watch::channel(spawn_blocking(resolve.clone()).await.ok()??);
         tokio::spawn(async move {
             while timeout(keep, cache.closed()).await.is_err() {

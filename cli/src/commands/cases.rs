@@ -70,8 +70,8 @@ fn render_isolation(isolated: &IsolatedNode, paint: Paint, now_unix_ms: u64) -> 
 }
 
 fn open(accused: &Accused, needed: usize, paint: Paint, now_unix_ms: u64) -> String {
-    let Accused { node, open_ms, demoted, testimonies } = accused;
-    let isolates = testimonies.iter().filter(|said| said.sanction == "isolate").count();
+    let Accused { node, open_ms, demoted, testimonies: accusations } = accused;
+    let isolates = accusations.iter().filter(|said| said.sanction == "isolate").count();
     let word = paint.word(tone("accused"), "accused");
     let mut text = format!(
         "{node}: {word} for {}; {isolates} of {needed} accusations needed to isolate it\n",
@@ -80,7 +80,7 @@ fn open(accused: &Accused, needed: usize, paint: Paint, now_unix_ms: u64) -> Str
     if *demoted {
         text.push_str("  For now it may neither lead nor serve, if another server can.\n");
     }
-    testimonies.iter().for_each(|said| text.push_str(&render_accusation(said, now_unix_ms)));
+    accusations.iter().for_each(|said| text.push_str(&render_accusation(said, now_unix_ms)));
     text
 }
 

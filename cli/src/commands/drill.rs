@@ -178,9 +178,9 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
 /// Starts two visitors: one without a DNS cache, and one that caches for the whole TTL.
 async fn visit((dns, host, port): &(Dns, String, u16)) -> Option<(OutageProbe, OutageProbe)> {
     let (ttl, dns) = (Duration::from_secs(dns.ttl_s.into()), dns.clone());
-    let authorities = tokio::task::spawn_blocking(move || NameServers::find(&dns)).await.ok()?.ok()?;
-    let fresh = OutageProbe::by_name(authorities.clone(), host, *port, RESOLVE_EVERY).await?;
-    Some((fresh, OutageProbe::by_name(authorities, host, *port, ttl).await?))
+    let name_servers = tokio::task::spawn_blocking(move || NameServers::find(&dns)).await.ok()?.ok()?;
+    let fresh = OutageProbe::by_name(name_servers.clone(), host, *port, RESOLVE_EVERY).await?;
+    Some((fresh, OutageProbe::by_name(name_servers, host, *port, ttl).await?))
 }
 
 async fn step(

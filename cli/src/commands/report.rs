@@ -128,10 +128,10 @@ async fn histories(
 ) -> BTreeMap<NodeId, Series> {
     let mut tasks = JoinSet::new();
     for node in nodes {
-        let (way, members) = (session.way.clone(), roster(answers));
+        let (access, members) = (session.way.clone(), roster(answers));
         tasks.spawn(async move {
             let asked = async {
-                let link = Link::to_node(&way, node, &members, HISTORY_WITHIN).await?;
+                let link = Link::to_node(&access, node, &members, HISTORY_WITHIN).await?;
                 let answer = link.ask(&Request::History(since_unix_ms), HISTORY_WITHIN).await;
                 link.close().await;
                 answer

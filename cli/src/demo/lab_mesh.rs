@@ -82,41 +82,41 @@ pub struct LabMesh {
     /// The files of the mesh.
     pub directory: PathBuf,
     program: PathBuf,
-    director: LabOperator,
+    operator_handle: LabOperator,
 }
 
 impl LabMesh {
     /// Creates the network and files, and starts every agent and site.
-    pub fn launch(cast: &LabMeshSpec) -> anyhow::Result<Self> {
-        Self::launch_with_spare_hosts(cast, 0)
+    pub fn launch(spec: &LabMeshSpec) -> anyhow::Result<Self> {
+        Self::launch_with_spare_hosts(spec, 0)
     }
 
     /// Like [`Self::launch`], with `hosts` spare hosts for nodes that join later.
-    pub fn launch_with_spare_hosts(cast: &LabMeshSpec, hosts: u8) -> anyhow::Result<Self> {
-        Self::launch_in(Topology::of(cast.nodes.saturating_add(hosts)), cast)
+    pub fn launch_with_spare_hosts(spec: &LabMeshSpec, hosts: u8) -> anyhow::Result<Self> {
+        Self::launch_in(Topology::of(spec.nodes.saturating_add(hosts)), spec)
     }
 
     /// Like [`Self::launch`], in a given topology.
-    pub fn launch_in(shape: Topology, cast: &LabMeshSpec) -> anyhow::Result<Self> {
-        let lab = Lab::start(shape)?;
-        let address = lab.shape().address(cast.family, ENDPOINT_HOST);
-        let directory = cast.directory.join("mesh");
+    pub fn launch_in(topology: Topology, spec: &LabMeshSpec) -> anyhow::Result<Self> {
+        let lab = Lab::start(topology)?;
+        let address = lab.topology().address(spec.family, ENDPOINT_HOST);
+        let directory = spec.directory.join("mesh");
         let node = |i: u8| -> anyhow::Result<NewNode> {
             let name = name_of(i)?;
             let home = directory.join(name.as_str());
-            let address = lab.address(cast.family, LabHost::Node(i)).to_string();
+            let address = lab.address(spec.family, LabHost::Node(i)).to_string();
             let node = NewNode::new(name, Role::Voter, &address)
                 .with("run", home.join("run").to_string_lossy().as_ref())
                 .with("data", home.join("data").to_string_lossy().as_ref())
                 .with("uplink", "eth0");
-            Ok(match &cast.gate {
-                Some(rung) => node.with("gate", rung.as_str()),
+            Ok(match &spec.gate {
+                Some(level) => node.with("gate", level.as_str()),
                 None => node,
             })
         };
-        let nodes = (0..cast.nodes).map(node).collect::<anyhow::Result<Vec<_>>>()?;
-        let mut site = sample_site(address, cast.lease_ms)?;
-        site.charter.isolate = cast.judges;
+        let nodes = (0..spec.nodes).map(node).collect::<anyhow::Result<Vec<_>>>()?;
+        let mut site = sample_site(address, spec.lease_ms)?;
+        site.charter.isolate = spec.judges;
         let plan = init::Plan {
             nodes,
             operators: vec![
@@ -139,26 +139,26 @@ impl LabMesh {
                 id: *id,
                 place,
                 directory: directory.clone(),
-                program: cast.program.clone(),
+                program: spec.program.clone(),
                 agent: None,
                 site: None,
                 ran_before: false,
             })
         };
         let players = written.nodes.iter().enumerate().map(player).collect::<anyhow::Result<Vec<_>>>()?;
-        let director = LabOperator {
+        let operator_handle = LabOperator {
             sockets: written.nodes.iter().map(|(_, node)| node.join("run").join(SOCKET_NAME)).collect(),
             operator: Arc::new(operator),
             cluster: written.cluster,
         };
-        let program = cast.program.clone();
-        let family = cast.family;
-        let mut stage = Self { lab, players, address, family, directory, program, director };
-        for i in 0..stage.players.len() {
-            stage.start_site(i)?;
-            stage.start_agent(i)?;
+        let program = spec.program.clone();
+        let family = spec.family;
+        let mut mesh = Self { lab, players, address, family, directory, program, operator_handle };
+        for i in 0..mesh.players.len() {
+            mesh.start_site(i)?;
+            mesh.start_agent(i)?;
         }
-        Ok(stage)
+        Ok(mesh)
     }
 
     /// Places an admitted node, whose files are in `directory`, on host `i` without starting it. Replaces any
@@ -173,14 +173,14 @@ impl LabMesh {
         let mut player =
             LabNode { name, id, place, directory, program, agent: None, site: None, ran_before: false };
         let next = self.players.len();
-        match (self.players.get_mut(i), self.director.sockets.get_mut(i)) {
+        match (self.players.get_mut(i), self.operator_handle.sockets.get_mut(i)) {
             (Some(old), Some(old_socket)) => {
                 player.site = old.site.take();
                 (*old, *old_socket) = (player, socket);
             }
             (None, None) if i == next => {
                 self.players.push(player);
-                self.director.sockets.push(socket);
+                self.operator_handle.sockets.push(socket);
             }
             (_, _) => bail!("host {i} is not the next unused host"),
         }
@@ -189,7 +189,7 @@ impl LabMesh {
 
     /// Waits until a node serves, and returns its index.
     pub fn until_served(&mut self) -> anyhow::Result<usize> {
-        self.until("a node serves", STARTUP_TIMEOUT, |stage| stage.holder())
+        self.until("a node serves", STARTUP_TIMEOUT, |mesh| mesh.holder())
     }
 
     /// Polls until `look` returns a value.
@@ -233,12 +233,12 @@ impl LabMesh {
 
     /// Queries node `i`.
     pub fn status(&self, i: usize) -> anyhow::Result<Status> {
-        self.director.status(i)
+        self.operator_handle.status(i)
     }
 
     /// Signs an operator command and submits it to node `i`.
     pub fn order(&self, i: usize, act: Act) -> anyhow::Result<Answer> {
-        self.director.order(i, act)
+        self.operator_handle.order(i, act)
     }
 
     /// Applies a site change once the mesh has reached the newest version.
@@ -247,9 +247,9 @@ impl LabMesh {
     /// No leader was found in time, or the change was refused.
     pub fn change_site(&mut self, change: impl FnOnce(&mut Site)) -> anyhow::Result<()> {
         let (leader, mut state) =
-            self.until("a leader has the newest mesh version", STARTUP_TIMEOUT, |stage| {
-                let leader = stage.leader()?;
-                Some((leader, stage.status(leader).ok()?.state))
+            self.until("a leader has the newest mesh version", STARTUP_TIMEOUT, |mesh| {
+                let leader = mesh.leader()?;
+                Some((leader, mesh.status(leader).ok()?.state))
                     .filter(|(_, state)| state.version == MeshVersion::NEWEST)
             })?;
         change(&mut state.site);
@@ -261,8 +261,8 @@ impl LabMesh {
 
     /// An operator handle for use in another thread.
     #[must_use]
-    pub fn director(&self) -> LabOperator {
-        self.director.clone()
+    pub fn operator_handle(&self) -> LabOperator {
+        self.operator_handle.clone()
     }
 
     /// Sets the binary for the next start of node `i`.
@@ -330,10 +330,10 @@ impl LabMesh {
     }
 
     /// Disconnects node `i` from all other hosts, or reconnects it.
-    pub fn cut_off(&mut self, i: usize, cut: bool) -> anyhow::Result<()> {
+    pub fn set_partitioned(&mut self, i: usize, cut: bool) -> anyhow::Result<()> {
         let place = self.player(i)?.place;
         // Behind a router, frames cannot be filtered by sender.
-        if self.lab.shape().routed {
+        if self.lab.topology().routed {
             if cut { self.lab.link_down(place)? } else { self.lab.link_up(place)? }
         } else if cut {
             self.lab.isolate(place)?;
@@ -347,14 +347,14 @@ impl LabMesh {
 
     /// Simulates a host failure: disconnects the host, then kills its processes.
     pub fn lose_host(&mut self, i: usize) -> anyhow::Result<()> {
-        self.cut_off(i, true)?;
+        self.set_partitioned(i, true)?;
         self.kill_agent(i)?;
         self.kill_site(i)
     }
 
     /// Reverses [`Self::lose_host`].
     pub fn return_host(&mut self, i: usize) -> anyhow::Result<()> {
-        self.cut_off(i, false)?;
+        self.set_partitioned(i, false)?;
         self.start_site(i)?;
         self.start_agent(i)
     }

@@ -16,7 +16,7 @@ mod timeline;
 
 // The paths of earlier releases.
 #[doc(hidden)]
-pub use lab_mesh as stage;
+pub use lab_mesh as mesh;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -61,7 +61,7 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
     let privilege = user_namespace::enter_if_needed()?;
     let directory = Scratch(lab_mesh::scratch(&std::env::temp_dir())?);
     let interrupt = Interrupt::watch(directory.0.clone())?;
-    let cast = LabMeshSpec {
+    let spec = LabMeshSpec {
         nodes: options.nodes,
         lease_ms: 350,
         program: std::env::current_exe().context("cannot locate the stead binary")?,
@@ -79,53 +79,53 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
             Privilege::UserNamespace => " (without root, in a user namespace)",
         }
     ));
-    let mut stage = LabMesh::launch_with_spare_hosts(&cast, 1)?;
-    let holder = stage.until_served()?;
-    let status = stage.status(holder)?;
+    let mut mesh = LabMesh::launch_with_spare_hosts(&spec, 1)?;
+    let holder = mesh.until_served()?;
+    let status = mesh.status(holder)?;
     timeline.print(&format!(
         "server {} is active: it serves http://{}/ with a {} ms lease, enforced by {}",
-        stage.player(holder)?.name,
-        stage.address,
-        cast.lease_ms,
+        mesh.player(holder)?.name,
+        mesh.address,
+        spec.lease_ms,
         status.own.gate.rung
     ));
-    for shortfall in &status.own.gate.shortfalls {
-        timeline.print(&format!("note: {shortfall}"));
+    for reason in &status.own.gate.shortfalls {
+        timeline.print(&format!("note: {reason}"));
     }
-    stage.until("every node has joined", Duration::from_secs(10), scenes::all_joined)?;
-    let visitor = Visitor::start(&stage.lab, Route::to(SocketAddr::new(stage.address, SITE_PORT)))?;
-    stage.until("the visitor gets responses", Duration::from_secs(5), |_| scenes::is_answered(&visitor))?;
+    mesh.until("every node has joined", Duration::from_secs(10), scenes::all_joined)?;
+    let visitor = Visitor::start(&mesh.lab, Route::to(SocketAddr::new(mesh.address, SITE_PORT)))?;
+    mesh.until("the visitor gets responses", Duration::from_secs(5), |_| scenes::is_answered(&visitor))?;
     let slack = Duration::from_millis(u64::from(status.own.gate.slack_ms));
     let mut begun = Vec::new();
     for scene in Scene::ALL {
         timeline.announce(scene)?;
         begun.push((now(), scene));
-        timeline.played(scenes::play(scene, &mut stage, &visitor, slack)?);
+        timeline.played(scenes::play(scene, &mut mesh, &visitor, slack)?);
     }
     let mut arrived = Vec::new();
-    match malware::prepare(&mut stage)? {
+    match malware::prepare(&mut mesh)? {
         None => timeline.print("note: skipping the malware scene, because no flood sensor is available here"),
         Some(bad) => {
             timeline.announce(Scene::Malware)?;
             begun.push((now(), Scene::Malware));
             let victim = LabHost::Node(options.nodes);
-            let result = malware::play(&mut stage, &visitor, bad, victim, slack)?;
+            let result = malware::play(&mut mesh, &visitor, bad, victim, slack)?;
             result.told.iter().for_each(|line| timeline.print(&format!("  ├ {line}")));
             timeline.played(result.played);
             arrived = result.arrived;
         }
     }
     if options.keep {
-        for i in 0..stage.players.len() {
-            if stage.agent(i).is_err() {
-                stage.start_agent(i)?;
+        for i in 0..mesh.players.len() {
+            if mesh.agent(i).is_err() {
+                mesh.start_agent(i)?;
             }
         }
         timeline.print(&format!(
             "the mesh keeps running in {} until Ctrl-C; query it from another terminal:",
             directory.0.display()
         ));
-        timeline.print(&status_command(&stage, privilege)?);
+        timeline.print(&status_command(&mesh, privilege)?);
         interrupt.wait();
     }
     let visit_log = visitor.stop()?;
@@ -133,10 +133,10 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
         std::fs::write(file, picture::draw(&visit_log, &begun, &arrived))
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
-    drop(stage);
+    drop(mesh);
     match (options.keep, status.own.gate.rung.starts_with("BPF")) {
         (true, _) => {}
-        (false, true) => dns_failover::play(&cast, &mut timeline)?,
+        (false, true) => dns_failover::play(&spec, &mut timeline)?,
         (false, false) => {
             timeline.print("note: skipping the DNS failover scenes, which need BPF: run the demo as root")
         }
@@ -145,14 +145,14 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
 }
 
 /// A command line that queries the mesh from the visitor's namespace, which only this process holds open.
-fn status_command(stage: &LabMesh, privilege: Privilege) -> anyhow::Result<String> {
-    let (pid, network) = (std::process::id(), stage.lab.namespace(LabHost::Visitor)?.as_raw_fd());
+fn status_command(mesh: &LabMesh, privilege: Privilege) -> anyhow::Result<String> {
+    let (pid, network) = (std::process::id(), mesh.lab.namespace(LabHost::Visitor)?.as_raw_fd());
     let user = match privilege {
         Privilege::Root => "",
         Privilege::UserNamespace => "-U --preserve-credentials ",
     };
     let program = std::env::current_exe().context("cannot locate the stead binary")?;
-    let context = stage.directory.join("operator/mesh.toml");
+    let context = mesh.directory.join("operator/mesh.toml");
     Ok(format!(
         "  nsenter -t {pid} {user}--net=/proc/{pid}/fd/{network} {} --context {} status",
         program.display(),

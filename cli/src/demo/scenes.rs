@@ -85,16 +85,16 @@ impl Scene {
 /// Runs one scene and measures the outage at the visitor.
 pub(super) fn play(
     scene: Scene,
-    stage: &mut LabMesh,
+    mesh: &mut LabMesh,
     visitor: &Visitor,
     slack: Duration,
 ) -> anyhow::Result<SceneResult> {
-    let before = stage.until_served()?;
+    let before = mesh.until_served()?;
     let begin = now();
-    let (who, moves) = inject(scene, stage, before)?;
+    let (who, moves) = inject(scene, mesh, before)?;
     let after = match moves {
-        true => stage.until("another node serves", TIMEOUT, |stage| {
-            (0..stage.players.len()).find(|i| *i != before && serves(stage, *i))
+        true => mesh.until("another node serves", TIMEOUT, |mesh| {
+            (0..mesh.players.len()).find(|i| *i != before && serves(mesh, *i))
         })?,
         false => before,
     };
@@ -102,84 +102,84 @@ pub(super) fn play(
     let slack = if scene.waits_for_lease() { u64::try_from(slack.as_millis())? } else { 0 };
     Ok(SceneResult {
         scene,
-        who: stage.player(who)?.name.to_string(),
-        from: stage.player(before)?.name.to_string(),
-        to: stage.player(after)?.name.to_string(),
+        who: mesh.player(who)?.name.to_string(),
+        from: mesh.player(before)?.name.to_string(),
+        to: mesh.player(after)?.name.to_string(),
         outage: longest_outage(visitor, begin),
         goal: scene.goal().plus(Span::from_ms(slack)),
     })
 }
 
-fn serves(stage: &LabMesh, i: usize) -> bool {
-    stage.status(i).is_ok_and(|status| status.endpoints.iter().any(|e| e.serving.is_some()))
+fn serves(mesh: &LabMesh, i: usize) -> bool {
+    mesh.status(i).is_ok_and(|status| status.endpoints.iter().any(|e| e.serving.is_some()))
 }
 
 /// Injects the fault or repair. Returns the affected node and whether the endpoint must move.
-fn inject(scene: Scene, stage: &mut LabMesh, holder: usize) -> anyhow::Result<(usize, bool)> {
-    let others = |stage: &LabMesh| (0..stage.players.len()).filter(|i| *i != holder).collect::<Vec<_>>();
+fn inject(scene: Scene, mesh: &mut LabMesh, holder: usize) -> anyhow::Result<(usize, bool)> {
+    let others = |mesh: &LabMesh| (0..mesh.players.len()).filter(|i| *i != holder).collect::<Vec<_>>();
     match scene {
-        Scene::HostLost => stage.lose_host(holder).map(|()| (holder, true)),
+        Scene::HostLost => mesh.lose_host(holder).map(|()| (holder, true)),
         Scene::HostReturns => {
-            let gone = find(stage, |stage, i| stage.status(i).is_err())?;
-            stage.return_host(gone)?;
-            stage.until("the node has rejoined", TIMEOUT, |stage| has_joined(stage, gone))?;
+            let gone = find(mesh, |mesh, i| mesh.status(i).is_err())?;
+            mesh.return_host(gone)?;
+            mesh.until("the node has rejoined", TIMEOUT, |mesh| has_joined(mesh, gone))?;
             Ok((gone, false))
         }
-        Scene::ApplicationDies => stage.kill_site(holder).map(|()| (holder, true)),
+        Scene::ApplicationDies => mesh.kill_site(holder).map(|()| (holder, true)),
         Scene::ApplicationReturns => {
             let dead =
-                find(stage, |stage, i| stage.status(i).is_ok_and(|s| s.endpoints.iter().any(|e| !e.ready)))?;
-            stage.start_site(dead)?;
-            stage.until("the application is healthy", TIMEOUT, |stage| {
-                let status = stage.status(dead).ok()?;
+                find(mesh, |mesh, i| mesh.status(i).is_ok_and(|s| s.endpoints.iter().any(|e| !e.ready)))?;
+            mesh.start_site(dead)?;
+            mesh.until("the application is healthy", TIMEOUT, |mesh| {
+                let status = mesh.status(dead).ok()?;
                 status.endpoints.iter().all(|e| e.ready).then_some(())
             })?;
             Ok((dead, false))
         }
-        Scene::Partition => stage.cut_off(holder, true).map(|()| (holder, true)),
+        Scene::Partition => mesh.set_partitioned(holder, true).map(|()| (holder, true)),
         Scene::PartitionEnds => {
-            let cut = stage
+            let cut = mesh
                 .players
                 .iter()
                 .position(|p| {
-                    stage.lab.cuts().iter().any(|(from, _)| {
-                        *from == p.place && stage.lab.cuts().iter().filter(|(f, _)| f == from).count() > 1
+                    mesh.lab.cuts().iter().any(|(from, _)| {
+                        *from == p.place && mesh.lab.cuts().iter().filter(|(f, _)| f == from).count() > 1
                     })
                 })
                 .ok_or_else(|| anyhow!("no node is partitioned"))?;
-            stage.cut_off(cut, false)?;
-            stage.until("the node has rejoined", TIMEOUT, |stage| has_joined(stage, cut))?;
+            mesh.set_partitioned(cut, false)?;
+            mesh.until("the node has rejoined", TIMEOUT, |mesh| has_joined(mesh, cut))?;
             Ok((cut, false))
         }
         Scene::PlannedMove => {
-            let to = *others(stage).first().ok_or_else(|| anyhow!("there is only one node"))?;
-            let order = Order::Move { endpoint: "www".parse()?, to: stage.player(to)?.id };
-            let answer = stage.order(to, order)?;
+            let to = *others(mesh).first().ok_or_else(|| anyhow!("there is only one node"))?;
+            let order = Order::Move { endpoint: "www".parse()?, to: mesh.player(to)?.id };
+            let answer = mesh.order(to, order)?;
             let Answer::Committed { outcome: Outcome::Done, .. } = answer else {
                 bail!("the move command failed: {answer:?}")
             };
             Ok((to, true))
         }
-        Scene::AgentKilled => stage.kill_agent(holder).map(|()| (holder, true)),
+        Scene::AgentKilled => mesh.kill_agent(holder).map(|()| (holder, true)),
         Scene::Malware | Scene::RentedServerLost | Scene::ProviderLost => {
             bail!("this scene has its own runner")
         }
     }
 }
 
-fn find(stage: &LabMesh, wanted: impl Fn(&LabMesh, usize) -> bool) -> anyhow::Result<usize> {
-    (0..stage.players.len()).find(|i| wanted(stage, *i)).ok_or_else(|| anyhow!("no such node"))
+fn find(mesh: &LabMesh, wanted: impl Fn(&LabMesh, usize) -> bool) -> anyhow::Result<usize> {
+    (0..mesh.players.len()).find(|i| wanted(mesh, *i)).ok_or_else(|| anyhow!("no such node"))
 }
 
 /// `Some` once the node follows a leader and its services are healthy.
-fn has_joined(stage: &LabMesh, i: usize) -> Option<()> {
-    let status = stage.status(i).ok()?;
+fn has_joined(mesh: &LabMesh, i: usize) -> Option<()> {
+    let status = mesh.status(i).ok()?;
     let ready = status.endpoints.iter().all(|e| e.ready);
     (status.waiting.is_none() && status.leader_fresh && ready).then_some(())
 }
 
-pub(super) fn all_joined(stage: &mut LabMesh) -> Option<()> {
-    (0..stage.players.len()).try_for_each(|i| has_joined(stage, i))
+pub(super) fn all_joined(mesh: &mut LabMesh) -> Option<()> {
+    (0..mesh.players.len()).try_for_each(|i| has_joined(mesh, i))
 }
 
 /// `Some` once 50 requests have succeeded.

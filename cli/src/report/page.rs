@@ -82,8 +82,8 @@ fn course(report: &Report, period: Period) -> String {
         let bad = |stretch: &TimelineInterval| {
             stretch.nodes.iter().find(|seen| seen.node == node.name).map_or(0, |seen| seen.silent_ms)
         };
-        let cut_off = report.cut_off.iter().find(|one| one.node == node.name);
-        let told = match (cut_off, node.silent_ms) {
+        let isolated = report.cut_off.iter().find(|one| one.node == node.name);
+        let told = match (isolated, node.silent_ms) {
             (Some(one), _) => format!("isolated at {}", time(one.unix_ms)),
             (None, None) => "no data".into(),
             (None, Some(0)) => "always reachable".into(),

@@ -31,8 +31,8 @@ pub(crate) fn account(
     };
     let mut incidents: Vec<Incident> = view::incidents(state).into_iter().filter(during).collect();
     incidents.sort_by_key(|incident| (incident.opened_unix_ms, incident.id));
-    let cut_off: Vec<IsolatedNode> = view::cases(agreement, state).isolated;
-    let cut_off = cut_off.into_iter().filter(|one| one.unix_ms >= period.since).collect();
+    let isolated: Vec<IsolatedNode> = view::cases(agreement, state).isolated;
+    let isolated = isolated.into_iter().filter(|one| one.unix_ms >= period.since).collect();
     let endpoints = mesh.endpoints.iter().map(|endpoint| ReportedEndpoint {
         name: endpoint.name.clone(),
         address: endpoint.address.clone(),
@@ -51,7 +51,7 @@ pub(crate) fn account(
         to_do: mesh.advice.clone(),
         endpoints: endpoints.collect(),
         nodes: mesh.nodes.iter().map(|node| reported(node, &course)).collect(),
-        cut_off,
+        cut_off: isolated,
         incidents,
         observers,
         course,
@@ -124,7 +124,7 @@ fn state_of(node: &Node) -> String {
         Node { cut_off: Some(_), .. } => "cut off",
         Node { opinion: "silent", .. } => "silent",
         Node { drained: true, .. } => "drained",
-        Node { unwell, .. } if !unwell.is_empty() => "unwell",
+        Node { unwell: faults, .. } if !faults.is_empty() => "unwell",
         Node { opinion: "differs", .. } => "disagrees",
         Node { serves, .. } if !serves.is_empty() => return format!("well, serves {}", serves.join(", ")),
         _ => "well",

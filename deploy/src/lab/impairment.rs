@@ -20,7 +20,7 @@ impl Lab {
     pub fn set_impairment(
         &mut self,
         place: LabHost,
-        weather: Impairment,
+        impairment: Impairment,
         random: impl FnMut() -> u64 + Send + 'static,
     ) -> Result<(), LabError> {
         self.clear_impairment(place)?;
@@ -38,15 +38,15 @@ impl Lab {
         ];
         route::apply(self.switch(), changes)?;
         route::wait_until_ready(self.switch(), &[inner, outer])?;
-        let relay = Relay::start(self.switch(), [place.port(), outer], weather, Box::new(random))?;
-        self.weather.insert(place, relay);
+        let relay = Relay::start(self.switch(), [place.port(), outer], impairment, Box::new(random))?;
+        self.impairment.insert(place, relay);
         Ok(())
     }
 
     /// Removes the impairment of a host's link, if any. Frames in flight are lost.
     pub fn clear_impairment(&mut self, place: LabHost) -> Result<(), LabError> {
         self.namespace(place)?;
-        let Some(relay) = self.weather.remove(&place) else { return Ok(()) };
+        let Some(relay) = self.impairment.remove(&place) else { return Ok(()) };
         drop(relay);
         let changes = vec![route::delete_link(outer(place)), route::set_bridge(place.port(), Some(BRIDGE))];
         route::apply(self.switch(), changes)

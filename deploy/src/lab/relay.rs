@@ -52,7 +52,7 @@ impl Relay {
     pub(super) fn start(
         switch: &Namespace,
         interfaces: [u32; 2],
-        weather: Impairment,
+        impairment: Impairment,
         random: Box<dyn FnMut() -> u64 + Send>,
     ) -> Result<Self, LabError> {
         let [port, air] = interfaces;
@@ -61,7 +61,7 @@ impl Relay {
         let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK);
         let stop = stop.map_err(LabError::system("create an eventfd"))?;
         let stopped = stop.try_clone().map_err(LabError::system("duplicate an eventfd"))?;
-        let air = Forwarder { sockets, weather, random, in_flight: BinaryHeap::new(), count: 0 };
+        let air = Forwarder { sockets, impairment, random, in_flight: BinaryHeap::new(), count: 0 };
         let thread = thread::Builder::new().name("lab-weather".into()).spawn(move || air.until(&stopped));
         Ok(Self { stop, thread: Some(thread.map_err(LabError::system("start a thread"))?) })
     }
@@ -100,7 +100,7 @@ type QueuedFrame = (Instant, u64, usize, Box<[u8]>);
 
 struct Forwarder {
     sockets: [Socket; 2],
-    weather: Impairment,
+    impairment: Impairment,
     random: Box<dyn FnMut() -> u64 + Send>,
     in_flight: BinaryHeap<Reverse<QueuedFrame>>,
     count: u64,
@@ -146,7 +146,7 @@ impl Forwarder {
                 Err(error) => return Err(error),
             };
             let (frame, sent) = (buffer.get(..length).unwrap_or_default(), Instant::now());
-            for late in self.weather.draw_delays(&mut self.random) {
+            for late in self.impairment.draw_delays(&mut self.random) {
                 if self.in_flight.len() < FRAMES_MAX {
                     self.count += 1;
                     self.in_flight.push(Reverse((sent + late, self.count, 1 - side, frame.into())));
@@ -172,14 +172,14 @@ impl Forwarder {
 mod tests {
     use super::*;
 
-    fn sample_delays(weather: Impairment) -> Vec<Vec<Duration>> {
+    fn sample_delays(impairment: Impairment) -> Vec<Vec<Duration>> {
         let mut state = 1_u64;
         // Knuth's MMIX generator; its upper bits are random enough here.
         let mut random = move || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             state >> 20
         };
-        (0..10_000).map(|_| weather.draw_delays(&mut random).collect()).collect()
+        (0..10_000).map(|_| impairment.draw_delays(&mut random).collect()).collect()
     }
 
     #[test]

@@ -69,7 +69,7 @@ impl Tap {
         if addresses.is_empty() || addresses.len() > ADDRESSES_MAX {
             return Err(LabError::WatchedAddresses { asked: addresses.len(), max: ADDRESSES_MAX });
         }
-        let ports = listen(lab.switch(), lab.shape().nodes, addresses)?;
+        let ports = listen(lab.switch(), lab.topology().nodes, addresses)?;
         ready::until_stamping(lab.switch())?;
         // Earlier frames may be timestamped with their read time.
         ports.iter().try_for_each(|(_, socket)| forget(socket)).map_err(LabError::system("read frames"))?;

@@ -111,7 +111,7 @@ impl Topology {
 /// exited.
 #[derive(Debug)]
 pub struct Lab {
-    shape: Topology,
+    topology: Topology,
     switch: Namespace,
     nodes: Vec<Namespace>,
     visitor: Namespace,
@@ -120,46 +120,46 @@ pub struct Lab {
     /// Whether the kernel has confirmed `cuts`.
     pub(crate) cuts_known: bool,
     /// The relays of hosts with an impaired link.
-    pub(crate) weather: BTreeMap<LabHost, Relay>,
+    pub(crate) impairment: BTreeMap<LabHost, Relay>,
 }
 
 impl Lab {
     /// Creates the namespaces, the switch and the links. All links are up on return; an error leaves nothing
     /// behind.
-    pub fn start(shape: Topology) -> Result<Self, LabError> {
-        if shape.nodes == 0 || shape.nodes > NODES_MAX {
-            return Err(LabError::TooManyNodes { asked: shape.nodes, max: NODES_MAX });
+    pub fn start(topology: Topology) -> Result<Self, LabError> {
+        if topology.nodes == 0 || topology.nodes > NODES_MAX {
+            return Err(LabError::TooManyNodes { asked: topology.nodes, max: NODES_MAX });
         }
         let mut nodes = Vec::new();
-        for _ in 0..shape.nodes {
+        for _ in 0..topology.nodes {
             nodes.push(Namespace::create()?);
         }
         let (switch, visitor) = (Namespace::create()?, Namespace::create()?);
-        let (cuts, weather) = (BTreeSet::new(), BTreeMap::new());
-        let lab = Self { shape, switch, nodes, visitor, cuts, cuts_known: true, weather };
+        let (cuts, impairment) = (BTreeSet::new(), BTreeMap::new());
+        let lab = Self { topology, switch, nodes, visitor, cuts, cuts_known: true, impairment };
         lab.make_switch()?;
-        if shape.routed {
+        if topology.routed {
             lab.make_router()?;
         }
         let (first, rest): (Vec<LabHost>, Vec<LabHost>) =
-            shape.places().partition(|place| place.host() % 2 == 0);
+            topology.places().partition(|place| place.host() % 2 == 0);
         thread::scope(|scope| {
             let half = scope.spawn(|| lab.configure_all(&rest));
             lab.configure_all(&first).and(half.join().unwrap_or(Err(LabError::Panicked("set-up"))))
         })?;
-        let ports: Vec<u32> = shape.places().map(LabHost::port).collect();
+        let ports: Vec<u32> = topology.places().map(LabHost::port).collect();
         route::wait_until_ready(&lab.switch, &ports)?;
         Ok(lab)
     }
 
     #[must_use]
-    pub const fn shape(&self) -> Topology {
-        self.shape
+    pub const fn topology(&self) -> Topology {
+        self.topology
     }
 
     /// All nodes and the visitor.
     pub fn places(&self) -> impl Iterator<Item = LabHost> + use<> {
-        self.shape.places()
+        self.topology.places()
     }
 
     pub fn namespace(&self, place: LabHost) -> Result<&Namespace, LabError> {
@@ -178,24 +178,24 @@ impl Lab {
     /// A host's initial IPv4 address.
     #[must_use]
     pub const fn ip4(&self, place: LabHost) -> Ipv4Addr {
-        self.shape.ip4(place.host())
+        self.topology.ip4(place.host())
     }
 
     /// A host's initial IPv6 address.
     #[must_use]
     pub fn ip6(&self, place: LabHost) -> Ipv6Addr {
-        self.shape.ip6(place.host())
+        self.topology.ip6(place.host())
     }
 
     /// A host's initial address.
     #[must_use]
     pub fn address(&self, family: Family, place: LabHost) -> IpAddr {
-        self.shape.address(family, place.host())
+        self.topology.address(family, place.host())
     }
 
     fn make_switch(&self) -> Result<(), LabError> {
         let mut changes = vec![route::add_bridge(BRIDGE, "switch"), route::no_automatic_addresses(BRIDGE)];
-        for place in self.shape.places() {
+        for place in self.topology.places() {
             let (index, name) = (place.port(), format!("port{}", place.host()));
             let port = VethEnd { index, name: &name };
             let uplink = VethEnd { index: UPLINK, name: "eth0" };
@@ -213,9 +213,9 @@ impl Lab {
     fn make_router(&self) -> Result<(), LabError> {
         // IPv6 neighbour discovery needs a link-local address.
         let link_local = (Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, ROUTER.into()).into(), PREFIX_IP6);
-        let routers = self.shape.places().flat_map(|place| self.shape.routers(place));
+        let routers = self.topology.places().flat_map(|place| self.topology.routers(place));
         let routers: Vec<(IpAddr, u8)> = routers.chain([link_local]).collect();
-        let ports = self.shape.places().map(|place| route::isolate_port(place.port()));
+        let ports = self.topology.places().map(|place| route::isolate_port(place.port()));
         let addresses = routers.iter().map(|(router, prefix)| route::add_address(BRIDGE, *router, *prefix));
         route::apply(&self.switch, ports.chain(addresses).collect())?;
         let settings = [
@@ -252,8 +252,8 @@ impl Lab {
             route::add_address(UPLINK, IpAddr::V4(self.ip4(place)), PREFIX_IP4),
             route::add_address(UPLINK, IpAddr::V6(self.ip6(place)), PREFIX_IP6),
         ];
-        if self.shape.routed {
-            let routers = self.shape.routers(place);
+        if self.topology.routed {
+            let routers = self.topology.routers(place);
             changes.extend(routers.map(|(router, _)| route::add_default_route(UPLINK, router)));
         }
         let namespace = self.namespace(place)?;
@@ -269,10 +269,10 @@ mod tests {
 
     #[test]
     fn addresses_read_alike_in_both_families() {
-        let shape = Topology::of(3);
-        assert_eq!(shape.ip4(12).to_string(), "10.83.0.12");
-        assert_eq!(shape.ip6(12).to_string(), "fd83::12");
-        assert_eq!(shape.ip6(200).to_string(), "fd83::200");
+        let topology = Topology::of(3);
+        assert_eq!(topology.ip4(12).to_string(), "10.83.0.12");
+        assert_eq!(topology.ip6(12).to_string(), "fd83::12");
+        assert_eq!(topology.ip6(200).to_string(), "fd83::200");
     }
 
     #[test]

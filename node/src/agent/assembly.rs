@@ -86,7 +86,7 @@ pub(super) struct Parts<P> {
     pub(super) machine: Option<Machine>,
     pub(super) driver: DriverHandle,
     pub(super) prober: P,
-    pub(super) rungs: watch::Receiver<Vec<FallbackSeen>>,
+    pub(super) levels: watch::Receiver<Vec<FallbackSeen>>,
     /// The system vendor in the DMI data of this machine.
     pub(super) vendor: String,
     pub(super) history_file: HistoryFile,
@@ -94,7 +94,7 @@ pub(super) struct Parts<P> {
 
 /// An assembled agent: its loops, which the caller must run, and its output channels.
 pub(super) struct Assembled {
-    pub(super) owner: EventLoop,
+    pub(super) event_loop: EventLoop,
     pub(super) event_queue: EventQueue,
     pub(super) worker: Worker,
     pub(super) worker_tasks: mpsc::Receiver<Task>,
@@ -168,7 +168,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
     let (rejected_sender, rejected_connections) = mpsc::channel(REJECTED_CONNECTIONS_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
     let (dead_man_timer, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
-    let owner = EventLoop {
+    let event_loop = EventLoop {
         clock: clock.clone(),
         me,
         mesh,
@@ -195,7 +195,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         queries: query_sender,
         events: event_sender.clone(),
         genesis: parts.genesis,
-        rungs: parts.rungs,
+        levels: parts.levels,
         vendor: parts.vendor,
         history_file: history_file.clone(),
         recoveries: recovery_sender,
@@ -240,7 +240,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         stored_isolations,
     };
     Ok(Assembled {
-        owner,
+        event_loop,
         event_queue,
         worker,
         worker_tasks,

@@ -68,14 +68,14 @@ pub enum AgentError {
     /// An admin's recovery removed this node.
     #[error(
         "{by} removed this node in a recovery after most of the mesh was lost, and the mesh continued \
-         with {heir}: this node must not vote or serve again. {way_back}"
+         with {heir}: this node must not vote or serve again. {rejoin_steps}"
     )]
     GivenUp {
         /// The admin's name.
         by: String,
         /// The recovery node's name.
         heir: String,
-        way_back: RejoinSteps,
+        rejoin_steps: RejoinSteps,
     },
     /// Not a failure: at its next start this node applies the recovery, or learns that it was removed.
     #[error(

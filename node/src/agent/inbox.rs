@@ -1,4 +1,5 @@
-//! Dispatches all messages from peers and operators except lease datagrams.
+//! Dispatches the reports, Raft messages, operator requests and connection events from the transport.
+//! Datagrams (leases, elections, accusations and others) go directly to the event loop.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

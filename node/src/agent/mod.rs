@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!  QUIC ─ datagrams ─▶┐                                   ┌─▶ gate (BPF), lease records   same thread
-//!  QUIC ─ reports ───▶│ owner: Mesh::handle(now, event) ──┼─▶ datagrams, reports
+//!  QUIC ─ reports ───▶│ loop:  Mesh::handle(now, event) ──┼─▶ datagrams, reports
 //!  state, raft, ─────▶│        real-time thread           ├─▶ driver: addresses, announcements (thread)
 //!  checks, operators  ┘        ▲                          └─▶ worker: consensus, holding page (runtime)
 //!  sensors ─▶ flood monitor ───┴─▶ SYN limit, dead-man timer, SYN proxy (nft)             thread
 //! ```
 //!
-//! **Invariant.** The owner's thread shares no task, lock or queue with disk I/O, DNS lookups or health
+//! **Invariant.** The lease thread shares no task, lock or queue with disk I/O, DNS lookups or health
 //! checks.
 
 mod admin;

@@ -149,7 +149,7 @@ impl Agent {
         let (datagram_sender, datagrams) = mpsc::channel::<Datagram>(DATAGRAMS_MAX);
         let (message_sender, messages) = mpsc::channel::<Inbound>(MESSAGES_MAX);
         let (event_sender, events) = mpsc::channel::<Event>(EVENTS_MAX);
-        let (_, rungs) = watch::channel(Vec::new());
+        let (_, levels) = watch::channel(Vec::new());
         // Driver jobs are discarded: the gate alone decides which node answers.
         let (driver, _) = driver_queue::channel();
         let health =
@@ -178,12 +178,12 @@ impl Agent {
             events: (event_sender, events),
             gate: Some(host.gate),
             gate_seen: GateSeen { rung: "simulated".into(), slack_ms: 0, shortfalls: Vec::new() },
-            uplink: Uplink::Trusted,
+            uplink: Uplink::NoProbe,
             ready_when: host.ready_when,
             machine: Some(host.machine),
             driver,
             prober: health,
-            rungs,
+            levels,
             vendor: String::new(),
         })?;
         let (mut tasks, worker) = run(agent, host.me, host.witness);
@@ -210,10 +210,10 @@ impl Agent {
 
 /// Starts the loops, with a worker that has no external side effects.
 fn run(agent: Assembled, me: NodeId, witness: Arc<dyn Witness>) -> (JoinSet<()>, JoinHandle<Option<Memory>>) {
-    let Assembled { owner, event_queue, worker, mut worker_tasks, mut tasks, .. } = agent;
+    let Assembled { event_loop, event_queue, worker, mut worker_tasks, mut tasks, .. } = agent;
     let events = worker.events.clone();
     let (sender, receiver) = mpsc::channel(1);
-    tasks.spawn(owner.run(event_queue));
+    tasks.spawn(event_loop.run(event_queue));
     tasks.spawn(async move {
         while let Some(task) = worker_tasks.recv().await {
             witness.wanted(me, &task);
@@ -233,8 +233,8 @@ async fn filter_side_effects(task: Task, events: &mpsc::Sender<Event>) -> Option
     {
         return None;
     }
-    let answer = if let Task::Notify(notice) = task {
-        Event::Notified { to: notice.to, failed: None }
+    let answer = if let Task::Notify(notification) = task {
+        Event::Notified { to: notification.to, failed: None }
     } else if let Task::Fence(order) = task {
         Event::Fenced { node: order.node, epoch: order.epoch, failed: None }
     } else {

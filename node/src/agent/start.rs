@@ -74,7 +74,7 @@ struct Kernel {
     seen: GateSeen,
     coarse: bool,
     /// Why no address can be served here, if that is so.
-    useless: Option<String>,
+    unusable: Option<String>,
 }
 
 /// Runs one agent on the current runtime until it is told to stop.
@@ -101,7 +101,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (message_sender, messages) = mpsc::channel::<Inbound>(MESSAGES_MAX);
     let inboxes = Inboxes { datagrams: datagram_sender, messages: message_sender };
     let (transport_sender, transport) = oneshot::channel();
-    let (owner_sender, owner) = oneshot::channel::<(EventLoop, EventQueue)>();
+    let (event_loop_sender, event_loop) = oneshot::channel::<(EventLoop, EventQueue)>();
     let (bind, keys) = (config.listen, directory.clone());
     let profile = Profile { jitter_seed: seed(), ..Profile::default() };
     let transport_identity = identity.clone();
@@ -109,9 +109,9 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         let started = Transport::start(&transport_identity, (cluster, me), bind, keys, profile, inboxes);
         let transport = started.as_ref().ok().cloned();
         if transport_sender.send(started).is_ok()
-            && let Ok((owner, event_queue)) = owner.await
+            && let Ok((event_loop, event_queue)) = event_loop.await
         {
-            owner.run(event_queue).await;
+            event_loop.run(event_queue).await;
             // The connections live on this thread, so flush the last messages before it ends.
             if let Some(transport) = transport {
                 transport.close(CLOSE_TIMEOUT).await;
@@ -150,7 +150,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         report_unhealthy(&event_sender, NodeFault::UplinkMissing, true).await;
     }
     let gate_level = gate_level(&kernel.seen);
-    let (rung_sender, rungs) = watch::channel(vec![gate_level.clone()]);
+    let (level_sender, levels) = watch::channel(vec![gate_level.clone()]);
     let (services, service_events) = Services::new();
     let history_file = HistoryFile::open(config.data_dir.join("history"));
     let mut agent = assemble(Parts {
@@ -173,16 +173,18 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         events: (event_sender.clone(), events),
         gate: kernel.gate,
         gate_seen: kernel.seen,
-        uplink: kernel.useless.map_or(Uplink::Asked, Uplink::Useless),
+        uplink: kernel.unusable.map_or(Uplink::ProbeFirst, Uplink::Unusable),
         ready_when,
         machine: kernel.uplink.as_ref().map(|uplink| uplink.mac).filter(|mac| *mac != [0; 6]),
         driver: drives.clone(),
         prober: services,
-        rungs,
+        levels,
         vendor: vendor(),
         history_file: history_file.clone(),
     })?;
-    owner_sender.send((agent.owner, agent.event_queue)).map_err(|_| AgentError::Ended("the lease thread"))?;
+    event_loop_sender
+        .send((agent.event_loop, agent.event_queue))
+        .map_err(|_| AgentError::Ended("the lease thread"))?;
 
     let context = monitor::MonitorContext {
         me,
@@ -194,7 +196,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         events: event_sender.clone(),
         dead_man_timer: agent.dead_man_timer,
         gate_level,
-        rungs: rung_sender,
+        levels: level_sender,
     };
     let (flood_monitor, monitor_ended) = monitor::start(context).map_err(AgentError::Threads)?;
 
@@ -219,8 +221,8 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     if let Some(uplink) = kernel.uplink {
         tasks.spawn(address_conflicts::run(me, uplink, states.clone(), event_sender.clone()));
     }
-    if let Some((host_addresses, refusal)) = kernel.host_addresses {
-        tasks.spawn(own_addresses::run(me, host_addresses, refusal, states.clone()));
+    if let Some((host_addresses, reset_rule)) = kernel.host_addresses {
+        tasks.spawn(own_addresses::run(me, host_addresses, reset_rule, states.clone()));
     }
     tasks.spawn(state_sync::services(service_events, event_sender.clone()));
     let (peer_sender, peers) = watch::channel(config.peers.clone());
@@ -316,11 +318,11 @@ fn identify(
     if let Some(member) = genesis.members.iter().find(|m| m.name == config.name && m.key == key) {
         return Ok((member.id, None));
     }
-    let stranger = || AgentError::Stranger { name: config.name.clone() };
-    let path = config.roster_file.as_ref().ok_or_else(stranger)?;
+    let not_a_member = || AgentError::Stranger { name: config.name.clone() };
+    let path = config.roster_file.as_ref().ok_or_else(not_a_member)?;
     let seed = Seed::decode(&read(path)?, cluster)
         .map_err(|source| AgentError::Seed { path: path.clone(), source })?;
-    let me = seed.id_of(&config.name, &key).ok_or_else(stranger)?;
+    let me = seed.id_of(&config.name, &key).ok_or_else(not_a_member)?;
     Ok((me, Some(seed)))
 }
 
@@ -395,43 +397,43 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
             ifindex,
             seen,
             coarse: false,
-            useless: Some(missing),
+            unusable: Some(missing),
         };
     };
-    let useless = missing_capability(&config.uplink);
-    if let Some(missing) = &useless {
+    let unusable = missing_capability(&config.uplink);
+    if let Some(missing) = &unusable {
         tracing::error!("{missing}");
         seen.shortfalls.push(stead_proto::roster::bounded_text(missing));
     }
     let instance = instance(config, cluster);
     let gated = gated(state, me);
-    let (addresses, refusal) = (gated.keys().copied().collect(), ResetRule::of(&instance));
+    let (addresses, reset_rule) = (gated.keys().copied().collect(), ResetRule::of(&instance));
     let notes = Some(config.run_dir.join("gate"));
     match Gate::open(&GateConfig { uplink_ifindex, instance, addresses, notes, wanted }) {
-        Ok((mut gate, shortfalls)) => {
+        Ok((mut gate, fallback_reasons)) => {
             for (address, ports) in gated.iter().filter(|(_, ports)| !ports.is_empty()) {
                 if let Err(error) = gate.bind(*address, ports) {
                     tracing::error!(%error, ?ports, "cannot protect ports in the kernel");
                 }
             }
-            let rung = gate.rung();
-            seen.rung = rung.to_string();
-            seen.slack_ms = u32::try_from(rung.slack_ms()).unwrap_or(u32::MAX);
-            let texts = shortfalls.iter().map(|s| stead_proto::roster::bounded_text(&s.to_string()));
+            let level = gate.level();
+            seen.rung = level.to_string();
+            seen.slack_ms = u32::try_from(level.slack_ms()).unwrap_or(u32::MAX);
+            let texts = fallback_reasons.iter().map(|s| stead_proto::roster::bounded_text(&s.to_string()));
             seen.shortfalls.extend(texts);
-            for shortfall in &shortfalls {
-                tracing::warn!("{shortfall}");
+            for reason in &fallback_reasons {
+                tracing::warn!("{reason}");
             }
-            tracing::info!(%rung, "lease gate");
+            tracing::info!(rung = %level, "lease gate");
             Kernel {
-                host_addresses: gate.take_host_addresses().map(|host_addresses| (host_addresses, refusal)),
+                host_addresses: gate.take_host_addresses().map(|host_addresses| (host_addresses, reset_rule)),
                 gate: Some(Box::new(gate)),
                 vip,
                 uplink,
                 ifindex,
                 seen,
-                coarse: rung == FallbackLevel::Lifetime,
-                useless,
+                coarse: level == FallbackLevel::Lifetime,
+                unusable,
             }
         }
         Err(error) => {
@@ -446,7 +448,7 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
                 ifindex,
                 seen,
                 coarse: false,
-                useless: Some(why),
+                unusable: Some(why),
             }
         }
     }

@@ -197,7 +197,7 @@ impl Elections {
             memberships.push(vec![self.electors.voters()]);
         }
         let joining = Some(NodeId(self.me)).filter(|me| self.electors.is_to_vote(*me));
-        Electorate { keys: self.electors.keys(), memberships, membership }.looking_ahead(joining)
+        Electorate { keys: self.electors.keys(), memberships, membership }.with_next_membership(joining)
     }
 
     /// Verifies and stores the certificate for `ballot`.

@@ -45,7 +45,7 @@ pub(super) enum Durability {
 
 enum Job {
     Write { ops: Vec<Op>, durability: Durability, done: oneshot::Sender<io::Result<()>> },
-    Tend,
+    Maintain,
     Stop,
 }
 
@@ -94,8 +94,8 @@ impl Flusher {
     }
 
     /// Restores the reserve file and updates the disk's state. Does nothing if the queue is full.
-    pub(super) fn tend(&self) {
-        let _ = self.jobs.try_send(Job::Tend);
+    pub(super) fn maintain(&self) {
+        let _ = self.jobs.try_send(Job::Maintain);
     }
 
     /// Stops the writer after the queued jobs; later writes fail.
@@ -133,7 +133,7 @@ impl Worker {
         let (mut ops, mut durability, mut waiting) = (Vec::new(), Durability::Later, Vec::new());
         for job in batch {
             match job {
-                Job::Tend => self.tend(),
+                Job::Maintain => self.maintain(),
                 Job::Stop => queue.close(),
                 Job::Write { ops: more, durability: wanted, done } => {
                     ops.extend(more);
@@ -199,8 +199,8 @@ impl Worker {
         }
     }
 
-    fn tend(&self) {
-        self.store.tend();
+    fn maintain(&self) {
+        self.store.maintain();
         self.set(match self.store.space(0) {
             Space::Ok => Disk::Ok,
             Space::Full => Disk::Full,
@@ -272,7 +272,7 @@ mod tests {
         state.wait_for(|disk| *disk == Disk::Full).await.unwrap();
         disk.set_full(Space::Ok);
         write.await.unwrap().unwrap();
-        flusher.tend();
+        flusher.maintain();
         state.wait_for(|disk| *disk == Disk::Ok).await.unwrap();
     }
 

@@ -26,7 +26,7 @@ pub enum GateError {
     Impostor { claimed: u64, from: u64 },
     /// The sender is demoted, or stalled as leader.
     #[error("node #{leader} is currently rejected as leader")]
-    Forsaken { leader: u64 },
+    LeaderRejected { leader: u64 },
     #[error("term {term} is more than {TERM_JUMP_MAX} above the highest plausible term ({believed})")]
     TermJump {
         term: u64,

@@ -38,7 +38,7 @@ impl Consensus {
         }
         let leads = matches!(frame_decoded, Frame::Append { .. } | Frame::Snapshot { .. });
         if leads && self.rejected_leaders.read().unwrap_or_else(PoisonError::into_inner).contains(&from) {
-            return Err(GateError::Forsaken { leader: from }.into());
+            return Err(GateError::LeaderRejected { leader: from }.into());
         }
         gate::request(
             from,
@@ -65,7 +65,7 @@ impl Consensus {
             Frame::Vote { ballot, last } => self.vote(ballot, last).await,
             Frame::Snapshot { ballot, name, image } => self.snapshot(ballot, name, image, bytes).await,
             Frame::Elected { ballot, certificate } => self.elected(ballot, certificate).await,
-            Frame::Vouch { index } => Ok(self.vouch(index)),
+            Frame::Vouch { index } => Ok(self.answer_digest(index)),
             Frame::Image { index } => Ok(self.show_image(index)),
         }
     }
@@ -174,7 +174,7 @@ impl Consensus {
     fn is_full(&self, bytes: usize) -> bool {
         let full = self.store.space(u64::try_from(bytes).unwrap_or(u64::MAX)) == Space::Full;
         if full {
-            self.flusher.tend();
+            self.flusher.maintain();
         }
         full
     }

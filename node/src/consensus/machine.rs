@@ -128,7 +128,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             let outcome = match entry.payload {
                 EntryPayload::Blank => Vec::new(),
                 EntryPayload::Normal(Command(bytes)) => {
-                    (command_bytes, marks) = (bytes.len(), replica.marks(&bytes));
+                    (command_bytes, marks) = (bytes.len(), replica.forces_checkpoint(&bytes));
                     replica.apply(entry.log_id.index, &bytes)
                 }
                 EntryPayload::Membership(membership) => {

@@ -76,7 +76,8 @@ impl Consensus {
             Step::Await(behind) if behind.is_empty() => Ok(Progress::Changing),
             Step::Await(behind) => Ok(Progress::CatchingUp { behind }),
             Step::Propose(change) => {
-                let (raft, order, replica) = (self.raft.clone(), self.order.clone(), self.replica.clone());
+                let (raft, membership_lock, replica) =
+                    (self.raft.clone(), self.membership_lock.clone(), self.replica.clone());
                 let wanted = Wanted { voters: voters.clone(), learners: learners.clone() };
                 // openraft lets a leader continue as a learner. A leader that removes itself steps down once
                 // that is committed, and the next leader adds it back.
@@ -85,7 +86,7 @@ impl Consensus {
                 tokio::spawn(async move {
                     // A leader that has dropped itself proposes no other change: openraft would panic.
                     let _permit = permit;
-                    let settled = settle(order, &mut metrics, &replica, &wanted);
+                    let settled = settle(membership_lock, &mut metrics, &replica, &wanted);
                     let Ok(Some(turn)) = tokio::time::timeout(CHANGE_DEADLINE, settled).await else { return };
                     let before = *metrics.borrow().membership_config.log_id();
                     let changed = raft.change_membership(change, retain);
@@ -116,12 +117,12 @@ impl Consensus {
 /// Blocks new proposals and waits until all entries are applied, so that the change is based on the state
 /// against which followers validate it. Returns `None` if that state now wants another membership.
 async fn settle(
-    order: Arc<RwLock<()>>,
+    membership_lock: Arc<RwLock<()>>,
     metrics: &mut watch::Receiver<Metrics>,
     replica: &SharedReplica,
     wanted: &Wanted,
 ) -> Option<OwnedRwLockWriteGuard<()>> {
-    let turn = order.write_owned().await;
+    let turn = membership_lock.write_owned().await;
     let applied = |now: &Metrics| now.last_applied.map(|id| id.index) == now.last_log_index;
     metrics.wait_for(applied).await.ok()?;
     replica.lock().wanted(&[]).is_none_or(|now| now == *wanted).then_some(turn)

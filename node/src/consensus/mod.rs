@@ -173,7 +173,7 @@ pub struct Consensus {
     monitor: tokio::task::JoinHandle<()>,
     changing_members: Arc<Semaphore>,
     /// Proposals share this lock. A membership change holds it exclusively until it is appended.
-    order: Arc<RwLock<()>>,
+    membership_lock: Arc<RwLock<()>>,
     appending: tokio::sync::Mutex<()>,
     /// Nodes that are rejected as leader.
     rejected_leaders: std::sync::RwLock<BTreeSet<u64>>,
@@ -284,7 +284,7 @@ impl Consensus {
             changes,
             monitor,
             changing_members: Arc::new(Semaphore::new(1)),
-            order: Arc::default(),
+            membership_lock: Arc::default(),
             appending: tokio::sync::Mutex::default(),
             proposals: Semaphore::new(propose::PROPOSALS_MAX),
             rejected_leaders: std::sync::RwLock::default(),
@@ -321,18 +321,18 @@ impl Consensus {
         self.raft.append_entries(initial).await.map(|_| ()).map_err(|error| ended(error.to_string()))
     }
 
-    /// Starts an election with this node as candidate. Raises the term, if possible above `told`, the highest
-    /// term that a voter reports. Does nothing on a leader, a learner, or a restored node that still lacks
-    /// entries.
+    /// Starts an election with this node as candidate. Raises the term, if possible above `highest_term`, the
+    /// highest term that a voter reports. Does nothing on a leader, a learner, or a restored node that still
+    /// lacks entries.
     ///
     /// # Errors
     /// [`ConsensusError::Stopped`].
-    pub async fn campaign(&self, told: u64) -> Result<(), ConsensusError> {
+    pub async fn campaign(&self, highest_term: u64) -> Result<(), ConsensusError> {
         if !self.may_vote_for(self.source.log.last_durable().as_ref()) {
             return Ok(());
         }
         let ended = |error: String| ConsensusError::Stopped(error);
-        let above = self.terms.above(told);
+        let above = self.terms.above(highest_term);
         if above > self.source.ballot().term && self.status().role != Role::Leader {
             let last = self.source.data.borrow().last_log;
             // Vote for this node in that term, so that openraft campaigns in the next.

@@ -47,13 +47,13 @@ async fn run(
     announce: watch::Sender<Status>,
 ) {
     let mut growth = Growth::default();
-    let mut tend = tokio::time::interval(DISK_CHECK_EVERY);
-    tend.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut disk_check = tokio::time::interval(DISK_CHECK_EVERY);
+    disk_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             changed = source.metrics.changed() => if changed.is_err() { return },
             changed = source.disk.changed() => if changed.is_err() { return },
-            _ = tend.tick() => flusher.tend(),
+            _ = disk_check.tick() => flusher.maintain(),
         }
         source.metrics.mark_unchanged();
         let now = source.stable_status();

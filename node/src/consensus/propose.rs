@@ -52,8 +52,8 @@ impl Consensus {
         let _permit = self.proposals.try_acquire().map_err(|_| ProposeError::Busy)?;
         // Wait while a membership change is being appended.
         let begun = tokio::time::Instant::now();
-        let order = tokio::time::timeout(deadline, self.order.read()).await;
-        let _order = order.map_err(|_| ProposeError::Busy)?;
+        let membership_lock = tokio::time::timeout(deadline, self.membership_lock.read()).await;
+        let _membership_guard = membership_lock.map_err(|_| ProposeError::Busy)?;
         let write = self.raft.client_write(Command(command));
         match tokio::time::timeout(deadline.saturating_sub(begun.elapsed()), write).await {
             Err(_) => Err(ProposeError::Timeout),
@@ -78,7 +78,7 @@ impl Consensus {
         match self.store.space(u64::try_from(bytes).unwrap_or(u64::MAX)) {
             Space::Ok => Ok(()),
             Space::Full => {
-                self.flusher.tend();
+                self.flusher.maintain();
                 Err(ProposeError::DiskFull)
             }
         }

@@ -2,12 +2,12 @@
 //!
 //! It restores the latest checkpoint image, as confirmed by enough peers, and replays the log after it. If
 //! the log itself differs, the entry that records the divergence forces a new checkpoint
-//! ([`Replica::marks`]). The logs are equal after that entry, and earlier entries are purged.
+//! ([`Replica::forces_checkpoint`]). The logs are equal after that entry, and earlier entries are purged.
 //!
 //! **Invariant.** The old and the new state have the same last applied entry, and no intermediate state is
 //! visible. Votes and promises are kept.
 //!
-//! [`Replica::marks`]: super::Replica::marks
+//! [`Replica::forces_checkpoint`]: super::Replica::forces_checkpoint
 
 use super::checkpoints::digest;
 use super::error::HandleError;

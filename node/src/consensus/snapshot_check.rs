@@ -95,7 +95,7 @@ impl Consensus {
     }
 
     /// Answers with this node's digest of the checkpoint at `index`.
-    pub(super) fn vouch(&self, index: u64) -> Answer {
+    pub(super) fn answer_digest(&self, index: u64) -> Answer {
         Answer::Vouch { digest: self.checkpoints.digest_at(index) }
     }
 }

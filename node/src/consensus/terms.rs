@@ -45,9 +45,9 @@ impl Terms {
         self.lock().after(self.clock.now(), TERM_JUMP_MAX)
     }
 
-    /// The term above which to campaign if a voter reports the term `told`.
-    pub(super) fn above(&self, told: u64) -> u64 {
-        told.min(self.lock().after(self.clock.now(), TERM_JUMP_MAX / 2))
+    /// The term above which to campaign if a voter reports the term `highest_term`.
+    pub(super) fn above(&self, highest_term: u64) -> u64 {
+        highest_term.min(self.lock().after(self.clock.now(), TERM_JUMP_MAX / 2))
     }
 
     fn lock(&self) -> MutexGuard<'_, LastLeader> {

@@ -46,7 +46,7 @@ pub trait Replica: Send + 'static {
 
     /// Whether this command forces a checkpoint, from which a diverged node can rebuild. Called before the
     /// command is applied; all nodes must return the same value.
-    fn marks(&self, _command: &[u8]) -> bool {
+    fn forces_checkpoint(&self, _command: &[u8]) -> bool {
         false
     }
 

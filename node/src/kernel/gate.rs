@@ -23,7 +23,7 @@ use stead_proto::time::{Instant, Span};
 /// An unavailable fallback level. Displays as a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FallbackReason {
-    pub rung: FallbackLevel,
+    pub level: FallbackLevel,
     pub why: String,
     /// The drawback of the next level, and the remedy.
     pub cost: String,
@@ -31,7 +31,7 @@ pub struct FallbackReason {
 
 impl fmt::Display for FallbackReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no {}: {}; {}", self.rung, self.why, self.cost)
+        write!(f, "no {}: {}; {}", self.level, self.why, self.cost)
     }
 }
 
@@ -82,7 +82,7 @@ pub trait PacketGate: Send + 'static {
 /// An open gate. It has one owner; dropping it leaves everything in the kernel as it is.
 #[derive(Debug)]
 pub struct Gate {
-    rung: FallbackLevel,
+    level: FallbackLevel,
     backend: Backend,
 }
 
@@ -105,37 +105,37 @@ impl Gate {
         let mut rtnl = Rtnl::open().map_err(at_uplink)?;
         let uplink = rtnl.link(uplink_ifindex).map_err(at_uplink)?;
 
-        let mut shortfalls = Vec::new();
-        for rung in FallbackLevel::ALL.into_iter().filter(|rung| Some(*rung) >= config.wanted) {
-            let opened = match rung {
+        let mut fallback_reasons = Vec::new();
+        for level in FallbackLevel::ALL.into_iter().filter(|level| Some(*level) >= config.wanted) {
+            let opened = match level {
                 FallbackLevel::Tcx | FallbackLevel::Clsact => {
-                    BpfGate::open(config, &uplink, rung).map(|gate| Backend::Bpf(Box::new(gate)))
+                    BpfGate::open(config, &uplink, level).map(|gate| Backend::Bpf(Box::new(gate)))
                 }
                 FallbackLevel::Nft => NftGate::open(config, &uplink).map(Backend::Nft),
                 FallbackLevel::Lifetime => break,
             };
             match opened {
                 Ok(backend) => {
-                    remove_other_levels(config, &uplink.name, rung);
-                    return Ok((Self { rung, backend }, shortfalls));
+                    remove_other_levels(config, &uplink.name, level);
+                    return Ok((Self { level, backend }, fallback_reasons));
                 }
                 Err(why) => {
                     // Both BPF levels usually fail for the same reason: report it once.
-                    shortfalls.retain(|known: &FallbackReason| known.why != why);
-                    shortfalls.push(shortfall(rung, why));
+                    fallback_reasons.retain(|known: &FallbackReason| known.why != why);
+                    fallback_reasons.push(fallback_reason(level, why));
                 }
             }
         }
         remove_other_levels(config, &uplink.name, FallbackLevel::Lifetime);
         Ok((
-            Self { rung: FallbackLevel::Lifetime, backend: Backend::Lifetime { rtnl, uplink_ifindex } },
-            shortfalls,
+            Self { level: FallbackLevel::Lifetime, backend: Backend::Lifetime { rtnl, uplink_ifindex } },
+            fallback_reasons,
         ))
     }
 
     #[must_use]
-    pub const fn rung(&self) -> FallbackLevel {
-        self.rung
+    pub const fn level(&self) -> FallbackLevel {
+        self.level
     }
 
     /// Takes the map of host addresses. `None` on later calls, or if this level cannot gate ports.
@@ -186,7 +186,7 @@ impl PacketGate for Gate {
         match &mut self.backend {
             Backend::Bpf(gate) => gate.bind(address, ports),
             Backend::Nft(_) | Backend::Lifetime { .. } if ports.is_empty() => Ok(()),
-            Backend::Nft(_) | Backend::Lifetime { .. } => Err(GateError::Ports(self.rung)),
+            Backend::Nft(_) | Backend::Lifetime { .. } => Err(GateError::Ports(self.level)),
         }
     }
 
@@ -222,29 +222,29 @@ impl PacketGate for Gate {
     }
 
     fn slack(&self) -> Span {
-        Span::from_ms(self.rung.slack_ms())
+        Span::from_ms(self.level.slack_ms())
     }
 }
 
-/// Removes the gates that earlier runs left at other levels, now that `rung` is active.
-fn remove_other_levels(config: &GateConfig, uplink: &str, rung: FallbackLevel) {
-    if matches!(rung, FallbackLevel::Nft | FallbackLevel::Lifetime)
+/// Removes the gates that earlier runs left at other levels, now that `level` is active.
+fn remove_other_levels(config: &GateConfig, uplink: &str, level: FallbackLevel) {
+    if matches!(level, FallbackLevel::Nft | FallbackLevel::Lifetime)
         && let Err(why) = BpfGate::remove(&config.instance, config.uplink_ifindex, Some(uplink))
     {
         tracing::warn!(why, "a BPF program of an earlier agent may still block addresses");
     }
-    if rung != FallbackLevel::Nft {
+    if level != FallbackLevel::Nft {
         NftGate::remove(&config.instance, config.uplink_ifindex);
     }
 }
 
-fn shortfall(rung: FallbackLevel, why: String) -> FallbackReason {
-    let next = match rung {
+fn fallback_reason(level: FallbackLevel, why: String) -> FallbackReason {
+    let next = match level {
         FallbackLevel::Tcx => FallbackLevel::Clsact,
         FallbackLevel::Clsact => FallbackLevel::Nft,
         FallbackLevel::Nft | FallbackLevel::Lifetime => FallbackLevel::Lifetime,
     };
-    FallbackReason { rung, why, cost: format!("with {next} instead, {}", next.cost()) }
+    FallbackReason { level, why, cost: format!("with {next} instead, {}", next.cost()) }
 }
 
 fn check_instance(instance: &str) -> Result<(), GateError> {
@@ -274,8 +274,8 @@ mod tests {
     #[test]
     fn a_fallback_message_fits_the_report() {
         let why = "/sys/fs/bpf cannot be used (not mounted, and a mount of this unit's own would end with it: run `mount -t bpf bpf /sys/fs/bpf` on the host)";
-        for rung in [FallbackLevel::Tcx, FallbackLevel::Clsact] {
-            let text = shortfall(rung, why.into()).to_string();
+        for level in [FallbackLevel::Tcx, FallbackLevel::Clsact] {
+            let text = fallback_reason(level, why.into()).to_string();
             assert!(text.len() <= stead_proto::limits::TEXT_BYTES_MAX, "{} bytes: {text}", text.len());
         }
     }
@@ -283,12 +283,12 @@ mod tests {
     #[test]
     fn every_level_keeps_within_the_slack_that_leases_allow() {
         let slack_max = stead_proto::limits::GATE_SLACK_MAX.as_ms();
-        assert!(FallbackLevel::ALL.into_iter().all(|rung| rung.slack_ms() <= slack_max));
+        assert!(FallbackLevel::ALL.into_iter().all(|level| level.slack_ms() <= slack_max));
     }
 
     #[test]
     fn a_shortfall_is_a_sentence_with_reason_and_cost() {
-        let text = shortfall(FallbackLevel::Tcx, "no CAP_BPF".into()).to_string();
+        let text = fallback_reason(FallbackLevel::Tcx, "no CAP_BPF".into()).to_string();
         assert!(text.contains("no BPF (tcx): no CAP_BPF; with BPF (clsact) instead,"), "{text}");
     }
 }

@@ -61,13 +61,14 @@ pub(super) struct BpfGate {
 
 impl BpfGate {
     /// Loads, adopts the maps of an earlier run, gates the addresses, then attaches.
-    pub(super) fn open(config: &GateConfig, uplink: &Link, rung: FallbackLevel) -> Result<Self, String> {
+    pub(super) fn open(config: &GateConfig, uplink: &Link, level: FallbackLevel) -> Result<Self, String> {
         if !uplink.ethernet {
             return Err(format!("{} is not an Ethernet interface", uplink.name));
         }
         let directory = bpffs::directory(&config.instance, config.uplink_ifindex)
             .map_err(|error| format!("/sys/fs/bpf cannot be used ({error})"))?;
-        let is_final = u32::from(rung == FallbackLevel::Tcx && has_orphans(config, &uplink.name, &directory));
+        let is_final =
+            u32::from(level == FallbackLevel::Tcx && has_orphans(config, &uplink.name, &directory));
         let mut loader = EbpfLoader::new();
         loader.override_global("FINAL", &is_final, true);
         for map in MAPS {
@@ -81,14 +82,14 @@ impl BpfGate {
             gate.watch(*address).map_err(|error| error.to_string())?;
         }
         for (side, program) in SIDES {
-            attach(&mut object, &directory, &uplink.name, rung, side, program)
+            attach(&mut object, &directory, &uplink.name, level, side, program)
                 .map_err(|why| format!("cannot attach the gate program to {} ({why})", uplink.name))?;
         }
         if let Err(error) = record_ids(config, &object) {
             tracing::warn!(%error, "cannot record the IDs of the gate's BPF programs");
         }
         // Remove the other kind of attachment only after the new one is in place.
-        match rung {
+        match level {
             FallbackLevel::Tcx => detach_clsact(&uplink.name),
             FallbackLevel::Clsact | FallbackLevel::Nft | FallbackLevel::Lifetime => {
                 unpin_links(&directory)
@@ -213,14 +214,14 @@ fn attach(
     object: &mut Ebpf,
     directory: &Path,
     uplink: &str,
-    rung: FallbackLevel,
+    level: FallbackLevel,
     side: TcAttachType,
     name: &str,
 ) -> Result<(), String> {
     let program = object.program_mut(name).ok_or("not in the object")?;
     let program: &mut SchedClassifier = program.try_into().map_err(|error| chain(&error))?;
     program.load().map_err(|error| chain(&error))?;
-    match rung {
+    match level {
         FallbackLevel::Tcx => attach_tcx(program, &directory.join(name), uplink, side),
         FallbackLevel::Clsact | FallbackLevel::Nft | FallbackLevel::Lifetime => {
             attach_clsact(program, uplink, side)

@@ -20,8 +20,8 @@ pub(super) struct SmtpSettings<'a> {
     pub(super) to: &'a [String],
 }
 
-pub(super) fn send(settings: &SmtpSettings<'_>, notice: &Notification) -> Result<(), String> {
-    let message = message(settings, notice)?;
+pub(super) fn send(settings: &SmtpSettings<'_>, notification: &Notification) -> Result<(), String> {
+    let message = message(settings, notification)?;
     let (host, port) = settings.server.rsplit_once(':').ok_or("the mail server's address has no port")?;
     let port: u16 = port.parse().map_err(|_| "the mail server's port is not a number")?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -88,7 +88,7 @@ fn causes(error: &dyn std::error::Error) -> String {
     }
 }
 
-fn message(settings: &SmtpSettings<'_>, notice: &Notification) -> Result<Message, String> {
+fn message(settings: &SmtpSettings<'_>, notification: &Notification) -> Result<Message, String> {
     let mailbox = |address: &str| {
         address
             .parse::<Mailbox>()
@@ -96,15 +96,15 @@ fn message(settings: &SmtpSettings<'_>, notice: &Notification) -> Result<Message
     };
     let domain = settings.from.rsplit_once('@').map_or("stead", |(_, domain)| domain);
     // Most mail clients merge duplicates that have the same ID.
-    let id = format!("<{}.{}@{domain}>", notice.key, notice.to);
+    let id = format!("<{}.{}@{domain}>", notification.key, notification.to);
     let start: MessageBuilder = Message::builder().message_id(Some(id)).from(mailbox(settings.from)?);
-    let mut builder = start.subject(format!("stead: {}", one_line(&notice.title)));
+    let mut builder = start.subject(format!("stead: {}", one_line(&notification.title)));
     for to in settings.to {
         builder = builder.to(mailbox(to)?);
     }
     let builder = builder.header(ContentType::TEXT_PLAIN);
     let signature = "\n-- \nSent by stead, the automatic failover for your site.\n";
-    let message = builder.body(format!("{}{signature}", notice.text));
+    let message = builder.body(format!("{}{signature}", notification.text));
     let mut message = message.map_err(|error| error.to_string())?;
     // Suppresses out-of-office replies.
     let name = HeaderName::new_from_ascii_str("Auto-Submitted");
@@ -123,10 +123,10 @@ mod tests {
 
     #[test]
     fn a_message_has_the_right_headers_and_no_injected_ones() {
-        let means = Channel::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
-        let notice = Notification {
+        let channel = Channel::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
+        let notification = Notification {
             to: "me".parse().unwrap(),
-            means,
+            channel,
             key: "abc-20-1-begun".into(),
             title: "b\r\nBcc: all@example.org".into(),
             text: "- es läuft\n.\nQUIT\n".into(),
@@ -140,12 +140,12 @@ mod tests {
             from: "stead@example.org",
             to: &to,
         };
-        let text = String::from_utf8(message(&settings, &notice).unwrap().formatted()).unwrap();
+        let text = String::from_utf8(message(&settings, &notification).unwrap().formatted()).unwrap();
         assert!(text.contains("Message-ID: <abc-20-1-begun.me@example.org>\r\n"), "{text}");
         assert!(text.contains("To: me@example.org, friend@example.org\r\n"), "{text}");
         assert!(!text.contains("\r\nBcc:"), "{text}");
         assert!(text.contains("Auto-Submitted: auto-generated\r\n"), "{text}");
         let bad = SmtpSettings { from: "nobody", ..settings };
-        assert!(message(&bad, &notice).is_err());
+        assert!(message(&bad, &notification).is_err());
     }
 }

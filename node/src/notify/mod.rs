@@ -19,14 +19,14 @@ const DELIVER_WITHIN: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// The reason for the failure, free of secrets.
-pub async fn deliver(notice: Notification) -> Result<(), Undelivered> {
+pub async fn deliver(notification: Notification) -> Result<(), Undelivered> {
     // Both clients block, and the system resolver has no deadline, so the wait needs its own.
-    let delivery = tokio::task::spawn_blocking(move || match &notice.means {
-        Channel::Webhook { url, style } => webhook::post(url, style, &notice),
+    let delivery = tokio::task::spawn_blocking(move || match &notification.channel {
+        Channel::Webhook { url, style } => webhook::post(url, style, &notification),
         Channel::Mail { server, security, login, from, to } => {
             let settings =
                 mail::SmtpSettings { server, security: *security, login: login.as_ref(), from, to };
-            mail::send(&settings, &notice).map_err(Undelivered::from)
+            mail::send(&settings, &notification).map_err(Undelivered::from)
         }
     });
     match tokio::time::timeout(DELIVER_WITHIN + Duration::from_secs(10), delivery).await {

@@ -21,11 +21,11 @@ struct Request {
     body: String,
 }
 
-pub(super) fn post(url: &Secret, style: &Style, notice: &Notification) -> Result<(), Undelivered> {
+pub(super) fn post(url: &Secret, style: &Style, notification: &Notification) -> Result<(), Undelivered> {
     let url = secret::read(url)?;
-    let Request { headers, body } = request(style, notice);
+    let Request { headers, body } = request(style, notification);
     let agent = web::client(DELIVER_WITHIN);
-    let mut sent = agent.post(url.as_str()).header("Idempotency-Key", &notice.key);
+    let mut sent = agent.post(url.as_str()).header("Idempotency-Key", &notification.key);
     for (name, value) in &headers {
         sent = sent.header(*name, value);
     }
@@ -52,20 +52,20 @@ fn refusal(status: &str, why: &str, url: &str) -> String {
     format!("the server answered {status}{}{why}", if why.is_empty() { "" } else { ": " })
 }
 
-fn request(style: &Style, notice: &Notification) -> Request {
-    let text: String = notice.text.trim_end().chars().take(TEXT_MAX).collect();
-    let title = &notice.title;
+fn request(style: &Style, notification: &Notification) -> Request {
+    let text: String = notification.text.trim_end().chars().take(TEXT_MAX).collect();
+    let title = &notification.title;
     let as_json = |value: Value| Request {
         headers: vec![("Content-Type", "application/json".into())],
         body: value.to_string(),
     };
-    let sign = if notice.urgent { "\u{26a0}\u{fe0f} " } else { "" };
+    let sign = if notification.urgent { "\u{26a0}\u{fe0f} " } else { "" };
     match style {
         Style::Ntfy => Request {
             headers: vec![
                 ("Title", header(&format!("stead: {title}"))),
-                ("Priority", if notice.urgent { "high" } else { "default" }.into()),
-                ("Tags", if notice.urgent { "warning" } else { "information_source" }.into()),
+                ("Priority", if notification.urgent { "high" } else { "default" }.into()),
+                ("Tags", if notification.urgent { "warning" } else { "information_source" }.into()),
             ],
             body: text,
         },
@@ -80,15 +80,15 @@ fn request(style: &Style, notice: &Notification) -> Request {
         Style::Telegram(chat) => as_json(json!({
             "chat_id": chat,
             "text": format!("{sign}stead: {title}\n{text}"),
-            "disable_notification": !notice.urgent,
+            "disable_notification": !notification.urgent,
         })),
         Style::Json => as_json(json!({
             "schema": 1,
             "kind": "notice",
-            "key": notice.key,
+            "key": notification.key,
             "title": title,
             "text": text,
-            "urgent": notice.urgent,
+            "urgent": notification.urgent,
         })),
     }
 }
@@ -108,11 +108,11 @@ mod tests {
     use super::*;
     use stead_proto::notify::Channel;
 
-    fn notice(title: &str, text: &str) -> Notification {
-        let means = Channel::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
+    fn notification(title: &str, text: &str) -> Notification {
+        let channel = Channel::Webhook { url: Secret::Here("http://127.0.0.1/".into()), style: Style::Json };
         Notification {
             to: "me".parse().unwrap(),
-            means,
+            channel,
             key: "abc-20-1-begun".into(),
             title: title.into(),
             text: text.into(),
@@ -122,9 +122,10 @@ mod tests {
 
     #[test]
     fn each_service_gets_what_it_documents() {
-        let notice = notice("b was cut off", "- a testifies: <it> & more\n");
+        let notification = notification("b was cut off", "- a testifies: <it> & more\n");
         let all = [Style::Json, Style::Ntfy, Style::Slack, Style::Discord, Style::Telegram("-100".into())];
-        let told: Vec<String> = all.iter().map(|style| format!("{:#?}", request(style, &notice))).collect();
+        let told: Vec<String> =
+            all.iter().map(|style| format!("{:#?}", request(style, &notification))).collect();
         insta::assert_snapshot!(told.join("\n"));
     }
 
@@ -151,11 +152,11 @@ mod tests {
 
     #[test]
     fn untrusted_text_injects_no_header_or_mention() {
-        let bad = notice("x\r\nX-Evil: 1 \u{202e}", "@everyone");
+        let bad = notification("x\r\nX-Evil: 1 \u{202e}", "@everyone");
         let Request { headers, .. } = request(&Style::Ntfy, &bad);
         assert_eq!(headers[0].1, "stead: x??X-Evil: 1 ?");
         assert!(request(&Style::Discord, &bad).body.contains("\"parse\":[]"));
-        let long = notice("x", &"ü".repeat(10_000));
+        let long = notification("x", &"ü".repeat(10_000));
         assert!(request(&Style::Telegram(String::new()), &long).body.len() < 8_000);
     }
 }

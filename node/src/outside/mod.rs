@@ -24,8 +24,8 @@ use crate::service::{dial, http};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs one external check.
-pub async fn look(look: ExternalCheck) -> ExternalCheckResult {
-    match look {
+pub async fn run_check(check: ExternalCheck) -> ExternalCheckResult {
+    match check {
         ExternalCheck::Ssh { node, at, known } => {
             let (shown, at) = ssh_server(&at, known).await;
             ExternalCheckResult::Ssh { node, shown, at }

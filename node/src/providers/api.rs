@@ -28,7 +28,7 @@ pub enum Failure {
     Changed,
     /// Transient: a retry may succeed.
     #[error("{0}")]
-    Passing(String),
+    Transient(String),
     /// Permanent until the operator acts. The text says what to change.
     #[error("{0}")]
     Refused(String),
@@ -131,7 +131,7 @@ impl Api {
     }
 
     fn call(&self, method: Method, path: &str, body: Option<(&str, String)>) -> Result<Answer, Failure> {
-        let transient = |why: String| Failure::Passing(format!("{}: {why}", self.name));
+        let transient = |why: String| Failure::Transient(format!("{}: {why}", self.name));
         let request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.url))
@@ -150,7 +150,7 @@ impl Api {
         let code = answer.body.pointer("/error/code").and_then(Value::as_str);
         let is_busy = status == StatusCode::TOO_MANY_REQUESTS || status == StatusCode::LOCKED;
         if is_busy || status.is_server_error() || code == Some("RATE_LIMIT_EXCEEDED") {
-            return Err(Failure::Passing(self.describe(&answer)));
+            return Err(Failure::Transient(self.describe(&answer)));
         }
         if status == StatusCode::UNAUTHORIZED || status == StatusCode::FORBIDDEN {
             return Err(Failure::Refused(format!(
@@ -169,7 +169,7 @@ impl Api {
     pub(crate) fn checked(&self, answer: Answer) -> Result<Value, Failure> {
         match answer.status {
             status if status.is_success() => Ok(answer.body),
-            StatusCode::CONFLICT => Err(Failure::Passing(self.describe(&answer))),
+            StatusCode::CONFLICT => Err(Failure::Transient(self.describe(&answer))),
             _ => Err(Failure::Refused(self.describe(&answer))),
         }
     }

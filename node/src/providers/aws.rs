@@ -90,7 +90,7 @@ impl Aws {
     }
 
     fn call(&self, method: Method, path: &str, query: &str, body: String) -> Result<Reply, Failure> {
-        let transient = |why: String| Failure::Passing(format!("AWS: {why}"));
+        let transient = |why: String| Failure::Transient(format!("AWS: {why}"));
         let host = self.url.split_once("://").map_or("", |(_, host)| host);
         let time = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         let headers = [("host", host), ("x-amz-date", &time)];
@@ -136,7 +136,7 @@ impl Reply {
             || self.status.is_server_error()
             || [StatusCode::TOO_MANY_REQUESTS, StatusCode::LOCKED].contains(&self.status)
         {
-            return Err(Failure::Passing(why));
+            return Err(Failure::Transient(why));
         }
         if [StatusCode::FORBIDDEN, StatusCode::UNAUTHORIZED].contains(&self.status)
             || code == "RequestExpired"
@@ -290,7 +290,7 @@ mod tests {
     fn an_error_status_without_a_code_is_a_failure() {
         let checked =
             |status| Reply { status, text: "<?xml?><html/>".into(), key_file: "key".into() }.checked();
-        assert!(matches!(checked(StatusCode::BAD_GATEWAY), Err(Failure::Passing(_))));
+        assert!(matches!(checked(StatusCode::BAD_GATEWAY), Err(Failure::Transient(_))));
         assert!(matches!(checked(StatusCode::FORBIDDEN), Err(Failure::Refused(_))));
     }
 }

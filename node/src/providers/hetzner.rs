@@ -43,7 +43,7 @@ impl Project {
             match text("/status") {
                 "success" => return Ok(()),
                 "error" => {
-                    return Err(Failure::Passing(format!(
+                    return Err(Failure::Transient(format!(
                         "the action failed at Hetzner: {}",
                         text("/error/message")
                     )));
@@ -51,14 +51,14 @@ impl Project {
                 _ => {}
             }
             let Some(id) = action.get("id").and_then(Value::as_u64) else {
-                return Err(Failure::Passing(
+                return Err(Failure::Transient(
                     "Hetzner returned no action ID, so the result is unknown".into(),
                 ));
             };
             thread::sleep(pause);
             answer = self.get(&format!("/actions/{id}"))?;
         }
-        Err(Failure::Passing("Hetzner has not completed the action in time".into()))
+        Err(Failure::Transient("Hetzner has not completed the action in time".into()))
     }
 
     /// Checks a permission of the token with a request that changes nothing.
@@ -83,7 +83,7 @@ impl Project {
             (_, Some("uniqueness_error")) => Err(Failure::Changed),
             (StatusCode::CONFLICT, _)
             | (_, Some("floating_ip_assigned" | "firewall_already_applied" | "firewall_already_removed")) => {
-                Err(Failure::Passing(self.api.describe(&answer)))
+                Err(Failure::Transient(self.api.describe(&answer)))
             }
             _ => Err(Failure::Refused(self.api.describe(&answer))),
         }

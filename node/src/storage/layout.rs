@@ -130,11 +130,11 @@ pub(super) fn create(
     sync_dir(dir)?;
     move_out(&unfinished, dir, LAYOUT)?;
     sync_dir(dir)?;
-    tidy(dir)
+    remove_leftovers(dir)
 }
 
 /// Cleans up after a creation that was interrupted in its last step.
-pub(super) fn tidy(dir: &Path) -> Result<(), StoreError> {
+pub(super) fn remove_leftovers(dir: &Path) -> Result<(), StoreError> {
     let unfinished = dir.join(UNFINISHED);
     match fs::remove_dir(&unfinished) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

@@ -186,7 +186,7 @@ pub trait Store: Send + Sync + 'static {
     fn space(&self, bytes: u64) -> Space;
 
     /// Maintains the reserve file, restoring it when there is space again.
-    fn tend(&self);
+    fn maintain(&self);
 
     /// Stores a snapshot under a new name, durably, and then removes the ones before it. Names sort by age;
     /// a snapshot that is older than the one there is dropped.

@@ -93,7 +93,7 @@ impl SimDisk {
     }
 
     /// Silently corrupts the record selected by `number`, if there is any.
-    pub fn rot(&self, number: usize) {
+    pub fn corrupt_record(&self, number: usize) {
         let mut state = self.state();
         let records = state.durable.len().max(1);
         state.corrupted = state.durable.keys().nth(number % records).cloned();
@@ -148,7 +148,7 @@ impl SimDisk {
     }
 
     /// Marks the disk as outdated because the node continued on another one.
-    pub fn outdate(&self) {
+    pub fn mark_outdated(&self) {
         let mut state = self.state();
         (state.is_old, state.is_rejoining) = (true, false);
     }
@@ -273,7 +273,7 @@ impl Store for SimStore {
         if self.disk.state().full { Space::Full } else { Space::Ok }
     }
 
-    fn tend(&self) {}
+    fn maintain(&self) {}
 
     fn put_snapshot(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let mut state = self.writable()?;

@@ -74,8 +74,8 @@ impl SledStore {
         layout::verify(dir, owner)?;
         let lock = lock::take(&layout::layout_file(dir))?;
         require(&layout::snapshot_dir(dir))?;
-        layout::tidy(dir)?;
-        snapshot_file::tidy(&layout::snapshot_dir(dir))?;
+        layout::remove_leftovers(dir)?;
+        snapshot_file::remove_leftovers(&layout::snapshot_dir(dir))?;
         let free_space = FreeSpace::of(dir, layout::reserve_file(dir));
         if free_space.ensure().is_err() {
             tracing::warn!(dir = %dir.display(), "opening the store on a full disk");
@@ -253,7 +253,7 @@ impl Store for SledStore {
         self.free_space.space(bytes)
     }
 
-    fn tend(&self) {
+    fn maintain(&self) {
         self.free_space.restore_reserve();
     }
 

@@ -47,7 +47,7 @@ pub(super) fn latest(dir: &Path) -> Result<Option<(String, Vec<u8>)>, StoreError
 }
 
 /// Removes what an interrupted [`put`] left behind.
-pub(super) fn tidy(dir: &Path) -> Result<(), StoreError> {
+pub(super) fn remove_leftovers(dir: &Path) -> Result<(), StoreError> {
     remove_all_but(dir, &newest(dir)?.unwrap_or_default())
 }
 
@@ -99,7 +99,7 @@ mod tests {
         put(dir.path(), "02", b"new").unwrap();
         put(dir.path(), "01", b"late").unwrap();
         fs::write(dir.path().join("03.unfinished"), b"half").unwrap();
-        tidy(dir.path()).unwrap();
+        remove_leftovers(dir.path()).unwrap();
         assert_eq!(latest(dir.path()).unwrap(), Some(("02".into(), b"new".to_vec())));
         assert_eq!(files(dir.path()).unwrap().len(), 1);
     }

@@ -84,7 +84,7 @@ impl AdminClient {
             .map_err(|_| ClientError::Address(address))?;
         let welcomed = async {
             let connection = connecting.await?;
-            wire::welcomed(&connection).await?;
+            wire::await_welcome(&connection).await?;
             Ok(connection)
         };
         match timeout(deadline, welcomed).await {

@@ -123,7 +123,7 @@ async fn reach(core: &Core, peer: NodeId, address: SocketAddr, config: ClientCon
 /// A TLS 1.3 client finishes before the server has verified it, so wait for the welcome frame.
 async fn complete_handshake(connecting: quinn::Connecting) -> Result<Connection, ConnectionError> {
     let connection = connecting.await?;
-    wire::welcomed(&connection).await?;
+    wire::await_welcome(&connection).await?;
     Ok(connection)
 }
 

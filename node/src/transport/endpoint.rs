@@ -160,7 +160,7 @@ async fn receive(core: &Arc<Core>, connection: Connection, source: IpAddr) {
         }
     };
     drop(connection);
-    tokio::join!(wire::welcome(&live.connection), serve(core, &live, admitted));
+    tokio::join!(wire::send_welcome(&live.connection), serve(core, &live, admitted));
 }
 
 fn accepted(core: &Core, connection: &Connection) -> Option<Arc<Live>> {

@@ -319,7 +319,7 @@ impl Links {
     }
 
     /// Makes the diallers of `peer` try at once.
-    pub(super) fn poke(&self, peer: NodeId) {
+    pub(super) fn redial_now(&self, peer: NodeId) {
         let state = self.lock();
         for slot in Plane::BETWEEN_NODES.iter().filter_map(|plane| state.slots.get(&(peer, *plane))) {
             slot.wakers.poke.notify_one();

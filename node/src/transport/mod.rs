@@ -125,12 +125,12 @@ impl Transport {
     /// [`stead_proto::limits::ADDRESSES_MAX`] of them count.
     pub fn set_hints(&self, peer: NodeId, addresses: &[SocketAddr]) {
         self.core.links.set_hints(peer, addresses);
-        self.poke(peer);
+        self.redial_now(peer);
     }
 
     /// Ends the pause before the next attempt to reach `peer`.
-    pub fn poke(&self, peer: NodeId) {
-        self.core.links.poke(peer);
+    pub fn redial_now(&self, peer: NodeId) {
+        self.core.links.redial_now(peer);
     }
 
     /// Sends a lease message at once, or not at all. Never waits; when the path is congested the oldest

@@ -26,13 +26,13 @@ pub(super) async fn read_frame(stream: &mut RecvStream, bytes_max: usize) -> Res
     stream.read_to_end(bytes_max).await
 }
 
-pub(super) async fn welcome(connection: &quinn::Connection) -> bool {
+pub(super) async fn send_welcome(connection: &quinn::Connection) -> bool {
     let Ok(mut stream) = connection.open_uni().await else { return false };
     send_frame(&mut stream, Bytes::from_static(WELCOME)).await.is_ok()
 }
 
 /// Waits for the server's welcome frame.
-pub(super) async fn welcomed(connection: &quinn::Connection) -> Result<(), quinn::ConnectionError> {
+pub(super) async fn await_welcome(connection: &quinn::Connection) -> Result<(), quinn::ConnectionError> {
     let mut stream = connection.accept_uni().await?;
     match read_frame(&mut stream, WELCOME.len()).await {
         Ok(frame) if frame == WELCOME => Ok(()),

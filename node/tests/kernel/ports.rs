@@ -26,9 +26,9 @@ struct Ports {
 
 impl Ports {
     /// Closes the site's port, like an agent that does not hold the endpoint.
-    fn guard(bench: &Bench, rung: FallbackLevel) -> Self {
-        let (mut gate, shortfalls) = Gate::open(&config(bench, rung)).unwrap();
-        assert_eq!((gate.rung(), shortfalls), (rung, vec![]));
+    fn guard(bench: &Bench, level: FallbackLevel) -> Self {
+        let (mut gate, fallback_reasons) = Gate::open(&config(bench, level)).unwrap();
+        assert_eq!((gate.level(), fallback_reasons), (level, vec![]));
         let (name, mut host_addresses) = (NAME.parse().unwrap(), gate.take_host_addresses().unwrap());
         gate.watch(name).unwrap();
         gate.bind(name, &[80, SITE]).unwrap();
@@ -60,20 +60,20 @@ fn listeners() -> Vec<TcpListener> {
 
 #[test]
 fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
-    for rung in EXACT {
+    for level in EXACT {
         bench_with(&["nft"], move |bench| {
-            let (mut ports, _listeners) = (Ports::guard(bench, rung), listeners());
+            let (mut ports, _listeners) = (Ports::guard(bench, level), listeners());
             ResetRule::of("test-mesh").ensure_installed().unwrap();
             for address in OWN {
                 let begun = Stopwatch::now();
                 let refused = visit(bench, address, SITE).map(drop);
-                assert_eq!(refused, Err(ErrorKind::ConnectionRefused), "{rung}: {address}");
-                assert!(begun.elapsed() < Duration::from_millis(100), "{rung}: {:?}", begun.elapsed());
-                assert!(visit(bench, address, SSH).is_ok(), "{rung}: {address} is not closed as a whole");
+                assert_eq!(refused, Err(ErrorKind::ConnectionRefused), "{level}: {address}");
+                assert!(begun.elapsed() < Duration::from_millis(100), "{level}: {:?}", begun.elapsed());
+                assert!(visit(bench, address, SSH).is_ok(), "{level}: {address} is not closed as a whole");
             }
             ports.open();
             for address in OWN {
-                assert!(visit(bench, address, SITE).is_ok(), "{rung}: {address} is open");
+                assert!(visit(bench, address, SITE).is_ok(), "{level}: {address} is open");
             }
             // Open connections are reset when the lease ends.
             let mut served = visit(bench, HERE4.into(), SITE).unwrap();
@@ -84,7 +84,7 @@ fn a_closed_port_refuses_visitors_at_once_and_ssh_stays_open() {
                 served.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
                 served.read(&mut [0]).map_err(|error| error.kind())
             });
-            assert_eq!(told, Err(ErrorKind::ConnectionReset), "{rung}");
+            assert_eq!(told, Err(ErrorKind::ConnectionReset), "{level}");
         });
     }
 }

@@ -52,7 +52,7 @@ fn raw_syns_are_limited_by_the_kernel_alone() {
                         let free = stead_node::sys::now().after(stead_proto::time::Span::from_ms(2_100));
                         move || stead_node::sys::now() >= free
                     });
-                    sensors.limit_forged(limit(&[]));
+                    sensors.limit_raw_syns(limit(&[]));
                     let begun = stead_node::sys::now();
                     let egress = counted(&mut sensors, || {
                         if frames {
@@ -81,7 +81,7 @@ fn raw_syns_are_limited_by_the_kernel_alone() {
 fn ordinary_and_exempt_syns_pass() {
     bench(|bench| {
         let mut sensors = open();
-        sensors.limit_forged(limit(&["10.77.0.0/24", "fd77::2/128"]));
+        sensors.limit_raw_syns(limit(&["10.77.0.0/24", "fd77::2/128"]));
         for ipv6 in [false, true] {
             let egress = counted(&mut sensors, || {
                 senders::connect(SocketAddr::new(peer(ipv6), CLOSED), COUNT);
@@ -98,7 +98,7 @@ fn ordinary_and_exempt_syns_pass() {
         assert_eq!((egress.syn.forwarded, egress.syn_cut), (N, 0), "of a container");
 
         // Removing one exemption limits that destination again, but not the other.
-        sensors.limit_forged(limit(&["fd77::2/128"]));
+        sensors.limit_raw_syns(limit(&["fd77::2/128"]));
         let raw = |ipv6| move |n| (peer(ipv6), raw_syn(ipv6, 3_000 + n).packet());
         assert!(counted(&mut sensors, || send_raw(raw(false), COUNT)).syn_cut > N / 2);
         assert_eq!(counted(&mut sensors, || send_raw(raw(true), COUNT)).syn_cut, 0);
@@ -121,7 +121,7 @@ fn a_cleared_limit_is_reported_and_restored() {
     bench(|_| {
         let mut sensors = open();
         let rate = Rate { per_second: 10, burst: 23 };
-        sensors.limit_forged(RawSynLimit { rate, spared: vec![] });
+        sensors.limit_raw_syns(RawSynLimit { rate, spared: vec![] });
         limit_of(2_300_000_000).set(0, [0, 0], 0).unwrap();
         wait_for("the sensor to report it", || {
             sensors.read();
@@ -154,8 +154,8 @@ fn goes_on(end: impl FnOnce(Sensors, &std::path::Path) + Send + 'static) {
     bench(move |bench| {
         let pinned = pin.join(bench.uplink.ifindex.to_string()).join("sensor_egress");
         let mut first = open();
-        first.limit_forged(limit(&[]));
-        first.outlive("here");
+        first.limit_raw_syns(limit(&[]));
+        first.pin("here");
         // As if an earlier one had been killed on an interface that is gone.
         let gone = pin.join("4000000");
         std::fs::create_dir(&gone).unwrap();
@@ -167,8 +167,8 @@ fn goes_on(end: impl FnOnce(Sensors, &std::path::Path) + Send + 'static) {
         assert!((1..N / 2).contains(&heard), "{heard} of {N} left with no agent running");
 
         let mut successor = open();
-        successor.limit_forged(limit(&[]));
-        successor.outlive("here");
+        successor.limit_raw_syns(limit(&[]));
+        successor.pin("here");
         wait_for("the predecessor's program to go", || attached() == 1);
         assert!(!gone.exists(), "what is left on other interfaces goes, too");
         let egress = counted(&mut successor, || {
@@ -196,7 +196,7 @@ fn a_virtual_machine_on_a_bridge_is_no_raw_socket() {
             ip(command);
         }
         let mut sensors = open();
-        sensors.limit_forged(limit(&[]));
+        sensors.limit_raw_syns(limit(&[]));
         sensors.read();
         wait_for("the bridge to forward", || {
             let frame = Syn { from: Ipv4Addr::new(10, 77, 0, 9).into(), ..raw_syn(false, 0) }.frame();
@@ -217,7 +217,7 @@ fn a_virtual_machine_on_a_bridge_is_no_raw_socket() {
 fn a_header_torn_into_fragments_hides_no_syn() {
     bench(|_| {
         let mut sensors = open();
-        sensors.limit_forged(limit(&[]));
+        sensors.limit_raw_syns(limit(&[]));
         sensors.read();
         // A first fragment with only eight bytes of the SYN, as `nmap -f` sends.
         let first = |n| {

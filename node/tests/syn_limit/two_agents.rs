@@ -26,9 +26,9 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
         first.renew().unwrap();
         // The second agent belongs to another mesh, with another policy.
         let narrow = GuardPolicy { limit: Rate { per_second: 5, burst: 5 }, ..policy };
-        let (mut second, shortfalls) = SynLimit::open("up0", index, narrow).unwrap();
-        assert_eq!(second.rung(), FallbackLevel::None);
-        let [why] = &shortfalls[..] else { panic!("{shortfalls:?}") };
+        let (mut second, fallback_reasons) = SynLimit::open("up0", index, narrow).unwrap();
+        assert_eq!(second.level(), FallbackLevel::None);
+        let [why] = &fallback_reasons[..] else { panic!("{fallback_reasons:?}") };
         println!("SHORTFALL {why}");
         assert!(why.contains(&format!("process {}", std::process::id())), "{why}");
 
@@ -48,11 +48,11 @@ fn a_second_agent_leaves_the_limit_to_the_first_and_takes_over_when_that_ends() 
         // The first one ends: the second takes its place, with the throttle and with its own policy.
         drop(first);
         let end = Instant::now() + Duration::from_secs(5);
-        while second.rung() == FallbackLevel::None {
+        while second.level() == FallbackLevel::None {
             assert_eq!(second.verify().unwrap(), Found::Intact, "no tampering");
             assert!(Instant::now() < end, "the second agent does not take over");
         }
-        assert_eq!(second.rung(), FallbackLevel::NetdevEgress);
+        assert_eq!(second.level(), FallbackLevel::NetdevEgress);
         assert!(second.is_throttled());
         assert_eq!(second.counters().unwrap(), Counters::default(), "the first agent's counts are reset");
         assert!(sh(&format!("nft list table netdev stead_guard_{index}")).contains("limit rate 5/second"));

@@ -67,52 +67,52 @@ fn a_bridge_is_limited_and_the_guests_behind_its_other_ports_are_not() {
 
         let index = index_of("br0");
         let policy = GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() };
-        let (mut guard, shortfalls) = SynLimit::open("br0", index, policy).unwrap();
-        assert_eq!((guard.rung(), shortfalls), (FallbackLevel::NetdevEgress, vec![]));
-        guard.lift().unwrap();
+        let (mut syn_limit, fallback_reasons) = SynLimit::open("br0", index, policy).unwrap();
+        assert_eq!((syn_limit.level(), fallback_reasons), (FallbackLevel::NetdevEgress, vec![]));
+        syn_limit.lift().unwrap();
         let licensed = peer.count(|| flood(Way::Raw, index));
         assert!(licensed >= ALL * 9 / 10, "{licensed} passed unthrottled");
-        assert_eq!(guard.counters().unwrap().licensed, licensed, "each is counted once");
-        guard.throttle().unwrap();
+        assert_eq!(syn_limit.counters().unwrap().licensed, licensed, "each is counted once");
+        syn_limit.throttle().unwrap();
         for way in [Way::Connect, Way::Bypass] {
             assert_limited(peer, index, way, "from the bridge");
         }
-        let before = guard.counters().unwrap();
+        let before = syn_limit.counters().unwrap();
         let inside = super::inside(&guest, || index_of("in0"));
         let passed = peer.count(|| super::inside(&guest, || flood(Way::Raw, inside)));
         assert!(passed >= ALL * 9 / 10, "{passed} of a guest passed");
-        assert_eq!(guard.counters().unwrap(), before, "a guest is not this host");
-        guard.close().unwrap();
+        assert_eq!(syn_limit.counters().unwrap(), before, "a guest is not this host");
+        syn_limit.close().unwrap();
     });
 }
 
 #[test]
 fn the_limit_follows_a_renamed_or_recreated_uplink() {
     on_a_wire(|peer, index| {
-        let mut guard = open(index, GuardPolicy::default());
-        guard.throttle().unwrap();
+        let mut syn_limit = open(index, GuardPolicy::default());
+        syn_limit.throttle().unwrap();
         sh("ip link set up0 name up1");
-        assert_eq!(guard.verify().unwrap(), Found::Intact, "a rename is not tampering");
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact, "a rename is not tampering");
         assert_limited(peer, index, Way::Raw, "renamed");
         // A new interface with the old name is not the uplink.
         sh("ip link add up0 type veth peer name elsewhere");
-        assert_eq!(guard.verify().unwrap(), Found::Intact);
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact);
         assert!(!sh(&format!("nft list table netdev stead_guard_{index}")).contains("up0"));
 
         // Like a driver reload: same name, new index.
         sh("ip link del up1");
-        assert_eq!(guard.verify().unwrap(), Found::Intact, "without an uplink there is nothing to limit");
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact, "without an uplink there is nothing to limit");
         recreate("up1", peer);
         let anew = index_of("up1");
         assert_ne!(anew, index);
-        assert_eq!(guard.verify().unwrap(), Found::Intact);
-        assert!(guard.is_throttled(), "a throttle goes with the uplink");
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact);
+        assert!(syn_limit.is_throttled(), "a throttle goes with the uplink");
         assert_limited(peer, anew, Way::Raw, "recreated");
-        guard.lift().unwrap();
+        syn_limit.lift().unwrap();
         let passed = peer.count(|| flood(Way::Raw, anew));
         assert!(passed >= ALL * 9 / 10, "{passed} passed unthrottled on the new uplink");
-        assert_eq!(guard.verify().unwrap(), Found::Intact);
-        guard.close().unwrap();
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact);
+        syn_limit.close().unwrap();
         assert_eq!(sh("nft list tables").trim(), "", "no table of the earlier uplink is left");
     });
 }
@@ -127,12 +127,12 @@ fn a_deleted_uplinks_limit_does_not_apply_to_its_replacement() {
         recreate("up0", peer);
         let anew = index_of("up0");
         assert_ne!(anew, index);
-        let mut guard = open(anew, GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() });
-        guard.lift().unwrap();
+        let mut syn_limit = open(anew, GuardPolicy { licence_ms: 30_000, ..GuardPolicy::default() });
+        syn_limit.lift().unwrap();
         let passed = peer.count(|| flood(Way::Raw, anew));
         assert!(passed >= ALL * 9 / 10, "{passed} passed unthrottled");
-        assert_eq!(guard.verify().unwrap(), Found::Intact);
-        guard.close().unwrap();
+        assert_eq!(syn_limit.verify().unwrap(), Found::Intact);
+        syn_limit.close().unwrap();
         let left = sh("nft list tables");
         assert_eq!(left, "table netdev stead_guard_mine\ntable netdev theirs\n", "only other tables remain");
     });

@@ -6,8 +6,8 @@ use super::*;
 fn the_proxy_does_not_admit_clients_that_the_firewall_blocks() {
     site(|bench| {
         nft(FIREWALL);
-        let mut shield = open();
-        shield.raise(&endpoint()).unwrap();
+        let mut syn_proxy = open();
+        syn_proxy.enable(&endpoint()).unwrap();
         for (from, ipv6) in [("10.77.0.3:0", false), ("[fd77::3]:0", true)] {
             let from: SocketAddr = from.parse().unwrap();
             let error = bench.at_peer(|| {
@@ -31,14 +31,14 @@ fn counted(name: &str) -> u64 {
 #[test]
 fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
     site_alone(|bench| {
-        let mut shield = open();
-        shield.raise(&endpoint()).unwrap();
+        let mut syn_proxy = open();
+        syn_proxy.enable(&endpoint()).unwrap();
         let flood = Flood::through(Card::IsPlain, bench, true, PORT);
         wait_for("the flood to arrive", || counted("asked6") >= 100);
         nft("add table ip6 mute");
         if counted("answered6") > 0 {
             // This kernel's proxy answers, so it must stay on. A rule then simulates a kernel that does not.
-            assert_eq!(shield.tend().unwrap(), State::Raised);
+            assert_eq!(syn_proxy.maintain().unwrap(), State::Raised);
             bench.at_peer(|| visit(vip(true)).unwrap());
             nft(
                 "table ip6 mute { chain output { type filter hook output priority 0; tcp flags syn drop; }; }",
@@ -48,19 +48,19 @@ fn ipv6_is_left_alone_where_the_kernels_proxy_would_drop_it() {
         let visitors = Visitors::start(bench, false);
         let mut report = None;
         wait_for("the proxy to report an error", || {
-            report = shield.tend().err();
+            report = syn_proxy.maintain().err();
             report.is_some()
         });
         assert!(matches!(report, Some(SynProxyError::Mute { family: "IPv6" })), "{report:?}");
         nft("delete table ip6 mute");
         bench.at_peer(|| visit(vip(true)).unwrap());
-        assert!(shield.is_raised(), "it stays on for IPv4");
+        assert!(syn_proxy.is_raised(), "it stays on for IPv4");
         meanwhile(std::slice::from_ref(&visitors), Duration::from_millis(500));
         drop(flood);
         assert_eq!(visitors.stop().failures, [""; 0]);
-        assert_eq!(shield.tend().unwrap(), State::Raised);
+        assert_eq!(syn_proxy.maintain().unwrap(), State::Raised);
         let only6 = [(VIP6.into(), vec![PORT])];
-        assert!(matches!(shield.raise(&only6), Err(SynProxyError::Mute { family: "IPv6" })));
+        assert!(matches!(syn_proxy.enable(&only6), Err(SynProxyError::Mute { family: "IPv6" })));
     });
 }
 
@@ -74,21 +74,21 @@ fn a_proxy_that_blocks_all_visitors_is_turned_off() {
                 iif uplink tcp flags & (syn | ack) == ack ct state new drop
             }
         }");
-        let mut shield = open();
+        let mut syn_proxy = open();
         let _visitor = Idler::start(bench, false);
-        shield.raise(&endpoint()).unwrap();
+        syn_proxy.enable(&endpoint()).unwrap();
         let flood = Flood::start(bench, false, PORT);
         let (start, mut report) = (Instant::now(), None);
         while report.is_none() && start.elapsed() < Duration::from_secs(10) {
-            report = shield.tend().err();
+            report = syn_proxy.maintain().err();
             std::thread::sleep(Duration::from_millis(50));
         }
         assert!(matches!(report, Some(SynProxyError::Starved)), "{report:?}");
         println!("FIGURE a proxy without ACKs was turned off after {:?}", start.elapsed());
         bench.at_peer(|| visit(vip(false)).unwrap());
         drop(flood);
-        assert!(!shield.is_raised());
-        assert!(matches!(shield.raise(&endpoint()), Err(SynProxyError::Starved)));
+        assert!(!syn_proxy.is_raised());
+        assert!(matches!(syn_proxy.enable(&endpoint()), Err(SynProxyError::Starved)));
     });
 }
 
@@ -98,23 +98,23 @@ fn cookies_are_enabled_and_restored_unless_changed_meanwhile() {
         for (found, changed_to, left) in [("0", None, 0), ("0", Some("2"), 2), ("1", None, 1), ("2", None, 2)]
         {
             sysctl("ipv4/tcp_syncookies", found);
-            let (shield, notices) = SynProxy::open("uplink");
+            let (syn_proxy, warnings) = SynProxy::open("uplink");
             let switched_on = ProxyWarning::Cookies(CookieWarning::SwitchedOn);
-            assert_eq!(notices.contains(&switched_on), found == "0");
+            assert_eq!(warnings.contains(&switched_on), found == "0");
             assert_eq!(cookies::read().unwrap(), found.parse::<u8>().unwrap().max(1));
             if let Some(value) = changed_to {
                 sysctl("ipv4/tcp_syncookies", value);
             }
-            shield.close().unwrap();
+            syn_proxy.close().unwrap();
             assert_eq!(cookies::read().unwrap(), left);
         }
         forbid_cookies();
-        let (shield, notices) = SynProxy::open("uplink");
-        let Some(ProxyWarning::Cookies(notice @ CookieWarning::Off { .. })) = notices.first() else {
-            panic!("{notices:?}")
+        let (syn_proxy, warnings) = SynProxy::open("uplink");
+        let Some(ProxyWarning::Cookies(warning @ CookieWarning::Off { .. })) = warnings.first() else {
+            panic!("{warnings:?}")
         };
-        println!("WARNING {notice}");
-        shield.close().unwrap();
+        println!("WARNING {warning}");
+        syn_proxy.close().unwrap();
     });
 }
 
@@ -129,11 +129,11 @@ fn forbid_cookies() {
 fn without_cookies_the_proxy_restores_service() {
     site_alone(|bench| {
         forbid_cookies();
-        let (mut shield, _) = SynProxy::open("uplink");
+        let (mut syn_proxy, _) = SynProxy::open("uplink");
         for ipv6 in [false, true] {
             let flood = Flood::start(bench, ipv6, PORT);
             let lost = visited(bench, ipv6);
-            shield.raise(&endpoint()).unwrap();
+            syn_proxy.enable(&endpoint()).unwrap();
             let start = Instant::now();
             let visitors = Visitors::start(bench, ipv6);
             while visitors.served() < 1_000 {
@@ -148,8 +148,8 @@ fn without_cookies_the_proxy_restores_service() {
             );
             println!("FIGURE meanwhile {}", visitors.stop().report());
             flood.stop();
-            shield.lower().unwrap();
-            tend_until(&mut shield, State::Lowered);
+            syn_proxy.disable().unwrap();
+            tend_until(&mut syn_proxy, State::Lowered);
         }
     });
 }
@@ -169,35 +169,35 @@ fn without_synproxy_cookies_are_used_with_a_warning() {
     site_alone(|bench| {
         sysctl("ipv4/tcp_syncookies", "0");
         replace_nft("echo 'Error: Could not process rule: No such file or directory' >&2; exit 1");
-        let (mut shield, notices) = SynProxy::open("uplink");
-        let [ProxyWarning::Cookies(CookieWarning::SwitchedOn), notice @ ProxyWarning::NoProxy { .. }] =
-            &notices[..]
+        let (mut syn_proxy, warnings) = SynProxy::open("uplink");
+        let [ProxyWarning::Cookies(CookieWarning::SwitchedOn), warning @ ProxyWarning::NoProxy { .. }] =
+            &warnings[..]
         else {
-            panic!("{notices:?}")
+            panic!("{warnings:?}")
         };
-        println!("WARNING {notice}");
-        let error = shield.raise(&endpoint()).unwrap_err();
+        println!("WARNING {warning}");
+        let error = syn_proxy.enable(&endpoint()).unwrap_err();
         assert!(matches!(error, SynProxyError::NoProxy(_)), "{error}");
-        assert_eq!((shield.state(), shield.tend().unwrap()), (State::Lowered, State::Lowered));
+        assert_eq!((syn_proxy.state(), syn_proxy.maintain().unwrap()), (State::Lowered, State::Lowered));
         let flood = Flood::start(bench, false, PORT);
         let visitors = Visitors::start(bench, false);
         meanwhile(std::slice::from_ref(&visitors), Duration::from_secs(1));
         drop(flood);
         assert_eq!(visitors.stop().failures, [""; 0]);
-        shield.close().unwrap();
+        syn_proxy.close().unwrap();
     });
 }
 
 #[test]
 fn a_hung_nft_does_not_hang_the_proxy() {
     site(|_| {
-        let mut shield = open();
+        let mut syn_proxy = open();
         replace_nft("exec sleep 60");
         let start = Instant::now();
-        assert!(shield.raise(&endpoint()).is_err());
+        assert!(syn_proxy.enable(&endpoint()).is_err());
         let took = start.elapsed();
         println!("FIGURE a hanging nft cost {took:?}");
         assert!(took < Duration::from_secs(12), "{took:?}");
-        assert_eq!(shield.state(), State::Lowered);
+        assert_eq!(syn_proxy.state(), State::Lowered);
     });
 }

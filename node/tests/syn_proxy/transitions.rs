@@ -18,7 +18,7 @@ fn others_rules() -> String {
 
 /// Turns the proxy on and off twice, with connections of every kind open.
 fn assert_no_disruption(bench: &Bench, what: &str, flooded: bool) {
-    let mut shield = open();
+    let mut syn_proxy = open();
     let foreign = others_rules();
     let visitors = [false, true].map(|ipv6| Visitors::start(bench, ipv6));
     let while_served = |wait| meanwhile(&visitors, wait);
@@ -27,25 +27,25 @@ fn assert_no_disruption(bench: &Bench, what: &str, flooded: bool) {
     while_served(Duration::from_millis(500));
 
     let mut stay: Vec<_> = come().into();
-    shield.raise(&endpoint()).unwrap();
-    assert!(shield.is_raised());
+    syn_proxy.enable(&endpoint()).unwrap();
+    assert!(syn_proxy.is_raised());
     while_served(GRACE);
     // These connections have been idle since before the proxy started, so conntrack has never seen them.
     stay.iter_mut().for_each(|(_, idler)| idler.echo().unwrap());
     stay.extend(come());
     while_served(Duration::from_millis(500));
     drop(flood);
-    shield.lower().unwrap();
+    syn_proxy.disable().unwrap();
     stay.extend(come());
     while_served(Duration::from_millis(500));
-    shield.raise(&endpoint()).unwrap();
+    syn_proxy.enable(&endpoint()).unwrap();
     stay.extend(come());
     while_served(Duration::from_millis(500));
-    shield.lower().unwrap();
+    syn_proxy.disable().unwrap();
     while_served(GRACE);
     let results = visitors.map(Visitors::stop);
     // Three rounds of a download and an idler per family: two proxied, and one that cannot be told from them.
-    tend_until(&mut shield, State::Draining { connections: 12 });
+    tend_until(&mut syn_proxy, State::Draining { connections: 12 });
     let received: Vec<_> = stay.iter().map(|(download, _)| download.received()).collect();
     wait_for("the downloads to go on", || {
         stay.iter().zip(&received).all(|((download, _), then)| download.received() > *then)
@@ -55,7 +55,7 @@ fn assert_no_disruption(bench: &Bench, what: &str, flooded: bool) {
         let bytes = download.stop().unwrap();
         assert!(bytes > 100_000, "{bytes}");
     }
-    tend_until(&mut shield, State::Lowered);
+    tend_until(&mut syn_proxy, State::Lowered);
     for (family, results) in ["IPv4", "IPv6"].iter().zip(&results) {
         println!("ACROSS {what}, {family}: {}", results.report());
         assert_eq!(results.failures, [""; 0]);
@@ -87,15 +87,15 @@ fn toggling_the_proxy_disrupts_nothing_behind_a_strict_firewall() {
 fn a_killed_agents_proxy_is_turned_off_by_the_next_agent() {
     site(|bench| {
         let before = Download::start(bench, false);
-        let mut shield = open();
-        shield.raise(&endpoint()).unwrap();
+        let mut syn_proxy = open();
+        syn_proxy.enable(&endpoint()).unwrap();
         let [a, b] = [false, true].map(|ipv6| Download::start(bench, ipv6));
-        std::mem::forget(shield);
+        std::mem::forget(syn_proxy);
 
-        let (mut shield, notices) = SynProxy::open("uplink");
-        assert_eq!(notices, [ProxyWarning::Abandoned { guarded: 2 }]);
-        assert!(matches!(shield.state(), State::Draining { .. }));
-        tend_until(&mut shield, State::Draining { connections: 3 });
+        let (mut syn_proxy, warnings) = SynProxy::open("uplink");
+        assert_eq!(warnings, [ProxyWarning::Abandoned { guarded: 2 }]);
+        assert!(matches!(syn_proxy.state(), State::Draining { .. }));
+        tend_until(&mut syn_proxy, State::Draining { connections: 3 });
         let syns = counts().unwrap().syns;
         for ipv6 in [false, true] {
             bench.at_peer(|| visit(vip(ipv6)).unwrap());
@@ -105,28 +105,28 @@ fn a_killed_agents_proxy_is_turned_off_by_the_next_agent() {
         std::thread::sleep(GRACE);
         let then = all.each_ref().map(Download::received);
         wait_for("the downloads to go on", || all.iter().zip(then).all(|(one, then)| one.received() > then));
-        assert_eq!(shield.tend().unwrap(), State::Draining { connections: 3 });
+        assert_eq!(syn_proxy.maintain().unwrap(), State::Draining { connections: 3 });
         for download in all {
             download.stop().unwrap();
         }
-        tend_until(&mut shield, State::Lowered);
+        tend_until(&mut syn_proxy, State::Lowered);
         assert!(!rules_of_all().contains("stead_shield"));
-        assert_eq!(shield.close().unwrap(), State::Lowered);
+        assert_eq!(syn_proxy.close().unwrap(), State::Lowered);
     });
 }
 
 #[test]
 fn a_closed_proxy_keeps_draining_and_the_next_agent_removes_it() {
     site(|bench| {
-        let mut shield = open();
-        shield.raise(&endpoint()).unwrap();
+        let mut syn_proxy = open();
+        syn_proxy.enable(&endpoint()).unwrap();
         let download = Download::start(bench, false);
-        assert_eq!(shield.close().unwrap(), State::Draining { connections: 1 });
-        let (mut shield, _) = SynProxy::open("uplink");
+        assert_eq!(syn_proxy.close().unwrap(), State::Draining { connections: 1 });
+        let (mut syn_proxy, _) = SynProxy::open("uplink");
         let then = download.received();
         wait_for("the download to go on", || download.received() > then);
         download.stop().unwrap();
-        tend_until(&mut shield, State::Lowered);
+        tend_until(&mut syn_proxy, State::Lowered);
         assert!(!rules_of_all().contains("stead_shield"));
     });
 }
@@ -134,23 +134,23 @@ fn a_closed_proxy_keeps_draining_and_the_next_agent_removes_it() {
 #[test]
 fn enabling_checks_the_port_count_and_is_idempotent() {
     site(|_| {
-        let mut shield = open();
-        assert!(matches!(shield.raise(&[]), Err(SynProxyError::Nothing)));
-        assert!(matches!(shield.raise(&[(VIP4.into(), vec![])]), Err(SynProxyError::Nothing)));
+        let mut syn_proxy = open();
+        assert!(matches!(syn_proxy.enable(&[]), Err(SynProxyError::Nothing)));
+        assert!(matches!(syn_proxy.enable(&[(VIP4.into(), vec![])]), Err(SynProxyError::Nothing)));
         let many = [(VIP4.into(), (1..=65).collect())];
-        assert!(matches!(shield.raise(&many), Err(SynProxyError::TooMany(65))));
-        shield.lower().unwrap();
-        assert_eq!(shield.state(), State::Lowered);
+        assert!(matches!(syn_proxy.enable(&many), Err(SynProxyError::TooMany(65))));
+        syn_proxy.disable().unwrap();
+        assert_eq!(syn_proxy.state(), State::Lowered);
 
-        shield.raise(&endpoint()).unwrap();
+        syn_proxy.enable(&endpoint()).unwrap();
         let rules = rules_of_all();
         let twice: Vec<_> = endpoint().into_iter().chain(endpoint()).collect();
-        shield.raise(&twice).unwrap();
+        syn_proxy.enable(&twice).unwrap();
         let without_time = |text: &str| {
             text.lines().filter(|line| !line.contains("expires")).map(str::to_owned).collect::<Vec<_>>()
         };
         assert_eq!(without_time(&rules_of_all()), without_time(&rules));
-        shield.raise(&[(VIP4.into(), vec![PORT, 9])]).unwrap();
+        syn_proxy.enable(&[(VIP4.into(), vec![PORT, 9])]).unwrap();
         let rules = rules_of_all();
         assert!(rules.contains("10.77.0.100 . 9") && !rules.contains("fd77::100 . 8080"), "{rules}");
     });
@@ -160,9 +160,9 @@ fn enabling_checks_the_port_count_and_is_idempotent() {
 fn enabling_is_quick_with_thousands_of_connections() {
     site(|bench| {
         let idlers: Vec<_> = (0..2_000).map(|number| Idler::start(bench, number % 2 == 0)).collect();
-        let mut shield = open();
+        let mut syn_proxy = open();
         let start = Instant::now();
-        shield.raise(&endpoint()).unwrap();
+        syn_proxy.enable(&endpoint()).unwrap();
         let raised = start.elapsed();
         for mut idler in idlers {
             idler.echo().unwrap();
@@ -208,46 +208,46 @@ fn a_handshake_survives_any_change_of_the_proxy() {
         // Every handshake holds a cookie, as in a flood.
         sysctl("ipv4/tcp_syncookies", "2");
         for ipv6 in [false, true] {
-            let mut shield = open();
+            let mut syn_proxy = open();
             let native = connect_across(bench, ipv6, || {});
             is_answered(&native);
             let usual = scales_of(&native);
             assert_ne!(usual, "none");
 
             let refused = counts().unwrap().refused;
-            let raising = connect_across(bench, ipv6, || shield.raise(&endpoint()).unwrap());
+            let raising = connect_across(bench, ipv6, || syn_proxy.enable(&endpoint()).unwrap());
             is_answered(&raising);
             assert_eq!(scales_of(&raising), usual, "the kernel's cookie came to the listener");
             assert_eq!(counts().unwrap().refused, refused);
 
-            shield.lower().unwrap();
+            syn_proxy.disable().unwrap();
             // Not proxied, but only the kernel knows that, so draining waits for it.
-            tend_until(&mut shield, State::Draining { connections: 1 });
+            tend_until(&mut syn_proxy, State::Draining { connections: 1 });
             drop((native, raising));
-            tend_until(&mut shield, State::Lowered);
+            tend_until(&mut syn_proxy, State::Lowered);
         }
 
         // With the proxy, an ACK that was lost is made up for by a probe. Not for IPv6: see rules.rs.
-        let mut shield = open();
+        let mut syn_proxy = open();
         let native = connect_across(bench, false, || {});
         is_answered(&native);
         let usual = scales_of(&native);
-        shield.raise(&endpoint()).unwrap();
+        syn_proxy.enable(&endpoint()).unwrap();
         let raised = connect_across(bench, false, || {});
         is_answered(&raised);
         assert_eq!(scales_of(&raised), usual);
-        let lowering = connect_across(bench, false, || shield.lower().unwrap());
+        let lowering = connect_across(bench, false, || syn_proxy.disable().unwrap());
         is_answered(&lowering);
         assert_eq!(scales_of(&lowering), usual, "the proxy's cookie came to the proxy");
-        tend_until(&mut shield, State::Draining { connections: 2 });
+        tend_until(&mut syn_proxy, State::Draining { connections: 2 });
     });
 }
 
 #[test]
 fn a_dial_that_was_lost_is_tried_again() {
     site(|bench| {
-        let mut shield = open();
-        shield.raise(&endpoint()).unwrap();
+        let mut syn_proxy = open();
+        syn_proxy.enable(&endpoint()).unwrap();
         for ipv6 in [false, true] {
             nft(
                 "table inet lossy { chain in { type filter hook input priority 0; iif lo tcp flags syn drop; }; }",

@@ -44,9 +44,9 @@ pub const ADDRESSES_MAX: usize = 8;
 /// Versions of the site that are kept for `site history` and `site rollback`.
 pub const SITE_HISTORY_MAX: usize = 16;
 /// Site validation errors in the outcome of one operator command.
-pub const COMPLAINTS_MAX: usize = 64;
+pub const SETTING_ERRORS_MAX: usize = 64;
 /// The same from mesh version 2 on: as many as fit an incident line.
-pub const COMPLAINTS_NAMED_MAX: usize = 5;
+pub const SETTING_ERRORS_NAMED_MAX: usize = 5;
 /// Incidents in the replicated state. The oldest closed one is dropped first.
 pub const INCIDENTS_MAX: usize = 256;
 /// Notification recipients of one site.
@@ -80,7 +80,7 @@ pub const NAME_BYTES_MAX: usize = 40;
 /// Bytes of a free text (a reason, an incident's line).
 pub const TEXT_BYTES_MAX: usize = 300;
 /// Bytes of an encoded incident line: a free text, two names and a little more.
-pub const REMARK_BYTES_MAX: usize = 400;
+pub const INCIDENT_TEXT_BYTES_MAX: usize = 400;
 /// Bytes of a command line in the site or the configuration.
 pub const COMMAND_BYTES_MAX: usize = 1_000;
 

@@ -32,11 +32,11 @@ marks! {
     /// A node serves alone, in two-voter mode.
     HoldsAlone,
     /// A leader transferred leadership to a voter that reaches more peers.
-    GaveWay,
+    LeadershipTransferred,
     /// A stalled leader was rejected.
-    Forsaken,
+    LeaderRejected,
     /// A rejected leader was accepted again because no other node was elected.
-    ForsakenInVain,
+    LeaderReaccepted,
     /// A node was refused as leader because it is demoted.
     DemotedLeader,
     /// Two conflicting reports of one node were found (equivocation).

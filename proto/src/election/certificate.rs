@@ -125,7 +125,7 @@ impl Electorate {
     /// of the next election before it learns of its own promotion. Majorities of sets that differ by one
     /// voter always overlap, so no leader can be elected against the old set.
     #[must_use]
-    pub fn looking_ahead(mut self, joining: Option<NodeId>) -> Self {
+    pub fn with_next_membership(mut self, joining: Option<NodeId>) -> Self {
         if let Some(mut next) = self.memberships.last().and_then(|sets| sets.last()).cloned() {
             next.extend(joining);
             self.memberships.push(Vec::from([next]));

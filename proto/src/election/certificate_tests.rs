@@ -101,16 +101,16 @@ fn a_lagging_verifier_needs_more_known_signers_than_can_be_hostile() {
 fn a_new_voter_accepts_the_leader_that_it_voted_for() {
     let newcomer = || electorate(2);
     assert_eq!(judge(of([2, 3]), &newcomer()), Err(CertificateError::TooFew(2)));
-    assert!(judge(of([2, 3]), &newcomer().looking_ahead(Some(NodeId(3)))).is_ok());
-    assert!(judge(of([2, 3]), &newcomer().looking_ahead(None)).is_err(), "it is not a voter");
+    assert!(judge(of([2, 3]), &newcomer().with_next_membership(Some(NodeId(3)))).is_ok());
+    assert!(judge(of([2, 3]), &newcomer().with_next_membership(None)).is_err(), "it is not a voter");
     assert!(
-        judge(of([2]), &newcomer().looking_ahead(Some(NodeId(3)))).is_err(),
+        judge(of([2]), &newcomer().with_next_membership(Some(NodeId(3)))).is_err(),
         "one is not a majority of three"
     );
     let mut joint = electorate(0);
     joint.memberships = vec![vec![set(1..=2), set(1..=3)]];
     assert!(judge(of([2, 3]), &joint).is_err());
-    assert!(judge(of([2, 3]), &joint.looking_ahead(Some(NodeId(3)))).is_ok());
+    assert!(judge(of([2, 3]), &joint.with_next_membership(Some(NodeId(3)))).is_ok());
 }
 
 /// #1 and #2 elected #2. Then #1 left, and the follower #3 added its grant.

@@ -128,10 +128,10 @@ impl Accusation {
 /// External observations alone never isolate a node: a host on the same network can fake all of them by
 /// impersonating an honest server.
 #[must_use]
-pub fn suffices(sanction: Sanction, grounds: &[EvidenceKind]) -> bool {
+pub fn suffices(sanction: Sanction, evidence: &[EvidenceKind]) -> bool {
     let (mut proven, mut self_reported, mut charged, mut at_home) = (false, false, false, false);
-    for ground in grounds {
-        match ground {
+    for kind in evidence {
+        match kind {
             EvidenceKind::Contradiction { .. } => proven = true,
             EvidenceKind::Confession { .. } => self_reported = true,
             EvidenceKind::Probed(_) | EvidenceKind::Silence | EvidenceKind::Withholding => charged = true,
@@ -243,7 +243,7 @@ mod tests {
         assert!(!suffices(Sanction::Demote, &[EvidenceKind::AtHome]) && !suffices(Sanction::Demote, &[]));
     }
 
-    fn ground() -> impl Strategy<Value = EvidenceKind> {
+    fn any_kind() -> impl Strategy<Value = EvidenceKind> {
         prop_oneof![
             Just(SELF_REPORT),
             Just(EvidenceKind::AtHome),
@@ -257,11 +257,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn more_evidence_never_weakens_an_accusation(grounds in prop::collection::vec(ground(), 0..6), more in ground()) {
-            let mut both = grounds.clone();
+        fn more_evidence_never_weakens_an_accusation(evidence in prop::collection::vec(any_kind(), 0..6), more in any_kind()) {
+            let mut both = evidence.clone();
             both.push(more);
             for sanction in [Sanction::Demote, Sanction::Isolate] {
-                prop_assert!(!suffices(sanction, &grounds) || suffices(sanction, &both));
+                prop_assert!(!suffices(sanction, &evidence) || suffices(sanction, &both));
             }
         }
     }

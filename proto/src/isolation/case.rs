@@ -22,7 +22,7 @@ pub(super) struct Case {
     pub(super) last_activity: Instant,
     /// The first accuser; this node if it found evidence before any accusation arrived.
     pub(super) accuser: NodeId,
-    pub(super) testimonies: BTreeMap<(NodeId, Sanction), (Accusation, Signed<Accusation>)>,
+    pub(super) accusations: BTreeMap<(NodeId, Sanction), (Accusation, Signed<Accusation>)>,
     /// The time and the result of this node's last check.
     pub(super) found: Option<(Instant, Vec<EvidenceKind>)>,
     /// When this node last had enough evidence to isolate.
@@ -39,7 +39,7 @@ impl Case {
             opened: now,
             last_activity: now,
             accuser,
-            testimonies: BTreeMap::new(),
+            accusations: BTreeMap::new(),
             found: None,
             conclusive_at: None,
             challenged: None,
@@ -52,23 +52,23 @@ impl Case {
         let place = (accusation.by, accusation.sanction);
         // A later accusation by the same node replaces the earlier one: it may be close enough in time to
         // complete a quorum.
-        let news = self.testimonies.get(&place).is_none_or(|(known, _)| known.unix_ms < accusation.unix_ms);
+        let news = self.accusations.get(&place).is_none_or(|(known, _)| known.unix_ms < accusation.unix_ms);
         if news {
             self.last_activity = now;
-            self.testimonies.insert(place, (accusation, signed));
+            self.accusations.insert(place, (accusation, signed));
         }
         news
     }
 
     /// The evidence that this node can sign now. Missing reports count only after the time to answer has
     /// passed.
-    pub(super) fn grounds(&self, now: Instant, rebuttal: bool) -> Vec<EvidenceKind> {
+    pub(super) fn evidence(&self, now: Instant, rebuttal: bool) -> Vec<EvidenceKind> {
         let Some((at, found)) = &self.found else { return Vec::new() };
         if now.since(*at) > EVIDENCE_VALID_FOR {
             return Vec::new();
         }
         let mute = !rebuttal || self.challenged.is_some_and(|since| now.since(since) >= CHALLENGE_TIMEOUT);
-        found.iter().filter(|ground| mute || **ground != EvidenceKind::Silence).copied().collect()
+        found.iter().filter(|kind| mute || **kind != EvidenceKind::Silence).copied().collect()
     }
 
     pub(super) fn is_over(&self, now: Instant) -> bool {

@@ -201,12 +201,12 @@ pub struct Verdict {
 impl Certificate {
     /// Assembles a certificate without verifying it.
     #[must_use]
-    pub const fn of(testimonies: Vec<Signed<Accusation>>) -> Self {
-        Self { testimonies }
+    pub const fn of(accusations: Vec<Signed<Accusation>>) -> Self {
+        Self { testimonies: accusations }
     }
 
     #[must_use]
-    pub fn testimonies(&self) -> &[Signed<Accusation>] {
+    pub fn accusations(&self) -> &[Signed<Accusation>] {
         &self.testimonies
     }
 
@@ -224,21 +224,21 @@ impl Certificate {
         }
         let heard: Result<Vec<_>, _> =
             self.testimonies.iter().map(|signed| verifier.verify_accusation(signed)).collect();
-        let testimonies = heard?;
-        let first = testimonies.first().ok_or(AccusationError::Witnesses { given, needed: 1 })?;
+        let accusations = heard?;
+        let first = accusations.first().ok_or(AccusationError::Witnesses { given, needed: 1 })?;
         let (subject, sanction) = (first.subject, first.sanction);
         let electorate = first.electorate;
-        if testimonies
+        if accusations
             .iter()
             .any(|t| (t.subject, t.sanction, t.electorate) != (subject, sanction, electorate))
         {
             return Err(AccusationError::Mixed);
         }
         let mut witnesses = BTreeSet::new();
-        if let Some(twice) = testimonies.iter().find(|t| !witnesses.insert(t.by)) {
+        if let Some(twice) = accusations.iter().find(|t| !witnesses.insert(t.by)) {
             return Err(AccusationError::Twice(twice.by));
         }
-        if verifier.rules.has(Rule::Spread) && !are_close_in_time(&testimonies) {
+        if verifier.rules.has(Rule::Spread) && !are_close_in_time(&accusations) {
             return Err(AccusationError::Spread);
         }
         let needed =
@@ -255,19 +255,19 @@ impl Certificate {
         {
             return Err(AccusationError::Budget(isolated));
         }
-        Ok(Verdict { subject, sanction, testimonies })
+        Ok(Verdict { subject, sanction, testimonies: accusations })
     }
 }
 
 /// Whether the accusations lie within a minute, by the accusers' clocks or else by the reports of the
 /// accused. The accused can defeat the second test by skipping sequence numbers, but never the first.
-fn are_close_in_time(testimonies: &[Accusation]) -> bool {
+fn are_close_in_time(accusations: &[Accusation]) -> bool {
     let spread = |of: &mut dyn Iterator<Item = u64>| {
         let (least, most) = of.fold((u64::MAX, 0), |(least, most), one| (least.min(one), most.max(one)));
         most.saturating_sub(least)
     };
-    let clocks = spread(&mut testimonies.iter().map(|accusation| accusation.unix_ms));
-    let heard: Option<Vec<_>> = testimonies.iter().map(|accusation| accusation.heard).collect();
+    let clocks = spread(&mut accusations.iter().map(|accusation| accusation.unix_ms));
+    let heard: Option<Vec<_>> = accusations.iter().map(|accusation| accusation.heard).collect();
     let by_reports = heard.is_some_and(|heard| {
         let incarnation = heard.first().map(|place| place.incarnation);
         heard.iter().all(|place| Some(place.incarnation) == incarnation)

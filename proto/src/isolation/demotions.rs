@@ -44,7 +44,7 @@ struct Demotion {
 impl Demotions {
     /// Adds a certified demotion, with a limit of `most`. Returns whether it is new.
     pub(super) fn insert(&mut self, now: Instant, verdict: &Verdict, until: Instant, most: usize) -> bool {
-        let charge = |ground: &EvidenceKind| ground.is_unforgeable() && *ground != EvidenceKind::AtHome;
+        let charge = |kind: &EvidenceKind| kind.is_unforgeable() && *kind != EvidenceKind::AtHome;
         let unforgeable = verdict.testimonies.iter().all(|said: &Accusation| said.grounds.iter().any(charge));
         let before = self.0.insert(verdict.subject, Demotion { until, unforgeable, void: false });
         let in_force = self.in_force(now, most);
@@ -90,19 +90,19 @@ mod tests {
     const FORGED: EvidenceKind = EvidenceKind::Probed(Probe::HostKey);
     const OWN: EvidenceKind = EvidenceKind::Withholding;
 
-    fn verdict(node: u64, grounds: [EvidenceKind; 2]) -> Verdict {
+    fn verdict(node: u64, evidence: [EvidenceKind; 2]) -> Verdict {
         let subject = Subject { node: NodeId(node), key: PublicKey([7; 32]) };
-        let said = |(by, ground)| Accusation {
+        let said = |(by, kind)| Accusation {
             subject,
             sanction: Sanction::Demote,
             electorate: 1,
             by: NodeId(by),
-            grounds: vec![ground],
+            grounds: vec![kind],
             unix_ms: 1,
             heard: None,
         };
-        let testimonies = [(8, grounds[0]), (9, grounds[1])].map(said).into();
-        Verdict { subject, sanction: Sanction::Demote, testimonies }
+        let accusations = [(8, evidence[0]), (9, evidence[1])].map(said).into();
+        Verdict { subject, sanction: Sanction::Demote, testimonies: accusations }
     }
 
     /// The nodes that these certificates demote, in either order.
@@ -111,7 +111,7 @@ mod tests {
         let both = [false, true].map(|backwards| {
             let mut demotions = Demotions::default();
             let mut verdicts: Vec<_> =
-                accused.iter().map(|(node, grounds)| verdict(*node, *grounds)).collect();
+                accused.iter().map(|(node, evidence)| verdict(*node, *evidence)).collect();
             if backwards {
                 verdicts.reverse();
             }

@@ -173,13 +173,13 @@ impl IsolationQuorum {
     /// The open cases: the accused, the start time, and the accusations.
     pub fn cases(&self) -> impl Iterator<Item = (Subject, Instant, impl Iterator<Item = &Accusation>)> {
         self.cases.iter().map(|(subject, case)| {
-            (*subject, case.opened, case.testimonies.values().map(|(accusation, _)| accusation))
+            (*subject, case.opened, case.accusations.values().map(|(accusation, _)| accusation))
         })
     }
 
     /// All accusations of open cases, for peers that missed one.
-    pub fn testimonies(&self) -> impl Iterator<Item = &Signed<Accusation>> {
-        self.cases.values().flat_map(|case| case.testimonies.values().map(|(_, signed)| signed))
+    pub fn accusations(&self) -> impl Iterator<Item = &Signed<Accusation>> {
+        self.cases.values().flat_map(|case| case.accusations.values().map(|(_, signed)| signed))
     }
 
     /// Applies a new electorate. Drops all accusations of the previous one, and the sanctions of nodes that
@@ -209,10 +209,10 @@ impl IsolationQuorum {
             return;
         }
         let mut seen = Vec::new();
-        for (node, grounds) in findings {
+        for (node, evidence) in findings {
             let subject = self.electorate.subject(node).filter(|subject| self.may_accuse(subject));
-            if let Some(subject) = subject.filter(|s| !grounds.is_empty() || self.cases.contains_key(s)) {
-                self.record_evidence(facts.now, subject, grounds, out);
+            if let Some(subject) = subject.filter(|s| !evidence.is_empty() || self.cases.contains_key(s)) {
+                self.record_evidence(facts.now, subject, evidence, out);
                 seen.push(subject);
             }
         }
@@ -227,20 +227,20 @@ impl IsolationQuorum {
         &mut self,
         now: Instant,
         subject: Subject,
-        grounds: Vec<EvidenceKind>,
+        evidence: Vec<EvidenceKind>,
         out: &mut Vec<Output>,
     ) {
         let case = self.cases.entry(subject).or_insert_with(|| Case::opened(now, self.me));
-        if !grounds.contains(&EvidenceKind::Silence) {
+        if !evidence.contains(&EvidenceKind::Silence) {
             case.challenged = None;
         } else if case.challenged.is_none() {
             case.challenged = Some(now);
             out.push(Output::Challenge(subject.node));
         }
-        if !grounds.is_empty() {
+        if !evidence.is_empty() {
             case.last_activity = now;
         }
-        case.found = Some((now, grounds));
+        case.found = Some((now, evidence));
     }
 
     /// A node answered the challenge about its missing reports, on its own session.
@@ -250,7 +250,7 @@ impl IsolationQuorum {
                 Mark::Rebutted.hit();
             }
             if let Some((_, found)) = &mut case.found {
-                found.retain(|ground| *ground != EvidenceKind::Silence);
+                found.retain(|kind| *kind != EvidenceKind::Silence);
             }
         }
     }
@@ -266,8 +266,8 @@ impl IsolationQuorum {
         out: &mut Vec<Output>,
     ) -> Result<(), AccusationError> {
         // Peers repeat accusations, so skip the signature check for known ones.
-        let mut concluded = self.isolated.values().flat_map(Certificate::testimonies);
-        if self.testimonies().any(|known| *known == signed) || concluded.any(|known| *known == signed) {
+        let mut concluded = self.isolated.values().flat_map(Certificate::accusations);
+        if self.accusations().any(|known| *known == signed) || concluded.any(|known| *known == signed) {
             return Ok(());
         }
         let isolated = self.isolated();
@@ -285,19 +285,19 @@ impl IsolationQuorum {
         if spent.is_some_and(|(last, _)| accusation.unix_ms <= *last) {
             return Ok(());
         }
-        let grounds = accusation.grounds.clone();
+        let evidence = accusation.grounds.clone();
         let case = self.cases.entry(subject).or_insert_with(|| Case::opened(facts.now, by));
-        let joins = case.testimonies.keys().all(|(known, _)| *known != by);
+        let joins = case.accusations.keys().all(|(known, _)| *known != by);
         if !case.hear(facts.now, accusation, signed) {
             return Ok(());
         }
         let looks = joins || !case.counted_false;
         if !self.rules.has(Rule::Look) {
-            case.found = Some((facts.now, grounds));
+            case.found = Some((facts.now, evidence));
         }
         // A node does not check itself, but keeps the case to learn of its own sanction.
         if looks && subject.node != self.me && self.should_check(facts.now, subject) {
-            self.look(facts.now, out);
+            self.request_checks(facts.now, out);
         }
         self.accuse(facts, subject, out);
         self.assemble_certificate(facts, subject, out);
@@ -348,17 +348,17 @@ impl IsolationQuorum {
             {
                 Mark::AccusedInVain.hit();
                 case.counted_false = true;
-                let accusers: BTreeSet<_> = case.testimonies.keys().map(|(by, _)| *by).collect();
+                let accusers: BTreeSet<_> = case.accusations.keys().map(|(by, _)| *by).collect();
                 accusers.into_iter().for_each(|accuser| self.false_accusations.add(now, accuser));
             }
-            let has_accused = case.testimonies.keys().any(|(by, _)| *by == self.me);
+            let has_accused = case.accusations.keys().any(|(by, _)| *by == self.me);
             let waits =
                 subject.node != self.me && case.accuser != self.me && !has_accused && !case.counted_false;
             open |= waits && self.should_check(now, subject);
             self.accuse(facts, subject, out);
         }
         if open {
-            self.look(now, out);
+            self.request_checks(now, out);
         }
     }
 
@@ -367,14 +367,14 @@ impl IsolationQuorum {
     fn close(&mut self, now: Instant) {
         self.spent.retain(|_, (_, at)| now.since(*at) <= CASE_TIMEOUT);
         for (subject, case) in self.cases.iter().filter(|(_, case)| case.is_over(now)) {
-            for ((by, sanction), (said, _)) in &case.testimonies {
+            for ((by, sanction), (said, _)) in &case.accusations {
                 self.spent.insert((*subject, *by, *sanction), (said.unix_ms, now));
             }
         }
         self.cases.retain(|_, case| !case.is_over(now));
     }
 
-    fn look(&mut self, now: Instant, out: &mut Vec<Output>) {
+    fn request_checks(&mut self, now: Instant, out: &mut Vec<Output>) {
         if self.looked.is_none_or(|last| now.since(last) >= LOOK_EVERY) {
             self.looked = Some(now);
             out.push(Output::Look);
@@ -402,7 +402,7 @@ impl IsolationQuorum {
     fn should_check(&self, now: Instant, subject: Subject) -> bool {
         let is_out = |by: NodeId| self.rules.has(Rule::Strikes) && self.false_accusations.is_out(now, by);
         let case = self.cases.get(&subject);
-        let worth = case.is_some_and(|case| case.testimonies.keys().any(|(by, _)| !is_out(*by)));
+        let worth = case.is_some_and(|case| case.accusations.keys().any(|(by, _)| !is_out(*by)));
         if !worth {
             Mark::NotFollowed.hit();
         }
@@ -416,10 +416,10 @@ impl IsolationQuorum {
         if !votes || subject.node == self.me || (self.rules.has(Rule::Abstain) && !facts.well) {
             return;
         }
-        let grounds = self.credible(facts.now, case);
+        let evidence = self.credible(facts.now, case);
         let enough = |sanction| match self.rules.has(Rule::Conclusive) {
-            true => accusation::suffices(sanction, &grounds),
-            false => !grounds.is_empty(),
+            true => accusation::suffices(sanction, &evidence),
+            false => !evidence.is_empty(),
         };
         let sanction = if enough(Sanction::Isolate) && self.may_isolate(facts, subject) {
             Sanction::Isolate
@@ -428,7 +428,7 @@ impl IsolationQuorum {
         } else {
             return;
         };
-        let said = case.testimonies.get(&(self.me, sanction));
+        let said = case.accusations.get(&(self.me, sanction));
         if said.is_some_and(|(said, _)| facts.unix_ms < said.unix_ms.saturating_add(RENEW_EVERY.as_ms())) {
             return;
         }
@@ -437,7 +437,7 @@ impl IsolationQuorum {
             sanction,
             electorate: self.electorate.index,
             by: self.me,
-            grounds,
+            grounds: evidence,
             unix_ms: facts.unix_ms,
             heard: (facts.heard)(subject.node),
         };
@@ -460,23 +460,23 @@ impl IsolationQuorum {
     /// unforgeable evidence: otherwise an attacker could protect a hostile node by impersonating the honest
     /// ones.
     fn credible(&self, now: Instant, case: &Case) -> Vec<EvidenceKind> {
-        let mut grounds = case.grounds(now, self.rules.has(Rule::Rebuttal));
-        let unforgeable = |ground: &EvidenceKind| ground.is_unforgeable();
-        if self.blames_the_network(now, unforgeable) {
+        let mut evidence = case.evidence(now, self.rules.has(Rule::Rebuttal));
+        let unforgeable = |kind: &EvidenceKind| kind.is_unforgeable();
+        if self.suspects_network_fault(now, unforgeable) {
             Mark::BlamedNetwork.hit();
-            grounds.clear();
-        } else if self.blames_the_network(now, |_| true) {
-            grounds.retain(unforgeable);
+            evidence.clear();
+        } else if self.suspects_network_fault(now, |_| true) {
+            evidence.retain(unforgeable);
         }
-        grounds
+        evidence
     }
 
     /// Whether half the mesh looks faulty, by the evidence that `by` selects.
-    fn blames_the_network(&self, now: Instant, by: impl Fn(&EvidenceKind) -> bool) -> bool {
+    fn suspects_network_fault(&self, now: Instant, by: impl Fn(&EvidenceKind) -> bool) -> bool {
         let looks_bad = |case: &&Case| {
-            let mut grounds = case.grounds(now, false);
-            grounds.retain(&by);
-            accusation::suffices(Sanction::Demote, &grounds)
+            let mut evidence = case.evidence(now, false);
+            evidence.retain(&by);
+            accusation::suffices(Sanction::Demote, &evidence)
         };
         let bad = self.cases.values().filter(looks_bad).count();
         self.rules.has(Rule::Group) && bad >= 2 && 2 * bad >= self.electorate.voters.len()
@@ -487,7 +487,7 @@ impl IsolationQuorum {
         for sanction in [Sanction::Isolate, Sanction::Demote] {
             let Some(case) = self.cases.get(&subject) else { return };
             let mut said: Vec<_> =
-                case.testimonies.values().filter(|(t, _)| t.sanction == sanction).collect();
+                case.accusations.values().filter(|(t, _)| t.sanction == sanction).collect();
             said.sort_by_key(|(accusation, _)| accusation.unix_ms);
             let needed =
                 if self.rules.has(Rule::Threshold) { self.electorate.threshold(sanction) } else { 1 };
@@ -521,9 +521,9 @@ impl IsolationQuorum {
                 }
                 self.cases.remove(&subject);
                 for case in self.cases.values_mut() {
-                    let before = case.testimonies.len();
-                    case.testimonies.retain(|(by, _), _| !self.rules.has(Rule::Void) || *by != subject.node);
-                    if case.testimonies.len() < before {
+                    let before = case.accusations.len();
+                    case.accusations.retain(|(by, _), _| !self.rules.has(Rule::Void) || *by != subject.node);
+                    if case.accusations.len() < before {
                         Mark::WitnessIsolated.hit();
                     }
                 }

@@ -23,7 +23,7 @@ struct World {
     now: Instant,
     nodes: BTreeMap<u64, IsolationQuorum>,
     liars: BTreeSet<u64>,
-    unwell: BTreeSet<u64>,
+    unhealthy: BTreeSet<u64>,
     /// How far wall clocks are off, in ms.
     clocks: BTreeMap<u64, i64>,
     leader: Option<NodeId>,
@@ -42,7 +42,7 @@ impl World {
             now: Instant::ZERO.after(Span::from_ms(1_000)),
             nodes: (1..=n).map(node).collect(),
             liars: BTreeSet::new(),
-            unwell: BTreeSet::new(),
+            unhealthy: BTreeSet::new(),
             clocks: BTreeMap::new(),
             leader: None,
             answers: true,
@@ -65,7 +65,7 @@ impl World {
             voters: &voters,
             now: self.now,
             unix_ms: unix_ms.saturating_add_signed(self.clocks.get(&node).copied().unwrap_or_default()),
-            well: !self.unwell.contains(&node),
+            well: !self.unhealthy.contains(&node),
             leader: self.leader,
             key: &key,
         };
@@ -113,9 +113,9 @@ impl World {
         }
     }
 
-    fn found(&mut self, node: u64, subject: u64, grounds: &[EvidenceKind], observe: &Observe) {
+    fn found(&mut self, node: u64, subject: u64, evidence: &[EvidenceKind], observe: &Observe) {
         let ((), out) =
-            self.with(node, |t, facts, out| t.found(facts, [(NodeId(subject), grounds.to_vec())], out));
+            self.with(node, |t, facts, out| t.found(facts, [(NodeId(subject), evidence.to_vec())], out));
         self.carry(node, out, observe);
     }
 
@@ -195,8 +195,8 @@ fn nodes_with_false_accusations_can_still_form_a_quorum() {
     let mut world = World::of(5);
     // A fault that ends before the peers check it, so every accusation counts as false.
     for _ in 0..3 {
-        for grounds in [&[KEY][..], &[]] {
-            (2..=5).for_each(|node| world.found(node, 1, grounds, &nobody_sees));
+        for evidence in [&[KEY][..], &[]] {
+            (2..=5).for_each(|node| world.found(node, 1, evidence, &nobody_sees));
         }
         world.pass(CASE_TIMEOUT.as_ms() + 11_000, &nobody_sees);
     }
@@ -234,7 +234,7 @@ fn missing_reports_count_only_after_an_unanswered_challenge() {
 #[test]
 fn a_node_abstains_if_it_is_unhealthy_or_half_the_mesh_looks_faulty() {
     let mut world = World::of(3);
-    world.unwell.insert(2);
+    world.unhealthy.insert(2);
     world.found(2, 1, &GUILTY, &nobody_sees);
     assert_eq!(world.looks, 0, "it sent no accusation");
 

@@ -105,7 +105,7 @@ impl Lease {
             && epoch <= self.asked.max(self.voter.highest())
         {
             // This promise is no longer needed: burn the epoch, then release it.
-            self.voter.burn(epoch);
+            self.voter.retire_epoch(epoch);
             self.remember(out);
             out.push(Output::Send { to: from, message: Message::Release { epoch, next: None } });
         }
@@ -271,7 +271,7 @@ impl Lease {
         if !request.has_supporters(view.me) {
             return;
         }
-        self.voter.burn(request.epoch);
+        self.voter.retire_epoch(request.epoch);
         self.remember(out);
         send_all(&recipients(view, None), Message::Release { epoch: request.epoch, next: None }, out);
     }

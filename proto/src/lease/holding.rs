@@ -138,7 +138,7 @@ impl Lease {
         self.request = None;
         out.push(Output::Close { epoch: held_lease.request.epoch });
         self.voter.release(view.me, held_lease.asked);
-        self.voter.burn(held_lease.asked);
+        self.voter.retire_epoch(held_lease.asked);
         self.candidacy.released(view.me, next, now);
         self.remember(out);
         let message = Message::Release { epoch: held_lease.asked, next };

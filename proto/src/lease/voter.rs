@@ -126,7 +126,7 @@ impl Voter {
         epoch: Epoch,
         config_index: u64,
     ) -> Verdict {
-        match self.objection(now, view, asker, epoch, config_index) {
+        match self.refusal_delay(now, view, asker, epoch, config_index) {
             Some(retry_after) => self.refusal(now, retry_after),
             None => {
                 self.agree(now, view, asker, epoch);
@@ -137,7 +137,7 @@ impl Voter {
 
     /// Whether [`Voter::judge`] would agree.
     pub(crate) fn would_agree(&self, now: Instant, view: &View<'_>, asker: NodeId, epoch: Epoch) -> bool {
-        self.objection(now, view, asker, epoch, view.config.index).is_none()
+        self.refusal_delay(now, view, asker, epoch, view.config.index).is_none()
     }
 
     pub(crate) fn refusal(&self, now: Instant, retry_after: Span) -> Verdict {
@@ -160,7 +160,7 @@ impl Voter {
     }
 
     /// The retry delay, if the request must be refused.
-    fn objection(
+    fn refusal_delay(
         &self,
         now: Instant,
         view: &View<'_>,
@@ -250,7 +250,7 @@ impl Voter {
     }
 
     /// This node will never ask for `epoch`, nor for anything below, again.
-    pub(crate) fn burn(&mut self, epoch: Epoch) {
+    pub(crate) fn retire_epoch(&mut self, epoch: Epoch) {
         if self.rules.has(Rule::P8) && epoch >= self.highest {
             (self.highest, self.spent) = (epoch, true);
         }

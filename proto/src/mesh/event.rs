@@ -106,7 +106,7 @@ pub enum Event {
     /// A [`Task::Notify`] has finished.
     Notified { to: Name, failed: Option<Undelivered> },
     /// The result of a [`Task::Check`].
-    Saw(ExternalCheckResult),
+    Checked(ExternalCheckResult),
     /// The leader was given this order and has not committed it.
     OrderWaits(Box<Signed<Order>>),
     /// A [`Task::Propose`] has finished.
@@ -123,11 +123,11 @@ pub enum Event {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Uplink {
     /// Addresses are claimed without a probe.
-    Trusted,
+    NoProbe,
     /// An address is probed for conflicts before its first claim; see [`Event::Probed`].
-    Asked,
+    ProbeFirst,
     /// No address can be claimed, for this reason.
-    Useless(String),
+    Unusable(String),
 }
 
 /// The part of Raft's state that the core needs.
@@ -207,7 +207,7 @@ pub enum Task {
     Swap { dns: Box<Dns>, host: String, swap: Swap },
     /// Fence an isolated server. The result is [`Event::Fenced`].
     Fence(FenceOrder),
-    /// Check a peer or an endpoint from outside. The result is [`Event::Saw`].
+    /// Check a peer or an endpoint from outside. The result is [`Event::Checked`].
     Check(ExternalCheck),
     /// Reject these demoted or stalled nodes as Raft leaders. If this node is among them, stop leading.
     RejectAsLeaders(BTreeSet<NodeId>),
@@ -215,8 +215,8 @@ pub enum Task {
     Distrust(NodeId),
     /// This node's state differs from that of most voters: replace it with theirs.
     Rebuild,
-    /// Start a Raft election. `told` is the highest term that a voter has reported.
-    Campaign { told: u64 },
+    /// Start a Raft election. `highest_term` is the highest term that a voter has reported.
+    Campaign { highest_term: u64 },
     /// Propose a command. The result is [`Event::Proposed`] with the same ticket.
     Propose { ticket: u64, command: Box<Command> },
     /// Change Raft's membership.

@@ -68,7 +68,7 @@ impl Mesh {
         let recorded = self.history_sampler.recorded.unwrap_or(now);
         if now.since(recorded) >= APPEND_EVERY {
             self.history_sampler.recorded = Some(now);
-            out.push(Effect::Task(Task::AppendHistory(Box::new(self.moment(now, now.since(recorded))))));
+            out.push(Effect::Task(Task::AppendHistory(Box::new(self.sample(now, now.since(recorded))))));
         }
     }
 
@@ -95,7 +95,7 @@ impl Mesh {
         }
     }
 
-    fn moment(&mut self, now: Instant, span: Span) -> HistorySample {
+    fn sample(&mut self, now: Instant, span: Span) -> HistorySample {
         let ms = |span: Span| u32::try_from(span.as_ms()).unwrap_or(u32::MAX);
         let rates = core::mem::take(&mut self.history_sampler.rates);
         let seen = |node: &NodeId| {

@@ -112,7 +112,7 @@ pub struct Mesh {
     uplink: Uplink,
     services: BTreeMap<Name, ServiceSeen>,
     gate: GateSeen,
-    unwell: BTreeSet<NodeFault>,
+    faults: BTreeSet<NodeFault>,
     traffic: TrafficSeen,
     routing: BTreeMap<Name, RoutingSeen>,
     stalled_until: Instant,
@@ -167,7 +167,7 @@ impl Mesh {
             uplink: start.uplink,
             services: BTreeMap::new(),
             gate: start.gate,
-            unwell: BTreeSet::new(),
+            faults: BTreeSet::new(),
             traffic: TrafficSeen::default(),
             routing: BTreeMap::new(),
             stalled_until: Instant::ZERO,
@@ -233,11 +233,11 @@ impl Mesh {
             Event::RoundTrip { peer, rtt_us } => drop(self.rtt_us.insert(peer, rtt_us)),
             Event::State(state) => self.take_state(now.at, state, out),
             Event::Raft(facts) => self.take_raft(now.at, facts),
-            Event::Reached => self.greet(now.at),
+            Event::Reached => self.on_peer_connected(now.at),
             Event::Refused => self.take_refused(),
             Event::Copied { node, at } => {
-                if self.peer_addresses.see_copy(now.at, node, at) {
-                    self.reporter.hurry();
+                if self.peer_addresses.record_clone(now.at, node, at) {
+                    self.reporter.expedite();
                 }
             }
             // The message was in flight when the leader was rejected.
@@ -251,7 +251,7 @@ impl Mesh {
                     out.push(Effect::ResetDeadManTimer);
                 }
                 if urgent {
-                    self.reporter.hurry();
+                    self.reporter.expedite();
                 }
             }
             Event::Unwell { what, on } => {
@@ -260,7 +260,7 @@ impl Mesh {
                 self.reconsider_all(now.at, out);
             }
             Event::Trouble { endpoint, text } => {
-                self.take_trouble(endpoint, text);
+                self.take_endpoint_error(endpoint, text);
                 self.reconsider_all(now.at, out);
             }
             Event::Routing(seen) => {
@@ -274,7 +274,7 @@ impl Mesh {
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),
             Event::Notified { to, failed } => self.take_notified(now.at, &to, failed),
-            Event::Saw(sight) => self.take_check_result(now.at, sight),
+            Event::Checked(sight) => self.take_check_result(now.at, sight),
             Event::OrderWaits(order) => self.stalled_leaders.order_waits(now.at, &self.state, *order),
             Event::Proposed { ticket, done } => self.leader_loop.ended(now.at, ticket, done),
             Event::Stop => self.stop(now.at, out),
@@ -310,7 +310,7 @@ impl Mesh {
         }
         self.hear(now.at, from, out);
         if matches!(message, Message::Lease(..)) {
-            self.findings.missing_reports.talks(now.at, from);
+            self.findings.missing_reports.record_activity(now.at, from);
         }
         match message {
             Message::Recall => self.answer_rollback_check(from, out),
@@ -333,7 +333,7 @@ impl Mesh {
         self.resend_own_certificate(now, out);
         self.wake_waiting_leases(now, out);
         if self.liveness.get(&from).is_none_or(|(liveness, _)| *liveness != Liveness::Up) {
-            self.leader_loop.hurry(now);
+            self.leader_loop.expedite(now);
         }
     }
 
@@ -361,8 +361,8 @@ impl Mesh {
         self.start_assigned_fencing(out);
         self.match_leases_to_state(now);
         self.release_changed_endpoints(now, out);
-        self.reporter.hurry();
-        self.leader_loop.hurry(now);
+        self.reporter.expedite();
+        self.leader_loop.expedite(now);
     }
 
     /// Drops all data about removed and isolated nodes.
@@ -381,21 +381,21 @@ impl Mesh {
 
     fn take_raft(&mut self, now: Instant, facts: RaftFacts) {
         if facts.leader != self.raft.leader || facts.leading != self.raft.leading {
-            self.reporter.hurry();
-            self.leader_loop.hurry(now);
+            self.reporter.expedite();
+            self.leader_loop.expedite(now);
         }
         self.replanning.led_by(facts.leader);
         self.raft = facts;
     }
 
     fn set_fault(&mut self, what: NodeFault, on: bool) {
-        let changed = if on { self.unwell.insert(what) } else { self.unwell.remove(&what) };
+        let changed = if on { self.faults.insert(what) } else { self.faults.remove(&what) };
         if changed {
-            self.reporter.hurry();
+            self.reporter.expedite();
         }
     }
 
-    fn take_trouble(&mut self, endpoint: Name, text: Option<String>) {
+    fn take_endpoint_error(&mut self, endpoint: Name, text: Option<String>) {
         match text {
             Some(text) => drop(self.troubles.insert(endpoint, text)),
             None => drop(self.troubles.remove(&endpoint)),
@@ -404,7 +404,7 @@ impl Mesh {
 
     fn take_routing(&mut self, seen: RoutingSeen) {
         self.routing.insert(seen.endpoint.clone(), seen);
-        self.reporter.hurry();
+        self.reporter.expedite();
     }
 
     /// Reports a stall if the core is called long after its deadline, as when the process was stopped or
@@ -413,7 +413,7 @@ impl Mesh {
         // Nothing depends on timing before the rollback check has passed, and startup may be slow.
         if matches!(self.phase, Phase::Running) && now.since(self.deadline()) >= STALL_MIN {
             self.stalled_until = now.after(Span::from_ms(5_000));
-            self.reporter.hurry();
+            self.reporter.expedite();
         }
     }
 
@@ -447,8 +447,9 @@ impl Mesh {
         for output in wanted {
             match output {
                 election::Output::Campaign => {
-                    let told = self.rows.values().filter(is_voter).map(|row| row.report.log.term).max();
-                    out.push(Effect::Task(Task::Campaign { told: told.unwrap_or_default() }));
+                    let highest_term =
+                        self.rows.values().filter(is_voter).map(|row| row.report.log.term).max();
+                    out.push(Effect::Task(Task::Campaign { highest_term: highest_term.unwrap_or_default() }));
                 }
                 election::Output::Send(to, message) => send(out, to, &Message::Election(message)),
             }

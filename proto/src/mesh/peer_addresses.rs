@@ -28,7 +28,7 @@ impl PeerAddresses {
     }
 
     /// Records a second machine with a node's key. Returns whether it is new.
-    pub(super) fn see_copy(&mut self, now: Instant, node: NodeId, at: IpAddr) -> bool {
+    pub(super) fn record_clone(&mut self, now: Instant, node: NodeId, at: IpAddr) -> bool {
         let before = self.copy_of(now, node);
         self.copies.insert(node, (now, at));
         before != Some(at)

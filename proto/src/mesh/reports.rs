@@ -31,7 +31,7 @@ impl Reporter {
     }
 
     /// Schedules the next report as soon as the rate limit allows.
-    pub(super) const fn hurry(&mut self) {
+    pub(super) const fn expedite(&mut self) {
         self.hurried = true;
     }
 
@@ -64,7 +64,7 @@ impl Mesh {
         // No event marks a missing report, so check here.
         self.expedite_ssh_checks(now.at);
         if self.finds_anything(now.at) {
-            self.sanctions.hurry(now.at);
+            self.sanctions.expedite(now.at);
         }
         let bytes = codec::encode(&signed, REPORT_FRAME_BYTES_MAX);
         out.push(Effect::Report(bytes.expect("a signed report fits its frame")));
@@ -91,7 +91,7 @@ impl Mesh {
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),
-            fenced: self.fences.told(),
+            fenced: self.fences.uncommitted_results(),
             gate: self.gate.clone(),
             unwell: self.health_problems(now.at),
             traffic: self.traffic.clone(),
@@ -135,7 +135,7 @@ impl Mesh {
                 let rtt_us = self.rtt_us.get(&peer).copied().unwrap_or_default();
                 let (head, ssh) = (self.findings.chains.head(peer), self.external_checks.ssh(now, peer));
                 let (at, copy) = (self.peer_addresses.of(peer), self.peer_addresses.copy_of(now, peer));
-                let looked = self.external_checks.looked(now, peer);
+                let looked = self.external_checks.last_ssh_check(now, peer);
                 Some((peer, Reach { heard_ms_ago, rtt_us, head, ssh, at, looked, copy }))
             })
             .collect()
@@ -143,7 +143,7 @@ impl Mesh {
 
     pub(super) fn health_problems(&self, now: Instant) -> Vec<NodeFault> {
         let stalled = (now < self.stalled_until).then_some(NodeFault::Stalled);
-        self.unwell.iter().copied().chain(stalled).collect()
+        self.faults.iter().copied().chain(stalled).collect()
     }
 
     /// Accepts a report only if the sending peer signed it and it is newer than the last one.
@@ -167,7 +167,7 @@ impl Mesh {
             return self.findings.missing_reports.reports(now, from);
         };
         if self.findings.chains.hear(&report, &signed) {
-            self.sanctions.hurry(now);
+            self.sanctions.expedite(now);
         }
         if self.rows.get(&from).is_some_and(|row| report.place() <= row.report.place()) {
             return;
@@ -181,7 +181,7 @@ impl Mesh {
         }
         self.sanctions.challenge_answered(from);
         if self.findings.hear(now, &report, at, &signed) {
-            self.sanctions.hurry(now);
+            self.sanctions.expedite(now);
         }
         self.compare_heads(now, &report, out);
         self.remember_row(now, report, signed);
@@ -195,10 +195,10 @@ impl Mesh {
         let told_news =
             self.rows.get(&report.from).is_none_or(|row| differs_for_planner(&row.report, &report));
         if told_news {
-            self.leader_loop.hurry(now);
+            self.leader_loop.expedite(now);
             if !self.sanctions.demoted().is_empty() {
                 // A demoted node may have to serve if no other node can.
-                self.sanctions.hurry(now);
+                self.sanctions.expedite(now);
             }
         }
         self.signed.insert(report.from, signed);
@@ -216,7 +216,7 @@ impl Mesh {
             Some(seen) => drop(self.services.insert(name, seen)),
             None => drop(self.services.remove(&name)),
         }
-        self.reporter.hurry();
+        self.reporter.expedite();
         self.reconsider_all(now, out);
     }
 }

@@ -30,7 +30,7 @@ impl Upgrading {
     }
 
     /// Resends this node's declaration, if it has made one, for a newly connected peer.
-    pub(super) fn greet(&mut self, now: Instant) {
+    pub(super) fn on_peer_connected(&mut self, now: Instant) {
         if self.has_declared {
             self.due = self.due.min(now);
         }
@@ -70,7 +70,7 @@ impl Mesh {
         }
         self.upgrading.has_declared = true;
         self.upgrading.declared.insert(self.me, (version, signed));
-        self.leader_loop.hurry(now);
+        self.leader_loop.expedite(now);
     }
 
     /// Records a peer's declaration, if it is the peer's own.

@@ -70,12 +70,12 @@ fn blind(node: String, seen: &TrafficSeen) -> Option<IncidentText> {
 }
 
 /// The closing line of a flood or sensor incident, or `None` while it lasts.
-pub(super) fn ending(inventory: &Inventory, matter: &IncidentKind) -> Option<IncidentText> {
+pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<IncidentText> {
     let seen = |node: &NodeId| {
         let node = inventory.nodes.get(node).filter(|node| node.liveness == Liveness::Up)?;
         Some(&node.report.traffic)
     };
-    match matter {
+    match kind {
         IncidentKind::OutboundFlood(node) => Some(match &seen(node)?.flood {
             Some(flood) => outbound_ended(flood),
             None => IncidentText::FloodOver,

@@ -20,7 +20,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         inventory.nodes.iter().filter(|(id, _)| state.members.contains_key(id) && !state.is_isolated(**id))
     {
         current.extend(lost(state, *id, node));
-        current.extend(unwell(*id, node));
+        current.extend(fault_incident(*id, node));
         current.extend(digests::current(state, inventory, *id));
         current.extend(alarms::current(state, *id, node));
         current.extend(host_keys::current(state, inventory, *id));
@@ -40,33 +40,37 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
 
     // One line per matter at a time: proposals can be reordered, and the first line opens the incident.
     let mut opened: Vec<(IncidentKind, Option<IncidentText>, bool)> = Vec::new();
-    for (matter, remark) in current.iter().filter(|(matter, remark)| is_news(state, matter, remark)) {
-        if opened.iter().all(|(told, ..)| told != matter) {
-            opened.push((matter.clone(), Some(remark.clone()), false));
+    for (kind, incident_text) in
+        current.iter().filter(|(kind, incident_text)| is_news(state, kind, incident_text))
+    {
+        if opened.iter().all(|(told, ..)| told != kind) {
+            opened.push((kind.clone(), Some(incident_text.clone()), false));
         }
     }
     let closed = state
         .incidents
         .iter()
-        .filter(|i| i.closed_unix_ms.is_none() && current.iter().all(|(matter, _)| *matter != i.matter))
+        .filter(|i| i.closed_unix_ms.is_none() && current.iter().all(|(kind, _)| *kind != i.matter))
         .filter_map(|incident| match ending(state, inventory, incident) {
             Ending::NotYet => None,
             Ending::Silent => Some((incident.matter.clone(), None, true)),
-            Ending::With(remark) => Some((incident.matter.clone(), Some(remark), true)),
+            Ending::With(incident_text) => Some((incident.matter.clone(), Some(incident_text), true)),
         });
     opened
         .into_iter()
         .chain(closed)
-        .map(|(matter, remark, closes)| Command::note(state.version, matter, remark, closes, unix_ms))
+        .map(|(kind, incident_text, closes)| {
+            Command::note(state.version, kind, incident_text, closes, unix_ms)
+        })
         .collect()
 }
 
 /// Flood and sensor incidents get a line for each new fact. All others get only their opening line.
-fn is_news(state: &State, matter: &IncidentKind, remark: &IncidentText) -> bool {
-    let Some(incident) = state.incidents.open(matter) else { return true };
-    match matter {
+fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> bool {
+    let Some(incident) = state.incidents.open(kind) else { return true };
+    match kind {
         IncidentKind::OutboundFlood(_) | IncidentKind::InboundFlood(_) | IncidentKind::SensorBlind(_) => {
-            let line = Line::new(state.version, 0, remark.clone());
+            let line = Line::new(state.version, 0, incident_text.clone());
             incident.lines_dropped == 0 && incident.lines.iter().all(|told| !told.repeats(&line))
         }
         IncidentKind::Move(_)
@@ -93,15 +97,15 @@ fn is_news(state: &State, matter: &IncidentKind, remark: &IncidentText) -> bool 
 
 fn lost(state: &State, id: NodeId, node: &NodeNow) -> Option<(IncidentKind, IncidentText)> {
     let name = state.name_of(id);
-    let remark = match node.liveness {
+    let incident_text = match node.liveness {
         Liveness::Up => return None,
         Liveness::Cut => IncidentText::ReachedBySome { node: name },
         Liveness::Lost => IncidentText::Silent { node: name },
     };
-    (node.since >= INCIDENT_AFTER).then_some((IncidentKind::NodeLost(id), remark))
+    (node.since >= INCIDENT_AFTER).then_some((IncidentKind::NodeLost(id), incident_text))
 }
 
-fn unwell(id: NodeId, node: &NodeNow) -> Option<(IncidentKind, IncidentText)> {
+fn fault_incident(id: NodeId, node: &NodeNow) -> Option<(IncidentKind, IncidentText)> {
     let reasons = &node.report.unwell;
     let worth = node.liveness == Liveness::Up && !reasons.is_empty();
     worth
@@ -133,20 +137,20 @@ enum Ending {
 }
 
 fn ending(state: &State, inventory: &Inventory, incident: &Incident) -> Ending {
-    let matter = &incident.matter;
+    let kind = &incident.matter;
     // These are single events and need no closing line.
     if matches!(
-        matter,
+        kind,
         IncidentKind::Voters | IncidentKind::Roster | IncidentKind::Recovery | IncidentKind::OrderRefused(_)
     ) {
         return Ending::Silent;
     }
-    last_line(state, inventory, matter).map_or(Ending::NotYet, Ending::With)
+    last_line(state, inventory, kind).map_or(Ending::NotYet, Ending::With)
 }
 
 /// The closing line of an incident, or `None` while it lasts.
-fn last_line(state: &State, inventory: &Inventory, matter: &IncidentKind) -> Option<IncidentText> {
-    match matter {
+fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Option<IncidentText> {
+    match kind {
         IncidentKind::NodeLost(node)
         | IncidentKind::ServiceDown(node, _)
         | IncidentKind::NodeUnwell(node)
@@ -233,8 +237,8 @@ fn last_line(state: &State, inventory: &Inventory, matter: &IncidentKind) -> Opt
             let serves = leases.any(|l| l.holding.is_some_and(|epoch| epoch.plan >= plan.index));
             serves.then(|| IncidentText::Serves { node: state.name_of(holder) })
         }
-        matter @ (IncidentKind::OutboundFlood(_)
+        kind @ (IncidentKind::OutboundFlood(_)
         | IncidentKind::InboundFlood(_)
-        | IncidentKind::SensorBlind(_)) => alarms::ending(inventory, matter),
+        | IncidentKind::SensorBlind(_)) => alarms::ending(inventory, kind),
     }
 }

@@ -17,17 +17,17 @@ use alloc::{collections::BTreeSet, vec::Vec};
 /// Proposes a plan wherever one is missing, outdated, or superseded by a takeover.
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
     let propose = |(name, spec): (&Name, &EndpointSpec)| {
-        let (parent, seats, ground) = match state.plans.get(name) {
+        let (parent, seats, reason) = match state.plans.get(name) {
             None => (0, first(state, inventory, spec)?, PlanReason::First),
             Some(plan) => succeed(state, inventory, name, spec, plan)
                 .or_else(|| refresh(state, inventory, name, spec, plan))
-                .map(|(seats, ground)| (plan.index, seats, ground))?,
+                .map(|(seats, reason)| (plan.index, seats, reason))?,
         };
         Some(Command::Plan {
             endpoint: name.clone(),
             parent,
             seats,
-            ground,
+            ground: reason,
             unix_ms,
             #[cfg(feature = "next")]
             next: "next".into(),
@@ -62,8 +62,8 @@ fn succeed(
     let witnesses: BTreeSet<NodeId> = witnesses(successor).into_iter().collect();
     let (because, cause) =
         cause(state, inventory, spec, plan).map_or_else(Default::default, |it| stored(state.version, it));
-    let ground = PlanReason::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
-    Some((order(state, inventory, spec, Some(successor)), ground))
+    let reason = PlanReason::Witnessed { reports: inventory.evidence(&witnesses), because, cause };
+    Some((order(state, inventory, spec, Some(successor)), reason))
 }
 
 fn cause(state: &State, inventory: &Inventory, spec: &EndpointSpec, plan: &Plan) -> Option<Cause> {

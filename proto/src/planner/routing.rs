@@ -17,15 +17,16 @@ pub(super) fn failures(
     state: &State,
     inventory: &Inventory,
 ) -> impl Iterator<Item = (IncidentKind, IncidentText)> {
-    let of = move |holds: bool| said(inventory).filter(move |(_, seen)| seen.epoch.is_some() == holds);
+    let of =
+        move |holds: bool| routing_reports(inventory).filter(move |(_, seen)| seen.epoch.is_some() == holds);
     of(true).chain(of(false)).filter_map(|(report, seen)| {
         let (Progress::Blocked(why) | Progress::Unable(why)) = &seen.progress else { return None };
         let (host, node, why) = (host(state, &seen.endpoint)?, state.name_of(report.from), bounded_text(why));
-        let remark = match seen.epoch {
+        let incident_text = match seen.epoch {
             Some(_) => IncidentText::RoutingFailed { host, node, why },
             None => IncidentText::RoutingUnready { host, node, why },
         };
-        Some((IncidentKind::RoutingFailed(seen.endpoint.clone()), remark))
+        Some((IncidentKind::RoutingFailed(seen.endpoint.clone()), incident_text))
     })
 }
 
@@ -35,10 +36,10 @@ pub(super) fn ending(state: &State, inventory: &Inventory, endpoint: &Name) -> O
     let is_shown = |(_, seen): (&Report, &RoutingSeen)| {
         seen.endpoint == *endpoint && matches!(seen.progress, Progress::Active { .. })
     };
-    said(inventory).any(is_shown).then_some(IncidentText::RoutingWorks { host })
+    routing_reports(inventory).any(is_shown).then_some(IncidentText::RoutingWorks { host })
 }
 
-fn said(inventory: &Inventory) -> impl Iterator<Item = (&Report, &RoutingSeen)> {
+fn routing_reports(inventory: &Inventory) -> impl Iterator<Item = (&Report, &RoutingSeen)> {
     inventory.live_reports().flat_map(|report| report.routing.iter().map(move |seen| (report, seen)))
 }
 

@@ -61,12 +61,12 @@ pub struct History([BTreeMap<u64, Bucket>; 3]);
 
 impl History {
     /// Adds a sample that ends at `unix_ms`.
-    pub fn add(&mut self, unix_ms: u64, moment: &HistorySample) {
+    pub fn add(&mut self, unix_ms: u64, sample: &HistorySample) {
         for ((span_ms, most), stretches) in SCALES.into_iter().zip(&mut self.0) {
             let number = unix_ms / span_ms;
             let from_unix_ms = number.saturating_mul(span_ms);
             let new = || Bucket { from_unix_ms, ..Bucket::default() };
-            stretches.entry(number).or_insert_with(new).add(moment);
+            stretches.entry(number).or_insert_with(new).add(sample);
             while stretches.len() > most {
                 stretches.pop_first();
             }
@@ -93,16 +93,16 @@ impl History {
 }
 
 impl Bucket {
-    fn add(&mut self, moment: &HistorySample) {
-        self.seen_ms = self.seen_ms.saturating_add(moment.span_ms);
-        for (node, seen) in &moment.nodes {
+    fn add(&mut self, sample: &HistorySample) {
+        self.seen_ms = self.seen_ms.saturating_add(sample.span_ms);
+        for (node, seen) in &sample.nodes {
             if let Some(entry) = bounded_entry(&mut self.nodes, node, NODES_MAX) {
                 entry.out = entry.out.max(seen.out);
                 entry.inbound = entry.inbound.max(seen.inbound);
                 entry.silent_ms = entry.silent_ms.saturating_add(seen.silent_ms);
             }
         }
-        for (endpoint, ms) in moment.unserved_ms.iter().filter(|(_, ms)| *ms > 0) {
+        for (endpoint, ms) in sample.unserved_ms.iter().filter(|(_, ms)| *ms > 0) {
             if let Some(entry) = bounded_entry(&mut self.unserved_ms, endpoint, ENDPOINTS_MAX) {
                 *entry = entry.saturating_add(*ms);
             }
@@ -128,7 +128,7 @@ mod tests {
     const NOON: u64 = 1_800_000_000_000;
     const DAY: u64 = 86_400_000;
 
-    fn moment(out: u32, unserved: u32) -> HistorySample {
+    fn sample(out: u32, unserved: u32) -> HistorySample {
         let seen = NodeSeen { out, inbound: 1, silent_ms: 0 };
         let endpoint = "www".parse().unwrap();
         HistorySample {
@@ -142,7 +142,7 @@ mod tests {
     fn a_bucket_keeps_the_peak_rate_and_the_total_downtime() {
         let mut history = History::default();
         for (second, (out, unserved)) in (0_u64..).zip([(3, 0), (900, 250), (4, 120)]) {
-            history.add(NOON + 1_000 * second, &moment(out, unserved));
+            history.add(NOON + 1_000 * second, &sample(out, unserved));
         }
         let series = history.since(NOON - 60_000, NOON + 3_000);
         let [stretch] = series.stretches.as_slice() else { panic!("{series:?}") };
@@ -156,7 +156,7 @@ mod tests {
         let mut history = History::default();
         let weeks = 40 * DAY;
         for minute in 0..weeks / 60_000 {
-            history.add(NOON + minute * 60_000, &moment(1, 0));
+            history.add(NOON + minute * 60_000, &sample(1, 0));
         }
         let now = NOON + weeks;
         let told = |ms: u64| {
@@ -173,7 +173,7 @@ mod tests {
     fn a_short_history_uses_the_finest_resolution_for_any_range() {
         let mut history = History::default();
         for second in 0..600 {
-            history.add(NOON + second * 1_000, &moment(1, 0));
+            history.add(NOON + second * 1_000, &sample(1, 0));
         }
         let series = history.since(NOON - 30 * DAY, NOON + 600_000);
         assert_eq!((series.span_ms, series.stretches.len()), (10_000, 60));
@@ -182,10 +182,10 @@ mod tests {
     #[test]
     fn wall_clock_jumps_do_not_erase_other_buckets() {
         let mut history = History::default();
-        history.add(NOON, &moment(7, 0));
-        history.add(NOON + 100 * 365 * DAY, &moment(1, 0));
-        history.add(0, &moment(1, 0));
-        history.add(NOON + 1_000, &moment(2, 0));
+        history.add(NOON, &sample(7, 0));
+        history.add(NOON + 100 * 365 * DAY, &sample(1, 0));
+        history.add(0, &sample(1, 0));
+        history.add(NOON + 1_000, &sample(2, 0));
         let series = history.since(NOON - DAY, NOON + 2_000);
         assert_eq!(series.stretches[0].nodes[&NodeId(1)].out, 7);
         assert_eq!(series.stretches[0].seen_ms, 2_000);

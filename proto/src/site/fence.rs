@@ -83,35 +83,38 @@ impl FencePolicy {
     /// Returns all validation errors.
     #[must_use]
     pub fn check(&self) -> Vec<SettingError> {
-        let mut complaints = Vec::new();
-        let mut say =
-            |key: &str, text: String| complaints.push(SettingError { key: format!("fence.{key}"), text });
+        let mut errors = Vec::new();
+        let mut report_error =
+            |key: &str, text: String| errors.push(SettingError { key: format!("fence.{key}"), text });
         if self.command.first().map_or(self.steps.is_empty(), |program| !program.starts_with('/')) {
-            say("exec", "begin the command with an absolute path, such as [\"/usr/local/bin/fence\"]".into());
+            report_error(
+                "exec",
+                "begin the command with an absolute path, such as [\"/usr/local/bin/fence\"]".into(),
+            );
         }
         let bytes = self.command.iter().map(String::len).sum::<usize>();
         if bytes > COMMAND_BYTES_MAX || self.command.len() > COMMAND_WORDS_MAX {
-            say(
+            report_error(
                 "exec",
                 format!("keep the command below {COMMAND_BYTES_MAX} bytes and {COMMAND_WORDS_MAX} words"),
             );
         }
         if self.nodes_max == 0 {
-            say("nodes", "it may fence no node at all: leave [fence] out, or write 1".into());
+            report_error("nodes", "it may fence no node at all: leave [fence] out, or write 1".into());
         }
         if let Some(step) = self.steps.get(STEPS_MAX) {
-            say(step.action.key(), format!("[fence] takes at most {STEPS_MAX} accounts"));
+            report_error(step.action.key(), format!("[fence] takes at most {STEPS_MAX} accounts"));
         }
         for step in self.steps.iter().filter(|step| !step.token_file.starts_with('/')) {
-            say(
+            report_error(
                 step.action.key(),
                 "write an absolute path as token_file, such as \"/etc/stead/fence.token\"".into(),
             );
         }
         if !self.steps.is_empty() && self.by.is_empty() {
-            say("by", "name the voters that have the tokens, such as by = [\"tiny\"]".into());
+            report_error("by", "name the voters that have the tokens, such as by = [\"tiny\"]".into());
         }
-        complaints
+        errors
     }
 }
 

@@ -85,55 +85,64 @@ impl GuardPolicy {
     /// Returns all validation errors.
     #[must_use]
     pub fn check(&self) -> Vec<SettingError> {
-        let mut complaints = Vec::new();
-        let mut say = |key: String, text: String| complaints.push(SettingError { key, text });
-        self.limit.check("guard.limit", &mut say);
+        let mut errors = Vec::new();
+        let mut report_error = |key: String, text: String| errors.push(SettingError { key, text });
+        self.limit.check("guard.limit", &mut report_error);
         if let Some(ceiling) = self.ceiling {
-            ceiling.check("guard.ceiling", &mut say);
+            ceiling.check("guard.ceiling", &mut report_error);
             if ceiling.per_second < self.limit.per_second {
                 let limit = self.limit.per_second;
-                say(
+                report_error(
                     "guard.ceiling".into(),
                     format!("below the limit without a licence; write at least {limit}/s"),
                 );
             }
         }
         if !(DEAD_MAN_TIMER_MS_MIN..=DEAD_MAN_TIMER_MS_MAX).contains(&self.licence_ms) {
-            say(
+            report_error(
                 "guard.licence".into(),
                 format!("write {DEAD_MAN_TIMER_MS_MIN} to {DEAD_MAN_TIMER_MS_MAX} ms"),
             );
         }
         if self.renew_every_ms == 0 || self.renew_every_ms > self.licence_ms / 3 {
-            say(
+            report_error(
                 "guard.renew".into(),
                 format!("write 1 to {} ms, a third of the licence", self.licence_ms / 3),
             );
         }
         if self.allowed.len() > ALLOWED_MAX {
-            say("guard.allow".into(), format!("{} entries; at most {ALLOWED_MAX}", self.allowed.len()));
+            report_error(
+                "guard.allow".into(),
+                format!("{} entries; at most {ALLOWED_MAX}", self.allowed.len()),
+            );
         }
         if self.friends.len() > FRIENDS_MAX {
-            say("guard.friends".into(), format!("{} entries; at most {FRIENDS_MAX}", self.friends.len()));
+            report_error(
+                "guard.friends".into(),
+                format!("{} entries; at most {FRIENDS_MAX}", self.friends.len()),
+            );
         }
         for (index, entry) in self.allowed.iter().enumerate() {
-            entry.to.check(&format!("guard.allow.{index}"), &mut say);
-            entry.rate.check(&format!("guard.allow.{index}.rate"), &mut say);
+            entry.to.check(&format!("guard.allow.{index}"), &mut report_error);
+            entry.rate.check(&format!("guard.allow.{index}.rate"), &mut report_error);
             if entry.port == Some(0) {
-                say(format!("guard.allow.{index}.port"), "write 1 to 65535, or no port for each".into());
+                report_error(
+                    format!("guard.allow.{index}.port"),
+                    "write 1 to 65535, or no port for each".into(),
+                );
             }
         }
         for (index, friend) in self.friends.iter().enumerate() {
-            friend.check(&format!("guard.friends.{index}"), &mut say);
+            friend.check(&format!("guard.friends.{index}"), &mut report_error);
         }
-        complaints
+        errors
     }
 }
 
 impl Rate {
-    fn check(self, key: &str, say: &mut impl FnMut(String, String)) {
+    fn check(self, key: &str, report_error: &mut impl FnMut(String, String)) {
         if !(1..=RATE_MAX).contains(&self.per_second) || !(1..=RATE_MAX).contains(&self.burst) {
-            say(key.into(), format!("write a rate and a burst of 1 to {RATE_MAX}"));
+            report_error(key.into(), format!("write a rate and a burst of 1 to {RATE_MAX}"));
         }
     }
 }
@@ -145,18 +154,18 @@ impl Prefix {
         Self { address, bits: if address.is_ipv4() { 32 } else { 128 } }
     }
 
-    fn check(self, key: &str, say: &mut impl FnMut(String, String)) {
+    fn check(self, key: &str, report_error: &mut impl FnMut(String, String)) {
         let (value, width) = match self.address {
             IpAddr::V4(address) => (u128::from(u32::from(address)), 32),
             IpAddr::V6(address) => (u128::from(address), 128),
         };
         if self.bits == 0 || self.bits > width {
-            say(key.into(), format!("/{} is no prefix here; write /1 to /{width}", self.bits));
+            report_error(key.into(), format!("/{} is no prefix here; write /1 to /{width}", self.bits));
             return;
         }
         let host_bits = u32::from(width.saturating_sub(self.bits));
         if 1_u128.checked_shl(host_bits).is_some_and(|first| value & first.wrapping_sub(1) != 0) {
-            say(
+            report_error(
                 key.into(),
                 format!("{}/{} has bits behind its prefix; write zeros there", self.address, self.bits),
             );
@@ -186,7 +195,7 @@ mod tests {
             friends: vec![Prefix { bits: 33, ..to }],
             ..GuardPolicy::default()
         };
-        let keys: Vec<_> = policy.check().into_iter().map(|complaint| complaint.key).collect();
+        let keys: Vec<_> = policy.check().into_iter().map(|error| error.key).collect();
         assert_eq!(
             keys,
             [

@@ -167,39 +167,45 @@ impl Site {
     /// Returns all validation errors.
     #[must_use]
     pub fn check(&self) -> Vec<SettingError> {
-        let mut complaints = Vec::new();
-        let mut say = |key: String, text: String| complaints.push(SettingError { key, text });
+        let mut errors = Vec::new();
+        let mut report_error = |key: String, text: String| errors.push(SettingError { key, text });
         if self.services.len() > SERVICES_MAX {
-            say("service".into(), format!("{} services; at most {SERVICES_MAX}", self.services.len()));
+            report_error(
+                "service".into(),
+                format!("{} services; at most {SERVICES_MAX}", self.services.len()),
+            );
         }
         if self.endpoints.len() > ENDPOINTS_MAX {
-            say("endpoint".into(), format!("{} endpoints; at most {ENDPOINTS_MAX}", self.endpoints.len()));
+            report_error(
+                "endpoint".into(),
+                format!("{} endpoints; at most {ENDPOINTS_MAX}", self.endpoints.len()),
+            );
         }
         for (name, service) in &self.services {
             for problem in service.validate() {
-                say(format!("service.{name}.{}", problem.key), problem.write);
+                report_error(format!("service.{name}.{}", problem.key), problem.write);
             }
         }
         let known = self.services.keys().take(SERVICES_MAX).map(Name::as_str).collect::<Vec<_>>().join(", ");
         for (name, endpoint) in &self.endpoints {
-            endpoint.check(&mut |key, text| say(format!("endpoint.{name}.{key}"), text));
+            endpoint.check(&mut |key, text| report_error(format!("endpoint.{name}.{key}"), text));
             for service in endpoint.services.iter().filter(|s| !self.services.contains_key(*s)) {
-                say(
+                report_error(
                     format!("endpoint.{name}.services"),
                     format!("nobody defines the service {service:?}; defined are: {known}"),
                 );
             }
         }
-        self.check_overlap(&mut say);
-        self.check_ports(&mut say);
+        self.check_overlap(&mut report_error);
+        self.check_ports(&mut report_error);
         if let Some(text) = self.tiebreaker_problem() {
-            say("charter.tiebreaker".into(), text);
+            report_error("charter.tiebreaker".into(), text);
         }
-        self.check_fence_tokens(&mut say);
-        complaints.extend(self.guard.check());
-        complaints.extend(self.fence.iter().flat_map(FencePolicy::check));
-        complaints.extend(recipients::check(&self.notify));
-        complaints
+        self.check_fence_tokens(&mut report_error);
+        errors.extend(self.guard.check());
+        errors.extend(self.fence.iter().flat_map(FencePolicy::check));
+        errors.extend(recipients::check(&self.notify));
+        errors
     }
 
     /// The DNS service and the name whose record is the tiebreaker.
@@ -214,10 +220,10 @@ impl Site {
         self.endpoints.values().flat_map(EndpointSpec::token_files).collect()
     }
 
-    fn check_fence_tokens(&self, say: &mut impl FnMut(String, String)) {
+    fn check_fence_tokens(&self, report_error: &mut impl FnMut(String, String)) {
         let (shared, steps) = (self.token_files(), self.fence.iter().flat_map(|fence| &fence.steps));
         for step in steps.filter(|step| shared.contains(step.token_file.as_str())) {
-            say(
+            report_error(
                 format!("fence.{}", step.action.key()),
                 "an endpoint uses this token_file, so it is on every server; give the fence a token of its own".into(),
             );
@@ -242,17 +248,17 @@ impl Site {
         ))
     }
 
-    fn check_overlap(&self, say: &mut impl FnMut(String, String)) {
+    fn check_overlap(&self, report_error: &mut impl FnMut(String, String)) {
         let mut owners: BTreeMap<IpAddr, &Name> = BTreeMap::new();
         for (name, endpoint) in &self.endpoints {
             let Some(first) = owners.insert(endpoint.address, name) else { continue };
             if let (Driver::Dns(_), Some(host)) = (&endpoint.driver, &endpoint.host) {
-                say(
+                report_error(
                     format!("endpoint.{name}.host"),
                     format!("{host} belongs to endpoint {first} already; give that one all the ports"),
                 );
             } else {
-                say(
+                report_error(
                     format!("endpoint.{name}.address"),
                     format!("{} is the address of endpoint {first} too; give each its own", endpoint.address),
                 );
@@ -262,7 +268,7 @@ impl Site {
 
     /// DNS endpoints are served at the servers' own addresses, so the kernel can distinguish them only by
     /// port.
-    fn check_ports(&self, say: &mut impl FnMut(String, String)) {
+    fn check_ports(&self, report_error: &mut impl FnMut(String, String)) {
         let mut owners: BTreeMap<u16, &Name> = BTreeMap::new();
         let named = self.endpoints.iter().filter(|(_, endpoint)| endpoint.arrives_at_servers());
         for (name, port) in
@@ -270,7 +276,7 @@ impl Site {
         {
             let key = || format!("endpoint.{name}.ports");
             if *port == self.watch.ssh_port {
-                say(
+                report_error(
                     key(),
                     format!(
                         "port {port} is the servers' SSH port, and would be closed on all but one; leave \
@@ -279,7 +285,7 @@ impl Site {
                 );
             }
             if let Some(first) = owners.insert(*port, name).filter(|first| *first != name) {
-                say(
+                report_error(
                     key(),
                     format!(
                         "port {port} belongs to endpoint {first} on every server; let a CNAME record point the second name to the \
@@ -323,39 +329,39 @@ impl EndpointSpec {
         }
     }
 
-    fn check(&self, say: &mut impl FnMut(&str, String)) {
+    fn check(&self, report_error: &mut impl FnMut(&str, String)) {
         if self.address.is_unspecified() || self.address.is_loopback() || self.address.is_multicast() {
-            say("address", format!("{} cannot be a public address", self.address));
+            report_error("address", format!("{} cannot be a public address", self.address));
         }
         if self.ports.is_empty() || self.ports.contains(&0) {
-            say("ports", "name the ports that visitors use, such as [80, 443]".into());
+            report_error("ports", "name the ports that visitors use, such as [80, 443]".into());
         }
         if !self.host.as_deref().is_none_or(is_host) {
-            say(
+            report_error(
                 "host",
                 "write the name that visitors use, such as \"www.example.org\", or leave it out".into(),
             );
         }
         let (least, most) = (LEASE_MIN.as_ms(), LEASE_MAX.as_ms());
         if !(least..=most).contains(&u64::from(self.lease_ms)) {
-            say("lease", format!("{} ms; choose between {least} ms and {most} ms", self.lease_ms));
+            report_error("lease", format!("{} ms; choose between {least} ms and {most} ms", self.lease_ms));
         }
         match &self.driver {
             Driver::Vip => {}
-            Driver::Dns(dns) => self.check_dns(dns, say),
+            Driver::Dns(dns) => self.check_dns(dns, report_error),
             Driver::FloatingIp(floating) => {
-                check_token_file("floating-ip", &floating.token_file, say);
-                floating.dns.iter().for_each(|dns| self.check_dns(dns, say));
+                check_token_file("floating-ip", &floating.token_file, report_error);
+                floating.dns.iter().for_each(|dns| self.check_dns(dns, report_error));
             }
             Driver::Exec(command) => {
                 if command.first().is_none_or(|program| !program.starts_with('/')) {
-                    say(
+                    report_error(
                         "exec",
                         "begin the command with an absolute path, such as [\"/usr/local/bin/move\"]".into(),
                     );
                 }
                 if command.iter().map(String::len).sum::<usize>() > COMMAND_BYTES_MAX {
-                    say("exec", format!("keep the command below {COMMAND_BYTES_MAX} bytes"));
+                    report_error("exec", format!("keep the command below {COMMAND_BYTES_MAX} bytes"));
                 }
             }
         }
@@ -363,25 +369,28 @@ impl EndpointSpec {
             [("holding.title", &self.holding.title), ("holding.message", &self.holding.message)]
         {
             if text.len() > TEXT_BYTES_MAX {
-                say(key, format!("keep it below {TEXT_BYTES_MAX} bytes"));
+                report_error(key, format!("keep it below {TEXT_BYTES_MAX} bytes"));
             }
         }
     }
 }
 
 impl EndpointSpec {
-    fn check_dns(&self, dns: &Dns, say: &mut impl FnMut(&str, String)) {
+    fn check_dns(&self, dns: &Dns, report_error: &mut impl FnMut(&str, String)) {
         let Some(host) = &self.host else {
-            return say("host", "write the name that visitors use, such as \"www.example.org\"".into());
+            return report_error(
+                "host",
+                "write the name that visitors use, such as \"www.example.org\"".into(),
+            );
         };
         if matches!(self.driver, Driver::Dns(_)) && self.address != dns::placeholder_address(host) {
-            say(
+            report_error(
                 "address",
                 "leave it out: visitors connect to the address of the server that holds the endpoint".into(),
             );
         }
         if !is_host(&dns.zone) || !dns::is_within(host, &dns.zone) {
-            say(
+            report_error(
                 "dns.zone",
                 format!(
                     "{host} is not in the zone {:?}; write the end of the name, such as \"example.org\"",
@@ -391,13 +400,13 @@ impl EndpointSpec {
         }
         if !dns::TTL_S.contains(&dns.ttl_s) {
             let (least, most) = (dns::TTL_S.start(), dns::TTL_S.end());
-            say("dns.ttl", format!("{} s; choose between {least} s and {most} s", dns.ttl_s));
+            report_error("dns.ttl", format!("{} s; choose between {least} s and {most} s", dns.ttl_s));
         }
-        check_token_file("dns", &dns.token_file, say);
+        check_token_file("dns", &dns.token_file, report_error);
         let is_url =
             |server: &str| server.split_once("://").is_some_and(|(_, rest)| rest.split('/').all(is_part));
         if !dns.server.as_deref().is_none_or(|server| is_host(server) || is_url(server)) {
-            say(
+            report_error(
                 "dns.server",
                 "write the name or the address of the name server, such as \"ns1.example.org\"".into(),
             );
@@ -405,9 +414,9 @@ impl EndpointSpec {
     }
 }
 
-fn check_token_file(of: &str, path: &str, say: &mut impl FnMut(&str, String)) {
+fn check_token_file(of: &str, path: &str, report_error: &mut impl FnMut(&str, String)) {
     if !path.starts_with('/') || path.len() > TEXT_BYTES_MAX {
-        say(
+        report_error(
             &format!("{of}.token_file"),
             format!("write the absolute path of the file on the servers, such as \"/etc/stead/{of}.token\""),
         );
@@ -480,7 +489,7 @@ mod tests {
     fn keys_of(endpoints: [EndpointSpec; 2]) -> Vec<String> {
         let names = ["a", "b"].map(|name| name.parse().unwrap());
         let site = Site { endpoints: names.into_iter().zip(endpoints).collect(), ..Site::default() };
-        site.check().into_iter().map(|complaint| complaint.key).collect()
+        site.check().into_iter().map(|error| error.key).collect()
     }
 
     #[test]

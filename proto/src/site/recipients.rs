@@ -75,69 +75,74 @@ impl core::fmt::Debug for Secret {
 
 /// Returns all validation errors of the recipients.
 pub(crate) fn check(recipients: &BTreeMap<Name, Channel>) -> Vec<SettingError> {
-    let mut complaints = Vec::new();
+    let mut errors = Vec::new();
     if recipients.len() > NOTIFY_MAX {
         let text = format!("{} recipients; at most {NOTIFY_MAX}", recipients.len());
-        complaints.push(SettingError { key: "notify".into(), text });
+        errors.push(SettingError { key: "notify".into(), text });
     }
-    for (name, means) in recipients {
-        let mut say = |key: &str, text: String| {
-            complaints.push(SettingError { key: format!("notify.{name}.{key}"), text })
-        };
-        match means {
+    for (name, channel) in recipients {
+        let mut report_error =
+            |key: &str, text: String| errors.push(SettingError { key: format!("notify.{name}.{key}"), text });
+        match channel {
             Channel::Webhook { url, style } => {
-                check_secret(url, "webhook", &mut say);
+                check_secret(url, "webhook", &mut report_error);
                 if let Secret::Here(url) = url
                     && !(url.starts_with("https://") || url.starts_with("http://"))
                 {
-                    say("webhook", "begin it with https://, or with http:// for a server of your own".into());
+                    report_error(
+                        "webhook",
+                        "begin it with https://, or with http:// for a server of your own".into(),
+                    );
                 }
                 if let Style::Telegram(chat) = style {
-                    check_text(chat, "chat", &mut say);
+                    check_text(chat, "chat", &mut report_error);
                 }
             }
             Channel::Mail { server, login, from, to, .. } => {
                 let port = server.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
                 if port.is_none_or(|port| port == 0) {
-                    say("server", "write host and port, such as \"smtp.example.org:587\"".into());
+                    report_error("server", "write host and port, such as \"smtp.example.org:587\"".into());
                 }
-                check_text(server, "server", &mut say);
+                check_text(server, "server", &mut report_error);
                 if let Some((user, password)) = login {
-                    check_text(user, "user", &mut say);
-                    check_secret(password, "password", &mut say);
+                    check_text(user, "user", &mut report_error);
+                    check_secret(password, "password", &mut report_error);
                 }
                 if to.is_empty() || to.len() > MAILBOXES_MAX {
-                    say("mail", format!("name 1 to {MAILBOXES_MAX} addresses"));
+                    report_error("mail", format!("name 1 to {MAILBOXES_MAX} addresses"));
                 }
                 let all = to.iter().map(|to| ("mail", to)).chain([("from", from)]);
                 for (key, address) in all {
-                    check_text(address, key, &mut say);
+                    check_text(address, key, &mut report_error);
                     if !address.contains('@') || address.contains([' ', '<', '>', ',']) {
-                        say(key, format!("{address:?} is no address; write for example \"me@example.org\""));
+                        report_error(
+                            key,
+                            format!("{address:?} is no address; write for example \"me@example.org\""),
+                        );
                     }
                 }
             }
         }
     }
-    complaints
+    errors
 }
 
-fn check_secret(secret: &Secret, key: &str, say: &mut impl FnMut(&str, String)) {
+fn check_secret(secret: &Secret, key: &str, report_error: &mut impl FnMut(&str, String)) {
     match secret {
-        Secret::Here(text) => check_text(text, key, say),
+        Secret::Here(text) => check_text(text, key, report_error),
         Secret::File(path) => {
             let key = format!("{key}_file");
-            check_text(path, &key, say);
+            check_text(path, &key, report_error);
             if !path.starts_with('/') {
-                say(&key, "write an absolute path; the file has to be on every node".into());
+                report_error(&key, "write an absolute path; the file has to be on every node".into());
             }
         }
     }
 }
 
-fn check_text(text: &str, key: &str, say: &mut impl FnMut(&str, String)) {
+fn check_text(text: &str, key: &str, report_error: &mut impl FnMut(&str, String)) {
     if text.is_empty() || text.len() > NOTIFY_TEXT_BYTES_MAX || text.chars().any(char::is_control) {
-        say(key, format!("write 1 to {NOTIFY_TEXT_BYTES_MAX} bytes on one line"));
+        report_error(key, format!("write 1 to {NOTIFY_TEXT_BYTES_MAX} bytes on one line"));
     }
 }
 
@@ -146,9 +151,9 @@ mod tests {
     use super::*;
     use alloc::string::ToString;
 
-    fn keys(means: Channel) -> Vec<String> {
-        let all = BTreeMap::from([("me".parse().unwrap(), means)]);
-        check(&all).into_iter().map(|complaint| complaint.key).collect()
+    fn keys(channel: Channel) -> Vec<String> {
+        let all = BTreeMap::from([("me".parse().unwrap(), channel)]);
+        check(&all).into_iter().map(|error| error.key).collect()
     }
 
     #[test]
@@ -172,10 +177,10 @@ mod tests {
 
     #[test]
     fn a_secret_is_not_printed() {
-        let means = Channel::Webhook {
+        let channel = Channel::Webhook {
             url: Secret::Here("https://hooks.example.org/T0/secret".into()),
             style: Style::Slack,
         };
-        assert!(!format!("{means:?}").contains("secret"));
+        assert!(!format!("{channel:?}").contains("secret"));
     }
 }

@@ -38,15 +38,15 @@ impl State {
             Command::Voters { change, reports, reason, unix_ms, cause } => {
                 self.voters(index, change, &reports, Cause::of(cause, &reason), unix_ms)
             }
-            Command::Note { matter, text, closes, unix_ms, remark } => {
-                let line = match remark {
-                    Some(remark) => Line::new(self.version, unix_ms, remark),
+            Command::Note { matter: kind, text, closes, unix_ms, remark: incident_text } => {
+                let line = match incident_text {
+                    Some(incident_text) => Line::new(self.version, unix_ms, incident_text),
                     None => Line::written(unix_ms, &text),
                 };
                 if closes {
-                    self.incidents.close(&matter, line);
+                    self.incidents.close(&kind, line);
                 } else {
-                    self.incidents.note(index, &matter, line);
+                    self.incidents.note(index, &kind, line);
                 }
                 Ok(Outcome::Done)
             }
@@ -67,14 +67,20 @@ impl State {
         }
     }
 
-    /// Appends a line to the open incident about `matter`, or opens one with the ID `index`.
-    pub(super) fn note(&mut self, index: u64, matter: &IncidentKind, unix_ms: u64, remark: IncidentText) {
-        self.incidents.note(index, matter, Line::new(self.version, unix_ms, remark));
+    /// Appends a line to the open incident about `kind`, or opens one with the ID `index`.
+    pub(super) fn note(
+        &mut self,
+        index: u64,
+        kind: &IncidentKind,
+        unix_ms: u64,
+        incident_text: IncidentText,
+    ) {
+        self.incidents.note(index, kind, Line::new(self.version, unix_ms, incident_text));
     }
 
-    /// Closes the open incident about `matter`, if any, with this line.
-    pub(super) fn close(&mut self, matter: &IncidentKind, unix_ms: u64, remark: IncidentText) {
-        self.incidents.close(matter, Line::new(self.version, unix_ms, remark));
+    /// Closes the open incident about `kind`, if any, with this line.
+    pub(super) fn close(&mut self, kind: &IncidentKind, unix_ms: u64, incident_text: IncidentText) {
+        self.incidents.close(kind, Line::new(self.version, unix_ms, incident_text));
     }
 
     fn fold(&self, index: u64, command: &[u8], outcome: &Outcome) -> [u8; 32] {

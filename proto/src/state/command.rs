@@ -161,13 +161,14 @@ impl Command {
     #[must_use]
     pub fn note(
         version: MeshVersion,
-        matter: IncidentKind,
-        remark: Option<IncidentText>,
+        kind: IncidentKind,
+        incident_text: Option<IncidentText>,
         closes: bool,
         unix_ms: u64,
     ) -> Self {
-        let (text, remark) = remark.map_or_else(Default::default, |remark| stored(version, remark));
-        Self::Note { matter, text, closes, unix_ms, remark }
+        let (text, incident_text) =
+            incident_text.map_or_else(Default::default, |incident_text| stored(version, incident_text));
+        Self::Note { matter: kind, text, closes, unix_ms, remark: incident_text }
     }
 
     /// Encodes the command for a mesh of `version`. Only [`Command::Raise`] may use a newer version.

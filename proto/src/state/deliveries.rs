@@ -32,9 +32,9 @@ impl State {
 
     /// The title of an incident, with node names in place of IDs.
     #[must_use]
-    pub fn title_of(&self, matter: &IncidentKind) -> String {
+    pub fn title_of(&self, kind: &IncidentKind) -> String {
         let name = |node: &NodeId| self.name_of(*node);
-        match matter {
+        match kind {
             IncidentKind::Move(_)
             | IncidentKind::Vacant(_)
             | IncidentKind::Voters
@@ -42,7 +42,7 @@ impl State {
             | IncidentKind::Recovery
             | IncidentKind::Drill(_)
             | IncidentKind::RoutingFailed(_)
-            | IncidentKind::Trial => format!("{matter}"),
+            | IncidentKind::Trial => format!("{kind}"),
             IncidentKind::NodeLost(node) => format!("node {} lost", name(node)),
             IncidentKind::ServiceDown(node, service) => format!("service {service} fails on {}", name(node)),
             IncidentKind::OutboundFlood(node) => format!("{} sends a SYN flood", name(node)),
@@ -62,7 +62,7 @@ impl State {
             IncidentKind::Copied(node) => format!("another server has the key of {}", name(node)),
             IncidentKind::OrderRefused(key) => match self.operators.get(key) {
                 Some(operator) => format!("command of operator {} refused", operator.name),
-                None => format!("{matter}"),
+                None => format!("{kind}"),
             },
         }
     }

@@ -23,7 +23,7 @@ impl State {
         by: &Operator,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
-        let matter = IncidentKind::Drill(endpoint.clone());
+        let kind = IncidentKind::Drill(endpoint.clone());
         match step {
             Drill::There(to) => {
                 self.check_no_drill(endpoint, unix_ms)?;
@@ -36,16 +36,16 @@ impl State {
                 self.end_stale_drills(unix_ms);
                 let (from, to) = (self.name_of(from.unwrap_or_default()), self.name_of(to));
                 let (by, endpoint) = (by.name.clone(), endpoint.clone());
-                self.note(index, &matter, unix_ms, IncidentText::DrillBegun { by, endpoint, from, to });
+                self.note(index, &kind, unix_ms, IncidentText::DrillBegun { by, endpoint, from, to });
             }
             Drill::Back(to) => {
-                self.check_drilled(&matter)?;
+                self.check_drilled(&kind)?;
                 self.move_to_front(index, endpoint, to)?;
-                self.note(index, &matter, unix_ms, IncidentText::DrillBack { to: self.name_of(to) });
+                self.note(index, &kind, unix_ms, IncidentText::DrillBack { to: self.name_of(to) });
             }
             Drill::Over(result) => {
-                self.check_drilled(&matter)?;
-                self.close(&matter, unix_ms, IncidentText::DrillResult { text: bounded_text(&result) });
+                self.check_drilled(&kind)?;
+                self.close(&kind, unix_ms, IncidentText::DrillResult { text: bounded_text(&result) });
             }
         }
         Ok(Outcome::Done)
@@ -71,8 +71,8 @@ impl State {
         Ok(())
     }
 
-    fn check_drilled(&self, matter: &IncidentKind) -> Result<(), Refusal> {
-        match self.incidents.open(matter) {
+    fn check_drilled(&self, kind: &IncidentKind) -> Result<(), Refusal> {
+        match self.incidents.open(kind) {
             Some(_) => Ok(()),
             None => Err(Reason::NoDrill.into()),
         }
@@ -80,8 +80,8 @@ impl State {
 
     fn end_stale_drills(&mut self, unix_ms: u64) {
         while let Some((endpoint, _)) = self.drill_under_way() {
-            let matter = IncidentKind::Drill(endpoint.clone());
-            self.close(&matter, unix_ms, IncidentText::DrillInterrupted);
+            let kind = IncidentKind::Drill(endpoint.clone());
+            self.close(&kind, unix_ms, IncidentText::DrillInterrupted);
         }
     }
 }

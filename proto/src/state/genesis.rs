@@ -60,8 +60,8 @@ impl Genesis {
     /// [`GenesisError`], with all problems.
     pub fn decode(bytes: &[u8]) -> Result<Self, GenesisError> {
         let genesis: Self = codec::decode(bytes, COMMAND_FRAME_BYTES_MAX)?;
-        let complaints = genesis.check();
-        if complaints.is_empty() { Ok(genesis) } else { Err(GenesisError::Unsound(complaints)) }
+        let errors = genesis.check();
+        if errors.is_empty() { Ok(genesis) } else { Err(GenesisError::Unsound(errors)) }
     }
 
     /// The initial voters.
@@ -73,28 +73,28 @@ impl Genesis {
     /// Returns all validation problems.
     #[must_use]
     pub fn check(&self) -> Vec<String> {
-        let mut complaints: Vec<String> =
+        let mut errors: Vec<String> =
             self.site.check().into_iter().map(|c| format!("{}: {}", c.key, c.text)).collect();
         let voters = self.voters().len();
         if voters == 0 || voters > VOTERS_MAX {
-            complaints.push(format!("{voters} voters; there must be 1 to {VOTERS_MAX}"));
+            errors.push(format!("{voters} voters; there must be 1 to {VOTERS_MAX}"));
         }
         if self.members.len() > NODES_MAX || self.operators.len() > OPERATORS_MAX {
-            complaints.push(format!("at most {NODES_MAX} nodes and {OPERATORS_MAX} operators are allowed"));
+            errors.push(format!("at most {NODES_MAX} nodes and {OPERATORS_MAX} operators are allowed"));
         }
         if self.members.iter().any(|m| m.addresses.len() > ADDRESSES_MAX) {
-            complaints.push(format!("a node can have at most {ADDRESSES_MAX} addresses"));
+            errors.push(format!("a node can have at most {ADDRESSES_MAX} addresses"));
         }
         let distinct = |count: usize| count == self.members.len();
         if !distinct(self.members.iter().map(|m| m.id).collect::<BTreeSet<_>>().len())
             || !distinct(self.members.iter().map(|m| &m.name).collect::<BTreeSet<_>>().len())
             || !distinct(self.members.iter().map(|m| m.key).collect::<BTreeSet<_>>().len())
         {
-            complaints.push("two nodes share an id, a name or a key".into());
+            errors.push("two nodes share an id, a name or a key".into());
         }
         if self.operators.is_empty() {
-            complaints.push("no operator is defined; a mesh needs at least one".into());
+            errors.push("no operator is defined; a mesh needs at least one".into());
         }
-        complaints
+        errors
     }
 }

@@ -9,7 +9,7 @@ use crate::codec::{
 };
 use crate::id::{Name, NodeId, PublicKey};
 use crate::incident_text::IncidentText;
-use crate::limits::{INCIDENT_LINES_MAX, INCIDENTS_MAX, REMARK_BYTES_MAX};
+use crate::limits::{INCIDENT_LINES_MAX, INCIDENT_TEXT_BYTES_MAX, INCIDENTS_MAX};
 use crate::sentences::stored;
 use crate::text::bounded_text;
 use alloc::{collections::BTreeMap, format, string::String, sync::Arc, vec::Vec};
@@ -124,7 +124,7 @@ pub struct Line {
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.remark {
-            Some(remark) => remark.fmt(f),
+            Some(incident_text) => incident_text.fmt(f),
             None => f.write_str(&self.text),
         }
     }
@@ -132,11 +132,13 @@ impl fmt::Display for Line {
 
 impl Line {
     /// A line as a mesh of `version` stores it.
-    pub(crate) fn new(version: MeshVersion, unix_ms: u64, remark: IncidentText) -> Self {
-        let (text, remark) = stored(version, remark);
-        let fits = |remark: &IncidentText| codec::encode(remark, REMARK_BYTES_MAX).is_ok();
-        let remark = remark.map(|remark| if fits(&remark) { remark } else { IncidentText::TooLong });
-        Self { unix_ms, text: bounded_text(&text), remark }
+    pub(crate) fn new(version: MeshVersion, unix_ms: u64, incident_text: IncidentText) -> Self {
+        let (text, incident_text) = stored(version, incident_text);
+        let fits =
+            |incident_text: &IncidentText| codec::encode(incident_text, INCIDENT_TEXT_BYTES_MAX).is_ok();
+        let incident_text = incident_text
+            .map(|incident_text| if fits(&incident_text) { incident_text } else { IncidentText::TooLong });
+        Self { unix_ms, text: bounded_text(&text), remark: incident_text }
     }
 
     /// A line given as text, as in mesh version 1.
@@ -175,21 +177,21 @@ impl Incidents {
         self.0.get(&id).map(Arc::as_ref)
     }
 
-    /// The open incident about `matter`.
+    /// The open incident about `kind`.
     #[must_use]
-    pub fn open(&self, matter: &IncidentKind) -> Option<&Incident> {
-        self.iter().rev().find(|i| i.closed_unix_ms.is_none() && i.matter == *matter)
+    pub fn open(&self, kind: &IncidentKind) -> Option<&Incident> {
+        self.iter().rev().find(|i| i.closed_unix_ms.is_none() && i.matter == *kind)
     }
 
-    fn open_mut(&mut self, matter: &IncidentKind) -> Option<&mut Incident> {
-        let open = |i: &&mut Arc<Incident>| i.closed_unix_ms.is_none() && i.matter == *matter;
+    fn open_mut(&mut self, kind: &IncidentKind) -> Option<&mut Incident> {
+        let open = |i: &&mut Arc<Incident>| i.closed_unix_ms.is_none() && i.matter == *kind;
         self.0.values_mut().rev().find(open).map(Arc::make_mut)
     }
 
-    /// Appends a line to the open incident about `matter`, or opens one with the ID `index`. Skips a repeat
+    /// Appends a line to the open incident about `kind`, or opens one with the ID `index`. Skips a repeat
     /// of the last line, which a new leader may propose before it has applied the original.
-    pub(crate) fn note(&mut self, index: u64, matter: &IncidentKind, line: Line) {
-        if let Some(incident) = self.open_mut(matter) {
+    pub(crate) fn note(&mut self, index: u64, kind: &IncidentKind, line: Line) {
+        if let Some(incident) = self.open_mut(kind) {
             if incident.lines.last().is_none_or(|last| !last.repeats(&line)) {
                 incident.push(line);
             }
@@ -198,7 +200,7 @@ impl Incidents {
         self.make_room();
         let incident = Incident {
             id: index,
-            matter: matter.clone(),
+            matter: kind.clone(),
             opened_unix_ms: line.unix_ms,
             closed_unix_ms: None,
             lines: alloc::vec![line],
@@ -207,9 +209,9 @@ impl Incidents {
         self.0.insert(index, Arc::new(incident));
     }
 
-    /// Closes the open incident about `matter`, if any, and appends `line` unless it is empty.
-    pub(crate) fn close(&mut self, matter: &IncidentKind, line: Line) {
-        if let Some(incident) = self.open_mut(matter) {
+    /// Closes the open incident about `kind`, if any, and appends `line` unless it is empty.
+    pub(crate) fn close(&mut self, kind: &IncidentKind, line: Line) {
+        if let Some(incident) = self.open_mut(kind) {
             incident.closed_unix_ms = Some(line.unix_ms);
             if !line.is_empty() {
                 incident.push(line);
@@ -226,8 +228,8 @@ impl Incidents {
                 incident.matter = IncidentKind::NodeUnwell(node);
             }
             for line in &mut incident.lines {
-                if let Some(remark) = line.remark.take() {
-                    *line = Line::new(MeshVersion::default(), line.unix_ms, remark);
+                if let Some(incident_text) = line.remark.take() {
+                    *line = Line::new(MeshVersion::default(), line.unix_ms, incident_text);
                 }
             }
         }
@@ -294,9 +296,9 @@ mod tests {
         all.note(0, &IncidentKind::Voters, Line::written(0, "the one that counts"));
         all.close(&IncidentKind::Voters, Line::written(0, ""));
         for i in 1..2_000_u64 {
-            let matter = IncidentKind::OutboundFlood(NodeId(i % 2));
-            all.note(i, &matter, Line::written(i, "again"));
-            all.close(&matter, Line::written(i, "over"));
+            let kind = IncidentKind::OutboundFlood(NodeId(i % 2));
+            all.note(i, &kind, Line::written(i, "again"));
+            all.close(&kind, Line::written(i, "over"));
         }
         assert_eq!(all.iter().count(), INCIDENTS_MAX);
         assert!(all.get(0).is_some() && all.get(1_999).is_some() && all.get(1).is_none());
@@ -307,9 +309,9 @@ mod tests {
         let mut all = Incidents::default();
         all.note(0, &IncidentKind::NodeLost(NodeId(0)), Line::written(0, "still open"));
         for i in 1..2_000_u64 {
-            let matter = IncidentKind::NodeLost(NodeId(i));
-            all.note(i, &matter, Line::written(i, "lost"));
-            all.close(&matter, Line::written(i, "back"));
+            let kind = IncidentKind::NodeLost(NodeId(i));
+            all.note(i, &kind, Line::written(i, "lost"));
+            all.close(&kind, Line::written(i, "back"));
         }
         assert_eq!(all.iter().count(), INCIDENTS_MAX);
         assert!(all.get(0).is_some());

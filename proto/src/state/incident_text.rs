@@ -16,7 +16,7 @@ use core::net::IpAddr;
 sentences! {
     /// One line of an incident. Node names are those at the time of the event.
     pub enum IncidentText {
-        /// Replaces a line longer than [`crate::limits::REMARK_BYTES_MAX`].
+        /// Replaces a line longer than [`crate::limits::INCIDENT_TEXT_BYTES_MAX`].
         TooLong = "this line was too long to be kept";
 
         // Endpoints.

@@ -107,10 +107,10 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         let verdict = self.check_certificate(&certificate)?;
         let node = verdict.subject.node;
-        let matter = IncidentKind::Isolated(node);
-        self.note(index, &matter, unix_ms, IncidentText::IsolatedByPeers { node: self.name_of(node) });
+        let kind = IncidentKind::Isolated(node);
+        self.note(index, &kind, unix_ms, IncidentText::IsolatedByPeers { node: self.name_of(node) });
         for accusation in &verdict.testimonies {
-            self.note(index, &matter, accusation.unix_ms, self.accusation_line(accusation));
+            self.note(index, &kind, accusation.unix_ms, self.accusation_line(accusation));
         }
         self.isolations.insert(node, Isolation { index, unix_ms, by: Authority::Peers(certificate) });
         self.discard_recent_deliveries(node, unix_ms);

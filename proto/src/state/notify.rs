@@ -82,7 +82,7 @@ impl From<String> for Undelivered {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
     pub to: Name,
-    pub means: Channel,
+    pub channel: Channel,
     /// A deduplication key: equal for equal content.
     pub key: String,
     /// One line.

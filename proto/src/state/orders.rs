@@ -5,7 +5,7 @@ use crate::command::Outcome;
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
-use crate::limits::{COMPLAINTS_MAX, COMPLAINTS_NAMED_MAX, SERIAL_MAX, SITE_HISTORY_MAX};
+use crate::limits::{SERIAL_MAX, SETTING_ERRORS_MAX, SETTING_ERRORS_NAMED_MAX, SITE_HISTORY_MAX};
 use crate::order::{Act, Order};
 use crate::plan::Plan;
 use crate::reason::{Reason, Refusal};
@@ -45,9 +45,9 @@ impl State {
         if let Err(refusal) = &outcome
             && self.operators == before
         {
-            let matter = IncidentKind::OrderRefused(signed.claimed_signer());
+            let kind = IncidentKind::OrderRefused(signed.claimed_signer());
             let unix_ms = self.verify(signed).map_or(0, |order| order.serial / 1_000);
-            self.note(index, &matter, unix_ms, IncidentText::OrderRefused { why: refusal.clone() });
+            self.note(index, &kind, unix_ms, IncidentText::OrderRefused { why: refusal.clone() });
         }
         outcome
     }
@@ -119,9 +119,9 @@ impl State {
         if base != newest {
             return Err(Refusal::Stale { base, newest });
         }
-        let complaints = site.check();
-        if !complaints.is_empty() {
-            return Err(self.refuse_site(complaints));
+        let errors = site.check();
+        if !errors.is_empty() {
+            return Err(self.refuse_site(errors));
         }
         self.drop_plans_that_do_not_fit(&site);
         if site.fence != self.site.fence {
@@ -138,13 +138,13 @@ impl State {
     }
 
     /// Mesh version 1 stores the full text of each problem. Later versions store only the first few keys.
-    fn refuse_site(&self, complaints: Vec<SettingError>) -> Refusal {
+    fn refuse_site(&self, errors: Vec<SettingError>) -> Refusal {
         if !has_codes(self.version) {
-            return Refusal::Site(first_complaints(complaints));
+            return Refusal::Site(first_errors(errors));
         }
-        let mut keys: Vec<String> = complaints.into_iter().map(|complaint| complaint.key).collect();
+        let mut keys: Vec<String> = errors.into_iter().map(|error| error.key).collect();
         keys.dedup();
-        keys.truncate(COMPLAINTS_NAMED_MAX);
+        keys.truncate(SETTING_ERRORS_NAMED_MAX);
         Reason::SiteUnsound { keys: Listed(keys) }.into()
     }
 
@@ -233,10 +233,10 @@ impl State {
 }
 
 /// Truncates the problems to what fits in an outcome. A single one may list everything that the site defines.
-fn first_complaints(complaints: Vec<SettingError>) -> Vec<String> {
-    let more = complaints.len().saturating_sub(COMPLAINTS_MAX);
+fn first_errors(errors: Vec<SettingError>) -> Vec<String> {
+    let more = errors.len().saturating_sub(SETTING_ERRORS_MAX);
     let text = |c: SettingError| bounded_text(&format!("{}: {}", c.key, c.text));
-    let mut texts: Vec<String> = complaints.into_iter().take(COMPLAINTS_MAX).map(text).collect();
+    let mut texts: Vec<String> = errors.into_iter().take(SETTING_ERRORS_MAX).map(text).collect();
     if more > 0 {
         texts.push(format!("and {more} more"));
     }

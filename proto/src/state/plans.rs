@@ -18,7 +18,7 @@ impl State {
         endpoint: &Name,
         parent: u64,
         seats: Vec<Successor>,
-        ground: &PlanReason,
+        reason: &PlanReason,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let spec = self
@@ -35,12 +35,12 @@ impl State {
         let first = seats.first().map(|successor| self.name_of(successor.node)).unwrap_or_default();
         let plan = Plan { index, lease_ms, seats };
         plan.check().map_err(|why| Reason::PlanUnsound { why })?;
-        let moved = self.check_ground(endpoint, &plan.seats, ground)?;
+        let moved = self.check_reason(endpoint, &plan.seats, reason)?;
         self.plans.insert(endpoint.clone(), plan);
         if let Some(moved) = moved {
-            let matter = IncidentKind::Move(endpoint.clone());
-            self.note(index, &matter, unix_ms, moved);
-            self.close(&matter, unix_ms, IncidentText::Serves { node: first });
+            let kind = IncidentKind::Move(endpoint.clone());
+            self.note(index, &kind, unix_ms, moved);
+            self.close(&kind, unix_ms, IncidentText::Serves { node: first });
         }
         Ok(Outcome::Done)
     }
@@ -59,21 +59,21 @@ impl State {
     }
 
     /// Verifies the justification. Returns the incident line if the holder changed.
-    fn check_ground(
+    fn check_reason(
         &self,
         endpoint: &Name,
         seats: &[Successor],
-        ground: &PlanReason,
+        reason: &PlanReason,
     ) -> Result<Option<IncidentText>, Reason> {
         let first = seats.first().map(|s| s.node).unwrap_or_default();
         let Some(parent) = self.plans.get(endpoint) else {
-            return match ground {
+            return match reason {
                 PlanReason::First => Ok(None),
                 PlanReason::Refresh | PlanReason::Witnessed { .. } => Err(Reason::PlanMissing),
             };
         };
         let holder = parent.seats.first().map(|s| s.node).unwrap_or_default();
-        match ground {
+        match reason {
             PlanReason::First => Err(Reason::PlanThere),
             PlanReason::Refresh if first == holder || !self.candidates().contains(&holder) => Ok(None),
             PlanReason::Refresh => Err(Reason::RefreshMoves),

@@ -87,7 +87,7 @@ impl State {
         &mut self,
         index: u64,
         node: NodeId,
-        remark: IncidentText,
+        incident_text: IncidentText,
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let member = self.members.get(&node).ok_or(Reason::NoSuchNode { node })?;
@@ -103,7 +103,7 @@ impl State {
             (member.role, member.standing) = (then, Standing::Active);
         }
         self.roster_index = index;
-        self.note(index, &IncidentKind::Roster, unix_ms, remark);
+        self.note(index, &IncidentKind::Roster, unix_ms, incident_text);
         Ok(Outcome::Done)
     }
 }

@@ -48,11 +48,14 @@ impl State {
         unix_ms: u64,
     ) -> Result<Outcome, Refusal> {
         self.check_recovery(index, recovery)?;
-        let heir = self.name_of(recovery.heir);
+        let recovery_node = self.name_of(recovery.heir);
         let names: Vec<String> = recovery.lost.iter().map(|node| self.name_of(*node)).collect();
         let lost = self.remove_lost(recovery);
-        let recovered =
-            IncidentText::Recovered { by: by.name.clone(), heir, lost: bounded_text(&names.join(", ")) };
+        let recovered = IncidentText::Recovered {
+            by: by.name.clone(),
+            heir: recovery_node,
+            lost: bounded_text(&names.join(", ")),
+        };
         self.note(index, &IncidentKind::Recovery, unix_ms, recovered);
         let followers = self.trusted().filter(|node| *node != recovery.heir).collect();
         self.recoveries.push(Recovered { index, order: signed.clone(), lost, followers });
@@ -83,10 +86,10 @@ impl State {
     pub(crate) fn remove_lost(&mut self, recovery: &Recovery) -> Vec<Member> {
         let index = recovery.index();
         let lost = recovery.lost.iter().filter_map(|node| self.forget(*node)).collect();
-        if let Some(heir) = self.members.get_mut(&recovery.heir)
-            && !heir.role.votes()
+        if let Some(recovery_node) = self.members.get_mut(&recovery.heir)
+            && !recovery_node.role.votes()
         {
-            heir.role = Role::Voter;
+            recovery_node.role = Role::Voter;
         }
         let old = self.config.clone();
         // In two-voter mode no other node can have held a lease. Otherwise one may have, under an epoch

@@ -1,7 +1,7 @@
 //! Recovery of a mesh that has permanently lost its majority.
 //!
 //! Raft commits nothing without a majority, not even a voter change. An admin's signature therefore replaces
-//! the majority, and the log continues from the copy on one survivor: the recovery node (`heir`).
+//! the majority, and the log continues from the copy on one survivor: the recovery node (`recovery_node`).
 //!
 //! ```text
 //! survivors ─ log summaries ─▶ choose the recovery node: the newest log with all entries known to be committed
@@ -106,10 +106,12 @@ impl LogSummary {
         self.digests.last().map_or([0; 32], |(_, digest)| *digest)
     }
 
-    /// Counts its commands that are not known to be committed and that `heir` lacks.
+    /// Counts its commands that are not known to be committed and that `recovery_node` lacks.
     #[must_use]
-    pub fn beyond(&self, heir: &Self) -> usize {
-        let foreign = |entry: &&(u64, [u8; 32])| entry.0 > heir.committed() && !heir.digests.contains(entry);
+    pub fn beyond(&self, recovery_node: &Self) -> usize {
+        let foreign = |entry: &&(u64, [u8; 32])| {
+            entry.0 > recovery_node.committed() && !recovery_node.digests.contains(entry)
+        };
         self.digests.iter().skip(1).filter(foreign).count()
     }
 
@@ -140,8 +142,8 @@ impl Recovery {
 
     /// Whether another node's record of the recovery node proves that the order was not applied.
     #[must_use]
-    pub const fn is_void(&self, heir: &Memory) -> bool {
-        heir.shared >= self.index()
+    pub const fn is_void(&self, recovery_node: &Memory) -> bool {
+        recovery_node.shared >= self.index()
     }
 
     /// Whether the recovery node may still begin. It received the order at `told_unix_ms`, by its own clock.

@@ -34,7 +34,7 @@ fn a_holder_that_learns_the_new_address_and_its_plan_together_waits_for_the_prob
 
 fn serving_the_old_address() -> World {
     let mut world = World::start(3);
-    world.uplink = Uplink::Asked;
+    world.uplink = Uplink::ProbeFirst;
     for id in world.nodes.keys().copied().collect::<Vec<_>>() {
         world.crash(id);
         world.boot(id);

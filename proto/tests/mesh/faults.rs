@@ -250,7 +250,7 @@ fn answer_probe(world: &mut World, id: NodeId) {
 #[test]
 fn a_restarted_node_does_not_mistake_the_holder_for_an_address_conflict() {
     let (mut world, holder) = settled(3);
-    world.uplink = Uplink::Asked;
+    world.uplink = Uplink::ProbeFirst;
     let back = other_than(&[holder]);
     world.crash(back);
     world.boot(back);
@@ -297,7 +297,7 @@ fn a_move_to_a_dead_node_stays_open_until_it_serves() {
 #[test]
 fn removing_an_endpoint_clears_its_address_conflict() {
     let mut world = World::start(3);
-    world.uplink = Uplink::Asked;
+    world.uplink = Uplink::ProbeFirst;
     for id in ALL {
         world.crash(id);
         world.boot(id);

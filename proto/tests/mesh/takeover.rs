@@ -202,7 +202,7 @@ fn an_image_that_forgot_a_vote_is_found_out_by_peers_that_were_restarted_too() {
 fn an_address_is_claimed_only_after_a_probe_finds_no_conflict() {
     let (mut world, _) = settled(3);
     let address = "192.0.2.10".parse().unwrap();
-    world.uplink = Uplink::Asked;
+    world.uplink = Uplink::ProbeFirst;
     for id in [1, 2, 3].map(NodeId) {
         world.crash(id);
     }
@@ -228,7 +228,7 @@ fn a_move_to_a_node_that_cannot_serve_goes_to_another_node() {
     let (mut world, holder) = settled(3);
     let useless = [1, 2, 3].map(NodeId).into_iter().find(|id| *id != holder).unwrap();
     world.crash(useless);
-    world.uplink = Uplink::Useless("no right to".into());
+    world.uplink = Uplink::Unusable("no right to".into());
     world.boot(useless);
     world.run_ms(5_000);
     world.order(Act::Move { endpoint: www(), to: useless });

@@ -209,7 +209,7 @@ impl World {
             log: Vec::new(),
             leader: Some(NodeId(1)),
             powerless: false,
-            uplink: Uplink::Trusted,
+            uplink: Uplink::NoProbe,
             admitted: Vec::new(),
             cut: BTreeSet::new(),
             elsewhere: BTreeMap::new(),
@@ -532,7 +532,7 @@ impl World {
             Effect::Task(Task::Check(look)) => {
                 self.looks += 1;
                 let seen = self.seen(look);
-                self.push(arrival, id, Event::Saw(seen));
+                self.push(arrival, id, Event::Checked(seen));
             }
             Effect::Task(Task::Fence(order)) => {
                 let (node, epoch) = (order.node, order.epoch);

@@ -51,7 +51,7 @@ impl Installed {
             Setup::Limit | Setup::Cut => {
                 let (mut guard, shortfalls) = SynLimit::open(UPLINK, uplink, policy)?;
                 ensure!(
-                    guard.rung() == FallbackLevel::NetdevEgress,
+                    guard.level() == FallbackLevel::NetdevEgress,
                     "the SYN limit is not at netdev egress: {shortfalls:?}"
                 );
                 if what == Setup::Limit {
@@ -85,6 +85,6 @@ impl Installed {
 fn sensors(policy: &GuardPolicy) -> anyhow::Result<Sensors> {
     let (mut sensors, missing) = Sensors::open(UPLINK);
     ensure!(missing.is_empty(), "not all sensors work here: {missing:?}");
-    sensors.limit_forged(RawSynLimit::from(policy));
+    sensors.limit_raw_syns(RawSynLimit::from(policy));
     Ok(sensors)
 }

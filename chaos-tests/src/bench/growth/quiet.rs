@@ -115,7 +115,7 @@ impl World {
                 election_timeout: Span::from_ms(1_000),
                 seed: number.into(),
                 gate: GateSeen { rung: "simulated".into(), slack_ms: 0, shortfalls: Vec::new() },
-                uplink: Uplink::Trusted,
+                uplink: Uplink::NoProbe,
                 ready_when: ReadyWhen::default(),
                 moved: false,
             };
@@ -229,7 +229,11 @@ impl World {
                 self.at(arrival, id, Event::Proposed { ticket, done: true });
             }
             Effect::Task(Task::Check(ExternalCheck::Ssh { node, .. })) => {
-                self.at(arrival, id, Event::Saw(ExternalCheckResult::Ssh { node, shown: None, at: None }));
+                self.at(
+                    arrival,
+                    id,
+                    Event::Checked(ExternalCheckResult::Ssh { node, shown: None, at: None }),
+                );
             }
             Effect::Task(Task::Check(ExternalCheck::Front { endpoint, holder, at, .. })) => {
                 let sight = ExternalCheckResult::Front {
@@ -238,7 +242,7 @@ impl World {
                     holder,
                     shown: Front::AsExpected,
                 };
-                self.at(arrival, id, Event::Saw(sight));
+                self.at(arrival, id, Event::Checked(sight));
             }
             Effect::Task(Task::Check(ExternalCheck::Peer { .. })) => {
                 bail!("a node suspects a peer in an idle mesh")

@@ -33,7 +33,7 @@ pub fn grow(stage: &mut LabMesh, lease_ms: u32, size: Size) -> anyhow::Result<()
         site.services.insert(name.clone(), Service::new(name, Check::http(SITE_PORT, "/health")));
     }
     for number in 1..size.endpoints {
-        let address = stage.lab.shape().address(stage.family, FIRST_ENDPOINT_HOST + number);
+        let address = stage.lab.topology().address(stage.family, FIRST_ENDPOINT_HOST + number);
         site.endpoints.insert(
             format!("www{number}").parse()?,
             stead_proto::site::EndpointSpec { address, ..spec.clone() },

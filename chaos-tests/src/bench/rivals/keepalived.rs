@@ -67,7 +67,7 @@ impl Keepalived {
     /// If a server does not start.
     pub fn begin(program: &Path, directory: &Path, adverts: Adverts) -> anyhow::Result<Self> {
         let lab = Lab::start(Topology::of(SERVERS))?;
-        let address = lab.shape().address(Family::Ip4, SHARED_HOST);
+        let address = lab.topology().address(Family::Ip4, SHARED_HOST);
         let servers = (0..SERVERS).map(|_| None).collect();
         let (program, directory) = (program.to_owned(), directory.to_owned());
         let mut all = Self { lab, program, directory, adverts, address, servers };

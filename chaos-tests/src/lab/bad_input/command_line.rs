@@ -43,10 +43,10 @@ impl RunningCommand {
 /// # Errors
 /// If the process cannot be started.
 pub fn start(stage: &LabMesh, program: &str, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
-    start_as(stage, program, &director(stage), &[], &[arguments, &["--timeout", "30s"]].concat())
+    start_as(stage, program, &operator_handle(stage), &[], &[arguments, &["--timeout", "30s"]].concat())
 }
 
-fn director(stage: &LabMesh) -> PathBuf {
+fn operator_handle(stage: &LabMesh) -> PathBuf {
     stage.directory.join("operator/mesh.toml")
 }
 
@@ -83,7 +83,7 @@ impl TestMesh {
     /// # Errors
     /// If the process cannot be started.
     pub fn ask_as_usual(&self, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
-        start_as(&self.stage, &self.program, &director(&self.stage), &[], arguments)
+        start_as(&self.stage, &self.program, &operator_handle(&self.stage), &[], arguments)
     }
 
     /// Runs a command and returns its JSON.

@@ -70,7 +70,7 @@ pub fn run_benign_fault(
     match misfortune {
         BenignFault::ClockAhead => jump(stage, struck, &directory, 3_600)?,
         BenignFault::ClockBack => jump(stage, struck, &directory, -86_400)?,
-        BenignFault::Partitioned => stage.cut_off(struck, true)?,
+        BenignFault::Partitioned => stage.set_partitioned(struck, true)?,
         BenignFault::Slow | BenignFault::Overloaded | BenignFault::Upgraded => {}
     }
     let mut turn = 0_u32;
@@ -96,7 +96,7 @@ pub fn run_benign_fault(
     }
     match misfortune {
         BenignFault::ClockAhead | BenignFault::ClockBack => clock::jump(&directory, 0)?,
-        BenignFault::Partitioned => stage.cut_off(struck, false)?,
+        BenignFault::Partitioned => stage.set_partitioned(struck, false)?,
         BenignFault::Slow | BenignFault::Overloaded | BenignFault::Upgraded => {}
     }
     stage.until("all nodes have rejoined", TIMEOUT, |stage| {

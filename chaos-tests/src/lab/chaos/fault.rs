@@ -83,7 +83,8 @@ impl Fault {
                 }
             }
             Kind::Moved => {
-                let (director, act) = (stage.director(), Act::Move { endpoint: "www".parse()?, to: id });
+                let (director, act) =
+                    (stage.operator_handle(), Act::Move { endpoint: "www".parse()?, to: id });
                 let through = rng.place(stage.players.len());
                 fault.order = Some(std::thread::spawn(move || director.order(through, act)));
             }

@@ -95,7 +95,7 @@ impl Chaos {
             judges: true,
         };
         let mut rehearsal = FailoverLab::begin(&cast)?;
-        let monitor = AccusationMonitor::start(&rehearsal.stage().director())?;
+        let monitor = AccusationMonitor::start(&rehearsal.stage().operator_handle())?;
         Ok(Self { rehearsal, disks, monitor, ledger: Arc::default(), read: vec![0; nodes.into()] })
     }
 
@@ -272,7 +272,7 @@ impl Operator {
         let nodes: Vec<(NodeId, Name)> =
             stage.players.iter().map(|player| (player.id, player.name.clone())).collect();
         let (director, ledger, stop) =
-            (stage.director(), Arc::clone(ledger), Arc::new(AtomicBool::new(false)));
+            (stage.operator_handle(), Arc::clone(ledger), Arc::new(AtomicBool::new(false)));
         let stopped = Arc::clone(&stop);
         let order = move || keep_submitting(&director, &nodes, Pace::Calm(ORDERS_EVERY), &ledger, &stopped);
         let thread = std::thread::Builder::new().name("operator".into()).spawn(order)?;

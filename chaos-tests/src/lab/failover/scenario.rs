@@ -191,11 +191,11 @@ impl Scenario {
                 stage.agent(holder)?.stop()?;
                 Ok(holder)
             }
-            Self::Partition => stage.cut_off(holder, true).map(|()| holder),
+            Self::Partition => stage.set_partitioned(holder, true).map(|()| holder),
             Self::PartitionOfNodes => cut(stage, holder, true, true).map(|()| holder),
             Self::Deaf => cut(stage, holder, false, true).map(|()| holder),
             Self::Mute => cut(stage, holder, true, false).map(|()| holder),
-            Self::MinorityWithoutHolder => stage.cut_off(other, true).map(|()| other),
+            Self::MinorityWithoutHolder => stage.set_partitioned(other, true).map(|()| other),
             Self::ApplicationDies => stage.kill_site(holder).map(|()| holder),
             Self::ApplicationHangs => stage.hang_site(holder, true).map(|()| holder),
             Self::PlannedMove => {

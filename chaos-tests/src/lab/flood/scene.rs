@@ -132,7 +132,7 @@ impl FloodLab {
         let (place, node) = (self.stage.player(i)?.place, self.stage.player(i)?.id);
         let held = self.stage.holder() == Some(i);
         let before = incident::last_id(&self.stage.status(i)?);
-        let watch = Watch::start(self.stage.director(), i, node, before)?;
+        let watch = Watch::start(self.stage.operator_handle(), i, node, before)?;
         let visitor = self.visit(self.stage.address)?;
         let since = now();
         let mut flood = self.start_flood(place, scenario, SILENT)?;

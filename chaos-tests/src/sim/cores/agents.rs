@@ -146,7 +146,7 @@ impl World {
             Effect::Task(Task::Rebuild) => self
                 .checker
                 .fail("equal_states", format!("the state of {node} differs from that of its peers")),
-            Effect::Task(Task::Campaign { told }) => self.campaign(node, told),
+            Effect::Task(Task::Campaign { highest_term }) => self.campaign(node, highest_term),
             Effect::Task(Task::Propose { ticket, command }) => {
                 let round = self.round();
                 self.after(round, SimEvent::Proposal(leadership, ticket, command));
@@ -165,7 +165,10 @@ impl World {
             }
             Effect::Task(Task::Check(look)) => {
                 let (seen, round) = (self.look(node, look), self.round());
-                self.after(round, SimEvent::Inner { node, life: leadership.life, event: Event::Saw(seen) });
+                self.after(
+                    round,
+                    SimEvent::Inner { node, life: leadership.life, event: Event::Checked(seen) },
+                );
             }
             Effect::Task(Task::Swap { .. }) => unreachable!("these sites name no tiebreaker"),
             Effect::Task(Task::Fence(order)) => {

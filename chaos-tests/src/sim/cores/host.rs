@@ -227,7 +227,7 @@ impl Host {
             election_timeout,
             seed,
             gate: GateSeen { rung: "simulated".into(), slack_ms: 0, shortfalls: Vec::new() },
-            uplink: Uplink::Trusted,
+            uplink: Uplink::NoProbe,
             ready_when: ready_when(self.id, self.lives),
             moved: self.moved,
         };

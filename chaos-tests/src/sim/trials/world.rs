@@ -193,7 +193,7 @@ impl World {
     /// Retransmits accusations and certificates.
     fn repeat(&mut self, node: u64) {
         let Some(tribunal) = self.nodes.get(&node) else { return };
-        let testimonies: Vec<_> = tribunal.testimonies().cloned().collect();
+        let testimonies: Vec<_> = tribunal.accusations().cloned().collect();
         let certificates: Vec<_> = tribunal.certificates().cloned().collect();
         testimonies.into_iter().for_each(|signed| self.tell(node, &signed));
         certificates.into_iter().for_each(|certificate| self.publish(node, &certificate));

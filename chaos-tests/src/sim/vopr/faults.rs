@@ -219,7 +219,7 @@ fn inject_host_fault(world: &mut World, how: HostFault, node: NodeId, rng: &mut 
         HostFault::Halt => world.halt(node, true),
         HostFault::Mute => world.net.mute(node, true),
         HostFault::RaftAttack => world.attack_raft(node, rng),
-        HostFault::Rot => at(world, node, |server| server.disk.rot(rng.place(1_000_000))),
+        HostFault::Rot => at(world, node, |server| server.disk.corrupt_record(rng.place(1_000_000))),
         HostFault::Application => at(world, node, |server| {
             let _ = server.healthy.send_replace(false);
         }),

@@ -110,8 +110,8 @@ impl Store for FlawedStore {
         self.store.space(bytes)
     }
 
-    fn tend(&self) {
-        self.store.tend();
+    fn maintain(&self) {
+        self.store.maintain();
     }
 
     fn put_snapshot(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {

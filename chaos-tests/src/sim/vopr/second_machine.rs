@@ -71,7 +71,7 @@ impl Witness for JoinObserver {
     fn wanted(&self, _node: NodeId, task: &Task) {
         self.checker.wanted(self.machine, task);
         if matches!(task, Task::Join) {
-            self.first.outdate();
+            self.first.mark_outdated();
             self.took_part.store(true, Ordering::Relaxed);
         }
     }

@@ -257,7 +257,7 @@ impl World {
             .map_or((false, false), |it| (it.disk.is_corrupt_or_outdated(), it.disk.is_rejoining()));
         let took_part = second.stop(&self.net) && is_old;
         if is_rejoining {
-            second.machine.disk.outdate();
+            second.machine.disk.mark_outdated();
         }
         second.machine.lose_power(rng)?;
         if took_part {
@@ -391,7 +391,7 @@ async fn live(
             beyond = agent.ended() => {
                 if beyond.is_some() && disk.is_copied() {
                     // Its copy announced itself but never joined.
-                    disk.outdate();
+                    disk.mark_outdated();
                 }
                 if !disk.is_corrupt_or_outdated() {
                     checker.fail("goes_on", format!("{id} exited with an intact disk (start {life}), to rejoin beyond {beyond:?}"));

@@ -196,7 +196,7 @@ fn every_node_reports_the_round_trip_times_to_its_peers() {
 fn an_address_that_another_host_has_is_not_claimed_until_it_is_free() {
     needs!(ROOT);
     let mut scene = three();
-    let taken = IpAddr::V4(scene.stage.lab.shape().ip4(101));
+    let taken = IpAddr::V4(scene.stage.lab.topology().ip4(101));
     scene.stage.lab.add_address(LabHost::Visitor, taken).unwrap();
     let tap = Tap::start(&scene.stage.lab, &[taken], 10_000).unwrap();
     let mut site = scene.stage.status(0).unwrap().state.site;

@@ -74,12 +74,12 @@ impl Link {
     /// Connects to `node` at its addresses in the context, or else in the roster. A local socket always
     /// connects to the local agent, regardless of `node`.
     pub(crate) async fn to_node(
-        way: &MeshAccess,
+        access: &MeshAccess,
         node: NodeId,
         members: &BTreeMap<NodeId, Member>,
         deadline: Duration,
     ) -> Result<Self, LinkError> {
-        match way {
+        match access {
             MeshAccess::Socket(path) => Self::to_socket(path).await,
             MeshAccess::Network { context, operator } => {
                 let known = context.nodes.iter().find(|contact| contact.id == node).cloned();

@@ -35,18 +35,18 @@ pub enum MeshAccess {
 }
 
 /// Queries all nodes within `deadline`.
-pub async fn query_all(way: &MeshAccess, deadline: Duration) -> Answers {
+pub async fn query_all(access: &MeshAccess, deadline: Duration) -> Answers {
     let end = Instant::now() + deadline;
     // The remaining time is for relayed queries.
     let direct = deadline.mul_f32(0.6);
-    let mut answers = match way {
+    let mut answers = match access {
         MeshAccess::Network { context, operator } => over_network(context, operator, direct, end).await,
         MeshAccess::Socket(path) => over_socket(path, direct).await,
     };
     let silent: Vec<NodeId> = answers.iter().filter(|(_, h)| h.answer.is_err()).map(|(id, _)| *id).collect();
     let relay = answers.iter().find(|(_, heard)| heard.answer.is_ok());
     if let Some((relay, name)) = relay.map(|(id, heard)| (*id, heard.name.clone())) {
-        through(way, relay, &name, &silent, end, &mut answers).await;
+        through(access, relay, &name, &silent, end, &mut answers).await;
     }
     forget_removed(&mut answers);
     answers
@@ -154,7 +154,7 @@ fn alone(why: String) -> Answers {
 }
 
 async fn through(
-    way: &MeshAccess,
+    access: &MeshAccess,
     relay: NodeId,
     via: &Name,
     silent: &[NodeId],
@@ -165,10 +165,10 @@ async fn through(
     let members = roster(answers);
     let mut tasks = JoinSet::new();
     for node in silent.iter().copied().filter(|node| members.contains_key(node)) {
-        let (way, members) = (way.clone(), members.clone());
+        let (access, members) = (access.clone(), members.clone());
         tasks.spawn(async move {
             let asked = async {
-                let link = Link::to_node(&way, relay, &members, left).await?;
+                let link = Link::to_node(&access, relay, &members, left).await?;
                 let answer = link.ask(&Request::StatusOf(node), left).await;
                 link.close().await;
                 answer
@@ -183,10 +183,12 @@ async fn through(
             Ok(Ok(Answer::Status(status))) if status.node == node => {
                 (heard.answer, heard.via) = (Ok(status), Some(via.clone()));
             }
-            Ok(Ok(Answer::Unavailable { why, .. })) if matches!(way, MeshAccess::Socket(_)) => {
+            Ok(Ok(Answer::Unavailable { why, .. })) if matches!(access, MeshAccess::Socket(_)) => {
                 heard.answer = Err(why)
             }
-            Err(_) if matches!(way, MeshAccess::Socket(_)) => heard.answer = Err("no answer in time".into()),
+            Err(_) if matches!(access, MeshAccess::Socket(_)) => {
+                heard.answer = Err("no answer in time".into())
+            }
             Ok(_) | Err(_) => {}
         }
     }

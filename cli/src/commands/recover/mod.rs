@@ -56,13 +56,14 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
     let RecoverArgs { check, yes } = *args;
     let answers = session.ask().await;
     proposal::check_is_needed(&answers)?;
-    let Proposal { recovery, shown } = proposal::proposal(&answers, &remains(session, &answers).await?)?;
+    let Proposal { recovery, shown } =
+        proposal::proposal(&answers, &log_summaries(session, &answers).await?)?;
     if check {
         print(session, &shown)?;
         return Ok(Exit::Degraded);
     }
     let submitter = session.submitter()?;
-    let heir = recovery.heir;
+    let recovery_node = recovery.heir;
     crate::output::note(&output::render(&shown, session.output.paint));
     confirm(
         &format!("The mesh will continue with the data of {}, without the lost servers.", shown.heir),
@@ -71,7 +72,7 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Exit, F
     .await?;
     let signed =
         submitter.sign(Act::Recover(Box::new(recovery)), &answers, now_unix_ms()).map_err(failure)?;
-    send_recovery(session, heir, &signed, &answers).await?;
+    send_recovery(session, recovery_node, &signed, &answers).await?;
     let is_done = |agreement: &Agreement<'_>| {
         let latest = agreement.state().and_then(|state| state.recoveries.last());
         agreement.quorum && agreement.leader.is_some() && latest.is_some_and(|it| it.order == signed)
@@ -105,7 +106,7 @@ fn is_served(agreement: &Agreement<'_>) -> bool {
 
 /// Fetches the log summary of every node that answers. Fails if one is missing, because that node may have
 /// the newest entries.
-async fn remains(session: &Session, answers: &Answers) -> Result<Vec<LogSummary>, Failure> {
+async fn log_summaries(session: &Session, answers: &Answers) -> Result<Vec<LogSummary>, Failure> {
     let mut all = Vec::new();
     for (node, heard) in answers.iter().filter(|(_, heard)| heard.answer.is_ok()) {
         match ask(session, *node, &Request::Remains, answers).await {
@@ -125,11 +126,11 @@ async fn remains(session: &Session, answers: &Answers) -> Result<Vec<LogSummary>
 
 async fn send_recovery(
     session: &Session,
-    heir: NodeId,
+    recovery_node: NodeId,
     signed: &Signed<Order>,
     answers: &Answers,
 ) -> Result<(), Failure> {
-    match ask(session, heir, &Request::Recover(signed.clone()), answers).await {
+    match ask(session, recovery_node, &Request::Recover(signed.clone()), answers).await {
         Ok(Answer::Refused(refusal)) => Err(Failure::Failed(format!("refused: {refusal}"))),
         Ok(Answer::Unavailable { why, .. }) => Err(Failure::Failed(why)),
         // The agent restarts on this command, possibly before its answer arrives. The caller checks the

@@ -117,8 +117,8 @@ fn warning(recovery: &Recovery) -> String {
 }
 
 fn render_done(recovery: &Recovery) -> String {
-    let heir = &recovery.heir;
-    let mut text = format!("The mesh works again, with the data of {heir}.\n");
+    let recovery_node = &recovery.heir;
+    let mut text = format!("The mesh works again, with the data of {recovery_node}.\n");
     match recovery.served {
         Some(true) => text.push_str("Every endpoint is served.\n"),
         Some(false) => text.push_str("Not every endpoint is served yet. `stead why ENDPOINT` shows why.\n"),

@@ -39,7 +39,7 @@ pub(super) fn check_is_needed(answers: &Answers) -> Result<(), Failure> {
 
 pub(super) fn proposal(answers: &Answers, remains: &[LogSummary]) -> Result<Proposal, Failure> {
     let state = newest(answers).ok_or_else(|| Failure::NoQuorum("no server answers".into()))?;
-    let heir = choose_recovery_node(state, remains).ok_or_else(|| {
+    let recovery_node = choose_recovery_node(state, remains).ok_or_else(|| {
         Failure::Failed(
             "cannot recover: each server that answers is isolated, on probation, or lacks log entries".into(),
         )
@@ -52,18 +52,19 @@ pub(super) fn proposal(answers: &Answers, remains: &[LogSummary]) -> Result<Prop
         .collect();
     let term = remains.iter().map(|one| one.term).max().unwrap_or_default().saturating_add(1);
     let recovery = recovery::Recovery {
-        heir: heir.node,
+        heir: recovery_node.node,
         lost: lost.iter().map(|member| member.id).collect(),
-        last: heir.last,
-        digest: heir.digest(),
+        last: recovery_node.last,
+        digest: recovery_node.digest(),
         term,
     };
-    let survivors: Vec<Survivor> = remains.iter().map(|one| survivor(answers, state, one, heir)).collect();
+    let survivors: Vec<Survivor> =
+        remains.iter().map(|one| survivor(answers, state, one, recovery_node)).collect();
     let lost: Vec<LostNode> = lost.into_iter().map(|member| lost_node(answers, member)).collect();
     let shown = Recovery {
-        heir: state.name_of(heir.node),
-        kept_unconfirmed: heir.digests.len().saturating_sub(1),
-        risks: risks(heir, &survivors, &lost),
+        heir: state.name_of(recovery_node.node),
+        kept_unconfirmed: recovery_node.digests.len().saturating_sub(1),
+        risks: risks(recovery_node, &survivors, &lost),
         survivors,
         lost,
         done: false,
@@ -81,7 +82,7 @@ fn status(answers: &Answers, node: NodeId) -> Option<&Status> {
     answers.get(&node)?.answer.as_deref().ok()
 }
 
-fn survivor(answers: &Answers, state: &State, one: &LogSummary, heir: &LogSummary) -> Survivor {
+fn survivor(answers: &Answers, state: &State, one: &LogSummary, recovery_node: &LogSummary) -> Survivor {
     Survivor {
         node: state.name_of(one.node),
         last_index: one.last.1,
@@ -89,7 +90,7 @@ fn survivor(answers: &Answers, state: &State, one: &LogSummary, heir: &LogSummar
         committed: one.committed(),
         digest: one.digest().iter().map(|byte| format!("{byte:02x}")).collect(),
         quorum_ms_ago: status(answers, one.node).and_then(|status| quorum_ms_ago(status, state)),
-        dropped: one.beyond(heir),
+        dropped: one.beyond(recovery_node),
     }
 }
 
@@ -116,10 +117,10 @@ fn lost_node(answers: &Answers, member: &Member) -> LostNode {
     }
 }
 
-fn risks(heir: &LogSummary, survivors: &[Survivor], lost: &[LostNode]) -> Vec<String> {
+fn risks(recovery_node: &LogSummary, survivors: &[Survivor], lost: &[LostNode]) -> Vec<String> {
     let mut risks = Vec::new();
     for node in lost {
-        let beyond = node.last_index.unwrap_or_default().saturating_sub(heir.last.1);
+        let beyond = node.last_index.unwrap_or_default().saturating_sub(recovery_node.last.1);
         if beyond > 0 {
             risks.push(format!(
                 "{} reported {beyond} log entries that no remaining server has: those changes are lost",

@@ -70,7 +70,7 @@ impl Session {
 
     /// Finds the mesh and reads the operator's key.
     pub(crate) fn open(global: &Global, output: Output) -> Result<Self, Failure> {
-        let (way, context_file) = match places(global).find().map_err(Failure::Usage)? {
+        let (access, context_file) = match places(global).find().map_err(Failure::Usage)? {
             Found::Socket(path) => (MeshAccess::Socket(path), None),
             Found::Context(path) => {
                 let context = Context::load(&path).map_err(Failure::Problems)?;
@@ -79,13 +79,13 @@ impl Session {
                 (MeshAccess::Network { context, operator: Arc::new(operator) }, Some(path))
             }
         };
-        Ok(Self { context_file, ..Self::with(way, output, global) })
+        Ok(Self { context_file, ..Self::with(access, output, global) })
     }
 
     /// A session over the given connection, ignoring `--context`.
-    pub(crate) const fn with(way: MeshAccess, output: Output, global: &Global) -> Self {
+    pub(crate) const fn with(access: MeshAccess, output: Output, global: &Global) -> Self {
         Self {
-            way,
+            way: access,
             output,
             context_file: None,
             timeout: global.timeout,

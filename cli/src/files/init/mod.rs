@@ -102,7 +102,7 @@ pub fn write(plan: &Plan) -> Result<Written, InitError> {
     if !is_free(&plan.out) {
         return Err(InitError::Exists(plan.out.clone()));
     }
-    let invalid = complaints(plan);
+    let invalid = errors(plan);
     if !invalid.is_empty() {
         return Err(InitError::Invalid(invalid));
     }
@@ -113,21 +113,20 @@ pub fn write(plan: &Plan) -> Result<Written, InitError> {
 }
 
 /// The errors in a plan that the genesis check does not cover.
-fn complaints(plan: &Plan) -> Vec<String> {
-    let mut complaints = Vec::new();
+fn errors(plan: &Plan) -> Vec<String> {
+    let mut errors = Vec::new();
     for node in &plan.nodes {
         for address in node.addresses.iter().filter(|a| !crate::agent_file::is_host_and_port(a)) {
-            complaints
-                .push(format!("{}: {address:?} is not an address; write for example 10.0.0.1", node.name));
+            errors.push(format!("{}: {address:?} is not an address; write for example 10.0.0.1", node.name));
         }
         if node.name.as_str().starts_with(files::OPERATOR_DIR) {
-            complaints.push(format!(
+            errors.push(format!(
                 "{}: node names cannot begin with \"operator\", which is reserved for operator directories",
                 node.name
             ));
         }
     }
-    complaints
+    errors
 }
 
 fn write_into(plan: &Plan, directory: &Path) -> Result<Written, InitError> {

@@ -95,7 +95,7 @@ impl SiteFile {
         }
         root.finish();
         let (mut problems, lines) = document.finish();
-        problems.extend(site.check().into_iter().map(|complaint| to_problem(&lines, complaint)));
+        problems.extend(site.check().into_iter().map(|error| to_problem(&lines, error)));
         problems.sort();
         if problems.is_empty() { Ok(Self { site, text: text.into(), lines }) } else { Err(problems) }
     }
@@ -157,8 +157,8 @@ fn charter(table: Table<'_>) -> MembershipPolicy {
 }
 
 /// Translates a validation error into the keys, units and lines of the file.
-fn to_problem(lines: &Lines, complaint: SettingError) -> Problem {
-    let SettingError { key, text } = complaint;
+fn to_problem(lines: &Lines, error: SettingError) -> Problem {
+    let SettingError { key, text } = error;
     let Some(rest) = key.strip_prefix("service.") else { return lines.problem(&key, text) };
     let text = if rest.contains("_ms") { in_units(&text).unwrap_or(text) } else { text };
     let rest = rest.replace("_ms", "").replace(".check.command", ".check.exec");

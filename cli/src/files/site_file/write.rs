@@ -36,7 +36,7 @@ pub fn write(site: &Site) -> String {
     lines.set("ssh_port", site.watch.ssh_port);
     sections.push(lines.0);
     sections.extend(site.fence.as_ref().map(fence));
-    sections.extend(site.notify.iter().map(|(name, means)| notify(name, means)));
+    sections.extend(site.notify.iter().map(|(name, channel)| notify(name, channel)));
     sections.join("\n")
 }
 
@@ -154,13 +154,13 @@ fn fence(policy: &FencePolicy) -> String {
     lines.0
 }
 
-fn notify(name: &Name, means: &Channel) -> String {
+fn notify(name: &Name, channel: &Channel) -> String {
     let mut lines = Lines::under(&format!("[notify.{}]", key(name)));
     let secret = |lines: &mut Lines, key: &str, secret: &Secret| match secret {
         Secret::Here(text) => lines.set(key, quoted(text)),
         Secret::File(path) => lines.set(&format!("{key}_file"), quoted(path)),
     };
-    match means {
+    match channel {
         Channel::Webhook { url, style } => {
             secret(&mut lines, "webhook", url);
             let word = match style {

@@ -34,9 +34,9 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
                 .into(),
         );
     }
-    wrong.extend(mesh.nodes.iter().filter_map(|node| node.cut_off.as_ref()).map(cut_off));
+    wrong.extend(mesh.nodes.iter().filter_map(|node| node.cut_off.as_ref()).map(isolation_advice));
     let urgent = ["outbound-flood", "inbound-flood", "sensor-blind"];
-    let about = |matter| mesh.incidents.iter().filter(move |incident| incident.matter == matter);
+    let about = |kind| mesh.incidents.iter().filter(move |incident| incident.matter == kind);
     wrong.extend(urgent.into_iter().flat_map(about).filter_map(alarm));
     wrong.extend(mesh.nodes.iter().filter_map(answer));
     wrong.extend(mesh.nodes.iter().flat_map(complaints));
@@ -115,8 +115,8 @@ fn served(endpoint: &Endpoint, services: &[Service]) -> Option<String> {
     }
 }
 
-fn cut_off(cut_off: &IsolatedNode) -> String {
-    let IsolatedNode { node, by, incident, .. } = cut_off;
+fn isolation_advice(isolated: &IsolatedNode) -> String {
+    let IsolatedNode { node, by, incident, .. } = isolated;
     format!(
         "{node} was isolated by {} (incident {incident}). `stead cases` shows why. Check that server. Reinstall it and add it again \
          with `stead readmit {node}=ADDRESS --out DIR`, or remove it with `stead remove {node}`.",
@@ -164,8 +164,8 @@ fn complaints(node: &Node) -> Vec<String> {
     }
     let name = &node.name;
     let waiting = node.waiting.iter().map(|what| format!("{name} has not joined yet: {what}"));
-    let unwell = node.unwell.iter().map(|what| format!("{name} is unhealthy: {what}"));
-    waiting.chain(unwell).collect()
+    let faults = node.unwell.iter().map(|what| format!("{name} is unhealthy: {what}"));
+    waiting.chain(faults).collect()
 }
 
 fn failing(service: &Service) -> Option<String> {

@@ -90,10 +90,10 @@ fn against(agreement: &Agreement<'_>, member: &Member, spec: &EndpointSpec) -> V
         ));
     }
     reasons.extend(spec.services.iter().filter_map(|service| service_reason(report, service)));
-    for unwell in &report.unwell {
-        match unwell {
+    for faults in &report.unwell {
+        match faults {
             NodeFault::UplinkMissing | NodeFault::AddressTaken | NodeFault::Stalled => {
-                reasons.push(format!("is unhealthy: {unwell}"));
+                reasons.push(format!("is unhealthy: {faults}"));
             }
             NodeFault::DiskFull | NodeFault::StoreFailed | NodeFault::OutcastLetIn => {}
         }

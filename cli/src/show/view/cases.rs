@@ -15,20 +15,20 @@ pub(crate) fn cases(agreement: &Agreement<'_>, state: &State) -> Cases {
         needed: electorate.threshold(Sanction::Isolate),
         without_operator: electorate.judges,
         open: open(agreement, state),
-        isolated: state.isolations.keys().filter_map(|node| cut_off(state, *node)).collect(),
+        isolated: state.isolations.keys().filter_map(|node| isolated_node(state, *node)).collect(),
     }
 }
 
 /// A node's isolation, if it is isolated.
-pub(crate) fn cut_off(state: &State, node: NodeId) -> Option<IsolatedNode> {
+pub(crate) fn isolated_node(state: &State, node: NodeId) -> Option<IsolatedNode> {
     let isolation = state.isolations.get(&node)?;
-    let (by, reason, testimonies) = match &isolation.by {
+    let (by, reason, accusations) = match &isolation.by {
         Authority::Operator { name, reason } => {
             (vec![name.to_string()], Some(terminal_safe(reason)), Vec::new())
         }
         Authority::Peers(certificate) => {
             // Accusations are verified before they enter the log.
-            let signed = certificate.testimonies().iter();
+            let signed = certificate.accusations().iter();
             let all: Vec<_> = signed.filter_map(|signed| signed.verify(state.cluster).ok()).collect();
             let by = all.iter().map(|accusation| state.name_of(accusation.by)).collect();
             (by, None, all.iter().map(|accusation| view(accusation, state.name_of(accusation.by))).collect())
@@ -36,7 +36,7 @@ pub(crate) fn cut_off(state: &State, node: NodeId) -> Option<IsolatedNode> {
     };
     let fence = state.fences.get(&node).map(|fencing| fence(state, fencing));
     let (node, unix_ms, incident) = (state.name_of(node), isolation.unix_ms, isolation.index);
-    Some(IsolatedNode { node, by, reason, testimonies, unix_ms, fence, incident })
+    Some(IsolatedNode { node, by, reason, testimonies: accusations, unix_ms, fence, incident })
 }
 
 fn fence(state: &State, fencing: &Fencing) -> Fence {
@@ -54,14 +54,14 @@ fn open(agreement: &Agreement<'_>, state: &State) -> Vec<Accused> {
     let statuses = agreement.answers.keys().filter_map(|node| agreement.status_of(*node));
     let mut open: BTreeMap<NodeId, (u64, bool, BTreeSet<Accusation>)> = BTreeMap::new();
     for case in statuses.flat_map(|status| &status.cases).filter(|case| !state.is_isolated(case.subject)) {
-        let (open_ms, demoted, testimonies) = open.entry(case.subject).or_default();
+        let (open_ms, demoted, accusations) = open.entry(case.subject).or_default();
         *open_ms = (*open_ms).max(case.open_ms);
         *demoted |= case.demoted;
-        testimonies.extend(case.testimonies.iter().map(|t| view(t, node_name(agreement, t.by))));
+        accusations.extend(case.testimonies.iter().map(|t| view(t, node_name(agreement, t.by))));
     }
-    let accused = |(node, (open_ms, demoted, testimonies)): (NodeId, (u64, bool, BTreeSet<Accusation>))| {
+    let accused = |(node, (open_ms, demoted, accusations)): (NodeId, (u64, bool, BTreeSet<Accusation>))| {
         let node = node_name(agreement, node);
-        Accused { node, open_ms, demoted, testimonies: testimonies.into_iter().collect() }
+        Accused { node, open_ms, demoted, testimonies: accusations.into_iter().collect() }
     };
     open.into_iter().map(accused).collect()
 }

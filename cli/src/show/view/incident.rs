@@ -27,8 +27,8 @@ pub(crate) fn incident(state: &State, incident: &incident::Incident) -> Incident
     }
 }
 
-const fn word(matter: &IncidentKind) -> &'static str {
-    match matter {
+const fn word(kind: &IncidentKind) -> &'static str {
+    match kind {
         IncidentKind::Move(_) => "move",
         IncidentKind::Vacant(_) => "vacant",
         IncidentKind::NodeLost(_) => "node-lost",

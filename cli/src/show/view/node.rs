@@ -32,7 +32,7 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
             Standing::Probation { until_unix_ms, .. } => Some(until_unix_ms),
             Standing::Active | Standing::Drained => None,
         }),
-        cut_off: state.and_then(|state| super::cases::cut_off(state, id)),
+        cut_off: state.and_then(|state| super::cases::isolated_node(state, id)),
         opinion,
         details,
         via: heard.via.as_ref().map(ToString::to_string),

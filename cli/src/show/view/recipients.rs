@@ -16,10 +16,10 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
         .site
         .notify
         .iter()
-        .map(|(name, means)| {
+        .map(|(name, channel)| {
             let waiting = state.pending_notifications(name).len();
             let failing = seen(name).and_then(|seen| seen.failing.as_ref());
-            let (by, to) = channel(means);
+            let (by, to) = describe_channel(channel);
             Recipient {
                 name: name.to_string(),
                 by,
@@ -38,8 +38,8 @@ pub(crate) fn recipients(agreement: &Agreement<'_>, state: &State) -> Vec<Recipi
 }
 
 /// The channel and the destination, without secrets.
-fn channel(means: &Channel) -> (&'static str, String) {
-    match means {
+fn describe_channel(channel: &Channel) -> (&'static str, String) {
+    match channel {
         Channel::Webhook { url, style } => {
             let by = match style {
                 Style::Json => "json",

@@ -49,7 +49,7 @@ pub(super) struct Admin {
     /// The encoded genesis.
     pub(super) genesis: Arc<[u8]>,
     /// Each component's fallback level, published by the flood monitor.
-    pub(super) rungs: watch::Receiver<Vec<FallbackSeen>>,
+    pub(super) levels: watch::Receiver<Vec<FallbackSeen>>,
     pub(super) vendor: String,
     pub(super) history_file: HistoryFile,
     /// Receives this node's role in a recovery, which makes the agent restart.
@@ -70,9 +70,9 @@ impl Admin {
             Request::Genesis => Answer::Genesis(self.genesis.to_vec()),
             Request::History(since_unix_ms) => Answer::History(self.history_file.since(since_unix_ms)),
             Request::Submit(signed) => self.submit(requester, signed).await,
-            Request::Witness(signed) if requester == Requester::Peer => self.witness(signed).await,
+            Request::Witness(signed) if requester == Requester::Peer => self.track_and_submit(signed).await,
             Request::Witness(_) => unavailable("only nodes may send this request".into()),
-            Request::Remains => self.remains(),
+            Request::Remains => self.log_summary(),
             Request::Recover(signed) => self.recover(signed).await,
         }
     }
@@ -103,7 +103,7 @@ impl Admin {
         match (asked, answer.await) {
             (Ok(()), Ok(Ok(mut status))) => {
                 status.transport = self.carrier.seen();
-                status.rungs = self.rungs.borrow().clone();
+                status.rungs = self.levels.borrow().clone();
                 status.vendor.clone_from(&self.vendor);
                 Answer::Status(status)
             }

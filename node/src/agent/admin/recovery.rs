@@ -47,7 +47,7 @@ struct StoredRecovery {
 
 impl Admin {
     /// Summarises this node's log for `stead recover`.
-    pub(crate) fn remains(&self) -> Answer {
+    pub(crate) fn log_summary(&self) -> Answer {
         match self.summarize_log() {
             Ok((remains, _)) => Answer::Remains(remains),
             Err(error) => unavailable(error.to_string()),
@@ -167,7 +167,7 @@ pub(crate) fn resume(
     let Ok(Order { act: Act::Recover(recovery), .. }) = order.verify(cluster) else { return Ok(None) };
     match recovery.part_of(me) {
         Part::Follower => Ok(Some(*recovery)),
-        Part::Lost => Err(AgentError::GivenUp { by, heir, way_back: RejoinSteps::of(config) }),
+        Part::Lost => Err(AgentError::GivenUp { by, heir, rejoin_steps: RejoinSteps::of(config) }),
         Part::Heir
             if !Recovery::may_begin(told_unix_ms, clock::unix_ms())
                 && !has_begun(store, recovery.last).map_err(failed)? =>

@@ -87,7 +87,7 @@ impl Admin {
     }
 
     /// Handles a peer's claim that the leader does not commit this command: tracks it, and submits it too.
-    pub(crate) async fn witness(&self, signed: Signed<Order>) -> Answer {
+    pub(crate) async fn track_and_submit(&self, signed: Signed<Order>) -> Answer {
         let refusal = self.state.borrow().check_order(&signed).err();
         if let Some(refusal) = refusal {
             return Answer::Refused(refusal);
@@ -151,7 +151,7 @@ impl Admin {
         let answer = match timeout(WITNESS_AFTER, &mut passed).await {
             Ok(answer) => answer,
             Err(_) => {
-                self.call_witnesses(leader, signed);
+                self.ask_voters_to_submit(leader, signed);
                 passed.await
             }
         };
@@ -169,7 +169,7 @@ impl Admin {
         if self.is_confirmed(&answer, signed).await {
             return Attempt::Ended(answer);
         }
-        self.call_witnesses(leader, signed);
+        self.ask_voters_to_submit(leader, signed);
         match answer {
             // Other voters submit it too, so it may succeed despite this answer.
             Answer::Unavailable { why, .. } => Attempt::Uncertain(Answer::Unavailable { why, unknown: true }),
@@ -214,7 +214,7 @@ impl Admin {
     }
 
     /// Tracks the command as pending, and asks the other voters to submit it too.
-    fn call_witnesses(&self, leader: NodeId, signed: &Signed<Order>) {
+    fn ask_voters_to_submit(&self, leader: NodeId, signed: &Signed<Order>) {
         if self.state.borrow().check_order(signed).is_err() {
             return;
         }

@@ -137,7 +137,7 @@ impl Drivers {
         }
         let done = match &serving.spec.driver {
             Driver::Exec(command) => {
-                exec::run(command, "claim", &endpoint, &serving, || self.tend_addresses())
+                exec::run(command, "claim", &endpoint, &serving, || self.maintain_addresses())
             }
             _ if has_address(&serving.spec) => self.claim(&endpoint, serving.spec.address, now),
             Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_) => Ok(()),
@@ -157,7 +157,7 @@ impl Drivers {
         self.routing.tell(endpoint, None, self.jobs.lease(endpoint));
         let done = match (&serving.spec.driver, &mut self.vip) {
             (Driver::Exec(command), _) => {
-                exec::run(command, "release", endpoint, serving, || self.tend_addresses())
+                exec::run(command, "release", endpoint, serving, || self.maintain_addresses())
             }
             (Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_), Some(vip))
                 if has_address(&serving.spec) =>
@@ -197,10 +197,10 @@ impl Drivers {
     fn maintain(&mut self) {
         self.expire_failures(clock::now());
         self.routing.follow(|name| self.jobs.lease(name));
-        self.tend_addresses();
+        self.maintain_addresses();
     }
 
-    fn tend_addresses(&mut self) {
+    fn maintain_addresses(&mut self) {
         let now = clock::now();
         let names: Vec<Name> = self.served.keys().cloned().collect();
         let looks = std::mem::take(&mut self.looks);

@@ -206,7 +206,8 @@ mod tests {
     fn jobs_for_one_endpoint_are_never_reordered() {
         let (handle, jobs) = channel_of(2);
         let last = 50_000;
-        let owner = std::thread::spawn(move || (1..=last).for_each(|rank| handle.tell(serve("www", rank))));
+        let event_loop =
+            std::thread::spawn(move || (1..=last).for_each(|rank| handle.tell(serve("www", rank))));
         let mut newest = 0;
         while let Some(jobs) = jobs.take(Duration::from_millis(1)) {
             for rank in jobs.iter().map(rank) {
@@ -214,7 +215,7 @@ mod tests {
                 newest = rank;
             }
         }
-        owner.join().unwrap();
+        event_loop.join().unwrap();
         assert_eq!(newest, last);
     }
 

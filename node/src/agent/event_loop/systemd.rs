@@ -61,23 +61,23 @@ impl Systemd {
             && now >= until
         {
             self.phase = Phase::Waiting;
-            self.say("READY=1\nSTATUS=Waiting for most of the other servers to answer.");
+            self.send("READY=1\nSTATUS=Waiting for most of the other servers to answer.");
         }
         if let Some(every) = self.every
             && now >= self.ping_at
         {
             self.ping_at = now.after(every);
-            self.say("WATCHDOG=1");
+            self.send("WATCHDOG=1");
         }
     }
 
     /// Reports that the node has joined the mesh.
     pub(crate) fn joined(&mut self) {
         self.phase = Phase::Joined;
-        self.say("READY=1\nSTATUS=Joined the mesh.");
+        self.send("READY=1\nSTATUS=Joined the mesh.");
     }
 
-    fn say(&self, what: &str) {
+    fn send(&self, what: &str) {
         let Some(socket) = &self.socket else { return };
         if let Err(error) = socket.send(what.as_bytes()) {
             tracing::debug!(%error, what, "cannot notify systemd");

@@ -118,7 +118,9 @@ mod tests {
         assert_eq!(task_queue.give(propose(1)), None);
         assert_eq!(task_queue.give(propose(2)), Some(2));
         for _ in 0..1_000 {
-            for task in [Task::StoreMemories(Memories::default()), Task::Join, Task::Campaign { told: 0 }] {
+            for task in
+                [Task::StoreMemories(Memories::default()), Task::Join, Task::Campaign { highest_term: 0 }]
+            {
                 assert_eq!(task_queue.give(task), None);
             }
         }

@@ -60,11 +60,11 @@ impl Worker {
             };
             match task {
                 Task::Propose { ticket, command } => self.propose(ticket, *command),
-                Task::Campaign { told } => self.campaign(told),
+                Task::Campaign { highest_term } => self.campaign(highest_term),
                 Task::Rebuild => self.rebuild(),
-                Task::Check(look) => self.look(look),
-                Task::Notify(notice) => self.notify(*notice),
-                Task::AppendHistory(moment) => self.history_file.add(&moment),
+                Task::Check(check) => self.run_check(check),
+                Task::Notify(notification) => self.notify(*notification),
+                Task::AppendHistory(sample) => self.history_file.add(&sample),
                 Task::RejectAsLeaders(nodes) => {
                     if !nodes.is_empty() {
                         tracing::warn!(?nodes, "these servers are not accepted as leaders for now");
@@ -165,19 +165,20 @@ impl Worker {
         });
     }
 
-    fn look(&self, look: ExternalCheck) {
+    fn run_check(&self, check: ExternalCheck) {
         let events = self.events.clone();
         tokio::spawn(async move {
-            let _ = events.send(Event::Saw(outside::look(look).await)).await;
+            let _ = events.send(Event::Checked(outside::run_check(check).await)).await;
         });
     }
 
-    fn notify(&self, notice: Notification) {
+    fn notify(&self, notification: Notification) {
         let events = self.events.clone();
         tokio::spawn(async move {
-            let (to, title, key) = (notice.to.clone(), notice.title.clone(), notice.key.clone());
+            let (to, title, key) =
+                (notification.to.clone(), notification.title.clone(), notification.key.clone());
             let begun = clock::now();
-            let failed = notify::deliver(notice).await.err();
+            let failed = notify::deliver(notification).await.err();
             let took_us = clock::us_since(begun);
             match &failed {
                 None => {
@@ -256,11 +257,11 @@ impl Worker {
         });
     }
 
-    fn campaign(&self, told: u64) {
+    fn campaign(&self, highest_term: u64) {
         let consensus = self.consensus.clone();
         tokio::spawn(async move {
             tracing::info!(event = %log_events::ELECTION, "a majority has lost contact with the leader: starting an election");
-            if let Err(error) = consensus.campaign(told).await {
+            if let Err(error) = consensus.campaign(highest_term).await {
                 tracing::error!(%error, "cannot start an election");
             }
         });

@@ -14,7 +14,7 @@ use stead_proto::state::State;
 const SERVICES: [&str; 2] = ["/sys/fs/cgroup/system.slice", "/sys/fs/cgroup/systemd/system.slice"];
 
 /// The first such program that is running and does not exempt all other servers.
-pub(crate) fn rung(state: &State, me: NodeId) -> Option<FallbackSeen> {
+pub(crate) fn level(state: &State, me: NodeId) -> Option<FallbackSeen> {
     let others = state.members.values().filter(|member| member.id != me);
     let addresses = others.flat_map(|member| &member.addresses).map(|at| at.ip().to_canonical());
     found(Path::new("/"), &addresses.collect())
@@ -66,7 +66,7 @@ mod tests {
         let jails = root.path().join("etc/fail2ban/jail.d");
         fs::create_dir_all(&jails).unwrap();
         fs::create_dir_all(root.path().join("sys/fs/cgroup/system.slice/fail2ban.service")).unwrap();
-        let told = || found(root.path(), &others).map(|rung| rung.remedy).unwrap_or_default();
+        let told = || found(root.path(), &others).map(|level| level.remedy).unwrap_or_default();
         assert!(told().ends_with("(192.0.2.1 192.0.2.2)"), "{}", told());
         fs::write(jails.join("own.conf"), "[DEFAULT]\nignoreip = 192.0.2.1\n").unwrap();
         assert!(told().ends_with("(192.0.2.2)"), "{}", told());

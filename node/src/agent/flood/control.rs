@@ -21,8 +21,8 @@ use crate::log_events;
 
 /// The SYN limit and the SYN proxy of one uplink.
 pub(crate) struct FloodControl {
-    guard: Option<SynLimit>,
-    shortfalls: Vec<String>,
+    syn_limit: Option<SynLimit>,
+    fallback_reasons: Vec<String>,
     policy: GuardPolicy,
     counters: Counters,
     renewed_at: Instant,
@@ -34,19 +34,19 @@ pub(crate) struct FloodControl {
 impl FloodControl {
     pub(crate) fn open(uplink: &str, ifindex: Option<u32>, state: &State) -> Self {
         let policy = state.site.guard.clone();
-        let (mut guard, shortfalls) =
+        let (mut syn_limit, fallback_reasons) =
             match ifindex.map(|ifindex| SynLimit::open(uplink, ifindex, policy.clone())) {
-                Some(Ok((guard, shortfalls))) => (Some(guard), shortfalls),
+                Some(Ok((syn_limit, fallback_reasons))) => (Some(syn_limit), fallback_reasons),
                 Some(Err(error)) => (None, vec![error.to_string()]),
                 None => (None, vec![format!("the uplink {uplink} does not exist")]),
             };
-        for shortfall in &shortfalls {
-            tracing::warn!("SYN limit: {shortfall}");
+        for reason in &fallback_reasons {
+            tracing::warn!("SYN limit: {reason}");
         }
-        let counters = guard.as_mut().and_then(|guard| guard.counters().ok()).unwrap_or_default();
+        let counters = syn_limit.as_mut().and_then(|syn_limit| syn_limit.counters().ok()).unwrap_or_default();
         Self {
-            guard,
-            shortfalls,
+            syn_limit,
+            fallback_reasons,
             policy,
             counters,
             renewed_at: Instant::ZERO,
@@ -58,11 +58,11 @@ impl FloodControl {
 
     /// Whether there is a limit at all.
     pub(crate) fn limits(&self) -> bool {
-        self.guard.as_ref().is_some_and(|guard| guard.rung() != FallbackLevel::None)
+        self.syn_limit.as_ref().is_some_and(|syn_limit| syn_limit.level() != FallbackLevel::None)
     }
 
     pub(crate) fn is_throttled(&self) -> bool {
-        self.guard.as_ref().is_some_and(SynLimit::is_throttled)
+        self.syn_limit.as_ref().is_some_and(SynLimit::is_throttled)
     }
 
     /// Whether the SYN proxy is active, and the fullest accept queue of the endpoints' ports.
@@ -76,7 +76,8 @@ impl FloodControl {
         self.desired.endpoints = endpoints(state);
         if state.site.guard != self.policy {
             self.policy = state.site.guard.clone();
-            let followed = self.guard.as_mut().map(|guard| guard.follow(state.site.guard.clone()));
+            let followed =
+                self.syn_limit.as_mut().map(|syn_limit| syn_limit.follow(state.site.guard.clone()));
             self.log_failure(followed, "cannot apply the site's SYN limit");
         }
     }
@@ -88,8 +89,9 @@ impl FloodControl {
 
     /// SYNs blocked since the last call; `None` if there is no limit.
     pub(crate) fn cut(&mut self) -> Option<u64> {
-        let guard = self.guard.as_mut().filter(|guard| guard.rung() != FallbackLevel::None)?;
-        let now = guard.counters().ok()?;
+        let syn_limit =
+            self.syn_limit.as_mut().filter(|syn_limit| syn_limit.level() != FallbackLevel::None)?;
+        let now = syn_limit.counters().ok()?;
         // A counter that went back was reset and counts from zero.
         let since = |now: u64, then: u64| now.checked_sub(then).unwrap_or(now);
         let cut = since(now.dropped, self.counters.dropped)
@@ -100,7 +102,7 @@ impl FloodControl {
 
     /// Verifies the limit's rules. Returns a message if they were tampered with.
     pub(crate) fn verify(&mut self) -> Option<String> {
-        match self.guard.as_mut()?.verify() {
+        match self.syn_limit.as_mut()?.verify() {
             Ok(Found::Intact) => None,
             Ok(Found::Restored) => {
                 Some("the SYN limit's rules were tampered with and have been restored".into())
@@ -113,18 +115,18 @@ impl FloodControl {
     }
 
     pub(crate) fn throttle(&mut self, on: bool) {
-        let Some(guard) = &mut self.guard else { return };
-        let done = match (on, guard.is_throttled()) {
+        let Some(syn_limit) = &mut self.syn_limit else { return };
+        let done = match (on, syn_limit.is_throttled()) {
             (true, false) => {
                 tracing::warn!(
                     event = %log_events::THROTTLED,
                     "this server opens too many connections: its kernel limits new ones. `stead syn` shows the programs"
                 );
-                guard.throttle()
+                syn_limit.throttle()
             }
             (false, true) => {
                 tracing::info!(event = %log_events::THROTTLE_LIFTED, "new connections are no longer limited");
-                guard.lift()
+                syn_limit.lift()
             }
             (true, true) | (false, false) => return,
         };
@@ -133,14 +135,14 @@ impl FloodControl {
 
     /// Blocks or unblocks outgoing connections. The allow-list and incoming connections are exempt.
     pub(crate) fn quarantine(&mut self, on: bool) {
-        let Some(guard) = &mut self.guard else { return };
-        let done = match (on, guard.is_quarantined()) {
-            (true, false) => guard.quarantine(&[]),
+        let Some(syn_limit) = &mut self.syn_limit else { return };
+        let done = match (on, syn_limit.is_quarantined()) {
+            (true, false) => syn_limit.quarantine(&[]),
             (false, true) => {
                 tracing::info!(
                     "this server has a new key and is trusted again: its connections are no longer blocked"
                 );
-                guard.release()
+                syn_limit.release()
             }
             (true, true) | (false, false) => return,
         };
@@ -151,9 +153,12 @@ impl FloodControl {
     pub(crate) fn renew(&mut self, at: Instant) {
         let every = Span::from_ms(self.policy.renew_every_ms.into());
         let due = at.since(self.renewed_at) >= every;
-        let Some(guard) = self.guard.as_mut().filter(|guard| due && !guard.is_throttled()) else { return };
+        let Some(syn_limit) = self.syn_limit.as_mut().filter(|syn_limit| due && !syn_limit.is_throttled())
+        else {
+            return;
+        };
         self.renewed_at = at;
-        let done = guard.renew();
+        let done = syn_limit.renew();
         self.log_failure(
             Some(done),
             "cannot renew the dead-man timer: the SYN limit will apply to new connections",
@@ -166,17 +171,17 @@ impl FloodControl {
         self.syn_proxy.set(&self.desired);
     }
 
-    pub(crate) fn rungs(&self) -> Vec<FallbackSeen> {
-        let rung = self.guard.as_ref().map_or(FallbackLevel::None, SynLimit::rung);
+    pub(crate) fn levels(&self) -> Vec<FallbackSeen> {
+        let level = self.syn_limit.as_ref().map_or(FallbackLevel::None, SynLimit::level);
         let limit = FallbackSeen {
             part: "SYN limit".into(),
-            rung: rung.to_string(),
-            best: rung == FallbackLevel::NetdevEgress,
-            cost: rung.cost().into(),
-            remedy: stead_proto::roster::bounded_text(&self.shortfalls.join("; ")),
+            rung: level.to_string(),
+            best: level == FallbackLevel::NetdevEgress,
+            cost: level.cost().into(),
+            remedy: stead_proto::roster::bounded_text(&self.fallback_reasons.join("; ")),
         };
         // The proxy's status is empty until its thread has run once.
-        let proxy = Some(self.syn_proxy.status().rung).filter(|rung| !rung.part.is_empty());
+        let proxy = Some(self.syn_proxy.status().level).filter(|level| !level.part.is_empty());
         std::iter::once(limit).chain(proxy).collect()
     }
 

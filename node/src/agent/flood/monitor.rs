@@ -60,7 +60,7 @@ pub(crate) struct MonitorContext {
     pub(crate) dead_man_timer: DeadManTimer,
     /// The lease gate's fallback level, for the status.
     pub(crate) gate_level: FallbackSeen,
-    pub(crate) rungs: watch::Sender<Vec<FallbackSeen>>,
+    pub(crate) levels: watch::Sender<Vec<FallbackSeen>>,
 }
 
 /// A saved flood record, with the limit's counters at that time. The kernel keeps counting while no agent
@@ -198,8 +198,8 @@ impl MonitorLoop {
         }
         let slow = at.since(self.slow_at) >= SLOW_EVERY;
         let watched = self.watch(slow);
-        let orders = self.flood_monitor.tick(at, clock::unix_ms(), &watched);
-        self.act(orders);
+        let actions = self.flood_monitor.tick(at, clock::unix_ms(), &watched);
+        self.act(actions);
         if slow {
             self.slow_at = at;
             self.keep();
@@ -208,7 +208,7 @@ impl MonitorLoop {
                 crate::sys::give_back_memory();
             }
         }
-        self.tell(at, orders.urgent);
+        self.tell(at, actions.urgent);
     }
 
     /// Whether reading the sensors can wait for the next tick.
@@ -243,15 +243,15 @@ impl MonitorLoop {
         watched
     }
 
-    fn act(&mut self, orders: FloodActions) {
-        self.control.throttle(orders.throttle);
-        self.control.set_syn_proxy(orders.syn_proxy);
-        if orders.search && self.search.is_none() {
+    fn act(&mut self, actions: FloodActions) {
+        self.control.throttle(actions.throttle);
+        self.control.set_syn_proxy(actions.syn_proxy);
+        if actions.search && self.search.is_none() {
             self.search = search();
         }
         match self.search.as_ref().map(Receiver::try_recv) {
             Some(Ok(senders)) => {
-                self.flood_monitor.accuse(&senders);
+                self.flood_monitor.record_senders(&senders);
                 self.search = None;
             }
             Some(Err(TryRecvError::Disconnected)) => self.search = None,
@@ -283,11 +283,11 @@ impl MonitorLoop {
         self.urgent |= urgent;
         if at.since(self.levels_at) >= LEVELS_EVERY {
             self.levels_at = at;
-            let mut rungs = vec![self.context.gate_level.clone()];
-            rungs.extend(self.sensor_reader.rungs());
-            rungs.extend(self.control.rungs());
-            rungs.extend(bans::rung(&self.context.states.borrow(), self.context.me));
-            self.context.rungs.send_replace(rungs);
+            let mut levels = vec![self.context.gate_level.clone()];
+            levels.extend(self.sensor_reader.levels());
+            levels.extend(self.control.levels());
+            levels.extend(bans::level(&self.context.states.borrow(), self.context.me));
+            self.context.levels.send_replace(levels);
         }
         if !self.urgent && at.since(self.told_at) < TELL_EVERY {
             return;

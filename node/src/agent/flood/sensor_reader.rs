@@ -39,7 +39,7 @@ impl SensorReader {
     pub(crate) fn open(uplink: &str, instance: &str, state: &State) -> Self {
         let forged = RawSynLimit::from(&state.site.guard);
         let (mut sensors, missing) = Sensors::open_limiting(uplink, Hook::Tcx, Some(forged.clone()));
-        sensors.outlive(instance);
+        sensors.pin(instance);
         for lacking in &missing {
             tracing::warn!("{lacking}");
         }
@@ -62,7 +62,7 @@ impl SensorReader {
         }
         let forged = RawSynLimit::from(&state.site.guard);
         if forged != self.forged {
-            self.sensors.limit_forged(forged.clone());
+            self.sensors.limit_raw_syns(forged.clone());
             self.forged = forged;
         }
     }
@@ -93,8 +93,8 @@ impl SensorReader {
         }
     }
 
-    pub(crate) fn rungs(&self) -> Vec<FallbackSeen> {
-        self.sensors.rungs()
+    pub(crate) fn levels(&self) -> Vec<FallbackSeen> {
+        self.sensors.levels()
     }
 
     fn newly_missing(&mut self) -> Option<String> {

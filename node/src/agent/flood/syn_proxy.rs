@@ -33,7 +33,7 @@ pub(crate) struct DesiredState {
 pub(crate) struct ProxyStatus {
     pub(crate) raised: bool,
     pub(crate) fullest: Option<QueueSeen>,
-    pub(crate) rung: FallbackSeen,
+    pub(crate) level: FallbackSeen,
 }
 
 /// The flood monitor's handle to the thread.
@@ -84,7 +84,7 @@ impl SynProxyHandle {
 
 struct SynProxyThread {
     proxy: SynProxy,
-    notices: Vec<ProxyWarning>,
+    warnings: Vec<ProxyWarning>,
     desired: DesiredState,
     last_error: Option<String>,
     status: Arc<Mutex<ProxyStatus>>,
@@ -92,11 +92,11 @@ struct SynProxyThread {
 
 impl SynProxyThread {
     fn open(uplink: &str, status: Arc<Mutex<ProxyStatus>>) -> Self {
-        let (proxy, notices) = SynProxy::open(uplink);
-        for notice in &notices {
-            tracing::warn!("{notice}");
+        let (proxy, warnings) = SynProxy::open(uplink);
+        for warning in &warnings {
+            tracing::warn!("{warning}");
         }
-        Self { proxy, notices, desired: DesiredState::default(), last_error: None, status }
+        Self { proxy, warnings, desired: DesiredState::default(), last_error: None, status }
     }
 
     fn run(mut self, updates: &Receiver<DesiredState>) {
@@ -108,7 +108,7 @@ impl SynProxyThread {
                 Err(RecvTimeoutError::Disconnected) => break,
             }
             let moved = self.apply();
-            let tended = self.proxy.tend().map(drop);
+            let tended = self.proxy.maintain().map(drop);
             self.log_result(moved.and(tended));
         }
         match self.proxy.close() {
@@ -126,7 +126,7 @@ impl SynProxyThread {
     fn apply(&mut self) -> Result<(), SynProxyError> {
         match (self.desired.raised, self.proxy.is_raised()) {
             (true, was) => {
-                self.proxy.raise(&self.desired.endpoints)?;
+                self.proxy.enable(&self.desired.endpoints)?;
                 if !was {
                     tracing::warn!(
                         event = %log_events::SYN_PROXY_UP,
@@ -135,7 +135,7 @@ impl SynProxyThread {
                 }
             }
             (false, true) => {
-                self.proxy.lower()?;
+                self.proxy.disable()?;
                 tracing::info!(event = %log_events::SYN_PROXY_DOWN, "the SYN proxy is removed");
             }
             (false, false) => {}
@@ -165,15 +165,15 @@ impl SynProxyThread {
         let fullest =
             queues.iter().max_by_key(|queue| u64::from(queue.used) * 1_000 / u64::from(queue.max.max(1)));
         let fullest = fullest.map(|queue| QueueSeen { port: queue.port, used: queue.used, max: queue.max });
-        let status = ProxyStatus { raised: self.proxy.is_raised(), fullest, rung: self.rung() };
+        let status = ProxyStatus { raised: self.proxy.is_raised(), fullest, level: self.level() };
         *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 
-    fn rung(&self) -> FallbackSeen {
+    fn level(&self) -> FallbackSeen {
         let last_error = self.last_error.clone().map(|last_error| ("", last_error));
-        let shortfalls = self.notices.iter().filter_map(ProxyWarning::shortfall).chain(last_error);
+        let shortfalls = self.warnings.iter().filter_map(ProxyWarning::fallback_reason).chain(last_error);
         let (costs, remedies): (Vec<&str>, Vec<String>) = shortfalls.unzip();
-        let proxy = !self.notices.iter().any(|notice| matches!(notice, ProxyWarning::NoProxy { .. }));
+        let proxy = !self.warnings.iter().any(|warning| matches!(warning, ProxyWarning::NoProxy { .. }));
         FallbackSeen {
             part: "inbound shield".into(),
             rung: if proxy { "SYN cookies and nft synproxy" } else { "SYN cookies" }.into(),

@@ -50,13 +50,13 @@ impl RecoveryNotifier {
     pub(crate) async fn run(self, rejected_connections: mpsc::Receiver<SocketAddr>) {
         let notifier = Arc::new(self);
         tokio::select! {
-            () = notifier.tell_survivors() => {}
-            () = notifier.look_for_lost() => {}
+            () = notifier.notify_survivors() => {}
+            () = notifier.contact_lost_nodes() => {}
             () = call_back_rejected(&notifier, rejected_connections) => {}
         }
     }
 
-    async fn tell_survivors(&self) {
+    async fn notify_survivors(&self) {
         let (mut states, mut told) = (self.states.clone(), BTreeSet::new());
         loop {
             let state = states.borrow_and_update().clone();
@@ -85,7 +85,7 @@ impl RecoveryNotifier {
         }
     }
 
-    async fn look_for_lost(&self) {
+    async fn contact_lost_nodes(&self) {
         loop {
             sleep(CALL_EVERY).await;
             if self.consensus.status().role == Role::Leader {

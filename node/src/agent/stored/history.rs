@@ -37,8 +37,8 @@ impl HistoryFile {
         Self { history: Arc::new(Mutex::new(history)), file }
     }
 
-    pub(crate) fn add(&self, moment: &HistorySample) {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).add(clock::unix_ms(), moment);
+    pub(crate) fn add(&self, sample: &HistorySample) {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner).add(clock::unix_ms(), sample);
     }
 
     pub(crate) fn since(&self, since_unix_ms: u64) -> Series {
@@ -91,7 +91,7 @@ mod tests {
     use stead_proto::history::NodeSeen;
     use stead_proto::id::NodeId;
 
-    fn moment() -> HistorySample {
+    fn sample() -> HistorySample {
         let seen = NodeSeen { out: 4_000, inbound: 7, silent_ms: 0 };
         HistorySample { span_ms: 1_000, nodes: vec![(NodeId(3), seen)], unserved_ms: Vec::new() }
     }
@@ -101,7 +101,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("history");
         let before = HistoryFile::open(file.clone());
-        before.add(&moment());
+        before.add(&sample());
         before.write();
         let after = HistoryFile::open(file);
         let since = clock::unix_ms() - 60_000;
@@ -116,7 +116,7 @@ mod tests {
         for bytes in [&b""[..], b"steady as she goes", &[0xff; 64]] {
             fs::write(&file, bytes).unwrap();
             let history_file = HistoryFile::open(file.clone());
-            history_file.add(&moment());
+            history_file.add(&sample());
             history_file.write();
             assert_eq!(HistoryFile::open(file.clone()).since(0).stretches.len(), 1);
         }

@@ -34,7 +34,7 @@ impl Overrides {
     }
 
     /// The voters set by a recovery, which take precedence over the log's memberships.
-    pub(crate) fn decreed(&self, state: &State) -> Option<BTreeSet<NodeId>> {
+    pub(crate) fn voters_override(&self, state: &State) -> Option<BTreeSet<NodeId>> {
         let recovery = self.recovery.as_ref().filter(|recovery| state.applied < recovery.index())?;
         Some([recovery.heir].into())
     }

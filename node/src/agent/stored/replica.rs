@@ -55,7 +55,7 @@ impl Replica for StateReplica {
         outcome
     }
 
-    fn marks(&self, command: &[u8]) -> bool {
+    fn forces_checkpoint(&self, command: &[u8]) -> bool {
         // Frames of the first mesh version cannot record a divergence.
         MeshVersion::of(command) > MeshVersion::default()
             && self.state.borrow().version.has(command)
@@ -127,6 +127,6 @@ impl Electors for StateElectors {
     }
 
     fn voters_override(&self) -> Option<BTreeSet<NodeId>> {
-        self.overrides.decreed(&self.states.borrow())
+        self.overrides.voters_override(&self.states.borrow())
     }
 }

@@ -7,22 +7,22 @@ use stead_proto::{admin::FallbackSeen, roster::bounded_text};
 
 impl Sensors {
     #[must_use]
-    pub fn rungs(&self) -> Vec<FallbackSeen> {
+    pub fn levels(&self) -> Vec<FallbackSeen> {
         [Sensor::Egress, Sensor::Netdev, Sensor::Kernel, Sensor::Uplink]
-            .map(|sensor| self.rung(sensor))
+            .map(|sensor| self.level(sensor))
             .into()
     }
 
-    fn rung(&self, sensor: Sensor) -> FallbackSeen {
+    fn level(&self, sensor: Sensor) -> FallbackSeen {
         let missing = self.missing().iter().find(|missing| missing.sensor == sensor);
-        let rung = match (missing, sensor, self.hook()) {
+        let level = match (missing, sensor, self.hook()) {
             (Some(_), ..) => "none",
             (None, Sensor::Egress, Some(Hook::Clsact)) => "clsact filter",
             (None, Sensor::Egress, Some(Hook::Tcx) | None) => "tcx link",
             (None, Sensor::Netdev, _) => "netdev egress hook",
             (None, Sensor::Kernel | Sensor::Uplink, _) => "procfs",
         };
-        let flushable = rung == "clsact filter";
+        let flushable = level == "clsact filter";
         let cost = match missing {
             Some(_) => sensor.impact(),
             None if flushable => "another program can flush the filter; it is restored in a second or two",
@@ -35,7 +35,7 @@ impl Sensors {
         };
         FallbackSeen {
             part: sensor.to_string(),
-            rung: rung.into(),
+            rung: level.into(),
             best: missing.is_none() && !flushable,
             cost: bounded_text(cost),
             remedy: bounded_text(&remedy),

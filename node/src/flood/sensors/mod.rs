@@ -50,7 +50,7 @@ use counter_delta::difference;
 use packet_counter::UplinkCounters;
 use std::{collections::BTreeSet, net::IpAddr};
 use stead_proto::{telemetry::Sample, time::Instant};
-use syn_counter_bpf::{EgressSensor, chain};
+use syn_counter_bpf::{BpfSynCounter, chain};
 use syn_counter_nft::NetdevCounters;
 use syn_counter_tcp::KernelCounters;
 
@@ -68,7 +68,7 @@ pub struct Sensors {
     /// The instance name under which the egress program is pinned.
     instance: Option<String>,
     rtnl: Option<Rtnl>,
-    egress: Option<EgressSensor>,
+    egress: Option<BpfSynCounter>,
     /// The lock on the clsact filter, which all agents share. Released after the filter is removed.
     lock: Option<InstanceLock>,
     /// Whether another agent holds that lock.
@@ -138,19 +138,19 @@ impl Sensors {
     /// Where the BPF program is attached.
     #[must_use]
     pub fn hook(&self) -> Option<Hook> {
-        self.egress.as_ref().map(EgressSensor::hook)
+        self.egress.as_ref().map(BpfSynCounter::hook)
     }
 
     /// The destination of most SYNs in the second before the last [`Self::read`].
     #[must_use]
     pub fn top(&self) -> Option<TopDestination> {
-        self.egress.as_ref().and_then(EgressSensor::top)
+        self.egress.as_ref().and_then(BpfSynCounter::top)
     }
 
     /// Sets the limit on raw-socket SYNs. Needs BPF. There is no limit by default.
     ///
-    /// It ends when the sensors are dropped, or with the process; see [`Self::outlive`].
-    pub fn limit_forged(&mut self, limit: RawSynLimit) {
+    /// It ends when the sensors are dropped, or with the process; see [`Self::pin`].
+    pub fn limit_raw_syns(&mut self, limit: RawSynLimit) {
         self.forged = Some(limit);
         self.write_forged();
     }
@@ -176,12 +176,12 @@ impl Sensors {
     /// the same `instance` on the same uplink replace it.
     ///
     /// Needs a BPF file system that outlives the process; otherwise this only logs a warning.
-    pub fn outlive(&mut self, instance: &str) {
+    pub fn pin(&mut self, instance: &str) {
         self.instance = Some(instance.to_owned());
         self.pin_egress();
     }
 
-    /// Like dropping, but the [pinned](Self::outlive) program stays, so that its limit survives the agent.
+    /// Like dropping, but the [pinned](Self::pin) program stays, so that its limit survives the agent.
     pub fn leave(mut self) {
         if let Some(egress) = self.egress.take() {
             egress.leave();

@@ -3,7 +3,7 @@
 //! **Invariant.** One reading reports a lost sensor before it is restored.
 
 use super::{
-    Hook, Sensor, Sensors, packet_counter::UplinkCounters, syn_counter_bpf::EgressSensor,
+    Hook, Sensor, Sensors, packet_counter::UplinkCounters, syn_counter_bpf::BpfSynCounter,
     syn_counter_nft::NetdevCounters, syn_counter_tcp::KernelCounters,
 };
 use crate::{
@@ -157,7 +157,7 @@ impl Sensors {
         else {
             return;
         };
-        if let Err(why) = egress.outlive(instance, ifindex) {
+        if let Err(why) = egress.pin(instance, ifindex) {
             tracing::warn!(why, "SYN packets from raw sockets are limited only while this agent runs");
             self.instance = None;
             if !egress.is_attached(&self.name, ifindex) {
@@ -170,7 +170,7 @@ impl Sensors {
 
     pub(super) fn write_forged(&mut self) {
         if let (Some(egress), Some(limit)) = (&mut self.egress, &self.forged)
-            && let Err(why) = egress.limit_forged(limit)
+            && let Err(why) = egress.limit_raw_syns(limit)
         {
             tracing::warn!(
                 why,
@@ -215,7 +215,7 @@ impl Sensors {
                     }
                 }
             }
-            match EgressSensor::open(link, rtnl, hook, self.forged.as_ref(), now) {
+            match BpfSynCounter::open(link, rtnl, hook, self.forged.as_ref(), now) {
                 Ok(egress) => {
                     self.egress = Some(egress);
                     self.egress_worked = true;

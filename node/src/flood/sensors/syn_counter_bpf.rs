@@ -2,7 +2,7 @@
 //!
 //! With tcx the program is attached ahead of all present programs, including the gate, so it also counts
 //! packets that they drop. With clsact it runs directly after the gate. A tcx link ends with its process
-//! unless it is [pinned](EgressSensor::outlive). A clsact filter always survives, and the next run replaces
+//! unless it is [pinned](BpfSynCounter::pin). A clsact filter always survives, and the next run replaces
 //! it.
 //!
 //! **Invariant.** Dropping the sensor detaches it. Readings are differences; a counter that decreased counts
@@ -45,7 +45,7 @@ const SIDES: [(TcAttachType, &str); 2] =
 const COUNTS: usize = 13;
 type Counts = [u64; COUNTS];
 
-pub(super) struct EgressSensor {
+pub(super) struct BpfSynCounter {
     counts: PerCpuArray<MapData, Counts>,
     windows: PerCpuArray<MapData, [u8; WINDOW_BYTES]>,
     settings: Array<MapData, [u64; 2]>,
@@ -66,7 +66,7 @@ pub(super) struct EgressSensor {
     pinned: Option<PinnedSensor>,
 }
 
-impl EgressSensor {
+impl BpfSynCounter {
     /// Loads the program, writes the local addresses and the limit, and only then attaches it.
     pub(super) fn open(
         uplink: &Link,
@@ -111,7 +111,7 @@ impl EgressSensor {
         };
         sensor.write_settings().map_err(|error| chain(&error))?;
         if let Some(forged) = forged {
-            sensor.limit_forged(forged)?;
+            sensor.limit_raw_syns(forged)?;
         }
         for (side, program) in SIDES {
             let link = attach(&mut sensor.object, &uplink.name, hook, side, program);
@@ -132,7 +132,7 @@ impl EgressSensor {
     }
 
     /// Pins the egress program so that it survives a kill of this process. An error may leave it detached.
-    pub(super) fn outlive(&mut self, instance: &str, ifindex: u32) -> Result<(), String> {
+    pub(super) fn pin(&mut self, instance: &str, ifindex: u32) -> Result<(), String> {
         if self.hook == Hook::Clsact || self.pinned.is_some() {
             return Ok(());
         }
@@ -154,7 +154,7 @@ impl EgressSensor {
         }
     }
 
-    pub(super) fn limit_forged(&mut self, limit: &RawSynLimit) -> Result<(), String> {
+    pub(super) fn limit_raw_syns(&mut self, limit: &RawSynLimit) -> Result<(), String> {
         self.raw_limit.write(limit).map_err(|error| chain(&error))
     }
 
@@ -267,7 +267,7 @@ impl EgressSensor {
     }
 }
 
-impl fmt::Debug for EgressSensor {
+impl fmt::Debug for BpfSynCounter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EgressSensor")
             .field("hook", &self.hook)

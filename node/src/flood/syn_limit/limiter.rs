@@ -102,15 +102,15 @@ impl SynLimit {
         policy: GuardPolicy,
         best: FallbackLevel,
     ) -> Result<(Self, Vec<String>), SynLimitError> {
-        let complaints = policy.check();
-        if !complaints.is_empty() {
-            return Err(SynLimitError::Policy(complaints));
+        let errors = policy.check();
+        if !errors.is_empty() {
+            return Err(SynLimitError::Policy(errors));
         }
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@:".contains(&byte);
         if uplink.is_empty() || uplink.len() > 15 || !uplink.bytes().all(plain) {
             return Err(SynLimitError::Uplink(uplink.into()));
         }
-        let mut guard = Self {
+        let mut syn_limit = Self {
             table: Table::of(FallbackLevel::None, ifindex),
             uplink: uplink.into(),
             ifindex,
@@ -124,21 +124,21 @@ impl SynLimit {
             throttled: false,
             quarantined: false,
         };
-        let shortfalls = match InstanceLock::take(&guard.table.name) {
+        let fallback_reasons = match InstanceLock::take(&syn_limit.table.name) {
             Ok(lock) => {
-                guard.lock = Some(lock);
-                guard.install()
+                syn_limit.lock = Some(lock);
+                syn_limit.install()
             }
             Err(taken) => {
                 vec![format!("{taken} already limits {uplink}, so this agent waits: stop one of them")]
             }
         };
-        Ok((guard, shortfalls))
+        Ok((syn_limit, fallback_reasons))
     }
 
     #[must_use]
-    pub const fn rung(&self) -> FallbackLevel {
-        self.table.rung
+    pub const fn level(&self) -> FallbackLevel {
+        self.table.level
     }
 
     /// Whether the limit applies regardless of the dead-man timer.
@@ -193,9 +193,9 @@ impl SynLimit {
     pub fn quarantine(&mut self, friends: &[Prefix]) -> Result<(), SynLimitError> {
         let friends = [&self.policy.friends[..], friends].concat();
         let policy = GuardPolicy { friends, ..self.policy.clone() };
-        let complaints = policy.check();
-        if !complaints.is_empty() {
-            return Err(SynLimitError::Policy(complaints));
+        let errors = policy.check();
+        if !errors.is_empty() {
+            return Err(SynLimitError::Policy(errors));
         }
         self.load(&rules::friends(&self.table, &policy.friends)).map_err(SynLimitError::Nft)?;
         self.change(&[("quarantine", Change::Put(0))])?;
@@ -218,11 +218,11 @@ impl SynLimit {
     /// # Errors
     /// [`SynLimitError`]; then the old one stays.
     pub fn follow(&mut self, policy: GuardPolicy) -> Result<(), SynLimitError> {
-        let complaints = policy.check();
-        if !complaints.is_empty() {
-            return Err(SynLimitError::Policy(complaints));
+        let errors = policy.check();
+        if !errors.is_empty() {
+            return Err(SynLimitError::Policy(errors));
         }
-        if self.rung() == FallbackLevel::None {
+        if self.level() == FallbackLevel::None {
             self.policy = policy;
             return Ok(());
         }
@@ -238,7 +238,7 @@ impl SynLimit {
     /// [`SynLimitError::Kernel`].
     pub fn counters(&mut self) -> Result<Counters, SynLimitError> {
         let Some(kernel) = &mut self.kernel else { return Ok(Counters::default()) };
-        let (family, table) = (self.table.rung.family(), &self.table.name);
+        let (family, table) = (self.table.level.family(), &self.table.name);
         let mut read = |name| kernel.counter(family, table, name).map_err(SynLimitError::Kernel);
         let [licensed, allowed, limited, dropped, refused] = COUNTERS.map(&mut read);
         Ok(Counters {
@@ -269,8 +269,8 @@ impl SynLimit {
             self.generation = generation;
             return Ok(Found::Intact);
         }
-        let rung = self.rung();
-        tracing::warn!(%rung, "another program changed the rules that limit new connections. They are restored; find that program");
+        let level = self.level();
+        tracing::warn!(rung = %level, "another program changed the rules that limit new connections. They are restored; find that program");
         let flags = self.expected_flags();
         self.write_table().map_err(SynLimitError::Nft)?;
         self.mark(flags)?;
@@ -282,7 +282,7 @@ impl SynLimit {
     /// # Errors
     /// [`SynLimitError::Nft`] if it is still there.
     pub fn close(self) -> Result<(), SynLimitError> {
-        if self.rung() == FallbackLevel::None {
+        if self.level() == FallbackLevel::None {
             return Ok(());
         }
         nft::run(&rules::removal(&self.table)).map_err(SynLimitError::Nft)
@@ -291,21 +291,22 @@ impl SynLimit {
     /// Installs the limit at the best available fallback level. Returns why each better one failed.
     fn install(&mut self) -> Vec<String> {
         self.remove_orphans();
-        let (best, mut shortfalls) = (self.best, Vec::new());
-        for rung in
-            [FallbackLevel::NetdevEgress, FallbackLevel::InetOutput].into_iter().filter(|rung| *rung >= best)
+        let (best, mut fallback_reasons) = (self.best, Vec::new());
+        for level in [FallbackLevel::NetdevEgress, FallbackLevel::InetOutput]
+            .into_iter()
+            .filter(|level| *level >= best)
         {
-            self.table = Table::of(rung, self.ifindex);
+            self.table = Table::of(level, self.ifindex);
             match self.write_table() {
-                Ok(()) => return shortfalls,
+                Ok(()) => return fallback_reasons,
                 // Every level needs nft, so report this only once.
-                Err(why) if why == nft::MISSING => shortfalls = vec![why],
-                Err(why) => shortfalls.push(format!("no {rung}: {why}")),
+                Err(why) if why == nft::MISSING => fallback_reasons = vec![why],
+                Err(why) => fallback_reasons.push(format!("no {level}: {why}")),
             }
         }
         self.table = Table::of(FallbackLevel::None, self.ifindex);
         self.kernel = None;
-        shortfalls
+        fallback_reasons
     }
 
     /// Removes our tables for deleted interfaces. nft hooks by name, so they would limit a new interface of
@@ -329,9 +330,9 @@ impl SynLimit {
     fn take_over(&mut self) -> Result<(), SynLimitError> {
         let Some(lock) = InstanceLock::take_over(&self.table.name) else { return Ok(()) };
         self.lock = Some(lock);
-        let shortfalls = self.install();
-        tracing::info!(rung = %self.rung(), ?shortfalls, "took over the SYN limit of another agent that has ended");
-        if self.rung() == FallbackLevel::None {
+        let fallback_reasons = self.install();
+        tracing::info!(rung = %self.level(), shortfalls = ?fallback_reasons, "took over the SYN limit of another agent that has ended");
+        if self.level() == FallbackLevel::None {
             return Ok(());
         }
         nft::run(&format!("reset counters table {}\n", self.table)).map_err(SynLimitError::Nft)
@@ -347,7 +348,7 @@ impl SynLimit {
             to = link.name,
             "the network interface was renamed or created again; the SYN limit was moved to it"
         );
-        if earlier.rung != FallbackLevel::None {
+        if earlier.level != FallbackLevel::None {
             // The old rules would limit the next interface with that name.
             nft::run(&rules::removal(&earlier)).map_err(SynLimitError::Nft)?;
         }
@@ -362,12 +363,12 @@ impl SynLimit {
             self.kernel = None;
             return Ok(());
         }
-        let shortfalls = self.install();
-        if self.rung() == FallbackLevel::None {
+        let fallback_reasons = self.install();
+        if self.level() == FallbackLevel::None {
             // As if it had not moved yet: the next call tries again.
             (self.uplink, self.ifindex) = before;
             (self.throttled, self.quarantined) = flags;
-            return Err(SynLimitError::Nft(shortfalls.join("; ")));
+            return Err(SynLimitError::Nft(fallback_reasons.join("; ")));
         }
         self.mark(flags)
     }
@@ -417,7 +418,7 @@ impl SynLimit {
 
     /// Runs an nft script and records the new listing.
     fn load(&mut self, script: &str) -> Result<(), String> {
-        if self.rung() == FallbackLevel::None {
+        if self.level() == FallbackLevel::None {
             return Ok(());
         }
         nft::run(script)?;
@@ -433,7 +434,7 @@ impl SynLimit {
             return Err(SynLimitError::Waiting(self.uplink.clone()));
         }
         let Some(kernel) = &mut self.kernel else { return Ok(()) };
-        let set = |name| Set { family: self.table.rung.family(), table: &self.table.name, name };
+        let set = |name| Set { family: self.table.level.family(), table: &self.table.name, name };
         let changes: Vec<_> = changes.iter().map(|(name, change)| (set(name), *change)).collect();
         // Interface index keys use native byte order.
         kernel.change(&self.ifindex.to_ne_bytes(), &changes).map_err(SynLimitError::Kernel)?;

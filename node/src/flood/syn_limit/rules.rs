@@ -56,19 +56,19 @@ impl FallbackLevel {
 /// Our table on one uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Table {
-    pub(super) rung: FallbackLevel,
+    pub(super) level: FallbackLevel,
     pub(super) name: String,
 }
 
 impl Table {
-    pub(super) fn of(rung: FallbackLevel, ifindex: u32) -> Self {
-        Self { rung, name: format!("{PREFIX}{ifindex}") }
+    pub(super) fn of(level: FallbackLevel, ifindex: u32) -> Self {
+        Self { level, name: format!("{PREFIX}{ifindex}") }
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let family = match self.rung.family() {
+        let family = match self.level.family() {
             Family::Netdev => "netdev",
             Family::Inet => "inet",
         };
@@ -82,13 +82,13 @@ const PREFIX: &str = "stead_guard_";
 pub(super) fn orphans(listed: &str, existing: &BTreeSet<u32>) -> Vec<Table> {
     let table = |line: &str| {
         let (family, name) = line.trim().strip_prefix("table ")?.split_once(' ')?;
-        let rung = match family {
+        let level = match family {
             "netdev" => FallbackLevel::NetdevEgress,
             "inet" => FallbackLevel::InetOutput,
             _ => return None,
         };
         let ifindex = name.strip_prefix(PREFIX)?.parse().ok()?;
-        let ours = Table::of(rung, ifindex);
+        let ours = Table::of(level, ifindex);
         (ours.name == name && !existing.contains(&ifindex)).then_some(ours)
     };
     listed.lines().filter_map(table).collect()
@@ -107,7 +107,7 @@ const MESH_PORT: u16 = 7832;
 
 /// Everything: table, sets, counters, chains.
 pub(super) fn ruleset(table: &Table, uplink: &str, policy: &GuardPolicy) -> String {
-    let rung = table.rung;
+    let level = table.level;
     let mut text = format!("add table {table}\n");
     for set in ["licence", "throttle", "quarantine"] {
         let _ = writeln!(text, "add set {table} {set} {{ type iface_index; flags timeout; }}");
@@ -119,7 +119,7 @@ pub(super) fn ruleset(table: &Table, uplink: &str, policy: &GuardPolicy) -> Stri
     for counter in COUNTERS {
         let _ = writeln!(text, "add counter {table} {counter}");
     }
-    let (hook, only) = match rung {
+    let (hook, only) = match level {
         FallbackLevel::NetdevEgress => (format!("hook egress device \"{uplink}\""), String::new()),
         FallbackLevel::InetOutput | FallbackLevel::None => {
             ("hook output".into(), format!("oifname \"{uplink}\" "))
@@ -136,7 +136,7 @@ pub(super) fn ruleset(table: &Table, uplink: &str, policy: &GuardPolicy) -> Stri
         let _ = writeln!(text, "add rule {table} {chain} {body}");
     };
     rule("guard", &format!("{only}{SYN} goto syn"));
-    if rung == FallbackLevel::NetdevEgress {
+    if level == FallbackLevel::NetdevEgress {
         for hidden in HIDDEN {
             rule("guard", &format!("{hidden} goto syn"));
         }
@@ -215,7 +215,7 @@ mod tests {
             ..GuardPolicy::default()
         };
         let written = [FallbackLevel::NetdevEgress, FallbackLevel::InetOutput]
-            .map(|rung| ruleset(&Table::of(rung, 2), "eth0", &policy))
+            .map(|level| ruleset(&Table::of(level, 2), "eth0", &policy))
             .join("\n");
         insta::assert_snapshot!(written);
     }

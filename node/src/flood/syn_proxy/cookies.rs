@@ -59,7 +59,7 @@ impl Cookies {
     /// Enables SYN cookies if they are off.
     #[must_use]
     pub fn open() -> (Self, Option<CookieWarning>) {
-        let (ours, notice) = match read() {
+        let (ours, warning) = match read() {
             Err(error) => (false, Some(CookieWarning::Unknown { why: error.to_string() })),
             Ok(0) => match fs::write(FILE, "1") {
                 Ok(()) => (true, Some(CookieWarning::SwitchedOn)),
@@ -67,7 +67,7 @@ impl Cookies {
             },
             Ok(_) => (false, None),
         };
-        (Self { ours }, notice)
+        (Self { ours }, warning)
     }
 
     /// Disables SYN cookies if this agent enabled them and the value is unchanged.

@@ -32,7 +32,7 @@ pub enum ProxyWarning {
 impl fmt::Display for ProxyWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Cookies(notice) => notice.fmt(f),
+            Self::Cookies(warning) => warning.fmt(f),
             Self::NoProxy { why } => write!(f, "{}; {COOKIES_ONLY}", no_proxy(why)),
             Self::Abandoned { guarded } => write!(
                 f,
@@ -45,10 +45,10 @@ impl fmt::Display for ProxyWarning {
 
 impl ProxyWarning {
     /// The consequence of a missing feature, and the remedy.
-    pub(crate) fn shortfall(&self) -> Option<(&'static str, String)> {
+    pub(crate) fn fallback_reason(&self) -> Option<(&'static str, String)> {
         match self {
             Self::NoProxy { why } => Some((COOKIES_ONLY, no_proxy(why))),
-            Self::Cookies(notice) => Some(("", notice.to_string())),
+            Self::Cookies(warning) => Some(("", warning.to_string())),
             Self::Abandoned { .. } => None,
         }
     }

@@ -2,8 +2,8 @@
 //!
 //! | stage | in the kernel | ends with |
 //! |---|---|---|
-//! | lowered (off) | nothing | [`SynProxy::raise`] |
-//! | raised (on) | the proxy, bypassed by older connections | [`SynProxy::lower`] |
+//! | lowered (off) | nothing | [`SynProxy::enable`] |
+//! | raised (on) | the proxy, bypassed by older connections | [`SynProxy::disable`] |
 //! | draining | the proxy's chain, which only translates for proxied connections | the last such connection |
 //!
 //! - Existing connections are listed with `sock_diag` and bypass the proxy. They are listed again once the
@@ -115,9 +115,9 @@ impl SynProxy {
     /// Takes tens of milliseconds.
     #[must_use]
     pub fn open(uplink: &str) -> (Self, Vec<ProxyWarning>) {
-        let (cookies, notice) = Cookies::open();
-        let mut notices: Vec<_> = notice.map(ProxyWarning::Cookies).into_iter().collect();
-        let mut shield = Self {
+        let (cookies, warning) = Cookies::open();
+        let mut warnings: Vec<_> = warning.map(ProxyWarning::Cookies).into_iter().collect();
+        let mut proxy = Self {
             uplink: uplink.to_owned(),
             cookies,
             stage: Stage::Lowered,
@@ -129,10 +129,10 @@ impl SynProxy {
             starved_last: None,
         };
         match nft::check(&sample_ruleset()) {
-            Err(why) => notices.push(ProxyWarning::NoProxy { why }),
-            Ok(()) => notices.extend(shield.adopt()),
+            Err(why) => warnings.push(ProxyWarning::NoProxy { why }),
+            Ok(()) => warnings.extend(proxy.adopt()),
         }
-        (shield, notices)
+        (proxy, warnings)
     }
 
     /// Turns the proxy on for exactly these addresses and ports.
@@ -142,7 +142,7 @@ impl SynProxy {
     ///
     /// # Errors
     /// [`SynProxyError`]; the proxy is then unchanged.
-    pub fn raise(&mut self, endpoints: &[(IpAddr, Vec<u16>)]) -> Result<(), SynProxyError> {
+    pub fn enable(&mut self, endpoints: &[(IpAddr, Vec<u16>)]) -> Result<(), SynProxyError> {
         let socket_addresses = endpoints.iter().flat_map(|(address, ports)| {
             ports.iter().map(|port| SocketAddr::new(address.to_canonical(), *port))
         });
@@ -158,10 +158,10 @@ impl SynProxy {
         if guarded.len() > GUARDED_MAX {
             return Err(SynProxyError::TooMany(guarded.len()));
         }
-        self.guard(guarded)
+        self.protect(guarded)
     }
 
-    fn guard(&mut self, guarded: BTreeSet<SocketAddr>) -> Result<(), SynProxyError> {
+    fn protect(&mut self, guarded: BTreeSet<SocketAddr>) -> Result<(), SynProxyError> {
         if self.is_raised() && guarded == self.guarded {
             return Ok(());
         }
@@ -198,11 +198,11 @@ impl SynProxy {
         Ok(())
     }
 
-    /// Sends SYNs to the listeners again. [`Self::tend`] removes the table once it has drained.
+    /// Sends SYNs to the listeners again. [`Self::maintain`] removes the table once it has drained.
     ///
     /// # Errors
     /// [`SynProxyError::Nft`]; the proxy then stays on, and the call can be retried.
-    pub fn lower(&mut self) -> Result<(), SynProxyError> {
+    pub fn disable(&mut self) -> Result<(), SynProxyError> {
         if !self.is_raised() {
             return Ok(());
         }
@@ -216,13 +216,13 @@ impl SynProxy {
     /// # Errors
     /// [`SynProxyError::Starved`] if the proxy was turned off, [`SynProxyError::Mute`] if only for one address
     /// family. Any other error is a failed check, which the next call retries.
-    pub fn tend(&mut self) -> Result<State, SynProxyError> {
+    pub fn maintain(&mut self) -> Result<State, SynProxyError> {
         match self.stage {
             Stage::Lowered => {}
             Stage::Raised { since, before, visitors } => {
                 self.exclude_unanswered_family()?;
                 if visitors > 0 && since.elapsed() >= STARVED_AFTER && is_starved(before) {
-                    self.lower()?;
+                    self.disable()?;
                     self.starved_last = Some(Instant::now());
                     return Err(SynProxyError::Starved);
                 }
@@ -253,7 +253,7 @@ impl SynProxy {
     /// # Errors
     /// [`SynProxyError`]. Everything that could be done was done.
     pub fn close(mut self) -> Result<State, SynProxyError> {
-        let lowered = self.lower().and_then(|()| self.tend());
+        let lowered = self.disable().and_then(|()| self.maintain());
         self.cookies.close().map_err(SynProxyError::Cookies)?;
         lowered
     }
@@ -303,9 +303,9 @@ impl SynProxy {
         let Some((family, ..)) = unanswered else { return Ok(()) };
         let rest: BTreeSet<_> = self.guarded.iter().copied().filter(|to| Family::of(*to) != family).collect();
         if rest.is_empty() {
-            self.lower()?;
+            self.disable()?;
         } else {
-            self.guard(rest)?;
+            self.protect(rest)?;
         }
         self.unanswered.insert(family);
         Err(family.unanswered())
@@ -384,7 +384,7 @@ fn bypass_new_connections(
     let flows = connections(diag, guarded)?.into_iter().map(|entry| entry.flow);
     let late: BTreeSet<_> = flows.filter(|flow| !bypass.contains(flow)).collect();
     if !late.is_empty() {
-        nft::run(&rules::more_bypass(&late)).map_err(SynProxyError::Nft)?;
+        nft::run(&rules::add_bypass(&late)).map_err(SynProxyError::Nft)?;
     }
     Ok(late)
 }

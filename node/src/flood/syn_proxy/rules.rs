@@ -147,7 +147,7 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
         let _ = writeln!(text, "add element {TABLE} guarded{set} {{ {} }}", elements.join(", "));
     }
     text += &grace(guarded.iter().map(|guarded| guarded.to.port()));
-    text += &more_bypass(bypass);
+    text += &add_bypass(bypass);
     for Guarded { to, offer } in guarded {
         let (word, address) = (word(to.ip()), to.ip());
         let _ = writeln!(
@@ -210,7 +210,7 @@ pub fn lowered(ports: &BTreeSet<u16>) -> String {
 
 /// Adds connections to the bypass.
 #[must_use]
-pub fn more_bypass(flows: &BTreeSet<Flow>) -> String {
+pub fn add_bypass(flows: &BTreeSet<Flow>) -> String {
     let mut text = String::new();
     for address in [IpAddr::is_ipv4, IpAddr::is_ipv6] {
         let elements: Vec<_> = flows

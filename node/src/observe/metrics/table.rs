@@ -61,7 +61,7 @@ pub(super) const METRICS: &[Metric] = &[
         "stead_node_part_best",
         "Whether the component uses its best method (1) or a fallback (0) on this kernel.",
         |s, take| {
-            s.rungs.iter().for_each(|rung| take(&[("part", &rung.part)], rung.best.into()));
+            s.rungs.iter().for_each(|level| take(&[("part", &level.part)], level.best.into()));
         },
     ),
     // This node's copy of the replicated state.

@@ -55,7 +55,7 @@ impl Entries {
             }
             "A" | "AAAA" if !at_mark => {
                 let address = content.parse().map_err(|_| {
-                    Failure::Passing(format!("the DNS service returned an invalid address: {content:?}"))
+                    Failure::Transient(format!("the DNS service returned an invalid address: {content:?}"))
                 })?;
                 records.addresses.insert(address);
                 records.ttl_s = records.ttl_s.max(ttl_s);

@@ -90,7 +90,7 @@ impl Lexicon {
             if error.kind() == ErrorKind::NotFound {
                 Failure::Refused(format!("{} is not installed: apt install lexicon", self.program))
             } else {
-                Failure::Passing(format!("cannot start {}: {error}", self.program))
+                Failure::Transient(format!("cannot start {}: {error}", self.program))
             }
         })?;
         self.classify(wait(child)?)
@@ -122,7 +122,7 @@ impl Lexicon {
                 self.dns.zone
             ))
         } else {
-            Failure::Passing(why)
+            Failure::Transient(why)
         })
     }
 
@@ -130,7 +130,7 @@ impl Lexicon {
     fn list(&self, kind: &str, name: &str) -> Result<BTreeSet<String>, Failure> {
         let output = self.run("list", kind, name, &[])?;
         let found: Value = serde_json::from_str(output.trim())
-            .map_err(|_| Failure::Passing(format!("{} did not return a list of records", self.program)))?;
+            .map_err(|_| Failure::Transient(format!("{} did not return a list of records", self.program)))?;
         let text = |record: &Value, key: &str| Some(record.get(key)?.as_str()?.to_owned());
         let is_it = |record: &&Value| {
             text(record, "type").is_none_or(|found| found == kind)
@@ -219,13 +219,13 @@ fn wait(mut child: Child) -> Result<(bool, String, String), Failure> {
             Ok(None) if Instant::now() < end => thread::sleep(POLL_EVERY),
             Ok(None) | Err(_) => {
                 let _ = child.kill().and_then(|()| child.wait());
-                return Err(Failure::Passing("lexicon did not finish in time".into()));
+                return Err(Failure::Transient("lexicon did not finish in time".into()));
             }
         }
     };
     let text = |read: Receiver<io::Result<String>>| {
         let read = read.recv_timeout(TIMEOUT).map_err(io::Error::other).flatten();
-        read.map_err(|error| Failure::Passing(format!("cannot read the output of lexicon: {error}")))
+        read.map_err(|error| Failure::Transient(format!("cannot read the output of lexicon: {error}")))
     };
     Ok((status.success(), text(output)?, text(errors)?))
 }

@@ -58,7 +58,7 @@ pub trait Service: Debug + Send {
     /// Replaces `found` with `next` atomically. Changes nothing if the records no longer match `found`.
     ///
     /// # Errors
-    /// [`Failure`]; after a [`Failure::Passing`] the change may still have been applied.
+    /// [`Failure`]; after a [`Failure::Transient`] the change may still have been applied.
     fn replace(&mut self, found: &Records, next: &Records) -> Result<(), Failure>;
 
     /// Checks the write permission with a request that changes nothing.

@@ -101,7 +101,7 @@ impl NameServers {
     ///
     /// # Errors
     /// If `host` is not a name, or is a CNAME.
-    pub fn look(&self, host: &str) -> Result<Option<Records>, String> {
+    pub fn query_records(&self, host: &str) -> Result<Option<Records>, String> {
         let name = wire::host(host)?;
         for address in self.0.values().flatten() {
             let ask = |kind| {

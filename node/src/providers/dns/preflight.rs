@@ -45,8 +45,8 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
             Err(failure) => found.push(failure.to_string()),
         }
     }
-    let authorities = match NameServers::find(dns) {
-        Ok(authorities) => authorities,
+    let name_servers = match NameServers::find(dns) {
+        Ok(name_servers) => name_servers,
         Err(why) => {
             found.push(why);
             return Findings { warnings: found, notes };
@@ -54,24 +54,24 @@ pub fn inspect(dns: &Dns, host: &str, servers: &BTreeSet<IpAddr>) -> Findings {
     };
     // With `server`, the name servers may be secondaries of a hidden primary.
     let is_comparable = dns.server.is_none() && SERVICES.iter().any(|(own, _)| *own == dns.service);
-    if let Some(service) = authorities.service().filter(|service| is_comparable && *service != dns.service) {
+    if let Some(service) = name_servers.service().filter(|service| is_comparable && *service != dns.service) {
         found.push(format!(
             "the name servers of {} belong to {service}: set service = \"{service}\"",
             dns.zone
         ));
     }
     // Hosted services sign changes by themselves.
-    if dns.service == "rfc2136" && authorities.is_signed(&dns.zone) {
+    if dns.service == "rfc2136" && name_servers.is_signed(&dns.zone) {
         notes.push(format!("{} uses DNSSEC: its primary has to sign updates itself, or resolvers will reject the new address", dns.zone));
     }
-    found.extend(authorities.on(servers).map(|(name, address)| {
+    found.extend(name_servers.on(servers).map(|(name, address)| {
         format!(
             "the name server {name} of the zone {} runs on one of your servers ({address}): if that \
              server fails, some visitors cannot resolve the name. Serve the zone from elsewhere too",
             dns.zone
         )
     }));
-    match authorities.look(host) {
+    match name_servers.query_records(host) {
         // Cloudflare may return the addresses of its proxy.
         Ok(Some(_)) if dns.service == "cloudflare" => {}
         Ok(Some(records)) => {

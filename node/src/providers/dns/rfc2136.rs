@@ -41,7 +41,7 @@ impl Rfc2136 {
         Ok(Self {
             name: server.into(),
             servers: wire::resolve(server).map_err(|error| {
-                Failure::Passing(format!("cannot resolve the name server {server}: {error}"))
+                Failure::Transient(format!("cannot resolve the name server {server}: {error}"))
             })?,
             zone: name(&dns.zone)?,
             host: name(host)?,
@@ -59,7 +59,7 @@ impl Rfc2136 {
                 Err(error) => why = error,
             }
         }
-        Err(Failure::Passing(format!("the name server {} does not answer: {why}", self.name)))
+        Err(Failure::Transient(format!("the name server {} does not answer: {why}", self.name)))
     }
 
     /// An empty update for the zone.
@@ -123,7 +123,7 @@ impl Rfc2136 {
         let mut message = change.map_err(full)?.additional();
         let signature = ClientTransaction::request(&self.key, &mut message, Time48::now()).map_err(full)?;
         let reply = self.query_tcp(&[message.finish()])?.into_iter().next();
-        let mut reply = reply.ok_or_else(|| Failure::Passing("no answer".into()))?;
+        let mut reply = reply.ok_or_else(|| Failure::Transient("no answer".into()))?;
         let code = reply.header().rcode();
         let signed = signature.answer(&mut reply, Time48::now());
         self.classify(code, signed)
@@ -169,7 +169,7 @@ impl Rfc2136 {
             // A server that refuses the key need not sign.
             Err(ValidationError::ServerUnsigned) if code != Rcode::NOERROR => {}
             Err(error) => {
-                return Err(Failure::Passing(format!(
+                return Err(Failure::Transient(format!(
                     "a reply from {} has an invalid signature: {error}",
                     self.name
                 )));
@@ -190,7 +190,7 @@ impl Rfc2136 {
                 Err(self.refused(&format!("reports that {} is outside the zone {}", self.host, self.zone)))
             }
             Rcode::NOTIMP => Err(self.refused("does not accept updates: enable dynamic updates")),
-            other => Err(Failure::Passing(format!("the name server {} answers {other}", self.name))),
+            other => Err(Failure::Transient(format!("the name server {} answers {other}", self.name))),
         }
     }
 }
@@ -200,7 +200,7 @@ impl Service for Rfc2136 {
         let questions: Vec<Vec<u8>> =
             self.places().map(|(name, kind)| wire::question(name, kind, false)).collect();
         let replies = self.query_tcp(&questions)?;
-        let transient = |why: String| Failure::Passing(format!("the name server {}: {why}", self.name));
+        let transient = |why: String| Failure::Transient(format!("the name server {}: {why}", self.name));
         let mut records = Records::default();
         for reply in &replies {
             if !reply.header().aa() {

@@ -131,7 +131,7 @@ impl Route53 {
         match reply.code().as_deref() {
             Some("InvalidChangeBatch") => Err(Failure::Changed),
             Some("PriorRequestNotComplete") => {
-                Err(Failure::Passing("Route 53 is still busy with another change".into()))
+                Err(Failure::Transient("Route 53 is still busy with another change".into()))
             }
             _ => reply.checked().map(drop),
         }

@@ -23,7 +23,7 @@ pub fn swap(dns: &Dns, host: &str, swap: &Swap) -> Result<Swapped, Failure> {
         }
         // Cloudflare's only condition is that a record to be deleted exists.
         if found.marks.is_empty() {
-            return Err(Failure::Passing(format!("no server has written the records of {host} yet")));
+            return Err(Failure::Transient(format!("no server has written the records of {host} yet")));
         }
         match service.replace(&found, &Records { ttl_s: dns.ttl_s, ..found.with_ticket(ticket) }) {
             Err(Failure::Changed) => {}

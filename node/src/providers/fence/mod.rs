@@ -110,7 +110,7 @@ fn no_credentials(step: &FenceStep, name: &Name) -> String {
 fn complete(step: &FenceStep, order: &FenceOrder, end: Instant) -> Result<bool, Failure> {
     let Some(advance) = retry(end, || find(step, &order.name, &order.addresses))? else { return Ok(false) };
     let late =
-        || Failure::Passing(format!("{} has not completed {} in time", step.service, step.action.key()));
+        || Failure::Transient(format!("{} has not completed {} in time", step.service, step.action.key()));
     retry(end, || advance()?.then_some(true).ok_or_else(late))
 }
 
@@ -137,7 +137,7 @@ fn retry<T>(end: Instant, attempt: impl Fn() -> Result<T, Failure>) -> Result<T,
     let [mut pause, longest] = PAUSES;
     loop {
         match attempt() {
-            Err(Failure::Passing(_) | Failure::Changed) if Instant::now() + pause < end => {
+            Err(Failure::Transient(_) | Failure::Changed) if Instant::now() + pause < end => {
                 thread::sleep(pause)
             }
             result => return result,

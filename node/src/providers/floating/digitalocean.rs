@@ -53,7 +53,7 @@ impl Provider for DigitalOcean {
             match answer.pointer("/action/status").and_then(Value::as_str) {
                 Some("completed") => return Ok(()),
                 Some("errored") => {
-                    return Err(Failure::Passing("DigitalOcean failed to move the address".into()));
+                    return Err(Failure::Transient("DigitalOcean failed to move the address".into()));
                 }
                 _ => {}
             }
@@ -69,7 +69,7 @@ impl Provider for DigitalOcean {
         if self.is_routed_here()? {
             Ok(())
         } else {
-            Err(Failure::Passing("DigitalOcean has not completed the move in time".into()))
+            Err(Failure::Transient("DigitalOcean has not completed the move in time".into()))
         }
     }
 }
@@ -154,7 +154,7 @@ fn checked(api: &Api, answer: Answer) -> Result<Value, Failure> {
     match answer.status {
         status if status.is_success() => Ok(answer.body),
         // Another action on the droplet or the address has to end first.
-        StatusCode::UNPROCESSABLE_ENTITY => Err(Failure::Passing(api.describe(&answer))),
+        StatusCode::UNPROCESSABLE_ENTITY => Err(Failure::Transient(api.describe(&answer))),
         _ => Err(Failure::Refused(api.describe(&answer))),
     }
 }

@@ -39,7 +39,7 @@ pub trait Provider: Debug + Send {
     /// Routes the address to this server and waits for completion.
     ///
     /// # Errors
-    /// [`Failure`]; after a [`Failure::Passing`] the address may still have moved.
+    /// [`Failure`]; after a [`Failure::Transient`] the address may still have moved.
     fn route_here(&mut self) -> Result<(), Failure>;
 
     /// Checks that the token may move the address, if the provider can tell without any risk to the route.
@@ -124,7 +124,7 @@ fn poll(
     let begun = Instant::now();
     while !is_done()? {
         if begun.elapsed() >= within {
-            return Err(Failure::Passing(format!("{company} has not completed the move in time")));
+            return Err(Failure::Transient(format!("{company} has not completed the move in time")));
         }
         std::thread::sleep(within / 20);
     }

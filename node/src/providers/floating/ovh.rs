@@ -46,18 +46,18 @@ impl Provider for Ovh {
         for status in ["todo", "doing"] {
             let tasks = api.read(&format!("{path}/task?function=genericMoveFloatingIp&status={status}"))?;
             if items(&tasks, "").next().is_some() {
-                return Err(Failure::Passing("OVH is still busy with another move of this address".into()));
+                return Err(Failure::Transient("OVH is still busy with another move of this address".into()));
             }
         }
         let body = json!({ "to": self.server.name });
         let task = api.checked(api.send(Method::POST, &format!("{path}/move"), Some(&body))?)?;
         let task = task.get("taskId").and_then(Value::as_u64);
-        let task = task.ok_or_else(|| Failure::Passing("OVH returned no task ID for the move".into()))?;
+        let task = task.ok_or_else(|| Failure::Transient("OVH returned no task ID for the move".into()))?;
         super::poll("OVH", MOVE_TIMEOUT, || {
             match text(&api.read(&format!("{path}/task/{task}"))?, "/status") {
                 Some("done") => Ok(true),
                 Some("init" | "todo" | "doing") | None => Ok(false),
-                Some(status) => Err(Failure::Passing(format!("OVH has not moved the address: {status}"))),
+                Some(status) => Err(Failure::Transient(format!("OVH has not moved the address: {status}"))),
             }
         })
     }

@@ -83,9 +83,9 @@ impl Provider for Robot {
         }
         match answer.status {
             // Another move has to end first.
-            StatusCode::CONFLICT => Err(Failure::Passing(self.api.describe(&answer))),
+            StatusCode::CONFLICT => Err(Failure::Transient(self.api.describe(&answer))),
             status if status.is_success() => {
-                Err(Failure::Passing("Hetzner Robot did not move the address".into()))
+                Err(Failure::Transient("Hetzner Robot did not move the address".into()))
             }
             _ => Err(Failure::Refused(self.api.describe(&answer))),
         }

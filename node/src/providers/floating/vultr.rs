@@ -133,6 +133,6 @@ fn checked(api: &Api, answer: Answer) -> Result<Value, Failure> {
         Ok(answer.body)
     } else {
         // Usually the address is still attached to the previous server.
-        Err(Failure::Passing(api.describe(&answer)))
+        Err(Failure::Transient(api.describe(&answer)))
     }
 }

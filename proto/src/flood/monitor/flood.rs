@@ -74,7 +74,7 @@ impl Outgoing {
     }
 
     /// Records programs that may be sending the flood.
-    pub(super) fn accuse(&mut self, senders: &[String]) {
+    pub(super) fn record_senders(&mut self, senders: &[String]) {
         let Some(flood) = self.record.as_mut().filter(|flood| flood.ended_unix_ms.is_none()) else { return };
         for sender in senders {
             let mut end = sender.len().min(SENDER_BYTES_MAX);

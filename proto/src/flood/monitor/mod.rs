@@ -166,8 +166,8 @@ impl FloodMonitor {
         self.incoming.tick(findings.inbound.state, inbound);
 
         let before = core::mem::take(&mut self.seen);
-        let meddled = self.meddled(elapsed, watched, &before);
-        self.seen = self.compose(watched, &findings, throttle, meddled);
+        let tampering = self.track_tampering(elapsed, watched, &before);
+        self.seen = self.compose(watched, &findings, throttle, tampering);
         FloodActions {
             throttle,
             syn_proxy: self.syn_proxy(sample, findings.inbound.state),
@@ -177,8 +177,8 @@ impl FloodMonitor {
     }
 
     /// Records programs that have a raw or packet socket open while forged SYNs are seen.
-    pub fn accuse(&mut self, senders: &[String]) {
-        self.outgoing.accuse(senders);
+    pub fn record_senders(&mut self, senders: &[String]) {
+        self.outgoing.record_senders(senders);
     }
 
     /// SYN cookies handle a flood as well as the SYN proxy does, at less cost to visitors. So the proxy is
@@ -189,7 +189,12 @@ impl FloodMonitor {
         self.proxy_on
     }
 
-    fn meddled(&mut self, elapsed: Span, watched: &MonitorInput, before: &TrafficSeen) -> Option<String> {
+    fn track_tampering(
+        &mut self,
+        elapsed: Span,
+        watched: &MonitorInput,
+        before: &TrafficSeen,
+    ) -> Option<String> {
         self.since_tampering = self.since_tampering.plus(elapsed);
         match &watched.meddled {
             Some(text) => {
@@ -205,7 +210,7 @@ impl FloodMonitor {
         watched: &MonitorInput,
         findings: &Findings,
         throttle: bool,
-        meddled: Option<String>,
+        tampering: Option<String>,
     ) -> TrafficSeen {
         let egress = watched.sample.egress.unwrap_or_default();
         let posture = match (self.limited, throttle) {
@@ -245,7 +250,7 @@ impl FloodMonitor {
                 .copied()
                 .filter(|d| findings.of(*d).level == Level::Blind)
                 .collect(),
-            meddled,
+            meddled: tampering,
         }
     }
 }

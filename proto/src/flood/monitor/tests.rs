@@ -39,16 +39,16 @@ fn run(monitor: &mut FloodMonitor, ticks: u64, sample: &Sample, cut: u64) -> Flo
         integrity: Some(Integrity::Ours),
         ..MonitorInput::default()
     };
-    let orders = (0..ticks).map(|tick| monitor.tick(Instant::ZERO, 1_000 + tick * 100, &watched)).last();
-    orders.expect("at least one tick")
+    let actions = (0..ticks).map(|tick| monitor.tick(Instant::ZERO, 1_000 + tick * 100, &watched)).last();
+    actions.expect("at least one tick")
 }
 
 #[test]
 fn a_raw_flood_is_throttled_and_reported_in_its_first_tick() {
     let mut monitor = limited();
     assert!(!run(&mut monitor, 10, &calm(), 0).throttle);
-    let orders = run(&mut monitor, 1, &raw(100), 0);
-    assert_eq!((orders.throttle, orders.urgent, orders.search), (true, true, true));
+    let actions = run(&mut monitor, 1, &raw(100), 0);
+    assert_eq!((actions.throttle, actions.urgent, actions.search), (true, true, true));
     let seen = monitor.seen();
     assert_eq!((seen.posture, seen.out.forged, seen.out.cut), (ThrottleState::Throttled, 100, 0));
     let flood = seen.flood.as_ref().unwrap();
@@ -127,8 +127,8 @@ fn a_victim_is_not_throttled_and_uses_the_syn_proxy_only_without_cookies() {
             ..KernelTcp::default()
         };
         let flooded = Sample { kernel: Some(kernel), inbound_syn: Some(1_010), ..calm() };
-        let orders = run(&mut monitor, 1, &flooded, 0);
-        assert_eq!((orders.throttle, orders.syn_proxy, orders.urgent), (false, drops > 0, true));
+        let actions = run(&mut monitor, 1, &flooded, 0);
+        assert_eq!((actions.throttle, actions.syn_proxy, actions.urgent), (false, drops > 0, true));
         let attack = monitor.seen().attack.unwrap();
         assert_eq!(
             (attack.received, attack.queue_full, monitor.seen().flood.is_none()),
@@ -147,8 +147,8 @@ fn a_victim_is_not_throttled_and_uses_the_syn_proxy_only_without_cookies() {
 #[test]
 fn a_flood_is_reported_even_without_a_limit() {
     let mut monitor = FloodMonitor::new(Resumed::default());
-    let orders = run(&mut monitor, 1, &raw(100), 0);
-    assert_eq!((orders.throttle, monitor.seen().posture), (true, ThrottleState::Unlimited));
+    let actions = run(&mut monitor, 1, &raw(100), 0);
+    assert_eq!((actions.throttle, monitor.seen().posture), (true, ThrottleState::Unlimited));
     assert!(monitor.flood().is_some());
 }
 
@@ -166,10 +166,10 @@ fn only_a_detector_that_had_input_can_lose_it() {
 #[test]
 fn senders_are_deduplicated_and_truncated_at_a_char_boundary() {
     let mut monitor = limited();
-    monitor.accuse(&["nobody floods yet".into()]);
+    monitor.record_senders(&["nobody floods yet".into()]);
     run(&mut monitor, 1, &raw(100), 0);
     let long = "é".repeat(60);
-    monitor.accuse(&[long.clone(), long, "gcc.sh[7]".into()]);
+    monitor.record_senders(&[long.clone(), long, "gcc.sh[7]".into()]);
     let senders = &monitor.flood().unwrap().senders;
     assert_eq!(senders.len(), 2);
     assert!(senders[0].len() <= SENDER_BYTES_MAX && senders[1] == "gcc.sh[7]");

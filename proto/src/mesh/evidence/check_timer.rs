@@ -44,7 +44,7 @@ impl CheckTimer {
         due
     }
 
-    pub(crate) fn hurry(&mut self, now: Instant) {
+    pub(crate) fn expedite(&mut self, now: Instant) {
         self.due = self.due.min(now.max(self.seen.after(AGAIN)));
     }
 }

@@ -104,7 +104,7 @@ impl Chains {
     }
 
     /// The proof against `author`, as evidence for an accusation.
-    pub(crate) fn ground(&self, author: NodeId) -> Option<EvidenceKind> {
+    pub(crate) fn evidence(&self, author: NodeId) -> Option<EvidenceKind> {
         let [one, other] = self.proof(author)?;
         Some(EvidenceKind::Contradiction { one: report::link(one), other: report::link(other) })
     }

@@ -69,7 +69,7 @@ impl ExternalChecks {
     }
 
     /// The last SSH check of a node.
-    pub(crate) fn looked(&self, now: Instant, node: NodeId) -> Option<HostKeyCheck> {
+    pub(crate) fn last_ssh_check(&self, now: Instant, node: NodeId) -> Option<HostKeyCheck> {
         let (when, at) = self.hosts.get(&node)?.looked?;
         Some(HostKeyCheck { s_ago: u32::try_from(now.since(when).as_ms() / 1_000).unwrap_or(u32::MAX), at })
     }
@@ -80,15 +80,15 @@ impl ExternalChecks {
     }
 
     /// Runs all checks as soon as possible, after an accusation.
-    pub(crate) fn hurry(&mut self, now: Instant) {
-        self.hosts.values_mut().for_each(|host| host.timer.hurry(now));
-        self.public_ports.hurry(now);
+    pub(crate) fn expedite(&mut self, now: Instant) {
+        self.hosts.values_mut().for_each(|host| host.timer.expedite(now));
+        self.public_ports.expedite(now);
     }
 
     /// Checks a node's host key soon, to confirm its new address.
     pub(crate) fn check_soon(&mut self, now: Instant, node: NodeId) {
         if let Some(host) = self.hosts.get_mut(&node) {
-            host.timer.hurry(now);
+            host.timer.expedite(now);
         }
     }
 
@@ -152,13 +152,16 @@ impl Mesh {
         if self.is_doubted(now, node) {
             return None;
         }
-        let looks = || self.seen_by_others(now, node).filter_map(|(age, reach)| Some((age, reach.looked?)));
-        let ages = looks().map(|(age, looked)| age.plus(Span::from_ms(u64::from(looked.s_ago) * 1_000)));
+        let ssh_checks =
+            || self.seen_by_others(now, node).filter_map(|(age, reach)| Some((age, reach.looked?)));
+        let ages = ssh_checks().map(|(age, looked)| age.plus(Span::from_ms(u64::from(looked.s_ago) * 1_000)));
         let latest = ages.min()?;
         let silent_for = self.heard.get(&node).map_or(Span::ZERO, |heard| now.since(*heard));
         let fell_silent = silent_for >= PATIENCE && latest > silent_for;
-        let has_moved =
-            self.peer_addresses.of(node).is_some_and(|at| looks().all(|(_, looked)| looked.at != Some(at)));
+        let has_moved = self
+            .peer_addresses
+            .of(node)
+            .is_some_and(|at| ssh_checks().all(|(_, looked)| looked.at != Some(at)));
         let left = Span::from_ns(SSH_EVERY.as_ns().saturating_sub(latest.as_ns()));
         (left > Span::ZERO && !fell_silent && !has_moved).then(|| left.plus(self.turn(node)))
     }
@@ -172,7 +175,7 @@ impl Mesh {
             let (is_silent, is_doubted) = states.get(node).copied().unwrap_or_default();
             let is_old = host.looked.is_none_or(|(at, _)| now.since(at) >= CONFIRM_EVERY);
             if is_old && ((is_silent && !host.was_silent) || (is_doubted && host.timer.wrong == 0)) {
-                host.timer.hurry(now);
+                host.timer.expedite(now);
             }
             host.was_silent = is_silent;
         }
@@ -205,7 +208,7 @@ impl Mesh {
             ExternalCheckResult::Ssh { node, shown, at } => {
                 if let Some(host) = self.external_checks.hosts.get_mut(&node) {
                     host.looked = Some((now, at));
-                    self.reporter.hurry();
+                    self.reporter.expedite();
                 }
                 shown.is_some_and(|shown| self.saw_ssh(now, node, shown))
             }
@@ -218,7 +221,7 @@ impl Mesh {
             }
         };
         if news {
-            self.sanctions.hurry(now);
+            self.sanctions.expedite(now);
         }
     }
 
@@ -239,7 +242,7 @@ impl Mesh {
         host.shown = Some((now, shown));
         let counts = host.timer.saw(now, wrong, every);
         if first || counts {
-            self.reporter.hurry();
+            self.reporter.expedite();
         }
         counts
     }
@@ -247,13 +250,13 @@ impl Mesh {
     /// The evidence against a node from external checks. A closed SSH port is not evidence, since the
     /// operator may have added a firewall. It only opens an incident (`planner/host_keys.rs`).
     pub(crate) fn external_evidence(&self, now: Instant, node: NodeId) -> Vec<EvidenceKind> {
-        let mut grounds = Vec::new();
+        let mut evidence = Vec::new();
         let host = self.external_checks.hosts.get(&node).filter(|host| host.timer.counts(now));
         if host.is_some_and(|host| matches!(host.shown, Some((_, Ssh::Key(_))))) {
-            grounds.push(EvidenceKind::Probed(Probe::HostKey));
+            evidence.push(EvidenceKind::Probed(Probe::HostKey));
         }
-        grounds.extend(self.port_failures(now, node).map(EvidenceKind::Probed));
-        grounds
+        evidence.extend(self.port_failures(now, node).map(EvidenceKind::Probed));
+        evidence
     }
 
     /// The non-loopback addresses of a server: those in the roster, and the one that it last reported from.

@@ -69,21 +69,21 @@ impl Mesh {
     pub(crate) fn findings(&self, now: Instant) -> Vec<(NodeId, Vec<EvidenceKind>)> {
         let bad = self.findings.self_reports.count(now) + usize::from(reports_flood(&self.traffic));
         let many = bad >= 2 && 2 * bad >= self.state.electorate().voters.len();
-        let grounds = |peer| {
-            let mut grounds = match many {
+        let evidence = |peer| {
+            let mut evidence = match many {
                 true => Vec::new(),
-                false => self.findings.self_reports.grounds(now, &self.state, peer),
+                false => self.findings.self_reports.evidence(now, &self.state, peer),
             };
-            grounds.extend(self.findings.chains.ground(peer));
-            grounds
+            evidence.extend(self.findings.chains.evidence(peer));
+            evidence
                 .extend(self.findings.missing_reports.is_silent(now, peer).then_some(EvidenceKind::Silence));
-            grounds
+            evidence
                 .extend(self.findings.idle_holders.is_idle(now, peer).then_some(EvidenceKind::Withholding));
-            grounds.extend(self.flood_of(peer));
-            grounds.extend(self.external_evidence(now, peer));
-            grounds
+            evidence.extend(self.flood_of(peer));
+            evidence.extend(self.external_evidence(now, peer));
+            evidence
         };
-        self.peers().map(|peer| (peer, grounds(peer))).collect()
+        self.peers().map(|peer| (peer, evidence(peer))).collect()
     }
 
     fn flood_of(&self, node: NodeId) -> Option<EvidenceKind> {
@@ -142,7 +142,7 @@ impl Mesh {
         }
         let report = crate::evidence::verify(&self.state, signed).filter(|report| report.from == author);
         if report.is_some_and(|report| self.findings.chains.see(&report, signed)) {
-            self.sanctions.hurry(now);
+            self.sanctions.expedite(now);
         }
     }
 

@@ -26,7 +26,7 @@ struct Talk {
 
 impl MissingReports {
     /// Records a message that an honest node sends only while it also reports.
-    pub(crate) fn talks(&mut self, now: Instant, node: NodeId) {
+    pub(crate) fn record_activity(&mut self, now: Instant, node: NodeId) {
         let talk = self.0.entry(node).or_insert(Talk { last: now, reported: now });
         if now.since(talk.last) >= PATIENCE {
             talk.reported = now;

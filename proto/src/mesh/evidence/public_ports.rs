@@ -96,8 +96,8 @@ impl PublicPorts {
         self.0.values().map(|seen| seen.timer.due).min().unwrap_or(Instant::NEVER)
     }
 
-    pub(crate) fn hurry(&mut self, now: Instant) {
-        self.0.values_mut().for_each(|seen| seen.timer.hurry(now));
+    pub(crate) fn expedite(&mut self, now: Instant) {
+        self.0.values_mut().for_each(|seen| seen.timer.expedite(now));
     }
 
     pub(crate) fn finds_anything(&self, now: Instant) -> bool {
@@ -138,22 +138,22 @@ impl Mesh {
             due.then(|| (place.0.clone(), seen.at, seen.question.clone(), seen.timer.wrong > 0))
         });
         let due: Vec<_> = due.collect();
-        let mut looks = Vec::new();
+        let mut checks = Vec::new();
         for (endpoint, at, question, is_wrong) in due {
             let Some(holder) = self.holder_by_report(&endpoint) else { continue };
             let Some(at) = self.public_address(&endpoint, holder.0, at) else { continue };
             if is_wrong {
                 let others = self.other_servers(now, &endpoint, holder.0);
-                looks.extend(others.into_iter().map(|(node, ip)| ExternalCheck::Peer {
+                checks.extend(others.into_iter().map(|(node, ip)| ExternalCheck::Peer {
                     endpoint: endpoint.clone(),
                     node,
                     at: SocketAddr::new(ip, at.port()),
                     question: question.clone(),
                 }));
             }
-            looks.push(ExternalCheck::Front { endpoint, holder, at, question });
+            checks.push(ExternalCheck::Front { endpoint, holder, at, question });
         }
-        looks
+        checks
     }
 
     /// The servers to compare with: peers that report the endpoint's services as healthy, or else this node.
@@ -161,7 +161,7 @@ impl Mesh {
         let Some(spec) = self.state.site.endpoints.get(endpoint) else { return Vec::new() };
         let home = |node: NodeId| {
             self.state.members.get(&node).filter(|member| member.role.serves())?;
-            Some((node, self.home_of(node)?))
+            Some((node, self.peer_address(node)?))
         };
         let others = self.peers().filter(|node| *node != holder && self.reports_healthy(now, *node, spec));
         let others: Vec<_> = others.filter_map(home).collect();
@@ -172,12 +172,12 @@ impl Mesh {
     fn public_address(&self, endpoint: &Name, holder: NodeId, at: SocketAddr) -> Option<SocketAddr> {
         match &self.state.site.endpoints.get(endpoint)?.driver {
             Driver::Vip | Driver::Exec(_) | Driver::FloatingIp(_) => Some(at),
-            Driver::Dns(_) => Some(SocketAddr::new(self.home_of(holder)?, at.port())),
+            Driver::Dns(_) => Some(SocketAddr::new(self.peer_address(holder)?, at.port())),
         }
     }
 
     /// The address that a server connects from, or else its roster address.
-    fn home_of(&self, node: NodeId) -> Option<IpAddr> {
+    fn peer_address(&self, node: NodeId) -> Option<IpAddr> {
         let home = self.state.members.get(&node)?.addresses.first().map(|home| home.ip().to_canonical());
         self.peer_addresses.of(node).or(home)
     }

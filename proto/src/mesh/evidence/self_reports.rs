@@ -63,16 +63,16 @@ impl SelfReports {
     }
 
     /// The evidence from a self-report: the report, and whether it came from a roster address.
-    pub(crate) fn grounds(&self, now: Instant, state: &State, node: NodeId) -> Vec<EvidenceKind> {
+    pub(crate) fn evidence(&self, now: Instant, state: &State, node: NodeId) -> Vec<EvidenceKind> {
         let fresh = |self_report: &&SelfReport| now.since(self_report.last) < LASTS;
         let Some(self_report) = self.0.get(&node).filter(fresh) else { return Vec::new() };
         let Some(signed) = &self_report.signed_report else { return Vec::new() };
-        let mut grounds = Vec::from([EvidenceKind::Confession { report: report::link(signed) }]);
+        let mut evidence = Vec::from([EvidenceKind::Confession { report: report::link(signed) }]);
         let mut host_addresses = state.members.get(&node).into_iter().flat_map(|member| &member.addresses);
         if self_report.at.is_some_and(|at| host_addresses.any(|home| home.ip().to_canonical() == at)) {
-            grounds.push(EvidenceKind::AtHome);
+            evidence.push(EvidenceKind::AtHome);
         }
-        grounds
+        evidence
     }
 
     /// The report that this node uses as evidence against `node`.

@@ -38,14 +38,14 @@ impl LeaderLoop {
     }
 
     /// Schedules a run as soon as the rate limit allows.
-    pub(crate) fn hurry(&mut self, now: Instant) {
+    pub(crate) fn expedite(&mut self, now: Instant) {
         self.due = self.due.min(now.max(self.last.after(LEADER_LOOP_GAP_MIN)));
     }
 
     pub(crate) fn ended(&mut self, now: Instant, ticket: u64, done: bool) {
         self.tickets.remove(&ticket);
         if done {
-            self.hurry(now);
+            self.expedite(now);
         } else {
             self.not_before = now.after(RETRY_AFTER);
         }

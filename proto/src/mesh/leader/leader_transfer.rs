@@ -49,7 +49,7 @@ impl Mesh {
         let since = *self.leader_transfer.since.get_or_insert(now);
         if now.since(since) >= LASTS && self.leader_transfer.gave.is_none_or(|gave| now.since(gave) >= AGAIN)
         {
-            Mark::GaveWay.hit();
+            Mark::LeadershipTransferred.hit();
             self.leader_transfer = LeaderTransfer { since: None, gave: Some(now) };
             self.publish_rejected_leaders(now, out);
         }

@@ -76,20 +76,20 @@ impl Mesh {
         let mut all = core::mem::take(&mut self.notifying);
         let site = &self.state.site.notify;
         all.0.retain(|name, _| site.contains_key(name));
-        for (name, means) in site {
+        for (name, channel) in site {
             let recipient = all.0.entry(name.clone()).or_default();
-            let untold = self.state.pending_notifications(name);
-            recipient.look(now.at, &untold);
+            let pending = self.state.pending_notifications(name);
+            recipient.update_pending(now.at, &pending);
             if recipient.is_busy(now.at) {
                 continue;
             }
-            let due = recipient.due(now.at, &untold);
+            let due = recipient.due(now.at, &pending);
             if due.is_empty() {
                 continue;
             }
             recipient.in_flight = due.iter().map(|one| (one.key(), one.incident.matter.clone())).collect();
-            let notice = self.notice(name, means, &due);
-            out.push(Effect::Task(Task::Notify(Box::new(notice))));
+            let notification = self.notification(name, channel, &due);
+            out.push(Effect::Task(Task::Notify(Box::new(notification))));
         }
         self.notifying = all;
     }
@@ -103,7 +103,7 @@ impl Mesh {
             let told = self.notifying.0.values_mut().filter(|recipient| recipient.alone == Alone::Delivered);
             return told.for_each(|recipient| recipient.alone = Alone::Unsent);
         }
-        for (to, means) in &self.state.site.notify {
+        for (to, channel) in &self.state.site.notify {
             let recipient = self.notifying.0.entry(to.clone()).or_default();
             if self.serving.is_empty() || recipient.alone != Alone::Unsent || recipient.is_busy(now) {
                 continue;
@@ -112,7 +112,7 @@ impl Mesh {
             let (me, other) = (self.state.name_of(self.me), self.state.name_of(*other));
             out.push(Effect::Task(Task::Notify(Box::new(Notification {
                 to: to.clone(),
-                means: means.clone(),
+                channel: channel.clone(),
                 key: format!("{}-alone-{}", self.short_cluster(), heard.as_ns()),
                 title: format!("{me} serves alone: {other} does not answer"),
                 text: format!(
@@ -144,12 +144,12 @@ impl Mesh {
             let next = now.after(wait.max(wanted.min(NOTIFY_RETRY_MAX)));
             recipient.failing = Some(Failing { since, next, wait, why: bounded_text(&why) });
         } else {
-            for (key, matter) in flown {
+            for (key, kind) in flown {
                 recipient.delivered.insert(key);
-                recipient.last.insert(matter, now);
+                recipient.last.insert(kind, now);
             }
         }
-        self.leader_loop.hurry(now);
+        self.leader_loop.expedite(now);
     }
 
     /// The commands that record deliveries in the log.
@@ -182,7 +182,7 @@ impl Mesh {
         self.notifying.0.iter().map(seen).collect()
     }
 
-    fn notice(&self, to: &Name, means: &Channel, due: &[PendingNotification<'_>]) -> Notification {
+    fn notification(&self, to: &Name, channel: &Channel, due: &[PendingNotification<'_>]) -> Notification {
         let title = |one: &PendingNotification<'_>| {
             let words = self.state.title_of(&one.incident.matter);
             let opened = one.incident.opened_unix_ms;
@@ -191,16 +191,16 @@ impl Mesh {
                 None => words,
             }
         };
-        let matters: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
+        let kinds: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
         let heading = match due {
             [one] => title(one),
-            [.., last] if matters.len() == 1 => {
+            [.., last] if kinds.len() == 1 => {
                 format!("{} (the last of {} such incidents)", title(last), due.len())
             }
             all => format!("{} incidents", all.len()),
         };
         let mut text = String::new();
-        let told = if matters.len() == 1 { LINES_MAX } else { 1 };
+        let told = if kinds.len() == 1 { LINES_MAX } else { 1 };
         for one in due {
             if due.len() > 1 {
                 let _ = writeln!(text, "{} (incident {})", title(one), one.incident.id);
@@ -218,7 +218,7 @@ impl Mesh {
         let cluster = self.short_cluster();
         Notification {
             to: to.clone(),
-            means: means.clone(),
+            channel: channel.clone(),
             key: format!("{cluster}-{id}-{}-{}", due.len(), if over { "over" } else { "begun" }),
             title: heading,
             text,
@@ -236,8 +236,8 @@ impl Recipient {
     }
 
     /// Tracks new pending notifications, and forgets deliveries that the log has recorded.
-    fn look(&mut self, now: Instant, untold: &[PendingNotification<'_>]) {
-        let all: BTreeSet<(u64, Phase)> = untold.iter().map(PendingNotification::key).collect();
+    fn update_pending(&mut self, now: Instant, pending: &[PendingNotification<'_>]) {
+        let all: BTreeSet<(u64, Phase)> = pending.iter().map(PendingNotification::key).collect();
         self.delivered.retain(|one| all.contains(one));
         self.seen.retain(|one, _| all.contains(one));
         for one in all {
@@ -247,18 +247,18 @@ impl Recipient {
     }
 
     /// The incidents for the next notification.
-    fn due<'i>(&self, now: Instant, untold: &[PendingNotification<'i>]) -> Vec<PendingNotification<'i>> {
+    fn due<'i>(&self, now: Instant, pending: &[PendingNotification<'i>]) -> Vec<PendingNotification<'i>> {
         let ripe = |one: &PendingNotification<'_>| {
-            let matter = &one.incident.matter;
+            let kind = &one.incident.matter;
             let seen = self.seen.get(&one.key()).copied().unwrap_or(now);
-            let ripe = now.since(seen) >= NOTIFY_AFTER || *matter == IncidentKind::Trial;
+            let ripe = now.since(seen) >= NOTIFY_AFTER || *kind == IncidentKind::Trial;
             // The end of an incident is not held back if its start was sent.
-            let quiet = self.last.contains_key(matter) && !one.begun && *matter != IncidentKind::Trial;
+            let quiet = self.last.contains_key(kind) && !one.begun && *kind != IncidentKind::Trial;
             ripe && !quiet && !self.delivered.contains(&one.key())
         };
-        let due: Vec<PendingNotification<'i>> = untold.iter().copied().filter(ripe).collect();
-        let matters: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
-        if matters.len() > SINGLY_MAX {
+        let due: Vec<PendingNotification<'i>> = pending.iter().copied().filter(ripe).collect();
+        let kinds: BTreeSet<&IncidentKind> = due.iter().map(|one| &one.incident.matter).collect();
+        if kinds.len() > SINGLY_MAX {
             return due;
         }
         let Some(first) = due.first().map(|one| &one.incident.matter) else { return Vec::new() };

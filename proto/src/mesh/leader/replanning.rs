@@ -36,7 +36,7 @@ impl Replanning {
 
     /// Whether the leader has exceeded the limit that followers allow.
     pub(crate) fn is_endless(&self, now: Instant) -> bool {
-        self.times.keys().any(|name| self.lately(now, name) > 2 * REPLANNED_MAX)
+        self.times.keys().any(|name| self.recent_count(now, name) > 2 * REPLANNED_MAX)
     }
 
     fn follow(&mut self, now: Instant, before: &State, state: &State) {
@@ -54,7 +54,7 @@ impl Replanning {
         }
     }
 
-    fn lately(&self, now: Instant, endpoint: &Name) -> usize {
+    fn recent_count(&self, now: Instant, endpoint: &Name) -> usize {
         let times = self.times.get(endpoint).into_iter().flatten();
         times.filter(|at| now.since(**at) < REPLANNED_WITHIN).count()
     }
@@ -82,7 +82,7 @@ impl Mesh {
     pub(crate) fn limit_refreshes(&self, now: Instant, commands: &mut Vec<Command>) {
         commands.retain(|command| {
             let Command::Plan { endpoint, ground: PlanReason::Refresh, .. } = command else { return true };
-            self.replanning.lately(now, endpoint) < REPLANNED_MAX
+            self.replanning.recent_count(now, endpoint) < REPLANNED_MAX
         });
     }
 }

@@ -70,23 +70,28 @@ pub(crate) struct StalledLeaders {
     under: Option<NodeId>,
     rejections: BTreeMap<NodeId, Rejection>,
     /// Since when each demoted node has been rejected without another node leading.
-    refused: BTreeMap<NodeId, Instant>,
+    demoted_since: BTreeMap<NodeId, Instant>,
     /// The set in the last [`Task::RejectAsLeaders`].
-    told: BTreeSet<NodeId>,
+    published: BTreeSet<NodeId>,
 }
 
 impl StalledLeaders {
     /// Whether `node` is rejected as a stalled leader.
-    pub(crate) fn rejects(&self, now: Instant, node: NodeId) -> bool {
+    pub(crate) fn rejects_as_stalled(&self, now: Instant, node: NodeId) -> bool {
         self.rejections.get(&node).is_some_and(|rejection| now < rejection.until)
     }
 
     /// Rejects demoted nodes as leaders, but only briefly if no other node leads: the peers may not know of
     /// the demotion, or no other node may be electable.
-    pub(crate) fn refuse(&mut self, now: Instant, leader: Option<NodeId>, demoted: &BTreeSet<NodeId>) {
-        self.refused.retain(|node, _| demoted.contains(node));
+    pub(crate) fn reject_demoted(
+        &mut self,
+        now: Instant,
+        leader: Option<NodeId>,
+        demoted: &BTreeSet<NodeId>,
+    ) {
+        self.demoted_since.retain(|node, _| demoted.contains(node));
         for node in demoted {
-            let since = self.refused.entry(*node).or_insert(now);
+            let since = self.demoted_since.entry(*node).or_insert(now);
             if leader.is_some_and(|leader| leader != *node) {
                 *since = now;
             }
@@ -94,8 +99,8 @@ impl StalledLeaders {
     }
 
     /// Whether `node` is rejected as leader because it is demoted.
-    fn refuses(&self, now: Instant, node: NodeId) -> bool {
-        self.refused.get(&node).is_some_and(|since| now.since(*since) < LEADER_REACCEPTED_AFTER)
+    fn rejects_as_demoted(&self, now: Instant, node: NodeId) -> bool {
+        self.demoted_since.get(&node).is_some_and(|since| now.since(*since) < LEADER_REACCEPTED_AFTER)
     }
 
     /// Tracks an order that the leader has not committed, unless it would be refused.
@@ -108,7 +113,7 @@ impl StalledLeaders {
     }
 
     /// Updates the pending entries. The timers restart for each new leader.
-    fn look(&mut self, now: Instant, leader: Option<NodeId>, state: &State, isolations: &[NodeId]) {
+    fn update_pending(&mut self, now: Instant, leader: Option<NodeId>, state: &State, isolations: &[NodeId]) {
         let unchanged = state.applied == self.checked;
         self.checked = state.applied;
         self.orders.retain(|_, (since, order)| {
@@ -139,7 +144,7 @@ impl StalledLeaders {
         };
         for (node, rejection) in &mut self.rejections {
             if in_vain(*node, rejection) {
-                Mark::ForsakenInVain.hit();
+                Mark::LeaderReaccepted.hit();
                 rejection.until = now;
                 self.waits.clear();
             }
@@ -156,7 +161,7 @@ impl StalledLeaders {
 
     /// Rejects `leader`. With more than `most` rejections no node might be electable, so the oldest one ends.
     fn reject(&mut self, now: Instant, leader: NodeId, why: Wait, most: usize) {
-        Mark::Forsaken.hit();
+        Mark::LeaderRejected.hit();
         let before = self.rejections.get(&leader);
         let span = before.map_or(LEADER_REJECTED_FOR, |before| {
             Span::from_ns(before.span.as_ns().saturating_mul(2).min(LEADER_REJECTED_FOR_MAX.as_ns()))
@@ -174,13 +179,13 @@ impl Mesh {
     /// Whether `node` is rejected as leader: it is isolated, demoted or stalled, or it is this node and is
     /// transferring leadership or cannot write to its disk.
     pub(crate) fn is_rejected_as_leader(&self, now: Instant, node: NodeId) -> bool {
-        let stores_nothing = || self.unwell.iter().any(|it| it.stores_nothing());
-        let gives_way = node == self.me && (self.leader_transfer.has_stepped_down(now) || stores_nothing());
+        let stores_nothing = || self.faults.iter().any(|it| it.stores_nothing());
+        let steps_down = node == self.me && (self.leader_transfer.has_stepped_down(now) || stores_nothing());
         let is_out = self.sanctions.isolated().contains(&node);
         is_out
-            || gives_way
-            || self.stalled_leaders.refuses(now, node)
-            || self.stalled_leaders.rejects(now, node)
+            || steps_down
+            || self.stalled_leaders.rejects_as_demoted(now, node)
+            || self.stalled_leaders.rejects_as_stalled(now, node)
     }
 
     /// The leader, if it is still heard. Raft keeps naming the last leader until this node votes for another,
@@ -199,11 +204,11 @@ impl Mesh {
         let leader = self.raft.leader.filter(|leader| *leader != self.me);
         let led_by = self.led_by(now.at);
         self.stalled_leaders.end_futile_rejections(now.at, led_by);
-        self.stalled_leaders.refuse(now.at, led_by, self.sanctions.demoted());
-        self.stalled_leaders.look(now.at, leader, &self.state, &isolations);
+        self.stalled_leaders.reject_demoted(now.at, led_by, self.sanctions.demoted());
+        self.stalled_leaders.update_pending(now.at, leader, &self.state, &isolations);
         let endless = self.replanning.is_endless(now.at).then_some(Wait::Plan);
         if let (Some(leader), Some(why)) = (leader, self.stalled_leaders.overdue(now.at).or(endless))
-            && !self.stalled_leaders.rejects(now.at, leader)
+            && !self.stalled_leaders.rejects_as_stalled(now.at, leader)
             && self.trusts_own_observations(now.at)
             && !self.lags()
             && self.is_replaceable(now.at, leader)
@@ -227,8 +232,8 @@ impl Mesh {
     pub(crate) fn publish_rejected_leaders(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let members = self.state.members.keys().copied();
         let all: BTreeSet<NodeId> = members.filter(|node| self.is_rejected_as_leader(now, *node)).collect();
-        if all != self.stalled_leaders.told {
-            self.stalled_leaders.told.clone_from(&all);
+        if all != self.stalled_leaders.published {
+            self.stalled_leaders.published.clone_from(&all);
             out.push(Effect::Task(Task::RejectAsLeaders(all)));
         }
     }
@@ -246,8 +251,14 @@ impl Mesh {
     /// The missing incident lines about stalled leaders.
     pub(crate) fn stalled_leader_notes(&self, now: Now) -> Vec<Command> {
         let open = |node| self.state.incidents.open(&IncidentKind::Neglect(node)).is_some();
-        let note = |node, remark, closes| {
-            Command::note(self.state.version, IncidentKind::Neglect(node), Some(remark), closes, now.unix_ms)
+        let note = |node, incident_text, closes| {
+            Command::note(
+                self.state.version,
+                IncidentKind::Neglect(node),
+                Some(incident_text),
+                closes,
+                now.unix_ms,
+            )
         };
         // An isolated node has its own incident.
         let begun = self
@@ -260,7 +271,7 @@ impl Mesh {
             .state
             .members
             .keys()
-            .filter(|node| open(**node) && !self.stalled_leaders.rejects(now.at, **node));
+            .filter(|node| open(**node) && !self.stalled_leaders.rejects_as_stalled(now.at, **node));
         let again = |node| IncidentText::MayLeadAgain { node: self.state.name_of(node) };
         begun.chain(over.map(|node| note(*node, again(*node), true))).collect()
     }
@@ -293,10 +304,10 @@ mod tests {
             stalled_leaders.reject(Instant::ZERO, bad, Wait::Isolation(other), 1);
             let before = Instant::ZERO.after(Span::from_ms(LEADER_REACCEPTED_AFTER.as_ms() - 1));
             stalled_leaders.end_futile_rejections(before, leader);
-            assert!(stalled_leaders.rejects(before, bad));
+            assert!(stalled_leaders.rejects_as_stalled(before, bad));
             let then = Instant::ZERO.after(LEADER_REACCEPTED_AFTER);
             stalled_leaders.end_futile_rejections(then, leader);
-            assert_eq!(stalled_leaders.rejects(then, bad), rejected, "{leader:?}");
+            assert_eq!(stalled_leaders.rejects_as_stalled(then, bad), rejected, "{leader:?}");
         }
     }
 
@@ -305,7 +316,7 @@ mod tests {
         let (bad, other) = (NodeId(2), NodeId(3));
         let at = |seconds: u64| Instant::ZERO.after(Span::from_ms(1_000 * seconds));
         let mut stalled_leaders = StalledLeaders::default();
-        for (now, leader, refused) in [
+        for (now, leader, rejected) in [
             (at(0), Some(bad), true),
             (at(9), Some(bad), true),
             (at(10), Some(bad), false),
@@ -314,11 +325,11 @@ mod tests {
             (at(109), None, true),
             (at(110), None, false),
         ] {
-            stalled_leaders.refuse(now, leader, &BTreeSet::from([bad]));
-            assert_eq!(stalled_leaders.refuses(now, bad), refused, "{now:?}");
+            stalled_leaders.reject_demoted(now, leader, &BTreeSet::from([bad]));
+            assert_eq!(stalled_leaders.rejects_as_demoted(now, bad), rejected, "{now:?}");
         }
-        stalled_leaders.refuse(at(111), None, &BTreeSet::new());
-        stalled_leaders.refuse(at(200), None, &BTreeSet::from([bad]));
-        assert!(stalled_leaders.refuses(at(200), bad), "another demotion");
+        stalled_leaders.reject_demoted(at(111), None, &BTreeSet::new());
+        stalled_leaders.reject_demoted(at(200), None, &BTreeSet::from([bad]));
+        assert!(stalled_leaders.rejects_as_demoted(at(200), bad), "another demotion");
     }
 }

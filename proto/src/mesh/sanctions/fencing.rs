@@ -25,7 +25,7 @@ pub(crate) struct Fences {
 
 impl Fences {
     /// The uncommitted results, as many as fit in one report.
-    pub(crate) fn told(&self) -> Vec<Fenced> {
+    pub(crate) fn uncommitted_results(&self) -> Vec<Fenced> {
         self.ended.values().take(FENCE_RESULTS_MAX).cloned().collect()
     }
 }
@@ -86,6 +86,6 @@ impl Mesh {
     pub(crate) fn take_fenced(&mut self, node: NodeId, epoch: u64, failed: Option<String>) {
         let failed = failed.map(|why| bounded_text(&why));
         self.fences.ended.insert(node, Fenced { node, epoch, failed });
-        self.reporter.hurry();
+        self.reporter.expedite();
     }
 }

@@ -128,7 +128,7 @@ impl Sanctions {
     }
 
     /// Schedules an immediate evaluation.
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub(super) fn expedite(&mut self, now: Instant) {
         self.due = self.due.min(now);
     }
 
@@ -155,11 +155,11 @@ impl Sanctions {
     /// The open cases, for operators.
     pub(super) fn cases(&self, now: Instant) -> Vec<CaseSeen> {
         let demoted = self.quorum.demoted(now);
-        let cases = self.quorum.cases().map(|(subject, opened, testimonies)| CaseSeen {
+        let cases = self.quorum.cases().map(|(subject, opened, accusations)| CaseSeen {
             subject: subject.node,
             open_ms: now.since(opened).as_ms(),
             demoted: demoted.contains(&subject.node),
-            testimonies: testimonies.cloned().collect(),
+            testimonies: accusations.cloned().collect(),
         });
         cases.collect()
     }
@@ -214,7 +214,7 @@ impl Mesh {
     pub(super) fn take_challenge(&mut self, now: Instant) {
         if now.since(self.sanctions.challenged) >= CHALLENGED_EVERY {
             self.sanctions.challenged = now;
-            self.reporter.hurry();
+            self.reporter.expedite();
         }
     }
 
@@ -258,7 +258,7 @@ impl Mesh {
             match output {
                 // Requested at most once a second.
                 Output::Look => {
-                    self.external_checks.hurry(now.at);
+                    self.external_checks.expedite(now.at);
                     let found = self.findings(now.at);
                     wanted.extend(self.consult(now, |quorum, facts, outputs| {
                         quorum.found(facts, found, outputs);
@@ -317,7 +317,7 @@ impl Mesh {
             return;
         }
         self.sanctions.resent = now;
-        for signed in self.sanctions.quorum.testimonies() {
+        for signed in self.sanctions.quorum.accusations() {
             self.broadcast(signed, out);
         }
         self.forward_proofs(out);
@@ -329,7 +329,7 @@ impl Mesh {
         for peer in self.peers().filter(|peer| !self.has_acted(*peer)) {
             let missing = self.sanctions.isolated.iter().filter(|node| !self.reports_isolated(peer, **node));
             let certificates = missing.filter_map(|node| self.sanctions.quorum.certificate(*node));
-            for signed in certificates.flat_map(Certificate::testimonies) {
+            for signed in certificates.flat_map(Certificate::accusations) {
                 send(out, peer, &Message::Testimony(signed.clone()));
             }
         }

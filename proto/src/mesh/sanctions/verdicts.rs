@@ -47,8 +47,8 @@ impl Mesh {
             self.publish_rejected_leaders(now, out);
             self.forget_untrusted();
             self.sync_check_targets(now);
-            self.reporter.hurry();
-            self.leader_loop.hurry(now);
+            self.reporter.expedite();
+            self.leader_loop.expedite(now);
             self.sanctions.due = self.sanctions.due.min(now.after(JUDGE_EVERY));
             self.reconsider_all(now, out);
         }
@@ -71,17 +71,24 @@ impl Mesh {
 
     /// The missing incident lines about demotions: their evidence and their end.
     pub(in crate::mesh) fn demotion_notes(&self, now: Now) -> Vec<Command> {
-        let told = |node| self.state.incidents.open(&IncidentKind::Demoted(node));
-        let note = |node, remark, closes| {
-            Command::note(self.state.version, IncidentKind::Demoted(node), Some(remark), closes, now.unix_ms)
+        let open_incident = |node| self.state.incidents.open(&IncidentKind::Demoted(node));
+        let note = |node, incident_text, closes| {
+            Command::note(
+                self.state.version,
+                IncidentKind::Demoted(node),
+                Some(incident_text),
+                closes,
+                now.unix_ms,
+            )
         };
         let mut notes = Vec::new();
-        for (subject, _, testimonies) in self.sanctions.quorum.cases() {
+        for (subject, _, accusations) in self.sanctions.quorum.cases() {
             let node = subject.node;
-            if self.is_demoted(now.at, node) && told(node).is_none() && !self.state.is_isolated(node) {
+            if self.is_demoted(now.at, node) && open_incident(node).is_none() && !self.state.is_isolated(node)
+            {
                 notes.push(note(node, IncidentText::Demoted { node: self.state.name_of(node) }, false));
                 notes.extend(
-                    testimonies.map(|accusation| note(node, self.state.accusation_line(accusation), false)),
+                    accusations.map(|accusation| note(node, self.state.accusation_line(accusation), false)),
                 );
                 notes.extend(self.shown_wrong(node).map(|shown| note(node, shown, false)));
             }
@@ -90,7 +97,7 @@ impl Mesh {
             .state
             .members
             .keys()
-            .filter(|node| told(**node).is_some() && !self.is_demoted(now.at, **node));
+            .filter(|node| open_incident(**node).is_some() && !self.is_demoted(now.at, **node));
         let again = |node: &NodeId| IncidentText::DemotionOver { node: self.state.name_of(*node) };
         notes.extend(over.map(|node| note(*node, again(node), true)));
         notes
@@ -102,7 +109,7 @@ impl Mesh {
         let before = core::mem::replace(&mut self.sanctions.demoted, demoted);
         let yielded = self.state.site.endpoints.keys().filter(|name| self.has_to_yield(now, name, self.me));
         let yielded: BTreeSet<Name> = yielded.cloned().collect();
-        self.stalled_leaders.refuse(now, self.led_by(now), &self.sanctions.demoted);
+        self.stalled_leaders.reject_demoted(now, self.led_by(now), &self.sanctions.demoted);
         if before != self.sanctions.demoted {
             if self.raft.leader.is_some_and(|leader| self.sanctions.demoted.contains(&leader)) {
                 Mark::DemotedLeader.hit();
@@ -112,7 +119,7 @@ impl Mesh {
         }
         if yielded != self.sanctions.yielded {
             self.sanctions.yielded = yielded;
-            self.reporter.hurry();
+            self.reporter.expedite();
             self.reconsider_all(now, out);
         }
     }

@@ -48,9 +48,9 @@ impl Mesh {
     /// Adopts the leases that the previous agent of this boot held. Their gates are open, and must be closed
     /// before any release is sent.
     fn adopt_held_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let tenure =
+        let held_lease =
             |(name, lease): (&Name, &Lease)| Some((name.clone(), lease.holding()?, lease.held_at()?));
-        let held: Vec<_> = self.leases.iter().filter_map(tenure).collect();
+        let held: Vec<_> = self.leases.iter().filter_map(held_lease).collect();
         for (name, (epoch, until), address) in held {
             if self.serving.contains_key(&name) {
                 continue;
@@ -139,7 +139,7 @@ impl Mesh {
         let before = (lease.highest(), lease.holding().is_some());
         act(lease, &view, &mut outputs);
         if before != (lease.highest(), lease.holding().is_some()) {
-            self.reporter.hurry();
+            self.reporter.expedite();
         }
         for output in outputs {
             self.carry_lease(name, output, out);
@@ -169,14 +169,14 @@ impl Mesh {
         self.routing.remove(name);
         self.serving.insert(name.clone(), serving.clone());
         out.push(Effect::Serve { endpoint: name.clone(), serving: Box::new(serving) });
-        self.reporter.hurry();
+        self.reporter.expedite();
         self.settle_holding_page(name, out);
     }
 
     fn stop_serving(&mut self, name: &Name, out: &mut Vec<Effect>) {
         let Some(serving) = self.serving.remove(name) else { return };
         self.routing.remove(name);
-        self.reporter.hurry();
+        self.reporter.expedite();
         if serving.holding_page {
             let spec = Box::new(serving.spec.clone());
             out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec, on: false }));
@@ -215,14 +215,16 @@ impl Mesh {
     /// Why this node cannot serve an endpoint, if it cannot.
     pub(crate) fn trouble(&self, name: &Name, spec: &EndpointSpec) -> Option<String> {
         let uplink = match (&self.uplink, &spec.driver) {
-            (Uplink::Useless(why), Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_)) => Some(why.clone()),
+            (Uplink::Unusable(why), Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_)) => {
+                Some(why.clone())
+            }
             // Peers may still be reachable over another interface than the one that visitors use.
-            (Uplink::Trusted | Uplink::Asked, Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_))
-                if self.unwell.contains(&NodeFault::UplinkMissing) =>
+            (Uplink::NoProbe | Uplink::ProbeFirst, Driver::Vip | Driver::Dns(_) | Driver::FloatingIp(_))
+                if self.faults.contains(&NodeFault::UplinkMissing) =>
             {
                 Some(NodeFault::UplinkMissing.as_str().into())
             }
-            (Uplink::Useless(_) | Uplink::Trusted | Uplink::Asked, _) => None,
+            (Uplink::Unusable(_) | Uplink::NoProbe | Uplink::ProbeFirst, _) => None,
         };
         uplink.or_else(|| self.probes.trouble(name)).or_else(|| self.troubles.get(name).cloned())
     }
@@ -230,7 +232,7 @@ impl Mesh {
     /// Whether the address conflict probe has passed or is not needed. A lease adopted from the previous
     /// agent of this boot needs none.
     fn passed_conflict_probe(&self, name: &Name, spec: &EndpointSpec) -> bool {
-        let asks = self.uplink == Uplink::Asked && spec.driver == Driver::Vip;
+        let asks = self.uplink == Uplink::ProbeFirst && spec.driver == Driver::Vip;
         let holds = self.leases.get(name).is_some_and(|lease| lease.holding().is_some());
         !asks || holds || self.probes.found_free(name, spec.address)
     }

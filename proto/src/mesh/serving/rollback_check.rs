@@ -115,12 +115,12 @@ impl Mesh {
     }
 
     /// Handles a newly connected peer, which has missed earlier requests and may be waiting for a report.
-    pub(crate) fn greet(&mut self, now: Instant) {
-        self.upgrading.greet(now);
+    pub(crate) fn on_peer_connected(&mut self, now: Instant) {
+        self.upgrading.on_peer_connected(now);
         if let Phase::CheckingRollback { ask_at, .. } = &mut self.phase {
             *ask_at = Instant::ZERO;
         }
-        self.reporter.hurry();
+        self.reporter.expedite();
     }
 
     pub(crate) fn run_rollback_check(&mut self, unix: Now, out: &mut Vec<Effect>) {

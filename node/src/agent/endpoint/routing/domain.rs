@@ -18,7 +18,7 @@ pub(crate) struct DomainRouter {
     dns: Dns,
     host: String,
     service: Option<Box<dyn Service>>,
-    authorities: Option<NameServers>,
+    name_servers: Option<NameServers>,
     update: Option<DnsUpdate>,
 }
 
@@ -34,7 +34,7 @@ struct DnsUpdate {
 
 impl DomainRouter {
     pub(crate) const fn new(dns: Dns, host: String) -> Self {
-        Self { dns, host, service: None, authorities: None, update: None }
+        Self { dns, host, service: None, name_servers: None, update: None }
     }
 
     fn service(&mut self) -> Result<&mut Box<dyn Service>, Failure> {
@@ -44,9 +44,9 @@ impl DomainRouter {
         Ok(self.service.as_mut().expect("it was just opened"))
     }
 
-    fn find_authorities(&mut self) {
+    fn find_name_servers(&mut self) {
         match NameServers::find(&self.dns) {
-            Ok(found) => self.authorities = Some(found),
+            Ok(found) => self.name_servers = Some(found),
             Err(why) => {
                 tracing::warn!(
                     host = self.host,
@@ -81,12 +81,12 @@ impl DomainRouter {
 
     /// Checks whether all name servers return the records that the service has.
     fn check_propagation(&mut self, held: &HeldLease, records: &Records) -> Outcome {
-        if self.authorities.is_none() {
-            self.find_authorities();
+        if self.name_servers.is_none() {
+            self.find_name_servers();
         }
         let is_proxied = self.service.as_ref().is_some_and(|service| service.is_proxied());
-        let authorities = self.authorities.as_ref().filter(|_| !is_proxied);
-        let behind = authorities.map(|all| all.behind(&self.host, &records.addresses));
+        let name_servers = self.name_servers.as_ref().filter(|_| !is_proxied);
+        let behind = name_servers.map(|all| all.behind(&self.host, &records.addresses));
         let Some(update) = &mut self.update else { return Outcome::Waits };
         match behind {
             Some(Ok(behind)) if behind.iter().any(|one| counts(held, one)) => {
@@ -144,7 +144,7 @@ impl Router for DomainRouter {
         if let Err(failure) = self.service().and_then(|service| service.read().and(service.may_change())) {
             return Outcome::Failed(failure.to_string());
         }
-        self.find_authorities();
+        self.find_name_servers();
         Outcome::Done(Progress::Ready)
     }
 }

@@ -38,9 +38,9 @@ impl Fallback {
 fn target(answer: &Result<bool, Failure>, was_routed: bool, is_new: bool) -> Target {
     match answer {
         Ok(true) => Target::FloatingIp,
-        Err(Failure::Passing(_) | Failure::Changed) if was_routed => Target::FloatingIp,
+        Err(Failure::Transient(_) | Failure::Changed) if was_routed => Target::FloatingIp,
         Ok(false) => Target::Undecided,
-        Err(Failure::Passing(_) | Failure::Changed) if is_new => Target::Undecided,
+        Err(Failure::Transient(_) | Failure::Changed) if is_new => Target::Undecided,
         Err(_) => Target::OwnAddress,
     }
 }
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn the_name_points_to_the_server_only_while_the_provider_cannot_route() {
-        let outage = || Err(Failure::Passing("no answer".into()));
+        let outage = || Err(Failure::Transient("no answer".into()));
         let refused = || Err(Failure::Refused("no such server".into()));
         for (answer, was_routed, is_new, expected) in [
             (Ok(true), true, false, Target::FloatingIp),

@@ -147,12 +147,12 @@ impl Thread {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            pause = self.look();
+            pause = self.run_check();
         }
     }
 
     /// Runs one check and returns the delay until the next.
-    fn look(&mut self) -> Duration {
+    fn run_check(&mut self) -> Duration {
         let Some(spec) = self.context.states.borrow().site.endpoints.get(&self.endpoint).cloned() else {
             return DRY_RUN_EVERY;
         };
