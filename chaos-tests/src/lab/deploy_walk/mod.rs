@@ -301,6 +301,17 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
         );
     }
     operator.deploys(&["--program", &good.display().to_string()])?;
+
+    // An upgrade goes by the current roster, not by the names and roles of the first deployment.
+    let (out, first) = (directory.join("mesh").display().to_string(), hosts.program.display().to_string());
+    let upgrade = |server| {
+        let options = ["--upgrade", "--yes", "--uplink", "eth0", "--ssh", &hosts.ssh, "--out", &out];
+        operator.stead(&[&["deploy", server, "--program", &first], &options[..]].concat())
+    };
+    let (unknown, witness) = (upgrade("x=w")?, upgrade("w")?);
+    ensure!(text(&unknown.stderr).contains("the mesh has no server x"), "{unknown:?}");
+    ensure!(witness.status.success(), "{witness:?}");
+    ensure!(hosts.on("w", "sha256sum < /usr/local/bin/stead")? == before, "w was not upgraded");
     Ok(Upgraded { took, outage, broken })
 }
 

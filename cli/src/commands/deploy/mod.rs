@@ -72,7 +72,8 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
     let site = first_site(args.site.as_deref(), &names)?;
     let begun = ExistingMesh::load(&directory)?;
-    if let Some(begun) = &begun {
+    // An upgrade goes by the current roster instead.
+    if let Some(begun) = begun.as_ref().filter(|_| !args.upgrade) {
         begun.fits(&targets, &directory)?;
     }
     let mut servers = survey_servers(&ssh, targets).await?;

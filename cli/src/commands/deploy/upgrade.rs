@@ -63,6 +63,12 @@ pub(crate) async fn run(
                 "less than a majority of the voters answers, so the upgrade stops".into(),
             ));
         }
+        if let Some(unknown) = left.iter().find(|server| id(&agreement, server).is_none()) {
+            return Err(Failure::Usage(format!(
+                "the mesh has no server {}: `stead nodes` lists the names; write NAME=DESTINATION",
+                unknown.target.name
+            )));
+        }
         let idle = left
             .iter()
             .position(|server| id(&agreement, server).is_some_and(|id| holds_nothing(&agreement, id)));
