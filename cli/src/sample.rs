@@ -409,7 +409,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    pub(crate) fn way(&self) -> MeshAccess {
+    pub(crate) fn access(&self) -> MeshAccess {
         MeshAccess::Socket(self.directory.path().join("agent.sock"))
     }
 }

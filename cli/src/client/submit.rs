@@ -61,7 +61,7 @@ pub(crate) enum SubmitError {
 
 /// Signs and submits commands for one operator.
 pub(crate) struct Submitter<'a> {
-    pub(crate) way: &'a MeshAccess,
+    pub(crate) access: &'a MeshAccess,
     pub(crate) cluster: ClusterId,
     pub(crate) operator: &'a Identity,
     /// Set while a command is in flight, so that Ctrl-C can report that.
@@ -103,7 +103,7 @@ impl Submitter<'_> {
                     Attempt::Refused(Refusal::Replayed) => {
                         // Do not trust one node: ask a majority whether the command was applied.
                         last = Refusal::Replayed.to_string();
-                        let now = query_all(self.way, POLL_AT_LEAST / 2).await;
+                        let now = query_all(self.access, POLL_AT_LEAST / 2).await;
                         match self.serial_seen(&now).cmp(&order.serial) {
                             Less => doubtful = true,
                             Equal => return Ok(self.found()),
@@ -188,7 +188,7 @@ impl Submitter<'_> {
         let members = roster(answers);
         let left = end.duration_since(Instant::now());
         let link =
-            tokio::time::timeout(left, Link::to_node(self.way, node, &members, left.min(CONNECT_WITHIN)));
+            tokio::time::timeout(left, Link::to_node(self.access, node, &members, left.min(CONNECT_WITHIN)));
         let link = match link.await {
             Ok(Ok(link)) => link,
             Ok(Err(error)) => return Attempt::NotTaken(error.to_string()),
@@ -216,7 +216,7 @@ impl Submitter<'_> {
     /// Polls until `end`. True once a majority shows one of `serials` as the latest for this key.
     async fn shows(&self, serials: impl RangeBounds<u64>, end: Instant) -> bool {
         loop {
-            let answers = query_all(self.way, POLL_AT_LEAST / 2).await;
+            let answers = query_all(self.access, POLL_AT_LEAST / 2).await;
             if Agreement::of(&answers).quorum && serials.contains(&self.serial_seen(&answers)) {
                 return true;
             }
@@ -309,7 +309,7 @@ mod tests {
         }
         let access = MeshAccess::Socket("/nowhere".into());
         let (cluster, under_way) = (ClusterId([0; 32]), AtomicBool::new(false));
-        let submitter = Submitter { way: &access, cluster, operator: &operator, under_way: &under_way };
+        let submitter = Submitter { access: &access, cluster, operator: &operator, under_way: &under_way };
         for _ in 0..100 {
             assert!((9_000_001..9_001_001).contains(&submitter.serial(&answers, 8_000)));
             assert!((10_000_000..10_001_000).contains(&submitter.serial(&answers, 10_000)));
@@ -362,9 +362,9 @@ mod tests {
                 }
             }
         });
-        let (access, under_way) = (agent.way(), AtomicBool::new(false));
+        let (access, under_way) = (agent.access(), AtomicBool::new(false));
         let submitter = Submitter {
-            way: &access,
+            access: &access,
             cluster: ClusterId([0xab; 32]),
             operator: &operator,
             under_way: &under_way,

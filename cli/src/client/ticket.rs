@@ -71,7 +71,7 @@ impl Ticket {
     }
 
     /// The context and key with which the ticket connects to the mesh.
-    pub(crate) fn way(&self) -> (Context, Arc<Identity>) {
+    pub(crate) fn access(&self) -> (Context, Arc<Identity>) {
         let contact = |(id, name, key, addresses): &(NodeId, Name, PublicKey, Vec<String>)| Contact {
             name: name.clone(),
             id: *id,
@@ -114,7 +114,7 @@ mod tests {
         assert!(text.len() < 700, "{} characters: {}", text.len(), *text);
         let read = Ticket::read(&format!("  {}\n", *text)).unwrap();
         assert_eq!(read, ticket);
-        let (context, key) = read.way();
+        let (context, key) = read.access();
         assert_eq!((key.public(), context.nodes.len()), (identity.public(), 4));
     }
 

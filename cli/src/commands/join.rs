@@ -73,7 +73,7 @@ fn session(output: Output, global: &Global, args: &JoinArgs) -> Result<(Session,
         text => text,
     };
     let ticket = Ticket::read(text).map_err(|why| Failure::Usage(why.into()))?;
-    let (context, operator) = ticket.way();
+    let (context, operator) = ticket.access();
     Ok((Session::with(ask::MeshAccess::Network { context, operator }, output, global), ticket))
 }
 
@@ -113,7 +113,7 @@ fn refused(failure: Failure) -> Failure {
 
 /// This machine's source address towards the mesh. Without NAT, peers reach it there.
 fn own_address(session: &Session) -> Result<IpAddr, Failure> {
-    let ask::MeshAccess::Network { context, .. } = &session.way else { return Err(no_address()) };
+    let ask::MeshAccess::Network { context, .. } = &session.access else { return Err(no_address()) };
     let to = context.nodes.iter().flat_map(|node| &node.addresses);
     let to = to.filter_map(|address| address.to_socket_addrs().ok()).flatten();
     let from = |to: std::net::SocketAddr| {

@@ -128,7 +128,7 @@ async fn histories(
 ) -> BTreeMap<NodeId, Series> {
     let mut tasks = JoinSet::new();
     for node in nodes {
-        let (access, members) = (session.way.clone(), roster(answers));
+        let (access, members) = (session.access.clone(), roster(answers));
         tasks.spawn(async move {
             let asked = async {
                 let link = Link::to_node(&access, node, &members, HISTORY_WITHIN).await?;

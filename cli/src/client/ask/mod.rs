@@ -226,7 +226,7 @@ mod tests {
                 panic!("unexpected request")
             }
         });
-        let heard = query_all(&agent.way(), Duration::from_secs(5)).await;
+        let heard = query_all(&agent.access(), Duration::from_secs(5)).await;
         let via = |id| heard[&NodeId(id)].via.as_ref().map(Name::as_str);
         assert_eq!((via(1), via(2), via(3)), (None, Some("a"), None));
         assert_eq!(heard[&NodeId(3)].answer, Err("#3 does not answer: not connected".into()));

@@ -311,7 +311,7 @@ pub(super) async fn genesis(
     let mut last = "no server answered".to_string();
     for node in answers.iter().filter(|(_, heard)| heard.answer.is_ok()).map(|(node, _)| *node) {
         let asked = async {
-            let link = Link::to_node(&session.way, node, &members, GENESIS_WITHIN).await?;
+            let link = Link::to_node(&session.access, node, &members, GENESIS_WITHIN).await?;
             let answer = link.ask(&Request::Genesis, GENESIS_WITHIN).await;
             link.close().await;
             answer

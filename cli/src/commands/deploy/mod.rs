@@ -64,20 +64,20 @@ pub(super) fn run(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
 }
 
 async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
-    let begun_at = Instant::now();
+    let started = Instant::now();
     let ssh = Ssh::new(&args.ssh)
         .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
     let (program, directory) = (Program::load(args.program.as_deref())?, directory(args)?);
     let targets = targets(args, &ssh).await?;
     let names: Vec<&Name> = targets.iter().map(|target| &target.name).collect();
     let site = first_site(args.site.as_deref(), &names)?;
-    let begun = ExistingMesh::load(&directory)?;
+    let existing = ExistingMesh::load(&directory)?;
     // An upgrade goes by the current roster instead.
-    if let Some(begun) = begun.as_ref().filter(|_| !args.upgrade) {
-        begun.fits(&targets, &directory)?;
+    if let Some(existing) = existing.as_ref().filter(|_| !args.upgrade) {
+        existing.fits(&targets, &directory)?;
     }
     let mut servers = survey_servers(&ssh, targets).await?;
-    let todo = plan_changes(args, &servers, &program, begun.as_ref())?;
+    let todo = plan_changes(args, &servers, &program, existing.as_ref())?;
     if cfg!(feature = "demo") && args.program.is_none() && (args.upgrade || !todo.is_empty()) {
         note(
             "This build contains the demo and its SYN flooder. To keep them off your servers, deploy with the \
@@ -85,7 +85,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         );
     }
     if args.upgrade {
-        let Some(begun) = &begun else {
+        let Some(existing) = &existing else {
             return Err(Failure::Usage(format!(
                 "cannot upgrade: there is no mesh in {}",
                 directory.display()
@@ -94,13 +94,12 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         confirm("This will install the program and restart the agent, on one server at a time.", args.yes)
             .await?;
         let _locks = all(join_all(servers.iter().map(|server| steps::lock(&server.host))).await)?;
-        upgrade::run(&mut servers, &program, begun, &directory).await?;
-        let cluster = Some(begun.context.cluster.to_string());
-        output
-            .document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), output::render)?;
+        upgrade::run(&mut servers, &program, existing, &directory).await?;
+        let cluster = Some(existing.context.cluster.to_string());
+        output.document(&deployed(&servers, &site, cluster, &directory, 0, true, started), output::render)?;
         return Ok(Exit::Ok);
     }
-    if begun.is_none() {
+    if existing.is_none() {
         check_site(args, &site, &servers).await;
     }
     if args.check || todo.is_empty() {
@@ -108,14 +107,14 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
             note(line);
         }
         look_for_tokens(&site, &mut servers).await?;
-        let well = match &begun {
-            Some(begun) if todo.is_empty() => {
-                wait(&context(begun, &directory)?, &servers, ASK_WITHIN).await.is_ok()
+        let well = match &existing {
+            Some(existing) if todo.is_empty() => {
+                wait(&context(existing, &directory)?, &servers, ASK_WITHIN).await.is_ok()
             }
             Some(_) | None => false,
         };
-        let cluster = begun.as_ref().map(|begun| begun.context.cluster.to_string());
-        let done = deployed(&servers, &site, cluster, &directory, todo.len(), well, begun_at);
+        let cluster = existing.as_ref().map(|existing| existing.context.cluster.to_string());
+        let done = deployed(&servers, &site, cluster, &directory, todo.len(), well, started);
         output.document(&done, output::render)?;
         return Ok(if well { Exit::Ok } else { Exit::Degraded });
     }
@@ -126,12 +125,12 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
 
     let keys = join_all(servers.iter_mut().map(|server| prepare(server, &program))).await;
     let keys = all(keys)?;
-    let begun = match begun {
-        Some(begun) => begun,
+    let existing = match existing {
+        Some(existing) => existing,
         None => create_mesh(args, &servers, &keys, site.clone(), &directory)?,
     };
     for (server, key) in servers.iter().zip(&keys) {
-        let known = begun.genesis.members.iter().find(|member| member.name == server.target.name);
+        let known = existing.genesis.members.iter().find(|member| member.name == server.target.name);
         if known.is_some_and(|member| member.key != *key) {
             return Err(Failure::Failed(format!(
                 "the key of {} has changed since the mesh was created, so the server was reinstalled. \
@@ -140,10 +139,10 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
             )));
         }
     }
-    let started = join_all(servers.iter_mut().map(|server| start(server, &begun.bytes, &directory))).await;
-    all(started)?;
-    let way = context(&begun, &directory)?;
-    let waited = wait(&way, &servers, HEALTHY_WITHIN);
+    let results = join_all(servers.iter_mut().map(|server| start(server, &existing.bytes, &directory))).await;
+    all(results)?;
+    let access = context(&existing, &directory)?;
+    let waited = wait(&access, &servers, HEALTHY_WITHIN);
     let waited = progress::during("waiting until the mesh is healthy", waited).await;
     if let Err(why) = waited {
         let logs =
@@ -159,8 +158,8 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
         )));
     }
     look_for_tokens(&site, &mut servers).await?;
-    let cluster = Some(begun.context.cluster.to_string());
-    output.document(&deployed(&servers, &site, cluster, &directory, 0, true, begun_at), output::render)?;
+    let cluster = Some(existing.context.cluster.to_string());
+    output.document(&deployed(&servers, &site, cluster, &directory, 0, true, started), output::render)?;
     Ok(Exit::Ok)
 }
 
@@ -223,9 +222,9 @@ fn plan_changes(
     args: &DeployArgs,
     servers: &[Server],
     program: &Program,
-    begun: Option<&ExistingMesh>,
+    existing: Option<&ExistingMesh>,
 ) -> Result<Vec<String>, Failure> {
-    let genesis = begun.map(|begun| hash(&begun.bytes));
+    let genesis = existing.map(|existing| hash(&existing.bytes));
     let wanted = Requirements {
         machine: program.machine.into(),
         glibc: program.glibc,
@@ -363,10 +362,10 @@ async fn start(server: &mut Server, genesis: &[u8], directory: &Path) -> Result<
 }
 
 /// Waits until all servers answer and the mesh is healthy.
-async fn wait(way: &MeshAccess, servers: &[Server], within: Duration) -> Result<(), String> {
+async fn wait(access: &MeshAccess, servers: &[Server], within: Duration) -> Result<(), String> {
     let end = Instant::now() + within;
     loop {
-        let answers = query_all(way, ASK_WITHIN).await;
+        let answers = query_all(access, ASK_WITHIN).await;
         let agreement = Agreement::of(&answers);
         let silent = |server: &&Server| {
             !answers.values().any(|heard| heard.name == server.target.name && heard.answer.is_ok())
@@ -393,7 +392,7 @@ fn deployed(
     directory: &Path,
     to_do: usize,
     well: bool,
-    begun_at: Instant,
+    started: Instant,
 ) -> Deployed {
     let node = |server: &Server| DeployedNode {
         name: server.target.name.to_string(),
@@ -410,7 +409,7 @@ fn deployed(
         to_do,
         tiebreaker: site.charter.tiebreaker.is_some(),
         well,
-        took_ms: u64::try_from(begun_at.elapsed().as_millis()).unwrap_or(u64::MAX),
+        took_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
     }
 }
 

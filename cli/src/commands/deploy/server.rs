@@ -18,8 +18,8 @@ pub(crate) struct Server {
     pub(crate) missing: Vec<String>,
 }
 
-pub(crate) fn context(begun: &ExistingMesh, directory: &Path) -> Result<MeshAccess, Failure> {
-    let context: Context = begun.context.clone();
+pub(crate) fn context(existing: &ExistingMesh, directory: &Path) -> Result<MeshAccess, Failure> {
+    let context: Context = existing.context.clone();
     let operator = operator_key::load(&context.operator_key, passphrase::of)
         .map_err(|error| Failure::Failed(format!("{}: {error}", context_file(directory).display())))?;
     Ok(MeshAccess::Network { context, operator: Arc::new(operator) })

@@ -37,10 +37,10 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 pub(crate) async fn run(
     servers: &mut [Server],
     program: &Program,
-    begun: &ExistingMesh,
+    existing: &ExistingMesh,
     directory: &Path,
 ) -> Result<(), Failure> {
-    let way = context(begun, directory)?;
+    let access = context(existing, directory)?;
     let mut left: Vec<&mut Server> =
         servers.iter_mut().filter(|server| server.survey.fact("program") != program.hash).collect();
     if let Some(stopped) = left.iter().find(|server| !server.survey.runs_stead()) {
@@ -56,7 +56,7 @@ pub(crate) async fn run(
         )));
     }
     while !left.is_empty() {
-        let answers = query_all(&way, ASK_WITHIN).await;
+        let answers = query_all(&access, ASK_WITHIN).await;
         let agreement = Agreement::of(&answers);
         if !agreement.quorum {
             return Err(Failure::NoQuorum(
@@ -73,7 +73,7 @@ pub(crate) async fn run(
             .iter()
             .position(|server| id(&agreement, server).is_some_and(|id| holds_nothing(&agreement, id)));
         let server = left.remove(idle.unwrap_or(0));
-        upgrade_server(server, program, &way, &answers).await?;
+        upgrade_server(server, program, &access, &answers).await?;
     }
     Ok(())
 }
@@ -81,7 +81,7 @@ pub(crate) async fn run(
 async fn upgrade_server(
     server: &mut Server,
     program: &Program,
-    way: &MeshAccess,
+    access: &MeshAccess,
     answers: &Answers,
 ) -> Result<(), Failure> {
     let name = server.target.name.clone();
@@ -93,10 +93,10 @@ async fn upgrade_server(
         note(&format!(
             "{name}: moving its endpoints away; if this is interrupted, run `stead undrain {name}`"
         ));
-        drain(way, node, true).await?;
-        let given = until(way, DRAIN_WITHIN, |agreement| holds_nothing(agreement, node)).await;
+        drain(access, node, true).await?;
+        let given = until(access, DRAIN_WITHIN, |agreement| holds_nothing(agreement, node)).await;
         if !given {
-            drain(way, node, false).await?;
+            drain(access, node, false).await?;
             return Err(Failure::Failed(format!(
                 "no other server can take over the endpoints of {name}. Nothing was changed on it"
             )));
@@ -105,13 +105,13 @@ async fn upgrade_server(
     let file = File { path: PROGRAM_NEW, bytes: &program.bytes, hash: &program.hash, mode: "755" };
     let put = steps::upgrade(&server.host, &file, &hash(UNIT_TEXT.as_bytes())).await;
     let well = match &put {
-        Ok(()) => becomes_healthy(way, node, server).await,
+        Ok(()) => becomes_healthy(access, node, server).await,
         Err(_) => false,
     };
     if well {
         server.changed.push("program");
         note(&format!("{name}: upgraded"));
-        return if holds { drain(way, node, false).await } else { Ok(()) };
+        return if holds { drain(access, node, false).await } else { Ok(()) };
     }
     let why = match put {
         Err(error) => error.to_string(),
@@ -123,9 +123,9 @@ async fn upgrade_server(
     let back = steps::roll_back_binary(&server.host, server.survey.fact("program")).await;
     let back = match back {
         Err(error) => format!("the rollback failed, too: {error}"),
-        Ok(()) if becomes_healthy(way, node, server).await => {
+        Ok(()) if becomes_healthy(access, node, server).await => {
             if holds {
-                drain(way, node, false).await?;
+                drain(access, node, false).await?;
             }
             format!("{name} runs the old program again, and is healthy")
         }
@@ -134,20 +134,20 @@ async fn upgrade_server(
     Err(Failure::Failed(format!("{why}\n{back}. No other server was touched.")))
 }
 
-async fn drain(way: &MeshAccess, node: NodeId, drained: bool) -> Result<(), Failure> {
-    let MeshAccess::Network { context, operator } = way else {
+async fn drain(access: &MeshAccess, node: NodeId, drained: bool) -> Result<(), Failure> {
+    let MeshAccess::Network { context, operator } = access else {
         return Err(Failure::Usage("changes need an operator key".into()));
     };
     let under_way = AtomicBool::new(false);
-    let submitter = Submitter { way, cluster: context.cluster, operator, under_way: &under_way };
-    let answers = query_all(way, ASK_WITHIN).await;
+    let submitter = Submitter { access, cluster: context.cluster, operator, under_way: &under_way };
+    let answers = query_all(access, ASK_WITHIN).await;
     let ordered = submitter.submit(Act::Drain { node, drained }, &answers, now_unix_ms(), ORDER_WITHIN).await;
     ordered.map(drop).map_err(|error| Failure::Failed(error.to_string()))
 }
 
 /// Waits until a server is healthy and agrees with the majority for [`HEALTHY_FOR`]. Gives up early on a crash
 /// loop.
-async fn becomes_healthy(way: &MeshAccess, node: NodeId, server: &Server) -> bool {
+async fn becomes_healthy(access: &MeshAccess, node: NodeId, server: &Server) -> bool {
     let (end, mut since) = (Instant::now() + HEALTHY_WITHIN, None);
     let agrees = |agreement: &Agreement<'_>| {
         let unwell =
@@ -158,7 +158,7 @@ async fn becomes_healthy(way: &MeshAccess, node: NodeId, server: &Server) -> boo
     };
     let look = async {
         while Instant::now() < end {
-            let answers = query_all(way, ASK_WITHIN).await;
+            let answers = query_all(access, ASK_WITHIN).await;
             if !agrees(&Agreement::of(&answers)) {
                 since = None;
                 if steps::restarts(&server.host).await >= RESTARTS_MAX {
@@ -174,10 +174,10 @@ async fn becomes_healthy(way: &MeshAccess, node: NodeId, server: &Server) -> boo
     progress::during(&format!("waiting until {} is healthy", server.target.name), look).await
 }
 
-async fn until(way: &MeshAccess, within: Duration, holds: impl Fn(&Agreement<'_>) -> bool) -> bool {
+async fn until(access: &MeshAccess, within: Duration, holds: impl Fn(&Agreement<'_>) -> bool) -> bool {
     let end = Instant::now() + within;
     loop {
-        let answers = query_all(way, ASK_WITHIN).await;
+        let answers = query_all(access, ASK_WITHIN).await;
         if holds(&Agreement::of(&answers)) {
             return true;
         }

@@ -145,7 +145,7 @@ async fn ask(
     request: &Request,
     answers: &Answers,
 ) -> Result<Answer, String> {
-    let link = Link::to_node(&session.way, node, &roster(answers), READ_LOG_WITHIN).await;
+    let link = Link::to_node(&session.access, node, &roster(answers), READ_LOG_WITHIN).await;
     let link = link.map_err(|error| error.to_string())?;
     let answer = link.ask(request, READ_LOG_WITHIN).await;
     link.close().await;

@@ -52,7 +52,7 @@ pub(crate) struct Global {
 }
 
 pub(crate) struct Session {
-    pub(crate) way: MeshAccess,
+    pub(crate) access: MeshAccess,
     pub(crate) output: Output,
     context_file: Option<PathBuf>,
     timeout: Option<Duration>,
@@ -85,7 +85,7 @@ impl Session {
     /// A session over the given connection, ignoring `--context`.
     pub(crate) const fn with(access: MeshAccess, output: Output, global: &Global) -> Self {
         Self {
-            way: access,
+            access,
             output,
             context_file: None,
             timeout: global.timeout,
@@ -115,7 +115,7 @@ impl Session {
         let asked = async {
             let end = Instant::now() + CATCH_UP_WITHIN.min(within);
             loop {
-                let answers = query_all(&self.way, within).await;
+                let answers = query_all(&self.access, within).await;
                 if !Agreement::of(&answers).may_be_outdated() || Instant::now() >= end {
                     return answers;
                 }
@@ -127,12 +127,12 @@ impl Session {
 
     /// Queries all nodes once, for polling.
     pub(crate) async fn ask_again(&self) -> Answers {
-        query_all(&self.way, ASK_WITHIN.min(self.timeout.unwrap_or(ASK_WITHIN))).await
+        query_all(&self.access, ASK_WITHIN.min(self.timeout.unwrap_or(ASK_WITHIN))).await
     }
 
     /// Queries all nodes once. `--timeout` overrides `within`.
     pub(crate) async fn ask_within(&self, within: Duration) -> Answers {
-        query_all(&self.way, self.timeout.unwrap_or(within)).await
+        query_all(&self.access, self.timeout.unwrap_or(within)).await
     }
 
     pub(crate) fn order_within(&self) -> Duration {
@@ -157,7 +157,7 @@ impl Session {
     /// Writes the current members to the operator's context file; `newcomer` has the address of a new node. A
     /// write error is only a warning, because the listed nodes report the others.
     pub(crate) fn update_context(&self, state: &State, newcomer: Option<(NodeId, &str)>) {
-        let (MeshAccess::Network { context, .. }, Some(path)) = (&self.way, &self.context_file) else {
+        let (MeshAccess::Network { context, .. }, Some(path)) = (&self.access, &self.context_file) else {
             return;
         };
         let now = context.following(state, newcomer);
@@ -178,7 +178,7 @@ impl Session {
     }
 
     fn all_contacts(&self, state: &State) -> Vec<Contact> {
-        match &self.way {
+        match &self.access {
             MeshAccess::Network { context, .. } => context.following(state, None).nodes,
             MeshAccess::Socket(_) => state.members.values().map(crate::context::contact_of).collect(),
         }
@@ -186,9 +186,9 @@ impl Session {
 
     /// Fails without an operator key.
     pub(crate) fn submitter(&self) -> Result<Submitter<'_>, Failure> {
-        match &self.way {
+        match &self.access {
             MeshAccess::Network { context, operator } => Ok(Submitter {
-                way: &self.way,
+                access: &self.access,
                 cluster: context.cluster,
                 operator,
                 under_way: &self.under_way,

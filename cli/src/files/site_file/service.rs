@@ -57,7 +57,7 @@ fn check(value: &Value<'_>, endpoints: &Endpoints) -> Option<Check> {
         value.complain("`host` and `expect` are only used with `http`; remove them");
     }
     let ways = [http.is_some(), tcp.is_some(), exec.is_some(), unix.is_some() && http.is_none()];
-    if ways.into_iter().filter(|way| *way).count() != 1 {
+    if ways.into_iter().filter(|access| *access).count() != 1 {
         value.complain(format!(
             "needs exactly one of `http`, `tcp`, `exec` and `unix` (or `http` with `unix`); write for \
              example {CHECK_EXAMPLE}"
