@@ -7,7 +7,7 @@ use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
 use crate::json::{Syn, Traffic};
-use crate::output::{Output, text};
+use crate::output::{Output, printable, text};
 use crate::render::{Paint, Table, bars, traffic_findings};
 use crate::view::{self, SAMPLES_MAX, Trace, Traces};
 use crate::words::{date, now_unix_ms, span};
@@ -120,7 +120,7 @@ impl Live {
         format!(
             "{}  (Ctrl-C to quit)\n{}{gap}{}",
             date(now),
-            render(&self.syn, session.output.paint, now),
+            printable(&render(&self.syn, session.output.paint, now), session.output.paint),
             render_charts(&traces)
         )
     }

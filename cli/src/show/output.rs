@@ -83,7 +83,7 @@ impl Output {
             text(&format!("{:#}\n", failed.to_json()))
         } else {
             let prefix = if failure.problems().is_empty() { "stead: " } else { "" };
-            note(&printable(&format!("{prefix}{failure}"), Paint::Plain));
+            note(&format!("{prefix}{failure}"));
             Ok(())
         };
         // A failure to print an error cannot be reported anywhere.
@@ -104,12 +104,12 @@ pub(crate) fn text(text: &str) -> Result<(), Failure> {
 /// Prints a line to standard error.
 pub(crate) fn note(text: &str) {
     // A closed standard error is not an error.
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", printable(text, Paint::Colour));
 }
 
 /// Replaces control characters, except line ends, tabs and colours. A hostile server chooses parts of the
 /// text, and must not move the cursor or write to the clipboard.
-fn printable(text: &str, paint: Paint) -> String {
+pub(crate) fn printable(text: &str, paint: Paint) -> String {
     let is_colour = |rest: &str| {
         let code = rest.strip_prefix("\x1b[").and_then(|rest| rest.split_once('m'));
         let is_known = |part| matches!(part, "0" | "31" | "32" | "33");

@@ -12,7 +12,7 @@ use crate::arg_values::time;
 use crate::exit::{Exit, Failure};
 use crate::json::Mesh;
 use crate::live::{Asked, Key, Live};
-use crate::output::{Output, text};
+use crate::output::{Output, printable, text};
 use crate::words::{date, now_unix_ms};
 use crate::{render, view};
 use clap::Args;
@@ -126,6 +126,6 @@ fn frame(session: &Session, mesh: &Mesh, now_unix_ms: u64) -> String {
     format!(
         "{}  (Ctrl-C to quit)\n{}",
         date(now_unix_ms),
-        render::status(mesh, session.output.paint, now_unix_ms)
+        printable(&render::status(mesh, session.output.paint, now_unix_ms), session.output.paint)
     )
 }
