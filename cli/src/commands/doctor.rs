@@ -242,7 +242,7 @@ fn wrong(
         .iter()
         .for_each(|what| say(Urgency::Disconnected, format!("has not joined yet: {}", terminal_safe(what))));
     node.refused.iter().for_each(|why| say(Urgency::Disconnected, format!("cannot connect, because {why}")));
-    node.unwell.iter().for_each(|what| say(Urgency::Unwell, format!("is unhealthy: {what}")));
+    node.faults.iter().for_each(|what| say(Urgency::Unwell, format!("is unhealthy: {what}")));
     // Skip limitations that are already listed with the lease gate.
     let known = |what: &str| parts.iter().any(|part| part.remedy.as_ref().is_some_and(|r| r.contains(what)));
     for what in node.shortfalls.iter().map(|what| terminal_safe(what)).filter(|what| !known(what)) {

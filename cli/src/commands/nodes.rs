@@ -67,7 +67,7 @@ pub(super) fn render(nodes: &[Node], paint: Paint) -> String {
         ]);
     }
     let notes = nodes.iter().flat_map(|node| {
-        let troubles = node.details.iter().chain(&node.waiting).chain(&node.unwell);
+        let troubles = node.details.iter().chain(&node.waiting).chain(&node.faults);
         let all = troubles.chain(&node.refused).chain(&node.shortfalls);
         all.map(|note| format!("{}: {note}", node.name))
     });

@@ -80,7 +80,7 @@ fn about(node: &Node, snapshot: &Snapshot, now_unix_ms: u64) -> String {
         say("", at(service, &node.name));
     }
     let traffic = snapshot.syn.nodes.iter().find(|traffic| traffic.node == node.name);
-    let troubles = node.details.iter().chain(&node.waiting).chain(&node.unwell).chain(&node.refused);
+    let troubles = node.details.iter().chain(&node.waiting).chain(&node.faults).chain(&node.refused);
     let mut notes: Vec<String> = troubles.chain(&node.shortfalls).cloned().collect();
     notes.extend(
         traffic.iter().flat_map(|traffic| render::traffic_findings(traffic, Paint::Plain, now_unix_ms)),

@@ -149,6 +149,8 @@ pub struct Node {
     pub waiting: Option<String>,
     /// The health problems that it reports.
     pub unwell: Vec<String>,
+    /// The same as sentences, whose wording may change.
+    pub faults: Vec<String>,
     /// Its links to its peers, by ID.
     pub reach: Vec<Reach>,
     /// Why its peers refuse its connections at present, and what to do about it.

@@ -37,7 +37,7 @@ pub(crate) fn tone(word: &str) -> Tone {
         | "probation" | "open" | "throttled" | "lower" | "suspects" | "accused" | "flooded" | "shielded"
         | "blind" => Tone::Warn,
         "no quorum" | "differs" | "silent" | "lost" | "down" | "vacant" | "contested" | "unable"
-        | "no limit" | "cut off" | "isolated" | "missing" | "convicts" => Tone::Bad,
+        | "no limit" | "cut off" | "isolated" | "missing" | "proves" => Tone::Bad,
         _ => Tone::Plain,
     }
 }

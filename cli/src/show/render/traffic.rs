@@ -87,7 +87,7 @@ fn lasted(began_unix_ms: u64, ended_unix_ms: Option<u64>, now_unix_ms: u64) -> S
 }
 
 fn detector_line(detector: &DetectorState, paint: Paint) -> String {
-    let word = if detector.level == "convict" { "convicts" } else { "suspects" };
+    let word = if detector.level == "convict" { "proves" } else { "suspects" };
     let lost = if detector.lost { " (it has since lost its input)" } else { "" };
     format!("{} {}: {}{lost}", detector.code, paint.word(tone(word), word), detector.finds)
 }

@@ -164,7 +164,7 @@ fn complaints(node: &Node) -> Vec<String> {
     }
     let name = &node.name;
     let waiting = node.waiting.iter().map(|what| format!("{name} has not joined yet: {what}"));
-    let faults = node.unwell.iter().map(|what| format!("{name} is unhealthy: {what}"));
+    let faults = node.faults.iter().map(|what| format!("{name} is unhealthy: {what}"));
     waiting.chain(faults).collect()
 }
 

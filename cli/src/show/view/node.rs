@@ -45,6 +45,7 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
         applied: status.map(|s| s.state.applied),
         serves: serving.map(|e| e.name.to_string()).collect(),
         waiting: status.and_then(|s| s.waiting.clone()),
+        faults: status.into_iter().flat_map(|s| &s.own.unwell).map(ToString::to_string).collect(),
         unwell: status.into_iter().flat_map(|s| &s.own.unwell).map(|u| u.as_str().into()).collect(),
         reach: status.into_iter().flat_map(|s| &s.own.reach).map(|seen| reach(agreement, seen)).collect(),
         refused: status.and_then(|s| transport::refused(&s.transport, |peer| node_name(agreement, peer))),
