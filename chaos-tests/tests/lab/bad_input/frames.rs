@@ -155,5 +155,5 @@ fn noise_on_the_port_and_on_the_local_socket_is_dropped_and_the_agent_answers_on
     }
     scene.until_joined(&[0, 1, 2]).unwrap();
     let log = scene.log(0).unwrap();
-    assert!(!log.contains("panicked") && !log.contains("lost peer"), "{log}");
+    assert!(!log.contains("panicked") && !log.contains("peer-lost"), "{log}");
 }
