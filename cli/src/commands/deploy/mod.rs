@@ -313,8 +313,9 @@ fn create_mesh(
             .map_err(|error| Failure::Failed(format!("cannot create {}: {error}", parent.display())))?;
     }
     let node = |(server, key): (&Server, &PublicKey)| {
-        let Target { name, role, address, .. } = &server.target;
-        let node = NewNode { key: Some(*key), ..NewNode::new(name.clone(), *role, address) };
+        let Target { name, role, address, resolved, .. } = &server.target;
+        let mut node = NewNode { key: Some(*key), ..NewNode::new(name.clone(), *role, address) };
+        node.addresses.extend(resolved.map(|address| address.to_string()));
         match &args.uplink {
             Some(uplink) => node.with("uplink", uplink.as_str()),
             None => node,

@@ -6,12 +6,15 @@ use super::args::DeployArgs;
 use crate::context::{Context, DEPLOYED, config_home};
 use crate::exit::Failure;
 use crate::init::with_port;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use stead_deploy::servers::Ssh;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::Name;
 use stead_proto::roster::Role;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
 
 /// A server to deploy to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +25,8 @@ pub(crate) struct Target {
     pub(crate) destination: String,
     /// The address that peers dial, as `host:port`.
     pub(crate) address: String,
+    /// What `address` resolves to on this machine, if it is a host name. The roster holds only IP addresses.
+    pub(crate) resolved: Option<SocketAddr>,
 }
 
 /// All servers, voters first.
@@ -51,12 +56,26 @@ pub(crate) async fn targets(args: &DeployArgs, ssh: &Ssh) -> Result<Vec<Target>,
                 &ssh.hostname(destination).await.map_err(|error| Failure::Failed(error.to_string()))?,
             ),
         };
-        targets.push(Target { name, role, destination: destination.into(), address });
+        let resolved = resolve(&address).await;
+        targets.push(Target { name, role, destination: destination.into(), address, resolved });
     }
     if let Some((name, _)) = args.addresses.iter().find(|(name, _)| targets.iter().all(|t| t.name != *name)) {
         return Err(Failure::Usage(format!("--address names {name}, which is not one of the servers")));
     }
     Ok(targets)
+}
+
+async fn resolve(address: &str) -> Option<SocketAddr> {
+    const RESOLVE_WITHIN: Duration = Duration::from_secs(3);
+    if address.parse::<SocketAddr>().is_ok() {
+        return None;
+    }
+    preferred(timeout(RESOLVE_WITHIN, lookup_host(address)).await.ok()?.ok()?)
+}
+
+/// IPv4 first, because the address may be published in DNS. On a server, its own name is often loopback.
+fn preferred(addresses: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
+    addresses.filter(|address| !address.ip().is_loopback()).min_by_key(SocketAddr::is_ipv6)
 }
 
 /// The given name, or else the first label of the host name.
@@ -156,5 +175,13 @@ mod tests {
             (name(None, "root@192.0.2.1"), name(Some("A B"), "x"), name(None, "fd00::1")),
             (None, None, None)
         );
+    }
+
+    #[test]
+    fn a_host_name_is_registered_with_its_ipv4_address_and_never_with_loopback() {
+        let all =
+            ["127.0.1.1:7832", "[2001:db8::1]:7832", "192.0.2.1:7832"].map(|text| text.parse().unwrap());
+        let of_first = |count| preferred(all.into_iter().take(count));
+        assert_eq!([of_first(1), of_first(2), of_first(3)], [None, Some(all[1]), Some(all[2])]);
     }
 }
