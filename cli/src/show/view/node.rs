@@ -48,7 +48,10 @@ pub(crate) fn node(agreement: &Agreement<'_>, id: NodeId, heard: &NodeAnswer) ->
         faults: status.into_iter().flat_map(|s| &s.own.unwell).map(ToString::to_string).collect(),
         unwell: status.into_iter().flat_map(|s| &s.own.unwell).map(|u| u.as_str().into()).collect(),
         reach: status.into_iter().flat_map(|s| &s.own.reach).map(|seen| reach(agreement, seen)).collect(),
-        refused: status.and_then(|s| transport::refused(&s.transport, |peer| node_name(agreement, peer))),
+        refused: status.and_then(|s| {
+            let heard_ms_ago = |peer| s.own.reach_of(peer).map(|reach| reach.heard_ms_ago.into());
+            transport::refused(&s.transport, heard_ms_ago, |peer| node_name(agreement, peer))
+        }),
         transport: status.map(|s| transport::transport(&s.transport)),
         gate: status.map(|s| s.own.gate.rung.clone()).filter(|rung| !rung.is_empty()),
         shortfalls: status.map(|s| s.own.gate.shortfalls.clone()).unwrap_or_default(),

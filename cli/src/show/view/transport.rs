@@ -10,8 +10,17 @@ const RECENT_MS: u64 = 30_000;
 
 /// Why peers currently refuse the node, and what to do. Unknown hosts that the node itself refuses are not a
 /// problem.
-pub(super) fn refused(seen: &TransportSeen, name_of: impl Fn(NodeId) -> String) -> Option<String> {
+pub(super) fn refused(
+    seen: &TransportSeen,
+    heard_ms_ago: impl Fn(NodeId) -> Option<u64>,
+    name_of: impl Fn(NodeId) -> String,
+) -> Option<String> {
     let last = seen.last_refused_by_peer.filter(|last| last.ms_ago < RECENT_MS)?;
+    // A starting agent refuses later members until it has read its log.
+    let heard_since = last.peer.and_then(heard_ms_ago).is_some_and(|ms| ms < last.ms_ago);
+    if last.why == HandshakeRefusal::UnknownKey && heard_since {
+        return None;
+    }
     let peer = last.peer.map_or_else(|| "a peer".into(), name_of);
     last.why.remedy().map(|remedy| format!("{peer} refuses this server: {remedy}"))
 }
@@ -55,7 +64,7 @@ mod tests {
 
     #[test]
     fn only_recent_refusals_by_peers_are_reported() {
-        let refused = |seen: &TransportSeen| refused(seen, |peer| peer.to_string());
+        let refused = |seen: &TransportSeen| refused(seen, |_| None, |peer| peer.to_string());
         let unknown_hosts = [(HandshakeRefusal::UnknownKey, 9)].into();
         let mut seen = TransportSeen { refused: unknown_hosts, ..TransportSeen::default() };
         assert_eq!(refused(&seen), None);
@@ -69,5 +78,13 @@ mod tests {
             seen.last_refused_by_peer = Some(passed);
             assert_eq!(refused(&seen), None);
         }
+    }
+
+    #[test]
+    fn an_unknown_key_is_no_longer_reported_once_the_peer_is_heard_again() {
+        let last = PeerRefusal { peer: Some(NodeId(1)), why: HandshakeRefusal::UnknownKey, ms_ago: 700 };
+        let seen = TransportSeen { last_refused_by_peer: Some(last), ..TransportSeen::default() };
+        let is_reported = |heard| refused(&seen, |_| Some(heard), |peer| peer.to_string()).is_some();
+        assert_eq!((is_reported(900), is_reported(100)), (true, false));
     }
 }
