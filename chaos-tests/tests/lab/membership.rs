@@ -175,7 +175,7 @@ async fn a_server_that_lost_its_disk_prints_the_remedy_and_is_readmitted_under_i
         let early = ["admit", &format!("b={}", address(&scene, B)), "--out", unmade.to_str().unwrap()];
         let refused = scene.ask(&early).unwrap().told().unwrap();
         assert_eq!(refused.code, Some(2), "{refused:?}");
-        assert_says(&refused.text, &["there is a node b (#2) already", "stead remove b"]);
+        assert_says(&refused.text, &["there is already a server b (#2)", "stead remove b"]);
         assert!(!unmade.exists(), "no key for nothing");
 
         let asked = scene.ask(&["remove", "b"]).unwrap().told().unwrap();

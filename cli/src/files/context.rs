@@ -112,7 +112,7 @@ impl SearchPaths {
         let looked: Vec<String> = looked.iter().map(|path| path.display().to_string()).collect();
         Err(format!(
             "no mesh found: no context file at {}, and no local agent at {}.\nSpecify the context file \
-             with --context FILE or $STEAD_CONTEXT; `stead init` writes it to OUT_DIR/operator/mesh.toml.",
+             with --context FILE or $STEAD_CONTEXT. To create a mesh, run `stead deploy` or `stead init`.",
             looked.join(", "),
             self.socket.display()
         ))

@@ -245,9 +245,9 @@ impl HandshakeRefusal {
     #[must_use]
     pub const fn remedy(self) -> Option<&'static str> {
         match self {
-            Self::UnknownKey => {
-                Some("it does not know this node's key: compare node.key with the roster (`stead nodes`)")
-            }
+            Self::UnknownKey => Some(
+                "it does not know this node's key: compare node.key with the roster (`stead nodes --json`)",
+            ),
             Self::EvictedKey => {
                 Some("this node was removed: delete its data and admit it again with a new key")
             }

@@ -61,7 +61,7 @@ pub(super) fn render(deployed: &Deployed) -> String {
     let mut text = match untouched {
         true => format!("Mesh {cluster} is healthy. Nothing had to be changed on its {nodes} servers.\n"),
         false => {
-            format!("Mesh {cluster} is healthy: {nodes} servers, installed in {}.\n", span(deployed.took_ms))
+            format!("Mesh {cluster} is healthy: {nodes} servers, done in {}.\n", span(deployed.took_ms))
         }
     };
     let missing = deployed.nodes.iter().flat_map(|node| node.missing.iter().map(move |path| (node, path)));

@@ -74,7 +74,7 @@ fn routing(endpoint: &Endpoint, now_unix_ms: u64) -> Option<String> {
 
 fn moves(last: Option<&Incident>, now_unix_ms: u64) -> String {
     let Some(last) = last else {
-        return "No move is recorded.\n".into();
+        return "No move is recorded. Moves by `stead drain` or an upgrade may leave no incident.\n".into();
     };
     let mut text = format!("\nLast move (incident {}):\n", last.id);
     for line in &last.lines {

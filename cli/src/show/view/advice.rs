@@ -128,7 +128,8 @@ fn isolation_advice(isolated: &IsolatedNode) -> String {
 fn alarm(incident: &Incident) -> Option<String> {
     let what = match incident.matter {
         "outbound-flood" => {
-            "`stead syn` shows the targets and the programs that may cause it. If you do not know these programs, the server is \
+            "`stead syn` shows the targets and programs with raw sockets; `ss -tnp state syn-sent` on the server shows other \
+             programs. If you do not know the program, the server is \
              probably compromised: `stead isolate` it."
         }
         "inbound-flood" => "its kernel filters the flood. `stead syn` shows details.",

@@ -40,7 +40,7 @@ fn at(agreement: &Agreement<'_>, member: &Member, service: &Name) -> ServiceAt {
         Some(ServiceSeen::Ailing(why)) => ("ailing", Some(why.clone())),
         Some(ServiceSeen::Down(why)) => ("down", Some(why.clone())),
         Some(ServiceSeen::Unknown) => ("unknown", Some("not enough health checks yet".into())),
-        None if report.is_some() => ("unknown", Some("the server does not report this service".into())),
+        None if report.is_some() => ("unknown", Some("the server has not reported this service yet".into())),
         None => ("unknown", Some("the server does not answer".into())),
     };
     let age_ms = report.map(|(age, _)| age).filter(|age| *age > 0);
