@@ -54,7 +54,7 @@ pub fn bench(test: impl FnOnce(&Bench) + Send + 'static) {
     bench_with(&[], test);
 }
 
-/// Like [`bench`], for a test that also needs `programs`.
+/// Like [`bench()`], for a test that also needs `programs`.
 pub fn bench_with(programs: &[&str], test: impl FnOnce(&Bench) + Send + 'static) {
     if !go_on(&[&[ROOT, "ip"], programs].concat()) {
         return;
