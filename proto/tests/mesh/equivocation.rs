@@ -164,5 +164,5 @@ fn a_node_that_answers_a_challenge_is_not_demoted() {
     world.run_ms(10_000);
     assert_eq!(world.holders(), [holder]);
     assert!(others(&world, holder).iter().all(|witness| !demoted(&world, *witness, holder)));
-    assert_eq!(EvidenceKind::Silence.to_string().matches("reports stopped").count(), 1);
+    assert_eq!(EvidenceKind::Silence.to_string().matches("stopped sending reports").count(), 1);
 }
