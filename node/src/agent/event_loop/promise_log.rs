@@ -66,7 +66,7 @@ impl PromiseLog {
             let took_us = new.silent_since.map(|since| new.agreed_at.since(since).as_ns() / 1_000);
             tracing::info!(
                 event = %log_events::ENDPOINT_AGREED,
-                %endpoint, %epoch, %holder, took_us, "this server agreed that another server serves the endpoint"
+                %endpoint, %epoch, %holder, took_us, "this server agreed that the holder serves the endpoint"
             );
         }
     }
