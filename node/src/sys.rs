@@ -115,9 +115,6 @@ pub fn use_service_defaults(command: &mut tokio::process::Command) {
 }
 
 /// Registers a non-blocking descriptor for read readiness. Needs a tokio runtime.
-///
-/// # Errors
-/// If the registration fails.
 pub fn await_reads(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: an `OwnedFd` is open and keeps its number until it is dropped, and `AsyncFd` owns it.
     let registered = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) };

@@ -8,9 +8,6 @@ use std::process::{Command, Stdio};
 ///
 /// A child process writes the file. If this process did, a concurrent fork would inherit the open descriptor,
 /// and exec would fail with "Text file busy".
-///
-/// # Errors
-/// If the file cannot be written.
 pub fn write_program(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut install = Command::new("install")
         .args(["-m", "755", "/dev/stdin"])

@@ -69,9 +69,6 @@ impl Bug {
     }
 
     /// Searches for the bug. `vopr` and `cores` must be in the directory `programs`.
-    ///
-    /// # Errors
-    /// If the search could not be run.
     pub fn hunt(self, programs: &Path) -> std::io::Result<SearchResult> {
         let begun = cpu();
         match self {

@@ -50,9 +50,6 @@ enum Step {
 
 impl Consensus {
     /// Moves the members one step towards the wanted ones, without waiting for it. Idempotent.
-    ///
-    /// # Errors
-    /// [`MembershipError`].
     pub fn set_membership(
         &self,
         voters: &BTreeSet<u64>,

@@ -43,18 +43,12 @@ pub enum LogRecoveryOutcome {
 }
 
 /// Whether any entry after `last` is committed, by a recovery or otherwise.
-///
-/// # Errors
-/// [`StoreError`].
 pub fn is_log_recovered(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreError> {
     let committed: Option<EntryId> = read_raft_meta(store, COMMITTED)?;
     Ok(committed.is_some_and(|id| id.index > last.1))
 }
 
 /// Whether any entry follows `last`, including one from an interrupted recovery.
-///
-/// # Errors
-/// [`StoreError`].
 pub fn has_begun(store: &dyn Store, last: (u64, u64)) -> Result<bool, StoreError> {
     let next = index_key(last.1.saturating_add(1));
     let behind = store.range(Tree::Log, &next, &index_key(u64::MAX), RAFT_FRAME_BYTES_MAX)?;
@@ -146,9 +140,6 @@ fn too_long(error: CodecError) -> StoreError {
 
 impl Consensus {
     /// The commands after entry `index`, committed or not.
-    ///
-    /// # Errors
-    /// If the store failed.
     pub fn commands_after(&self, index: u64) -> Result<Vec<(u64, Vec<u8>)>, ConsensusError> {
         let (mut from, mut commands) = (index.saturating_add(1), Vec::new());
         loop {

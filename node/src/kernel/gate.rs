@@ -67,9 +67,6 @@ pub trait PacketGate: Send + 'static {
     fn close(&mut self, address: IpAddr) -> Result<(), GateError>;
 
     /// Stops gating `address`. Its frames then pass, so remove it from the interface first.
-    ///
-    /// # Errors
-    /// A backend error.
     fn forget(&mut self, address: IpAddr) -> Result<(), GateError>;
 
     /// The gated addresses.

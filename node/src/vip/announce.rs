@@ -39,18 +39,12 @@ pub struct Announcer {
 
 impl Announcer {
     /// Opens a packet socket on `link`.
-    ///
-    /// # Errors
-    /// [`PacketError`].
     pub fn open(link: &Link) -> Result<Self, PacketError> {
         // Ethertype 0: send only.
         Ok(Self { socket: PacketSocket::open(link, 0)? })
     }
 
     /// Announces `address` once, in every form that neighbours listen to.
-    ///
-    /// # Errors
-    /// [`PacketError`].
     pub fn announce(&self, address: IpAddr) -> Result<(), PacketError> {
         let mac = self.socket.mac;
         match address {

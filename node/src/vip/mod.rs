@@ -70,18 +70,12 @@ struct Claim {
 
 impl Vip {
     /// Opens the connection, in this thread's network namespace.
-    ///
-    /// # Errors
-    /// [`RtnlError`].
     pub fn open() -> Result<Self, RtnlError> {
         Ok(Self { rtnl: Rtnl::open()?, claimed: BTreeMap::new() })
     }
 
     /// Adds `address` (as a /32 or /128) until `valid_until`, rounded up to a second, or updates its
     /// lifetime. `now` is [`crate::sys::now`].
-    ///
-    /// # Errors
-    /// [`RtnlError`].
     pub fn claim(
         &mut self,
         address: IpAddr,
@@ -129,9 +123,6 @@ impl Vip {
     }
 
     /// Looks `address` up on all interfaces.
-    ///
-    /// # Errors
-    /// [`RtnlError`].
     pub fn presence(&mut self, address: IpAddr) -> Result<Presence, RtnlError> {
         let messages = self.rtnl.addresses(family(address))?;
         let found = messages.iter().find(|message| address_of(message) == Some(address));
@@ -142,9 +133,6 @@ impl Vip {
     }
 
     /// Addresses with our mark that this driver did not claim: what an earlier run left behind.
-    ///
-    /// # Errors
-    /// [`RtnlError`].
     pub fn leftovers(&mut self) -> Result<Vec<(IpAddr, u32)>, RtnlError> {
         let messages = self.rtnl.addresses(AddressFamily::Unspec)?;
         let marked = messages.iter().filter(|message| is_ours(message));

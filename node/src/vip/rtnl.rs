@@ -106,9 +106,6 @@ impl Rtnl {
     }
 
     /// All interfaces.
-    ///
-    /// # Errors
-    /// The kernel's error.
     pub fn links(&mut self) -> Result<Vec<Link>, RtnlError> {
         let ask = RouteNetlinkMessage::GetLink(LinkMessage::default());
         let answers = self.request("list interfaces", ask, NLM_F_DUMP)?;
@@ -122,9 +119,6 @@ impl Rtnl {
     }
 
     /// All addresses of one family on all interfaces, or of both families.
-    ///
-    /// # Errors
-    /// The kernel's error.
     pub fn addresses(&mut self, family: AddressFamily) -> Result<Vec<AddressMessage>, RtnlError> {
         let mut ask = AddressMessage::default();
         ask.header.family = family;
@@ -139,9 +133,6 @@ impl Rtnl {
     }
 
     /// Adds an address, or gives an existing one the lifetimes and flags of `message`.
-    ///
-    /// # Errors
-    /// The kernel's error.
     pub fn put_address(&mut self, message: AddressMessage) -> Result<(), RtnlError> {
         let flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
         self.request("add address", RouteNetlinkMessage::NewAddress(message), flags).map(drop)

@@ -81,9 +81,6 @@ pub struct Watch {
 
 impl Watch {
     /// Subscribes: every change from now on is reported.
-    ///
-    /// # Errors
-    /// The kernel's error.
     pub fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.set_non_blocking(true)?;

@@ -21,9 +21,6 @@ use alloc::{string::String, vec::Vec};
 impl State {
     /// Extracts the recovery from an order that is authorized and not superseded by a later one. Only the
     /// recovery node can check whether it fits the log.
-    ///
-    /// # Errors
-    /// The [`Refusal`].
     pub fn recovery_in(&self, signed: &Signed<Order>) -> Result<Recovery, Refusal> {
         let (_, order) = self.authorised(signed)?;
         let Act::Recover(recovery) = order.act else {

@@ -69,9 +69,6 @@ impl Seed {
     }
 
     /// Decodes a seed and checks that it belongs to `cluster`.
-    ///
-    /// # Errors
-    /// [`SeedError`].
     pub fn decode(bytes: &[u8], cluster: ClusterId) -> Result<Self, SeedError> {
         let seed: Self = codec::decode(bytes, COMMAND_FRAME_BYTES_MAX)?;
         let found = seed.cluster;

@@ -86,9 +86,6 @@ pub struct Costs {
 
 impl Costs {
     /// Measures everything, one thing at a time. Needs root, nft and iproute2.
-    ///
-    /// # Errors
-    /// If a measurement fails.
     pub fn measure(plan: Plan) -> anyhow::Result<Self> {
         let programs = programs::measure(plan.program_rounds, plan.program_runs)
             .context("test-run the sensor's BPF programs")?;

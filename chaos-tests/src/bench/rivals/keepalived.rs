@@ -77,9 +77,6 @@ impl Keepalived {
     }
 
     /// Injects a fault into the master, waits for the takeover, and repairs the fault.
-    ///
-    /// # Errors
-    /// If a step fails or times out.
     pub fn play(&mut self, blow: Fault) -> anyhow::Result<FaultResult> {
         let master = self.until_one_answers()?;
         let tap = Tap::start(&self.lab, &[self.address], RECORDS_MAX)?;

@@ -34,8 +34,6 @@ pub enum Kind {
 
 impl Kind {
     pub const ALL: [Self; 3] = [Self::Bind, Self::Knot, Self::PowerDns];
-    /// The programs that they need, for `needs!`.
-    pub const PROGRAMS: [&str; 4] = ["named", "knotd", "pdns_server", "sqlite3"];
 }
 
 #[derive(Debug)]

@@ -115,17 +115,11 @@ struct Inside<C> {
 
 impl<C: ProviderApi> Provider<C> {
     /// Begins to listen on the loopback interface.
-    ///
-    /// # Errors
-    /// If a system call fails.
     pub fn start(company: C) -> io::Result<Self> {
         Self::start_at(company, Ipv4Addr::LOCALHOST.into())
     }
 
     /// Begins to listen at an address of this thread's network namespace.
-    ///
-    /// # Errors
-    /// If a system call fails.
     pub fn start_at(company: C, at: IpAddr) -> io::Result<Self> {
         let listener = TcpListener::bind((at, 0))?;
         let (at, ends) = (listener.local_addr()?, Arc::new(AtomicBool::new(false)));

@@ -53,9 +53,6 @@ pub struct CensorResult {
 
 /// Writes a wrapper for `program`. Its agents misbehave as set in the file `hostile` beside their
 /// configuration.
-///
-/// # Errors
-/// If the file cannot be written.
 pub fn hostile_program(program: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
     let wrapper = directory.join("stead-hostile");
     let program = program.display();

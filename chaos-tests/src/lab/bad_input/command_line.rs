@@ -39,9 +39,6 @@ impl RunningCommand {
 }
 
 /// Starts a `stead` command as the operator `director`.
-///
-/// # Errors
-/// If the process cannot be started.
 pub fn start(stage: &LabMesh, program: &str, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
     start_as(stage, program, &operator_handle(stage), &[], &[arguments, &["--timeout", "30s"]].concat())
 }
@@ -51,9 +48,6 @@ fn operator_handle(stage: &LabMesh) -> PathBuf {
 }
 
 /// Like [`start`], with the given `mesh.toml`, extra environment variables and the default timeout.
-///
-/// # Errors
-/// If the process cannot be started.
 pub fn start_as(
     stage: &LabMesh,
     program: &str,
@@ -71,17 +65,11 @@ pub fn start_as(
 
 impl TestMesh {
     /// Starts a `stead` command as the operator `director`.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
     pub fn ask(&self, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
         start(&self.stage, &self.program, arguments)
     }
 
     /// Like [`TestMesh::ask`], with the default timeout, so that an unreachable node does not cost 30 s.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
     pub fn ask_as_usual(&self, arguments: &[&str]) -> anyhow::Result<RunningCommand> {
         start_as(&self.stage, &self.program, &operator_handle(&self.stage), &[], arguments)
     }

@@ -30,9 +30,6 @@ pub struct Intruder {
 
 impl Intruder {
     /// Creates a client for `mesh` with the key derived from `seed`. Needs a tokio runtime.
-    ///
-    /// # Errors
-    /// If a system call fails.
     pub fn at(lab: &Lab, place: LabHost, seed: [u8; 32], mesh: ClusterId) -> anyhow::Result<Self> {
         let socket = lab.namespace(place)?.run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))??;
         let config = quinn::EndpointConfig::default();

@@ -57,9 +57,6 @@ impl Restriction {
 }
 
 /// Sets the restrictions for the next starts of node `name`. `scene` is the directory of the mesh.
-///
-/// # Errors
-/// If a system call fails.
 pub fn write(scene: &Path, name: &str, handicaps: &[Restriction]) -> anyhow::Result<()> {
     let lines: Vec<&str> = handicaps.iter().map(|handicap| handicap.word()).collect();
     Ok(std::fs::write(file(scene, name), lines.join("\n"))?)
@@ -134,9 +131,6 @@ fn use_own_disk(home: &Path) -> anyhow::Result<()> {
 }
 
 /// Copies a directory recursively.
-///
-/// # Errors
-/// If a system call fails.
 pub fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from).with_context(|| from.display().to_string())? {

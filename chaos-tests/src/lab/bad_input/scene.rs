@@ -224,9 +224,6 @@ impl TestMesh {
 
     /// Deletes the store of node `i` and starts its agent with `--create`. Returns the process and the path
     /// of its log.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
     pub fn first_start(&self, i: usize) -> anyhow::Result<(Process, PathBuf)> {
         let home = self.home(i)?;
         if home.join("data").exists() {

@@ -29,9 +29,6 @@ pub fn with_clock(program: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Sets the clock offset of the agent in the directory `agent`.
-///
-/// # Errors
-/// If the file cannot be written.
 pub fn jump(agent: &Path, seconds: i64) -> anyhow::Result<()> {
     // Replace the file atomically: the agent may be reading it.
     let new = agent.join("clock.new");

@@ -135,9 +135,6 @@ impl Fault {
     }
 
     /// Toggles an intermittent fault when due.
-    ///
-    /// # Errors
-    /// If a system call fails.
     pub(super) fn tick(&mut self, stage: &mut LabMesh) -> anyhow::Result<()> {
         let since_ms = now().since(self.began).as_ms();
         let (overloaded, flaps) = (self.strike.kind == Kind::Overloaded, self.strike.kind == Kind::LinkFlaps);
@@ -159,9 +156,6 @@ impl Fault {
     }
 
     /// Repairs the fault.
-    ///
-    /// # Errors
-    /// If the repair fails.
     pub(super) fn end(self, stage: &mut LabMesh, disks: &Disks) -> anyhow::Result<()> {
         let (place, node) = (stage.player(self.node)?.place, self.node);
         match self.strike.kind {

@@ -35,9 +35,6 @@ pub(super) fn taken(stage: &mut LabMesh, i: usize) -> anyhow::Result<ResourceUse
 }
 
 /// Returns the errors and panics after the first `read` bytes of a log, and the log's length.
-///
-/// # Errors
-/// If the file cannot be read.
 pub(super) fn errors(journal: &Path, read: usize) -> anyhow::Result<(Vec<String>, usize)> {
     let bytes = fs::read(journal).with_context(|| journal.display().to_string())?;
     let new = String::from_utf8_lossy(bytes.get(read..).unwrap_or_default()).into_owned();

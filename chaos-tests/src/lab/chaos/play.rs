@@ -76,9 +76,6 @@ pub struct Chaos {
 
 impl Chaos {
     /// Starts a mesh in `directory`. `program` must be the `chaos` binary. Call it before starting threads.
-    ///
-    /// # Errors
-    /// If setup fails.
     pub fn begin(program: &Path, directory: &Path, nodes: u8) -> anyhow::Result<Self> {
         let names: Vec<Name> = (b'a'..)
             .take(nodes.into())

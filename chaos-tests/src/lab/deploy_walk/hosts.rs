@@ -129,9 +129,6 @@ impl Hosts {
     }
 
     /// Runs a command by ssh and returns its output.
-    ///
-    /// # Errors
-    /// If the command fails.
     pub fn on(&self, name: &str, command: &str) -> anyhow::Result<String> {
         let mut words = self.ssh.split_whitespace();
         let mut ssh = Command::new(words.next().unwrap_or("ssh"));

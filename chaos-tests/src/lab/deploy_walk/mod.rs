@@ -46,18 +46,12 @@ pub struct Walked {
 
 impl<'a> Operator<'a> {
     /// Writes the operator's site.toml.
-    ///
-    /// # Errors
-    /// If a system call fails.
     pub fn of(hosts: &'a Hosts) -> anyhow::Result<Self> {
         fs::write(hosts.directory.join("site.toml"), SITE)?;
         Ok(Self { hosts })
     }
 
     /// Runs `stead` in the visitor's namespace.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
     pub fn stead(&self, arguments: &[&str]) -> anyhow::Result<Output> {
         let mut command = Command::new(&self.hosts.program);
         command.args(arguments).stdin(std::process::Stdio::null());
@@ -65,9 +59,6 @@ impl<'a> Operator<'a> {
     }
 
     /// Runs `stead deploy` with the common arguments and `more`.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
     pub fn deploy(&self, ssh: &str, more: &[&str]) -> anyhow::Result<Output> {
         let at = |file: &str| self.hosts.directory.join(file).display().to_string();
         let (site, out) = (at("site.toml"), at("mesh"));

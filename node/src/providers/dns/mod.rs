@@ -50,9 +50,6 @@ pub const SERVICES: [(&str, u32); 6] = [
 /// One name at one service.
 pub trait Service: Debug + Send {
     /// Reads the current records.
-    ///
-    /// # Errors
-    /// [`Failure`].
     fn read(&mut self) -> Result<Records, Failure>;
 
     /// Replaces `found` with `next` atomically. Changes nothing if the records no longer match `found`.
@@ -62,9 +59,6 @@ pub trait Service: Debug + Send {
     fn replace(&mut self, found: &Records, next: &Records) -> Result<(), Failure>;
 
     /// Checks the write permission with a request that changes nothing.
-    ///
-    /// # Errors
-    /// [`Failure`].
     fn may_change(&mut self) -> Result<(), Failure>;
 
     /// Whether the service proxies visitors, as of the last read. The name servers then return the proxy's

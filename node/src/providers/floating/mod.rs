@@ -31,9 +31,6 @@ pub const REGIONS: [(&str, &str); 3] = [("aws", "eu-central-1"), ("ovh", "eu"), 
 /// One address at its provider, as seen from one of its servers.
 pub trait Provider: Debug + Send {
     /// Whether it is routed to this server.
-    ///
-    /// # Errors
-    /// [`Failure`].
     fn is_routed_here(&mut self) -> Result<bool, Failure>;
 
     /// Routes the address to this server and waits for completion.
@@ -43,9 +40,6 @@ pub trait Provider: Debug + Send {
     fn route_here(&mut self) -> Result<(), Failure>;
 
     /// Checks that the token may move the address, if the provider can tell without any risk to the route.
-    ///
-    /// # Errors
-    /// [`Failure`].
     fn may_route(&mut self) -> Result<(), Failure> {
         Ok(())
     }
