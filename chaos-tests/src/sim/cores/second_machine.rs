@@ -148,6 +148,10 @@ impl World {
     }
 
     fn carry_out_spare(&mut self, node: NodeId, effect: Effect) {
+        // It belongs to `Effect::Isolate`. A second random draw would change the schedules of recorded seeds.
+        if matches!(effect, Effect::Task(Task::Distrust(_))) {
+            return;
+        }
         let delay = self.delay();
         let Some(spare) = self.spares.get_mut(&node) else { return };
         match effect {
