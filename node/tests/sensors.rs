@@ -596,7 +596,7 @@ fn raw_and_packet_sockets_are_listed_with_their_owners() {
         for socket in found {
             let owner = socket.owner.expect("it is this process");
             assert_eq!(owner.pid, std::process::id());
-            assert!(owner.program.unwrap().contains("telemetry"));
+            assert!(owner.program.unwrap().contains(env!("CARGO_CRATE_NAME")));
         }
     });
 }
