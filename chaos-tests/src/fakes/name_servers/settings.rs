@@ -39,14 +39,16 @@ impl Settings {
                 Self::bind(directory, at, &zone)
             }
             Kind::Knot => Self::knot(directory, at, &secondaries),
-            Kind::PowerDns => Self::power_dns(directory, at, &file),
+            Kind::PowerDns => Self::power_dns(directory, at, &file, &secondaries),
         }
     }
 
     pub(super) fn secondary(directory: &Path, at: IpAddr, primary: IpAddr) -> anyhow::Result<Self> {
         let copy = directory.join("copy");
+        // It also polls, because a primary may send its notification late.
         let zone = format!(
-            "zone \"{ZONE}\" {{ type secondary; primaries {{ {primary}; }}; allow-notify {{ any; }}; masterfile-format text; file \"{}\"; }};\n",
+            "zone \"{ZONE}\" {{ type secondary; primaries {{ {primary}; }}; allow-notify {{ any; }}; min-refresh-time 1; \
+             max-refresh-time 2; masterfile-format text; file \"{}\"; }};\n",
             copy.display()
         );
         Self::bind(directory, at, &zone)
@@ -89,14 +91,16 @@ impl Settings {
     }
 
     /// PowerDNS has no per-name permissions.
-    fn power_dns(directory: &Path, at: IpAddr, zone: &Path) -> anyhow::Result<Self> {
+    fn power_dns(directory: &Path, at: IpAddr, zone: &Path, secondaries: &[String]) -> anyhow::Result<Self> {
         let (place, database) = (directory.display().to_string(), directory.join("zones.sqlite3"));
         fs::write(
             directory.join("pdns.conf"),
             format!(
                 "launch=gsqlite3\ngsqlite3-database={}\nsocket-dir={place}\nlocal-address={at}\ndnsupdate=yes\nallow-dnsupdate-from=0.0.0.0/0, ::/0\nallow-axfr-ips=0.0.0.0/0, ::/0\n\
-                 guardian=no\ndaemon=no\nquery-cache-ttl=0\ncache-ttl=0\nnegquery-cache-ttl=0\nzone-cache-refresh-interval=0\nprimary=yes\n",
-                database.display()
+                 guardian=no\ndaemon=no\nquery-cache-ttl=0\ncache-ttl=0\nnegquery-cache-ttl=0\nzone-cache-refresh-interval=0\nprimary=yes\n\
+                 only-notify=\nalso-notify={}\n",
+                database.display(),
+                secondaries.join(",")
             ),
         )?;
         run(Command::new("sqlite3").arg(&database).arg(format!(".read {SCHEMA}")))?;
@@ -106,6 +110,8 @@ impl Settings {
         util(&["load-zone", ZONE, &zone.display().to_string()])?;
         util(&["import-tsig-key", "stead", "hmac-sha256", SECRET])?;
         util(&["set-meta", ZONE, "TSIG-ALLOW-DNSUPDATE", "stead"])?;
+        // Otherwise it notifies its secondaries only at its next periodic check.
+        util(&["set-meta", ZONE, "NOTIFY-DNSUPDATE", "1"])?;
         util(&["set-kind", ZONE, "primary"])?;
         Ok(Self { argv: vec!["pdns_server".into(), format!("--config-dir={place}")] })
     }
