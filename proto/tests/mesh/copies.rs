@@ -2,6 +2,8 @@
 
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
+use stead_proto::order::Act;
+use stead_proto::roster::Role;
 
 use crate::isolation::others;
 use crate::world::{World, settled};
@@ -72,6 +74,37 @@ fn a_voter_without_a_majority_withdraws_and_rejoins_quickly() {
     world.isolate(alone, false);
     world.run_ms(300);
     assert!(joined(&world, alone));
+}
+
+/// A mesh in which one node has lost its vote.
+fn with_learner(nodes: u64) -> (World, NodeId, NodeId) {
+    let (mut world, holder) = settled(nodes);
+    let learner = *others(&world, holder).last().unwrap();
+    world.order(Act::SetRole { node: learner, role: Role::Learner });
+    world.run_ms(30_000);
+    assert!(!world.state_at(world.log.len()).config.voters.contains(&learner));
+    (world, holder, learner)
+}
+
+#[test]
+fn a_node_without_a_vote_withdraws_before_its_copy_can_join() {
+    for nodes in [3, 4, 5] {
+        let (mut world, _, learner) = with_learner(nodes);
+        world.isolate(learner, true);
+        world.run_ms(7_000);
+        assert!(!joined(&world, learner), "n = {nodes}");
+        world.isolate(learner, false);
+        world.run_ms(300);
+        assert!(joined(&world, learner), "n = {nodes}");
+    }
+}
+
+#[test]
+fn a_node_without_a_vote_stays_joined_with_half_of_the_voters() {
+    let (mut world, holder, learner) = with_learner(3);
+    world.crash(others(&world, holder)[0]);
+    world.run_ms(20_000);
+    assert!(joined(&world, learner), "a copy would need both voters");
 }
 
 #[test]

@@ -148,21 +148,18 @@ impl World {
     }
 
     fn carry_out_spare(&mut self, node: NodeId, effect: Effect) {
-        // It belongs to `Effect::Isolate`. A second random draw would change the schedules of recorded seeds.
-        if matches!(effect, Effect::Task(Task::Distrust(_))) {
-            return;
-        }
-        let delay = self.delay();
         let Some(spare) = self.spares.get_mut(&node) else { return };
         match effect {
             Effect::StoreRecords(records) => spare.host.tmpfs = Some(records),
             Effect::Send { to, bytes } if spare.peers.contains(&to) => {
+                let delay = self.delay();
                 self.after(delay, SimEvent::Message { to, event: Event::Datagram { from: node, bytes } });
             }
             Effect::Report(bytes) => {
                 spare.announced = true;
                 let (at, peers) = (Some(spare.host.home), spare.peers.clone());
                 for to in peers {
+                    let delay = self.delay();
                     let event = Event::Report { from: node, at, bytes: bytes.clone() };
                     self.after(delay, SimEvent::Message { to, event });
                 }

@@ -11,7 +11,7 @@
 //! A majority is enough, but the node waits briefly for silent peers. One of them may know that a
 //! [`crate::recovery`] has replaced these voters.
 //!
-//! A voter that loses contact with a majority repeats the check, because its peers may have accepted another
+//! A node that loses contact with a majority repeats the check, because its peers may have accepted another
 //! machine in its place ([`crate::memory::RollbackCheck`]).
 //!
 //! Deliberately absent: a way around voters that never answer. If most voters that a node knows were replaced
@@ -86,14 +86,13 @@ impl Mesh {
         }
     }
 
-    /// Returns to the rollback check after [`LONE_AFTER`] without a majority, when this node can decide
-    /// nothing anyway.
+    /// Returns to the rollback check if, for [`LONE_AFTER`], enough voters were silent to admit a copy of this
+    /// node. Without them it can decide nothing anyway.
     pub(crate) fn withdraw_if_alone(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let voters = &self.state.config.voters;
         let heard = voters.iter().filter(|voter| **voter == self.me || self.hears(now, **voter)).count();
-        let may_go_on = !voters.contains(&self.me)
-            || self.state.config.may_hold_alone(self.me)
-            || heard > voters.len() / 2
+        let may_go_on = self.state.config.may_hold_alone(self.me)
+            || voters.len() - heard < one_of_each_majority(self.me, voters)
             || !(Rule::RollbackCheck.holds() && Rule::Copy.holds());
         if may_go_on {
             self.in_touch = now;
