@@ -158,12 +158,18 @@ impl Mesh {
         let latest = ages.min()?;
         let silent_for = self.heard.get(&node).map_or(Span::ZERO, |heard| now.since(*heard));
         let fell_silent = silent_for >= PATIENCE && latest > silent_for;
-        let has_moved = self
-            .peer_addresses
-            .of(node)
-            .is_some_and(|at| ssh_checks().all(|(_, looked)| looked.at != Some(at)));
+        let has_moved = self.peer_addresses.of(node).is_some_and(|at| {
+            ssh_checks().all(|(_, looked)| looked.at != Some(at)) || self.must_confirm(now, node, at)
+        });
         let left = Span::from_ns(SSH_EVERY.as_ns().saturating_sub(latest.as_ns()));
         (left > Span::ZERO && !fell_silent && !has_moved).then(|| left.plus(self.turn(node)))
+    }
+
+    /// Whether `at` is a new address that this node has not checked. One peer's check cannot register it.
+    fn must_confirm(&self, now: Instant, node: NodeId, at: IpAddr) -> bool {
+        let mut registered = self.state.members.get(&node).into_iter().flat_map(|member| &member.addresses);
+        !registered.any(|known| known.ip().to_canonical() == at)
+            && self.external_checks.last_ssh_check(now, node).is_none_or(|own| own.at != Some(at))
     }
 
     /// Checks a server soon if a peer's check failed, or if its agent went silent: an intruder may have
