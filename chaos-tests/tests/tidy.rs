@@ -68,7 +68,9 @@ fn no_file_is_longer_than_600_lines() {
     };
     assert!(long(&file("a.rs", &"x\n".repeat(601))).is_some());
     assert!(long(&file("a/tests/b.rs", &"x\n".repeat(801))).is_some());
-    let written = |file: &SourceFile| file.path != "Cargo.lock" && !file.path.ends_with(".snap");
+    let written = |file: &SourceFile| {
+        !["Cargo.lock", "docs/commands.md"].contains(&file.path.as_str()) && !file.path.ends_with(".snap")
+    };
     none(tree().iter().filter(|file| written(file)).filter_map(long));
 }
 

@@ -307,6 +307,7 @@ fn report(id: u64) -> Report {
         unwell: Vec::new(),
         traffic: calm(),
         routing: Vec::new(),
+        forwarder: None,
     }
 }
 

@@ -9,6 +9,7 @@ pub mod clock;
 pub mod config;
 pub mod consensus;
 pub mod flood;
+pub mod forwarder;
 pub mod holding;
 pub mod identity;
 pub mod kernel;

@@ -14,6 +14,7 @@ extern crate alloc;
 mod base;
 pub mod election;
 pub mod flood;
+pub mod forward;
 pub mod isolation;
 pub mod lease;
 pub mod mesh;

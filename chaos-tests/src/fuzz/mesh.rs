@@ -140,6 +140,7 @@ fn site() -> Site {
         lease_ms: 350,
         prefer: Vec::new(),
         holding: HoldingText::default(),
+        forward: None,
     };
     site.endpoints.insert(name("www"), spec);
     site

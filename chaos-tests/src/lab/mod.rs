@@ -7,5 +7,6 @@ pub mod chaos;
 pub mod deploy_walk;
 pub mod failover;
 pub mod flood;
+pub mod forwarding;
 pub mod soak;
 pub mod upgrade_walk;

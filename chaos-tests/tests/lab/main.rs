@@ -10,6 +10,7 @@ mod by_provider;
 mod chaos;
 mod durability;
 mod flood;
+mod forwarding;
 mod graceful_stop;
 mod honest_faults;
 mod hostile;

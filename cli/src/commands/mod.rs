@@ -14,6 +14,7 @@ mod doctor;
 mod drain;
 mod drill;
 mod endpoints;
+mod forwarder;
 pub mod help;
 mod host_key;
 mod incidents;
@@ -64,6 +65,7 @@ enum Command {
     Demo(demo::DemoArgs),
     SampleSite(demo::SampleSiteArgs),
     Deploy(DeployArgs),
+    Forwarder(forwarder::ForwarderArgs),
     HostKey(host_key::HostKeyArgs),
     Init(init::InitArgs),
     Status(status::StatusArgs),
@@ -110,6 +112,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Demo(args) => demo::run(args, global.json),
         Command::SampleSite(args) => demo::sample_site(args),
         Command::Deploy(args) => deploy::run(args, output),
+        Command::Forwarder(_) => forwarder::run(),
         Command::HostKey(args) => host_key::run(args),
         Command::Init(args) => init::run(args, output),
         Command::Status(_) => on_runtime(session()?, status::run),

@@ -12,6 +12,7 @@ use base64ct::{Base64, Encoding as _};
 use stead_deploy::lab::{LabHost, Topology, now};
 use stead_node::dns::NameServers;
 use stead_proto::dns::{self, Dns};
+use stead_proto::forward::Forward;
 use stead_proto::site::Driver;
 use stead_proto::time::{Instant, Span};
 
@@ -36,8 +37,45 @@ pub(super) fn play(spec: &LabMeshSpec, timeline: &mut Timeline) -> anyhow::Resul
     let lost = fault(Scene::RentedServerLost, &mut mesh, &name_servers, timeline, LabMesh::lose_host)?;
     mesh.return_host(lost)?;
     timeline.print("the failed server comes back");
-    fault(Scene::ProviderLost, &mut mesh, &name_servers, timeline, |mesh, i| mesh.set_partitioned(i, true))
-        .map(drop)
+    let lost = fault(Scene::ProviderLost, &mut mesh, &name_servers, timeline, |mesh, i| {
+        mesh.set_partitioned(i, true)
+    })?;
+    mesh.set_partitioned(lost, false)?;
+    timeline.print("the provider comes back, and the operator turns forwarding on");
+    forwarded_crash(&mut mesh, &name_servers, timeline)
+}
+
+/// Kills the holder's application, while the visitor keeps using the holder's address.
+fn forwarded_crash(
+    mesh: &mut LabMesh,
+    name_servers: &NameServers,
+    timeline: &mut Timeline,
+) -> anyhow::Result<()> {
+    mesh.until("every server has joined", TIMEOUT, all_joined)?;
+    mesh.change_site(|site| {
+        site.endpoints.values_mut().for_each(|spec| spec.forward = Some(Forward::default()))
+    })?;
+    let (holder, problem) = mesh.until("the forwarders are connected", TIMEOUT, |mesh| {
+        let holder = mesh.holder()?;
+        let seen = mesh.status(holder).ok()?.own.forwarder?;
+        let is_connected = seen.activity.connected.len() + 1 == mesh.players.len();
+        (is_connected || seen.problem.is_some()).then_some((holder, seen.problem))
+    })?;
+    if let Some(why) = problem {
+        timeline.print(&format!("note: skipping the forwarding scene: {why}"));
+        return Ok(());
+    }
+    let scene = Scene::ForwardedApplicationDies;
+    timeline.announce(scene)?;
+    let mut cache = Some((mesh.lab.address(mesh.family, mesh.player(holder)?.place), Instant::NEVER));
+    let begin = now();
+    mesh.kill_site(holder)?;
+    let to = mesh
+        .until("the visitor gets responses again", TIMEOUT, |mesh| visit(mesh, name_servers, &mut cache))?;
+    let result = result(scene, mesh, [holder, to], begin)?;
+    timeline.print("  ├ the visitor keeps the old address, and that server forwards the connection");
+    timeline.played(result);
+    Ok(())
 }
 
 fn launch(spec: &LabMeshSpec) -> anyhow::Result<(LabMesh, NameServers)> {
@@ -84,16 +122,26 @@ fn fault(
     ));
     let to = mesh
         .until("the visitor gets responses again", TIMEOUT, |mesh| visit(mesh, name_servers, &mut cache))?;
+    timeline.played(result(scene, mesh, [from, to], begin)?);
+    Ok(from)
+}
+
+/// The result of an outage that ends now.
+fn result(
+    scene: Scene,
+    mesh: &LabMesh,
+    [from, to]: [usize; 2],
+    begin: Instant,
+) -> anyhow::Result<SceneResult> {
     let (who, to) = (mesh.player(from)?.name.to_string(), mesh.player(to)?.name.to_string());
-    timeline.played(SceneResult {
+    Ok(SceneResult {
         scene,
         from: who.clone(),
         who,
         to,
         outage: Some(now().since(begin)),
         goal: scene.goal(),
-    });
-    Ok(from)
+    })
 }
 
 /// The resolved address and its cache expiry.
@@ -111,7 +159,7 @@ fn visit(mesh: &LabMesh, name_servers: &NameServers, cache: &mut Option<(IpAddr,
     let mut stream = mesh.lab.namespace(LabHost::Visitor).ok()?.run(connect).ok()?.ok()?;
     stream.set_read_timeout(Some(ANSWER_WITHIN)).ok()?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;
-    let mut status = [0; "HTTP/1.1 200".len()];
-    stream.read_exact(&mut status).ok().filter(|()| status.ends_with(b"200"))?;
-    mesh.players.iter().position(|player| mesh.lab.address(mesh.family, player.place) == address)
+    let mut page = String::new();
+    stream.read_to_string(&mut page).ok()?;
+    mesh.players.iter().position(|player| page.contains(&format!("X-Served-By: {}\r\n", player.name)))
 }

@@ -315,6 +315,14 @@ impl LabMesh {
         kill(self.players.get_mut(i).and_then(|p| p.agent.take()))
     }
 
+    /// Stops the agent of node `i` gracefully. Its forwarder runs until the result is dropped.
+    pub fn stop_agent_alone(&mut self, i: usize) -> anyhow::Result<Process> {
+        let mut agent =
+            self.players.get_mut(i).and_then(|p| p.agent.take()).context("the agent is not running")?;
+        agent.terminate_alone()?;
+        Ok(agent)
+    }
+
     pub fn kill_site(&mut self, i: usize) -> anyhow::Result<()> {
         kill(self.players.get_mut(i).and_then(|p| p.site.take()))
     }
@@ -423,6 +431,7 @@ pub fn sample_site(address: IpAddr, lease_ms: u32) -> anyhow::Result<Site> {
         lease_ms,
         prefer: Vec::new(),
         holding: HoldingText::default(),
+        forward: None,
     };
     site.endpoints.insert(www, spec);
     Ok(site)

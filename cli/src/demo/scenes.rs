@@ -32,6 +32,7 @@ pub(super) enum Scene {
     /// Runs on a second mesh. See [`super::dns_failover`].
     RentedServerLost,
     ProviderLost,
+    ForwardedApplicationDies,
 }
 
 impl Scene {
@@ -60,6 +61,9 @@ impl Scene {
             Self::Malware => "malware starts a SYN flood on the active server, the leader",
             Self::RentedServerLost => "the server that the domain points to fails",
             Self::ProviderLost => "the provider of the new active server goes offline",
+            Self::ForwardedApplicationDies => {
+                "with forwarding: the application on the active server is killed"
+            }
         }
     }
 
@@ -70,7 +74,7 @@ impl Scene {
             // The TTL plus one second.
             Self::RentedServerLost | Self::ProviderLost => Span::from_ms(11_000),
             Self::HostLost | Self::Partition | Self::AgentKilled => Span::from_ms(800),
-            Self::ApplicationDies => Span::from_ms(400),
+            Self::ApplicationDies | Self::ForwardedApplicationDies => Span::from_ms(400),
             Self::PlannedMove => Span::from_ms(50),
             Self::HostReturns | Self::ApplicationReturns | Self::PartitionEnds => Span::from_ms(20),
         }
@@ -161,7 +165,7 @@ fn inject(scene: Scene, mesh: &mut LabMesh, holder: usize) -> anyhow::Result<(us
             Ok((to, true))
         }
         Scene::AgentKilled => mesh.kill_agent(holder).map(|()| (holder, true)),
-        Scene::Malware | Scene::RentedServerLost | Scene::ProviderLost => {
+        Scene::Malware | Scene::RentedServerLost | Scene::ProviderLost | Scene::ForwardedApplicationDies => {
             bail!("this scene has its own runner")
         }
     }

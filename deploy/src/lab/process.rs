@@ -7,7 +7,7 @@
 use super::error::LabError;
 use super::namespace::Namespace;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open, pidfd_send_signal};
 use std::ffi::OsStr;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -93,6 +93,17 @@ impl Process {
     /// Sends SIGTERM. Follow with [`Process::wait`].
     pub fn terminate(&mut self) -> Result<(), LabError> {
         self.signal(Signal::TERM)
+    }
+
+    /// Sends SIGTERM to this process alone, as systemd does, and waits for its exit. Its children end when this
+    /// handle is dropped.
+    pub fn terminate_alone(&mut self) -> Result<(), LabError> {
+        pidfd_send_signal(&self.pidfd, Signal::TERM)
+            .map_err(LabError::system("send a signal to a process"))?;
+        let (program, waited_ms) = (self.program.clone(), KILLED_WITHIN.as_millis());
+        ended_within(&self.pidfd, KILLED_WITHIN)?
+            .then_some(())
+            .ok_or(LabError::StillRuns { program, waited_ms })
     }
 
     /// Sends SIGINT, like Ctrl-C.

@@ -10,6 +10,7 @@ use std::sync::atomic::AtomicBool;
 
 use stead_proto::admin::FallbackSeen;
 use stead_proto::codec;
+use stead_proto::forward::Forwarding;
 use stead_proto::id::NodeId;
 use stead_proto::lease::BootId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
@@ -85,6 +86,7 @@ pub(super) struct Parts<P> {
     /// `None` if the machine cannot be identified.
     pub(super) machine: Option<Machine>,
     pub(super) driver: DriverHandle,
+    pub(super) forwarding: watch::Sender<Arc<Forwarding>>,
     pub(super) prober: P,
     pub(super) levels: watch::Receiver<Vec<FallbackSeen>>,
     /// The system vendor in the DMI data of this machine.
@@ -184,6 +186,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         dead_man_timer: dead_man_timer.clone(),
         directory: directory.clone(),
         isolated: isolated_sender,
+        forwarding: parts.forwarding,
         systemd: Systemd::of_this_process(now),
     };
     let event_queue = EventQueue::new(clock.clone(), parts.datagrams, events, queries);

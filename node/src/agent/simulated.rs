@@ -184,6 +184,7 @@ impl Agent {
             driver,
             prober: health,
             levels,
+            forwarding: watch::Sender::default(),
             vendor: String::new(),
         })?;
         let (mut tasks, worker) = run(agent, host.me, host.witness);

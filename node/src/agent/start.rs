@@ -24,6 +24,7 @@ use super::Reload;
 use super::admin::{recovery, socket};
 use super::assembly::{EVENTS_MAX, Parts, assemble, begin_incarnation};
 use super::endpoint::addresses::gated;
+use super::endpoint::forwarding::Supervisor;
 use super::endpoint::routing::router::Context;
 use super::endpoint::{address_conflicts, driver, link_changes, own_addresses};
 use super::error::AgentError;
@@ -43,6 +44,7 @@ use super::stored::replica::{StateElectors, StateReplica};
 use crate::clock::{self, MachineClock};
 use crate::config::Config;
 use crate::consensus::{Compaction, Consensus, Settings, Timing};
+use crate::forwarder::leases::MirroredGate;
 use crate::identity::Identity;
 use crate::kernel::gate::{FallbackLevel, Gate, GateConfig, PacketGate};
 use crate::kernel::host_addresses::HostAddresses;
@@ -141,8 +143,10 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         if is_new { ReadyWhen { up_for: Span::ZERO, ..config.ready_when } } else { config.ready_when };
     let kernel = open_kernel(config, (cluster, me), &overrides.view(states.borrow().clone()));
     let (event_sender, events) = mpsc::channel::<Event>(EVENTS_MAX);
-    let context =
-        Context { me, public: config.public.clone(), states: states.clone(), events: event_sender.clone() };
+    let (forwarding_sender, forwarding) = watch::channel(Arc::default());
+    let public = config.public.clone();
+    let context = Context { me, public, states: states.clone(), forwarding, events: event_sender.clone() };
+    let forwarder = Supervisor::new(context.clone(), config, &identity, &instance(config, cluster));
     let (drives, driver_thread, driver_ended) =
         driver::start(kernel.uplink.as_ref(), kernel.vip, kernel.coarse, context)
             .map_err(AgentError::Threads)?;
@@ -177,6 +181,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         ready_when,
         machine: kernel.uplink.as_ref().map(|uplink| uplink.mac).filter(|mac| *mac != [0; 6]),
         driver: drives.clone(),
+        forwarding: forwarding_sender,
         prober: services,
         levels,
         vendor: vendor(),
@@ -223,6 +228,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     }
     if let Some((host_addresses, reset_rule)) = kernel.host_addresses {
         tasks.spawn(own_addresses::run(me, host_addresses, reset_rule, states.clone()));
+        tasks.spawn(forwarder.run());
     }
     tasks.spawn(state_sync::services(service_events, event_sender.clone()));
     let (peer_sender, peers) = watch::channel(config.peers.clone());
@@ -427,7 +433,7 @@ fn open_kernel(config: &Config, (cluster, me): (ClusterId, NodeId), state: &Stat
             tracing::info!(rung = %level, "lease gate");
             Kernel {
                 host_addresses: gate.take_host_addresses().map(|host_addresses| (host_addresses, reset_rule)),
-                gate: Some(Box::new(gate)),
+                gate: Some(Box::new(MirroredGate::new(gate, gated, &config.run_dir))),
                 vip,
                 uplink,
                 ifindex,

@@ -13,7 +13,8 @@
 
 pub use super::gate_config::{ADDRESSES_MAX, FallbackLevel, GateConfig, GateError};
 use super::{
-    bpffs, gate_bpf::BpfGate, gate_nft::NftGate, host_addresses::HostAddresses, reset_rule::ResetRule,
+    bpffs, divert::Divert, gate_bpf::BpfGate, gate_nft::NftGate, host_addresses::HostAddresses,
+    reset_rule::ResetRule,
 };
 use crate::vip::rtnl::Rtnl;
 use std::fmt;
@@ -166,6 +167,7 @@ impl Gate {
         bpffs::sweep(instance);
         bpffs::remove_sensor(instance).map_err(GateError::Remains)?;
         ResetRule::remove(instance);
+        Divert::of(instance).remove();
         NftGate::remove_all(instance).map_err(GateError::Remains)
     }
 }

@@ -2,11 +2,13 @@
 //!
 //! - [`gate`]: the lease gate, which blocks an address when its lease expires.
 //! - [`host_addresses`], [`reset_rule`]: the same for ports of the host's own addresses, which answer with a TCP reset.
+//! - `divert`: the rules that give visitors to the forwarder instead.
 //!
 //! **Invariant.** Everything installed here outlives the agent and fails closed: it needs the agent to keep
 //! an address open, never to close it.
 
 pub(crate) mod bpffs;
+pub(crate) mod divert;
 pub mod gate;
 mod gate_bpf;
 mod gate_config;

@@ -8,7 +8,7 @@ use crate::nfnetlink::{Family, Nfnetlink};
 use crate::nft;
 
 /// `REFUSED_MARK` in `bpf/gate.bpf.c`.
-const MARK: u32 = 0x5ead_0c10;
+pub(super) const MARK: u32 = 0x5ead_0c10;
 const CHAIN: &str = "refused";
 
 /// The rule of one agent.

@@ -25,6 +25,8 @@ log_events! {
     ADDRESS_ASSIGNED = "address-assigned": "the provider routes the floating IP of an endpoint to this server",
     ROUTING_ACTIVE = "routing-active": "new visitors reach this server: all name servers return it, or the provider routes the floating IP to it",
     ROUTING_FAILED = "routing-failed": "a DNS service or a provider does not route visitors to this server, or would not",
+    FORWARDER_STARTED = "forwarder-started": "the process that forwards visitors has started",
+    FORWARDER_FAILED = "forwarder-failed": "this server cannot forward visitors, or receive forwarded ones",
     TIEBREAKER_WON = "tiebreaker-won": "this server has the tiebreaker's vote, and may serve without the other voter",
     TIEBREAKER_FAILED = "tiebreaker-failed": "the tiebreaker's DNS service cannot be queried",
     PAGE_UP = "holding-page-up": "visitors get the error page, because no server can serve the site",

@@ -8,6 +8,8 @@ use rustix::net::sockopt::set_tcp_quickack;
 use socket2::SockRef;
 use tokio::net::{TcpSocket, TcpStream};
 
+use crate::kernel::divert::CHECK_MSS;
+
 /// Connects, from an address of this server if one is given.
 pub(crate) async fn connect(at: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStream> {
     socket(at, from)?.connect(at).await
@@ -25,6 +27,10 @@ pub(crate) async fn connect_half_open(at: SocketAddr, from: Option<IpAddr>) -> i
 
 fn socket(at: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpSocket> {
     let socket = if at.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if !at.ip().is_loopback() {
+        // Otherwise another server would forward the check like a visitor.
+        SockRef::from(&socket).set_tcp_mss(CHECK_MSS)?;
+    }
     if let Some(from) = from {
         socket.bind(SocketAddr::new(from, 0))?;
     }

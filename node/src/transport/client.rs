@@ -75,8 +75,8 @@ impl AdminClient {
             .or_else(|_| Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into()))
             .map_err(ClientError::Socket)?;
         let shown = tls::LocalKey::new(identity).map_err(TransportError::Tls)?;
-        let crypto =
-            tls::client_config(&shown, Accept::Key(node_key), Plane::Admin).map_err(TransportError::Tls)?;
+        let crypto = tls::client_config(&shown, Accept::Key(node_key), Plane::Admin.alpn())
+            .map_err(TransportError::Tls)?;
         let mut config = ClientConfig::new(Arc::new(crypto));
         config.transport_config(Profile::default().quinn(Side::Client)?);
         let connecting = endpoint

@@ -12,6 +12,7 @@ use super::directory::{Directory, Standing, Who};
 use super::error::{Close, Refused, refusal};
 use super::inbound::Inbound;
 use super::links::Live;
+use super::plane::Plane;
 use super::profile::Profile;
 use super::serve::serve;
 use super::{tls, wire};
@@ -44,22 +45,24 @@ pub(super) fn open(
     profile: &Profile,
 ) -> Result<Endpoint, TransportError> {
     let socket = udp_socket(bind).map_err(|source| TransportError::Bind { address: bind, source })?;
-    let crypto = tls::server_config(identity, mesh_name.to_owned(), directory.clone())?;
+    let crypto = tls::server_config(identity, mesh_name.to_owned(), directory.clone(), Plane::all_alpn())?;
     let mut server = ServerConfig::with_crypto(Arc::new(crypto));
     server.transport_config(profile.quinn(Side::Server)?).max_incoming(HANDSHAKES_MAX);
+    Endpoint::new(endpoint_config(identity), Some(server), socket, Arc::new(TokioRuntime))
+        .map_err(|source| TransportError::Bind { address: bind, source })
+}
 
+pub(super) fn endpoint_config(identity: &Identity) -> EndpointConfig {
     let reset_key = hmac::Key::new(hmac::HMAC_SHA256, identity.derive("quic reset").as_slice());
     let mut config = EndpointConfig::new(Arc::new(reset_key));
     let id_key = identity.derive("quic connection id");
     let id_key = u64::from_le_bytes(*id_key.first_chunk().expect("32 bytes hold 8"));
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(id_key)));
-
-    Endpoint::new(config, Some(server), socket, Arc::new(TokioRuntime))
-        .map_err(|source| TransportError::Bind { address: bind, source })
+    config
 }
 
 /// A dual-stack socket, if the address and the kernel allow it.
-fn udp_socket(bind: SocketAddr) -> io::Result<UdpSocket> {
+pub(super) fn udp_socket(bind: SocketAddr) -> io::Result<UdpSocket> {
     let open = |bind: SocketAddr| {
         let socket = Socket::new(Domain::for_address(bind), Type::DGRAM, Some(Protocol::UDP))?;
         if bind.is_ipv6() {

@@ -33,7 +33,7 @@ impl Dialling {
 
     fn config(&self, peer: NodeId, plane: Plane) -> Result<ClientConfig, rustls::Error> {
         let accept = Accept::Node(self.directory.clone(), peer);
-        let mut config = ClientConfig::new(Arc::new(tls::client_config(&self.shown, accept, plane)?));
+        let mut config = ClientConfig::new(Arc::new(tls::client_config(&self.shown, accept, plane.alpn())?));
         config.transport_config(self.transport.clone());
         Ok(config)
     }

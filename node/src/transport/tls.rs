@@ -68,7 +68,7 @@ struct Pinned {
 pub(super) fn client_config(
     shown: &LocalKey,
     accept: Accept,
-    plane: Plane,
+    alpn: &[u8],
 ) -> Result<QuicClientConfig, Error> {
     let provider = ciphers::provider();
     let shown = shown.0.clone();
@@ -78,7 +78,7 @@ pub(super) fn client_config(
         .dangerous()
         .with_custom_certificate_verifier(pinned)
         .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(shown)));
-    config.alpn_protocols = vec![plane.alpn().to_vec()];
+    config.alpn_protocols = vec![alpn.to_vec()];
     config.resumption = Resumption::disabled();
     QuicClientConfig::try_from(config).map_err(|e| Error::General(e.to_string()))
 }
@@ -87,6 +87,7 @@ pub(super) fn server_config(
     identity: &Identity,
     mesh_name: String,
     directory: Directory,
+    alpn: Vec<Vec<u8>>,
 ) -> Result<QuicServerConfig, Error> {
     let provider = ciphers::provider();
     let shown = LocalKey::new(identity)?.0;
@@ -95,7 +96,7 @@ pub(super) fn server_config(
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(pinned)
         .with_cert_resolver(Arc::new(OnlyForMesh::new(shown, mesh_name)));
-    config.alpn_protocols = Plane::all_alpn();
+    config.alpn_protocols = alpn;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     QuicServerConfig::try_from(config).map_err(|e| Error::General(e.to_string()))

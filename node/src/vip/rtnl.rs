@@ -10,11 +10,13 @@ use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage,
     address::{AddressAttribute, AddressMessage},
     link::{LinkAttribute, LinkFlags, LinkLayerType, LinkMessage},
+    route::{RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType},
+    rule::{RuleAction, RuleAttribute, RuleMessage},
 };
 use rtnetlink::{
     packet_core::{
-        NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage,
-        NetlinkPayload,
+        NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkHeader,
+        NetlinkMessage, NetlinkPayload,
     },
     sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE},
 };
@@ -27,6 +29,10 @@ const ANSWER_WAIT: Duration = Duration::from_secs(1);
 const DATAGRAM_BYTES_MAX: usize = 64 * 1024;
 /// The limit on entries in one dump, far above any supported server.
 const DUMP_MAX: usize = 65_536;
+
+const LOOPBACK_IFINDEX: u32 = 1;
+/// Before the rules of VPNs and the main table.
+const RULE_PRIORITY: u32 = 78;
 
 /// Why a netlink request failed, and what to do about it.
 #[derive(Debug, thiserror::Error)]
@@ -156,6 +162,27 @@ impl Rtnl {
             Err(RtnlError::NoInterface) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Delivers packets with `mark` locally, in the family of `like`. The mark is also the number of the table.
+    pub fn route_to_loopback(&mut self, mark: u32, like: IpAddr) -> Result<(), RtnlError> {
+        let (mut route, mut rule) = (RouteMessage::default(), RuleMessage::default());
+        (route.header.address_family, route.header.protocol) = (family(like), RouteProtocol::Static);
+        (route.header.kind, route.header.scope) = (RouteType::Local, RouteScope::Host);
+        route.attributes = vec![RouteAttribute::Table(mark), RouteAttribute::Oif(LOOPBACK_IFINDEX)];
+        (rule.header.family, rule.header.action) = (family(like), RuleAction::ToTable);
+        rule.attributes = vec![
+            RuleAttribute::Priority(RULE_PRIORITY),
+            RuleAttribute::FwMark(mark),
+            RuleAttribute::Table(mark),
+        ];
+        for message in [RouteNetlinkMessage::NewRoute(route), RouteNetlinkMessage::NewRule(rule)] {
+            match self.request("add route", message, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL) {
+                Err(RtnlError::Kernel { source, .. }) if is(&source, Errno::EXIST) => {}
+                added => drop(added?),
+            }
+        }
+        Ok(())
     }
 
     fn request(

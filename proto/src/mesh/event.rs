@@ -5,6 +5,7 @@ use crate::command::Command;
 use crate::dns::Dns;
 use crate::fence::FenceOrder;
 use crate::flood::monitor::TrafficSeen;
+use crate::forward::{ForwarderSeen, Forwarding};
 use crate::history::HistorySample;
 use crate::id::{Name, NodeId};
 use crate::lease::tiebreaker::{Swap, Swapped};
@@ -95,6 +96,8 @@ pub enum Event {
         /// The MAC address that answered, if any. It may be the current holder's.
         taken: Option<String>,
     },
+    /// The state of the forwarder; `None` if none is needed.
+    Forwarder(Option<Box<ForwarderSeen>>),
     /// A [`Task::Swap`] has finished.
     Swapped {
         swap: Swap,
@@ -184,6 +187,8 @@ pub enum Effect {
     Extend { endpoint: Name, until: Instant },
     /// Close the gate before any later effect, then release the address.
     StopServing { endpoint: Name, serving: Box<Serving> },
+    /// Forward visitors like this from now on.
+    Forward(Box<Forwarding>),
     /// The core is alive: keep allowing new outbound connections.
     ResetDeadManTimer,
     /// Close all connections to a node, and refuse its key and addresses permanently.

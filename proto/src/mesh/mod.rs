@@ -57,6 +57,7 @@ use reports::Reporter;
 use sanctions::Sanctions;
 use sanctions::fencing::Fences;
 use serving::address_conflicts::Probes;
+use serving::forwarding::ForwardingState;
 use serving::rollback_check::Phase;
 use serving::tiebreak::Tiebreak;
 use upgrading::Upgrading;
@@ -140,6 +141,7 @@ pub struct Mesh {
     upgrading: Upgrading,
     peer_addresses: PeerAddresses,
     tiebreak: Tiebreak,
+    forwarding: ForwardingState,
     /// When this node last heard enough voters for a majority.
     in_touch: Instant,
     stopping: bool,
@@ -194,6 +196,7 @@ impl Mesh {
             upgrading: Upgrading::new(now, start.ready_when),
             peer_addresses: PeerAddresses::default(),
             tiebreak: Tiebreak::new(start.seed),
+            forwarding: ForwardingState::default(),
             in_touch: now,
             stopping: false,
         };
@@ -271,6 +274,7 @@ impl Mesh {
                 self.take_probe(now.at, &endpoint, address, taken);
                 self.reconsider_all(now.at, out);
             }
+            Event::Forwarder(seen) => self.take_forwarder(seen),
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),
             Event::Notified { to, failed } => self.take_notified(now.at, &to, failed),
@@ -280,6 +284,7 @@ impl Mesh {
             Event::Stop => self.stop(now.at, out),
         }
         self.settle(now, out);
+        self.settle_forwarding(now.at, out);
     }
 
     /// Runs everything that is due.

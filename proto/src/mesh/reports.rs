@@ -96,6 +96,7 @@ impl Mesh {
             unwell: self.health_problems(now.at),
             traffic: self.traffic.clone(),
             routing: self.routing_seen(),
+            forwarder: self.forwarding.forwarder.clone(),
             #[cfg(feature = "next")]
             next: "next".into(),
         }

@@ -14,6 +14,7 @@ use crate::codec::versions::is_default;
 use crate::config::Confirmation;
 use crate::fence::Fenced;
 use crate::flood::monitor::TrafficSeen;
+use crate::forward::ForwarderSeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::limits::REPORT_FRAME_BYTES_MAX;
@@ -58,6 +59,9 @@ pub struct Report {
     /// The routing state of each endpoint that uses a DNS service or a provider.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routing: Vec<RoutingSeen>,
+    /// Its forwarder, if an endpoint needs one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub forwarder: Option<ForwarderSeen>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]

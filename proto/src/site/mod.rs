@@ -16,6 +16,7 @@ use crate::codec::versions::is_default;
 use crate::dns::Dns;
 use crate::fence::FencePolicy;
 use crate::floating_ip::FloatingIp;
+use crate::forward::Forward;
 use crate::guard::GuardPolicy;
 use crate::id::Name;
 use crate::limits::{COMMAND_BYTES_MAX, ENDPOINTS_MAX, LEASE_MAX, LEASE_MIN, SERVICES_MAX, TEXT_BYTES_MAX};
@@ -73,6 +74,9 @@ pub struct EndpointSpec {
     pub prefer: Vec<Name>,
     /// The page that visitors get when no node is healthy.
     pub holding: HoldingText,
+    /// Whether and how other servers forward its visitors.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub forward: Option<Forward>,
 }
 
 /// How an endpoint is moved.
@@ -365,6 +369,7 @@ impl EndpointSpec {
                 }
             }
         }
+        self.forward.iter().for_each(|forward| self.check_forward(forward, report_error));
         for (key, text) in
             [("holding.title", &self.holding.title), ("holding.message", &self.holding.message)]
         {
@@ -376,6 +381,23 @@ impl EndpointSpec {
 }
 
 impl EndpointSpec {
+    fn check_forward(&self, forward: &Forward, report_error: &mut impl FnMut(&str, String)) {
+        if !matches!(self.driver, Driver::Dns(_)) {
+            report_error("forward", "needs an endpoint that is moved only by `dns`; remove this key".into());
+        }
+        for (port, to) in &forward.proxy_protocol {
+            if !self.ports.contains(port) {
+                report_error("proxy_protocol", format!("port {port} is not in `ports`; add it there"));
+            }
+            if self.ports.contains(to) {
+                let text = format!(
+                    "visitors reach port {to} directly, without a header; use a port that is not in `ports`"
+                );
+                report_error("proxy_protocol", text);
+            }
+        }
+    }
+
     fn check_dns(&self, dns: &Dns, report_error: &mut impl FnMut(&str, String)) {
         let Some(host) = &self.host else {
             return report_error(
@@ -455,6 +477,7 @@ mod tests {
             lease_ms: 350,
             prefer: Vec::new(),
             holding: HoldingText::default(),
+            forward: None,
         }
     }
 

@@ -227,6 +227,7 @@ fn report() -> impl Strategy<Value = Report> {
                     unwell,
                     traffic,
                     routing: Vec::new(),
+                    forwarder: None,
                 }
             },
         )

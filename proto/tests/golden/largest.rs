@@ -12,6 +12,7 @@ use stead_proto::flood::monitor::{
     Attacked, Flood, InSeen, OutSeen, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX, ThrottleState,
     TrafficSeen,
 };
+use stead_proto::forward::{Activity, ForwarderSeen};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::{Incident, IncidentKind, Line};
 use stead_proto::incident_text::IncidentText;
@@ -92,6 +93,17 @@ fn traffic() -> TrafficSeen {
     }
 }
 
+fn forwarder() -> ForwarderSeen {
+    let connected = (0..NODES_MAX as u64).map(|number| NodeId(u64::MAX - number)).collect();
+    let [open, sent, received, failed, limited, bytes] = [u64::MAX; 6];
+    ForwarderSeen {
+        public: (0..stead_proto::limits::ADDRESSES_MAX).map(|number| [number as u8; 16].into()).collect(),
+        problem: Some(text()),
+        activity: Activity { connected, open, sent, received, failed, limited, bytes },
+        ..crate::forward::seen()
+    }
+}
+
 fn report() -> Report {
     let lease = |number| LeaseSeen {
         endpoint: name(number),
@@ -126,6 +138,7 @@ fn report() -> Report {
             NODES_MAX
         ],
         isolated: vec![NODE; NODES_MAX],
+        forwarder: Some(forwarder()),
         fenced: vec![Fenced { node: NODE, epoch: u64::MAX, failed: Some(text()) }; FENCE_RESULTS_MAX],
         gate: GateSeen { rung: "lifetime".into(), slack_ms: u32::MAX, shortfalls: vec![text(); SHORTFALLS] },
         traffic: traffic(),

@@ -12,6 +12,7 @@ mod codes;
 mod commands;
 mod complete;
 mod election;
+mod forward;
 mod frames;
 mod generate;
 mod identity;
@@ -40,6 +41,7 @@ pub(crate) fn all() -> Samples {
     sites::add(&mut samples);
     reports::add(&mut samples);
     traffic::add(&mut samples);
+    forward::add(&mut samples);
     messages::add(&mut samples);
     commands::add(&mut samples);
     codes::add(&mut samples);

@@ -116,6 +116,7 @@ fn first() -> Report {
         unwell: Vec::new(),
         traffic: TrafficSeen::default(),
         routing: Vec::new(),
+        forwarder: None,
     }
 }
 
@@ -138,6 +139,7 @@ pub(crate) fn full() -> Report {
         unwell: unwell().map(|(_, why)| why).into(),
         traffic: traffic::seen(),
         routing: Vec::new(),
+        forwarder: None,
     }
 }
 

@@ -101,6 +101,7 @@ pub(crate) fn endpoints() -> Vec<EndpointSpec> {
         driver,
         lease_ms: 350,
         prefer: vec![name("berlin-3"), name("berlin-1")],
+        forward: None,
         holding: HoldingText {
             title: "Gleich zurück".into(),
             message: "Nothing is lost.".into(),

@@ -14,6 +14,7 @@ mod external_checks;
 mod faults;
 mod fences;
 mod forged;
+mod forwarding;
 mod fuzz;
 mod idle_holder;
 mod invitations;

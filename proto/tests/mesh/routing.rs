@@ -71,7 +71,7 @@ fn a_holder_that_cannot_route_visitors_hands_over_to_a_node_that_can() {
 }
 
 /// A mesh with a DNS endpoint.
-fn found_by_name() -> World {
+pub(crate) fn found_by_name() -> World {
     let (mut world, _) = settled(3);
     let state = world.state_at(world.log.len());
     let (mut site, host) = (state.site.clone(), "www.example.org");

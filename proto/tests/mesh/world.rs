@@ -8,6 +8,7 @@ use std::sync::Arc;
 use stead_proto::codec::{self, versions::MeshVersion};
 use stead_proto::command::Command;
 use stead_proto::fence::FenceOrder;
+use stead_proto::forward::Forwarding;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, Name, NodeId};
 use stead_proto::lease::{self, BootId};
@@ -73,6 +74,7 @@ pub(crate) fn genesis(nodes: u64) -> Genesis {
         lease_ms: LEASE_MS,
         prefer: Vec::new(),
         holding: HoldingText::default(),
+        forward: None,
     };
     site.endpoints.insert(www(), spec);
     let operator = Operator { name: "ann".parse().unwrap(), role: OperatorRole::Admin, serial: 0 };
@@ -96,6 +98,7 @@ pub(crate) struct Node {
     /// The nodes that it rejects as leader.
     pub(crate) rejected_leaders: BTreeSet<NodeId>,
     pub(crate) quarantined: bool,
+    pub(crate) forwarding: Forwarding,
     pub(crate) healthy: bool,
     pub(crate) holding_page: bool,
     pub(crate) joined: bool,
@@ -259,6 +262,7 @@ impl World {
             refused: BTreeSet::new(),
             rejected_leaders: BTreeSet::new(),
             quarantined: false,
+            forwarding: Forwarding::default(),
             healthy: true,
             holding_page: false,
             joined: false,
@@ -591,6 +595,7 @@ impl World {
             Effect::Task(Task::StoreIsolations(stored_isolations)) => {
                 self.node(id).stored_isolations = stored_isolations
             }
+            Effect::Forward(forwarding) => self.node(id).forwarding = *forwarding,
             Effect::IsolateSelf => self.node(id).quarantined = true,
             Effect::Task(Task::Join) => self.node(id).joined = true,
             Effect::Task(Task::Withdraw) => self.node(id).joined = false,

@@ -251,6 +251,7 @@ impl World {
             Effect::StopServing { .. } => self.served = false,
             Effect::Task(Task::Rejoin(_))
             | Effect::Isolate(_)
+            | Effect::Forward(_)
             | Effect::IsolateSelf
             | Effect::Task(Task::Rebuild | Task::Withdraw | Task::Campaign { .. }) => {
                 bail!("unexpected effect in an idle mesh: {effect:?} from {id}")

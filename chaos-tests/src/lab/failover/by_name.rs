@@ -102,6 +102,13 @@ impl NamedMesh {
         }
     }
 
+    /// The addresses that the name servers return to the visitor.
+    pub fn resolve(&self) -> anyhow::Result<BTreeSet<IpAddr>> {
+        let records =
+            self.stage.lab.namespace(LabHost::Visitor)?.run(|| self.authorities.query_records(HOST))?;
+        Ok(records.map_err(|why| anyhow!(why))?.unwrap_or_default().addresses)
+    }
+
     fn points_to(&self, node: usize) -> anyhow::Result<bool> {
         let wanted: BTreeSet<IpAddr> = [self.home(node)?].into();
         let visitor = self.stage.lab.namespace(LabHost::Visitor)?;
@@ -109,7 +116,8 @@ impl NamedMesh {
         Ok(behind.map_err(|why| anyhow!(why))?.is_empty())
     }
 
-    fn home(&self, node: usize) -> anyhow::Result<IpAddr> {
+    /// A node's own address.
+    pub fn home(&self, node: usize) -> anyhow::Result<IpAddr> {
         Ok(self.stage.lab.address(self.stage.family, self.stage.player(node)?.place))
     }
 

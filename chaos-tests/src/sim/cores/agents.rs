@@ -200,6 +200,7 @@ impl World {
             Effect::Task(Task::HoldingPage { .. } | Task::AppendHistory(_))
             | Effect::ResetDeadManTimer
             | Effect::Task(Task::Distrust(_))
+            | Effect::Forward(_)
             | Effect::IsolateSelf => {}
         }
     }

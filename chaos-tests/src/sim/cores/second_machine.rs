@@ -180,6 +180,7 @@ impl World {
             | Effect::StopServing { .. }
             | Effect::ResetDeadManTimer
             | Effect::Isolate(_)
+            | Effect::Forward(_)
             | Effect::IsolateSelf
             | Effect::Task(_) => {}
         }

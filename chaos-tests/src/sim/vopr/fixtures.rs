@@ -64,6 +64,7 @@ pub(crate) fn genesis(plan: &Plan) -> Genesis {
         lease_ms: plan.lease_ms,
         prefer: Vec::new(),
         holding: HoldingText::default(),
+        forward: None,
     };
     site.endpoints.insert(www(), spec);
     let ann =

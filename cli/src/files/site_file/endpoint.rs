@@ -22,6 +22,7 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     let services = table.get("services").and_then(|value| value.parse_all::<Name>("name", "[\"web\"]"));
     let prefer = table.get("prefer").and_then(|value| value.parse_all::<Name>("name", "[\"a\"]"));
     let floating = table.get("floating-ip").map(|value| value.table().map(|table| floating_ip(&table)));
+    let forward = super::forward::read(&table, dns.is_some() && floating.is_none());
     let driver = driver(&table, dns.is_some() || floating.is_some());
     let address = match &dns {
         _ if floating.is_some() => {
@@ -44,6 +45,8 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
         (None, Some(dns)) => Some(Driver::Dns(dns)),
         (None, None) => driver,
     };
+    // An invalid `dns` is reported already.
+    let forward = forward.filter(|_| driver.is_some());
     let lease_ms = lease(&table);
     let holding = table.get("holding").and_then(|value| value.table()).map(holding);
     table.finish();
@@ -56,6 +59,7 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
         lease_ms,
         prefer: prefer.unwrap_or_default(),
         holding: holding.unwrap_or_default(),
+        forward,
     }
 }
 

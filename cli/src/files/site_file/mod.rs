@@ -5,6 +5,7 @@
 
 mod endpoint;
 mod fence;
+mod forward;
 mod guard;
 mod notify;
 mod service;
@@ -184,6 +185,35 @@ mod tests {
     #[test]
     fn all_errors_of_a_site_are_reported_at_once_with_their_lines() {
         insta::assert_snapshot!(problems(include_str!("broken.toml")));
+    }
+
+    #[test]
+    fn forwarding_is_the_default_of_a_domain_and_its_keys_are_checked() {
+        let domain = "[endpoint.www]\nhost = 'example.org'\nports = [80]\n\
+                      dns = { service = 'hetzner', zone = 'example.org', token_file = '/t' }\n";
+        for (more, serve) in [
+            ("", Some("one")),
+            ("forward = false\nserve = 'one'", None),
+            ("serve = 'All'\nproxy_protocol = { 80 = 8080 }\nconnections_per_visitor = 9", Some("all")),
+        ] {
+            let site = SiteFile::parse("site.toml", &format!("{domain}{more}")).unwrap().site;
+            assert_eq!(
+                site.endpoints.values().find_map(|spec| Some(spec.forward.as_ref()?.serve.as_str())),
+                serve
+            );
+            assert_eq!(SiteFile::parse("site.toml", &write(&site)).unwrap().site, site);
+        }
+        for (start, more, wanted) in [
+            (domain, "serve = 'both'", "write \"one\" or \"all\""),
+            (domain, "forward = false\nserve = 'all'", "serve: needs forwarding"),
+            (domain, "proxy_protocol = { 443 = 9443 }", "443 is not in `ports`"),
+            (domain, "proxy_protocol = { 80 = 80 }", "without a header"),
+            (domain, "proxy_protocol = { http = 8080 }", "expected a public port"),
+            ("[endpoint.a]\naddress = '192.0.2.1'\nports = [80]\n", "forward = true", "moved only by `dns`"),
+        ] {
+            let told = problems(&format!("{start}{more}"));
+            assert!(told.contains(wanted) && told.lines().count() == 1, "{told}");
+        }
     }
 
     #[test]

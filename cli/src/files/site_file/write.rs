@@ -108,7 +108,15 @@ fn endpoint(name: &Name, spec: &EndpointSpec) -> String {
             );
             name.iter().for_each(|name| lines.set("dns", dns(name)));
         }
-        Driver::Dns(name) => lines.set("dns", dns(name)),
+        Driver::Dns(name) => {
+            lines.set("dns", dns(name));
+            lines.set("forward", spec.forward.is_some());
+        }
+    }
+    if let Some(forward) = &spec.forward {
+        lines.set("serve", quoted(forward.serve.as_str()));
+        lines.set("connections_per_visitor", forward.visitor_connections_max);
+        forward.proxy_protocol.iter().for_each(|(port, to)| lines.set(&format!("proxy_protocol.{port}"), to));
     }
     lines.set("lease", quoted(&ms_text(spec.lease_ms)));
     lines.set("prefer", names(spec.prefer.iter()));

@@ -8,12 +8,14 @@
 
 mod cases;
 mod endpoint;
+mod forwarder;
 mod recipients;
 mod report;
 mod traffic;
 
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
 pub use endpoint::{Endpoint, Routing, Trouble};
+pub use forwarder::Forwarder;
 pub use recipients::Recipient;
 pub use report::{
     NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, TimelineInterval, Unserved,
@@ -82,6 +84,8 @@ pub struct Mesh {
     pub mesh_version_waits_for: Vec<String>,
     /// The nodes.
     pub nodes: Vec<Node>,
+    /// The forwarders of the servers that are up, if an endpoint is forwarded.
+    pub forwarders: Vec<Forwarder>,
     /// The endpoints.
     pub endpoints: Vec<Endpoint>,
     /// The services.

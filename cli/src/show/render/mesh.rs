@@ -2,7 +2,7 @@
 
 use super::paint::{Paint, tone};
 use super::table::Table;
-use crate::json::{Endpoint, Incident, Mesh, Node, health_word};
+use crate::json::{Endpoint, Forwarder, Incident, Mesh, Node, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
@@ -33,6 +33,7 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
     if !mesh.endpoints.is_empty() {
         text.push('\n');
         text.push_str(&endpoints(&mesh.endpoints, paint));
+        text.push_str(&forwarders(&mesh.forwarders, paint));
     } else if mesh.cluster.is_some() {
         text.push_str(
             "\nThe site has no endpoints yet: write a site.toml and run `stead apply site.toml`.\n",
@@ -66,6 +67,18 @@ fn short_nodes(nodes: &[Node], paint: Paint) -> String {
         ]);
     }
     table.render(paint)
+}
+
+/// A table after an empty line, or nothing.
+fn forwarders(forwarders: &[Forwarder], paint: Paint) -> String {
+    let mut table =
+        Table::new(["forwarder", "connected to", "open", "sent", "received", "failed", "limited"]);
+    for one in forwarders {
+        let [open, sent, received, failed, limited] =
+            [one.open, one.sent, one.received, one.failed, one.limited].map(|count| count.to_string());
+        table.row([one.node.clone(), one.connected.join(", "), open, sent, received, failed, limited]);
+    }
+    if forwarders.is_empty() { String::new() } else { format!("\n{}", table.render(paint)) }
 }
 
 /// A server's role, and whether it votes now.

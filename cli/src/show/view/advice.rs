@@ -55,6 +55,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     wrong.extend(refused.map(|(node, why)| format!("{}: {why}", node.name)));
     let shortfalls = mesh.nodes.iter().flat_map(|node| node.shortfalls.iter().map(move |what| (node, what)));
     wrong.extend(shortfalls.map(|(node, what)| format!("{}: {what}", node.name)));
+    wrong.extend(mesh.forwarders.iter().filter_map(super::forwarder::advice));
     let drained = mesh.nodes.iter().filter(|node| node.drained);
     wrong.extend(drained.map(|node| {
         format!(

@@ -6,6 +6,7 @@ pub(crate) mod advice;
 mod candidates;
 mod cases;
 mod endpoint;
+mod forwarder;
 mod incident;
 mod node;
 mod rates;
@@ -47,6 +48,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         mesh_version: state.map(|state| state.version.0),
         mesh_version_waits_for: crate::releases::waits_for(agreement),
         nodes,
+        forwarders: forwarder::forwarders(agreement),
         endpoints,
         services,
         incidents: open.unwrap_or_default(),

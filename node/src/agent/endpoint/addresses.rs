@@ -4,6 +4,7 @@ use crate::vip::own_addresses;
 use crate::vip::rtnl::RtnlError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use stead_proto::forward::Serve;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::site::{Driver, EndpointSpec};
 use stead_proto::state::State;
@@ -48,7 +49,8 @@ pub(crate) fn arrivals(spec: &EndpointSpec) -> Result<BTreeSet<IpAddr>, RtnlErro
     if spec.arrives_at_servers() { own_addresses() } else { Ok(BTreeSet::from([spec.address])) }
 }
 
-/// The ports of every server's own addresses that belong to an endpoint.
+/// The ports of every server's own addresses that only the holder may serve.
 pub(crate) fn gated_ports(spec: &EndpointSpec) -> &[u16] {
-    if spec.arrives_at_servers() { &spec.ports } else { &[] }
+    let all_serve = spec.forward.as_ref().is_some_and(|forward| forward.serve == Serve::All);
+    if spec.arrives_at_servers() && !all_serve { &spec.ports } else { &[] }
 }

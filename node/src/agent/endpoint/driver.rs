@@ -321,7 +321,13 @@ mod tests {
             site: Default::default(),
         };
         let (_states, states) = watch::channel(Arc::new(State::begin(ClusterId([7; 32]), &genesis)));
-        let context = Context { me: NodeId(1), public: Vec::new(), states, events };
+        let context = Context {
+            me: NodeId(1),
+            public: Vec::new(),
+            states,
+            forwarding: tokio::sync::watch::channel(Arc::default()).1,
+            events,
+        };
         let (handle, thread, ended) = start(None, None, false, context).unwrap();
         let mut ended = tokio::spawn(ended);
         assert!(

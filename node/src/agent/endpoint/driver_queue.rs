@@ -179,6 +179,7 @@ mod tests {
             lease_ms: 350,
             prefer: Vec::new(),
             holding: HoldingText::default(),
+            forward: None,
         };
         let (epoch, until) = (Epoch { plan: 1, rank }, Instant::ZERO);
         Box::new(Serving { epoch, until, spec, holding_page: false })

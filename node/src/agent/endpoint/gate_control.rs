@@ -246,6 +246,7 @@ mod tests {
             lease_ms: 350,
             prefer: Vec::new(),
             holding: HoldingText::default(),
+            forward: None,
         };
         Serving { epoch: Epoch { plan: 1, rank: 0 }, until: at(350), spec, holding_page: false }
     }

@@ -134,6 +134,7 @@ mod tests {
             lease_ms: 350,
             prefer: Vec::new(),
             holding: HoldingText::default(),
+            forward: None,
         }
     }
 

@@ -5,6 +5,7 @@ pub(super) mod addresses;
 pub(super) mod driver;
 pub(super) mod driver_queue;
 pub(super) mod exec;
+pub(super) mod forwarding;
 pub(super) mod gate_control;
 pub(super) mod holding_pages;
 pub(super) mod link_changes;

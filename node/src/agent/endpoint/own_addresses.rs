@@ -60,7 +60,7 @@ pub(crate) async fn run(
     }
 }
 
-fn addresses_of_others(me: NodeId, state: &State) -> BTreeSet<IpAddr> {
+pub(super) fn addresses_of_others(me: NodeId, state: &State) -> BTreeSet<IpAddr> {
     let others = state.members.values().filter(|member| member.id != me && !state.is_isolated(member.id));
     others.flat_map(|member| &member.addresses).map(|home| home.ip().to_canonical()).collect()
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use stead_proto::forward::Forwarding;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::{Effect, Event, Mesh, Now, Records, Serving, Task};
 use stead_proto::roster::Member;
@@ -57,6 +58,7 @@ pub(crate) struct EventLoop {
     pub(crate) directory: Directory,
     /// The isolated nodes, for the firewall.
     pub(crate) isolated: watch::Sender<BTreeSet<NodeId>>,
+    pub(crate) forwarding: watch::Sender<Arc<Forwarding>>,
     pub(crate) systemd: Systemd,
 }
 
@@ -136,6 +138,7 @@ impl EventLoop {
                 Effect::Serve { endpoint, serving } => self.serve(endpoint, *serving, &mut news),
                 Effect::Extend { endpoint, until } => self.extend(&endpoint, until, &mut news),
                 Effect::StopServing { endpoint, serving } => self.release(endpoint, *serving),
+                Effect::Forward(forwarding) => drop(self.forwarding.send_replace(forwarding.into())),
                 Effect::ResetDeadManTimer => self.dead_man_timer.reset(self.clock.now()),
                 Effect::Isolate(member) => self.isolate(&member),
                 Effect::IsolateSelf => {

@@ -11,6 +11,7 @@
 // port refuses TCP connections, so that a browser tries the next address at once: the segment gets
 // REFUSED_MARK, and nft answers with a reset (reset_rule.rs). Without nft, only resets can leave a closed
 // port, and visitors wait. Peers are let through, because they check whether the site works here.
+// With forwarding, nft gives refused segments to the forwarder instead (divert.rs), whose own segments pass.
 //
 // A frame belongs to an address that appears as:
 //   egress   IPv4/IPv6 source; ARP sender; target of a neighbour advertisement.
@@ -31,6 +32,7 @@
 #define ADDRESSES_MAX 64 /* = gate_bpf.rs */
 #define HOMES_MAX 256
 #define REFUSED_MARK 0x5ead0c10 /* = reset_rule.rs */
+#define FORWARDER_MARK 0x5ead0c11 /* = divert.rs */
 #define TAGS_MAX 2
 #define EXTENSIONS_MAX 8
 
@@ -167,6 +169,8 @@ static __always_inline int port(struct __sk_buff *skb, __u32 source, __u32 desti
 		return CLOSED;
 	if (!egress)
 		return REFUSED;
+	if (skb->mark == FORWARDER_MARK)
+		return NOT_GATED;
 	__u8 flags;
 	return bpf_skb_load_bytes(skb, segment + TCP_FLAGS, &flags, 1) || !(flags & TCP_RST) ? CLOSED : NOT_GATED;
 }

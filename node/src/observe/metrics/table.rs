@@ -64,6 +64,31 @@ pub(super) const METRICS: &[Metric] = &[
             s.rungs.iter().for_each(|level| take(&[("part", &level.part)], level.best.into()));
         },
     ),
+    // Its forwarder.
+    gauge("stead_forwarder_up", "Whether the forwarder and its firewall rules work.", |s, take| {
+        s.own.forwarder.iter().for_each(|seen| take(&[], seen.problem.is_none().into()));
+    }),
+    gauge("stead_forwarder_peers", "Servers that the forwarder is connected to.", |s, take| {
+        s.own.forwarder.iter().for_each(|seen| take(&[], count(seen.activity.connected.len())));
+    }),
+    gauge(
+        "stead_forwarder_open_connections",
+        "Open connections, from visitors and from other servers.",
+        |s, take| {
+            s.own.forwarder.iter().for_each(|seen| take(&[], seen.activity.open.into()));
+        },
+    ),
+    counter("stead_forwarder_connections_total", "Forwarded connections, by result.", |s, take| {
+        let Some(all) = s.own.forwarder.as_ref().map(|seen| &seen.activity) else { return };
+        for (result, total) in
+            [("sent", all.sent), ("received", all.received), ("failed", all.failed), ("limited", all.limited)]
+        {
+            take(&[("result", result)], total.into());
+        }
+    }),
+    counter("stead_forwarder_bytes_total", "Forwarded bytes, in both directions.", |s, take| {
+        s.own.forwarder.iter().for_each(|seen| take(&[], seen.activity.bytes.into()));
+    }),
     // This node's copy of the replicated state.
     gauge("stead_log_term", "The node's Raft term.", |s, take| take(&[], s.own.log.term.into())),
     gauge("stead_log_applied_index", "Index of the last applied log entry.", |s, take| {

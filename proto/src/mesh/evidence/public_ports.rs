@@ -177,7 +177,7 @@ impl Mesh {
     }
 
     /// The address that a server connects from, or else its roster address.
-    fn peer_address(&self, node: NodeId) -> Option<IpAddr> {
+    pub(crate) fn peer_address(&self, node: NodeId) -> Option<IpAddr> {
         let home = self.state.members.get(&node)?.addresses.first().map(|home| home.ip().to_canonical());
         self.peer_addresses.of(node).or(home)
     }

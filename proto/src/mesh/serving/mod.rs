@@ -1,6 +1,7 @@
 //! Whether this node may serve an endpoint: its leases, and the checks that come before them.
 
 pub(super) mod address_conflicts;
+pub(super) mod forwarding;
 pub(super) mod leases;
 pub(super) mod records;
 pub(super) mod rollback_check;

@@ -7,16 +7,21 @@ use std::net::IpAddr;
 use stead_proto::dns::{Dns, Records, Step, Writer};
 use stead_proto::plan::Epoch;
 use stead_proto::routing::Progress;
-use stead_proto::time::Instant;
+use stead_proto::time::{Instant, Span};
 
 use super::router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
 use crate::clock;
 use crate::dns::{self, Behind, Failure, NameServers, Service};
 use crate::log_events;
 
+/// How long name servers may take to return a changed list of peers before that is reported.
+const RELISTED_WITHIN: Span = Span::from_ms(120_000);
+
 pub(crate) struct DomainRouter {
     dns: Dns,
     host: String,
+    /// Whether the name also lists the servers that forward to this one.
+    lists_peers: bool,
     service: Option<Box<dyn Service>>,
     name_servers: Option<NameServers>,
     update: Option<DnsUpdate>,
@@ -30,11 +35,17 @@ struct DnsUpdate {
     old_ttl_s: u32,
     /// When the new records took effect.
     written: Option<Instant>,
+    /// When only the listed peers last changed. Visitors reach this node before and after such a change.
+    relisted: Option<Instant>,
 }
 
 impl DomainRouter {
     pub(crate) const fn new(dns: Dns, host: String) -> Self {
-        Self { dns, host, service: None, name_servers: None, update: None }
+        Self { dns, host, lists_peers: false, service: None, name_servers: None, update: None }
+    }
+
+    pub(crate) fn listing_peers(self) -> Self {
+        Self { lists_peers: true, ..self }
     }
 
     fn service(&mut self) -> Result<&mut Box<dyn Service>, Failure> {
@@ -69,7 +80,7 @@ impl DomainRouter {
                     host = self.host, addresses = ?next.addresses, took_us = clock::us_since(begun),
                     "the records point to this server"
                 );
-                if let Some(update) = &mut self.update {
+                if let Some(update) = self.update.as_mut().filter(|update| update.relisted.is_none()) {
                     (update.old_ttl_s, update.written) = (found.ttl_s, None);
                 }
                 Outcome::Waits
@@ -88,7 +99,8 @@ impl DomainRouter {
         let name_servers = self.name_servers.as_ref().filter(|_| !is_proxied);
         let behind = name_servers.map(|all| all.behind(&self.host, &records.addresses));
         let Some(update) = &mut self.update else { return Outcome::Waits };
-        match behind {
+        let is_spreading = update.relisted.is_some_and(|at| clock::now().since(at) < RELISTED_WITHIN);
+        match behind.filter(|_| !is_spreading) {
             Some(Ok(behind)) if behind.iter().any(|one| counts(held, one)) => {
                 Outcome::Blocked(behind.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
             }
@@ -122,7 +134,13 @@ impl DomainRouter {
         if !self.update.as_ref().is_some_and(fits) {
             let mesh = context.states.borrow().cluster;
             let writer = Writer::new(mesh, held.epoch, addresses.clone(), self.dns.ttl_s);
-            self.update = Some(DnsUpdate { epoch: held.epoch, writer, old_ttl_s: 0, written: None });
+            let is_active = |update: &DnsUpdate| {
+                self.lists_peers && update.epoch == held.epoch && update.written.is_some()
+            };
+            self.update = Some(match self.update.take().filter(is_active) {
+                Some(active) => DnsUpdate { writer, relisted: Some(clock::now()), ..active },
+                None => DnsUpdate { epoch: held.epoch, writer, old_ttl_s: 0, written: None, relisted: None },
+            });
         }
         let update = self.update.as_mut().expect("it was just made");
         match update.writer.next(&found, held.held_for(), &servers) {
@@ -135,7 +153,11 @@ impl DomainRouter {
 
 impl Router for DomainRouter {
     fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
-        self.point(context, held, &context.own_addresses())
+        let mut addresses = context.own_addresses();
+        if self.lists_peers {
+            addresses.extend(&context.forwarding.borrow().listed);
+        }
+        self.point(context, held, &addresses)
     }
 
     fn dry_run(&mut self, _: &Context) -> Outcome {

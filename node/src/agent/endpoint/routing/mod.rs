@@ -14,12 +14,12 @@ pub(crate) mod fallback;
 pub(crate) mod floating_ip;
 pub(crate) mod router;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use stead_proto::id::Name;
 use stead_proto::mesh::Event;
@@ -37,6 +37,8 @@ use router::{Context, GRACE_PERIOD, HeldLease, Outcome, Router};
 
 /// How often a holder checks a complete change.
 const CHECK_EVERY: Duration = Duration::from_secs(20);
+/// How often a holder looks whether the name should list other peers.
+const LISTED_EVERY: Duration = Duration::from_millis(500);
 /// How often another node checks whether it could take over.
 const DRY_RUN_EVERY: Duration = Duration::from_secs(300);
 /// How soon another node tries again after a failure.
@@ -50,7 +52,10 @@ const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(50), Duration::from_se
 fn router_of(spec: &EndpointSpec) -> Option<Box<dyn Router>> {
     match &spec.driver {
         Driver::Vip | Driver::Exec(_) => None,
-        Driver::Dns(dns) => Some(Box::new(DomainRouter::new(dns.clone(), spec.host.clone()?))),
+        Driver::Dns(dns) => {
+            let domain = DomainRouter::new(dns.clone(), spec.host.clone()?);
+            Some(Box::new(if spec.forward.is_some() { domain.listing_peers() } else { domain }))
+        }
         Driver::FloatingIp(floating) => {
             let floating_ip = FloatingIpRouter::new(floating.clone(), spec.address);
             Some(match floating.dns.clone().zip(spec.host.clone()) {
@@ -134,8 +139,10 @@ struct Thread {
 
 impl Thread {
     fn run(mut self, orders: &Receiver<Option<Epoch>>) {
-        let mut pause = Duration::ZERO;
+        let (mut due, mut listed) = (Instant::now(), BTreeSet::new());
         loop {
+            let left = due.saturating_duration_since(Instant::now());
+            let pause = if self.held.is_some() { left.min(LISTED_EVERY) } else { left };
             match orders.recv_timeout(pause) {
                 Ok(epoch) => {
                     // Only the last of several counts.
@@ -144,10 +151,17 @@ impl Thread {
                     self.held = epoch.map(|epoch| HeldLease { epoch, since, lease: lease.clone() });
                     self.failed = 0;
                 }
+                Err(RecvTimeoutError::Timeout)
+                    if pause < left && self.context.forwarding.borrow().listed == listed =>
+                {
+                    continue;
+                }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            pause = self.run_check();
+            listed.clone_from(&self.context.forwarding.borrow().listed);
+            let pause = self.run_check();
+            due = Instant::now() + pause;
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use stead_proto::forward::Forwarding;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::Event;
 use stead_proto::plan::Epoch;
@@ -23,6 +24,7 @@ pub(crate) struct Context {
     /// This server's public addresses, if they differ from those in the roster.
     pub(crate) public: Vec<IpAddr>,
     pub(crate) states: watch::Receiver<Arc<State>>,
+    pub(crate) forwarding: watch::Receiver<Arc<Forwarding>>,
     pub(crate) events: mpsc::Sender<Event>,
 }
 

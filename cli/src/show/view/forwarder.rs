@@ -1,0 +1,54 @@
+//! The forwarders of a mesh, from the reports of its nodes.
+
+use crate::agreement::{Agreement, node_name};
+use crate::json::Forwarder;
+use crate::words::list;
+use stead_proto::forward::{Activity, ForwarderSeen};
+use stead_proto::id::NodeId;
+use stead_proto::limits::PATIENCE;
+
+pub(super) fn forwarders(agreement: &Agreement<'_>) -> Vec<Forwarder> {
+    let fresh = |node: NodeId| {
+        let (_, report) = agreement.report_of(node).filter(|(age_ms, _)| *age_ms < PATIENCE.as_ms())?;
+        Some((node, report.forwarder.as_ref()?))
+    };
+    let all: Vec<_> =
+        agreement.state().into_iter().flat_map(|state| state.trusted()).filter_map(fresh).collect();
+    let forwarder = |(node, seen): &(NodeId, &ForwarderSeen)| {
+        let Activity { ref connected, open, sent, received, failed, limited, bytes } = seen.activity;
+        let working = all
+            .iter()
+            .filter(|(other, seen)| other != node && seen.problem.is_none())
+            .map(|(other, _)| other);
+        let name = |node: &NodeId| node_name(agreement, *node);
+        Forwarder {
+            node: name(node),
+            port: seen.port,
+            problem: seen.problem.clone(),
+            connected: connected.iter().map(name).collect(),
+            unreachable: working.filter(|other| !connected.contains(other)).map(name).collect(),
+            open,
+            sent,
+            received,
+            failed,
+            limited,
+            bytes,
+        }
+    };
+    all.iter().map(forwarder).collect()
+}
+
+pub(super) fn advice(forwarder: &Forwarder) -> Option<String> {
+    let Forwarder { node, port, problem, unreachable, .. } = forwarder;
+    const COST: &str = "After a move, some visitors wait for DNS.";
+    match problem {
+        Some(why) => {
+            Some(format!("The forwarder on {node} does not work: {why}. {COST} The agent keeps trying."))
+        }
+        None if unreachable.is_empty() => None,
+        None => Some(format!(
+            "{node} cannot forward visitors to {}. {COST} Open UDP port {port} between the servers.",
+            list(unreachable)
+        )),
+    }
+}

@@ -1,0 +1,93 @@
+//! The QUIC endpoint of a forwarder: the mesh's handshake, with settings for many streams and much data.
+//!
+//! **Invariant.** Only streams have a receive window, not the connection, so a slow visitor delays no other.
+
+use super::directory::Directory;
+use super::endpoint::{endpoint_config, udp_socket};
+use super::tls::{self, Accept, LocalKey};
+use crate::identity::Identity;
+use quinn::congestion::CubicConfig;
+use quinn::{
+    AckFrequencyConfig, ClientConfig, Connection, Endpoint, ServerConfig, TokioRuntime, TransportConfig,
+    VarInt,
+};
+use rustix::net::sockopt::{set_socket_recv_buffer_size_force, set_socket_send_buffer_size_force};
+use socket2::SockRef;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_proto::forward::Contact;
+use stead_proto::forward::limits::{CONNECTIONS_MAX, WINDOW_BYTES};
+use stead_proto::id::PublicKey;
+
+const ALPN: &[u8] = b"stead-forward/1";
+const SERVER_NAME: &str = "forward.stead";
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// After this silence, all connections through a peer are reset.
+const IDLE_MS_MAX: u32 = 8_000;
+/// Holds the bursts of all peers while the thread is busy.
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
+/// One connection stands for many, so it starts with the window of ten TCP connections.
+const FIRST_WINDOW_BYTES: u64 = 140_000;
+/// Packets that may wait for an acknowledgement. Most acknowledgements then travel with a response.
+const UNACKNOWLEDGED_MAX: u32 = 16;
+/// The only datagram is the confirmation of a new connection.
+const DATAGRAM_BYTES_MAX: usize = 1_024;
+const HANDSHAKES_WAITING_MAX: usize = 128;
+
+#[derive(Debug)]
+pub(crate) struct Tunnel {
+    pub(crate) endpoint: Endpoint,
+    key: LocalKey,
+}
+
+impl Tunnel {
+    /// Accepts the keys in `directory`. Needs a runtime.
+    pub(crate) fn open(identity: &Identity, bind: SocketAddr, directory: Directory) -> io::Result<Self> {
+        let socket = udp_socket(bind)?;
+        // Visitors' data must not compete with leases in this host's queues.
+        SockRef::from(&socket).set_priority(0)?;
+        // Small buffers only cost throughput.
+        let _ = set_socket_recv_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
+        let _ = set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
+        let crypto = tls::server_config(identity, SERVER_NAME.into(), directory, vec![ALPN.into()]);
+        let mut server = ServerConfig::with_crypto(Arc::new(crypto.map_err(io::Error::other)?));
+        server.transport_config(settings(CONNECTIONS_MAX)).max_incoming(HANDSHAKES_WAITING_MAX);
+        let endpoint =
+            Endpoint::new(endpoint_config(identity), Some(server), socket, Arc::new(TokioRuntime))?;
+        Ok(Self { endpoint, key: LocalKey::new(identity).map_err(io::Error::other)? })
+    }
+
+    pub(crate) async fn dial(&self, contact: Contact) -> io::Result<Connection> {
+        let crypto =
+            tls::client_config(&self.key, Accept::Key(contact.key), ALPN).map_err(io::Error::other)?;
+        let mut config = ClientConfig::new(Arc::new(crypto));
+        // The side that accepts opens no streams.
+        config.transport_config(settings(0));
+        Ok(self.endpoint.connect_with(config, contact.at, SERVER_NAME).map_err(io::Error::other)?.await?)
+    }
+
+    /// The key that the other side proved to hold.
+    pub(crate) fn peer_key(connection: &Connection) -> Option<PublicKey> {
+        tls::peer_key(connection)
+    }
+}
+
+fn settings(streams_max: u32) -> Arc<TransportConfig> {
+    let (mut settings, mut cubic, mut acks) =
+        (TransportConfig::default(), CubicConfig::default(), AckFrequencyConfig::default());
+    cubic.initial_window(FIRST_WINDOW_BYTES);
+    acks.ack_eliciting_threshold(UNACKNOWLEDGED_MAX.into()).max_ack_delay(Some(Duration::from_millis(2)));
+    settings
+        .max_concurrent_bidi_streams(streams_max.into())
+        .max_concurrent_uni_streams(0_u8.into())
+        .datagram_receive_buffer_size(Some(DATAGRAM_BYTES_MAX))
+        .stream_receive_window(WINDOW_BYTES.into())
+        .initial_rtt(Duration::from_millis(50))
+        .keep_alive_interval(Some(KEEP_ALIVE))
+        .max_idle_timeout(Some(VarInt::from_u32(IDLE_MS_MAX).into()))
+        .ack_frequency_config(Some(acks))
+        .congestion_controller_factory(Arc::new(cubic));
+    Arc::new(settings)
+}

@@ -1,0 +1,183 @@
+//! Decides where this node forwards visitors, and which servers the name of an endpoint lists.
+//!
+//! **Invariant.** Nothing is decided before the node has joined: the forwarder keeps the table of the
+//! previous agent, so a restart changes no route.
+
+use crate::forward::{Admission, Contact, Forward, ForwarderSeen, Forwarding, Route, Serve, WEIGHT_MAX};
+use crate::id::{Name, NodeId};
+use crate::limits::ADDRESSES_MAX;
+use crate::mesh::reports::promised;
+use crate::mesh::{Effect, Mesh, Phase};
+use crate::roster::Standing;
+use crate::site::EndpointSpec;
+use crate::time::{Instant, Span};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::net::{IpAddr, SocketAddr};
+
+/// A server that has become healthy starts with a quarter of its weight, and gains one more in each step.
+const SLOW_START_STEP: Span = Span::from_ms(3_000);
+/// How long a server must be able to forward before it is listed. It limits the updates that a flapping one causes.
+const LISTED_AFTER: Span = Span::from_ms(5_000);
+
+#[derive(Debug, Default)]
+pub(crate) struct ForwardingState {
+    pub(crate) forwarder: Option<ForwarderSeen>,
+    decided: Option<Forwarding>,
+    /// Since when each server can serve each endpoint.
+    ready_since: BTreeMap<(Name, NodeId), Instant>,
+    /// Since when each peer can forward to this node.
+    connected_since: BTreeMap<NodeId, Instant>,
+}
+
+impl Mesh {
+    pub(crate) fn take_forwarder(&mut self, seen: Option<Box<ForwarderSeen>>) {
+        self.forwarding.forwarder = seen.map(|seen| *seen);
+    }
+
+    /// Emits [`Effect::Forward`] if the decision has changed.
+    pub(crate) fn settle_forwarding(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if !matches!(self.phase, Phase::Running | Phase::Isolated) {
+            return;
+        }
+        let mut next = Forwarding::default();
+        if self.forwarded_endpoints().next().is_some() && self.is_server(self.me) {
+            self.track_servers(now);
+            next = self.decide_forwarding(now);
+        }
+        if self.forwarding.decided.as_ref() != Some(&next) {
+            self.forwarding.decided = Some(next.clone());
+            out.push(Effect::Forward(Box::new(next)));
+        }
+    }
+
+    fn forwarded_endpoints(&self) -> impl Iterator<Item = (&Name, &EndpointSpec, &Forward)> {
+        self.state.site.endpoints.iter().filter_map(|(name, spec)| Some((name, spec, spec.forward.as_ref()?)))
+    }
+
+    fn is_server(&self, node: NodeId) -> bool {
+        self.state.members.get(&node).is_some_and(|member| member.role.serves())
+    }
+
+    /// The trusted servers, this one included. An isolated node has none.
+    fn servers(&self) -> impl Iterator<Item = NodeId> {
+        let is_isolated = matches!(self.phase, Phase::Isolated);
+        self.peers().chain([self.me]).filter(move |node| !is_isolated && self.is_server(*node))
+    }
+
+    /// Whether a node is neither drained, on probation nor demoted.
+    fn is_in_service(&self, node: NodeId) -> bool {
+        self.state.members.get(&node).is_some_and(|member| member.standing == Standing::Active)
+            && !self.sanctions.demoted().contains(&node)
+    }
+
+    fn track_servers(&mut self, now: Instant) {
+        let (mut ready_since, mut connected_since) = (BTreeMap::new(), BTreeMap::new());
+        for node in self.servers().filter(|node| self.is_in_service(*node)) {
+            for (name, spec, _) in self.forwarded_endpoints() {
+                let is_ready =
+                    if node == self.me { self.is_ready(spec) } else { self.reports_healthy(now, node, spec) };
+                if is_ready {
+                    let key = (name.clone(), node);
+                    let since = self.forwarding.ready_since.get(&key).copied().unwrap_or(now);
+                    ready_since.insert(key, since);
+                }
+            }
+            let seen = self.reports_at(now, node).and_then(|report| report.forwarder.as_ref());
+            if node != self.me
+                && seen
+                    .is_some_and(|seen| seen.problem.is_none() && seen.activity.connected.contains(&self.me))
+            {
+                connected_since
+                    .insert(node, self.forwarding.connected_since.get(&node).copied().unwrap_or(now));
+            }
+        }
+        (self.forwarding.ready_since, self.forwarding.connected_since) = (ready_since, connected_since);
+    }
+
+    fn decide_forwarding(&self, now: Instant) -> Forwarding {
+        let mut next = Forwarding { listed: self.listed(now), ..Forwarding::default() };
+        let peers = self.servers().filter(|node| *node != self.me);
+        next.table.peers = peers.map(|node| (node, self.contact(node))).collect();
+        for (name, spec, forward) in self.forwarded_endpoints() {
+            let mut weights = self.weights(now, name, forward.serve);
+            let (admission, diverted_percent) = match forward.serve {
+                Serve::One => (Admission::WithLease, 0),
+                Serve::All => self.own_share(&mut weights),
+            };
+            for port in &spec.ports {
+                let route = Route {
+                    weights: weights.clone(),
+                    admission,
+                    proxy_port: forward.proxy_protocol.get(port).copied(),
+                    visitor_connections_max: forward.visitor_connections_max,
+                };
+                next.table.routes.insert(*port, route);
+                next.diverted_percent.insert(*port, diverted_percent);
+            }
+        }
+        next
+    }
+
+    /// A stale report counts, because a forwarder works without its agent.
+    fn forwarder_of(&self, node: NodeId) -> Option<&ForwarderSeen> {
+        self.rows.get(&node)?.report.forwarder.as_ref()
+    }
+
+    fn contact(&self, node: NodeId) -> Option<Contact> {
+        let seen = self.forwarder_of(node)?;
+        Some(Contact { key: seen.key, at: SocketAddr::new(self.peer_address(node)?, seen.port) })
+    }
+
+    /// If no server is healthy, the holder gets the visitors for its holding page.
+    fn weights(&self, now: Instant, endpoint: &Name, serve: Serve) -> BTreeMap<NodeId, u8> {
+        let weight = |node: NodeId| {
+            let since =
+                self.forwarding.ready_since.get(&(endpoint.clone(), node)).filter(|_| serve == Serve::All)?;
+            let steps = (1..4).filter(|step| now.since(*since) >= SLOW_START_STEP.times(*step));
+            Some(steps.fold(WEIGHT_MAX / 4, |weight, _| weight + WEIGHT_MAX / 4))
+        };
+        let in_service = self.servers().filter(|node| self.is_in_service(*node));
+        let mut weights: BTreeMap<NodeId, u8> =
+            in_service.map(|node| (node, weight(node).unwrap_or(0))).collect();
+        if weights.values().all(|weight| *weight == 0) {
+            weights.extend(self.likely_holder(now, endpoint).map(|holder| (holder, WEIGHT_MAX)));
+        }
+        weights
+    }
+
+    /// This node's own promise names a new holder sooner than any report.
+    fn likely_holder(&self, now: Instant, endpoint: &Name) -> Option<NodeId> {
+        let promise = self.leases.get(endpoint).and_then(|lease| promised(lease, now));
+        let claim = |node: NodeId| {
+            let reported = || self.reports_at(now, node)?.lease(endpoint)?.holding;
+            let held = if node == self.me { self.serving.get(endpoint).map(|s| s.epoch) } else { reported() };
+            let promised = promise.filter(|(to, _)| *to == node).map(|(_, epoch)| epoch);
+            Some((promised.is_some(), promised.or(held)?, node))
+        };
+        self.servers().filter_map(claim).max().map(|(_, _, node)| node)
+    }
+
+    /// This server's admission and diverted percentage when all serve. What it diverts should go to others, so
+    /// its own weight becomes 0.
+    fn own_share(&self, weights: &mut BTreeMap<NodeId, u8>) -> (Admission, u8) {
+        let most = weights.values().copied().max().unwrap_or(0);
+        match weights.get_mut(&self.me).map(core::mem::take) {
+            // No other server is known to be better.
+            Some(_) if most == 0 => (Admission::Open, 0),
+            None | Some(0) => (Admission::Draining, 100),
+            Some(own) => (Admission::Open, most - own),
+        }
+    }
+
+    fn listed(&self, now: Instant) -> BTreeSet<IpAddr> {
+        let can_receive = self.forwarding.forwarder.as_ref().is_some_and(|seen| seen.problem.is_none());
+        let connected = self.forwarding.connected_since.iter();
+        let steady = connected.filter(|(_, since)| can_receive && now.since(**since) >= LISTED_AFTER);
+        let forwarders = steady.filter_map(|(node, _)| self.forwarder_of(*node));
+        forwarders.flat_map(|seen| seen.public.iter().copied().take(ADDRESSES_MAX)).collect()
+    }
+}

@@ -1,0 +1,115 @@
+//! Where nodes forward visitors, and which of them a name lists.
+
+use crate::isolation::others;
+use crate::routing::found_by_name;
+use crate::world::{World, home, key};
+use stead_proto::forward::{Activity, Admission, Forward, ForwarderSeen, Route, Serve};
+use stead_proto::id::NodeId;
+use stead_proto::mesh::Event;
+use stead_proto::order::Act;
+
+/// A mesh whose forwarders are all connected. The holder comes first.
+fn forwarding(serve: Serve) -> (World, [NodeId; 3]) {
+    let mut world = found_by_name();
+    let mut state = world.state_at(world.log.len());
+    state
+        .site
+        .endpoints
+        .values_mut()
+        .for_each(|spec| spec.forward = Some(Forward { serve, ..Forward::default() }));
+    world.order(Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() });
+    let all = [1, 2, 3].map(NodeId);
+    all.into_iter().for_each(|node| connect(&mut world, node, &all));
+    world.run_ms(11_000);
+    let holder = world.holders()[0];
+    let others = others(&world, holder);
+    (world, [holder, others[0], others[1]])
+}
+
+fn connect(world: &mut World, node: NodeId, to: &[NodeId]) {
+    let activity = Activity { connected: to.iter().copied().collect(), ..Activity::default() };
+    let seen = ForwarderSeen {
+        key: key(node.0 as u8).public(),
+        port: 7833,
+        public: [home(node)].into(),
+        problem: None,
+        activity,
+    };
+    world.handle(node, Event::Forwarder(Some(Box::new(seen))));
+}
+
+fn route(world: &World, node: NodeId) -> &Route {
+    &world.nodes[&node].forwarding.table.routes[&80]
+}
+
+fn share(world: &World, node: NodeId) -> (Admission, u8) {
+    (route(world, node).admission, world.nodes[&node].forwarding.diverted_percent[&80])
+}
+
+#[test]
+fn every_server_prefers_the_new_holder_as_soon_as_it_serves() {
+    let (mut world, [holder, one, other]) = forwarding(Serve::One);
+    let first = |world: &World| [one, other].map(|node| route(world, node).order(0, |_| 0)[0]);
+    assert_eq!(first(&world), [holder; 2]);
+    world.crash(holder);
+    let (next, _) = world.until_served(Some(holder), 3_000);
+    assert_eq!(first(&world), [next; 2]);
+    assert_eq!(share(&world, one), (Admission::WithLease, 0));
+}
+
+#[test]
+fn a_name_lists_only_servers_that_can_forward_to_the_holder() {
+    let faults: [fn(&mut World, NodeId); 3] = [
+        World::crash,
+        |world, node| connect(world, node, &[]),
+        |world, node| world.order(Act::Drain { node, drained: true }),
+    ];
+    for fault in faults {
+        let (mut world, [holder, one, other]) = forwarding(Serve::One);
+        assert_eq!(world.nodes[&holder].forwarding.listed, [home(one), home(other)].into());
+        fault(&mut world, other);
+        world.run_ms(2_500);
+        assert_eq!(world.nodes[&holder].forwarding.listed, [home(one)].into());
+    }
+}
+
+#[test]
+fn a_restarted_application_gets_its_share_back_in_steps() {
+    let (mut world, [holder, one, _]) = forwarding(Serve::All);
+    world.service(one, false);
+    world.run_ms(100);
+    assert_eq!((share(&world, one), route(&world, holder).weights[&one]), ((Admission::Draining, 100), 0));
+    world.service(one, true);
+    world.run_ms(1_000);
+    for weight in [25, 50, 75, 100] {
+        assert_eq!(
+            (share(&world, one), route(&world, holder).weights[&one]),
+            ((Admission::Open, 100 - weight), weight)
+        );
+        world.run_ms(3_000);
+    }
+}
+
+#[test]
+fn without_a_healthy_server_all_visitors_go_to_the_holding_page() {
+    let (mut world, all) = forwarding(Serve::All);
+    all.into_iter().for_each(|node| world.service(node, false));
+    world.run_ms(3_000);
+    let holder = world.holders()[0];
+    assert_eq!(share(&world, holder), (Admission::Open, 0));
+    for node in others(&world, holder) {
+        assert_eq!((share(&world, node).1, route(&world, node).order(0, |_| 0)[0]), (100, holder));
+    }
+}
+
+#[test]
+fn an_isolated_server_leaves_every_table() {
+    let (mut world, [holder, one, node]) = forwarding(Serve::All);
+    world.order(Act::Isolate { node, reason: "test".into() });
+    world.run_ms(1_000);
+    for peer in [holder, one] {
+        let forwarding = &world.nodes[&peer].forwarding;
+        assert!(!forwarding.table.peers.contains_key(&node) && !forwarding.listed.contains(&home(node)));
+        assert!(!route(&world, peer).weights.contains_key(&node));
+    }
+}
