@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use stead_deploy::lab::namespace::Namespace;
-use stead_node::dns::{Failure, NameServers, inspect, open, survey};
+use stead_node::dns::{Challenge, Failure, NameServers, TextChange, inspect, open, survey};
 use stead_proto::dns::{Dns, Records, Step, Writer};
 use stead_proto::id::ClusterId;
 use stead_proto::plan::Epoch;
@@ -92,6 +92,22 @@ fn a_name_follows_its_holder_and_a_late_writer_changes_nothing() {
             let refused = done.iter().filter(|done| **done == Err(Failure::Changed)).count();
             assert!(refused == 1 && done.contains(&Ok(())), "{kind:?}: {done:?}");
         }
+    });
+}
+
+#[test]
+fn deleting_a_challenge_keeps_that_of_another_server() {
+    needs!(ROOT, "ip", "named", "knotd", "pdns_server", "sqlite3");
+    with_each_primary("", |kind, dns, _| {
+        let (servers, both) = (
+            NameServers::find(dns).unwrap(),
+            ["a", "b"].map(|value| Challenge::new(&dns.zone, value.into())),
+        );
+        let visible = || both.each_ref().map(|one| one.visibility(&servers).unwrap().pop().unwrap().1);
+        both.iter().for_each(|one| one.change(dns, TextChange::Add).unwrap());
+        assert_eq!(visible(), [Some(true); 2], "{kind:?}");
+        both[0].change(dns, TextChange::Delete).unwrap();
+        assert_eq!(visible(), [Some(false), Some(true)], "{kind:?}");
     });
 }
 

@@ -1,6 +1,8 @@
 //! Each DNS service and provider with its own API, against a mock that enforces the API's specification.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[path = "services/challenges.rs"]
+mod challenges;
 #[path = "services/fences.rs"]
 mod fences;
 #[path = "services/lexicon.rs"]

@@ -5,10 +5,11 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use chaos_tests::name_servers::{HOST, ZONE};
 use chaos_tests::providers::{ByLexicon, Linode, Numbered, Provider, ProviderApi, TOKEN};
-use stead_node::dns::{Failure, open};
+use stead_node::dns::{Challenge, Failure, TextChange, open};
 use stead_proto::dns::{Dns, Records};
 use stead_test_needs::{needs, write_program};
 
+use crate::challenges::LABEL;
 use crate::{address, wanted};
 
 /// Debian's `lexicon`, with all its requests redirected to the mock.
@@ -53,6 +54,14 @@ fn follows<C: ProviderApi + Default>(name: &str, keys: &str, zone: fn(&mut C) ->
     let after = wanted(1, 1, &next);
     service.replace(&next, &after).unwrap();
     assert_eq!(service.read().unwrap(), after);
+    // Each call takes a second, and the commands are the same for all services.
+    if name == "linode4" {
+        provider.with(|account| zone(account).add("TXT", LABEL, "other", 300));
+        for (change, left) in [(TextChange::Add, &["other", "-ours"][..]), (TextChange::Delete, &["other"])] {
+            Challenge::new(HOST, "-ours".into()).change(&dns, change).unwrap();
+            assert_eq!(provider.with(|account| zone(account).at("TXT", LABEL)), left);
+        }
+    }
     fs::write(&secret, format!("{keys}: s3cret-and-old\n")).unwrap();
     let refused = open(&dns, HOST).unwrap().read().unwrap_err();
     assert!(

@@ -1,7 +1,8 @@
 //! Real name servers for tests: a primary that accepts RFC 2136 updates, and secondaries.
 //!
 //! **Invariant.** Each stays in its namespace and directory, and stops when dropped. Where the server
-//! supports it, the key `stead` may update only the addresses and the marker record of [`HOST`].
+//! supports it, the key `stead` may update only the addresses and the marker record of [`HOST`], and the ACME
+//! challenges of [`ZONE`].
 
 mod settings;
 

@@ -6,6 +6,7 @@ use std::fs;
 use std::net::IpAddr;
 use std::path::Path;
 use std::process::Command;
+use stead_node::dns::CHALLENGE_LABEL;
 use stead_proto::dns::MARK_LABEL;
 
 /// Where Debian's package has the tables of PowerDNS.
@@ -33,7 +34,7 @@ impl Settings {
                 let zone = format!(
                     "key \"stead\" {{ algorithm hmac-sha256; secret \"{SECRET}\"; }};\nzone \"{ZONE}\" {{ type primary; file \"{}\"; \
                      allow-transfer {{ any; }}; notify explicit; also-notify {{ {notify}}}; update-policy {{ grant stead name {HOST}. A \
-                     AAAA; grant stead name {MARK_LABEL}.{HOST}. TXT; }}; }};\n",
+                     AAAA; grant stead name {MARK_LABEL}.{HOST}. TXT; grant stead name {CHALLENGE_LABEL}.{ZONE}. TXT; }}; }};\n",
                     file.display()
                 );
                 Self::bind(directory, at, &zone)
@@ -80,7 +81,7 @@ impl Settings {
                 "server:\n    rundir: {place}\n    listen: {at}@53\nlog:\n  - target: stderr\n    any: info\ndatabase:\n    storage: {place}\n\
                  key:\n  - id: stead\n    algorithm: hmac-sha256\n    secret: {SECRET}\n{remotes}acl:\n  - id: move\n    key: stead\n    \
                  action: update\n    update-type: [A, AAAA, TXT]\n    update-owner: name\n    update-owner-match: equal\n    \
-                 update-owner-name: [{HOST}., {MARK_LABEL}.{HOST}.]\n  - id: copy\n    action: transfer\nzone:\n  - domain: {ZONE}\n    \
+                 update-owner-name: [{HOST}., {MARK_LABEL}.{HOST}., {CHALLENGE_LABEL}.{ZONE}.]\n  - id: copy\n    action: transfer\nzone:\n  - domain: {ZONE}\n    \
                  storage: {place}\n    file: zone\n    zonefile-sync: -1\n    journal-content: all\n    zonefile-load: difference-no-serial\n    \
                  acl: [move, copy]\n{notify}"
             ),

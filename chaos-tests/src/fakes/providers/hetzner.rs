@@ -191,7 +191,7 @@ impl ProviderApi for Hetzner {
             }
             (method, ["zones", ZONE, "rrsets", name, kind, rest @ ..]) => {
                 let key = ((*name).to_owned(), (*kind).to_owned());
-                if !self.sets.contains_key(&key) {
+                if !self.sets.contains_key(&key) && rest != ["actions", "add_records"] {
                     return Self::error(404, "not_found", "RRSet not found");
                 }
                 let body = call.body.clone();
@@ -199,6 +199,13 @@ impl ProviderApi for Hetzner {
                     ("DELETE", []) => self.act(|zone| drop(zone.sets.remove(&key))),
                     ("POST", ["actions", "set_records"]) => self.act(|zone| {
                         zone.sets.entry(key).and_modify(|(records, _)| *records = values(&body));
+                    }),
+                    ("POST", ["actions", "add_records"]) => {
+                        self.act(|zone| zone.sets.entry(key).or_default().0.extend(values(&body)))
+                    }
+                    ("POST", ["actions", "remove_records"]) => self.act(|zone| {
+                        zone.sets.entry(key).or_default().0.retain(|value| !values(&body).contains(value));
+                        zone.sets.retain(|_, (records, _)| !records.is_empty());
                     }),
                     ("POST", ["actions", "change_ttl"]) => self.act(|zone| {
                         zone.sets.entry(key).and_modify(|(_, ttl)| *ttl = body["ttl"].as_u64());

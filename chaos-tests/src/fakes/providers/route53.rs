@@ -25,6 +25,13 @@ impl Route53 {
         self.0.insert((name.into(), kind.into()), set);
     }
 
+    /// The values of a record set.
+    #[must_use]
+    pub fn at(&self, kind: &str, name: &str) -> Vec<String> {
+        let set = self.0.get(&(name.into(), kind.into()));
+        set.map(|set| inside(&set.replace("&quot;", "\""), "Value")).unwrap_or_default()
+    }
+
     /// Whether the record set contains `value`.
     #[must_use]
     pub fn has(&self, kind: &str, name: &str, value: &str) -> bool {

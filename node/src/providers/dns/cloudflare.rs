@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
 use ureq::http::Method;
 
-use super::Service;
 use super::entries::{Changes, Entries, Found, kind};
-use crate::api::{Answer, Api, Failure};
+use super::{Service, TextChange};
+use crate::api::{Answer, Api, Failure, text};
 
 pub(crate) const URL: &str = "https://api.cloudflare.com/client/v4";
 /// The error codes for "record does not exist" and, twice, for "record already exists".
@@ -114,6 +114,24 @@ impl Service for Cloudflare {
         self.is_proxied = found.iter().any(|entry| entry.get("proxied") == Some(&Value::Bool(true)));
         self.entries = entries;
         Ok(records)
+    }
+
+    fn change_text(&mut self, change: TextChange, value: &str) -> Result<(), Failure> {
+        let zone = self.zone()?;
+        let entries = self.entries_at(&zone, &self.host)?;
+        let is_ours =
+            |entry: &&Value| text(entry, "/content").is_some_and(|found| found.trim_matches('"') == value);
+        let batch = match (change, entries.iter().find(is_ours)) {
+            (TextChange::Add, None) => {
+                let content = format!("\"{value}\"");
+                json!({ "posts": [{ "type": "TXT", "name": self.host, "content": content, "ttl": self.dns.ttl_s }] })
+            }
+            (TextChange::Delete, Some(entry)) => json!({ "deletes": [{ "id": entry.get("id") }] }),
+            (TextChange::Add, Some(_)) | (TextChange::Delete, None) => return Ok(()),
+        };
+        let answer =
+            self.api.send(Method::POST, &format!("/zones/{zone}/dns_records/batch"), Some(&batch))?;
+        self.checked(answer).map(drop)
     }
 
     fn replace(&mut self, _: &Records, next: &Records) -> Result<(), Failure> {

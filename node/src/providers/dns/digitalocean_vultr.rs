@@ -9,7 +9,7 @@ use stead_proto::dns::{Dns, Records};
 use ureq::http::{Method, StatusCode};
 
 use super::entries::{Changes, Entries, Found, kind};
-use super::{Failure, Service};
+use super::{Failure, Service, TextChange};
 use crate::api::{Answer, Api};
 
 const PAGES_MAX: u32 = 20;
@@ -93,6 +93,35 @@ impl PerRecordApi {
         }
     }
 
+    fn id_of_text(&self, name: &str, value: &str) -> Result<Option<String>, Failure> {
+        let is_it = |record: &&Value| {
+            let text = |key: &str| record.get(key).and_then(Value::as_str).unwrap_or_default();
+            text("type") == "TXT"
+                && text("name").eq_ignore_ascii_case(name)
+                && text("data").trim_matches('"') == value
+        };
+        let records = self.list()?;
+        match records.iter().find(is_it).and_then(|record| record.get("id")) {
+            Some(id) => Ok(Some(id.to_string().trim_matches('"').into())),
+            // Another server's deletion can move a record to a page that was already read.
+            None if self.list()? != records => Err(Failure::Changed),
+            None => Ok(None),
+        }
+    }
+
+    /// All records of the zone.
+    fn list(&self) -> Result<Vec<Value>, Failure> {
+        let (mut records, mut query) = (Vec::new(), "per_page=200".to_owned());
+        for _ in 0..PAGES_MAX {
+            let page = self.page(&query)?;
+            records
+                .extend(page.get(self.dialect.list).and_then(Value::as_array).into_iter().flatten().cloned());
+            let Some(next) = (self.dialect.next)(&page) else { break };
+            query = next;
+        }
+        Ok(records)
+    }
+
     /// Updates or deletes an existing record.
     fn change(&self, method: Method, id: &str, body: Option<&Value>) -> Result<(), Failure> {
         self.done(self.api.send(method, &format!("{}/{id}", self.records()), body)?)
@@ -116,33 +145,37 @@ impl Service for PerRecordApi {
     fn read(&mut self) -> Result<Records, Failure> {
         let (mut records, mut entries) = (Records::default(), Entries::default());
         let [name, mark] = self.labels();
-        let mut query = "per_page=200".to_owned();
-        for _ in 0..PAGES_MAX {
-            let page = self.page(&query)?;
-            for record in page.get(self.dialect.list).and_then(Value::as_array).into_iter().flatten() {
-                let text = |key: &str| record.get(key).and_then(Value::as_str).unwrap_or_default();
-                let at_mark = text("name").eq_ignore_ascii_case(&mark);
-                if !at_mark && !text("name").eq_ignore_ascii_case(&name) {
-                    continue;
-                }
-                // The ID is a number at one provider and a string at the other.
-                let id = record.get("id").map(ToString::to_string).unwrap_or_default();
-                let found = Found {
-                    id: id.trim_matches('"').into(),
-                    kind: text("type"),
-                    at_mark,
-                    content: text("data"),
-                    ttl_s: super::ttl_s(record).unwrap_or(DEFAULT_TTL_S),
-                };
-                entries.take(&mut records, &self.host, found)?;
+        for record in &self.list()? {
+            let text = |key: &str| record.get(key).and_then(Value::as_str).unwrap_or_default();
+            let at_mark = text("name").eq_ignore_ascii_case(&mark);
+            if !at_mark && !text("name").eq_ignore_ascii_case(&name) {
+                continue;
             }
-            match (self.dialect.next)(&page) {
-                Some(next) => query = next,
-                None => break,
-            }
+            // The ID is a number at one provider and a string at the other.
+            let id = record.get("id").map(ToString::to_string).unwrap_or_default();
+            let found = Found {
+                id: id.trim_matches('"').into(),
+                kind: text("type"),
+                at_mark,
+                content: text("data"),
+                ttl_s: super::ttl_s(record).unwrap_or(DEFAULT_TTL_S),
+            };
+            entries.take(&mut records, &self.host, found)?;
         }
         self.entries = entries;
         Ok(records)
+    }
+
+    fn change_text(&mut self, change: TextChange, value: &str) -> Result<(), Failure> {
+        let [name, _] = self.labels();
+        match (change, self.id_of_text(&name, value)?) {
+            (TextChange::Add, None) => {
+                let data = if self.dialect.quotes { format!("\"{value}\"") } else { value.into() };
+                self.add("TXT", &name, &data, self.dns.ttl_s)
+            }
+            (TextChange::Delete, Some(id)) => self.change(Method::DELETE, &id, None),
+            (TextChange::Add, Some(_)) | (TextChange::Delete, None) => Ok(()),
+        }
     }
 
     fn replace(&mut self, _: &Records, next: &Records) -> Result<(), Failure> {

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
 use ureq::http::Method;
 
-use super::{Failure, Service};
+use super::{Failure, Service, TextChange};
+use crate::api::{items, text};
 use crate::hetzner::Project;
 
 /// The default TTL of a new zone.
@@ -92,6 +93,25 @@ impl Service for Hetzner {
         }
         self.kinds = kinds;
         Ok(records)
+    }
+
+    fn change_text(&mut self, change: TextChange, value: &str) -> Result<(), Failure> {
+        let [name, _] = super::labels(&self.dns, &self.host, "@");
+        let (sets, value) = (format!("/zones/{}/rrsets", self.dns.zone), format!("\"{value}\""));
+        let found = self.project.get(&format!("{sets}?name={name}&per_page=50"))?;
+        let records = || items(&found, "/rrsets").flat_map(|set| items(set, "/records"));
+        let exists = records().any(|record| text(record, "/value") == Some(&value));
+        let ours = json!([{ "value": value }]);
+        // These actions create a missing set and delete an empty one. An existing set refuses another TTL.
+        let (action, body) = match (change, exists) {
+            (TextChange::Add, false) if records().next().is_none() => {
+                ("add_records", json!({ "records": ours, "ttl": self.dns.ttl_s }))
+            }
+            (TextChange::Add, false) => ("add_records", json!({ "records": ours })),
+            (TextChange::Delete, true) => ("remove_records", json!({ "records": ours })),
+            (TextChange::Add, true) | (TextChange::Delete, false) => return Ok(()),
+        };
+        self.project.act(Method::POST, &format!("{sets}/{name}/TXT/actions/{action}"), Some(&body))
     }
 
     fn replace(&mut self, found: &Records, next: &Records) -> Result<(), Failure> {

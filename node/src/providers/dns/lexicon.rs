@@ -19,7 +19,7 @@ use serde_json::Value;
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
 use zeroize::Zeroizing;
 
-use super::{Failure, Service};
+use super::{Failure, Service, TextChange};
 
 /// Precedes lexicon's provider name in site.toml.
 pub(super) const PREFIX: &str = "lexicon:";
@@ -143,7 +143,8 @@ impl Lexicon {
 
     fn change(&self, action: &str, kind: &str, name: &str, content: &str) -> Result<(), Failure> {
         let ttl = self.dns.ttl_s.to_string();
-        self.run(action, kind, name, &["--content", content, "--ttl", &ttl]).map(drop)
+        // One argument, because a challenge may begin with a hyphen.
+        self.run(action, kind, name, &[&format!("--content={content}"), "--ttl", &ttl]).map(drop)
     }
 }
 
@@ -160,6 +161,15 @@ impl Service for Lexicon {
             ttl_s: self.dns.ttl_s,
             marks: self.marks.iter().map(|mark| mark.trim_matches('"').into()).collect(),
         })
+    }
+
+    fn change_text(&mut self, change: TextChange, value: &str) -> Result<(), Failure> {
+        let texts = self.list("TXT", &self.host)?;
+        match (change, texts.iter().find(|text| text.trim_matches('"') == value)) {
+            (TextChange::Add, None) => self.change("create", "TXT", &self.host, value),
+            (TextChange::Delete, Some(text)) => self.change("delete", "TXT", &self.host, text),
+            (TextChange::Add, Some(_)) | (TextChange::Delete, None) => Ok(()),
+        }
     }
 
     fn replace(&mut self, found: &Records, next: &Records) -> Result<(), Failure> {

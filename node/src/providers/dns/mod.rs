@@ -6,6 +6,7 @@
 //!
 //! **Invariant.** Every call has a deadline, and no error contains a secret.
 
+mod challenge;
 mod cloudflare;
 mod digitalocean_vultr;
 mod entries;
@@ -20,6 +21,7 @@ mod tsig_key;
 mod wire;
 
 pub use crate::api::{Failure, is_safe};
+pub use challenge::{CHALLENGE_LABEL, Challenge};
 pub(crate) use cloudflare::URL as CLOUDFLARE_URL;
 pub use name_servers::{Behind, NameServers};
 pub use preflight::{Findings, inspect, survey};
@@ -47,6 +49,13 @@ pub const SERVICES: [(&str, u32); 6] = [
     ("vultr", 60),
 ];
 
+/// What to do with one TXT value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextChange {
+    Add,
+    Delete,
+}
+
 /// One name at one service.
 pub trait Service: Debug + Send {
     /// Reads the current records.
@@ -57,6 +66,9 @@ pub trait Service: Debug + Send {
     /// # Errors
     /// [`Failure`]; after a [`Failure::Transient`] the change may still have been applied.
     fn replace(&mut self, found: &Records, next: &Records) -> Result<(), Failure>;
+
+    /// Changes one TXT value of the name itself, and keeps its other values. Can be repeated.
+    fn change_text(&mut self, change: TextChange, value: &str) -> Result<(), Failure>;
 
     /// Checks the write permission with a request that changes nothing.
     fn may_change(&mut self) -> Result<(), Failure>;

@@ -121,6 +121,22 @@ impl NameServers {
         Ok(None)
     }
 
+    /// The TXT records of `host` at each server that answers. Fails if the name is an alias.
+    pub(super) fn texts(&self, host: &str) -> Result<BTreeMap<String, Option<BTreeSet<String>>>, String> {
+        let question = wire::question(&wire::host(host)?, Rtype::TXT, false);
+        let ask =
+            |address: &IpAddr| wire::ask(SocketAddr::new(*address, wire::PORT), &question, TIMEOUT).ok();
+        let mut texts = BTreeMap::new();
+        for (server, addresses) in &self.0 {
+            let reply = addresses.iter().find_map(ask);
+            if let Some(other) = reply.as_ref().and_then(wire::alias) {
+                return Err(format!("{host} is an alias for {other}: delete that CNAME record"));
+            }
+            texts.insert(server.clone(), reply.and_then(|reply| wire::texts(&reply).ok()));
+        }
+        Ok(texts)
+    }
+
     /// The servers that do not return exactly `wanted` for `host`. Queries them in parallel.
     ///
     /// # Errors

@@ -6,17 +6,17 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use domain::base::iana::{Class, Opcode, Rcode};
+use domain::base::iana::{Class, Opcode, Rcode, TsigRcode};
 use domain::base::message_builder::{AnswerBuilder, AuthorityBuilder, PushError};
 use domain::base::rdata::UnknownRecordData;
 use domain::base::{MessageBuilder, Rtype, Ttl};
-use domain::rdata::tsig::Time48;
+use domain::rdata::tsig::{Time48, Tsig};
 use domain::rdata::{A, Aaaa, Txt};
 use domain::tsig::{ClientTransaction, Key, ValidationError};
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
 
 use super::wire::{self, Host, Reply};
-use super::{Failure, Service, TIMEOUT, tsig_key};
+use super::{Failure, Service, TIMEOUT, TextChange, tsig_key};
 
 /// The record types that stead manages.
 const KINDS: [Rtype; 3] = [Rtype::A, Rtype::AAAA, Rtype::TXT];
@@ -30,6 +30,7 @@ pub(super) struct Rfc2136 {
     host: Host,
     mark: Host,
     key: Key,
+    ttl: Ttl,
 }
 
 impl Rfc2136 {
@@ -46,6 +47,7 @@ impl Rfc2136 {
             zone: name(&dns.zone)?,
             host: name(host)?,
             mark: name(&format!("{MARK_LABEL}.{host}"))?,
+            ttl: Ttl::from_secs(dns.ttl_s),
             key: tsig_key::read(&dns.token_file).map_err(Failure::Refused)?,
         })
     }
@@ -119,14 +121,26 @@ impl Rfc2136 {
 
     /// Signs and sends an update.
     fn send(&self, change: Result<AuthorityBuilder<Vec<u8>>, PushError>) -> Result<(), Failure> {
+        let (code, signed) = self.exchange(change, Time48::now())?;
+        self.classify(code, signed)
+    }
+
+    /// Returns the reply's code, and the result of checking its signature.
+    fn exchange(
+        &self,
+        change: Result<AuthorityBuilder<Vec<u8>>, PushError>,
+        now: Time48,
+    ) -> Result<(Rcode, Result<(), ValidationError>), Failure> {
         let full = |_| Failure::Refused("too many records for one DNS message".into());
         let mut message = change.map_err(full)?.additional();
-        let signature = ClientTransaction::request(&self.key, &mut message, Time48::now()).map_err(full)?;
+        let signature = ClientTransaction::request(&self.key, &mut message, now).map_err(full)?;
         let reply = self.query_tcp(&[message.finish()])?.into_iter().next();
         let mut reply = reply.ok_or_else(|| Failure::Transient("no answer".into()))?;
         let code = reply.header().rcode();
-        let signed = signature.answer(&mut reply, Time48::now());
-        self.classify(code, signed)
+        match time_of_rejection(&reply) {
+            Some(server) => Ok((code, Err(ValidationError::ServerBadTime { client: now, server }))),
+            None => Ok((code, signature.answer(&mut reply, now))),
+        }
     }
 
     fn places(&self) -> impl Iterator<Item = (&Host, Rtype)> {
@@ -217,6 +231,31 @@ impl Service for Rfc2136 {
         Ok(records)
     }
 
+    fn change_text(&mut self, change: TextChange, value: &str) -> Result<(), Failure> {
+        let text = Txt::<Vec<u8>>::build_from_slice(value.as_bytes())
+            .map_err(|_| Failure::Refused("the text is too long for a TXT record".into()))?;
+        let (class, ttl) = match change {
+            TextChange::Add => (Class::IN, self.ttl),
+            TextChange::Delete => (Class::NONE, Ttl::ZERO),
+        };
+        let update = || {
+            let mut update = self.message()?.authority();
+            update.push((&self.host, class, ttl, &text))?;
+            Ok(update)
+        };
+        let (code, signed) = match self.exchange(update(), Time48::now())? {
+            // A wrong clock must not let a certificate expire. A forged time would only allow a later replay
+            // of this one value.
+            (_, Err(ValidationError::ServerBadTime { server, .. })) => self.exchange(update(), server)?,
+            reply => reply,
+        };
+        if code == Rcode::REFUSED && signed.is_ok() {
+            let (key, host) = (self.key.name(), &self.host);
+            return Err(self.refused(&format!("does not let the key {key} change TXT records of {host}")));
+        }
+        self.classify(code, signed)
+    }
+
     fn replace(&mut self, found: &Records, next: &Records) -> Result<(), Failure> {
         self.send(self.change(found, next))
     }
@@ -224,6 +263,13 @@ impl Service for Rfc2136 {
     fn may_change(&mut self) -> Result<(), Failure> {
         self.send(self.no_change())
     }
+}
+
+/// The server's time, if it rejects ours (RFC 8945 §5.2.3). It is unverified, because `domain` 0.12 computes a
+/// wrong signature for such a reply.
+fn time_of_rejection(reply: &Reply) -> Option<Time48> {
+    let record = reply.additional().ok()?.limit_to::<Tsig<_, _>>().flatten().next()?;
+    record.data().other_time().filter(|_| record.data().error() == TsigRcode::BADTIME)
 }
 
 /// Empty record data: as a prerequisite it means "no such records", as an update "delete them".

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use stead_proto::dns::{Dns, MARK_LABEL, Records};
 
-use super::Service;
+use super::{Service, TextChange};
 use crate::api::Failure;
 use crate::aws::{Aws, Reply, element, elements, escaped};
 
@@ -163,6 +163,22 @@ impl Service for Route53 {
         }
         self.sets = sets;
         Ok(records)
+    }
+
+    fn change_text(&mut self, change: TextChange, value: &str) -> Result<(), Failure> {
+        let (zone, value) = (self.zone()?, format!("\"{value}\""));
+        let found = self.sets_at(&zone, &self.host)?.into_iter().find(|set| set.kind == "TXT");
+        let empty =
+            Set { name: self.host.clone(), kind: "TXT".into(), ttl_s: self.dns.ttl_s, values: Vec::new() };
+        let mut next = found.clone().unwrap_or(empty);
+        match (change, next.values.contains(&value)) {
+            (TextChange::Add, false) => next.values.push(value),
+            (TextChange::Delete, true) => next.values.retain(|other| *other != value),
+            (TextChange::Add, true) | (TextChange::Delete, false) => return Ok(()),
+        }
+        let deleted = found.map(|set| self::change("DELETE", &set));
+        let created = (!next.values.is_empty()).then(|| self::change("CREATE", &next));
+        self.change(&deleted.into_iter().chain(created).collect::<String>())
     }
 
     fn replace(&mut self, _: &Records, next: &Records) -> Result<(), Failure> {
