@@ -306,6 +306,8 @@ fn report(id: u64) -> Report {
         gate: GateSeen { rung: "bpf".into(), slack_ms: 0, shortfalls: Vec::new() },
         unwell: Vec::new(),
         traffic: calm(),
+        certificates: Vec::new(),
+        certificate_claim: None,
         routing: Vec::new(),
     }
 }

@@ -4,6 +4,7 @@
 //! into system calls, datagrams and proposals. Start reading at [`agent`].
 
 pub mod agent;
+pub mod certificates;
 pub mod ciphers;
 pub mod clock;
 pub mod config;

@@ -1,7 +1,7 @@
 //! The shared HTTP client.
 //!
-//! **Invariant.** All requests use rustls with ring and the WebPKI roots, and no proxy. Redirects are not
-//! followed, because they would send the request to any host that the server names.
+//! **Invariant.** All requests use rustls with ring, by default the WebPKI roots, and no proxy. Redirects are
+//! not followed, because they would send the request to any host that the server names.
 
 use std::io::{self, Read as _};
 use std::time::Duration;
@@ -14,9 +14,13 @@ use crate::ciphers;
 /// A blocking client with a timeout of `within` per request. No HTTP status is treated as an error.
 #[must_use]
 pub fn client(within: Duration) -> ureq::Agent {
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::WebPki)
-        .unversioned_rustls_crypto_provider(ciphers::provider());
+    client_with_roots(within, RootCerts::WebPki)
+}
+
+/// As [`client`], for a server whose certificate is from a private CA.
+#[must_use]
+pub fn client_with_roots(within: Duration, roots: RootCerts) -> ureq::Agent {
+    let tls = TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(ciphers::provider());
     let config = ureq::Agent::config_builder()
         .timeout_global(Some(within))
         .max_redirects(0)

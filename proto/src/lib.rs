@@ -12,6 +12,7 @@
 extern crate alloc;
 
 mod base;
+pub mod certificates;
 pub mod election;
 pub mod flood;
 pub mod isolation;

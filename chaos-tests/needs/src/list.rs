@@ -8,7 +8,7 @@ use std::sync::Once;
 use std::{env, fs};
 
 /// What has to be installed on Debian 12 for the programs that tests start.
-const PACKAGES: [(&str, &str); 16] = [
+const PACKAGES: [(&str, &str); 18] = [
     ("aiosmtpd", "python3-aiosmtpd"),
     ("clang-14", "clang-14 llvm-14 libbpf-dev"),
     ("ip", "iproute2"),
@@ -18,7 +18,9 @@ const PACKAGES: [(&str, &str); 16] = [
     ("mkfs.ext4", "e2fsprogs"),
     ("named", "bind9"),
     ("nft", "nftables"),
+    ("openssl", "openssl"),
     ("pdns_server", "pdns-server pdns-backend-sqlite3"),
+    ("pebble", "pebble"),
     ("promtool", "prometheus"),
     ("ssh-keygen", "openssh-client"),
     ("sqlite3", "sqlite3"),

@@ -1,4 +1,5 @@
-//! Local replacements for external services: provider APIs and name servers.
+//! Local replacements for external services: provider APIs, name servers and a CA.
 
 pub mod name_servers;
+pub mod pebble;
 pub mod providers;

@@ -26,10 +26,11 @@ const fn target(name: &'static str, read: fn(&[u8]) -> bool) -> Target {
     Target { name, read }
 }
 
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 15] = [
     target("agent", files::agent),
     target("answer", wire::answer),
     target("bundle", files::bundle),
+    target("certificate", |der| stead_node::certificates::Leaf::parse(der).is_some()),
     target("command", mesh::command),
     target("context", files::context),
     target("conviction", proofs::conviction),

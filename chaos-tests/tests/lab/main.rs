@@ -7,6 +7,7 @@ mod address;
 mod bad_input;
 mod by_name;
 mod by_provider;
+mod certificates;
 mod chaos;
 mod durability;
 mod flood;

@@ -110,7 +110,7 @@ fn join_with_ticket(scene: &mut TestMesh, i: usize, name: &str) -> NodeId {
 
 /// Admits a node for host `i`, installs its files and returns its id. Checks that admitting it again changes
 /// nothing.
-fn admit(scene: &mut TestMesh, i: usize, name: &str, role: &str, out: &str) -> NodeId {
+pub(crate) fn admit(scene: &mut TestMesh, i: usize, name: &str, role: &str, out: &str) -> NodeId {
     let directory: PathBuf = scene.stage.directory.join(out);
     let node = format!("{name}={}", address(scene, i));
     let arguments =

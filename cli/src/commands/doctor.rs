@@ -96,6 +96,7 @@ enum Urgency {
     /// The node is disconnected from its peers or disagrees with them.
     Disconnected,
     Unwell,
+    Certificate,
     /// Two nodes might serve an address at once.
     LeaseGate,
     /// An outbound flood could not be limited.
@@ -256,6 +257,9 @@ fn wrong(
             );
         }
         silent_peers(agreement, status).into_iter().for_each(|what| say(Urgency::Disconnected, what));
+        for problem in status.own.certificates.iter().filter_map(|seen| seen.problem()) {
+            say(Urgency::Certificate, terminal_safe(&problem));
+        }
         traffic(&status.own.traffic, &mut say);
     }
     wrong.sort_by_key(|(urgency, _)| *urgency);

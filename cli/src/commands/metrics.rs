@@ -72,11 +72,20 @@ mod tests {
     use stead_proto::id::NodeId;
     use stead_proto::notify::RecipientSeen;
     use stead_proto::report::NodeFault;
+    use stead_proto::report::certificates::{CertificateSeen, Condition};
 
     /// `tests/monitoring.rs` checks this snapshot with promtool, and looks up the alerts' metrics in it.
     #[test]
     fn every_metric_of_a_busy_mesh() {
         let mut answers = sample::flooded();
+        sample::status(&mut answers, 1).own.certificates.push(CertificateSeen {
+            name: sample::name("www"),
+            condition: Condition::Valid,
+            expires_unix_s: Some(1_800_000_000),
+            renews_unix_s: None,
+            error: None,
+            revocation_error: None,
+        });
         let a = sample::status(&mut answers, 1);
         a.own.unwell = vec![NodeFault::DiskFull];
         a.transport.refused_by_peers = [(HandshakeRefusal::WrongPlane, 7)].into();

@@ -235,6 +235,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         machine: parts.machine,
         started: now,
         pages: Pages::default(),
+        certificate_claims: crate::certificates::Claims::default(),
         history_file,
         memories,
         stored_isolations,

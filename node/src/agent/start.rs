@@ -40,6 +40,7 @@ use super::stored::history::HistoryFile;
 use super::stored::machine::META_DEADLINE;
 use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
+use crate::certificates;
 use crate::clock::{self, MachineClock};
 use crate::config::Config;
 use crate::consensus::{Compaction, Consensus, Settings, Timing};
@@ -240,6 +241,15 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         instance(config, cluster),
         connections,
     ));
+    tasks.spawn(certificates::run(certificates::Context {
+        me,
+        files_dir: config.key_file.with_file_name("certificates"),
+        data_dir: config.data_dir.join("certificates"),
+        states: states.clone(),
+        events: event_sender.clone(),
+        claims: agent.worker.certificate_claims.clone(),
+        keys: agent.worker.pages.keys.clone(),
+    }));
     tasks.spawn(history_file.clone().keep());
     tasks.spawn(driver_ended);
     tasks.spawn(monitor_ended);

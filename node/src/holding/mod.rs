@@ -14,9 +14,9 @@
 //! listen on the port itself, so stop the page before restarting the application. In both cases
 //! `dnat_override.rs` prevents forwarding to containers.
 //!
-//! **TLS.** The agent has no certificate, so there is no page on [`TLS_PORTS`]: they are refused when steered
-//! and untouched when bound. A TLS handshake on another port is closed. HTTPS visitors see their browser's
-//! error message.
+//! **TLS.** With a certificate, the page answers a TLS handshake on every port. Without one, there is no page
+//! on [`TLS_PORTS`]: they are refused when steered and untouched when bound, and a handshake on another port is
+//! closed. HTTPS visitors then see their browser's error message.
 //!
 //! **Invariant.** The page can start before the node has the address, and answers as soon as the address
 //! arrives. After `stop`, all connections reach the application.
@@ -25,9 +25,11 @@ mod dnat_override;
 mod page;
 mod server;
 mod steer;
+mod tls;
 
 pub use page::{Page, RETRY_AFTER_S};
 pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX, HEAD_BYTES_MAX};
+pub use tls::TlsKeys;
 
 use crate::log_events;
 use dnat_override::DnatOverride;
@@ -64,7 +66,9 @@ pub enum Means {
 
 #[derive(Debug, thiserror::Error)]
 pub enum HoldingError {
-    #[error("no port for the error page: give the endpoint a port other than {TLS_PORTS:?}, such as 80")]
+    #[error(
+        "no port for the error page: give the endpoint a port other than {TLS_PORTS:?}, such as 80, or add a [certificate]"
+    )]
     NoPort,
     #[error("the error page supports at most {PORTS_MAX} ports, got {0}: remove some")]
     TooManyPorts(usize),
@@ -92,6 +96,7 @@ pub struct HoldingPage {
     dnat_override: Option<DnatOverride>,
     servers: JoinSet<()>,
     served: Arc<AtomicU64>,
+    has_tls: bool,
 }
 
 /// Shows `page` on `ports` of `address`, which need not be on this node yet. Works in the network namespace of
@@ -100,27 +105,44 @@ pub struct HoldingPage {
 /// # Errors
 /// [`HoldingError`], and nothing is held.
 pub async fn serve(address: IpAddr, ports: &[u16], page: &Page) -> Result<HoldingPage, HoldingError> {
+    serve_with_tls(address, ports, page, &TlsKeys::default()).await
+}
+
+/// As [`serve`], and also over TLS unless `keys` is empty.
+pub async fn serve_with_tls(
+    address: IpAddr,
+    ports: &[u16],
+    page: &Page,
+    keys: &TlsKeys,
+) -> Result<HoldingPage, HoldingError> {
+    let tls = keys.acceptor();
+    let closed: &[u16] = if tls.is_some() { &[] } else { &TLS_PORTS };
     let address = address.to_canonical();
     let ports: BTreeSet<u16> = ports.iter().copied().collect();
     if ports.len() > PORTS_MAX {
         return Err(HoldingError::TooManyPorts(ports.len()));
     }
-    if ports.iter().all(|port| TLS_PORTS.contains(port)) {
+    if ports.iter().all(|port| closed.contains(port)) {
         return Err(HoldingError::NoPort);
     }
-    let (steering, listeners) = match steer(address, &ports).await? {
+    let (steering, listeners) = match steer(address, &ports, closed).await? {
         Ok((steering, listener)) => (Some(steering), vec![listener]),
         Err(why) => {
             tracing::warn!(%address, why, "cannot redirect connections to the error page in the kernel: binding its ports instead");
-            (None, bind(address, &ports, &why)?)
+            (None, bind(address, &ports, closed, &why)?)
         }
     };
-    let mut holding =
-        HoldingPage { steering, dnat_override: None, servers: JoinSet::new(), served: Arc::default() };
+    let mut holding = HoldingPage {
+        steering,
+        dnat_override: None,
+        servers: JoinSet::new(),
+        served: Arc::default(),
+        has_tls: tls.is_some(),
+    };
     let answer = Arc::new(Response::new(page));
     for listener in listeners {
         let (answer, served) = (answer.clone(), holding.served.clone());
-        holding.servers.spawn(server::serve(listener, answer, served));
+        holding.servers.spawn(server::serve(listener, tls.clone(), answer, served));
     }
     // This takes a moment, so the servers start first.
     holding.dnat_override = DnatOverride::start(address, &ports).await.unwrap_or_else(|error| {
@@ -138,6 +160,11 @@ impl HoldingPage {
     #[must_use]
     pub const fn means(&self) -> Means {
         if self.steering.is_some() { Means::Steered } else { Means::Bound }
+    }
+
+    #[must_use]
+    pub const fn has_tls(&self) -> bool {
+        self.has_tls
     }
 
     /// How many visits were answered.
@@ -159,7 +186,7 @@ impl HoldingPage {
 type Steered = Result<(Steering, Listener), String>;
 
 /// The outer error is fatal. After the inner error the caller falls back to binding.
-async fn steer(address: IpAddr, ports: &BTreeSet<u16>) -> Result<Steered, HoldingError> {
+async fn steer(address: IpAddr, ports: &BTreeSet<u16>, closed: &[u16]) -> Result<Steered, HoldingError> {
     let loopback: IpAddr = match address {
         IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
@@ -170,7 +197,7 @@ async fn steer(address: IpAddr, ports: &BTreeSet<u16>) -> Result<Steered, Holdin
         Err(error) => return Ok(Err(format!("cannot listen on {loopback}: {error}"))),
     };
     let action =
-        |port: &u16| (*port, if TLS_PORTS.contains(port) { PortAction::Refuse } else { PortAction::Steer });
+        |port: &u16| (*port, if closed.contains(port) { PortAction::Refuse } else { PortAction::Steer });
     let actions: Vec<(u16, PortAction)> = ports.iter().map(action).collect();
     let loading = spawn_blocking(move || {
         let steering = Steering::attach(address, &actions, &listener, &namespace)?;
@@ -187,7 +214,12 @@ async fn steer(address: IpAddr, ports: &BTreeSet<u16>) -> Result<Steered, Holdin
     }))
 }
 
-fn bind(address: IpAddr, ports: &BTreeSet<u16>, why: &str) -> Result<Vec<Listener>, HoldingError> {
+fn bind(
+    address: IpAddr,
+    ports: &BTreeSet<u16>,
+    closed: &[u16],
+    why: &str,
+) -> Result<Vec<Listener>, HoldingError> {
     let bind_one = |port: &u16| {
         let at = SocketAddr::new(address, *port);
         let listener = listen(at).and_then(Listener::new);
@@ -199,7 +231,7 @@ fn bind(address: IpAddr, ports: &BTreeSet<u16>, why: &str) -> Result<Vec<Listene
             }
         })
     };
-    ports.iter().filter(|port| !TLS_PORTS.contains(port)).map(bind_one).collect()
+    ports.iter().filter(|port| !closed.contains(port)).map(bind_one).collect()
 }
 
 /// A listening socket whose address need not be there (`IP_FREEBIND`), and whose finished connections do

@@ -1,10 +1,10 @@
 //! Answers every HTTP request on one listening socket with the same bytes.
 //!
-//! **Invariant.** A client costs at most one task, 1 KiB and [`CLIENT_TIME_MAX`]. At [`CLIENTS_MAX`] the
-//! oldest client is evicted: real visitors send their request at once, so the oldest is the most likely
-//! attacker.
+//! **Invariant.** A client costs at most one task, 1 KiB, the buffers of TLS and [`CLIENT_TIME_MAX`]. At
+//! [`CLIENTS_MAX`] the oldest client is evicted: real visitors send their request at once, so the oldest is the
+//! most likely attacker.
 //!
-//! Deliberately absent: keep-alive, parsing of the request beyond its method, and TLS.
+//! Deliberately absent: keep-alive, and parsing of the request beyond its method.
 
 use super::page::Response;
 use socket2::SockRef;
@@ -14,10 +14,11 @@ use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
 
 /// Clients that are connected at the same time.
 pub const CLIENTS_MAX: usize = 256;
@@ -33,6 +34,8 @@ const DRAIN_BYTES_MAX: usize = 64 * 1024;
 /// Avoids a busy loop when `accept` fails for lack of descriptors.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 const CHUNK_BYTES: usize = 1_024;
+/// The first byte of a TLS connection.
+const HANDSHAKE: u8 = 0x16;
 
 /// A socket that stops listening when it is dropped. Closing it is not enough: a process that is just being
 /// started has a copy of its descriptor for a moment, and would keep the port.
@@ -55,7 +58,12 @@ impl Drop for Listener {
 }
 
 /// Serves until it is dropped, which also ends every connection.
-pub(super) async fn serve(listener: Listener, answer: Arc<Response>, served: Arc<AtomicU64>) {
+pub(super) async fn serve(
+    listener: Listener,
+    tls: Option<TlsAcceptor>,
+    answer: Arc<Response>,
+    served: Arc<AtomicU64>,
+) {
     let mut clients = JoinSet::new();
     let mut by_age: VecDeque<AbortHandle> = VecDeque::new();
     loop {
@@ -72,9 +80,9 @@ pub(super) async fn serve(listener: Listener, answer: Arc<Response>, served: Arc
         if by_age.len() >= CLIENTS_MAX {
             by_age.pop_front().inspect(AbortHandle::abort);
         }
-        let (answer, served) = (answer.clone(), served.clone());
+        let (tls, answer, served) = (tls.clone(), answer.clone(), served.clone());
         by_age.push_back(clients.spawn(async move {
-            if let Ok(Ok(true)) = timeout(CLIENT_TIME_MAX, respond(stream, &answer)).await {
+            if let Ok(Ok(true)) = timeout(CLIENT_TIME_MAX, visit(stream, tls, &answer)).await {
                 served.fetch_add(1, Ordering::Relaxed);
             }
         }));
@@ -82,7 +90,18 @@ pub(super) async fn serve(listener: Listener, answer: Arc<Response>, served: Arc
 }
 
 /// Whether the answer was sent.
-async fn respond(mut stream: TcpStream, answer: &Response) -> io::Result<bool> {
+async fn visit(stream: TcpStream, tls: Option<TlsAcceptor>, answer: &Response) -> io::Result<bool> {
+    let mut first = [0];
+    match tls {
+        Some(tls) if stream.peek(&mut first).await? == 1 && first == [HANDSHAKE] => {
+            // Boxed, so that a plain client does not pay for the state of TLS.
+            Box::pin(async { respond(tls.accept(stream).await?, answer).await }).await
+        }
+        Some(_) | None => respond(stream, answer).await,
+    }
+}
+
+async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &Response) -> io::Result<bool> {
     let mut chunk = [0; CHUNK_BYTES];
     let mut head = Head::default();
     while !head.complete {
@@ -98,7 +117,7 @@ async fn respond(mut stream: TcpStream, answer: &Response) -> io::Result<bool> {
     Ok(true)
 }
 
-async fn drain(stream: &mut TcpStream, chunk: &mut [u8]) -> io::Result<()> {
+async fn drain(stream: &mut (impl AsyncRead + Unpin), chunk: &mut [u8]) -> io::Result<()> {
     let mut drained = 0;
     while drained < DRAIN_BYTES_MAX {
         match stream.read(chunk).await? {

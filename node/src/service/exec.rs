@@ -18,7 +18,7 @@ use tokio::time::timeout;
 const FINAL_OUTPUT_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Runs `command` to its end. Cancelling kills it and all that it started.
-pub(super) async fn run(command: &[String]) -> io::Result<Probed> {
+pub(crate) async fn run(command: &[String]) -> io::Result<Probed> {
     let (mut group, mut output) = match Group::check(command) {
         Ok(started) => started,
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {

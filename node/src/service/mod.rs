@@ -11,7 +11,7 @@
 //! agent.
 
 pub(crate) mod dial;
-mod exec;
+pub(crate) mod exec;
 mod find_listener;
 pub(crate) mod http;
 mod output;

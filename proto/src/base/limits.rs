@@ -39,6 +39,16 @@ pub const TICKET_GRACE_MS: u64 = 600_000;
 pub const SERVICES_MAX: usize = 32;
 /// Endpoints of one site.
 pub const ENDPOINTS_MAX: usize = 16;
+/// TLS certificates of one site.
+pub const CERTIFICATES_MAX: usize = 8;
+/// Names in one certificate: the limit of Let's Encrypt's strictest profile.
+pub const CERTIFICATE_NAMES_MAX: usize = 25;
+/// Bytes of a certificate in a report. The longest names fit.
+pub const CERTIFICATE_BYTES_MAX: usize = 10 * 1024;
+/// Unexpired certificates of one name that are kept for each peer. An honest peer has two.
+pub const CERTIFICATES_PER_PEER_MAX: usize = 16;
+/// A node repeats each of its certificates once in this many reports. At least [`CERTIFICATES_MAX`].
+pub const CERTIFICATE_CLAIM_EVERY: u64 = 8;
 /// Addresses of one node.
 pub const ADDRESSES_MAX: usize = 8;
 /// Versions of the site that are kept for `site history` and `site rollback`.

@@ -13,6 +13,7 @@ use crate::notify::{Notification, Undelivered};
 use crate::order::Order;
 use crate::outside::{ExternalCheck, ExternalCheckResult};
 use crate::plan::Epoch;
+use crate::report::certificates::{CertificateClaim, CertificateSeen};
 use crate::report::{NodeFault, ServiceSeen};
 use crate::roster::Member;
 use crate::routing::RoutingSeen;
@@ -105,6 +106,8 @@ pub enum Event {
     Fenced { node: NodeId, epoch: u64, failed: Option<String> },
     /// A [`Task::Notify`] has finished.
     Notified { to: Name, failed: Option<Undelivered> },
+    /// The state of one of this node's TLS certificates changed.
+    Certificate { seen: Box<CertificateSeen>, claim: Option<Box<CertificateClaim>> },
     /// The result of a [`Task::Check`].
     Checked(ExternalCheckResult),
     /// The leader was given this order and has not committed it.
@@ -201,6 +204,8 @@ pub enum Task {
     HoldingPage { endpoint: Name, spec: Box<EndpointSpec>, on: bool },
     /// Append to the history that `stead report` reads.
     AppendHistory(Box<HistorySample>),
+    /// Verify and store a peer's certificate, to revoke it if the peer is isolated.
+    RememberCertificate { node: NodeId, claim: Box<CertificateClaim> },
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ticket in the DNS record for `host`. The result is [`Event::Swapped`].

@@ -7,6 +7,7 @@
 //! depends on it. Until the rollback check has passed (rule P3), this node does not promise, vote or report.
 
 pub mod admin;
+mod certificates;
 mod event;
 mod evidence;
 mod history_log;
@@ -32,6 +33,7 @@ use crate::liveness::{Liveness, Row};
 use crate::memory::{Memories, Memory, RecentStates, RollbackCheck};
 use crate::message::Message;
 use crate::readiness::ReadyWhen;
+use crate::report::certificates::{CertificateClaim, CertificateSeen};
 use crate::report::{GateSeen, NodeFault, Report, ServiceSeen};
 use crate::routing::RoutingSeen;
 use crate::rules::Rule;
@@ -39,6 +41,7 @@ use crate::sign::{SecretKey, Signed};
 use crate::state::State;
 use crate::time::{Instant, Span};
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, BTreeSet},
     string::String,
     sync::Arc,
@@ -111,6 +114,7 @@ pub struct Mesh {
     probes: Probes,
     uplink: Uplink,
     services: BTreeMap<Name, ServiceSeen>,
+    certificates: BTreeMap<Name, (CertificateSeen, Option<Box<CertificateClaim>>)>,
     gate: GateSeen,
     faults: BTreeSet<NodeFault>,
     traffic: TrafficSeen,
@@ -166,6 +170,7 @@ impl Mesh {
             probes: Probes::default(),
             uplink: start.uplink,
             services: BTreeMap::new(),
+            certificates: BTreeMap::new(),
             gate: start.gate,
             faults: BTreeSet::new(),
             traffic: TrafficSeen::default(),
@@ -274,6 +279,7 @@ impl Mesh {
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),
             Event::Notified { to, failed } => self.take_notified(now.at, &to, failed),
+            Event::Certificate { seen, claim } => self.take_certificate(*seen, claim),
             Event::Checked(sight) => self.take_check_result(now.at, sight),
             Event::OrderWaits(order) => self.stalled_leaders.order_waits(now.at, &self.state, *order),
             Event::Proposed { ticket, done } => self.leader_loop.ended(now.at, ticket, done),

@@ -54,8 +54,14 @@ impl Mesh {
 
     /// Sends a report to all peers.
     pub(super) fn report(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let report = self.compose_report(now);
-        let signed = self.reporter.key.sign_for(self.state.cluster, self.state.version, &report);
+        let mut report = self.compose_report(now);
+        let sign =
+            |report: &Report| self.reporter.key.sign_for(self.state.cluster, self.state.version, report);
+        let signed = sign(&report).or_else(|_| {
+            // No room is reserved for certificates, because no takeover depends on them.
+            (report.certificates, report.certificate_claim) = (Vec::new(), None);
+            sign(&report)
+        });
         let signed = signed.expect("a report fits its frame: every list in it is bounded");
         self.reporter.sequence += 1;
         self.reporter.previous = report::link(&signed);
@@ -88,6 +94,8 @@ impl Mesh {
                 leader: self.raft.leader,
             },
             services: self.services_seen(),
+            certificates: self.certificates_seen(),
+            certificate_claim: self.certificate_claim(self.reporter.sequence),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),
@@ -182,6 +190,9 @@ impl Mesh {
         self.sanctions.challenge_answered(from);
         if self.findings.hear(now, &report, at, &signed) {
             self.sanctions.expedite(now);
+        }
+        if let Some(claim) = report.certificate_claim.clone() {
+            out.push(Effect::Task(Task::RememberCertificate { node: from, claim }));
         }
         self.compare_heads(now, &report, out);
         self.remember_row(now, report, signed);

@@ -105,6 +105,7 @@ pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<Incid
         | IncidentKind::Diverged(_)
         | IncidentKind::Copied(_)
         | IncidentKind::RoutingFailed(_)
+        | IncidentKind::Certificate(..)
         | IncidentKind::Isolated(_) => None,
     }
 }

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod alarms;
+mod certificates;
 mod digests;
 mod fences;
 mod host_keys;

@@ -6,6 +6,7 @@
 //! **Invariant.** (incarnation, sequence) of one key never repeats; `previous` is the hash of the statement
 //! before it in the same incarnation.
 
+pub mod certificates;
 pub mod history;
 pub mod outside;
 pub mod routing;
@@ -21,7 +22,7 @@ use crate::outside::{HostKey, HostKeyCheck, Ssh};
 use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
 use crate::sign::{Signed, Statement};
-use alloc::{string::String, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -58,6 +59,11 @@ pub struct Report {
     /// The routing state of each endpoint that uses a DNS service or a provider.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routing: Vec<RoutingSeen>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub certificates: Vec<certificates::CertificateSeen>,
+    /// One of its certificates in full. They take turns.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub certificate_claim: Option<Box<certificates::CertificateClaim>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -4,6 +4,7 @@
 //! by the CLI.
 
 pub mod bans;
+pub mod certificate;
 pub mod dns;
 pub mod fence;
 pub mod floating_ip;
@@ -45,6 +46,8 @@ pub struct Site {
     pub fence: Option<FencePolicy>,
     /// The recipients of notifications.
     pub notify: BTreeMap<Name, Channel>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub certificates: BTreeMap<Name, certificate::CertificateSpec>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -202,6 +205,7 @@ impl Site {
             report_error("charter.tiebreaker".into(), text);
         }
         self.check_fence_tokens(&mut report_error);
+        certificate::check(&self.certificates, &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(recipients::check(&self.notify));
@@ -217,7 +221,8 @@ impl Site {
     /// The token files that must be on every server that may serve the site.
     #[must_use]
     pub fn token_files(&self) -> BTreeSet<&str> {
-        self.endpoints.values().flat_map(EndpointSpec::token_files).collect()
+        let of_certificates = self.certificates.values().map(|spec| spec.dns.token_file.as_str());
+        self.endpoints.values().flat_map(EndpointSpec::token_files).chain(of_certificates).collect()
     }
 
     fn check_fence_tokens(&self, report_error: &mut impl FnMut(String, String)) {

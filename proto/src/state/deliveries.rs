@@ -59,6 +59,9 @@ impl State {
             IncidentKind::Diverged(node) => {
                 format!("the state of {} differs from the majority's", name(node))
             }
+            IncidentKind::Certificate(node, certificate) => {
+                format!("certificate {certificate} needs attention on {}", name(node))
+            }
             IncidentKind::Copied(node) => format!("another server has the key of {}", name(node)),
             IncidentKind::OrderRefused(key) => match self.operators.get(key) {
                 Some(operator) => format!("command of operator {} refused", operator.name),

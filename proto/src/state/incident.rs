@@ -64,6 +64,8 @@ pub enum IncidentKind {
     /// A DNS service or a provider fails to route visitors to an endpoint's holder, or would fail for a
     /// successor.
     RoutingFailed(Name),
+    /// A node cannot get, renew, load or revoke a TLS certificate.
+    Certificate(NodeId, Name),
 }
 
 impl fmt::Display for IncidentKind {
@@ -91,6 +93,7 @@ impl fmt::Display for IncidentKind {
             Self::RoutingFailed(endpoint) => {
                 write!(f, "visitors of endpoint {endpoint} are not routed to its server")
             }
+            Self::Certificate(node, name) => write!(f, "certificate {name} needs attention on node {node}"),
             Self::Recovery => f.write_str("the mesh was recovered"),
             Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }

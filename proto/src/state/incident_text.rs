@@ -223,6 +223,11 @@ sentences! {
 
         // Two voters.
         TiebreakerDecides { host: String } = "if the two voters lose contact, the DNS record of {host} decides which one serves";
+
+        // TLS certificates.
+        CertificateProblem { node: String, problem: String } = "{node} {problem}";
+        CertificateValid { node: String } = "{node} has a valid certificate";
+        CertificateUnneeded = "the server no longer needs the certificate";
     }
 }
 

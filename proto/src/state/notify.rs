@@ -134,6 +134,7 @@ impl IncidentKind {
             | Self::Recovery
             | Self::Diverged(_)
             | Self::Drill(_)
+            | Self::Certificate(..)
             | Self::Trial => false,
         }
     }

@@ -107,7 +107,7 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 79] {
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 83] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 86] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -192,6 +192,9 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 83] {
         RoutingWorks { host: text() };
         RoutingEnded;
         TiebreakerDecides { host: text() };
+        CertificateProblem { node: text(), problem: text() };
+        CertificateValid { node: text() };
+        CertificateUnneeded;
     )
 }
 

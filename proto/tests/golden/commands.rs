@@ -73,7 +73,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 22] {
+fn matters() -> [(&'static str, IncidentKind); 23] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -97,6 +97,7 @@ fn matters() -> [(&'static str, IncidentKind); 22] {
         Diverged(NodeId(300));
         Copied(NodeId(300));
         RoutingFailed(name("www"));
+        Certificate(NodeId(2), name("www"));
     )
 }
 

@@ -226,6 +226,8 @@ fn report() -> impl Strategy<Value = Report> {
                     gate,
                     unwell,
                     traffic,
+                    certificates: Vec::new(),
+                    certificate_claim: None,
                     routing: Vec::new(),
                 }
             },

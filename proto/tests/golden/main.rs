@@ -8,6 +8,7 @@
 #![allow(missing_docs, clippy::as_conversions, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
 mod canonical;
+mod certificates;
 mod codes;
 mod commands;
 mod complete;
@@ -47,6 +48,7 @@ pub(crate) fn all() -> Samples {
     views::add(&mut samples);
     tribunal::add(&mut samples);
     election::add(&mut samples);
+    certificates::add(&mut samples);
     samples
 }
 

@@ -29,7 +29,7 @@ const UNREACHED: [(&str, &str); 5] = [
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 52] = [
+const PROPOSED: [&str; 55] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -82,6 +82,9 @@ const PROPOSED: [&str; 52] = [
     "RoutingWorks",
     "RoutingEnded",
     "TiebreakerDecides",
+    "CertificateProblem",
+    "CertificateValid",
+    "CertificateUnneeded",
 ];
 
 /// One command and the state that it is applied to.

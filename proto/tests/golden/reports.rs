@@ -115,6 +115,8 @@ fn first() -> Report {
         gate: GateSeen::default(),
         unwell: Vec::new(),
         traffic: TrafficSeen::default(),
+        certificates: Vec::new(),
+        certificate_claim: None,
         routing: Vec::new(),
     }
 }
@@ -137,6 +139,8 @@ pub(crate) fn full() -> Report {
         gate: gate_seen(),
         unwell: unwell().map(|(_, why)| why).into(),
         traffic: traffic::seen(),
+        certificates: Vec::new(),
+        certificate_claim: None,
         routing: Vec::new(),
     }
 }

@@ -154,6 +154,7 @@ pub(crate) fn site() -> Site {
         watch: watch(),
         fence: Some(fence()),
         notify: notify::recipients(),
+        certificates: BTreeMap::new(),
     }
 }
 

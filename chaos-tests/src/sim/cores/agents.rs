@@ -197,7 +197,9 @@ impl World {
                 self.checker.log_step(|| format!("{node} was rolled back, and restarts beyond {beyond:?}"));
                 self.start(node);
             }
-            Effect::Task(Task::HoldingPage { .. } | Task::AppendHistory(_))
+            Effect::Task(
+                Task::HoldingPage { .. } | Task::AppendHistory(_) | Task::RememberCertificate { .. },
+            )
             | Effect::ResetDeadManTimer
             | Effect::Task(Task::Distrust(_))
             | Effect::IsolateSelf => {}

@@ -80,7 +80,7 @@ impl Checker {
         let is_routine = matches!(
             effect,
             Effect::Report(_)
-                | Effect::Task(Task::AppendHistory(_))
+                | Effect::Task(Task::AppendHistory(_) | Task::RememberCertificate { .. })
                 | Effect::Extend { .. }
                 | Effect::StoreRecords(_)
                 | Effect::Task(Task::StoreMemories(_) | Task::Check(_))

@@ -113,7 +113,7 @@ fn ports(value: &Value<'_>) -> Option<Vec<u16>> {
     ports.into_iter().collect()
 }
 
-fn dns(table: &Table<'_>) -> Option<Dns> {
+pub(super) fn dns(table: &Table<'_>) -> Option<Dns> {
     let service = table.require("service", "\"rfc2136\"").and_then(|value| {
         let word = value.text()?.to_ascii_lowercase();
         let least_s = least_ttl_s(&word);

@@ -3,6 +3,7 @@
 //! **Invariant.** The site in a [`SiteFile`] passes [`Site::check`]. For an invalid file, all problems are
 //! returned at once, each with its line.
 
+mod certificate;
 mod endpoint;
 mod fence;
 mod guard;
@@ -63,6 +64,11 @@ impl SiteFile {
         for (name, value) in root.named_tables("service") {
             if let Some((name, table)) = named(name, &value) {
                 site.services.insert(name.clone(), service::read(name, table, &site.endpoints));
+            }
+        }
+        for (name, value) in root.named_tables("certificate") {
+            if let Some((name, table)) = named(name, &value) {
+                site.certificates.insert(name, certificate::read(&table, &site));
             }
         }
         if let Some(table) = root.get("charter").and_then(|value| value.table()) {

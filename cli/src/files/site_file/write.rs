@@ -14,12 +14,14 @@ use stead_proto::guard::{Allowed, GuardPolicy};
 use stead_proto::id::Name;
 use stead_proto::notify::{Channel, Secret, Security, Style};
 use stead_proto::service::{Check, Restart, RestartHow, Service};
+use stead_proto::site::certificate::{CertificateSpec, Reload};
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
 #[must_use]
 pub fn write(site: &Site) -> String {
     let mut sections: Vec<String> = site.services.values().map(service).collect();
     sections.extend(site.endpoints.iter().map(|(name, spec)| endpoint(name, spec)));
+    sections.extend(site.certificates.iter().map(|(name, spec)| certificate(name, spec)));
     let charter = &site.charter;
     let mut lines = Lines::under("[charter]");
     lines.set("demote_after", quoted(&ms_text(charter.demote_after_ms)));
@@ -116,6 +118,24 @@ fn endpoint(name: &Name, spec: &EndpointSpec) -> String {
     lines.set("title", quoted(&spec.holding.title));
     lines.set("message", quoted(&spec.holding.message));
     lines.set("retry_after", quoted(&format!("{}s", spec.holding.retry_after_s)));
+    lines.0
+}
+
+fn certificate(name: &Name, spec: &CertificateSpec) -> String {
+    let mut lines = Lines::under(&format!("[certificate.{}]", key(name)));
+    lines.set("names", list(&Vec::from_iter(spec.names.iter().cloned())));
+    lines.set("dns", dns(&spec.dns));
+    lines.set("ca", quoted(&spec.ca));
+    for (key, text) in
+        [("ca_root_file", &spec.ca_root_file), ("directory", &spec.directory), ("group", &spec.group)]
+    {
+        text.iter().for_each(|text| lines.set(key, quoted(text)));
+    }
+    match &spec.reload {
+        Some(Reload::Unit(unit)) => lines.set("reload", format!("{{ unit = {} }}", quoted(unit))),
+        Some(Reload::Command(command)) => lines.set("reload", format!("{{ command = {} }}", list(command))),
+        None => {}
+    }
     lines.0
 }
 

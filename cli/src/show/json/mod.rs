@@ -7,12 +7,14 @@
 //! A failed command prints [`Failed`] on standard output, with the same exit code as without `--json`.
 
 mod cases;
+mod certificate;
 mod endpoint;
 mod recipients;
 mod report;
 mod traffic;
 
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
+pub use certificate::Certificate;
 pub use endpoint::{Endpoint, Routing, Trouble};
 pub use recipients::Recipient;
 pub use report::{
@@ -86,6 +88,8 @@ pub struct Mesh {
     pub endpoints: Vec<Endpoint>,
     /// The services.
     pub services: Vec<Service>,
+    /// Each TLS certificate on each node that may serve.
+    pub certificates: Vec<Certificate>,
     /// The open incidents, the newest first.
     pub incidents: Vec<Incident>,
     /// The recipients of notifications, by name.

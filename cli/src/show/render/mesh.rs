@@ -2,7 +2,7 @@
 
 use super::paint::{Paint, tone};
 use super::table::Table;
-use crate::json::{Endpoint, Incident, Mesh, Node, health_word};
+use crate::json::{Certificate, Endpoint, Incident, Mesh, Node, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
@@ -38,6 +38,10 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
             "\nThe site has no endpoints yet: write a site.toml and run `stead apply site.toml`.\n",
         );
     }
+    if !mesh.certificates.is_empty() {
+        text.push('\n');
+        text.push_str(&certificates(&mesh.certificates, paint));
+    }
     if !mesh.incidents.is_empty() {
         text.push('\n');
         text.push_str(&incidents(&mesh.incidents, paint, now_unix_ms));
@@ -64,6 +68,16 @@ fn short_nodes(nodes: &[Node], paint: Paint) -> String {
             node.gate.clone().unwrap_or_default(),
             node.uptime_ms.map(span).unwrap_or_default(),
         ]);
+    }
+    table.render(paint)
+}
+
+fn certificates(certificates: &[Certificate], paint: Paint) -> String {
+    let mut table = Table::new(["certificate", "node", "state", "expires", "next order"]);
+    for one in certificates {
+        let [expires, renews] =
+            [one.expires_unix_ms, one.renews_unix_ms].map(|at| at.map(date).unwrap_or_default());
+        table.row([one.name.clone(), one.node.clone(), one.state.into(), expires, renews]);
     }
     table.render(paint)
 }

@@ -51,5 +51,6 @@ const fn word(kind: &IncidentKind) -> &'static str {
         IncidentKind::Diverged(_) => "diverged",
         IncidentKind::Copied(_) => "copied",
         IncidentKind::RoutingFailed(_) => "routing-failed",
+        IncidentKind::Certificate(..) => "certificate",
     }
 }

@@ -5,6 +5,7 @@
 pub(crate) mod advice;
 mod candidates;
 mod cases;
+mod certificate;
 mod endpoint;
 mod incident;
 mod node;
@@ -49,6 +50,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         nodes,
         endpoints,
         services,
+        certificates: certificate::certificates(agreement),
         incidents: open.unwrap_or_default(),
         recipients: state.map(|state| recipients(agreement, state)).unwrap_or_default(),
         advice: Vec::new(),

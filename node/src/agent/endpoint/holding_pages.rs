@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use stead_proto::id::Name;
-use stead_proto::site::EndpointSpec;
+use stead_proto::site::{EndpointSpec, TLS_PORTS};
 
 use super::addresses::arrivals;
-use crate::holding::{HoldingPage, Page, serve};
+use crate::holding::{HoldingPage, Page, TlsKeys, serve_with_tls};
 use crate::log_events;
 
 /// How often a page that could not be shown is tried again.
@@ -22,6 +22,7 @@ pub(crate) struct Pages {
     /// The last logged error per endpoint.
     logged: BTreeMap<Name, String>,
     tried: Option<Instant>,
+    pub(crate) keys: TlsKeys,
 }
 
 impl Pages {
@@ -57,6 +58,9 @@ impl Pages {
     async fn show_missing(&mut self) {
         self.tried = Some(Instant::now());
         for (endpoint, spec) in &self.wanted {
+            if self.awaits_certificate(endpoint, spec) && !self.keys.is_empty() {
+                stop(self.active.remove(endpoint).unwrap_or_default()).await;
+            }
             if self.active.contains_key(endpoint) {
                 continue;
             }
@@ -65,7 +69,7 @@ impl Pages {
                 message: spec.holding.message.clone(),
                 retry_after_s: spec.holding.retry_after_s,
             };
-            match serve_everywhere(spec, &page).await {
+            match serve_everywhere(spec, &page, &self.keys).await {
                 Ok(pages) => drop(self.active.insert(endpoint.clone(), pages)),
                 Err(why) => {
                     if self.logged.get(endpoint) != Some(&why) {
@@ -80,9 +84,16 @@ impl Pages {
         }
     }
 
+    /// Whether the page started without a certificate, and so leaves a TLS port closed.
+    fn awaits_certificate(&self, endpoint: &Name, spec: &EndpointSpec) -> bool {
+        spec.ports.iter().any(|port| TLS_PORTS.contains(port))
+            && self.active.get(endpoint).into_iter().flatten().any(|page| !page.has_tls())
+    }
+
     /// The time until the next retry is due.
     pub(crate) fn retry_after(&self) -> Duration {
-        if self.wanted.len() == self.active.len() {
+        let awaits = self.wanted.iter().any(|(endpoint, spec)| self.awaits_certificate(endpoint, spec));
+        if self.wanted.len() == self.active.len() && !awaits {
             return Duration::MAX;
         }
         self.tried.map_or(Duration::ZERO, |tried| RETRY_AFTER.saturating_sub(tried.elapsed()))
@@ -97,10 +108,14 @@ impl Pages {
 }
 
 /// Serves the page at the endpoint's address, or at this host's addresses if it has none.
-async fn serve_everywhere(spec: &EndpointSpec, page: &Page) -> Result<Vec<HoldingPage>, String> {
+async fn serve_everywhere(
+    spec: &EndpointSpec,
+    page: &Page,
+    keys: &TlsKeys,
+) -> Result<Vec<HoldingPage>, String> {
     let mut pages = Vec::new();
     for address in arrivals(spec).map_err(|error| error.to_string())? {
-        match serve(address, &spec.ports, page).await {
+        match serve_with_tls(address, &spec.ports, page, keys).await {
             Ok(page) => pages.push(page),
             Err(error) => {
                 stop(pages).await;
@@ -123,7 +138,7 @@ mod tests {
     use std::collections::BTreeSet;
     use stead_proto::site::{Driver, HoldingText};
 
-    /// No page can be shown on a TLS port.
+    /// No page can be shown on a TLS port without a certificate.
     fn without_a_page() -> EndpointSpec {
         EndpointSpec {
             address: std::net::Ipv4Addr::LOCALHOST.into(),

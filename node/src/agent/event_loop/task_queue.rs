@@ -49,6 +49,7 @@ impl TaskQueue {
             Task::Check(_)
             | Task::Swap { .. }
             | Task::AppendHistory(_)
+            | Task::RememberCertificate { .. }
             | Task::Rebuild
             | Task::Campaign { .. }
             | Task::SetMembership { .. }

@@ -22,6 +22,7 @@ use tokio::sync::{mpsc, watch};
 use crate::agent::endpoint::holding_pages::Pages;
 use crate::agent::stored::history::HistoryFile;
 use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
+use crate::certificates::Claims;
 use crate::clock;
 use crate::consensus::Consensus;
 use crate::log_events;
@@ -41,6 +42,7 @@ pub(crate) struct Worker {
     /// When the agent had read its store.
     pub(crate) started: Instant,
     pub(crate) pages: Pages,
+    pub(crate) certificate_claims: Claims,
     pub(crate) history_file: HistoryFile,
     /// Written to the store by [`persist`](crate::agent::stored::persist).
     pub(crate) memories: watch::Sender<Memories>,
@@ -64,6 +66,7 @@ impl Worker {
                 Task::Rebuild => self.rebuild(),
                 Task::Check(check) => self.run_check(check),
                 Task::Notify(notification) => self.notify(*notification),
+                Task::RememberCertificate { node, claim } => self.certificate_claims.offer(node, *claim),
                 Task::AppendHistory(sample) => self.history_file.add(&sample),
                 Task::RejectAsLeaders(nodes) => {
                     if !nodes.is_empty() {

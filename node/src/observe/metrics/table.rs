@@ -189,6 +189,25 @@ pub(super) const METRICS: &[Metric] = &[
             take(&[], (s.own.traffic.posture == ThrottleState::Throttled).into());
         },
     ),
+    // TLS certificates.
+    gauge(
+        "stead_certificate_expiry_timestamp_seconds",
+        "When the node's certificate expires. 0 if it has none.",
+        |s, take| {
+            for seen in &s.own.certificates {
+                take(&[("certificate", seen.name.as_str())], seen.expires_unix_s.unwrap_or_default().into());
+            }
+        },
+    ),
+    gauge(
+        "stead_certificate_problem",
+        "Whether the certificate needs attention. `stead doctor` says why.",
+        |s, take| {
+            for seen in &s.own.certificates {
+                take(&[("certificate", seen.name.as_str())], seen.problem().is_some().into());
+            }
+        },
+    ),
     // Notifications; only the leader has these values.
     gauge(
         "stead_recipient_untold",

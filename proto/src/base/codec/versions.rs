@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 4;
+const NEWEST: u8 = 5;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -102,6 +102,13 @@ pub const ADDED: &[Added] = &[
     Added { version: 4, to: "FencePolicy", name: "steps" },
     Added { version: 4, to: "FencePolicy", name: "by" },
     Added { version: 4, to: "Status", name: "vendor" },
+    Added { version: 5, to: "Site", name: "certificates" },
+    Added { version: 5, to: "Report", name: "certificates" },
+    Added { version: 5, to: "Report", name: "certificate_claim" },
+    Added { version: 5, to: "IncidentKind", name: "Certificate" },
+    Added { version: 5, to: "IncidentText", name: "CertificateProblem" },
+    Added { version: 5, to: "IncidentText", name: "CertificateValid" },
+    Added { version: 5, to: "IncidentText", name: "CertificateUnneeded" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]
