@@ -155,6 +155,7 @@ pub(crate) fn site() -> Site {
         watch: watch(),
         fence: Some(fence()),
         notify: notify::recipients(),
+        certificates: BTreeMap::new(),
     }
 }
 

@@ -7,6 +7,7 @@
 //! A failed command prints [`Failed`] on standard output, with the same exit code as without `--json`.
 
 mod cases;
+mod certificate;
 mod endpoint;
 mod forwarder;
 mod recipients;
@@ -14,6 +15,7 @@ mod report;
 mod traffic;
 
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
+pub use certificate::Certificate;
 pub use endpoint::{Endpoint, Routing, Trouble};
 pub use forwarder::Forwarder;
 pub use recipients::Recipient;
@@ -90,6 +92,8 @@ pub struct Mesh {
     pub endpoints: Vec<Endpoint>,
     /// The services.
     pub services: Vec<Service>,
+    /// Each TLS certificate on each node that may serve.
+    pub certificates: Vec<Certificate>,
     /// The open incidents, the newest first.
     pub incidents: Vec<Incident>,
     /// The recipients of notifications, by name.

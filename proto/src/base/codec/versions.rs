@@ -104,6 +104,13 @@ pub const ADDED: &[Added] = &[
     Added { version: 4, to: "Status", name: "vendor" },
     Added { version: 5, to: "EndpointSpec", name: "forward" },
     Added { version: 5, to: "Report", name: "forwarder" },
+    Added { version: 5, to: "Site", name: "certificates" },
+    Added { version: 5, to: "Report", name: "certificates" },
+    Added { version: 5, to: "Report", name: "certificate_claim" },
+    Added { version: 5, to: "IncidentKind", name: "Certificate" },
+    Added { version: 5, to: "IncidentText", name: "CertificateProblem" },
+    Added { version: 5, to: "IncidentText", name: "CertificateValid" },
+    Added { version: 5, to: "IncidentText", name: "CertificateUnneeded" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]
