@@ -30,7 +30,7 @@ pub(super) fn current(state: &State, id: NodeId, node: &NodeNow) -> Vec<(Inciden
         told.push((IncidentKind::InboundFlood(id), IncidentText::Flooded { node: name.clone() }));
         let from = |address: IpAddr| {
             let mut members = state.members.values();
-            members.find(|member| member.addresses.iter().any(|home| home.ip().to_canonical() == address))
+            members.find(|member| member.has_address(address))
         };
         if let Some(member) = seen.inbound.member.and_then(|(address, _)| from(address)) {
             told.push((

@@ -38,14 +38,10 @@ impl State {
             let at = reach.at.filter(|_| report.from != node && judges.contains_key(&report.from))?;
             Some((*reach, at))
         };
-        let knows = |at: &IpAddr| {
-            let known = self.members.get(&node).into_iter().flat_map(|member| &member.addresses);
-            known.into_iter().any(|known| known.ip().to_canonical() == *at)
-        };
         let key = self.host_keys.get(&node);
         let mut count = 0;
         for (reach, at) in reports.into_iter().filter_map(sees) {
-            if knows(&at) {
+            if self.members.get(&node).is_some_and(|member| member.has_address(at)) {
                 return 0;
             }
             let shown_at = reach.looked.and_then(|looked| looked.at);

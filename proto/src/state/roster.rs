@@ -3,7 +3,7 @@
 use crate::id::{Name, NodeId, PublicKey};
 pub use crate::text::bounded_text;
 use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 /// One node as the mesh knows it.
@@ -19,6 +19,13 @@ pub struct Member {
     pub addresses: Vec<SocketAddr>,
     /// Whether it may hold an endpoint at the moment.
     pub standing: Standing,
+}
+
+impl Member {
+    /// Whether `address`, in canonical form, is one of its registered addresses.
+    pub(crate) fn has_address(&self, address: IpAddr) -> bool {
+        self.addresses.iter().any(|known| known.ip().to_canonical() == address)
+    }
 }
 
 /// The role that an operator assigned to a node.

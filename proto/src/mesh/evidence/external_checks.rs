@@ -167,8 +167,7 @@ impl Mesh {
 
     /// Whether `at` is a new address that this node has not checked. One peer's check cannot register it.
     fn must_confirm(&self, now: Instant, node: NodeId, at: IpAddr) -> bool {
-        let mut registered = self.state.members.get(&node).into_iter().flat_map(|member| &member.addresses);
-        !registered.any(|known| known.ip().to_canonical() == at)
+        !self.state.members.get(&node).is_some_and(|member| member.has_address(at))
             && self.external_checks.last_ssh_check(now, node).is_none_or(|own| own.at != Some(at))
     }
 

@@ -89,8 +89,7 @@ impl Mesh {
     fn flood_of(&self, node: NodeId) -> Option<EvidenceKind> {
         let (from, per_second) = self.traffic.inbound.member?;
         let member = self.state.members.get(&node)?;
-        let its = member.addresses.iter().any(|address| address.ip().to_canonical() == from);
-        its.then_some(EvidenceKind::Flooded { per_second })
+        member.has_address(from).then_some(EvidenceKind::Flooded { per_second })
     }
 
     /// Whether any finding needs another evaluation soon.

@@ -68,8 +68,7 @@ impl SelfReports {
         let Some(self_report) = self.0.get(&node).filter(fresh) else { return Vec::new() };
         let Some(signed) = &self_report.signed_report else { return Vec::new() };
         let mut evidence = Vec::from([EvidenceKind::Confession { report: report::link(signed) }]);
-        let mut host_addresses = state.members.get(&node).into_iter().flat_map(|member| &member.addresses);
-        if self_report.at.is_some_and(|at| host_addresses.any(|home| home.ip().to_canonical() == at)) {
+        if self_report.at.zip(state.members.get(&node)).is_some_and(|(at, member)| member.has_address(at)) {
             evidence.push(EvidenceKind::AtHome);
         }
         evidence
