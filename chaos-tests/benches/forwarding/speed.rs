@@ -14,7 +14,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use stead_deploy::lab::{impairment::Impairment, process::Process};
 use stead_proto::forward::{Forward, limits::CONNECTIONS_MAX};
 
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 const LASTS: Duration = Duration::from_secs(2);
 const IDLE: u64 = 10_000;
 const DOWNLOADS: usize = 8;
@@ -47,6 +47,7 @@ pub(crate) fn run(program: &Path) -> Result<()> {
     let forwarders = [lab.forwarder_pid(entry)?, lab.forwarder_pid(holder)?];
     // HAProxy needs two descriptors for each connection.
     let idle = most.map_or(IDLE, |most| IDLE.min(most.saturating_sub(100) / 2));
+    eprintln!("opening {idle} connections through each pair of proxies");
     let ours = host.run(|| idle_mib(pages[1], idle, forwarders))??;
     let theirs = host.run(|| idle_mib(pages[2], idle, [near.pid(), far.pid()]))??;
     println!("| MiB of both proxies, {idle} idle connections | | {ours:.0} | {theirs:.0} |");
@@ -90,7 +91,7 @@ pub(crate) fn run(program: &Path) -> Result<()> {
 /// The application, the proxy at the entry, and the proxy at the holder.
 fn start_haproxy(lab: &mut ForwardingLab, holder: usize, entry: usize) -> Result<[Process; 3]> {
     let (pem, far) = (lab.directory.join("proxy.pem").display().to_string(), lab.mesh.home(holder)?);
-    lab.shell(entry, &format!("openssl req -x509 -newkey ed25519 -nodes -subj /CN=proxy -keyout {pem}.key -out {pem}; cat {pem}.key >> {pem}"))?;
+    lab.shell(entry, &format!("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=proxy -keyout {pem}.key -out {pem}; cat {pem}.key >> {pem}"))?;
     let tls = format!("ssl crt {pem} ca-file {pem} verify required");
     let mut start = |server: usize, name: &str, sections: String| -> Result<Process> {
         let file = lab.directory.join(name);

@@ -31,7 +31,8 @@ use std::rc::Rc;
 use std::time::Duration;
 use stead_proto::forward::Table;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::runtime::{Builder, LocalOptions};
+use tokio::task::spawn_local;
 use tokio::time::{interval, timeout};
 
 /// Without an agent, it learns of no isolation. This is long enough for cached DNS answers to expire.
@@ -46,8 +47,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(50);
 /// # Errors
 /// If it cannot start.
 pub fn run() -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    LocalSet::new().block_on(&runtime, async {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    runtime.block_on(async {
         let started = start();
         writeln!(io::stdout(), "{}", started.as_ref().err().map(ToString::to_string).unwrap_or_default())?;
         let (shared, listener, build) = started?;

@@ -10,6 +10,7 @@
 //! Deliberately absent: what the frames mean, and any decision about peers. See `stead_proto`.
 
 mod addresses;
+mod batching;
 mod client;
 mod core;
 mod counters;

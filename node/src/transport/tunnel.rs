@@ -2,14 +2,15 @@
 //!
 //! **Invariant.** Only streams have a receive window, not the connection, so a slow visitor delays no other.
 
+use super::batching::BatchingSocket;
 use super::directory::Directory;
 use super::endpoint::{endpoint_config, udp_socket};
 use super::tls::{self, Accept, LocalKey};
 use crate::identity::Identity;
 use quinn::congestion::CubicConfig;
 use quinn::{
-    AckFrequencyConfig, ClientConfig, Connection, Endpoint, ServerConfig, TokioRuntime, TransportConfig,
-    VarInt,
+    AckFrequencyConfig, ClientConfig, Connection, Endpoint, Runtime as _, ServerConfig, TokioRuntime,
+    TransportConfig, VarInt,
 };
 use rustix::net::sockopt::{set_socket_recv_buffer_size_force, set_socket_send_buffer_size_force};
 use socket2::SockRef;
@@ -54,8 +55,13 @@ impl Tunnel {
         let crypto = tls::server_config(identity, SERVER_NAME.into(), directory, vec![ALPN.into()]);
         let mut server = ServerConfig::with_crypto(Arc::new(crypto.map_err(io::Error::other)?));
         server.transport_config(settings(CONNECTIONS_MAX)).max_incoming(HANDSHAKES_WAITING_MAX);
-        let endpoint =
-            Endpoint::new(endpoint_config(identity), Some(server), socket, Arc::new(TokioRuntime))?;
+        let socket = Arc::new(BatchingSocket::new(TokioRuntime.wrap_udp_socket(socket)?));
+        let endpoint = Endpoint::new_with_abstract_socket(
+            endpoint_config(identity),
+            Some(server),
+            socket,
+            Arc::new(TokioRuntime),
+        )?;
         Ok(Self { endpoint, key: LocalKey::new(identity).map_err(io::Error::other)? })
     }
 
