@@ -58,8 +58,7 @@ impl Mesh {
         let sign =
             |report: &Report| self.reporter.key.sign_for(self.state.cluster, self.state.version, report);
         let signed = sign(&report).or_else(|_| {
-            // No room is reserved for certificates, because no takeover depends on them.
-            (report.certificates, report.certificate_claim) = (Vec::new(), None);
+            report.shorten();
             sign(&report)
         });
         let signed = signed.expect("a report fits its frame: every list in it is bounded");

@@ -232,6 +232,17 @@ impl fmt::Display for NodeFault {
 }
 
 impl Report {
+    /// Makes the report fit its frame when nearly everything fails at once. No takeover depends on what is left out.
+    pub fn shorten(&mut self) {
+        const REASON_BYTES_MAX: usize = 100;
+        (self.certificates, self.certificate_claim) = (Vec::new(), None);
+        for (_, seen) in &mut self.services {
+            if let ServiceSeen::Ailing(why) | ServiceSeen::Down(why) = seen {
+                why.truncate(why.floor_char_boundary(REASON_BYTES_MAX));
+            }
+        }
+    }
+
     #[must_use]
     pub fn lease(&self, endpoint: &Name) -> Option<&LeaseSeen> {
         self.leases.iter().find(|lease| lease.endpoint == *endpoint)

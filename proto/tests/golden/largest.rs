@@ -31,6 +31,7 @@ use stead_proto::outside::{HostKey, HostKeyCheck, Ssh};
 use stead_proto::plan::{Epoch, Plan, Successor};
 use stead_proto::report::{GateSeen, Head, LeaseSeen, Reach, Report, ServiceSeen};
 use stead_proto::roster::Member;
+use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::sign::{Signed, Statement};
 use stead_proto::state::{SiteVersion, State};
 
@@ -112,7 +113,12 @@ fn report() -> Report {
         holding: Some(EPOCH),
         yields: true,
     };
-    Report {
+    let routing = |number| RoutingSeen {
+        endpoint: name(number),
+        epoch: Some(EPOCH),
+        progress: Progress::Unable(text()),
+    };
+    let mut report = Report {
         from: NODE,
         incarnation: u64::MAX,
         sequence: u64::MAX,
@@ -142,8 +148,12 @@ fn report() -> Report {
         fenced: vec![Fenced { node: NODE, epoch: u64::MAX, failed: Some(text()) }; FENCE_RESULTS_MAX],
         gate: GateSeen { rung: "lifetime".into(), slack_ms: u32::MAX, shortfalls: vec![text(); SHORTFALLS] },
         traffic: traffic(),
+        routing: (0..ENDPOINTS_MAX).map(routing).collect(),
         ..reports::full()
-    }
+    };
+    assert!(key(1).sign(CLUSTER, &report).is_err(), "it fits without being shortened");
+    report.shorten();
+    report
 }
 
 fn evidence() -> Vec<Signed<Report>> {
