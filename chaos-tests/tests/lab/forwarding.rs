@@ -15,6 +15,7 @@ use chaos_tests::rng::Rng;
 use rustix::process::{Pid, Signal, kill_process};
 use stead_deploy::lab::{Family, LabHost, namespace::Namespace, process::Process};
 use stead_proto::forward::{Forward, Serve};
+use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_test_needs::{ROOT, needs};
 
@@ -306,6 +307,10 @@ fn a_taken_port_is_reported_and_retried(
     })?;
     lab.stage().start_agent(entry)?;
     lab.until("status names the port", |lab| Ok(status(lab)?.contains("cannot listen on UDP port 7833")))?;
+    let kind = IncidentKind::ForwardingFailed(lab.stage().player(entry)?.id);
+    lab.until("it is an incident", |lab| {
+        Ok(lab.stage().status(holder)?.state.incidents.open(&kind).is_some())
+    })?;
     lab.until_listed(&[holder, other])?;
     assert_eq!(lab.mesh.visit(entry)?, Err(ErrorKind::ConnectionRefused));
     Ok(())

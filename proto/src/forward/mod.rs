@@ -77,6 +77,8 @@ pub struct ForwarderSeen {
     pub public: BTreeSet<IpAddr>,
     /// Why it does not work.
     pub problem: Option<String>,
+    /// The peers with a working forwarder that it has not reached for some time. The core fills this in.
+    pub unreachable: BTreeSet<NodeId>,
     pub activity: Activity,
 }
 

@@ -103,7 +103,7 @@ impl Mesh {
             unwell: self.health_problems(now.at),
             traffic: self.traffic.clone(),
             routing: self.routing_seen(),
-            forwarder: self.forwarding.forwarder.clone(),
+            forwarder: self.forwarder_seen(now.at),
             #[cfg(feature = "next")]
             next: "next".into(),
         }

@@ -106,6 +106,7 @@ pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<Incid
         | IncidentKind::Copied(_)
         | IncidentKind::RoutingFailed(_)
         | IncidentKind::Certificate(..)
+        | IncidentKind::ForwardingFailed(_)
         | IncidentKind::Isolated(_) => None,
     }
 }

@@ -1,6 +1,6 @@
 //! Proposes incident lines: opens an incident when a problem persists, and closes it when the problem ends.
 
-use super::{alarms, certificates, digests, host_keys, routing};
+use super::{alarms, certificates, digests, forwarders, host_keys, routing};
 use crate::command::Command;
 use crate::id::{Name, NodeId};
 use crate::incident::{Incident, IncidentKind, Line};
@@ -27,6 +27,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         current.extend(host_keys::locked_out(state, inventory, *id));
         current.extend(copied(state, inventory, *id));
         current.extend(certificates::current(state, inventory, *id));
+        current.extend(forwarders::current(state, inventory, *id));
         let failing = inventory.down(*id, &state.site);
         current.extend(failing.map(|(service, why)| {
             (
@@ -93,6 +94,7 @@ fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> 
         | IncidentKind::Copied(_)
         | IncidentKind::RoutingFailed(_)
         | IncidentKind::Certificate(..)
+        | IncidentKind::ForwardingFailed(_)
         | IncidentKind::Isolated(_) => false,
     }
 }
@@ -223,6 +225,7 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         {
             Some(IncidentText::EndpointRemoved)
         }
+        IncidentKind::ForwardingFailed(node) => forwarders::ending(state, inventory, *node),
         IncidentKind::Certificate(node, name) => certificates::ending(state, inventory, *node, name),
         IncidentKind::RoutingFailed(endpoint) => routing::ending(state, inventory, endpoint),
         IncidentKind::Vacant(endpoint) => {

@@ -10,6 +10,7 @@ mod alarms;
 mod certificates;
 mod digests;
 mod fences;
+mod forwarders;
 mod host_keys;
 mod incidents;
 pub mod inventory;

@@ -62,6 +62,7 @@ impl State {
             IncidentKind::Certificate(node, certificate) => {
                 format!("certificate {certificate} needs attention on {}", name(node))
             }
+            IncidentKind::ForwardingFailed(node) => format!("{} cannot forward visitors", name(node)),
             IncidentKind::Copied(node) => format!("another server has the key of {}", name(node)),
             IncidentKind::OrderRefused(key) => match self.operators.get(key) {
                 Some(operator) => format!("command of operator {} refused", operator.name),

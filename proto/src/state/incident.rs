@@ -66,6 +66,8 @@ pub enum IncidentKind {
     RoutingFailed(Name),
     /// A node cannot get, renew, load or revoke a TLS certificate.
     Certificate(NodeId, Name),
+    /// The forwarder of a node does not run, or cannot reach another one.
+    ForwardingFailed(NodeId),
 }
 
 impl fmt::Display for IncidentKind {
@@ -94,6 +96,7 @@ impl fmt::Display for IncidentKind {
                 write!(f, "visitors of endpoint {endpoint} are not routed to its server")
             }
             Self::Certificate(node, name) => write!(f, "certificate {name} needs attention on node {node}"),
+            Self::ForwardingFailed(node) => write!(f, "node {node} cannot forward visitors"),
             Self::Recovery => f.write_str("the mesh was recovered"),
             Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }

@@ -228,6 +228,13 @@ sentences! {
         CertificateProblem { node: String, problem: String } = "{node} {problem}";
         CertificateValid { node: String } = "{node} has a valid certificate";
         CertificateUnneeded = "the server no longer needs the certificate";
+
+        // Forwarding.
+        ForwarderFails { node: String, why: String } = "the forwarder on {node} does not work: {why}";
+        ForwarderUnreachable { node: String, peer: String, port: u64 }
+            = "{node} cannot forward visitors to {peer}: open UDP port {port} between them";
+        ForwarderWorks { node: String } = "{node} forwards visitors again";
+        ForwarderUnneeded = "the server no longer needs a forwarder";
     }
 }
 

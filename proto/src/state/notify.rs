@@ -135,6 +135,7 @@ impl IncidentKind {
             | Self::Diverged(_)
             | Self::Drill(_)
             | Self::Certificate(..)
+            | Self::ForwardingFailed(_)
             | Self::Trial => false,
         }
     }

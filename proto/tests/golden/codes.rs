@@ -195,6 +195,10 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 86] {
         CertificateProblem { node: text(), problem: text() };
         CertificateValid { node: text() };
         CertificateUnneeded;
+        ForwarderFails { node: text(), why: text() };
+        ForwarderUnreachable { node: text(), peer: text(), port: 7833 };
+        ForwarderWorks { node: text() };
+        ForwarderUnneeded;
     )
 }
 

@@ -98,6 +98,7 @@ fn matters() -> [(&'static str, IncidentKind); 23] {
         Copied(NodeId(300));
         RoutingFailed(name("www"));
         Certificate(NodeId(2), name("www"));
+        ForwardingFailed(NodeId(2));
     )
 }
 

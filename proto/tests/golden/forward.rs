@@ -21,7 +21,14 @@ pub(crate) fn seen() -> ForwarderSeen {
         bytes: 6,
     };
     let (public, problem) = ([[192, 0, 2, 1].into()].into(), Some("no nft".into()));
-    ForwarderSeen { key: key(1).public(), port: 7833, public, problem, activity }
+    ForwarderSeen {
+        key: key(1).public(),
+        port: 7833,
+        public,
+        problem,
+        unreachable: [NodeId(3)].into(),
+        activity,
+    }
 }
 
 fn table() -> Table {

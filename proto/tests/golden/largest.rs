@@ -95,12 +95,13 @@ fn traffic() -> TrafficSeen {
 }
 
 fn forwarder() -> ForwarderSeen {
-    let connected = (0..NODES_MAX as u64).map(|number| NodeId(u64::MAX - number)).collect();
+    let all = || (0..NODES_MAX as u64).map(|number| NodeId(u64::MAX - number)).collect();
     let [open, sent, received, failed, limited, bytes] = [u64::MAX; 6];
     ForwarderSeen {
         public: (0..stead_proto::limits::ADDRESSES_MAX).map(|number| [number as u8; 16].into()).collect(),
         problem: Some(text()),
-        activity: Activity { connected, open, sent, received, failed, limited, bytes },
+        unreachable: all(),
+        activity: Activity { connected: all(), open, sent, received, failed, limited, bytes },
         ..crate::forward::seen()
     }
 }

@@ -29,7 +29,7 @@ const UNREACHED: [(&str, &str); 5] = [
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 55] = [
+const PROPOSED: [&str; 59] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -85,6 +85,10 @@ const PROPOSED: [&str; 55] = [
     "CertificateProblem",
     "CertificateValid",
     "CertificateUnneeded",
+    "ForwarderFails",
+    "ForwarderUnreachable",
+    "ForwarderWorks",
+    "ForwarderUnneeded",
 ];
 
 /// One command and the state that it is applied to.

@@ -5,6 +5,7 @@ use crate::routing::found_by_name;
 use crate::world::{World, home, key};
 use stead_proto::forward::{Activity, Admission, Forward, ForwarderSeen, Route, Serve};
 use stead_proto::id::NodeId;
+use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Event;
 use stead_proto::order::Act;
 
@@ -33,6 +34,7 @@ fn connect(world: &mut World, node: NodeId, to: &[NodeId]) {
         port: 7833,
         public: [home(node)].into(),
         problem: None,
+        unreachable: [].into(),
         activity,
     };
     world.handle(node, Event::Forwarder(Some(Box::new(seen))));
@@ -112,4 +114,19 @@ fn an_isolated_server_leaves_every_table() {
         assert!(!forwarding.table.peers.contains_key(&node) && !forwarding.listed.contains(&home(node)));
         assert!(!route(&world, peer).weights.contains_key(&node));
     }
+}
+
+#[test]
+fn a_forwarder_that_stays_unreachable_is_an_incident_until_it_connects() {
+    let (mut world, all) = forwarding(Serve::One);
+    let mut line_after = |connected: &[NodeId], ms| {
+        connect(&mut world, NodeId(1), connected);
+        world.run_ms(ms);
+        let state = world.state_at(world.log.len());
+        Some(state.incidents.open(&IncidentKind::ForwardingFailed(NodeId(1)))?.lines.last()?.to_string())
+    };
+    assert_eq!(line_after(&[NodeId(2)], 8_000), None, "it may be restarting");
+    let expected = "n1 cannot forward visitors to n3: open UDP port 7833 between them";
+    assert_eq!(line_after(&[NodeId(2)], 5_000).as_deref(), Some(expected));
+    assert_eq!(line_after(&all, 3_000), None);
 }

@@ -269,7 +269,8 @@ pub struct Incident {
     pub id: u64,
     /// Its kind: `move`, `vacant`, `node-lost`, `service-down`, `node-unwell`, `voters`, `roster`,
     /// `outbound-flood`, `inbound-flood`, `sensor-blind`, `isolated`, `host-key`, `locked-out`, `demoted`,
-    /// `neglect`, `order-refused`, `trial`, `recovery`, `drill`, `diverged`, `copied` or `routing-failed`.
+    /// `neglect`, `order-refused`, `trial`, `recovery`, `drill`, `diverged`, `copied`, `routing-failed`,
+    /// `forwarding-failed` or `certificate`.
     pub matter: &'static str,
     /// A one-line description.
     pub title: String,

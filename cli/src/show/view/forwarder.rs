@@ -12,21 +12,16 @@ pub(super) fn forwarders(agreement: &Agreement<'_>) -> Vec<Forwarder> {
         let (_, report) = agreement.report_of(node).filter(|(age_ms, _)| *age_ms < PATIENCE.as_ms())?;
         Some((node, report.forwarder.as_ref()?))
     };
-    let all: Vec<_> =
-        agreement.state().into_iter().flat_map(|state| state.trusted()).filter_map(fresh).collect();
-    let forwarder = |(node, seen): &(NodeId, &ForwarderSeen)| {
+
+    let forwarder = |(node, seen): (NodeId, &ForwarderSeen)| {
         let Activity { ref connected, open, sent, received, failed, limited, bytes } = seen.activity;
-        let working = all
-            .iter()
-            .filter(|(other, seen)| other != node && seen.problem.is_none())
-            .map(|(other, _)| other);
         let name = |node: &NodeId| node_name(agreement, *node);
         Forwarder {
-            node: name(node),
+            node: name(&node),
             port: seen.port,
             problem: seen.problem.clone(),
             connected: connected.iter().map(name).collect(),
-            unreachable: working.filter(|other| !connected.contains(other)).map(name).collect(),
+            unreachable: seen.unreachable.iter().map(name).collect(),
             open,
             sent,
             received,
@@ -35,7 +30,7 @@ pub(super) fn forwarders(agreement: &Agreement<'_>) -> Vec<Forwarder> {
             bytes,
         }
     };
-    all.iter().map(forwarder).collect()
+    agreement.state().into_iter().flat_map(|state| state.trusted()).filter_map(fresh).map(forwarder).collect()
 }
 
 pub(super) fn advice(forwarder: &Forwarder) -> Option<String> {

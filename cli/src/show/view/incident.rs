@@ -51,6 +51,7 @@ const fn word(kind: &IncidentKind) -> &'static str {
         IncidentKind::Diverged(_) => "diverged",
         IncidentKind::Copied(_) => "copied",
         IncidentKind::RoutingFailed(_) => "routing-failed",
+        IncidentKind::ForwardingFailed(_) => "forwarding-failed",
         IncidentKind::Certificate(..) => "certificate",
     }
 }

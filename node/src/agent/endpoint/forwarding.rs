@@ -128,6 +128,7 @@ impl Supervisor {
             port,
             public: public.into_iter().take(ADDRESSES_MAX).collect(),
             problem,
+            unreachable: BTreeSet::new(),
             activity,
         }
     }

@@ -111,6 +111,11 @@ pub const ADDED: &[Added] = &[
     Added { version: 5, to: "IncidentText", name: "CertificateProblem" },
     Added { version: 5, to: "IncidentText", name: "CertificateValid" },
     Added { version: 5, to: "IncidentText", name: "CertificateUnneeded" },
+    Added { version: 5, to: "IncidentKind", name: "ForwardingFailed" },
+    Added { version: 5, to: "IncidentText", name: "ForwarderFails" },
+    Added { version: 5, to: "IncidentText", name: "ForwarderUnreachable" },
+    Added { version: 5, to: "IncidentText", name: "ForwarderWorks" },
+    Added { version: 5, to: "IncidentText", name: "ForwarderUnneeded" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -22,15 +22,19 @@ use core::net::{IpAddr, SocketAddr};
 const SLOW_START_STEP: Span = Span::from_ms(3_000);
 /// How long a server must be able to forward before it is listed. It limits the updates that a flapping one causes.
 const LISTED_AFTER: Span = Span::from_ms(5_000);
+/// Longer than a restarted forwarder needs to connect.
+const UNREACHABLE_AFTER: Span = Span::from_ms(10_000);
 
 #[derive(Debug, Default)]
 pub(crate) struct ForwardingState {
-    pub(crate) forwarder: Option<ForwarderSeen>,
+    forwarder: Option<ForwarderSeen>,
     decided: Option<Forwarding>,
     /// Since when each server can serve each endpoint.
     ready_since: BTreeMap<(Name, NodeId), Instant>,
     /// Since when each peer can forward to this node.
     connected_since: BTreeMap<NodeId, Instant>,
+    /// Since when this node cannot forward to each peer, although the peer's forwarder works.
+    unreachable_since: BTreeMap<NodeId, Instant>,
 }
 
 impl Mesh {
@@ -38,11 +42,22 @@ impl Mesh {
         self.forwarding.forwarder = seen.map(|seen| *seen);
     }
 
+    pub(crate) fn forwarder_seen(&self, now: Instant) -> Option<ForwarderSeen> {
+        let lasting = self
+            .forwarding
+            .unreachable_since
+            .iter()
+            .filter(|(_, since)| now.since(**since) >= UNREACHABLE_AFTER);
+        let unreachable = lasting.map(|(node, _)| *node).collect();
+        Some(ForwarderSeen { unreachable, ..self.forwarding.forwarder.clone()? })
+    }
+
     /// Emits [`Effect::Forward`] if the decision has changed.
     pub(crate) fn settle_forwarding(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::Running | Phase::Isolated) {
             return;
         }
+        self.track_unreachable(now);
         let mut next = Forwarding::default();
         if self.forwarded_endpoints().next().is_some() && self.is_server(self.me) {
             self.track_servers(now);
@@ -96,6 +111,20 @@ impl Mesh {
             }
         }
         (self.forwarding.ready_since, self.forwarding.connected_since) = (ready_since, connected_since);
+    }
+
+    fn track_unreachable(&mut self, now: Instant) {
+        let unreachable = |node: NodeId| {
+            let (own, other) =
+                (self.forwarding.forwarder.as_ref()?, self.reports_at(now, node)?.forwarder.as_ref()?);
+            let since = self.forwarding.unreachable_since.get(&node).copied().unwrap_or(now);
+            let both_work = own.problem.is_none() && other.problem.is_none();
+            (both_work && !own.activity.connected.contains(&node)).then_some((node, since))
+        };
+        self.forwarding.unreachable_since = match self.forwarding.forwarder {
+            Some(_) => self.peers().filter_map(unreachable).collect(),
+            None => BTreeMap::new(),
+        };
     }
 
     fn decide_forwarding(&self, now: Instant) -> Forwarding {
