@@ -14,7 +14,7 @@ use chaos_tests::lab::forwarding::{FREE_PORTS, ForwardingLab, VISITOR};
 use chaos_tests::rng::Rng;
 use rustix::process::{Pid, Signal, kill_process};
 use stead_deploy::lab::{Family, LabHost, namespace::Namespace, process::Process};
-use stead_proto::forward::{Forward, Serve};
+use stead_proto::forward::{Admission, Forward, Route, Serve, Table};
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::Act;
 use stead_test_needs::{ROOT, needs};
@@ -246,6 +246,7 @@ fn a_former_holder_gets_no_more_bytes(lab: &mut ForwardingLab, [holder, entry, n
     // As HAProxy sets it to bind an address that is not local.
     socket2::SockRef::from(&application).set_ip_transparent_v4(true)?;
     let (forwarded, direct) = (pair(lab, entry, &application)?, pair(lab, holder, &application)?);
+    let waiting = [pair(lab, entry, &application)?, pair(lab, holder, &application)?];
     // A hung agent cannot tell its forwarder anything.
     let agent = Pid::from_raw(lab.stage().agent(holder)?.pid().try_into()?).unwrap();
     kill_process(agent, Signal::STOP)?;
@@ -257,6 +258,10 @@ fn a_former_holder_gets_no_more_bytes(lab: &mut ForwardingLab, [holder, entry, n
         assert_eq!(rest(&visitor), Err(ErrorKind::ConnectionReset));
         served.set_nonblocking(true)?;
         assert!(served.read(&mut [0]).is_err());
+    }
+    for (mut visitor, mut served) in waiting {
+        served.write_all(b"x")?;
+        visitor.read_exact(&mut [0]).expect("the reply to a request from before the move");
     }
     kill_process(agent, Signal::CONT)?;
     lab.until("it knows that it lost the lease", |lab| {
@@ -321,6 +326,7 @@ fn an_isolated_server_cannot_forward(lab: &mut ForwardingLab, [holder, entry, ot
     let (_visitor, served) = pair(lab, entry, &application)?;
     // Like a hostile one, its forwarder goes on.
     let _forwarder = lab.stage().stop_agent_alone(entry)?;
+    a_hostile_forwarder_reaches_only_the_site(lab, holder, entry)?;
     let node = lab.stage().player(entry)?.id;
     lab.until("it is isolated", |lab| {
         lab.order(Act::Isolate { node, reason: "test".into() }).map(|()| true)
@@ -328,6 +334,40 @@ fn an_isolated_server_cannot_forward(lab: &mut ForwardingLab, [holder, entry, ot
     assert_eq!(rest(&served), Err(ErrorKind::ConnectionReset));
     assert!(lab.mesh.visit(entry)?.is_err());
     lab.until_listed(&[holder, other])
+}
+
+/// Root on `entry` tells its forwarder to forward a database's port too.
+fn a_hostile_forwarder_reaches_only_the_site(
+    lab: &mut ForwardingLab,
+    holder: usize,
+    entry: usize,
+) -> Result<()> {
+    let (database, target) = (lab.listen(holder, 5_432)?, lab.stage().player(holder)?.id);
+    let route = Route {
+        weights: [(target, 100)].into(),
+        admission: Admission::Open,
+        proxy_port: Some(5_432),
+        visitor_connections_max: PER_VISITOR,
+    };
+    let table = Table {
+        peers: [(target, None)].into(),
+        routes: [(80, route.clone()), (5_432, route)].into(),
+        local: Vec::new(),
+    };
+    let (frame, mut control) = (stead_proto::codec::encode(&table, 1_000)?, lab.forwarder_control(entry)?);
+    control.write_all(&[&u16::try_from(frame.len())?.to_be_bytes(), frame.as_slice()].concat())?;
+    control.shutdown(Shutdown::Write)?;
+    control.read_to_end(&mut Vec::new())?;
+    lab.shell(entry, "nft 'table ip hostile { chain in { type filter hook prerouting priority -150; tcp dport 5432 tproxy to 127.0.0.1:7833; }; }'")?;
+    let attack = lab.connect(VISITOR, (lab.mesh.home(entry)?, 5_432).into())?;
+    // These follow it on the same link.
+    for _ in 0..5 {
+        assert_eq!(lab.served_by(VISITOR, entry)?, holder);
+    }
+    assert!(attack.take_error()?.is_none(), "the hostile forwarder still tries");
+    database.set_nonblocking(true)?;
+    assert!(database.accept().is_err());
+    Ok(())
 }
 
 fn a_drained_server_finishes_and_forwards(lab: &mut ForwardingLab, servers: Servers) -> Result<()> {

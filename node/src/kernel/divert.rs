@@ -7,6 +7,7 @@
 //! | SYN from another server, except its agent's checks | goes to the forwarder, because the gate lets peers through |
 //! | from the forwarder | may open connections only to the site's ports on this host |
 //! | the application's reply to the forwarder | is routed to loopback, although it has the visitor's address |
+//! | the application's reply on an open, direct connection | passes the gate; otherwise the visitor would wait in vain after a move |
 //!
 //! **Invariant.** A TPROXY rule matches only while the forwarder listens. Without it, visitors are served or
 //! refused as if these rules did not exist. A move of the lease changes no rule.
@@ -102,7 +103,7 @@ fn ruleset(table: &str, rules: &Rules) -> String {
     let mut text = format!(
         "add table inet {table}\nadd set inet {table} diverted {{ type inet_service; flags dynamic,timeout; timeout 5s; }}\n"
     );
-    let (mut arrive, mut keep) = (Vec::new(), Vec::new());
+    let (mut arrive, mut keep, mut finish) = (Vec::new(), Vec::new(), Vec::new());
     let reply = format!("ct mark {REPLY_MARK:#x} ct direction reply meta mark set {REPLY_MARK:#x} accept");
     let mut tracked = vec![reply.clone()];
     let mut leave = vec![
@@ -120,6 +121,8 @@ fn ruleset(table: &str, rules: &Rules) -> String {
         tracked.push(format!("iif != lo {short}"));
         leave.push(format!("meta skuid {FORWARDER_USER} {short}"));
         arrive.push(format!("tcp dport {ports} {family} daddr {own} goto visitor"));
+        finish.push(format!(
+"tcp sport {ports} tcp flags & syn == 0 meta mark 0 oifname \"{}\" {family} saddr {own} meta mark set {FORWARDER_MARK:#x}", rules.uplink));
         // The first DNAT wins, so Docker leaves the connection alone.
         keep.push(format!("meta mark {FORWARDER_MARK:#x} dnat {family} to {family} daddr"));
     }
@@ -139,6 +142,8 @@ fn ruleset(table: &str, rules: &Rules) -> String {
         ("tracked", Some("filter hook prerouting priority -140"), tracked),
         ("keep", Some("nat hook prerouting priority -120"), keep),
         ("leave", Some("route hook output priority -140"), leave),
+        // After Docker has restored the public address.
+        ("finish", Some("filter hook postrouting priority 110"), finish),
     ] {
         let hook = hook.map(|hook| format!("{{ type {hook}; }}")).unwrap_or_default();
         let _ = writeln!(text, "add chain inet {table} {chain} {hook}\nflush chain inet {table} {chain}");
@@ -172,7 +177,9 @@ fn visitor(rules: &Rules) -> Vec<String> {
     let remember = "update @diverted { tcp dport }";
     let mut body = vec![
         format!("meta mark {REFUSED_MARK:#x} {SYN} {remember}"),
-        format!("meta mark {REFUSED_MARK:#x} goto divert"),
+        format!("meta mark {REFUSED_MARK:#x} jump divert"),
+        // Replies pass the gate, so this must not depend on the table of the reset rule.
+        format!("meta mark {REFUSED_MARK:#x} meta l4proto tcp reject with tcp reset"),
         format!("iif lo meta mark != {DIAL_MARK:#x} fib saddr type != local tcp dport @diverted goto divert"),
         "tcp flags & (syn | ack) != syn accept".into(),
         format!("iifname != \"{}\" accept", rules.uplink),

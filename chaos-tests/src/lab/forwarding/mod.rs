@@ -197,9 +197,14 @@ impl ForwardingLab {
         Ok(self.stage().status(server)?.own.forwarder.context("it has no forwarder")?.activity)
     }
 
+    /// Connects to a forwarder as its agent does.
+    pub fn forwarder_control(&mut self, server: usize) -> anyhow::Result<UnixStream> {
+        Ok(UnixStream::connect(self.stage().player(server)?.directory().join("run/forwarder.sock"))?)
+    }
+
     pub fn forwarder_pid(&mut self, server: usize) -> anyhow::Result<u32> {
-        let control =
-            UnixStream::connect(self.stage().player(server)?.directory().join("run/forwarder.sock"))?;
-        stead_node::sys::listener_of(&control)?.0.context("the forwarder is not visible")
+        stead_node::sys::listener_of(&self.forwarder_control(server)?)?
+            .0
+            .context("the forwarder is not visible")
     }
 }
