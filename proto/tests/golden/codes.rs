@@ -107,7 +107,7 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 79] {
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 86] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 90] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };

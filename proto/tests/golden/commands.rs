@@ -73,7 +73,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 23] {
+fn matters() -> [(&'static str, IncidentKind); 24] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
