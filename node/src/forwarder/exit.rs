@@ -13,6 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
+use stead_proto::forward::limits::streams_max;
 use stead_proto::forward::{Admission, HEADER_BYTES, Header};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
@@ -48,6 +49,7 @@ async fn serve(shared: Rc<Shared>, incoming: Incoming, handshake: Rc<()>) -> Opt
     drop(handshake);
     loop {
         let stream = Stream::from(connection.accept_bi().await.ok()?);
+        connection.set_max_concurrent_bi_streams(streams_max(shared.connections.totals.borrow().open).into());
         if let Some(slot) = shared.connections.admit(None) {
             spawn_local(deliver(shared.clone(), stream, slot));
         }

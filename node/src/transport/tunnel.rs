@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_proto::forward::Contact;
-use stead_proto::forward::limits::{CONNECTIONS_MAX, WINDOW_BYTES};
+use stead_proto::forward::limits::{WINDOW_BYTES, streams_max};
 use stead_proto::id::PublicKey;
 
 const ALPN: &[u8] = b"stead-forward/1";
@@ -54,7 +54,7 @@ impl Tunnel {
         let _ = set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER_BYTES);
         let crypto = tls::server_config(identity, SERVER_NAME.into(), directory, vec![ALPN.into()]);
         let mut server = ServerConfig::with_crypto(Arc::new(crypto.map_err(io::Error::other)?));
-        server.transport_config(settings(CONNECTIONS_MAX)).max_incoming(HANDSHAKES_WAITING_MAX);
+        server.transport_config(settings(streams_max(0))).max_incoming(HANDSHAKES_WAITING_MAX);
         let socket = Arc::new(BatchingSocket::new(TokioRuntime.wrap_udp_socket(socket)?));
         let endpoint = Endpoint::new_with_abstract_socket(
             endpoint_config(identity),

@@ -45,6 +45,14 @@ pub fn visitor_of(address: IpAddr) -> IpAddr {
     }
 }
 
+/// How many streams a peer may have while `open` connections exist. quinn keeps a buffer for each permitted stream,
+/// so the limit follows the demand.
+#[must_use]
+pub fn streams_max(open: u64) -> u32 {
+    const SPARE_MIN: u64 = 256;
+    u32::try_from((2 * open + SPARE_MIN).next_power_of_two()).unwrap_or(u32::MAX).min(CONNECTIONS_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
