@@ -5,7 +5,7 @@ use super::shared::session::{Global, Session, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
 use crate::json::Document;
-use crate::output::Output;
+use crate::output::{Output, note};
 use crate::preflight;
 use crate::site_file::{SiteFile, write};
 use crate::submit::SubmitError;
@@ -84,7 +84,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
-    check_nodes_exist(state, file)?;
+    let file = &fitted(state, file)?;
     let newest = state.site_version;
     let base = args.base.unwrap_or(newest);
     if base != newest {
@@ -123,9 +123,7 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let newest = agreement.state();
-    if let Some(state) = newest {
-        check_nodes_exist(state, file)?;
-    }
+    let file = &newest.map_or_else(|| Ok(file.clone()), |state| fitted(state, file))?;
     let servers =
         newest.into_iter().flat_map(|state| state.members.values()).map(|member| preflight::Server {
             name: member.name.clone(),
@@ -154,11 +152,21 @@ fn check_offline(output: &Output, args: &ApplyArgs, file: &SiteFile) -> Result<E
     Ok(Exit::Ok)
 }
 
-/// Checks that every node that the file names is a member.
-fn check_nodes_exist(state: &State, file: &SiteFile) -> Result<(), Failure> {
+/// The file as this mesh takes it. Fails if it names a node that is no member.
+fn fitted(state: &State, file: &SiteFile) -> Result<SiteFile, Failure> {
     let names: Vec<&Name> = state.members.values().map(|member| &member.name).collect();
     let problems = file.unknown_nodes(&names);
-    if problems.is_empty() { Ok(()) } else { Err(Failure::Problems(problems)) }
+    if !problems.is_empty() {
+        return Err(Failure::Problems(problems));
+    }
+    let fitted = file.for_mesh(state.version);
+    if fitted != *file {
+        note(&format!(
+            "stead: mesh version {} cannot forward visitors. Apply the file again when the upgrade is complete.",
+            state.version
+        ));
+    }
+    Ok(fitted)
 }
 
 fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {

@@ -13,6 +13,7 @@ mod table;
 pub use stream::{HEADER_BYTES, Header, is_replayable};
 pub use table::{Admission, Contact, Route, Table, WEIGHT_MAX};
 
+use crate::codec::versions::MeshVersion;
 use crate::id::{NodeId, PublicKey};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +21,9 @@ use alloc::{
 };
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
+
+/// The first mesh version that can forward.
+pub const SINCE: MeshVersion = MeshVersion(5);
 
 /// The forwarding settings of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

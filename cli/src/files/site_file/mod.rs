@@ -16,6 +16,8 @@ pub use write::write;
 
 use crate::document::{Document, Lines, Problem, Table, Value, ms_text};
 use std::path::Path;
+use stead_proto::codec::versions::MeshVersion;
+use stead_proto::forward::Forward;
 use stead_proto::id::Name;
 use stead_proto::limits::{COMMAND_FRAME_BYTES_MAX, VOTERS_MAX};
 use stead_proto::site::{MembershipPolicy, SettingError, Site};
@@ -32,6 +34,17 @@ pub struct SiteFile {
 }
 
 impl SiteFile {
+    /// The file as a mesh of this version takes it. A default that needs a later version is left out, so that a file
+    /// that worked before an upgrade still does.
+    pub(crate) fn for_mesh(&self, version: MeshVersion) -> Self {
+        let mut file = self.clone();
+        for spec in file.site.endpoints.values_mut() {
+            spec.forward
+                .take_if(|forward| version < stead_proto::forward::SINCE && *forward == Forward::default());
+        }
+        file
+    }
+
     /// Reads the file at `path`.
     ///
     /// # Errors
@@ -220,6 +233,17 @@ mod tests {
             let told = problems(&format!("{start}{more}"));
             assert!(told.contains(wanted) && told.lines().count() == 1, "{told}");
         }
+    }
+
+    #[test]
+    fn an_older_mesh_takes_a_domain_without_the_default_forwarding() {
+        let file =
+            SiteFile::parse("site.toml", include_str!("../../../../deploy/examples/domain.toml")).unwrap();
+        let can_read = |file: &SiteFile| {
+            MeshVersion(4).has(&stead_proto::codec::encode(&file.site, COMMAND_FRAME_BYTES_MAX).unwrap())
+        };
+        assert!(!can_read(&file) && can_read(&file.for_mesh(MeshVersion(4))));
+        assert_eq!(file.for_mesh(MeshVersion::NEWEST), file);
     }
 
     #[test]
