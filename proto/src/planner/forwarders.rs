@@ -41,7 +41,7 @@ pub(super) fn ending(state: &State, inventory: &Inventory, id: NodeId) -> Option
 
 fn is_needed(state: &State, id: NodeId) -> bool {
     state.site.endpoints.values().any(|spec| spec.forward.is_some())
-        && state.members.get(&id).is_some_and(|member| member.role.serves())
+        && state.is_server(id)
         && !state.is_isolated(id)
 }
 

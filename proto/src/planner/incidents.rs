@@ -1,12 +1,13 @@
 //! Proposes incident lines: opens an incident when a problem persists, and closes it when the problem ends.
 
 use super::{alarms, certificates, digests, forwarders, host_keys, routing};
+use crate::codec;
 use crate::command::Command;
 use crate::id::{Name, NodeId};
 use crate::incident::{Incident, IncidentKind, Line};
 use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, NodeNow};
-use crate::limits::INCIDENT_AFTER;
+use crate::limits::{COMMAND_FRAME_BYTES_MAX, INCIDENT_AFTER};
 use crate::liveness::Liveness;
 use crate::report::Report;
 use crate::sentences::{Listed, has_codes};
@@ -39,6 +40,10 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     let vacant = state.plans.keys().filter(|name| is_vacant(inventory, name));
     current.extend(vacant.map(|name| (IncidentKind::Vacant(name.clone()), IncidentText::Vacant)));
     current.extend(routing::failures(state, inventory));
+    // A new mesh has its first site a moment before it has the version for that site's incidents.
+    current.retain(|(kind, _)| {
+        codec::encode(kind, COMMAND_FRAME_BYTES_MAX).is_ok_and(|frame| state.version.has(&frame))
+    });
 
     // One line per matter at a time: proposals can be reordered, and the first line opens the incident.
     let mut opened: Vec<(IncidentKind, Option<IncidentText>, bool)> = Vec::new();

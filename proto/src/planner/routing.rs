@@ -12,22 +12,25 @@ use crate::state::State;
 use crate::text::bounded_text;
 use alloc::string::{String, ToString as _};
 
-/// The routing failures, those of holders first. A mesh of an older version has no such endpoints.
+/// The routing failures, those of holders first. A witness never takes over, so its failures do not count.
 pub(super) fn failures(
     state: &State,
     inventory: &Inventory,
 ) -> impl Iterator<Item = (IncidentKind, IncidentText)> {
     let of =
         move |holds: bool| routing_reports(inventory).filter(move |(_, seen)| seen.epoch.is_some() == holds);
-    of(true).chain(of(false)).filter_map(|(report, seen)| {
-        let (Progress::Blocked(why) | Progress::Unable(why)) = &seen.progress else { return None };
-        let (host, node, why) = (host(state, &seen.endpoint)?, state.name_of(report.from), bounded_text(why));
-        let incident_text = match seen.epoch {
-            Some(_) => IncidentText::RoutingFailed { host, node, why },
-            None => IncidentText::RoutingUnready { host, node, why },
-        };
-        Some((IncidentKind::RoutingFailed(seen.endpoint.clone()), incident_text))
-    })
+    of(true).chain(of(false)).filter(|(report, _)| state.is_server(report.from)).filter_map(
+        |(report, seen)| {
+            let (Progress::Blocked(why) | Progress::Unable(why)) = &seen.progress else { return None };
+            let (host, node, why) =
+                (host(state, &seen.endpoint)?, state.name_of(report.from), bounded_text(why));
+            let incident_text = match seen.epoch {
+                Some(_) => IncidentText::RoutingFailed { host, node, why },
+                None => IncidentText::RoutingUnready { host, node, why },
+            };
+            Some((IncidentKind::RoutingFailed(seen.endpoint.clone()), incident_text))
+        },
+    )
 }
 
 /// The closing line, or `None` until the holder reports that visitors reach it.

@@ -152,6 +152,12 @@ impl State {
         }
     }
 
+    /// Whether `node` is a member and no witness.
+    #[must_use]
+    pub fn is_server(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|member| member.role.serves())
+    }
+
     /// The nodes that are eligible to hold an endpoint.
     #[must_use]
     pub fn candidates(&self) -> BTreeSet<NodeId> {

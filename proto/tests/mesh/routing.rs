@@ -8,6 +8,7 @@ use stead_proto::id::NodeId;
 use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Event;
 use stead_proto::order::Act;
+use stead_proto::roster::Role;
 use stead_proto::routing::{Progress, RoutingSeen};
 use stead_proto::site::Driver;
 
@@ -115,4 +116,14 @@ fn a_routing_incident_stays_open_until_visitors_reach_the_holder() {
         !open && line.is_some_and(|line| line.starts_with("new visitors of www.example.org reach")),
         "the incident must be closed"
     );
+}
+
+#[test]
+fn a_witness_without_a_token_is_no_incident() {
+    let mut world = found_by_name();
+    let witness = crate::isolation::others(&world, world.holders()[0])[0];
+    world.order(Act::SetRole { node: witness, role: Role::Witness });
+    world.run_ms(1_000);
+    tell(&mut world, witness, unable());
+    assert!(world.state_at(world.log.len()).incidents.open(&IncidentKind::RoutingFailed(www())).is_none());
 }

@@ -30,7 +30,7 @@ pub(crate) async fn run(
     let mut known: BTreeMap<Name, (IpAddr, bool)> = BTreeMap::new();
     loop {
         let state = states.borrow_and_update().clone();
-        let serves = state.members.get(&me).is_some_and(|m| m.role.serves());
+        let serves = state.is_server(me);
         let wanted = if serves { vips(&state) } else { BTreeMap::new() };
         known.retain(|name, (address, _)| wanted.get(name) == Some(address));
         for (name, address) in wanted {

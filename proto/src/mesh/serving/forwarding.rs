@@ -59,7 +59,7 @@ impl Mesh {
         }
         self.track_unreachable(now);
         let mut next = Forwarding::default();
-        if self.forwarded_endpoints().next().is_some() && self.is_server(self.me) {
+        if self.forwarded_endpoints().next().is_some() && self.state.is_server(self.me) {
             self.track_servers(now);
             next = self.decide_forwarding(now);
         }
@@ -73,14 +73,10 @@ impl Mesh {
         self.state.site.endpoints.iter().filter_map(|(name, spec)| Some((name, spec, spec.forward.as_ref()?)))
     }
 
-    fn is_server(&self, node: NodeId) -> bool {
-        self.state.members.get(&node).is_some_and(|member| member.role.serves())
-    }
-
     /// The trusted servers, this one included. An isolated node has none.
     fn servers(&self) -> impl Iterator<Item = NodeId> {
         let is_isolated = matches!(self.phase, Phase::Isolated);
-        self.peers().chain([self.me]).filter(move |node| !is_isolated && self.is_server(*node))
+        self.peers().chain([self.me]).filter(move |node| !is_isolated && self.state.is_server(*node))
     }
 
     /// Whether a node is neither drained, on probation nor demoted.

@@ -78,12 +78,13 @@ impl Routing {
         Self { context, threads: BTreeMap::new() }
     }
 
-    /// Starts and stops threads so that exactly the routed endpoints have one.
+    /// Starts and stops threads so that exactly the routed endpoints have one. A witness has no token, and needs none.
     pub(crate) fn follow(&mut self, lease: impl Fn(&Name) -> Arc<AtomicU64>) {
         let state = self.context.states.borrow().clone();
+        let is_server = state.is_server(self.context.me);
         let needs_one = |name: &Name| {
             let spec = state.site.endpoints.get(name);
-            spec.is_some_and(|spec| !matches!(spec.driver, Driver::Vip | Driver::Exec(_)))
+            is_server && spec.is_some_and(|spec| !matches!(spec.driver, Driver::Vip | Driver::Exec(_)))
         };
         // Dropping its sender ends a thread.
         self.threads.retain(|name, _| needs_one(name));
