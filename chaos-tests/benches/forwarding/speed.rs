@@ -127,8 +127,11 @@ fn compare<const N: usize>(
     paths: [SocketAddr; 3],
     mut measure: impl FnMut(SocketAddr) -> Result<[f64; N]>,
 ) -> Result<()> {
-    let all =
-        paths.repeat(ROUNDS).into_iter().map(|to| Ok((to, measure(to)?))).collect::<Result<Vec<_>>>()?;
+    let all = paths
+        .repeat(ROUNDS)
+        .into_iter()
+        .map(|to| Ok((to, measure(to).context(to)?)))
+        .collect::<Result<Vec<_>>>()?;
     for (place, name) in names.into_iter().enumerate() {
         let of_path = |path| {
             all.iter()

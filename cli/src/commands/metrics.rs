@@ -69,6 +69,7 @@ mod tests {
     use super::*;
     use crate::sample;
     use stead_proto::admin::HandshakeRefusal;
+    use stead_proto::forward::{Activity, ForwarderSeen};
     use stead_proto::id::NodeId;
     use stead_proto::notify::RecipientSeen;
     use stead_proto::report::NodeFault;
@@ -87,6 +88,22 @@ mod tests {
             revocation_error: None,
         });
         let a = sample::status(&mut answers, 1);
+        a.own.forwarder = Some(ForwarderSeen {
+            key: a.state.members[&NodeId(1)].key,
+            port: 7833,
+            public: [].into(),
+            problem: None,
+            unreachable: [].into(),
+            activity: Activity {
+                connected: [NodeId(2)].into(),
+                open: 2,
+                sent: 3,
+                received: 4,
+                failed: 5,
+                limited: 6,
+                bytes: 7,
+            },
+        });
         a.own.unwell = vec![NodeFault::DiskFull];
         a.transport.refused_by_peers = [(HandshakeRefusal::WrongPlane, 7)].into();
         let failing = Some(("no route to host".to_string(), 61_000));

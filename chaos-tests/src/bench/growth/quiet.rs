@@ -251,13 +251,15 @@ impl World {
             Effect::StopServing { .. } => self.served = false,
             Effect::Task(Task::Rejoin(_))
             | Effect::Isolate(_)
-            | Effect::Forward(_)
             | Effect::IsolateSelf
             | Effect::Task(Task::Rebuild | Task::Withdraw | Task::Campaign { .. }) => {
                 bail!("unexpected effect in an idle mesh: {effect:?} from {id}")
             }
-            Effect::StoreRecords(_) | Effect::Extend { .. } | Effect::ResetDeadManTimer | Effect::Task(_) => {
-            }
+            Effect::Forward(_)
+            | Effect::StoreRecords(_)
+            | Effect::Extend { .. }
+            | Effect::ResetDeadManTimer
+            | Effect::Task(_) => {}
         }
         Ok(())
     }
