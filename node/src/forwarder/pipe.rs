@@ -25,6 +25,8 @@ pub(super) const ACCEPTED: u8 = 1;
 /// Stops a stream whose receiver has closed its socket cleanly. What that has sent is still valid.
 const RECEIVER_CLOSED: VarInt = VarInt::from_u32(1);
 const READ_BYTES_MAX: usize = 64 * 1024;
+/// More than one packet.
+const BULK_BYTES_MIN: usize = 2_000;
 /// Keeps the data of a slow receiver out of the kernel, where no limit of the forwarder would see it.
 const UNSENT_BYTES_MAX: u32 = 128 * 1024;
 
@@ -140,6 +142,10 @@ async fn receive(
             Ok(written) => {
                 bytes.advance(written);
                 slot.passed(written);
+                // Downloads take turns packet by packet. Letting quinn catch up first makes the next write larger.
+                if (BULK_BYTES_MIN..READ_BYTES_MAX).contains(&written) {
+                    tokio::task::yield_now().await;
+                }
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             // Linux reports this only if the other side has ended its data before it reset the connection.
