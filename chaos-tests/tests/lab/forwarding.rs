@@ -277,7 +277,9 @@ fn a_crashed_application_is_replaced_without_dns(lab: &mut ForwardingLab, server
     for server in servers {
         lab.until("it shows the holding page", |lab| Ok(lab.mesh.visit(server)? == Ok("503".into())))?;
     }
-    servers.iter().try_for_each(|server| lab.stage().start_site(*server))
+    servers.iter().try_for_each(|server| lab.stage().start_site(*server))?;
+    let [holder, ..] = lab.until_settled()?;
+    lab.until("the holding page is gone", |lab| Ok(lab.served_by(VISITOR, holder)? == holder))
 }
 
 fn an_agent_restart_cuts_no_connection(lab: &mut ForwardingLab, [holder, entry, _]: Servers) -> Result<()> {
