@@ -122,7 +122,9 @@ fn ruleset(table: &str, rules: &Rules) -> String {
         leave.push(format!("meta skuid {FORWARDER_USER} {short}"));
         arrive.push(format!("tcp dport {ports} {family} daddr {own} goto visitor"));
         finish.push(format!(
-"tcp sport {ports} tcp flags & syn == 0 meta mark 0 oifname \"{}\" {family} saddr {own} meta mark set {FORWARDER_MARK:#x}", rules.uplink));
+            "tcp sport {ports} tcp flags & syn == 0 meta mark 0 oifname \"{}\" {family} saddr {own} meta mark set {FORWARDER_MARK:#x}",
+            rules.uplink
+        ));
         // The first DNAT wins, so Docker leaves the connection alone.
         keep.push(format!("meta mark {FORWARDER_MARK:#x} dnat {family} to {family} daddr"));
     }
