@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 mod common;
+#[path = "syn_proxy/container.rs"]
+mod container;
 #[path = "syn_proxy/flood.rs"]
 mod flood;
 #[path = "syn_proxy/host.rs"]

@@ -8,10 +8,11 @@ use std::sync::Once;
 use std::{env, fs};
 
 /// What has to be installed on Debian 12 for the programs that tests start.
-const PACKAGES: [(&str, &str); 18] = [
+const PACKAGES: [(&str, &str); 19] = [
     ("aiosmtpd", "python3-aiosmtpd"),
     ("clang-14", "clang-14 llvm-14 libbpf-dev"),
     ("ip", "iproute2"),
+    ("iptables", "iptables"),
     ("knotd", "knot"),
     ("lexicon", "lexicon"),
     ("mkfs.btrfs", "btrfs-progs"),

@@ -175,11 +175,11 @@ fn enabling_is_quick_with_thousands_of_connections() {
 }
 
 /// Connects while the peer's ACKs are dropped, runs `change`, then stops dropping them.
-fn connect_across(bench: &Bench, ipv6: bool, change: impl FnOnce()) -> TcpStream {
+pub(super) fn connect_across(bench: &Bench, to: SocketAddr, change: impl FnOnce()) -> TcpStream {
     bench.at_peer(|| {
-        nft("table inet lossy { chain out { type filter hook output priority 0; tcp dport 8080 tcp flags & (syn | ack) == ack drop; }; }")
+        nft("table inet lossy { chain out { type filter hook output priority 0; tcp flags & (syn | ack) == ack drop; }; }")
     });
-    let mut stream = bench.at_peer(|| TcpStream::connect(vip(ipv6)).unwrap());
+    let mut stream = bench.at_peer(|| TcpStream::connect(to).unwrap());
     stream.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
     stream.write_all(b"echo\nhello").unwrap();
     change();
@@ -187,7 +187,7 @@ fn connect_across(bench: &Bench, ipv6: bool, change: impl FnOnce()) -> TcpStream
     stream
 }
 
-fn is_answered(mut stream: &TcpStream) {
+pub(super) fn is_answered(mut stream: &TcpStream) {
     let mut heard = [0; 5];
     stream.read_exact(&mut heard).unwrap();
     assert_eq!(&heard, b"hello");
@@ -209,13 +209,13 @@ fn a_handshake_survives_any_change_of_the_proxy() {
         sysctl("ipv4/tcp_syncookies", "2");
         for ipv6 in [false, true] {
             let mut syn_proxy = open();
-            let native = connect_across(bench, ipv6, || {});
+            let native = connect_across(bench, vip(ipv6), || {});
             is_answered(&native);
             let usual = scales_of(&native);
             assert_ne!(usual, "none");
 
             let refused = counts().unwrap().refused;
-            let raising = connect_across(bench, ipv6, || syn_proxy.enable(&endpoint()).unwrap());
+            let raising = connect_across(bench, vip(ipv6), || syn_proxy.enable(&endpoint()).unwrap());
             is_answered(&raising);
             assert_eq!(scales_of(&raising), usual, "the kernel's cookie came to the listener");
             assert_eq!(counts().unwrap().refused, refused);
@@ -229,14 +229,14 @@ fn a_handshake_survives_any_change_of_the_proxy() {
 
         // With the proxy, an ACK that was lost is made up for by a probe. Not for IPv6: see rules.rs.
         let mut syn_proxy = open();
-        let native = connect_across(bench, false, || {});
+        let native = connect_across(bench, vip(false), || {});
         is_answered(&native);
         let usual = scales_of(&native);
         syn_proxy.enable(&endpoint()).unwrap();
-        let raised = connect_across(bench, false, || {});
+        let raised = connect_across(bench, vip(false), || {});
         is_answered(&raised);
         assert_eq!(scales_of(&raised), usual);
-        let lowering = connect_across(bench, false, || syn_proxy.disable().unwrap());
+        let lowering = connect_across(bench, vip(false), || syn_proxy.disable().unwrap());
         is_answered(&lowering);
         assert_eq!(scales_of(&lowering), usual, "the proxy's cookie came to the proxy");
         tend_until(&mut syn_proxy, State::Draining { connections: 2 });

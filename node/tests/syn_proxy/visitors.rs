@@ -35,17 +35,18 @@ pub fn vip(ipv6: bool) -> SocketAddr {
 /// `page\n` is answered with a page; `download\n` with numbered bytes without an end; `echo\n` with every byte
 /// that follows.
 pub fn serve() {
-    for ipv6 in [false, true] {
-        let domain = if ipv6 { Domain::IPV6 } else { Domain::IPV4 };
-        let listener = Socket::new(domain, Type::STREAM, Some(Protocol::TCP)).unwrap();
-        listener.bind(&vip(ipv6).into()).unwrap();
-        listener.listen(BACKLOG).unwrap();
-        thread::spawn(move || {
-            while let Ok((visitor, _)) = listener.accept() {
-                thread::spawn(move || answer(visitor.into()));
-            }
-        });
-    }
+    [false, true].map(vip).into_iter().for_each(serve_at);
+}
+
+pub fn serve_at(at: SocketAddr) {
+    let listener = Socket::new(Domain::for_address(at), Type::STREAM, Some(Protocol::TCP)).unwrap();
+    listener.bind(&at.into()).unwrap();
+    listener.listen(BACKLOG).unwrap();
+    thread::spawn(move || {
+        while let Ok((visitor, _)) = listener.accept() {
+            thread::spawn(move || answer(visitor.into()));
+        }
+    });
 }
 
 fn answer(mut visitor: TcpStream) -> io::Result<()> {

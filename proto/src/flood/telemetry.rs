@@ -22,7 +22,8 @@ pub struct Sample {
     pub netdev_syn: Option<u64>,
     /// SYNs without ACK that came in on the uplink, as tc ingress saw them; `None` without BPF.
     pub inbound_syn: Option<u64>,
-    /// The kernel's own TCP counters of this network namespace.
+    /// The kernel's own TCP counters of this network namespace. Those of full queues and cookies include the
+    /// host's containers and its SYN proxy.
     pub kernel: Option<KernelTcp>,
     /// `None` if the uplink is missing.
     pub uplink: Option<Uplink>,

@@ -29,6 +29,7 @@ mod fallback_levels;
 mod kinds;
 mod local_addresses;
 mod opening;
+mod other_listeners;
 mod packet_counter;
 mod peer_syn_counter;
 mod pinning;
@@ -47,6 +48,7 @@ pub use sketch::TopDestination;
 use crate::log_events;
 use crate::{instance_lock::InstanceLock, sys::now, vip::rtnl::Rtnl};
 use counter_delta::difference;
+use other_listeners::OtherListeners;
 use packet_counter::UplinkCounters;
 use std::{collections::BTreeSet, net::IpAddr};
 use stead_proto::{telemetry::Sample, time::Instant};
@@ -76,6 +78,7 @@ pub struct Sensors {
     netdev: Option<(NetdevCounters, syn_counter_nft::Totals)>,
     kernel: Option<(KernelCounters, syn_counter_tcp::Totals)>,
     uplink: Option<(UplinkCounters, packet_counter::Totals)>,
+    other_listeners: OtherListeners,
     missing: Vec<Missing>,
     /// Whether a retry is worthwhile: the egress sensor has worked on this uplink, or only another agent
     /// blocked it.
@@ -118,6 +121,7 @@ impl Sensors {
             netdev: None,
             kernel: None,
             uplink: None,
+            other_listeners: OtherListeners::default(),
             missing: Vec::new(),
             egress_worked: false,
             read_last: now,
@@ -198,7 +202,7 @@ impl Sensors {
         self.follow_uplink(now);
         let (netdev_syn, kernel) = self.read_pair(now);
         let (egress, inbound_syn) = self.read_egress(now).unzip();
-        let sample = Sample {
+        let mut sample = Sample {
             elapsed: now.since(self.read_last),
             egress,
             netdev_syn,
@@ -206,6 +210,7 @@ impl Sensors {
             kernel,
             uplink: self.read_uplink(),
         };
+        self.other_listeners.add_to(&mut sample, now);
         self.read_last = now;
         sample
     }

@@ -5,7 +5,7 @@
 //! zero.
 
 use super::difference;
-use std::{fs::File, io, os::unix::fs::FileExt as _};
+use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 use stead_proto::telemetry::KernelTcp;
 
 /// More than either file has on any kernel.
@@ -35,9 +35,14 @@ pub(super) struct KernelCounters {
 impl KernelCounters {
     /// Opens the files of this thread's network namespace.
     pub(super) fn open() -> io::Result<Self> {
-        let open = |name: &str| File::open(format!("/proc/thread-self/net/{name}"));
-        let mut counters = Self { files: [open("snmp")?, open("netstat")?], text: Vec::new() };
+        let mut counters = Self::of(Path::new("/proc/thread-self"))?;
         counters.read().map(|_| counters)
+    }
+
+    /// Opens the files of a process, given its directory in `/proc`. They keep its network namespace alive.
+    pub(super) fn of(process: &Path) -> io::Result<Self> {
+        let open = |name: &str| File::open(process.join(name));
+        Ok(Self { files: [open("net/snmp")?, open("net/netstat")?], text: Vec::new() })
     }
 
     pub(super) fn read(&mut self) -> io::Result<Totals> {

@@ -13,8 +13,8 @@
 //! **Invariant.** Turning the proxy on or off breaks no existing connection or firewall rule. The only sysctl
 //! changed is `tcp_syncookies`, which is restored.
 //!
-//! Deliberately absent: when to turn it on (`stead_proto::detect`'s inbound alarm), rate limits by source
-//! (floods spoof it), and ports that this host only forwards to a container.
+//! Deliberately absent: when to turn it on (`stead_proto::detect`'s inbound alarm), and rate limits by source
+//! (floods spoof it).
 
 pub mod cookies;
 mod counts;

@@ -30,6 +30,12 @@
 //! that a cookie encodes (1460; 8940 for IPv6), the first probe matches the cookie of the next larger MSS,
 //! and the connection hangs, one byte short.
 //!
+//! **Published ports.** Docker translates a packet's destination and forwards it, so `published_syn` and
+//! `published_ack` do the same at the forward hook, where `DOCKER-USER` is the firewall. They first restore the
+//! public destination. The proxy then dials that, and Docker's rule for local clients translates the dial. These
+//! visitors are offered no timestamps, and so no window scaling: the container's shift is unknown, and its
+//! connections, which `sock_diag` does not list, must not depend on this table.
+//!
 //! SYNs and answers are counted per address family, because the kernel's proxy silently drops IPv6 SYNs whose
 //! checksum the NIC did not verify (it checks them as IPv4).
 //!
@@ -69,6 +75,13 @@ const DIALLED_PRIORITY: i32 = -310;
 const ACK_PRIORITY: i32 = -180;
 /// After filters (0), firewalld (10), security (50) and NAT (100); before conntrack's end.
 const SYN_PRIORITY: i32 = 200;
+/// The base chains that give packets to the proxy: name, hook and priority.
+const ARRIVING: [(&str, &str, i32); 4] = [
+    ("ack", "input", ACK_PRIORITY),
+    ("syn", "input", SYN_PRIORITY),
+    ("published_ack", "forward", ACK_PRIORITY),
+    ("published_syn", "forward", SYN_PRIORITY),
+];
 
 /// SYNs that came to the proxy, and SYN-ACKs that left it or a listener behind it.
 pub(super) const COUNTERS: [&str; 4] = ["asked4", "asked6", "answered4", "answered6"];
@@ -121,7 +134,7 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
         let _ = writeln!(text, "add counter {TABLE} {counter}");
     }
     let _ = writeln!(text, "add set {TABLE} grace {{ type inet_service; flags timeout; }}");
-    for chain in ["proxy", "probe", "answer"] {
+    for chain in ["proxy", "plain_proxy", "probe", "answer", "published_answer"] {
         let _ = writeln!(text, "add chain {TABLE} {chain}");
     }
     for (family, protocol) in [("4", "ip"), ("6", "ip6")] {
@@ -130,15 +143,8 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
             "add ct timeout {TABLE} quiet{family} {{ protocol tcp; l3proto {protocol}; policy = {{ syn_recv : {QUIET_S} }}; }}"
         );
     }
-    for (chain, hook, priority) in [
-        ("ack", "input", ACK_PRIORITY),
-        ("syn", "input", SYN_PRIORITY),
-        ("dialled", "output", DIALLED_PRIORITY),
-        ("tracked", "output", SYN_PRIORITY),
-    ] {
-        let place = format!("type filter hook {hook} priority {priority}; policy accept;");
-        let _ = writeln!(text, "add chain {TABLE} {chain} {{ {place} }}");
-    }
+    text += &empty_chains(&ARRIVING);
+    text += &empty_chains(&[("dialled", "output", DIALLED_PRIORITY), ("tracked", "output", SYN_PRIORITY)]);
     for address in [IpAddr::is_ipv4, IpAddr::is_ipv6] {
         let of_family = guarded.iter().map(|guarded| guarded.to).filter(|to| address(&to.ip()));
         let elements: Vec<_> = of_family.clone().map(place).collect();
@@ -149,13 +155,10 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
     text += &grace(guarded.iter().map(|guarded| guarded.to.port()));
     text += &add_bypass(bypass);
     for Guarded { to, offer } in guarded {
-        let (word, address) = (word(to.ip()), to.ip());
-        let _ = writeln!(
-            text,
-            "add rule {TABLE} proxy {word} daddr {address} tcp dport {} {}",
-            to.port(),
-            synproxy(*offer)
-        );
+        let to = format!("{} daddr {} tcp dport {}", word(to.ip()), to.ip(), to.port());
+        let plain = Offer { wscale: None, timestamps: false, sack: false, ..*offer };
+        text += &rules("proxy", &[format!("{to} {}", synproxy(*offer))]);
+        text += &rules("plain_proxy", &[format!("{to} {}", synproxy(plain))]);
     }
     let ours = clock(clock_ms);
     let mut ack = only_unknown_acks();
@@ -181,10 +184,19 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
     text += &rules("answer", &answer());
     text += &rules("probe", &probe());
     text += &rules("syn", &syn);
+    // A packet with the public destination must not reach the container.
+    text += &rules("published_answer", &["jump answer".into(), "drop".into()]);
+    text += &rules("published_ack", &published_acks(""));
     for (word, set) in [("ip", "4"), ("ip6", "6")] {
+        let published = published(word, set);
+        text += &rules(
+            "published_syn",
+            &[format!("{FLAGS} == syn {published} counter name asked{set} goto plain_proxy")],
+        );
         // Loopback packets with a remote source come from the proxy; the others come from local clients.
         let to = format!("{word} daddr . tcp dport @guarded{set} fib saddr type != local");
-        let dialled = format!("oif lo {FLAGS} == ack {to} notrack");
+        // An ACK for a container has no timestamp, and must be tracked to be translated.
+        let dialled = format!("oif lo {FLAGS} == ack tcp option timestamp exists {to} notrack");
         let tracked = format!("oif lo {FLAGS} == syn ct state new {to} ct timeout set \"quiet{set}\"");
         // Conntrack knows only the SYN-ACKs of the proxy and of listeners that it dialled.
         let from = format!("{word} saddr . tcp sport @guarded{set}");
@@ -201,11 +213,15 @@ pub fn raised(guarded: &[Guarded], bypass: &BTreeSet<Flow>, clock_ms: u32) -> St
 pub fn lowered(ports: &BTreeSet<u16>) -> String {
     let mut ack = only_unknown_acks();
     ack.push("tcp dport @grace jump answer".into());
-    format!(
-        "flush chain {TABLE} syn\nflush chain {TABLE} ack\nflush set {TABLE} grace\n{}{}",
+    [
+        empty_chains(&ARRIVING),
+        // The table of release 0.7.0 lacks this chain.
+        format!("add chain {TABLE} published_answer\nflush set {TABLE} grace\n"),
         grace(ports.iter().copied()),
-        rules("ack", &ack)
-    )
+        rules("ack", &ack),
+        rules("published_ack", &published_acks("ct original proto-dst @grace ")),
+    ]
+    .concat()
 }
 
 /// Adds connections to the bypass.
@@ -230,6 +246,33 @@ pub fn add_bypass(flows: &BTreeSet<Flow>) -> String {
 #[must_use]
 pub fn removal() -> String {
     format!("add table {TABLE}\ndelete table {TABLE}\n")
+}
+
+/// Creates each base chain if necessary, and removes its rules.
+fn empty_chains(chains: &[(&str, &str, i32)]) -> String {
+    let empty = |(chain, hook, priority): &(&str, &str, i32)| {
+        let place = format!("type filter hook {hook} priority {priority}; policy accept;");
+        format!("add chain {TABLE} {chain} {{ {place} }}\nflush chain {TABLE} {chain}\n")
+    };
+    chains.iter().map(empty).collect()
+}
+
+/// Matches a packet of no known connection that was translated away from a protected port, and undoes that.
+fn published(word: &str, set: &str) -> String {
+    let (address, port) = (format!("ct original {word} daddr"), "ct original proto-dst");
+    format!(
+        "ct state new ct status dnat {address} . {port} @guarded{set} {word} daddr set {address} tcp dport set {port}"
+    )
+}
+
+/// Gives the unknown ACKs for published ports to the proxy, if they meet `condition`.
+fn published_acks(condition: &str) -> [String; 2] {
+    [("ip", "4"), ("ip6", "6")].map(|(word, set)| {
+        format!(
+            "tcp flags & (syn | rst | ack) == ack {condition}{} goto published_answer",
+            published(word, set)
+        )
+    })
 }
 
 /// Rules that skip everything except ACKs of unknown connections.
