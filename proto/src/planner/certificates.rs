@@ -40,6 +40,5 @@ fn is_needed(state: &State, node: NodeId, name: &Name) -> bool {
 }
 
 fn seen<'a>(inventory: &'a Inventory, node: NodeId, name: &Name) -> Option<&'a CertificateSeen> {
-    let report = inventory.live_reports().find(|report| report.from == node)?;
-    report.certificates.iter().find(|seen| seen.name == *name)
+    inventory.live_report(node)?.certificates.iter().find(|seen| seen.name == *name)
 }

@@ -46,5 +46,5 @@ fn is_needed(state: &State, id: NodeId) -> bool {
 }
 
 fn seen(inventory: &Inventory, id: NodeId) -> Option<&ForwarderSeen> {
-    inventory.live_reports().find(|report| report.from == id)?.forwarder.as_ref()
+    inventory.live_report(id)?.forwarder.as_ref()
 }

@@ -243,7 +243,7 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         IncidentKind::Move(endpoint) => {
             let Some(plan) = state.plans.get(endpoint) else { return Some(IncidentText::EndpointRemoved) };
             let holder = plan.seats.first()?.node;
-            let report = inventory.live_reports().find(|report| report.from == holder)?;
+            let report = inventory.live_report(holder)?;
             let mut leases = report.leases.iter().filter(|lease| lease.endpoint == *endpoint);
             let serves = leases.any(|l| l.holding.is_some_and(|epoch| epoch.plan >= plan.index));
             serves.then(|| IncidentText::Serves { node: state.name_of(holder) })

@@ -56,6 +56,12 @@ impl Inventory {
         self.nodes.values().filter(|n| n.liveness == Liveness::Up).map(|n| &n.report)
     }
 
+    /// The report of `node`, if it is up.
+    #[must_use]
+    pub fn live_report(&self, node: NodeId) -> Option<&Report> {
+        self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &n.report)
+    }
+
     /// The reports of those of `nodes` that are up.
     pub fn reports_of_live<'a>(&'a self, nodes: &'a BTreeSet<NodeId>) -> impl Iterator<Item = &'a Report> {
         self.live_reports().filter(|r| nodes.contains(&r.from))
