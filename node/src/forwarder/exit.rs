@@ -47,9 +47,13 @@ pub(super) async fn accept(shared: Rc<Shared>) {
 async fn serve(shared: Rc<Shared>, incoming: Incoming, handshake: Rc<()>) -> Option<()> {
     let connection = shared.links.admit(timeout(HANDSHAKE_TIMEOUT, incoming).await.ok()?.ok()?)?;
     drop(handshake);
+    let mut allowed = None;
     loop {
         let stream = Stream::from(connection.accept_bi().await.ok()?);
-        connection.set_max_concurrent_bi_streams(streams_max(shared.connections.totals.borrow().open).into());
+        let wanted = streams_max(shared.connections.totals.borrow().open);
+        if allowed.replace(wanted) != Some(wanted) {
+            connection.set_max_concurrent_bi_streams(wanted.into());
+        }
         if let Some(slot) = shared.connections.admit(None) {
             spawn_local(deliver(shared.clone(), stream, slot));
         }
