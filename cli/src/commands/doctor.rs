@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use stead_proto::admin::{FallbackSeen, Status};
 use stead_proto::flood::monitor::TrafficSeen;
+use stead_proto::forward::ForwarderSeen;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
 
@@ -97,6 +98,7 @@ enum Urgency {
     Disconnected,
     Unwell,
     Certificate,
+    Forwarder,
     /// Two nodes might serve an address at once.
     LeaseGate,
     /// An outbound flood could not be limited.
@@ -260,10 +262,23 @@ fn wrong(
         for problem in status.own.certificates.iter().filter_map(|seen| seen.problem()) {
             say(Urgency::Certificate, terminal_safe(&problem));
         }
+        if let Some(what) = status.own.forwarder.as_ref().and_then(|seen| forwarder(agreement, seen)) {
+            say(Urgency::Forwarder, what);
+        }
         traffic(&status.own.traffic, &mut say);
     }
     wrong.sort_by_key(|(urgency, _)| *urgency);
     wrong
+}
+
+fn forwarder(agreement: &Agreement<'_>, seen: &ForwarderSeen) -> Option<String> {
+    if let Some(why) = &seen.problem {
+        return Some(format!("cannot forward visitors: {}", terminal_safe(why)));
+    }
+    let names: Vec<String> = seen.unreachable.iter().map(|node| node_name(agreement, *node)).collect();
+    (!names.is_empty()).then(|| {
+        format!("cannot forward visitors to {}: open UDP port {} between them", names.join(", "), seen.port)
+    })
 }
 
 /// Reports a second machine that uses the node's key.
@@ -408,6 +423,28 @@ mod tests {
         let [gate] = &examined.nodes[0].parts[..] else { panic!("{:?}", examined.nodes[0]) };
         assert_eq!((&*gate.part, &*gate.rung, gate.best), ("lease gate", "bpf", false));
         assert_eq!(examined.todo, ["a: lease gate: no BPF: EPERM"]);
+    }
+
+    #[test]
+    fn a_forwarder_that_fails_or_cannot_reach_a_peer_is_something_to_do() {
+        let todo = |problem: Option<&str>, unreachable: &[NodeId]| {
+            let mut answers = sample::healthy();
+            sample::status(&mut answers, 1).own.forwarder = Some(ForwarderSeen {
+                key: stead_proto::id::PublicKey([1; 32]),
+                port: 7_833,
+                public: [].into(),
+                problem: problem.map(Into::into),
+                unreachable: unreachable.iter().copied().collect(),
+                activity: Default::default(),
+            });
+            diagnose(&Agreement::of(&answers), None).unwrap().todo
+        };
+        assert_eq!(todo(None, &[]), [""; 0]);
+        assert_eq!(todo(Some("nft is missing"), &[]), ["a: cannot forward visitors: nft is missing"]);
+        assert_eq!(
+            todo(None, &[NodeId(2)]),
+            ["a: cannot forward visitors to b: open UDP port 7833 between them"]
+        );
     }
 
     #[test]
