@@ -155,7 +155,8 @@ impl Place {
     fn is(&self, to: &str) -> bool {
         match self.variant {
             None => to == self.of,
-            Some(variant) => to.split_once("::") == Some((self.of, variant)),
+            // This runs for each row and each value, so it must fail at the first byte for most.
+            Some(variant) => to.strip_prefix(self.of).and_then(|to| to.strip_prefix("::")) == Some(variant),
         }
     }
 
