@@ -32,6 +32,8 @@ use crate::vip::rtnl::Link;
 
 /// The interval for maintaining claimed addresses.
 const ROUND: Duration = Duration::from_millis(200);
+/// The interval while nothing is served. A job ends the wait at once.
+const IDLE_ROUND: Duration = Duration::from_secs(1);
 /// The address outlives its lease by this much. The gate enforces the exact end.
 const ADDRESS_MARGIN: Span = Span::from_ms(2_000);
 /// Announcement times after a claim. They are repeated because switches forget, frames get lost, and a coarse
@@ -126,8 +128,9 @@ impl Drivers {
     fn pause(&self) -> Duration {
         let now = clock::now();
         let next = self.served.values().map(|s| s.next_announcement().since(now)).min();
-        let next = next.map_or(ROUND, |span| Duration::from_nanos(span.as_ns()));
-        next.clamp(Duration::from_millis(1), ROUND)
+        next.map_or(IDLE_ROUND, |span| {
+            Duration::from_nanos(span.as_ns()).clamp(Duration::from_millis(1), ROUND)
+        })
     }
 
     fn serve(&mut self, endpoint: Name, serving: Serving, silent_since: Option<Instant>) {

@@ -31,7 +31,7 @@ use crate::transport::{Directory, Who};
 pub(crate) const MEMORIES_KEY: &str = "memories";
 /// The metadata key of the isolation records.
 pub(crate) const ISOLATIONS_KEY: &str = "convictions";
-/// How often a leader checks that it still has a quorum.
+/// The shortest interval at which a leader checks whether it has a quorum.
 const FRESHNESS_ROUND: Duration = Duration::from_millis(100);
 /// How often round-trip times are read.
 const ROUND_TRIPS_EVERY: Duration = Duration::from_secs(1);
@@ -153,7 +153,13 @@ pub(crate) async fn raft(
                 return;
             }
         }
-        let pause = if status.role == Role::Leader { FRESHNESS_ROUND } else { Duration::from_secs(1) };
+        let pause = if status.role == Role::Leader {
+            // It keeps its quorum at least until the last acknowledgement is too old.
+            let left_ms = status.quorum_acked_ms_ago.map_or(0, |ago| fresh_for.as_ms().saturating_sub(ago));
+            Duration::from_millis(left_ms + 1).max(FRESHNESS_ROUND)
+        } else {
+            Duration::from_secs(1)
+        };
         if let Ok(Err(_)) = tokio::time::timeout(pause, changes.changed()).await {
             return;
         }
