@@ -75,6 +75,11 @@ fn emptying_the_record_before_the_last_lease_ends_makes_two_holders() {
 }
 
 #[test]
+fn a_lease_that_is_prolonged_without_its_promises_makes_two_holders() {
+    two_holders_without(Rule::P15);
+}
+
+#[test]
 fn the_same_seed_gives_the_same_schedule_step_by_step() {
     for number in 0..50 {
         let seed = schedule_seed(SEED, number);

@@ -66,6 +66,9 @@ enum Weakness {
     /// The record is emptied after the last lease.
     #[value(name = "P14-release")]
     P14Release,
+    /// Voters agree to a prolonged lease without prolonging their promises.
+    #[value(name = "P15")]
+    P15,
 }
 
 fn main() -> anyhow::Result<()> {
@@ -117,6 +120,7 @@ const fn rule(weakness: Weakness) -> Rule {
         Weakness::P14Expiry => Rule::P14Expiry,
         Weakness::P14Wait => Rule::P14Wait,
         Weakness::P14Release => Rule::P14Release,
+        Weakness::P15 => Rule::P15,
     }
 }
 

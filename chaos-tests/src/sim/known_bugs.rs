@@ -43,8 +43,8 @@ pub struct SearchResult {
 #[must_use]
 pub fn all() -> Vec<Bug> {
     use Rule::{Abstain, Conclusive, Group, Look, One, Rebuttal, Spread, Strikes, Threshold, Void};
-    use Rule::{P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait};
-    let lease = [P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait].map(Bug::Lease);
+    use Rule::{P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait, P15};
+    let lease = [P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait, P15].map(Bug::Lease);
     let tribunal = [Threshold, Conclusive, Void, Spread, Look, Abstain, Rebuttal, Group, Strikes, One]
         .map(Bug::Tribunal);
     let mesh = Flaw::ALL.map(|(_, name)| Bug::Mesh(name));

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use chaos_tests::bad_input::command_line;
@@ -16,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use stead_deploy::lab::{Family, LabHost, namespace::Namespace, process::Process};
 use stead_proto::forward::{Admission, Forward, Route, Serve, Table};
 use stead_proto::incident::IncidentKind;
+use stead_proto::limits::LEASE_MAX;
 use stead_proto::order::Act;
 use stead_test_needs::{ROOT, needs};
 
@@ -67,6 +69,7 @@ fn forwarding_follows_faults_and_never_reaches_a_server_without_the_lease() {
         Serve::One,
         &[
             an_agent_restart_cuts_no_connection,
+            a_restart_of_the_holders_agent_cuts_no_connection,
             a_taken_port_is_reported_and_retried,
             a_former_holder_gets_no_more_bytes,
             a_crashed_application_is_replaced_without_dns,
@@ -159,7 +162,7 @@ fn half_close_and_resets_are_passed_on(lab: &mut ForwardingLab, [holder, entry, 
             });
         }
         let (first, second) = order(pair(lab, entry, &application)?);
-        socket2::Socket::from(first).set_linger(Some(std::time::Duration::ZERO))?;
+        socket2::Socket::from(first).set_linger(Some(Duration::ZERO))?;
         assert_eq!(rest(&second), Err(ErrorKind::ConnectionReset));
     }
     lab.until("nothing stays open", |lab| Ok(lab.activity(entry)?.open + lab.activity(holder)?.open == 0))
@@ -183,7 +186,7 @@ fn the_forwarder_is_confined(lab: &mut ForwardingLab, [holder, entry, _]: Server
     for to in [(lab.mesh.home(entry)?, 5_432), (lab.mesh.home(holder)?, 80)] {
         let connected = lab.host(entry)?.run(|| {
             rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(60_832)).unwrap();
-            TcpStream::connect_timeout(&to.into(), std::time::Duration::from_millis(200))
+            TcpStream::connect_timeout(&to.into(), Duration::from_millis(200))
         })?;
         assert!(connected.is_err(), "its user reached {to:?}");
     }
@@ -298,6 +301,29 @@ fn an_agent_restart_cuts_no_connection(lab: &mut ForwardingLab, [holder, entry, 
     lab.until("the idle forwarder is upgraded", |lab| Ok(lab.activity(entry)?.sent == 0))?;
     assert_ne!(lab.forwarder_pid(entry)?, before);
     lab.until("it forwards again", |lab| Ok(lab.served_by(VISITOR, entry)? == holder))
+}
+
+fn a_restart_of_the_holders_agent_cuts_no_connection(
+    lab: &mut ForwardingLab,
+    servers: Servers,
+) -> Result<()> {
+    let [holder, entry, _] = servers;
+    let application = lab.listen(holder, PORT)?;
+    let open = [pair(lab, entry, &application)?, pair(lab, holder, &application)?];
+    let (listed, mut forwarder) = (lab.mesh.resolve()?, None);
+    let seen = during(lab, [(Fallback::Never, holder), (Fallback::Never, entry)], |lab| {
+        forwarder = Some(lab.stage().restart_agent(holder)?);
+        let end = Instant::now() + Duration::from_nanos(LEASE_MAX.as_ns());
+        lab.until("the prolonged lease is over", |lab| {
+            open.iter().try_for_each(exchange).expect("an open connection");
+            assert_eq!(lab.mesh.resolve()?, listed);
+            Ok(Instant::now() > end)
+        })
+    })?;
+    assert_eq!(seen.map(|seen| seen.failed), [0, 0], "{seen:?}");
+    assert_eq!(lab.until_settled()?, servers);
+    drop(forwarder);
+    lab.until("a new forwarder runs", |lab| Ok(lab.activity(holder)?.received == 0))
 }
 
 fn a_taken_port_is_reported_and_retried(

@@ -317,10 +317,20 @@ impl LabMesh {
 
     /// Stops the agent of node `i` gracefully. Its forwarder runs until the result is dropped.
     pub fn stop_agent_alone(&mut self, i: usize) -> anyhow::Result<Process> {
-        let mut agent =
-            self.players.get_mut(i).and_then(|p| p.agent.take()).context("the agent is not running")?;
+        let mut agent = self.take_agent(i)?;
         agent.terminate_alone()?;
         Ok(agent)
+    }
+
+    /// Restarts the agent of node `i` as systemd does. Its forwarder runs until the result is dropped.
+    pub fn restart_agent(&mut self, i: usize) -> anyhow::Result<Process> {
+        let mut agent = self.take_agent(i)?;
+        agent.terminate_for_restart()?;
+        self.start_agent(i).map(|()| agent)
+    }
+
+    fn take_agent(&mut self, i: usize) -> anyhow::Result<Process> {
+        self.players.get_mut(i).and_then(|p| p.agent.take()).context("the agent is not running")
     }
 
     pub fn kill_site(&mut self, i: usize) -> anyhow::Result<()> {

@@ -98,8 +98,16 @@ impl Process {
     /// Sends SIGTERM to this process alone, as systemd does, and waits for its exit. Its children end when this
     /// handle is dropped.
     pub fn terminate_alone(&mut self) -> Result<(), LabError> {
-        pidfd_send_signal(&self.pidfd, Signal::TERM)
-            .map_err(LabError::system("send a signal to a process"))?;
+        self.end_alone(Signal::TERM)
+    }
+
+    /// The same with the signal that systemd sends for a restart of the agent.
+    pub fn terminate_for_restart(&mut self) -> Result<(), LabError> {
+        self.end_alone(Signal::USR2)
+    }
+
+    fn end_alone(&mut self, signal: Signal) -> Result<(), LabError> {
+        pidfd_send_signal(&self.pidfd, signal).map_err(LabError::system("send a signal to a process"))?;
         let (program, waited_ms) = (self.program.clone(), KILLED_WITHIN.as_millis());
         ended_within(&self.pidfd, KILLED_WITHIN)?
             .then_some(())

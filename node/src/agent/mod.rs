@@ -13,6 +13,7 @@
 
 mod admin;
 mod assembly;
+mod end;
 mod endpoint;
 mod error;
 mod event_loop;
@@ -36,8 +37,8 @@ use crate::config::Config;
 /// Rereads the configuration. Returns `None` if it is invalid.
 pub type Reload = Box<dyn Fn() -> Option<Config> + Send>;
 
-/// Runs the agent until SIGTERM or SIGINT, then releases its endpoints. On SIGHUP it calls `reload` and
-/// applies the new peer addresses; other settings need a restart.
+/// Runs the agent until SIGTERM or SIGINT, then releases its endpoints. After SIGUSR2 it leaves them to the next
+/// agent instead. On SIGHUP it calls `reload` and applies the new peer addresses; other settings need a restart.
 ///
 /// # Errors
 /// [`AgentError`], which includes the remedy.

@@ -5,24 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stead_proto::admin::FallbackSeen;
-use stead_proto::codec::versions::MeshVersion;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::{ClusterId, NodeId, PublicKey};
 use stead_proto::lease::BootId;
-use stead_proto::memory::Memory;
 use stead_proto::mesh::{Event, Uplink};
 use stead_proto::readiness::ReadyWhen;
-use stead_proto::recovery::Part;
 use stead_proto::report::{GateSeen, NodeFault};
 use stead_proto::seed::Seed;
 use stead_proto::state::State;
 use stead_proto::time::Span;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::Reload;
 use super::admin::{recovery, socket};
 use super::assembly::{EVENTS_MAX, Parts, assemble, begin_incarnation};
+use super::end::{End, outgrown, wait_for_end};
 use super::endpoint::addresses::gated;
 use super::endpoint::forwarding::Supervisor;
 use super::endpoint::routing::router::Context;
@@ -269,55 +266,14 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let found = link_changes::Uplink { name: config.uplink.clone(), ifindex: kernel.ifindex };
     let another_uplink = link_changes::run(found, drives, event_sender.clone());
     let ended = wait_for_end(worker, agent.tasks, another_uplink, agent.recoveries, outgrown, config).await;
-    let _ = event_sender.send(Event::Stop).await;
+    let last = if matches!(ended, Ok(End::Restart)) { Event::Restart } else { Event::Stop };
+    let _ = event_sender.send(last).await;
     let thread =
         tokio::task::spawn_blocking(move || (thread.join(), driver_thread.join(), flood_monitor.join()));
     let _ = tokio::time::timeout(META_DEADLINE, thread).await;
     consensus.shutdown().await?;
     history_file.write();
-    ended
-}
-
-async fn wait_for_end(
-    worker: tokio::task::JoinHandle<Option<Memory>>,
-    mut tasks: tokio::task::JoinSet<()>,
-    another_uplink: impl Future<Output = ()>,
-    mut recoveries: mpsc::Receiver<Part>,
-    outgrown: impl Future<Output = AgentError>,
-    config: &Config,
-) -> Result<(), AgentError> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(AgentError::Threads)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(AgentError::Threads)?;
-    tokio::select! {
-        _ = terminate.recv() => tracing::info!(event = %log_events::AGENT_STOPPED, "asked to stop"),
-        _ = interrupt.recv() => tracing::info!(event = %log_events::AGENT_STOPPED, "interrupted"),
-        ended = worker => {
-            return Err(match ended {
-                Ok(Some(_)) => AgentError::Rejoins,
-                Ok(None) | Err(_) => AgentError::Ended("the worker"),
-            });
-        }
-        () = another_uplink => {
-            let uplink = config.uplink.clone();
-            tracing::info!(uplink, "the network interface has appeared: the agent restarts to use it");
-            return Err(AgentError::UplinkAppeared { uplink });
-        }
-        // The next start reads the recovery from the store.
-        Some(_) = recoveries.recv() => return Err(AgentError::Recovers),
-        error = outgrown => return Err(error),
-        _ = tasks.join_next() => return Err(AgentError::Ended("a task")),
-    }
-    Ok(())
-}
-
-/// Completes when the mesh version exceeds what this release reads, which happens after a late downgrade.
-async fn outgrown(mut states: watch::Receiver<Arc<State>>) -> AgentError {
-    let known = MeshVersion::NEWEST;
-    let mesh = states.wait_for(|state| state.version > known).await.map(|state| state.version);
-    match mesh {
-        Ok(mesh) => AgentError::Outgrown { mesh, known },
-        Err(_) => std::future::pending().await,
-    }
+    ended.map(drop)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, AgentError> {
@@ -529,29 +485,5 @@ fn seed() -> u64 {
     match rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) {
         Ok(_) => u64::from_ne_bytes(bytes),
         Err(_) => clock::now().as_ns(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeMap;
-
-    #[tokio::test]
-    async fn an_agent_ends_once_the_mesh_writes_what_it_cannot_read() {
-        let genesis = Genesis {
-            nonce: [0; 16],
-            members: Vec::new(),
-            operators: BTreeMap::new(),
-            site: Default::default(),
-        };
-        let (sender, states) = watch::channel(Arc::new(State::begin(ClusterId([7; 32]), &genesis)));
-        let mut ended = tokio::spawn(outgrown(states));
-        let raise = |version| sender.send_modify(|state| Arc::make_mut(state).version = MeshVersion(version));
-        raise(MeshVersion::NEWEST.0);
-        assert!(tokio::time::timeout(Duration::from_millis(20), &mut ended).await.is_err());
-        raise(MeshVersion::NEWEST.0 + 1);
-        let error = ended.await.unwrap();
-        assert!(matches!(error, AgentError::Outgrown { .. }), "{error}");
     }
 }

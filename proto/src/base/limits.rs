@@ -142,6 +142,8 @@ pub const RAFT_PLANE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + 1;
 pub const CLOCK_DRIFT_PPM: u64 = 10_000;
 /// The longest lease of any site. A restarted voter stays silent for this long (rule P7).
 pub const LEASE_MAX: Span = Span::from_ms(3_000);
+/// How much longer than usual a lease lasts while its holder's agent restarts, within [`LEASE_MAX`] (rule P15).
+pub const LEASE_PROLONGED_BY: Span = Span::from_ms(2_500);
 /// The shortest lease of any site.
 pub const LEASE_MIN: Span = Span::from_ms(60);
 /// The longest time that a gate may need to close after the lease expired (address lifetimes count in

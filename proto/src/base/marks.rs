@@ -29,6 +29,8 @@ marks! {
     AddressNotFreeYet,
     /// A holder stepped down for the node that a newer plan names.
     SteppedAside,
+    /// An agent stopped for a restart, and kept its lease.
+    KeptForRestart,
     /// A node serves alone, in two-voter mode.
     HoldsAlone,
     /// A leader transferred leadership to a voter that reaches more peers.

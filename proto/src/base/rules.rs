@@ -27,6 +27,8 @@ pub enum Rule {
     P14Wait,
     /// The tiebreaker's record is emptied only when no lease depends on it.
     P14Release,
+    /// A promise for a prolonged lease is prolonged too.
+    P15,
 
     // Isolation.
     /// A certificate needs more than half of the electorate.

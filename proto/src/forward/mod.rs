@@ -66,8 +66,9 @@ pub struct Forwarding {
     pub table: Table,
     /// For each port, the percentage of new connections that go to the forwarder although the gate is open.
     pub diverted_percent: BTreeMap<u16, u8>,
-    /// The addresses of peers that a name lists while this node is its holder.
-    pub listed: BTreeSet<IpAddr>,
+    /// The addresses of peers that a name lists while this node is its holder. `None` while it cannot tell: the
+    /// name then keeps those that it has.
+    pub listed: Option<BTreeSet<IpAddr>>,
 }
 
 /// The state of a node's forwarder.

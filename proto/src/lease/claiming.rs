@@ -4,7 +4,7 @@
 //! until it has won.
 
 use super::holding::{HeldLease, recipients, send_all};
-use super::request::{LeaseRequest, Prospect, Refusal};
+use super::request::{LeaseRequest, Prolongation, Prospect, Refusal};
 use super::{Lease, Message, Output, Refused, RequestId, Verdict, View};
 use crate::id::NodeId;
 use crate::marks::Mark;
@@ -47,7 +47,7 @@ impl Lease {
     }
 
     /// The voter's answer, after this node has either withdrawn or kept its own request.
-    fn verdict(
+    pub(super) fn verdict(
         &mut self,
         now: Instant,
         view: &View<'_>,
@@ -234,15 +234,16 @@ impl Lease {
         self.candidacy.settle();
         let earlier = self.held_lease.take();
         let until = earlier.as_ref().map_or(until, |held_lease| held_lease.until.max(until));
-        let majority_until = request.majority_until(self.rules, view);
+        let (output, prolongation) = match earlier {
+            Some(earlier) => (Output::Extend { epoch, until }, earlier.prolongation),
+            None => (Output::Open { epoch, until }, Prolongation::Unwanted),
+        };
+        let (majority_until, address) = (request.majority_until(self.rules, view), view.address);
         self.held_lease =
-            Some(HeldLease { request, until, majority_until, asked: epoch, address: view.address });
+            Some(HeldLease { request, until, majority_until, asked: epoch, address, prolongation });
         self.release_retry = None;
         self.remember(out);
-        out.push(match earlier {
-            Some(_) => Output::Extend { epoch, until },
-            None => Output::Open { epoch, until },
-        });
+        out.push(output);
     }
 
     /// Drops the request if its plan was replaced or this node may no longer hold the lease.

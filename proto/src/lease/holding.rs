@@ -4,7 +4,7 @@
 //! free, and before any peer learns of the release.
 
 use super::record::Held;
-use super::request::LeaseRequest;
+use super::request::{LeaseRequest, Prolongation};
 use super::{Lease, Message, Output, Verdict, View};
 use crate::id::NodeId;
 use crate::plan::Epoch;
@@ -25,6 +25,7 @@ pub(super) struct HeldLease {
     /// The highest epoch requested while holding.
     pub(super) asked: Epoch,
     pub(super) address: IpAddr,
+    pub(super) prolongation: Prolongation,
 }
 
 impl HeldLease {
@@ -32,7 +33,8 @@ impl HeldLease {
     pub(super) fn resume(held: &Held, now: Instant) -> Self {
         let request = LeaseRequest::new(held.epoch, held.lease, now, false);
         let until = Instant::from_ns(held.until_ns);
-        Self { request, until, majority_until: until, asked: held.asked, address: held.address }
+        let Held { asked, address, .. } = *held;
+        Self { request, until, majority_until: until, asked, address, prolongation: Prolongation::Unwanted }
     }
 
     pub(super) fn to_held(&self) -> Held {
@@ -107,16 +109,14 @@ impl Lease {
         let Some(held_lease) = &mut self.held_lease else { return };
         held_lease.majority_until =
             held_lease.majority_until.max(held_lease.request.majority_until(self.rules, view));
-        let Some(until) =
-            held_lease.request.backed_until(self.rules, view).filter(|&until| until > held_lease.until)
-        else {
-            return;
-        };
-        held_lease.until = until;
+        let Some(until) = held_lease.request.backed_until(self.rules, view) else { return };
         let answered = until.before(held_lease.request.lease);
         held_lease.request.ask_at =
             held_lease.request.ask_at.max(answered.after(held_lease.request.lease.part(3)));
-        out.push(Output::Extend { epoch: held_lease.request.epoch, until });
+        if until > held_lease.until {
+            held_lease.until = until;
+            out.push(Output::Extend { epoch: held_lease.request.epoch, until });
+        }
     }
 
     /// Whether a newer plan replaces this node with `asker`.

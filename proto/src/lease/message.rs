@@ -36,6 +36,10 @@ pub enum Message {
         /// The successor that should ask next. The other nodes wait a little.
         next: Option<NodeId>,
     },
+    /// Like [`Message::Ask`], but for a lease that outlasts a restart of the sender's agent.
+    Prolong { epoch: Epoch, config_index: u64, seq: u64 },
+    /// A voter's agreement to a [`Message::Prolong`], with the fields of a [`Message::Answer`]. A refusal is not sent.
+    Prolonged { epoch: Epoch, config_index: u64, seq: u64 },
 }
 
 /// A voter's answer.

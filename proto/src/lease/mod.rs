@@ -42,6 +42,8 @@
 //! 7. **Tiebreaker.** Of two voters, either may hold with its own agreement and the third vote. Its own
 //!    agreement is part of every majority of two, so 2 holds against those. Only one node has the third vote
 //!    ([`tiebreaker`]), and the voters change only after both have left this mode (P14).
+//! 8. **Prolonged leases.** A lease lasts longer only if a majority has lengthened its promises by as much, so 1
+//!    still holds. It never exceeds the longest lease of any site, for which 2 and 4 already allow (P15).
 //!
 //! Epochs also rise from one holder to the next. In the same or in adjacent configurations, the shared voter
 //! agreed to e before e', and it agrees only to rising epochs. Across more changes e may be unknown, but
@@ -62,6 +64,7 @@ pub mod config;
 mod holding;
 mod message;
 pub mod plan;
+mod prolonging;
 mod record;
 mod request;
 mod span;
@@ -230,6 +233,12 @@ impl Lease {
                     self.on_refused(now, view, from, refusal, out);
                 }
                 Message::Release { epoch, next } => self.on_release(now, view, from, epoch, next, out),
+                Message::Prolong { epoch, config_index, seq } => {
+                    self.on_prolong(now, view, from, RequestId { epoch, config_index, seq }, out);
+                }
+                Message::Prolonged { epoch, config_index, seq } => {
+                    self.on_prolonged(view, from, RequestId { epoch, config_index, seq }, out);
+                }
             }
         }
         self.advance(now, view, out);
@@ -333,6 +342,7 @@ impl Lease {
     fn advance(&mut self, now: Instant, view: &View<'_>, out: &mut Vec<Output>) {
         self.repeat_release(now, out);
         self.hold(now, view, out);
+        self.request_prolongation(now, view, out);
         self.claim(now, view);
         self.send_request(now, view, out);
         self.wake = self.next_wake(now, view);
@@ -341,7 +351,10 @@ impl Lease {
     fn next_wake(&self, now: Instant, view: &View<'_>) -> Instant {
         let mut wake = Instant::NEVER;
         if let Some(held_lease) = &self.held_lease {
-            wake = wake.min(held_lease.until).min(held_lease.request.ask_at);
+            wake = wake
+                .min(held_lease.until)
+                .min(held_lease.request.ask_at)
+                .min(held_lease.prolongation.deadline());
         }
         if let Some(release_retry) = &self.release_retry {
             wake = wake.min(release_retry.at);

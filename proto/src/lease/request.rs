@@ -51,6 +51,24 @@ pub(crate) enum Prospect {
     Bound(Instant),
 }
 
+/// How far the holder has got with prolonging its lease.
+#[derive(Clone, Debug)]
+pub(crate) enum Prolongation {
+    Unwanted,
+    Requested(LeaseRequest),
+    Granted,
+}
+
+impl Prolongation {
+    /// When the request is due again.
+    pub(crate) const fn deadline(&self) -> Instant {
+        match self {
+            Self::Requested(request) => request.ask_at,
+            Self::Unwanted | Self::Granted => Instant::NEVER,
+        }
+    }
+}
+
 impl LeaseRequest {
     pub(crate) const fn new(epoch: Epoch, lease: Span, now: Instant, step_down: bool) -> Self {
         Self {

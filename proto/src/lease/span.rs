@@ -6,7 +6,7 @@
 //!
 //! **Invariant.** Rounded up, integers only.
 
-use crate::limits::{CLOCK_DRIFT_PPM, GATE_SLACK_MAX, HANDOVER_GUARD, LEASE_MAX};
+use crate::limits::{CLOCK_DRIFT_PPM, GATE_SLACK_MAX, HANDOVER_GUARD, LEASE_MAX, LEASE_PROLONGED_BY};
 use crate::time::Span;
 
 const MILLION: u64 = 1_000_000;
@@ -15,9 +15,22 @@ const MILLION: u64 = 1_000_000;
 /// [`HANDOVER_GUARD`] is added to separate the old holder's last frame from the new holder's first.
 #[must_use]
 pub(crate) const fn promise_span(lease: Span, slack: Span) -> Span {
-    let own = lease.plus(slack).as_ns();
-    let scaled = own.saturating_mul(MILLION + CLOCK_DRIFT_PPM).div_ceil(MILLION - CLOCK_DRIFT_PPM);
-    Span::from_ns(scaled).plus(HANDOVER_GUARD)
+    on_any_clock(lease.plus(slack)).plus(HANDOVER_GUARD)
+}
+
+/// The length of `lease` when it is prolonged.
+pub(crate) fn prolonged_lease(lease: Span) -> Span {
+    lease.plus(LEASE_PROLONGED_BY).min(LEASE_MAX)
+}
+
+/// The length of a promise that covers the prolonged lease, given one that covers the usual lease.
+pub(crate) fn prolonged_promise(promise: Span) -> Span {
+    promise.plus(on_any_clock(LEASE_PROLONGED_BY)).min(OUTLIVED)
+}
+
+/// The most that a voter's clock can show while the holder's shows `span`.
+const fn on_any_clock(span: Span) -> Span {
+    Span::from_ns(span.as_ns().saturating_mul(MILLION + CLOCK_DRIFT_PPM).div_ceil(MILLION - CLOCK_DRIFT_PPM))
 }
 
 /// The longest possible promise. A voter that lost its record stays silent for this long (P7), and a
@@ -43,6 +56,13 @@ mod tests {
             let promised = u128::from(promise_span(lease, slack).as_ns() - HANDOVER_GUARD.as_ns()) * 990_000;
             prop_assert!(promised >= held);
             prop_assert!(promised < held + 1_000_000, "no longer than needed");
+        }
+
+        #[test]
+        fn a_prolonged_promise_covers_the_prolonged_lease(lease in 60_u64..=3_000, slack in 0_u64..=2_500) {
+            let (lease, slack) = (Span::from_ms(lease), Span::from_ms(slack));
+            let promised = prolonged_promise(promise_span(lease, slack));
+            prop_assert!(promise_span(prolonged_lease(lease), slack) <= promised && promised <= OUTLIVED);
         }
     }
 }

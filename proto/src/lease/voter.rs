@@ -7,7 +7,7 @@
 //! if it becomes a voter.
 
 use super::record::{BootId, Promise, Record};
-use super::span::{OUTLIVED, promise_span};
+use super::span::{OUTLIVED, prolonged_promise, promise_span};
 use super::{Rules, Verdict, View};
 use crate::id::NodeId;
 use crate::marks::Mark;
@@ -133,6 +133,13 @@ impl Voter {
                 Verdict::Agreed
             }
         }
+    }
+
+    /// Makes the promise that [`Voter::judge`] has given at `now` cover a prolonged lease.
+    pub(crate) fn prolong(&mut self, now: Instant) {
+        let Some(promise) = self.promise.as_mut().filter(|_| self.rules.has(Rule::P15)) else { return };
+        let end = now.after(prolonged_promise(promise.length.max(promise.length_before)));
+        promise.end_ns = promise.end_ns.max(end.as_ns());
     }
 
     /// Whether [`Voter::judge`] would agree.

@@ -123,6 +123,8 @@ pub enum Event {
     },
     /// The agent is shutting down gracefully.
     Stop,
+    /// The same, but the next agent is about to start, so this node keeps the endpoints that it can.
+    Restart,
 }
 
 /// Whether this node can claim an address on its uplink.

@@ -23,6 +23,7 @@ mod upgrading;
 pub use event::{Effect, Event, Now, RaftFacts, Serving, Task, Uplink};
 pub use sanctions::StoredIsolation;
 pub use serving::records::Records;
+pub use serving::shutdown::survives_restart;
 
 use crate::election::{self, Election};
 use crate::flood::monitor::TrafficSeen;
@@ -62,6 +63,7 @@ use sanctions::fencing::Fences;
 use serving::address_conflicts::Probes;
 use serving::forwarding::ForwardingState;
 use serving::rollback_check::Phase;
+use serving::shutdown::Shutdown;
 use serving::tiebreak::Tiebreak;
 use upgrading::Upgrading;
 
@@ -148,7 +150,7 @@ pub struct Mesh {
     forwarding: ForwardingState,
     /// When this node last heard enough voters for a majority.
     in_touch: Instant,
-    stopping: bool,
+    shutdown: Shutdown,
 }
 
 impl Mesh {
@@ -203,7 +205,7 @@ impl Mesh {
             tiebreak: Tiebreak::new(start.seed),
             forwarding: ForwardingState::default(),
             in_touch: now,
-            stopping: false,
+            shutdown: Shutdown::NotBegun,
         };
         mesh.match_leases_to_state(now);
         mesh.match_tiebreaker_to_state();
@@ -219,6 +221,7 @@ impl Mesh {
             Phase::CheckingRollback { ask_at, .. } => *ask_at,
             Phase::Rejoining | Phase::Isolated => Instant::NEVER,
             Phase::Running => leases
+                .min(self.shutdown.deadline())
                 .min(self.tiebreak.deadline())
                 .min(self.election.deadline())
                 .min(self.reporter.deadline())
@@ -288,8 +291,10 @@ impl Mesh {
             Event::OrderWaits(order) => self.stalled_leaders.order_waits(now.at, &self.state, *order),
             Event::Proposed { ticket, done } => self.leader_loop.ended(now.at, ticket, done),
             Event::Stop => self.stop(now.at, out),
+            Event::Restart => self.begin_restart(now.at, out),
         }
         self.settle(now, out);
+        self.finish_restart(now.at, out);
         self.settle_forwarding(now.at, out);
     }
 
@@ -328,7 +333,7 @@ impl Mesh {
             Message::Recalled(memory) => self.take_rollback_answer(now.at, from, memory),
             // A demoted node gets neither leadership nor an endpoint that others could serve. Its own grants
             // still count.
-            Message::Lease(endpoint, lease::Message::Ask { .. })
+            Message::Lease(endpoint, lease::Message::Ask { .. } | lease::Message::Prolong { .. })
                 if self.refuses_lease(now.at, &endpoint, from) => {}
             Message::Election(election::Message::Ask { .. }) if self.is_rejected_as_leader(now.at, from) => {}
             Message::Lease(endpoint, message) => self.lease_message(now.at, &endpoint, from, message, out),

@@ -25,12 +25,14 @@ fn verdicts() -> [(&'static str, Verdict); 2] {
     )
 }
 
-fn leases() -> [(&'static str, lease::Message); 3] {
+fn leases() -> [(&'static str, lease::Message); 5] {
     use lease::Message;
     every!(Message:
         Ask { epoch: epoch(70_000, 1), config_index: 400, seq: NS };
         Answer { epoch: epoch(70_000, 1), config_index: 400, seq: NS, verdict: Verdict::Agreed };
         Release { epoch: epoch(70_000, 1), next: Some(NodeId(300)) };
+        Prolong { epoch: epoch(70_000, 1), config_index: 400, seq: NS };
+        Prolonged { epoch: epoch(70_000, 1), config_index: 400, seq: NS };
     )
 }
 

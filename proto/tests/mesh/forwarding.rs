@@ -1,6 +1,7 @@
 //! Where nodes forward visitors, and which of them a name lists.
 
 use crate::isolation::others;
+use crate::restart::{raise_version, shut_down};
 use crate::routing::found_by_name;
 use crate::world::{World, home, key};
 use stead_proto::forward::{Activity, Admission, Forward, ForwarderSeen, Route, Serve};
@@ -68,11 +69,29 @@ fn a_name_lists_only_servers_that_can_forward_to_the_holder() {
     ];
     for fault in faults {
         let (mut world, [holder, one, other]) = forwarding(Serve::One);
-        assert_eq!(world.nodes[&holder].forwarding.listed, [home(one), home(other)].into());
+        assert_eq!(world.nodes[&holder].forwarding.listed, Some([home(one), home(other)].into()));
         fault(&mut world, other);
         world.run_ms(2_500);
-        assert_eq!(world.nodes[&holder].forwarding.listed, [home(one)].into());
+        assert_eq!(world.nodes[&holder].forwarding.listed, Some([home(one)].into()));
     }
+}
+
+#[test]
+fn a_restarted_holder_takes_no_server_out_of_the_name() {
+    let (mut world, all) = forwarding(Serve::One);
+    let holder = raise_version(&mut world);
+    all.into_iter().for_each(|node| connect(&mut world, node, &all));
+    world.run_ms(8_000);
+    shut_down(&mut world, holder, Event::Restart);
+    world.boot(holder);
+    connect(&mut world, holder, &all);
+    let complete = Some(others(&world, holder).into_iter().map(home).collect());
+    for _ in 0..80 {
+        world.run_ms(100);
+        let listed = &world.nodes[&holder].forwarding.listed;
+        assert!(listed.is_none() || *listed == complete, "{listed:?}");
+    }
+    assert_eq!(world.nodes[&holder].forwarding.listed, complete);
 }
 
 #[test]
@@ -111,7 +130,8 @@ fn an_isolated_server_leaves_every_table() {
     world.run_ms(1_000);
     for peer in [holder, one] {
         let forwarding = &world.nodes[&peer].forwarding;
-        assert!(!forwarding.table.peers.contains_key(&node) && !forwarding.listed.contains(&home(node)));
+        assert!(!forwarding.table.peers.contains_key(&node));
+        assert!(!forwarding.listed.as_ref().unwrap().contains(&home(node)));
         assert!(!route(&world, peer).weights.contains_key(&node));
     }
 }

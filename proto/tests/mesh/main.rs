@@ -24,6 +24,7 @@ mod notifications;
 mod operators;
 mod probation;
 mod recovery;
+mod restart;
 mod roster;
 mod routing;
 mod snapshots;

@@ -12,20 +12,26 @@ start() {
     (
         while [ -e "$wanted" ]; do
             sh -c "echo \$\$ > $pid; exec $program" >> "/var/log/$last.log" 2>&1
-            sleep 1
+            [ "$(cat "$restarts")" = -1 ] || sleep 1
             echo $(($(cat "$restarts") + 1)) > "$restarts"
         done
     ) < /dev/null > /dev/null 2>&1 &
 }
 stop() { rm -f "$wanted"; running && kill "$(cat "$pid")" 2> /dev/null; ended; }
+# The loop starts the next process at once. A requested restart is not counted.
+restart() {
+    signal=$(sed -n 's/^RestartKillSignal=SIG//p' "$unit") old=$(cat "$pid")
+    echo -1 > "$restarts"
+    kill -s "${signal:-TERM}" "$old" 2> /dev/null
+    while kill -0 "$old" 2> /dev/null; do sleep 0.02; done
+}
 case $1 in
     daemon-reload | enable) ;;
     disable) if [ "$2" = --now ]; then stop; fi ;;
     is-active) if [ -e "$wanted" ]; then echo active; else echo inactive; exit 3; fi ;;
     start) [ -e "$wanted" ] || start ;;
     stop) stop ;;
-    # The loop restarts the process a second later. A requested restart is not counted.
-    restart) if [ -e "$wanted" ]; then echo -1 > "$restarts"; running && kill "$(cat "$pid")"; ended; else start; fi ;;
+    restart) if [ -e "$wanted" ]; then restart; else start; fi ;;
     show) cat "$restarts" ;;
     *) echo "systemctl $1 is not supported by this fake" >&2; exit 1 ;;
 esac

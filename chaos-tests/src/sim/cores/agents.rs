@@ -1,6 +1,6 @@
 //! Delivers events to the cores and executes their effects.
 
-use super::host::Host;
+use super::host::{Agent, Host};
 use super::recovery::shop;
 use super::world::{Leadership, SimEvent, World};
 use crate::vopr::attacks;
@@ -85,6 +85,13 @@ impl World {
         agent.wakes_ns = due.saturating_add(self.rng.between(50_000, MS));
         for effect in wanted {
             self.carry_out(node, effect);
+        }
+        self.end_agent(node, |agent| agent.mesh.has_stopped());
+    }
+
+    pub(super) fn end_agent(&mut self, node: NodeId, ends: impl FnOnce(&Agent) -> bool) {
+        if let Some(host) = self.hosts.get_mut(&node) {
+            host.agent.take_if(|agent| ends(agent));
         }
     }
 

@@ -120,6 +120,12 @@ impl World {
     fn stop(&mut self, node: NodeId, how: Stop) {
         let (now, rate) = (self.now, draw_rate(&mut self.rng, false));
         if how == Stop::Restart {
+            let life = self.hosts.get(&node).and_then(Host::awake).map(|agent| agent.life);
+            if let Some(life) = life.filter(|_| rate.is_multiple_of(2)) {
+                // It is gone before the shortest fault ends.
+                self.after(99 * MS, SimEvent::Exit { node, life });
+                return self.handle(node, Event::Restart);
+            }
             self.handle(node, Event::Stop);
         }
         let Some(host) = self.hosts.get_mut(&node) else { return };

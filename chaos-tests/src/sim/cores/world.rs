@@ -95,6 +95,8 @@ pub enum SimEvent {
     Message { to: NodeId, event: Event },
     /// A local event for one agent process.
     Inner { node: NodeId, life: u64, event: Event },
+    /// An agent that is still shutting down is killed.
+    Exit { node: NodeId, life: u64 },
     /// Entries reach a state machine.
     Applied { node: NodeId, state: Arc<State> },
     /// A leader sends a heartbeat.
@@ -216,6 +218,7 @@ impl World {
                     self.handle(node, event);
                 }
             }
+            SimEvent::Exit { node, life } => self.end_agent(node, |agent| agent.life == life),
             SimEvent::Applied { node, state } => self.apply(node, state),
             SimEvent::Beat(leadership) => self.beat(leadership),
             SimEvent::Count(leadership) => self.count(leadership),

@@ -24,13 +24,15 @@ pub enum Fault {
     Readiness,
     /// The holder's application dies.
     HandOver,
+    /// The holder prolongs its lease, as before a restart.
+    Prolong,
     /// A host loses the tiebreaker, or reaches it again.
     Outage,
     /// Override whether a node requests the third vote, or end the override.
     Demand,
 }
 
-const FAULTS: [Fault; 8] = [
+const FAULTS: [Fault; 9] = [
     Fault::Cut,
     Fault::Restart,
     Fault::Reboot,
@@ -39,6 +41,7 @@ const FAULTS: [Fault; 8] = [
     Fault::Config,
     Fault::Readiness,
     Fault::HandOver,
+    Fault::Prolong,
 ];
 
 /// The parameters of one schedule. Times in ns of true time.

@@ -1,7 +1,8 @@
 //! `stead deploy --upgrade`: a rolling upgrade.
 //!
-//! **Invariant.** One server at a time; holders come last, and are drained first. The upgrade continues only
-//! when that server is healthy again. Otherwise the server is rolled back and the upgrade stops.
+//! **Invariant.** One server at a time; holders come last, and are drained first unless they keep their endpoints
+//! during a restart. The upgrade continues only when that server is healthy again.
+//! Otherwise the server is rolled back and the upgrade stops.
 
 use super::program::{Program, hash};
 use super::server::{Server, context};
@@ -20,6 +21,8 @@ use std::time::Duration;
 use stead_deploy::servers::steps::{self, File};
 use stead_deploy::servers::{PROGRAM_NEW, UNIT_TEXT};
 use stead_proto::id::NodeId;
+use stead_proto::inventory::serves;
+use stead_proto::mesh::survives_restart;
 use stead_proto::order::Act;
 use tokio::time::{Instant, sleep};
 
@@ -88,8 +91,8 @@ async fn upgrade_server(
     let agreement = Agreement::of(answers);
     let node =
         id(&agreement, server).ok_or_else(|| Failure::Failed(format!("{name} is no longer in the mesh")))?;
-    let holds = !holds_nothing(&agreement, node);
-    if holds {
+    let drains = !holds_nothing(&agreement, node) && !restarts_in_place(&agreement, node);
+    if drains {
         note(&format!(
             "{name}: moving its endpoints away; if this is interrupted, run `stead undrain {name}`"
         ));
@@ -111,7 +114,7 @@ async fn upgrade_server(
     if well {
         server.changed.push("program");
         note(&format!("{name}: upgraded"));
-        return if holds { drain(access, node, false).await } else { Ok(()) };
+        return if drains { drain(access, node, false).await } else { Ok(()) };
     }
     let why = match put {
         Err(error) => error.to_string(),
@@ -124,7 +127,7 @@ async fn upgrade_server(
     let back = match back {
         Err(error) => format!("the rollback failed, too: {error}"),
         Ok(()) if becomes_healthy(access, node, server).await => {
-            if holds {
+            if drains {
                 drain(access, node, false).await?;
             }
             format!("{name} runs the old program again, and is healthy")
@@ -132,6 +135,18 @@ async fn upgrade_server(
         Ok(()) => format!("{name} runs the old program again, but is still unhealthy: check that server"),
     };
     Err(Failure::Failed(format!("{why}\n{back}. No other server was touched.")))
+}
+
+/// Whether `node` keeps its endpoints during a restart, and another server takes each over if the new program fails.
+fn restarts_in_place(agreement: &Agreement<'_>, node: NodeId) -> bool {
+    let (Some(state), Some(status)) = (agreement.state(), agreement.status_of(node)) else { return false };
+    let mut held =
+        state.site.endpoints.iter().filter(|(name, _)| agreement.holding(name).serving.contains(&node));
+    held.all(|(_, spec)| {
+        let others = state.candidates().into_iter().filter(|other| *other != node);
+        survives_restart(state.version, &status.own.gate, spec)
+            && others.filter_map(|other| agreement.status_of(other)).any(|other| serves(&other.own, spec))
+    })
 }
 
 async fn drain(access: &MeshAccess, node: NodeId, drained: bool) -> Result<(), Failure> {

@@ -19,7 +19,7 @@ use stead_proto::site::Driver;
 use stead_proto::time::{Instant, Span};
 use tokio::sync::{mpsc, oneshot};
 
-use super::addresses::has_address;
+use super::addresses::{has_address, is_gated};
 use super::driver_queue::{self, DriverHandle, DriverJob, DriverJobs};
 use super::exec;
 use super::routing::Routing;
@@ -109,8 +109,12 @@ impl Drivers {
             jobs.into_iter().for_each(|job| self.carry_out(job));
             self.maintain();
         }
+        self.maintain_addresses();
         for (endpoint, served) in std::mem::take(&mut self.served) {
-            self.release(&endpoint, &served.serving);
+            // A lease that still runs is for the next agent. If none comes, the gate closes by itself.
+            if !is_gated(&served.serving.spec) || self.jobs.lease_end(&endpoint) <= clock::now() {
+                self.release(&endpoint, &served.serving);
+            }
         }
     }
 

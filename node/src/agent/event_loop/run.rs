@@ -63,7 +63,7 @@ pub(crate) struct EventLoop {
 }
 
 impl EventLoop {
-    /// Runs until [`Event::Stop`] has been handled and all leases are released.
+    /// Runs until the core has stopped, after [`Event::Stop`] or [`Event::Restart`].
     pub(crate) async fn run(mut self, mut event_queue: EventQueue) {
         let mut effects = Vec::new();
         loop {
@@ -83,14 +83,17 @@ impl EventLoop {
             if let Event::State(state) = &event {
                 self.follow(state);
             }
-            let stops = matches!(event, Event::Stop);
             self.mesh.handle(self.now(), event, &mut effects);
             let mut news = VecDeque::from(self.carry_out(&mut effects));
             while let Some(event) = news.pop_front() {
                 self.mesh.handle(self.now(), event, &mut effects);
                 news.extend(self.carry_out(&mut effects));
             }
-            if stops {
+            if self.mesh.has_stopped() {
+                for (endpoint, serving) in self.mesh.serving() {
+                    let left_ms = serving.until.since(self.clock.now()).as_ms();
+                    tracing::info!(%endpoint, left_ms, "the endpoint stays on this server while the agent restarts");
+                }
                 return;
             }
         }

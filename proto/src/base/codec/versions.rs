@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 5;
+const NEWEST: u8 = 6;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -116,6 +116,8 @@ pub const ADDED: &[Added] = &[
     Added { version: 5, to: "IncidentText", name: "ForwarderUnreachable" },
     Added { version: 5, to: "IncidentText", name: "ForwarderWorks" },
     Added { version: 5, to: "IncidentText", name: "ForwarderUnneeded" },
+    Added { version: 6, to: "Message", name: "Prolong" },
+    Added { version: 6, to: "Message", name: "Prolonged" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -5,7 +5,7 @@
 
 use crate::forward::{Admission, Contact, Forward, ForwarderSeen, Forwarding, Route, Serve, WEIGHT_MAX};
 use crate::id::{Name, NodeId};
-use crate::limits::ADDRESSES_MAX;
+use crate::limits::{ADDRESSES_MAX, PATIENCE};
 use crate::mesh::reports::promised;
 use crate::mesh::{Effect, Mesh, Phase};
 use crate::roster::Standing;
@@ -35,6 +35,15 @@ pub(crate) struct ForwardingState {
     connected_since: BTreeMap<NodeId, Instant>,
     /// Since when this node cannot forward to each peer, although the peer's forwarder works.
     unreachable_since: BTreeMap<NodeId, Instant>,
+    /// Until when a name keeps the peers that the previous agent listed.
+    keeps_listing_until: Instant,
+}
+
+impl ForwardingState {
+    /// A restarted holder has not watched its peers for long enough to list any.
+    pub(super) const fn keep_listing(&mut self, now: Instant) {
+        self.keeps_listing_until = now.after(PATIENCE).after(LISTED_AFTER);
+    }
 }
 
 impl Mesh {
@@ -124,7 +133,8 @@ impl Mesh {
     }
 
     fn decide_forwarding(&self, now: Instant) -> Forwarding {
-        let mut next = Forwarding { listed: self.listed(now), ..Forwarding::default() };
+        let listed = (now >= self.forwarding.keeps_listing_until).then(|| self.listed(now));
+        let mut next = Forwarding { listed, ..Forwarding::default() };
         let peers = self.servers().filter(|node| *node != self.me);
         next.table.peers = peers.map(|node| (node, self.contact(node))).collect();
         for (name, spec, forward) in self.forwarded_endpoints() {

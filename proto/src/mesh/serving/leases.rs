@@ -57,6 +57,7 @@ impl Mesh {
             }
             let Some(spec) = self.state.site.endpoints.get(&name).cloned() else { continue };
             if until > now && spec.address == address {
+                self.forwarding.keep_listing(now);
                 self.serve(&name, epoch, until, out);
             } else {
                 // The lease has expired or the address has changed. The gate is closed in the next step.
@@ -126,7 +127,7 @@ impl Mesh {
         })
     }
 
-    fn with_lease(
+    pub(super) fn with_lease(
         &mut self,
         now: Instant,
         name: &Name,
@@ -173,7 +174,7 @@ impl Mesh {
         self.settle_holding_page(name, out);
     }
 
-    fn stop_serving(&mut self, name: &Name, out: &mut Vec<Effect>) {
+    pub(super) fn stop_serving(&mut self, name: &Name, out: &mut Vec<Effect>) {
         let Some(serving) = self.serving.remove(name) else { return };
         self.routing.remove(name);
         self.reporter.expedite();
@@ -201,8 +202,9 @@ impl Mesh {
             |plan: &crate::plan::Plan| plan.seats.iter().find(|s| s.node == self.me).map(|s| s.slack_ms);
         // Never act on a plan that allows this node's gate less time to close than it needs.
         let gate_fits = plan.and_then(slack).is_none_or(|slack| slack >= self.gate.slack_ms);
-        let able =
-            !self.stopping && self.trouble(name, spec).is_none() && self.passed_conflict_probe(name, spec);
+        let able = !self.leaves(name)
+            && self.trouble(name, spec).is_none()
+            && self.passed_conflict_probe(name, spec);
         if !may || !gate_fits || !able {
             Readiness::Never
         } else if self.is_ready(spec) && !self.is_unable_to_route(name) {
@@ -348,19 +350,6 @@ impl Mesh {
         }
         self.match_leases_to_state(now);
         // A new plan or configuration may need immediate action.
-        self.reconsider_all(now, out);
-    }
-
-    /// Graceful shutdown: hands each endpoint over to a successor, or else releases it.
-    pub(crate) fn stop(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        self.stopping = true;
-        self.improve_placement(now, out);
-        let rest: Vec<Name> = self.serving.keys().cloned().collect();
-        for name in rest {
-            self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
-            self.stop_serving(&name, out);
-        }
-        // Cancel pending lease requests too.
         self.reconsider_all(now, out);
     }
 

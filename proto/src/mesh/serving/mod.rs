@@ -5,4 +5,5 @@ pub(super) mod forwarding;
 pub(super) mod leases;
 pub(super) mod records;
 pub(super) mod rollback_check;
+pub(super) mod shutdown;
 pub(super) mod tiebreak;

@@ -13,6 +13,19 @@ impl World {
         self.call(host, |lease, now, view, out| lease.tick(now, view, out))
     }
 
+    /// Calls every lease that its agent believes to be held.
+    pub(super) fn call_holders(
+        &mut self,
+        call: impl Fn(&mut Lease, Instant, &View<'_>, &mut Vec<Output>),
+    ) -> Result<(), Violation> {
+        for host in 0..self.hosts.len() {
+            if self.hosts.get(host).is_some_and(|it| it.lease.holding().is_some()) {
+                self.call(host, &call)?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn call(
         &mut self,
         host: usize,

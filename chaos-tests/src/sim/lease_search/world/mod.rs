@@ -403,12 +403,9 @@ impl World {
             }
             Fault::HandOver => {
                 let to = self.hosts.get(host).map(|host| host.id).unwrap_or_default();
-                for host in 0..self.hosts.len() {
-                    if self.hosts.get(host).is_some_and(|it| it.lease.holding().is_some()) {
-                        self.call(host, |lease, now, view, out| lease.hand_over(now, view, to, out))?;
-                    }
-                }
+                self.call_holders(|lease, now, view, out| lease.hand_over(now, view, to, out))?;
             }
+            Fault::Prolong => self.call_holders(Lease::prolong)?,
         }
         Ok(())
     }

@@ -129,11 +129,18 @@ impl DomainRouter {
             Err(failure) => return Outcome::Failed(failure.to_string()),
         };
         let servers = context.all_addresses();
+        let mut addresses = addresses.clone();
+        if self.lists_peers {
+            match &context.forwarding.borrow().listed {
+                Some(listed) => addresses.extend(listed),
+                None => addresses.extend(&found.addresses),
+            }
+        }
         let fits =
-            |update: &DnsUpdate| update.epoch == held.epoch && update.writer.wanted().addresses == *addresses;
+            |update: &DnsUpdate| update.epoch == held.epoch && update.writer.wanted().addresses == addresses;
         if !self.update.as_ref().is_some_and(fits) {
             let mesh = context.states.borrow().cluster;
-            let writer = Writer::new(mesh, held.epoch, addresses.clone(), self.dns.ttl_s);
+            let writer = Writer::new(mesh, held.epoch, addresses, self.dns.ttl_s);
             let is_active = |update: &DnsUpdate| {
                 self.lists_peers && update.epoch == held.epoch && update.written.is_some()
             };
@@ -153,11 +160,7 @@ impl DomainRouter {
 
 impl Router for DomainRouter {
     fn route(&mut self, context: &Context, held: &HeldLease) -> Outcome {
-        let mut addresses = context.own_addresses();
-        if self.lists_peers {
-            addresses.extend(&context.forwarding.borrow().listed);
-        }
-        self.point(context, held, &addresses)
+        self.point(context, held, &context.own_addresses())
     }
 
     fn dry_run(&mut self, _: &Context) -> Outcome {

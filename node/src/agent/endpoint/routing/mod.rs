@@ -14,7 +14,7 @@ pub(crate) mod fallback;
 pub(crate) mod floating_ip;
 pub(crate) mod router;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -140,7 +140,7 @@ struct Thread {
 
 impl Thread {
     fn run(mut self, orders: &Receiver<Option<Epoch>>) {
-        let (mut due, mut listed) = (Instant::now(), BTreeSet::new());
+        let (mut due, mut listed) = (Instant::now(), None);
         loop {
             let left = due.saturating_duration_since(Instant::now());
             let pause = if self.held.is_some() { left.min(LISTED_EVERY) } else { left };

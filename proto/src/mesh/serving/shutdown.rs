@@ -1,0 +1,100 @@
+//! Graceful shutdown. A stop hands every endpoint over. A restart first prolongs the leases, and hands over only
+//! the others, so that it cuts no connection.
+//!
+//! **Invariant.** An endpoint is kept only if the kernel serves it correctly without an agent, and its gate closes
+//! at the exact end of the lease if no agent returns.
+
+use crate::codec::versions::MeshVersion;
+use crate::id::Name;
+use crate::lease::{Lease, Readiness};
+use crate::marks::Mark;
+use crate::mesh::{Effect, Mesh, Phase};
+use crate::report::GateSeen;
+use crate::site::{Driver, EndpointSpec};
+use crate::time::{Instant, Span};
+use alloc::vec::Vec;
+
+/// The first version whose voters prolong a lease.
+const PROLONGS: MeshVersion = MeshVersion(6);
+/// The slack of a BPF gate. The coarser ones need the agent to apply a new expiry.
+const SLACK_MS_MAX: u32 = 1;
+/// How long a restart waits for the voters: several attempts, or one around the world.
+const PROLONGED_WITHIN: Span = Span::from_ms(500);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shutdown {
+    NotBegun,
+    /// Waiting for the voters, at most until `until`.
+    Prolonging {
+        until: Instant,
+    },
+    Complete,
+}
+
+impl Shutdown {
+    pub(crate) const fn deadline(self) -> Instant {
+        match self {
+            Self::Prolonging { until } => until,
+            Self::NotBegun | Self::Complete => Instant::NEVER,
+        }
+    }
+}
+
+/// Whether a healthy holder with this `gate` keeps the endpoint while its agent restarts.
+#[must_use]
+pub fn survives_restart(version: MeshVersion, gate: &GateSeen, spec: &EndpointSpec) -> bool {
+    // An `exec` program has no gate, and expects a release before each claim.
+    version >= PROLONGS && gate.slack_ms <= SLACK_MS_MAX && !matches!(spec.driver, Driver::Exec(_))
+}
+
+impl Mesh {
+    /// Whether the shutdown is complete. The agent exits once it has carried out the effects.
+    #[must_use]
+    pub fn has_stopped(&self) -> bool {
+        self.shutdown == Shutdown::Complete
+    }
+
+    pub(crate) fn begin_restart(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.shutdown = Shutdown::Prolonging { until: now.after(PROLONGED_WITHIN) };
+        let keeps = |name: &Name, spec: &EndpointSpec| {
+            matches!(self.phase, Phase::Running)
+                && survives_restart(self.state.version, &self.gate, spec)
+                && self.readiness(name) == Readiness::Ready
+        };
+        let kept = self.serving.iter().filter(|(name, serving)| keeps(name, &serving.spec));
+        for name in kept.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.with_lease(now, &name, out, |lease, view, outputs| lease.prolong(now, view, outputs));
+        }
+    }
+
+    /// Stops as soon as no lease waits for the voters.
+    pub(crate) fn finish_restart(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let Shutdown::Prolonging { until } = self.shutdown else { return };
+        let waits =
+            matches!(self.phase, Phase::Running) && self.leases.values().any(Lease::awaits_prolongation);
+        if !waits || now >= until {
+            self.stop(now, out);
+        }
+    }
+
+    /// Hands each endpoint without a prolonged lease over to a successor, or else releases it.
+    pub(crate) fn stop(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.shutdown = Shutdown::Complete;
+        self.improve_placement(now, out);
+        for name in self.serving.keys().cloned().collect::<Vec<_>>() {
+            if self.leaves(&name) {
+                self.with_lease(now, &name, out, |lease, view, outputs| lease.release(now, view, outputs));
+                self.stop_serving(&name, out);
+            } else {
+                Mark::KeptForRestart.hit();
+            }
+        }
+        // Cancel pending lease requests too.
+        self.reconsider_all(now, out);
+    }
+
+    /// Whether this node gives up an endpoint because its agent stops.
+    pub(crate) fn leaves(&self, endpoint: &Name) -> bool {
+        self.has_stopped() && !self.leases.get(endpoint).is_some_and(Lease::is_prolonged)
+    }
+}
