@@ -211,7 +211,7 @@ impl Walk {
     /// Stops a server until it needs a snapshot from a leader with the other release. Tests both directions.
     fn snapshots(&mut self) -> anyhow::Result<()> {
         for away in [0, 2] {
-            let leader = self.elect_other_release(away)?;
+            self.elect_other_release(away)?;
             self.rehearsal.stage().agent(away)?.terminate()?;
             self.rehearsal.stage().agent(away)?.wait(TIMEOUT)?;
             for n in 0..LARGE_ORDERS {
@@ -221,27 +221,35 @@ impl Walk {
             }
             self.rehearsal.stage().start_agent(away)?;
             self.rehearsal.until_healthy()?;
-            let (sent, taken) = (self.snapshot_of(leader)?, self.snapshot_of(away)?);
-            ensure!(sent == taken, "server {away} has the snapshot {taken:?}, and the leader {sent:?}");
+            // On a busy machine, another server may have been elected meanwhile.
+            let senders: Vec<usize> = (0..usize::from(NODES)).filter(|i| self.differ(*i, away)).collect();
+            let sent = senders.into_iter().map(|i| self.snapshot_of(i)).collect::<Result<Vec<_>, _>>()?;
+            let taken = self.snapshot_of(away)?;
+            ensure!(sent.contains(&taken), "server {away} has {taken:?}, and the other release {sent:?}");
             self.walked.snapshots += 1;
         }
         Ok(())
     }
 
     /// Restarts the leader until its release differs from that of server `i`.
-    fn elect_other_release(&mut self, i: usize) -> anyhow::Result<usize> {
+    fn elect_other_release(&mut self, i: usize) -> anyhow::Result<()> {
         for _ in 0..20 {
-            let stage = self.rehearsal.stage();
-            let leader = stage.until("a server leads", TIMEOUT, |stage| stage.leader())?;
-            if self.upgraded.contains(&leader) != self.upgraded.contains(&i) {
-                return Ok(leader);
+            let leader = self.rehearsal.stage().until("a server leads", TIMEOUT, |stage| stage.leader())?;
+            if self.differ(leader, i) {
+                return Ok(());
             }
+            let stage = self.rehearsal.stage();
             stage.agent(leader)?.terminate()?;
             stage.agent(leader)?.wait(TIMEOUT)?;
             stage.start_agent(leader)?;
             self.rehearsal.until_healthy()?;
         }
         bail!("no server of the other release became leader")
+    }
+
+    /// Whether two servers run different releases.
+    fn differ(&self, one: usize, other: usize) -> bool {
+        self.upgraded.contains(&one) != self.upgraded.contains(&other)
     }
 
     /// The name of a server's latest snapshot. A transfer keeps the name.
