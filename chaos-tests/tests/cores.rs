@@ -4,7 +4,7 @@
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
 use chaos_tests::cores::state_growth::live;
-use chaos_tests::cores::{Search, play, run_with_rollbacks, search};
+use chaos_tests::cores::{Search, play, run_with_restarts, run_with_rollbacks, search};
 use chaos_tests::vopr::step_log::StepLog;
 use chaos_tests::vopr::swarm::Fault;
 use std::time::Duration;
@@ -31,8 +31,9 @@ fn hours_of_faults_violate_no_invariant_and_every_mesh_recovers() {
     let sum = &found.sum;
     let never = found.never_injected(Fault::applies_to_cores);
     assert!(never.is_empty(), "{never:?}");
-    // trials.rs covers `BlamedNetwork`, and the next test covers `Rejoined`.
-    let turns = Mark::ALL.iter().filter(|mark| !matches!(mark, Mark::BlamedNetwork | Mark::Rejoined));
+    // trials.rs covers `BlamedNetwork`, and the next tests cover the others.
+    let elsewhere = [Mark::BlamedNetwork, Mark::Rejoined, Mark::KeptForRestart];
+    let turns = Mark::ALL.iter().filter(|mark| !elsewhere.contains(mark));
     let never: Vec<_> = turns.filter(|mark| mark.hits() == 0).collect();
     assert!(never.is_empty(), "coverage marks never hit: {never:?}");
     let figures = [
@@ -60,6 +61,17 @@ fn servers_that_are_set_back_to_old_images_rejoin_and_never_make_two_holders() {
     }
     println!("{set_back} servers were rolled back, {} rejoined", Mark::Rejoined.hits());
     assert!(set_back >= seeds && Mark::Rejoined.hits() >= seeds / 2, "{set_back}");
+}
+
+#[test]
+fn restarts_that_keep_their_leases_never_make_two_holders() {
+    stead_proto::sign::mock::switch_on();
+    let seeds = if all_wanted() { 24 } else { 6 };
+    for seed in 1..=seeds {
+        assert_eq!(run_with_restarts(seed, LASTS).outcome.violation, None, "seed {seed}");
+    }
+    println!("{} leases were kept", Mark::KeptForRestart.hits());
+    assert!(Mark::KeptForRestart.hits() >= seeds);
 }
 
 #[test]

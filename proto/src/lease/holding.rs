@@ -109,14 +109,16 @@ impl Lease {
         let Some(held_lease) = &mut self.held_lease else { return };
         held_lease.majority_until =
             held_lease.majority_until.max(held_lease.request.majority_until(self.rules, view));
-        let Some(until) = held_lease.request.backed_until(self.rules, view) else { return };
+        let Some(until) =
+            held_lease.request.backed_until(self.rules, view).filter(|&until| until > held_lease.until)
+        else {
+            return;
+        };
+        held_lease.until = until;
         let answered = until.before(held_lease.request.lease);
         held_lease.request.ask_at =
             held_lease.request.ask_at.max(answered.after(held_lease.request.lease.part(3)));
-        if until > held_lease.until {
-            held_lease.until = until;
-            out.push(Output::Extend { epoch: held_lease.request.epoch, until });
-        }
+        out.push(Output::Extend { epoch: held_lease.request.epoch, until });
     }
 
     /// Whether a newer plan replaces this node with `asker`.

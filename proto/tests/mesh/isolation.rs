@@ -91,6 +91,7 @@ fn a_cooperative_node_stops_serving_and_isolates_itself() {
     until_refused(&mut world, holder, 2_000);
     world.run_ms(50);
     assert!(world.nodes[&holder].quarantined);
+    assert!(!world.nodes[&holder].mesh.as_ref().unwrap().has_stopped(), "its agent must go on");
     let status = world.nodes[&holder].mesh.as_ref().unwrap().status(Now { at: world.now, unix_ms: 0 }, "");
     assert!(status.waiting.unwrap().contains("isolated by its peers"));
     // Peers ignore its release, so their promises have to expire.

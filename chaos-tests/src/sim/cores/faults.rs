@@ -121,7 +121,7 @@ impl World {
         let (now, rate) = (self.now, draw_rate(&mut self.rng, false));
         if how == Stop::Restart {
             let life = self.hosts.get(&node).and_then(Host::awake).map(|agent| agent.life);
-            if let Some(life) = life.filter(|_| rate.is_multiple_of(2)) {
+            if let Some(life) = life.filter(|_| self.restarts_keep_leases) {
                 // It is gone before the shortest fault ends.
                 self.after(99 * MS, SimEvent::Exit { node, life });
                 return self.handle(node, Event::Restart);

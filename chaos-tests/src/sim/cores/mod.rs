@@ -77,6 +77,15 @@ pub fn run_with_rollbacks(seed: u64, lasts: Duration) -> Printed {
     play_in(world, seed, lasts)
 }
 
+/// Runs one seed with its usual faults, and many restarts that keep their leases.
+#[must_use]
+pub fn run_with_restarts(seed: u64, lasts: Duration) -> Printed {
+    let mut world = World::new(&mut Rng::new(seed), StepLog::default());
+    world.restarts_keep_leases = true;
+    world.plan.faults.extend([Fault::Stop(Stop::Restart); 4]);
+    play_in(world, seed, lasts)
+}
+
 fn play_in(mut world: World, seed: u64, lasts: Duration) -> Printed {
     let begun = cpu_ms();
     let lasts_ns = u64::try_from(lasts.as_nanos()).unwrap_or(u64::MAX);

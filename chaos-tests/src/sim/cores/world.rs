@@ -41,6 +41,8 @@ pub struct World {
     /// Nodes that are or were compromised. Never more than the mesh tolerates.
     pub liars: BTreeSet<NodeId>,
     pub checker: Checker,
+    /// Whether a restart prolongs the leases, instead of handing them over.
+    pub(super) restarts_keep_leases: bool,
     /// Faults injected so far.
     pub injected: FaultCounts,
     /// Active faults and their end times.
@@ -147,6 +149,7 @@ impl World {
             liars: BTreeSet::new(),
             state,
             checker: Checker::new(step_log),
+            restarts_keep_leases: false,
             injected: FaultCounts::default(),
             troubles: BTreeMap::new(),
             rng: Rng::new(rng.bits()),

@@ -32,7 +32,7 @@ impl Mesh {
             }
             if node == self.me {
                 Mark::Quarantined.hit();
-                self.stop(now, out);
+                self.stop_for_isolation(now, out);
                 self.phase = Phase::Isolated;
                 out.push(Effect::IsolateSelf);
                 continue;

@@ -24,6 +24,8 @@ const PROLONGED_WITHIN: Span = Span::from_ms(500);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shutdown {
     NotBegun,
+    /// The node serves nothing any more, but its agent goes on, to restrict the host and answer operators.
+    Isolated,
     /// Waiting for the voters, at most until `until`.
     Prolonging {
         until: Instant,
@@ -35,7 +37,7 @@ impl Shutdown {
     pub(crate) const fn deadline(self) -> Instant {
         match self {
             Self::Prolonging { until } => until,
-            Self::NotBegun | Self::Complete => Instant::NEVER,
+            Self::NotBegun | Self::Isolated | Self::Complete => Instant::NEVER,
         }
     }
 }
@@ -80,6 +82,19 @@ impl Mesh {
     /// Hands each endpoint without a prolonged lease over to a successor, or else releases it.
     pub(crate) fn stop(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.shutdown = Shutdown::Complete;
+        self.leave_endpoints(now, out);
+    }
+
+    /// Gives up all endpoints, also prolonged ones. Only an agent that was about to exit does so.
+    pub(crate) fn stop_for_isolation(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let before = core::mem::replace(&mut self.shutdown, Shutdown::Isolated);
+        self.leave_endpoints(now, out);
+        if matches!(before, Shutdown::Prolonging { .. } | Shutdown::Complete) {
+            self.shutdown = Shutdown::Complete;
+        }
+    }
+
+    fn leave_endpoints(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.improve_placement(now, out);
         for name in self.serving.keys().cloned().collect::<Vec<_>>() {
             if self.leaves(&name) {
@@ -93,8 +108,12 @@ impl Mesh {
         self.reconsider_all(now, out);
     }
 
-    /// Whether this node gives up an endpoint because its agent stops.
+    /// Whether this node gives up an endpoint because it stops.
     pub(crate) fn leaves(&self, endpoint: &Name) -> bool {
-        self.has_stopped() && !self.leases.get(endpoint).is_some_and(Lease::is_prolonged)
+        match self.shutdown {
+            Shutdown::NotBegun | Shutdown::Prolonging { .. } => false,
+            Shutdown::Isolated => true,
+            Shutdown::Complete => !self.leases.get(endpoint).is_some_and(Lease::is_prolonged),
+        }
     }
 }
