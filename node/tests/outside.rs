@@ -16,6 +16,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const SSHD: &str = "/usr/sbin/sshd";
 const NODE: NodeId = NodeId(2);
 
+/// A socket that never listens, and its address. It keeps other tests from getting that port.
+fn closed_port() -> (tokio::net::TcpSocket, SocketAddr) {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let at = socket.local_addr().unwrap();
+    (socket, at)
+}
+
 /// A real sshd of the test's own, on loopback. It ends with the test.
 struct Sshd {
     process: Child,
@@ -89,7 +97,7 @@ async fn the_host_key_of_a_real_sshd_is_what_ssh_keygen_says() {
     let Some(sshd) = sshd("ed25519", &[]) else { return };
     assert_eq!(host_key(&[sshd.at]).await.unwrap().to_string(), sshd.fingerprint);
     // A closed address earlier in the list is skipped.
-    let nobody = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    let (_socket, nobody) = closed_port();
     assert_eq!(host_key(&[nobody, sshd.at]).await.unwrap().to_string(), sshd.fingerprint);
     assert_eq!(ssh(&[nobody]).await, Some(Ssh::Closed));
     assert_eq!(ssh(&[]).await, None);
@@ -171,7 +179,7 @@ async fn only_a_whole_status_line_can_be_the_wrong_answer() {
 
 #[tokio::test]
 async fn a_closed_port_is_distinguished_from_a_silent_one() {
-    let nobody = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    let (_socket, nobody) = closed_port();
     let certificate = Question::Certificate { name: "www.example.org".into() };
     assert_eq!(front(nobody, Question::Open).await, Front::Closed);
     assert_eq!(front(nobody, certificate.clone()).await, Front::Closed);
