@@ -151,7 +151,9 @@ impl Place {
 
     fn find(of: &'static str, variant: Option<&'static str>) -> Self {
         let place = Self { of, variant, grew: true };
-        Self { grew: rows().any(|row| place.is(row.to)), ..place }
+        let length = of.len() + variant.map_or(0, |variant| "::".len() + variant.len());
+        let may_have_grown = MAY_HAVE_GROWN & bit(length, of, variant.unwrap_or(of)) != 0 || cfg!(test);
+        Self { grew: may_have_grown && rows().any(|row| place.is(row.to)), ..place }
     }
 
     fn is(&self, to: &str) -> bool {
@@ -191,6 +193,22 @@ pub(super) enum Field {
         /// The version that added the field.
         since: u8,
     },
+}
+
+/// A Bloom filter of the places in [`ADDED`]. It spares most values the search through all rows.
+const MAY_HAVE_GROWN: u128 = {
+    let (mut bits, mut rest) = (0, ADDED);
+    while let [row, others @ ..] = rest {
+        (bits, rest) = (bits | bit(row.to.len(), row.to, row.to), others);
+    }
+    bits
+};
+
+/// Hashes a name of `length` bytes that begins like `start` and ends like `end`.
+#[expect(clippy::as_conversions, reason = "`From` is not available in a constant")]
+const fn bit(length: usize, start: &str, end: &str) -> u128 {
+    let (&[first, ..], &[.., last]) = (start.as_bytes(), end.as_bytes()) else { return 1 };
+    1 << ((length * 23 + first as usize * 7 + last as usize) % 128)
 }
 
 fn rows() -> impl Iterator<Item = &'static Added> {
