@@ -308,6 +308,7 @@ fn report(id: u64) -> Report {
         traffic: calm(),
         certificates: Vec::new(),
         certificate_claim: None,
+        databases: None,
         routing: Vec::new(),
         forwarder: None,
     }

@@ -25,6 +25,15 @@ pub fn now() -> Instant {
     Instant::from_ns(s.saturating_mul(1_000_000_000).saturating_add(ns))
 }
 
+/// A number that differs from node to node and from start to start.
+pub(crate) fn random() -> u64 {
+    let mut bytes = [0; 8];
+    match rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) {
+        Ok(_) => u64::from_ne_bytes(bytes),
+        Err(_) => now().as_ns(),
+    }
+}
+
 /// The address of a packet socket (packet(7)): one interface, one ethertype.
 #[must_use]
 pub fn packet_address(ifindex: u32, ethertype: u16) -> SockAddr {

@@ -13,6 +13,7 @@ extern crate alloc;
 
 mod base;
 pub mod certificates;
+pub mod database;
 pub mod election;
 pub mod flood;
 pub mod forward;

@@ -8,7 +8,7 @@ use std::sync::Once;
 use std::{env, fs};
 
 /// What has to be installed on Debian 12 for the programs that tests start.
-const PACKAGES: [(&str, &str); 19] = [
+const PACKAGES: [(&str, &str); 20] = [
     ("aiosmtpd", "python3-aiosmtpd"),
     ("clang-14", "clang-14 llvm-14 libbpf-dev"),
     ("ip", "iproute2"),
@@ -22,6 +22,7 @@ const PACKAGES: [(&str, &str); 19] = [
     ("openssl", "openssl"),
     ("pdns_server", "pdns-server pdns-backend-sqlite3"),
     ("pebble", "pebble"),
+    ("pg_lsclusters", "postgresql"),
     ("promtool", "prometheus"),
     ("ssh-keygen", "openssh-client"),
     ("sqlite3", "sqlite3"),

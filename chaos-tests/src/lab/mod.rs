@@ -4,6 +4,7 @@ pub mod adversary;
 pub mod bad_input;
 pub mod benign_fault;
 pub mod chaos;
+pub mod database;
 pub mod deploy_walk;
 pub mod failover;
 pub mod flood;

@@ -9,6 +9,7 @@ mod by_name;
 mod by_provider;
 mod certificates;
 mod chaos;
+mod databases;
 mod durability;
 mod flood;
 mod forwarding;

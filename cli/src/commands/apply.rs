@@ -44,7 +44,7 @@ pub(super) struct ApplyArgs {
     /// The version that the file is based on; refused if there is a newer one [default: the newest]
     #[arg(long, value_name = "VERSION")]
     base: Option<u64>,
-    /// Do not ask before an endpoint is removed
+    /// Do not ask before an endpoint or a database is removed
     #[arg(long)]
     yes: bool,
 }
@@ -94,13 +94,16 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
         return Err(Failure::Failed(format!("nothing to do: the file is the same as version {newest}")));
     }
     let is_removed = |endpoint: &&Name| !file.site.endpoints.contains_key(*endpoint);
-    let removed: Vec<&str> = state.site.endpoints.keys().filter(is_removed).map(Name::as_str).collect();
+    let databases = state.site.databases.keys().filter(|name| !file.site.databases.contains_key(*name));
+    let removed: Vec<&str> =
+        state.site.endpoints.keys().filter(is_removed).chain(databases).map(Name::as_str).collect();
     // Ask only on a terminal: scripts rely on there being no prompt.
     if !removed.is_empty() && std::io::stdin().is_terminal() {
         let question =
             format!("{} will no longer be served, because it is not in the file.", removed.join(", "));
         confirm(&question, args.yes).await?;
     }
+    database_notes(state, file).iter().for_each(|text| note(&format!("stead: {text}")));
     let act = Act::Apply { base, site: Box::new(file.site.clone()), text: file.text.clone() };
     match submit(session, act.clone(), &answers).await {
         Ok(timed) => finish(session, &done(&act, format!("{} is applied", args.file.display()), timed)),
@@ -131,8 +134,9 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
             addresses: member.addresses.iter().map(ToString::to_string).collect(),
             vendor: agreement.status_of(member.id).map(|status| status.vendor.clone()).unwrap_or_default(),
         });
-    let Findings { warnings, notes } =
+    let Findings { warnings, mut notes } =
         preflight::check_with_progress(&file.site, &args.file, servers.collect()).await;
+    notes.extend(newest.into_iter().flat_map(|state| database_notes(state, file)));
     let checked = Checked {
         newest: newest.map(|state| state.site_version),
         changes: newest.map(|state| differs(state, file)),
@@ -167,6 +171,28 @@ fn fitted(state: &State, file: &SiteFile) -> Result<SiteFile, Failure> {
         ));
     }
     Ok(fitted)
+}
+
+/// What happens to the databases that the file adds or removes.
+fn database_notes(state: &State, file: &SiteFile) -> Vec<String> {
+    let (old, new) = (&state.site.databases, &file.site.databases);
+    let added = new.iter().filter(|(name, _)| !old.contains_key(*name)).filter_map(|(name, spec)| {
+        let (first, others) = spec.on.split_first()?;
+        Some(format!(
+            "The database on {first} is adopted as {name}, without a restart: it gets settings and roles for replication. It is \
+             copied to {}, where no data is overwritten unasked. Open UDP port 7834 between the servers. Once `stead status` shows \
+             the database, point the application to 127.0.0.1:{}.",
+            crate::words::list(&Vec::from_iter(others.iter().map(Name::as_str))),
+            spec.port
+        ))
+    });
+    let removed = old.iter().filter(|(name, _)| !new.contains_key(*name)).map(|(name, spec)| {
+        format!(
+            "Database {name} is released: port {} closes, and the copies stop following. No data is deleted.",
+            spec.port
+        )
+    });
+    added.chain(removed).collect()
 }
 
 fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {

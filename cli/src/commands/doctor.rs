@@ -97,6 +97,7 @@ enum Urgency {
     /// The node is disconnected from its peers or disagrees with them.
     Disconnected,
     Unwell,
+    Database,
     Certificate,
     Forwarder,
     /// Two nodes might serve an address at once.
@@ -259,6 +260,11 @@ fn wrong(
             );
         }
         silent_peers(agreement, status).into_iter().for_each(|what| say(Urgency::Disconnected, what));
+        for name in status.state.site.databases.keys() {
+            for problem in status.own.database_problems(name, &node.name) {
+                say(Urgency::Database, format!("has a database problem: {}", terminal_safe(&problem)));
+            }
+        }
         for problem in status.own.certificates.iter().filter_map(|seen| seen.problem()) {
             say(Urgency::Certificate, terminal_safe(&problem));
         }

@@ -69,6 +69,7 @@ mod tests {
     use super::*;
     use crate::sample;
     use stead_proto::admin::HandshakeRefusal;
+    use stead_proto::database::{DatabaseSeen, DatabasesSeen, Record, Stage};
     use stead_proto::forward::{Activity, ForwarderSeen};
     use stead_proto::id::NodeId;
     use stead_proto::notify::RecipientSeen;
@@ -104,6 +105,15 @@ mod tests {
                 bytes: 7,
             },
         });
+        let copy = DatabaseSeen { stage: Stage::Primary, ..DatabaseSeen::default() };
+        a.state.databases.insert(sample::name("main"), Record::begin(9, NodeId(1), 7));
+        a.own.databases = Some(Box::new(DatabasesSeen {
+            relay_key: a.state.members[&NodeId(1)].key,
+            relay_port: 7834,
+            relay_problem: None,
+            verifier: [[0; 32]; 2],
+            copies: [(sample::name("main"), copy)].into(),
+        }));
         a.own.unwell = vec![NodeFault::DiskFull];
         a.transport.refused_by_peers = [(HandshakeRefusal::WrongPlane, 7)].into();
         let failing = Some(("no route to host".to_string(), 61_000));

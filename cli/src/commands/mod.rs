@@ -7,14 +7,15 @@ mod admit;
 mod agent;
 mod apply;
 mod cases;
+mod companions;
 mod completions;
+mod database;
 mod demo;
 mod deploy;
 mod doctor;
 mod drain;
 mod drill;
 mod endpoints;
-mod forwarder;
 pub mod help;
 mod host_key;
 mod incidents;
@@ -65,7 +66,8 @@ enum Command {
     Demo(demo::DemoArgs),
     SampleSite(demo::SampleSiteArgs),
     Deploy(DeployArgs),
-    Forwarder(forwarder::ForwarderArgs),
+    Forwarder(companions::ForwarderArgs),
+    Relay(companions::RelayArgs),
     HostKey(host_key::HostKeyArgs),
     Init(init::InitArgs),
     Status(status::StatusArgs),
@@ -94,6 +96,8 @@ enum Command {
     Apply(apply::ApplyArgs),
     #[command(subcommand)]
     Site(site::SiteCommand),
+    #[command(subcommand)]
+    Database(database::DatabaseCommand),
     Watch(watch::WatchArgs),
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
@@ -112,7 +116,8 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Demo(args) => demo::run(args, global.json),
         Command::SampleSite(args) => demo::sample_site(args),
         Command::Deploy(args) => deploy::run(args, output),
-        Command::Forwarder(_) => forwarder::run(),
+        Command::Forwarder(_) => companions::run("forwarder", stead_node::forwarder::run),
+        Command::Relay(_) => companions::run("relay", stead_node::database::relay::run),
         Command::HostKey(args) => host_key::run(args),
         Command::Init(args) => init::run(args, output),
         Command::Status(_) => on_runtime(session()?, status::run),
@@ -142,6 +147,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
         Command::Apply(args) => apply::run(args, global, output),
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
+        Command::Database(args) => on_runtime(session()?, async |s| database::run(s, args).await),
         Command::Watch(args) => on_runtime(session()?, async |s| watch::run(s, args).await),
         Command::Operator(args) => operator::run(args, global, output),
         Command::Metrics(args) => on_runtime(session()?, async |s| metrics::run(s, args).await),

@@ -210,14 +210,14 @@ impl Survey {
             notes.push(format!("less than {} MB of memory; the agent uses 30 MB", MEMORY_KB_MIN >> 10));
         }
         match self.fact("firewall") {
-            "ufw" => notes.push("ufw is active: allow mesh traffic with `ufw allow 7832:7833/udp`".into()),
+            "ufw" => notes.push("ufw is active: allow mesh traffic with `ufw allow 7832:7834/udp`".into()),
             "firewalld" => notes.push(
                 "firewalld is active: allow mesh traffic with `firewall-cmd --permanent \
-                 --add-port=7832-7833/udp && firewall-cmd --reload`"
+                 --add-port=7832-7834/udp && firewall-cmd --reload`"
                     .into(),
             ),
             "nft" => notes
-                .push("the firewall drops inbound traffic by default: allow UDP ports 7832 and 7833".into()),
+                .push("the firewall drops inbound traffic by default: allow UDP ports 7832 to 7834".into()),
             _ => {}
         }
         let banners = BAN_TOOLS.iter().filter(|banner| self.fact(banner.name) == "yes");
@@ -286,7 +286,7 @@ mod tests {
             ("nft=no", "nftables"),
             ("kernel=5.4.0-150-generic", "5.8 or newer"),
             ("firewall=ufw", "ufw allow"),
-            ("firewall=firewalld", "--add-port=7832-7833/udp"),
+            ("firewall=firewalld", "--add-port=7832-7834/udp"),
             ("fail2ban=yes", "`ignoreip`"),
             ("sshguard=yes", "/etc/sshguard/whitelist"),
             ("clock=1020", "19 s off"),

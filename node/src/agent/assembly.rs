@@ -239,6 +239,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         started: now,
         pages: Pages::default(),
         certificate_claims: crate::certificates::Claims::default(),
+        database_peers: watch::Sender::default(),
         history_file,
         memories,
         stored_isolations,

@@ -39,9 +39,10 @@ use super::stored::machine::META_DEADLINE;
 use super::stored::overrides::Overrides;
 use super::stored::replica::{StateElectors, StateReplica};
 use crate::certificates;
-use crate::clock::{self, MachineClock};
+use crate::clock::MachineClock;
 use crate::config::Config;
 use crate::consensus::{Compaction, Consensus, Settings, Timing};
+use crate::database::Databases;
 use crate::forwarder::leases::MirroredGate;
 use crate::identity::Identity;
 use crate::kernel::gate::{FallbackLevel, Gate, GateConfig, PacketGate};
@@ -51,6 +52,7 @@ use crate::log_events;
 use crate::metrics;
 use crate::service::Services;
 use crate::storage::{Create, SledStore, Store};
+use crate::sys;
 use crate::transport::{Datagram, Directory, Inbound, Inboxes, Profile, Transport};
 use crate::vip::Vip;
 use crate::vip::rtnl::Link;
@@ -103,7 +105,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let (transport_sender, transport) = oneshot::channel();
     let (event_loop_sender, event_loop) = oneshot::channel::<(EventLoop, EventQueue)>();
     let (bind, keys) = (config.listen, directory.clone());
-    let profile = Profile { jitter_seed: seed(), ..Profile::default() };
+    let profile = Profile { jitter_seed: sys::random(), ..Profile::default() };
     let transport_identity = identity.clone();
     let thread = realtime::spawn(config.realtime, move || async move {
         let started = Transport::start(&transport_identity, (cluster, me), bind, keys, profile, inboxes);
@@ -166,7 +168,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         run_dir: config.run_dir.clone(),
         boot: boot_id()?,
         election_timeout: span(config.election_timeout),
-        seed: seed(),
+        seed: sys::random(),
         clock: Arc::new(MachineClock),
         carrier: Arc::new(transport.clone()),
         directory: directory.clone(),
@@ -203,6 +205,8 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     };
     let (flood_monitor, monitor_ended) = monitor::start(context).map_err(AgentError::Threads)?;
 
+    let peers = agent.worker.database_peers.subscribe();
+    let databases = Databases::new(me, config, &identity, (states.clone(), peers), event_sender.clone());
     let notifier = RecoveryNotifier {
         me,
         cluster,
@@ -253,6 +257,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         claims: agent.worker.certificate_claims.clone(),
         keys: agent.worker.pages.keys.clone(),
     }));
+    tasks.spawn(databases.run());
     tasks.spawn(history_file.clone().keep());
     tasks.spawn(driver_ended);
     tasks.spawn(monitor_ended);
@@ -477,13 +482,4 @@ fn level_named(word: &str) -> Option<FallbackLevel> {
 
 fn span(duration: Duration) -> Span {
     Span::from_ns(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX))
-}
-
-/// A number that differs from node to node and from start to start.
-fn seed() -> u64 {
-    let mut bytes = [0; 8];
-    match rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) {
-        Ok(_) => u64::from_ne_bytes(bytes),
-        Err(_) => clock::now().as_ns(),
-    }
 }

@@ -4,10 +4,9 @@
 //! resetting it before any of its bytes have reached the application.
 
 use super::connections::Slot;
-use super::links::HANDSHAKE_TIMEOUT;
 use super::pipe::{self, ACCEPTED, Stream};
 use super::shared::Shared;
-use quinn::Incoming;
+use crate::companion::links::Handshake;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
@@ -20,8 +19,6 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-/// Pending handshakes with addresses that no peer is known to have, and with all addresses.
-const HANDSHAKES_MAX: [usize; 2] = [8, 64];
 /// For the header and the connection to the application. The peer has tried another server by then.
 const DELIVER_WITHIN: Duration = Duration::from_secs(2);
 /// Below the ports that clients choose, so that a visitor's direct connection has another one, and above those of
@@ -30,23 +27,13 @@ const SOURCE_PORTS: Range<u16> = 12_000..32_768;
 const SOURCE_PORTS_TRIED_MAX: usize = 64;
 
 pub(super) async fn accept(shared: Rc<Shared>) {
-    let handshakes = Rc::new(());
-    while let Some(incoming) = shared.links.tunnel.endpoint.accept().await {
-        let [strangers_max, all_max] = HANDSHAKES_MAX;
-        let max = if shared.links.is_peer(incoming.remote_address().ip()) { all_max } else { strangers_max };
-        if Rc::strong_count(&handshakes) > max {
-            incoming.ignore();
-        } else if incoming.remote_address_validated() {
-            spawn_local(serve(shared.clone(), incoming, handshakes.clone()));
-        } else {
-            drop(incoming.retry());
-        }
+    while let Some(handshake) = shared.links.accept().await {
+        spawn_local(serve(shared.clone(), handshake));
     }
 }
 
-async fn serve(shared: Rc<Shared>, incoming: Incoming, handshake: Rc<()>) -> Option<()> {
-    let connection = shared.links.admit(timeout(HANDSHAKE_TIMEOUT, incoming).await.ok()?.ok()?)?;
-    drop(handshake);
+async fn serve(shared: Rc<Shared>, handshake: Handshake) -> Option<()> {
+    let (_, connection) = shared.links.admit(handshake).await?;
     let mut allowed = None;
     loop {
         let stream = Stream::from(connection.accept_bi().await.ok()?);

@@ -2,13 +2,13 @@
 
 use super::connections::Connections;
 use super::leases;
-use super::links::Links;
+use crate::companion::links::Links;
 use std::cell::Cell;
 use std::rc::Rc;
 use stead_proto::forward::{Activity, Table};
 use tokio::sync::watch;
 
-pub(super) struct Shared {
+pub(crate) struct Shared {
     pub(super) links: Links,
     pub(super) leases: leases::Reader,
     pub(super) connections: Rc<Connections>,

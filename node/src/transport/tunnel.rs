@@ -1,4 +1,4 @@
-//! The QUIC endpoint of a forwarder: the mesh's handshake, with settings for many streams and much data.
+//! The QUIC endpoint of a forwarder or relay: the mesh's handshake, with settings for many streams and much data.
 //!
 //! **Invariant.** Only streams have a receive window, not the connection, so a slow visitor delays no other.
 

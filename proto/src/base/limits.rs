@@ -39,6 +39,12 @@ pub const TICKET_GRACE_MS: u64 = 600_000;
 pub const SERVICES_MAX: usize = 32;
 /// Endpoints of one site.
 pub const ENDPOINTS_MAX: usize = 16;
+/// Databases of a site. Each is in every report of its servers.
+pub const DATABASES_MAX: usize = 4;
+/// The primary and its copies. A commit waits for all of them.
+pub const DATABASE_SERVERS_MAX: usize = 5;
+/// A shorter silence is normal between two reports.
+pub const DATABASE_PATIENCE_MS_MIN: u32 = 1_000;
 /// TLS certificates of one site.
 pub const CERTIFICATES_MAX: usize = 8;
 /// Names in one certificate: the limit of Let's Encrypt's strictest profile.

@@ -3,7 +3,7 @@
 //! **Invariant.** Without the crate feature `weaken`, every rule holds and no check remains in the program.
 
 #[cfg(feature = "weaken")]
-use core::sync::atomic::{AtomicU32, Ordering};
+use core::sync::atomic::{AtomicU64, Ordering};
 
 /// A protocol rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,18 +69,44 @@ pub enum Rule {
     StalledLeader,
     /// P13: of two machines with one key, the second waits; the first repeats P3 after it was alone.
     Copy,
+
+    // Databases.
+    /// A copy is awaited before the log names it.
+    D1Order,
+    /// The primary proves that its commits wait.
+    D1Proof,
+    /// A joining copy has everything from before that proof.
+    D1CatchUp,
+    /// A copy is awaited until it has left the log.
+    D2Order,
+    /// It has left only by a record that is known to be recent.
+    D2Fresh,
+    /// A request counts only for the revision that it names.
+    D3Revision,
+    /// Only a synchronous copy is promoted.
+    D3Synced,
+    /// A primary that has restarted needs a new entry.
+    D4Entry,
+    /// Until then, the application cannot read from it.
+    D4Closed,
+    /// Data that is behind the floor is not promoted.
+    D5Floor,
+    /// Data of an unfinished rewind is not used.
+    D5Complete,
+    /// A new primary writes a checkpoint before a copy may rewind from it.
+    D5Checkpoint,
 }
 
 /// The rules in force for one lease or isolation quorum, so that tests in one process can differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// One bit for each [`Rule`] that is switched off.
-    off: u32,
+    off: u64,
 }
 
 /// The rules that are switched off in the whole process.
 #[cfg(feature = "weaken")]
-static OFF: AtomicU32 = AtomicU32::new(0);
+static OFF: AtomicU64 = AtomicU64::new(0);
 
 impl Rules {
     /// Every rule in force.
@@ -118,7 +144,7 @@ impl Rule {
 
     #[cfg(feature = "weaken")]
     #[expect(clippy::as_conversions, reason = "the number of the variant")]
-    const fn bit(self) -> u32 {
+    const fn bit(self) -> u64 {
         1 << self as u32
     }
 }

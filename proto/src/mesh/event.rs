@@ -2,6 +2,7 @@
 
 use super::{Records, StoredIsolation};
 use crate::command::Command;
+use crate::database::{DatabasesSeen, Peer};
 use crate::dns::Dns;
 use crate::fence::FenceOrder;
 use crate::flood::monitor::TrafficSeen;
@@ -22,7 +23,13 @@ use crate::sign::Signed;
 use crate::site::EndpointSpec;
 use crate::state::State;
 use crate::time::Instant;
-use alloc::{boxed::Box, collections::BTreeSet, string::String, sync::Arc, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    sync::Arc,
+    vec::Vec,
+};
 use core::net::IpAddr;
 
 /// The time of an event.
@@ -99,6 +106,8 @@ pub enum Event {
     },
     /// The state of the forwarder; `None` if none is needed.
     Forwarder(Option<Box<ForwarderSeen>>),
+    /// The state of this server's databases and of its relay.
+    Databases(Box<DatabasesSeen>),
     /// A [`Task::Swap`] has finished.
     Swapped {
         swap: Swap,
@@ -213,6 +222,8 @@ pub enum Task {
     AppendHistory(Box<HistorySample>),
     /// Verify and store a peer's certificate, to revoke it if the peer is isolated.
     RememberCertificate { node: NodeId, claim: Box<CertificateClaim> },
+    /// Tell the databases' keepers and the relay about the other servers.
+    DatabasePeers(BTreeMap<NodeId, Peer>),
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ticket in the DNS record for `host`. The result is [`Event::Swapped`].

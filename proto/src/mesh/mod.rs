@@ -8,6 +8,7 @@
 
 pub mod admin;
 mod certificates;
+mod databases;
 mod event;
 mod evidence;
 mod history_log;
@@ -25,6 +26,7 @@ pub use sanctions::StoredIsolation;
 pub use serving::records::Records;
 pub use serving::shutdown::survives_restart;
 
+use crate::database::DatabasesSeen;
 use crate::election::{self, Election};
 use crate::flood::monitor::TrafficSeen;
 use crate::id::{Name, NodeId};
@@ -118,6 +120,7 @@ pub struct Mesh {
     uplink: Uplink,
     services: BTreeMap<Name, ServiceSeen>,
     certificates: BTreeMap<Name, (CertificateSeen, Option<Box<CertificateClaim>>)>,
+    databases: Option<Box<DatabasesSeen>>,
     gate: GateSeen,
     faults: BTreeSet<NodeFault>,
     traffic: TrafficSeen,
@@ -175,6 +178,7 @@ impl Mesh {
             uplink: start.uplink,
             services: BTreeMap::new(),
             certificates: BTreeMap::new(),
+            databases: None,
             gate: start.gate,
             faults: BTreeSet::new(),
             traffic: TrafficSeen::default(),
@@ -283,6 +287,7 @@ impl Mesh {
                 self.reconsider_all(now.at, out);
             }
             Event::Forwarder(seen) => self.take_forwarder(seen),
+            Event::Databases(seen) => self.take_databases(seen),
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),
             Event::Notified { to, failed } => self.take_notified(now.at, &to, failed),

@@ -74,6 +74,7 @@ impl Mesh {
         let bytes = codec::encode(&signed, REPORT_FRAME_BYTES_MAX);
         out.push(Effect::Report(bytes.expect("a signed report fits its frame")));
         self.remember_row(now.at, report, signed);
+        self.publish_database_peers(now.at, out);
     }
 
     pub(super) fn compose_report(&self, now: Now) -> Report {
@@ -95,6 +96,7 @@ impl Mesh {
             services: self.services_seen(),
             certificates: self.certificates_seen(),
             certificate_claim: self.certificate_claim(self.reporter.sequence),
+            databases: self.databases_seen(),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),
@@ -196,6 +198,7 @@ impl Mesh {
         }
         self.compare_heads(now, &report, out);
         self.remember_row(now, report, signed);
+        self.publish_database_peers(now, out);
         self.check_idle_holder(now, from);
         self.resend_if_peer_lags(now, from);
         self.judge_probes(now);
@@ -252,4 +255,5 @@ fn differs_for_planner(old: &Report, new: &Report) -> bool {
         || old.isolated != new.isolated
         || old.fenced != new.fenced
         || old.routing != new.routing
+        || new.databases.as_ref().is_some_and(|seen| seen.is_news(old.databases.as_deref()))
 }

@@ -107,6 +107,8 @@ pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<Incid
         | IncidentKind::RoutingFailed(_)
         | IncidentKind::Certificate(..)
         | IncidentKind::ForwardingFailed(_)
+        | IncidentKind::Database(_)
+        | IncidentKind::DatabaseDown(_)
         | IncidentKind::Isolated(_) => None,
     }
 }

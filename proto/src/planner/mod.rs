@@ -8,6 +8,7 @@
 mod addresses;
 mod alarms;
 mod certificates;
+mod databases;
 mod digests;
 mod fences;
 mod forwarders;
@@ -40,7 +41,13 @@ pub fn next_voters(state: &State, inventory: &Inventory) -> Option<Change> {
 /// Everything that a leader should propose now, the most urgent first, at most [`PROPOSALS_MAX`].
 #[must_use]
 pub fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> {
+    let takeovers = databases::takeovers(state, inventory, unix_ms);
+    // A new plan for the endpoint would void the evidence of a fast takeover, so it waits for the next round.
+    if !takeovers.is_empty() {
+        return takeovers;
+    }
     let mut commands = plans::plan(state, inventory, unix_ms);
+    commands.extend(databases::plan(state, inventory, unix_ms));
     commands.extend(membership::plan(state, inventory, unix_ms));
     commands.extend(fences::plan(state, inventory, unix_ms));
     commands.extend(host_keys::plan(state, inventory));

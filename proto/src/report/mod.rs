@@ -13,6 +13,7 @@ pub mod routing;
 
 use crate::codec::versions::is_default;
 use crate::config::Confirmation;
+use crate::database::{DatabaseSeen, DatabasesSeen};
 use crate::fence::Fenced;
 use crate::flood::monitor::TrafficSeen;
 use crate::forward::ForwarderSeen;
@@ -68,6 +69,8 @@ pub struct Report {
     /// One of its certificates in full. They take turns.
     #[serde(default, skip_serializing_if = "is_default")]
     pub certificate_claim: Option<Box<certificates::CertificateClaim>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub databases: Option<Box<DatabasesSeen>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -236,6 +239,10 @@ impl Report {
     pub fn shorten(&mut self) {
         const REASON_BYTES_MAX: usize = 100;
         (self.certificates, self.certificate_claim) = (Vec::new(), None);
+        for seen in self.databases.iter_mut() {
+            seen.relay_problem = None;
+            seen.copies.values_mut().for_each(|copy| copy.problem = None);
+        }
         for (_, seen) in &mut self.services {
             if let ServiceSeen::Ailing(why) | ServiceSeen::Down(why) = seen {
                 why.truncate(why.floor_char_boundary(REASON_BYTES_MAX));
@@ -246,6 +253,20 @@ impl Report {
     #[must_use]
     pub fn lease(&self, endpoint: &Name) -> Option<&LeaseSeen> {
         self.leases.iter().find(|lease| lease.endpoint == *endpoint)
+    }
+
+    #[must_use]
+    pub fn database(&self, name: &Name) -> Option<&DatabaseSeen> {
+        self.databases.as_ref()?.copies.get(name)
+    }
+
+    /// What is wrong with a database or the relay on this server, whose name is `node`, and what to do.
+    #[must_use]
+    pub fn database_problems(&self, name: &Name, node: &str) -> Vec<String> {
+        let of_copy =
+            self.database(name).and_then(|seen| seen.problem.as_ref()).map(|it| it.advice(name, node));
+        let of_relay = self.databases.as_ref().and_then(|seen| seen.relay_problem.as_ref());
+        of_copy.into_iter().chain(of_relay.map(|why| alloc::format!("{node} {why}"))).collect()
     }
 
     #[must_use]

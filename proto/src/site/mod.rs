@@ -5,6 +5,7 @@
 
 pub mod bans;
 pub mod certificate;
+pub mod database;
 pub mod dns;
 pub mod fence;
 pub mod floating_ip;
@@ -49,6 +50,8 @@ pub struct Site {
     pub notify: BTreeMap<Name, Channel>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub certificates: BTreeMap<Name, certificate::CertificateSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub databases: BTreeMap<Name, database::DatabaseSpec>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -210,6 +213,7 @@ impl Site {
         }
         self.check_fence_tokens(&mut report_error);
         certificate::check(&self.certificates, &mut report_error);
+        database::check(&self.databases, &self.endpoints, &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(recipients::check(&self.notify));

@@ -64,6 +64,9 @@ impl State {
             Command::Probe => Ok(Outcome::Done),
             Command::Raise(ready) => self.raise(index, &ready),
             Command::Address { node, address, reports } => self.learn_address(index, node, address, &reports),
+            Command::Database { database, by, reports, unix_ms } => {
+                self.change_database(index, &database, by, &reports, unix_ms)
+            }
         }
     }
 

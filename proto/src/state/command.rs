@@ -125,6 +125,14 @@ pub enum Command {
         /// Reports from the peers that see it there.
         reports: Vec<Signed<Report>>,
     },
+    /// Carries out the request that one of a database's servers has made in its report.
+    Database {
+        database: Name,
+        by: NodeId,
+        /// That report. For a takeover, also those of the voters and the primary's last one.
+        reports: Vec<Signed<Report>>,
+        unix_ms: u64,
+    },
 }
 
 /// Why a plan may replace its parent.

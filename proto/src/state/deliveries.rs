@@ -42,6 +42,8 @@ impl State {
             | IncidentKind::Recovery
             | IncidentKind::Drill(_)
             | IncidentKind::RoutingFailed(_)
+            | IncidentKind::Database(_)
+            | IncidentKind::DatabaseDown(_)
             | IncidentKind::Trial => format!("{kind}"),
             IncidentKind::NodeLost(node) => format!("node {} lost", name(node)),
             IncidentKind::ServiceDown(node, service) => format!("service {service} fails on {}", name(node)),

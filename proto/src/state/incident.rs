@@ -68,6 +68,10 @@ pub enum IncidentKind {
     Certificate(NodeId, Name),
     /// The forwarder of a node does not run, or cannot reach another one.
     ForwardingFailed(NodeId),
+    /// A database has a new primary, no synchronous copy, or a problem on one of its servers.
+    Database(Name),
+    /// A database has no working primary, and no copy can take over.
+    DatabaseDown(Name),
 }
 
 impl fmt::Display for IncidentKind {
@@ -97,6 +101,10 @@ impl fmt::Display for IncidentKind {
             }
             Self::Certificate(node, name) => write!(f, "certificate {name} needs attention on node {node}"),
             Self::ForwardingFailed(node) => write!(f, "node {node} cannot forward visitors"),
+            Self::Database(name) => {
+                write!(f, "database {name} is not protected against the loss of a server")
+            }
+            Self::DatabaseDown(name) => write!(f, "database {name} is down"),
             Self::Recovery => f.write_str("the mesh was recovered"),
             Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }

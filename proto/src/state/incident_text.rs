@@ -235,6 +235,18 @@ sentences! {
             = "{node} cannot forward visitors to {peer}: open UDP port {port} between them";
         ForwarderWorks { node: String } = "{node} forwards visitors again";
         ForwarderUnneeded = "the server no longer needs a forwarder";
+
+        // Databases.
+        DatabaseAdopted { node: String } = "the database on {node} was adopted";
+        DatabaseMoved { from: String, to: String } = "{to} took over from {from}, with every acknowledged commit";
+        DatabaseResumed { node: String } = "PostgreSQL has restarted on {node}, which remains the primary";
+        DatabaseForced { by: Name, node: String } = "{by} made {node} the primary, and accepted the loss of commits";
+        DatabaseProblem { problem: String } = "{problem}";
+        DatabaseAlone { node: String } = "{node} is the primary, and no copy could take over now";
+        DatabaseDown { node: String }
+            = "the primary {node} does not serve, and no copy can take over without a loss. See `stead status`";
+        DatabaseSafe { node: String } = "{node} is the primary, and a copy has every commit";
+        DatabaseRemoved = "the database is no longer part of the site";
     }
 }
 

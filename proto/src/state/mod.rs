@@ -6,6 +6,7 @@
 mod addresses;
 mod apply;
 pub mod command;
+mod databases;
 mod deliveries;
 mod drills;
 pub mod evidence;
@@ -38,6 +39,7 @@ pub use isolations::{Authority, Isolation};
 
 use crate::codec::versions::{MeshVersion, is_default};
 use crate::config::Config;
+use crate::database::Record;
 use crate::fence::Fencing;
 use crate::genesis::Genesis;
 use crate::id::{ClusterId, Name, NodeId, PublicKey};
@@ -100,6 +102,9 @@ pub struct State {
     /// The mesh version: the format that every member can read, and that is therefore written.
     #[serde(default, skip_serializing_if = "is_default")]
     pub version: MeshVersion,
+    /// The record of each database that has been adopted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub databases: BTreeMap<Name, Record>,
 }
 
 /// One version of the site.
@@ -149,6 +154,7 @@ impl State {
             told: genesis.site.notify.keys().map(|name| (name.clone(), BTreeMap::new())).collect(),
             recoveries: Vec::new(),
             version: MeshVersion::default(),
+            databases: BTreeMap::new(),
         }
     }
 

@@ -122,6 +122,7 @@ impl IncidentKind {
             | Self::Neglect(_)
             | Self::Copied(_)
             | Self::RoutingFailed(_)
+            | Self::DatabaseDown(_)
             | Self::Demoted(_) => true,
             Self::Move(_)
             | Self::NodeLost(_)
@@ -136,6 +137,7 @@ impl IncidentKind {
             | Self::Drill(_)
             | Self::Certificate(..)
             | Self::ForwardingFailed(_)
+            | Self::Database(_)
             | Self::Trial => false,
         }
     }

@@ -83,6 +83,10 @@ pub enum Act {
     Recover(Box<Recovery>),
     /// Test failover: move an endpoint away and back.
     Drill { endpoint: Name, step: Drill },
+    /// Allow a server to set aside the data that is where its copy of a database belongs.
+    ReplaceCopy { database: Name, node: NodeId },
+    /// Make a server the primary, although it may lack acknowledged commits.
+    ForcePrimary { database: Name, node: NodeId },
 }
 
 /// The steps of a drill.
@@ -116,6 +120,8 @@ impl Act {
             | Self::DismissOperator(_)
             | Self::Invite { .. }
             | Self::Recover(_)
+            | Self::ReplaceCopy { .. }
+            | Self::ForcePrimary { .. }
             | Self::Remove(_) => OperatorRole::Admin,
         }
     }
@@ -140,6 +146,8 @@ impl Act {
             Self::Invite { .. } => "invite",
             Self::Recover(_) => "recover",
             Self::Drill { .. } => "drill",
+            Self::ReplaceCopy { .. } => "replace-copy",
+            Self::ForcePrimary { .. } => "force-primary",
         }
     }
 }

@@ -81,6 +81,10 @@ impl State {
             }
             Act::Drill { endpoint, step } => self.drill(index, &endpoint, step, &operator, unix_ms)?,
             Act::Recover(recovery) => self.recover(index, &recovery, signed, &operator, unix_ms)?,
+            Act::ReplaceCopy { database, node } => self.allow_replacement(&database, node)?,
+            Act::ForcePrimary { database, node } => {
+                self.force_primary(index, (&database, node), &operator, unix_ms)?
+            }
         };
         if invited {
             self.mark_ticket_used(&key, unix_ms);
@@ -124,6 +128,7 @@ impl State {
             return Err(self.refuse_site(errors));
         }
         self.drop_plans_that_do_not_fit(&site);
+        self.databases.retain(|name, _| site.databases.contains_key(name));
         if site.fence != self.site.fence {
             self.fences_spent = 0;
         }

@@ -224,6 +224,11 @@ sentences! {
 
         // Two voters.
         TiebreakerUnwanted = "the site does not name this tiebreaker";
+
+        // Databases.
+        NoSuchDatabase { database: Name } = "the mesh has not adopted a database {database}: `stead status` lists all";
+        NoCopyThere { database: Name, node: String } = "{node} keeps no copy of {database}: add it to `on` in site.toml";
+        DatabaseChangeUnjustified { database: Name } = "the reports do not justify this change of database {database}";
     }
 }
 

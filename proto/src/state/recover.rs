@@ -101,6 +101,7 @@ impl State {
             self.plans.clear();
         }
         self.roster_index = index;
+        self.distrust_copies(index);
         lost
     }
 }

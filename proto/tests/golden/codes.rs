@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 79] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 82] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -104,10 +104,13 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 79] {
         RecoveryNeedless;
         AddressUnseen { seen: 300, needed: 300 };
         TiebreakerUnwanted;
+        NoSuchDatabase { database: name("main") };
+        NoCopyThere { database: name("main"), node: text() };
+        DatabaseChangeUnjustified { database: name("main") };
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 90] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 99] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -199,6 +202,15 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 90] {
         ForwarderUnreachable { node: text(), peer: text(), port: 7833 };
         ForwarderWorks { node: text() };
         ForwarderUnneeded;
+        DatabaseAdopted { node: text() };
+        DatabaseMoved { from: text(), to: text() };
+        DatabaseResumed { node: text() };
+        DatabaseForced { by: name("ann"), node: text() };
+        DatabaseProblem { problem: text() };
+        DatabaseAlone { node: text() };
+        DatabaseDown { node: text() };
+        DatabaseSafe { node: text() };
+        DatabaseRemoved;
     )
 }
 

@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 16] {
+fn acts() -> [(&'static str, Act); 18] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -33,6 +33,8 @@ fn acts() -> [(&'static str, Act); 16] {
         Invite { ticket: public(96), name: name("c"), role: Role::Witness, until_unix_ms: UNIX_MS };
         Recover(Box::new(recovery()));
         Drill { endpoint: name("www"), step: Drill::There(NodeId(300)) };
+        ReplaceCopy { database: name("main"), node: NodeId(300) };
+        ForcePrimary { database: name("main"), node: NodeId(300) };
     )
 }
 
@@ -73,7 +75,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 24] {
+fn matters() -> [(&'static str, IncidentKind); 26] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -99,6 +101,8 @@ fn matters() -> [(&'static str, IncidentKind); 24] {
         RoutingFailed(name("www"));
         Certificate(NodeId(2), name("www"));
         ForwardingFailed(NodeId(2));
+        Database(name("main"));
+        DatabaseDown(name("main"));
     )
 }
 
@@ -118,7 +122,7 @@ fn note(matter: IncidentKind) -> Command {
     Command::Note { matter, text: "nobody reaches it".into(), closes: true, unix_ms: UNIX_MS, remark: None }
 }
 
-fn commands() -> [(&'static str, Command); 14] {
+fn commands() -> [(&'static str, Command); 15] {
     let [_, _, _, (_, change), ..] = parts::changes();
     every!(Command:
         Order(signed_order());
@@ -153,6 +157,7 @@ fn commands() -> [(&'static str, Command); 14] {
         Lapse { ticket: public(96), reports: reports::signed() };
         Raise(vec![parts::signed_readiness()]);
         Address { node: NodeId(300), address: [192, 0, 2, 10].into(), reports: reports::signed() };
+        Database { database: name("main"), by: NodeId(300), reports: reports::signed(), unix_ms: UNIX_MS };
     )
 }
 

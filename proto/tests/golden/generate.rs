@@ -228,6 +228,7 @@ fn report() -> impl Strategy<Value = Report> {
                     traffic,
                     certificates: Vec::new(),
                     certificate_claim: None,
+                    databases: None,
                     routing: Vec::new(),
                     forwarder: None,
                 }

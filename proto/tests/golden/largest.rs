@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use stead_proto::codec;
 use stead_proto::command::{Command, PlanReason};
+use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Problem, Request};
 use stead_proto::detect::{Detector, Inbound, Level};
 use stead_proto::fence::Fenced;
 use stead_proto::flood::monitor::{
@@ -106,6 +107,25 @@ fn forwarder() -> ForwarderSeen {
     }
 }
 
+fn databases() -> DatabasesSeen {
+    let (seen, at) = (crate::databases::seen(), Position { timeline: u32::MAX, lsn: u64::MAX });
+    let copy = DatabaseSeen {
+        revision: u64::MAX,
+        position: Some(at),
+        followed: u64::MAX,
+        confirmed: at,
+        request: Some(Request {
+            revision: u64::MAX,
+            nonce: u64::MAX,
+            change: Change::Grow { node: NODE, floor: at },
+        }),
+        problem: Some(Problem::Failed(text())),
+        ..seen.copies.values().next().unwrap().clone()
+    };
+    let copies = (0..stead_proto::limits::DATABASES_MAX).map(|number| (name(number), copy.clone())).collect();
+    DatabasesSeen { copies, relay_problem: Some(text()), ..seen }
+}
+
 fn report() -> Report {
     let lease = |number| LeaseSeen {
         endpoint: name(number),
@@ -146,6 +166,7 @@ fn report() -> Report {
         ],
         isolated: vec![NODE; NODES_MAX],
         forwarder: Some(forwarder()),
+        databases: Some(databases().into()),
         fenced: vec![Fenced { node: NODE, epoch: u64::MAX, failed: Some(text()) }; FENCE_RESULTS_MAX],
         gate: GateSeen { rung: "lifetime".into(), slack_ms: u32::MAX, shortfalls: vec![text(); SHORTFALLS] },
         traffic: traffic(),

@@ -12,6 +12,7 @@ mod certificates;
 mod codes;
 mod commands;
 mod complete;
+mod databases;
 mod election;
 mod forward;
 mod frames;
@@ -51,6 +52,7 @@ pub(crate) fn all() -> Samples {
     tribunal::add(&mut samples);
     election::add(&mut samples);
     certificates::add(&mut samples);
+    databases::add(&mut samples);
     samples
 }
 

@@ -20,16 +20,19 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
 /// Codes that the sample lacks because `apply` never reaches them, each with the reason.
-const UNREACHED: [(&str, &str); 5] = [
+const UNREACHED: [(&str, &str); 8] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
     ("NoRecovery", "only said to the operator, see `State::recovery_in`"),
     ("AddressUnseen", "its command is one of version 2"),
     ("TiebreakerUnwanted", "its command is one of version 4"),
+    ("NoSuchDatabase", "databases came later than the sample"),
+    ("NoCopyThere", "databases came later than the sample"),
+    ("DatabaseChangeUnjustified", "databases came later than the sample"),
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 59] = [
+const PROPOSED: [&str; 68] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -89,6 +92,15 @@ const PROPOSED: [&str; 59] = [
     "ForwarderUnreachable",
     "ForwarderWorks",
     "ForwarderUnneeded",
+    "DatabaseAdopted",
+    "DatabaseMoved",
+    "DatabaseResumed",
+    "DatabaseForced",
+    "DatabaseProblem",
+    "DatabaseAlone",
+    "DatabaseDown",
+    "DatabaseSafe",
+    "DatabaseRemoved",
 ];
 
 /// One command and the state that it is applied to.

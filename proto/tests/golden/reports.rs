@@ -117,6 +117,7 @@ fn first() -> Report {
         traffic: TrafficSeen::default(),
         certificates: Vec::new(),
         certificate_claim: None,
+        databases: None,
         routing: Vec::new(),
         forwarder: None,
     }
@@ -142,6 +143,7 @@ pub(crate) fn full() -> Report {
         traffic: traffic::seen(),
         certificates: Vec::new(),
         certificate_claim: None,
+        databases: None,
         routing: Vec::new(),
         forwarder: None,
     }

@@ -156,6 +156,7 @@ pub(crate) fn site() -> Site {
         fence: Some(fence()),
         notify: notify::recipients(),
         certificates: BTreeMap::new(),
+        databases: BTreeMap::new(),
     }
 }
 

@@ -66,6 +66,7 @@ fn state() -> State {
         told: notify::marks(),
         recoveries: vec![commands::recovered()],
         version: MeshVersion::default(),
+        databases: BTreeMap::new(),
     }
 }
 

@@ -9,6 +9,7 @@ mod alarms;
 mod certificates;
 mod codes;
 mod copies;
+mod databases;
 mod diverged;
 mod equivocation;
 mod external_checks;

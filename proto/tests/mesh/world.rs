@@ -576,7 +576,8 @@ impl World {
             }
             Effect::Task(Task::SetMembership { .. }) => self.joint = false,
             Effect::ResetDeadManTimer
-            | Effect::Task(Task::Distrust(_) | Task::RememberCertificate { .. }) => {}
+            | Effect::Task(Task::Distrust(_) | Task::RememberCertificate { .. } | Task::DatabasePeers(_)) => {
+            }
             Effect::Task(Task::Notify(notice)) => {
                 let failed = self.notices_fail.then(|| "connection refused".to_string().into());
                 let to = notice.to.clone();

@@ -40,7 +40,7 @@ pub const CLIENT: &str = "honest-client";
 pub fn part(arguments: &[std::ffi::OsString]) -> Option<std::process::ExitCode> {
     let word = arguments.get(1)?.to_str()?;
     match word {
-        "agent" | "forwarder" | "sample-site" => Some(stead::run(arguments.to_vec()).into()),
+        "agent" | "forwarder" | "relay" | "sample-site" => Some(stead::run(arguments.to_vec()).into()),
         FLOODER => Some(flooder::main(arguments)),
         CLIENT => Some(honest::main(arguments)),
         _ => None,

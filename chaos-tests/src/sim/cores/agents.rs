@@ -205,7 +205,10 @@ impl World {
                 self.start(node);
             }
             Effect::Task(
-                Task::HoldingPage { .. } | Task::AppendHistory(_) | Task::RememberCertificate { .. },
+                Task::HoldingPage { .. }
+                | Task::AppendHistory(_)
+                | Task::RememberCertificate { .. }
+                | Task::DatabasePeers(_),
             )
             | Effect::ResetDeadManTimer
             | Effect::Task(Task::Distrust(_))

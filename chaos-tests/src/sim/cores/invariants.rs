@@ -80,7 +80,9 @@ impl Checker {
         let is_routine = matches!(
             effect,
             Effect::Report(_)
-                | Effect::Task(Task::AppendHistory(_) | Task::RememberCertificate { .. })
+                | Effect::Task(
+                    Task::AppendHistory(_) | Task::RememberCertificate { .. } | Task::DatabasePeers(_)
+                )
                 | Effect::Extend { .. }
                 | Effect::StoreRecords(_)
                 | Effect::Task(Task::StoreMemories(_) | Task::Check(_))

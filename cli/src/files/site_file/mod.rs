@@ -4,6 +4,7 @@
 //! returned at once, each with its line.
 
 mod certificate;
+mod database;
 mod endpoint;
 mod fence;
 mod forward;
@@ -85,6 +86,13 @@ impl SiteFile {
                 site.certificates.insert(name, certificate::read(&table, &site));
             }
         }
+        for (name, value) in root.named_tables("database") {
+            if let Some((name, table)) = named(name, &value)
+                && let Some(spec) = database::read(&table, &site)
+            {
+                site.databases.insert(name, spec);
+            }
+        }
         if let Some(table) = root.get("charter").and_then(|value| value.table()) {
             site.charter = charter(table);
         }
@@ -130,8 +138,12 @@ impl SiteFile {
         });
         let fencing =
             self.site.fence.iter().flat_map(|fence| &fence.by).map(|node| ("fence.by".into(), node));
+        let databases = self.site.databases.iter();
+        let copies = databases
+            .flat_map(|(name, spec)| spec.on.iter().map(move |node| (format!("database.{name}.on"), node)));
         preferred
             .chain(fencing)
+            .chain(copies)
             .filter(|(_, node)| !nodes.contains(node))
             .map(|(key, node)| {
                 self.lines.problem(&key, format!("there is no node {node:?}; write one of: {known}"))

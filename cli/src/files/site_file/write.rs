@@ -15,6 +15,7 @@ use stead_proto::id::Name;
 use stead_proto::notify::{Channel, Secret, Security, Style};
 use stead_proto::service::{Check, Restart, RestartHow, Service};
 use stead_proto::site::certificate::{CertificateSpec, Reload};
+use stead_proto::site::database::{DatabaseSpec, Installation};
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
 #[must_use]
@@ -22,6 +23,7 @@ pub fn write(site: &Site) -> String {
     let mut sections: Vec<String> = site.services.values().map(service).collect();
     sections.extend(site.endpoints.iter().map(|(name, spec)| endpoint(name, spec)));
     sections.extend(site.certificates.iter().map(|(name, spec)| certificate(name, spec)));
+    sections.extend(site.databases.iter().map(|(name, spec)| database(name, spec)));
     let charter = &site.charter;
     let mut lines = Lines::under("[charter]");
     lines.set("demote_after", quoted(&ms_text(charter.demote_after_ms)));
@@ -144,6 +146,23 @@ fn certificate(name: &Name, spec: &CertificateSpec) -> String {
         Some(Reload::Command(command)) => lines.set("reload", format!("{{ command = {} }}", list(command))),
         None => {}
     }
+    lines.0
+}
+
+fn database(name: &Name, spec: &DatabaseSpec) -> String {
+    let mut lines = Lines::under(&format!("[database.{}]", key(name)));
+    lines.set("on", names(spec.on.iter()));
+    match &spec.installation {
+        Installation::Unit(unit) => lines.set("unit", quoted(unit)),
+        Installation::Directory { data, programs } => {
+            lines.set("directory", quoted(data));
+            lines.set("programs", quoted(programs));
+        }
+    }
+    lines.set("port", spec.port);
+    lines.set("alone", quoted(spec.alone.as_str()));
+    lines.set("patience", quoted(&ms_text(spec.patience_ms)));
+    spec.endpoint.iter().for_each(|endpoint| lines.set("endpoint", quoted(endpoint.as_str())));
     lines.0
 }
 

@@ -8,6 +8,7 @@
 
 mod cases;
 mod certificate;
+mod database;
 mod endpoint;
 mod forwarder;
 mod recipients;
@@ -16,6 +17,7 @@ mod traffic;
 
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
 pub use certificate::Certificate;
+pub use database::{Database, DatabaseServer};
 pub use endpoint::{Endpoint, Routing, Trouble};
 pub use forwarder::Forwarder;
 pub use recipients::Recipient;
@@ -94,6 +96,8 @@ pub struct Mesh {
     pub services: Vec<Service>,
     /// Each TLS certificate on each node that may serve.
     pub certificates: Vec<Certificate>,
+    /// The databases.
+    pub databases: Vec<Database>,
     /// The open incidents, the newest first.
     pub incidents: Vec<Incident>,
     /// The recipients of notifications, by name.

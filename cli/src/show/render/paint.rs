@@ -32,10 +32,10 @@ impl Paint {
 pub(crate) fn tone(word: &str) -> Tone {
     match word {
         "ok" | "agrees" | "free" | "best" | "up" | "served" | "healthy" | "holds" | "next" | "able"
-        | "active" | "yes" | "valid" => Tone::Good,
+        | "active" | "yes" | "valid" | "protected" => Tone::Good,
         "degraded" | "behind" | "cut" | "ailing" | "unknown" | "holding page" | "unsure" | "drained"
         | "probation" | "open" | "throttled" | "lower" | "suspects" | "accused" | "flooded" | "shielded"
-        | "blind" | "expiring" | "not-loaded" => Tone::Warn,
+        | "blind" | "expiring" | "not-loaded" | "unprotected" => Tone::Warn,
         "no quorum" | "differs" | "silent" | "lost" | "down" | "vacant" | "contested" | "unable"
         | "no limit" | "cut off" | "isolated" | "missing" | "proves" | "expired" => Tone::Bad,
         _ => Tone::Plain,

@@ -41,6 +41,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     wrong.extend(mesh.nodes.iter().filter_map(answer));
     wrong.extend(mesh.nodes.iter().flat_map(complaints));
     wrong.extend(mesh.services.iter().filter_map(failing));
+    wrong.extend(mesh.databases.iter().flat_map(|database| database.problems.clone()));
     wrong.extend(
         mesh.certificates.iter().filter_map(|one| Some(format!("{} {}", one.node, one.problem.as_ref()?))),
     );

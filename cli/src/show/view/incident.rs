@@ -53,5 +53,7 @@ const fn word(kind: &IncidentKind) -> &'static str {
         IncidentKind::RoutingFailed(_) => "routing-failed",
         IncidentKind::ForwardingFailed(_) => "forwarding-failed",
         IncidentKind::Certificate(..) => "certificate",
+        IncidentKind::Database(_) => "database",
+        IncidentKind::DatabaseDown(_) => "database-down",
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod advice;
 mod candidates;
 mod cases;
 mod certificate;
+mod database;
 mod endpoint;
 mod forwarder;
 mod incident;
@@ -19,6 +20,7 @@ mod why;
 
 pub(crate) use candidates::unfit;
 pub(crate) use cases::cases;
+pub(crate) use database::databases;
 pub(crate) use endpoint::routes_to;
 pub(crate) use incident::{incident, incidents};
 pub(crate) use node::node;
@@ -53,6 +55,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         endpoints,
         services,
         certificates: certificate::certificates(agreement),
+        databases: databases(agreement),
         incidents: open.unwrap_or_default(),
         recipients: state.map(|state| recipients(agreement, state)).unwrap_or_default(),
         advice: Vec::new(),

@@ -1,77 +1,41 @@
 //! Keeps the forwarder running, and gives it and the kernel the core's decisions.
-//!
-//! **Invariant.** A running forwarder is adopted. One of another build is replaced only when it has no
-//! connection. Its answers are bounded like a peer's, because it reads from the network.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::os::unix::fs::MetadataExt as _;
-use std::process::Stdio;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::time::Duration;
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
-use stead_proto::forward::{Activity, ForwarderSeen, Forwarding, Table};
-use stead_proto::id::PublicKey;
+use stead_proto::forward::{ForwarderSeen, Forwarding, Table};
 use stead_proto::limits::ADDRESSES_MAX;
 use stead_proto::mesh::Event;
 use stead_proto::roster::bounded_text;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::UnixStream;
-use tokio::process::Command;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use super::own_addresses::addresses_of_others;
 use super::routing::router::Context;
+use crate::companion::handle::Handle;
 use crate::config::Config;
-use crate::forwarder::control::{self, Setup};
+use crate::forwarder::Forwarder;
 use crate::identity::Identity;
 use crate::kernel::divert::{Divert, Rules};
+use crate::log_events;
 use crate::vip::own_addresses;
-use crate::{log_events, sys};
 
-/// Still this build after an upgrade has replaced the file.
-const PROGRAM: &str = "/proc/self/exe";
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// The retry interval after repeated failures.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// A forwarder that takes longer is hung, and is killed.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) struct Supervisor {
     context: Context,
-    setup: Setup,
-    key: PublicKey,
+    forwarder: Handle<Forwarder>,
     uplink: String,
     divert: Divert,
-    running: Option<Running>,
-}
-
-struct Running {
-    control: UnixStream,
-    /// A pidfd.
-    process: std::os::fd::OwnedFd,
-    /// `None` until it has said so.
-    build: Option<String>,
 }
 
 impl Supervisor {
     pub(crate) fn new(context: Context, config: &Config, identity: &Identity, instance: &str) -> Self {
-        let seed = identity.derive("forwarder");
-        let key = Identity::from_seed(seed.clone()).public();
-        let listen = SocketAddr::new(config.listen.ip(), config.listen.port().saturating_add(1));
-        let file = std::fs::metadata(PROGRAM).map(|file| (file.ino(), file.mtime())).ok();
-        let build = format!("{file:?} {listen} {key}");
-        let setup = Setup { me: context.me, seed: *seed, listen, run_dir: config.run_dir.clone(), build };
-        Self {
-            context,
-            setup,
-            key,
-            uplink: config.uplink.clone(),
-            divert: Divert::of(instance),
-            running: None,
-        }
+        let forwarder = Handle::new(context.me, config, identity, log_events::FORWARDER_STARTED);
+        Self { context, forwarder, uplink: config.uplink.clone(), divert: Divert::of(instance) }
     }
 
     /// Idle until the core's first decision, and while no endpoint is forwarded.
@@ -80,7 +44,7 @@ impl Supervisor {
         while !matches!(timeout(pause, self.context.forwarding.changed()).await, Ok(Err(_))) {
             let wanted = self.context.forwarding.borrow_and_update().clone();
             let seen = if wanted.table.routes.is_empty() {
-                self.stop().await;
+                self.forwarder.stop().await;
                 block_in_place(|| self.divert.remove());
                 None
             } else {
@@ -107,10 +71,10 @@ impl Supervisor {
     async fn apply(&mut self, wanted: &Forwarding) -> ForwarderSeen {
         let (own, public) = (own_addresses().unwrap_or_default(), self.context.own_addresses());
         let table = Table { local: in_dial_order(&own, &public), ..wanted.table.clone() };
-        let answer = self.send(&table).await;
+        let answer = self.forwarder.send(&table).await;
         let mut activity = answer.as_ref().cloned().unwrap_or_default();
         activity.connected.retain(|node| table.peers.contains_key(node));
-        let port = self.setup.listen.port();
+        let port = self.forwarder.port();
         let rules = Rules {
             uplink: self.uplink.clone(),
             // A server that is alone refuses visitors, so that their browsers try the next address.
@@ -124,78 +88,13 @@ impl Supervisor {
         let problem =
             answer.err().map(|error| error.to_string()).or(installed.err()).map(|why| bounded_text(&why));
         ForwarderSeen {
-            key: self.key,
+            key: self.forwarder.key,
             port,
             public: public.into_iter().take(ADDRESSES_MAX).collect(),
             problem,
             unreachable: BTreeSet::new(),
             activity,
         }
-    }
-
-    /// Sends a table to the forwarder. Starts a new one if there is none, or if it is hung or outdated.
-    async fn send(&mut self, table: &Table) -> io::Result<Activity> {
-        if let Ok(activity) = self.exchange(table).await {
-            let build = self.running.as_ref().and_then(|running| running.build.as_ref());
-            if build == Some(&self.setup.build) || activity.open > 0 {
-                return Ok(activity);
-            }
-        }
-        self.stop().await;
-        timeout(ANSWER_WITHIN, start(&self.setup)).await??;
-        tracing::info!(event = %log_events::FORWARDER_STARTED, port = self.setup.listen.port(), "the forwarder has started");
-        self.exchange(table).await
-    }
-
-    async fn exchange(&mut self, table: &Table) -> io::Result<Activity> {
-        let running = match &mut self.running {
-            Some(running) => running,
-            none @ None => none.insert(Running::find(&self.setup).await?),
-        };
-        let answer = async {
-            if running.build.is_none() {
-                running.build = Some(control::read(&mut running.control).await?);
-            }
-            control::write(&mut running.control, table).await?;
-            control::read(&mut running.control).await
-        };
-        timeout(ANSWER_WITHIN, answer).await?
-    }
-
-    /// Ends the forwarder, if there is one, and waits until its ports are free.
-    async fn stop(&mut self) {
-        // It ends instead of answering an empty table.
-        let _ = timeout(CHECK_EVERY, self.exchange(&Table::default())).await;
-        let Some(Ok(process)) = self.running.take().map(|running| sys::await_reads(running.process)) else {
-            return;
-        };
-        if timeout(CHECK_EVERY, process.readable()).await.is_err() {
-            let _ = pidfd_send_signal(&process, Signal::KILL);
-            let _ = timeout(ANSWER_WITHIN, process.readable()).await;
-        }
-    }
-}
-
-impl Running {
-    async fn find(setup: &Setup) -> io::Result<Self> {
-        let control = control::connect(&setup.run_dir).await?;
-        let pid = control.peer_cred()?.pid().and_then(Pid::from_raw).ok_or(io::ErrorKind::NotFound)?;
-        Ok(Self { control, process: pidfd_open(pid, PidfdFlags::empty())?, build: None })
-    }
-}
-
-async fn start(setup: &Setup) -> io::Result<()> {
-    let mut command = Command::new(PROGRAM);
-    command.arg0("stead").arg("forwarder").env_clear();
-    sys::use_service_defaults(&mut command);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let (mut input, output) = child.stdin.take().zip(child.stdout.take()).ok_or(io::ErrorKind::BrokenPipe)?;
-    tokio::spawn(async move { child.wait().await });
-    input.write_all(&serde_json::to_vec(setup)?).await?;
-    drop(input);
-    match BufReader::new(output).lines().next_line().await? {
-        Some(why) if why.is_empty() => Ok(()),
-        why => Err(io::Error::other(why.unwrap_or_else(|| "its process ended at the start".into()))),
     }
 }
 

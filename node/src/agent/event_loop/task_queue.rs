@@ -50,6 +50,7 @@ impl TaskQueue {
             | Task::Swap { .. }
             | Task::AppendHistory(_)
             | Task::RememberCertificate { .. }
+            | Task::DatabasePeers(_)
             | Task::Rebuild
             | Task::Campaign { .. }
             | Task::SetMembership { .. }

@@ -25,6 +25,7 @@ use crate::agent::stored::machine::{MACHINE_KEY, Machine, rejoin};
 use crate::certificates::Claims;
 use crate::clock;
 use crate::consensus::Consensus;
+use crate::database::Peers;
 use crate::log_events;
 use crate::{dns, fence, notify, outside, service};
 
@@ -43,6 +44,7 @@ pub(crate) struct Worker {
     pub(crate) started: Instant,
     pub(crate) pages: Pages,
     pub(crate) certificate_claims: Claims,
+    pub(crate) database_peers: watch::Sender<Peers>,
     pub(crate) history_file: HistoryFile,
     /// Written to the store by [`persist`](crate::agent::stored::persist).
     pub(crate) memories: watch::Sender<Memories>,
@@ -67,6 +69,9 @@ impl Worker {
                 Task::Check(check) => self.run_check(check),
                 Task::Notify(notification) => self.notify(*notification),
                 Task::RememberCertificate { node, claim } => self.certificate_claims.offer(node, *claim),
+                Task::DatabasePeers(peers) => {
+                    self.database_peers.send_if_modified(|all| all.update(peers));
+                }
                 Task::AppendHistory(sample) => self.history_file.add(&sample),
                 Task::RejectAsLeaders(nodes) => {
                     if !nodes.is_empty() {

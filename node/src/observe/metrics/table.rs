@@ -2,6 +2,7 @@
 
 use super::exposition::{Kind, Value};
 use stead_proto::admin::{HandshakeRefusal, Status};
+use stead_proto::database::Stage;
 use stead_proto::flood::monitor::ThrottleState;
 use stead_proto::liveness::Liveness;
 use stead_proto::report::ServiceSeen;
@@ -230,6 +231,33 @@ pub(super) const METRICS: &[Metric] = &[
         |s, take| {
             for seen in &s.own.certificates {
                 take(&[("certificate", seen.name.as_str())], seen.problem().is_some().into());
+            }
+        },
+    ),
+    // Databases.
+    gauge(
+        "stead_database_primary",
+        "Whether the node is the primary of the database, and serves it.",
+        |s, take| {
+            for (name, seen) in s.own.databases.iter().flat_map(|all| &all.copies) {
+                take(&[("database", name.as_str())], (seen.stage == Stage::Primary).into());
+            }
+        },
+    ),
+    gauge("stead_database_synchronous_copies", "Copies that have every acknowledged commit.", |s, take| {
+        for (name, record) in &s.state.databases {
+            take(
+                &[("database", name.as_str())],
+                u64::try_from(record.synced.len()).unwrap_or(u64::MAX).into(),
+            );
+        }
+    }),
+    gauge(
+        "stead_database_problem",
+        "Whether the node's copy needs attention. `stead status` says why.",
+        |s, take| {
+            for (name, seen) in s.own.databases.iter().flat_map(|all| &all.copies) {
+                take(&[("database", name.as_str())], seen.problem.is_some().into());
             }
         },
     ),

@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 6;
+const NEWEST: u8 = 7;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -118,6 +118,26 @@ pub const ADDED: &[Added] = &[
     Added { version: 5, to: "IncidentText", name: "ForwarderUnneeded" },
     Added { version: 6, to: "Message", name: "Prolong" },
     Added { version: 6, to: "Message", name: "Prolonged" },
+    Added { version: 7, to: "Site", name: "databases" },
+    Added { version: 7, to: "State", name: "databases" },
+    Added { version: 7, to: "Report", name: "databases" },
+    Added { version: 7, to: "Command", name: "Database" },
+    Added { version: 7, to: "Act", name: "ReplaceCopy" },
+    Added { version: 7, to: "Act", name: "ForcePrimary" },
+    Added { version: 7, to: "IncidentKind", name: "Database" },
+    Added { version: 7, to: "IncidentKind", name: "DatabaseDown" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseAdopted" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseMoved" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseResumed" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseForced" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseProblem" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseAlone" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseDown" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseSafe" },
+    Added { version: 7, to: "IncidentText", name: "DatabaseRemoved" },
+    Added { version: 7, to: "Reason", name: "NoSuchDatabase" },
+    Added { version: 7, to: "Reason", name: "NoCopyThere" },
+    Added { version: 7, to: "Reason", name: "DatabaseChangeUnjustified" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

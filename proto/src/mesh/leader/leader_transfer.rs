@@ -8,6 +8,9 @@
 //! **Invariant.** The leader steps down only for a voter that reaches a strict superset of the voters that it
 //! reaches, so leadership cannot oscillate. One voter's report is enough and may be false, so this happens at
 //! most once per [`AGAIN`].
+//!
+//! Databases add two cases. A leader that does not hear a primary steps down sooner, because writers may be
+//! waiting for an entry. And a primary does not stay the leader, because its loss would need an election first.
 
 use crate::id::NodeId;
 use crate::limits::PATIENCE;
@@ -23,6 +26,8 @@ const LASTS: Span = Span::from_ms(10_000);
 const ASIDE: Span = Span::from_ms(5_000);
 /// The minimum interval between transfers.
 const AGAIN: Span = Span::from_ms(600_000);
+/// [`LASTS`] and [`AGAIN`] for a leader that does not hear the primary of a database.
+const WITHOUT_PRIMARY: (Span, Span) = (Span::from_ms(1_500), Span::from_ms(15_000));
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaderTransfer {
@@ -47,7 +52,10 @@ impl Mesh {
             return;
         }
         let since = *self.leader_transfer.since.get_or_insert(now);
-        if now.since(since) >= LASTS && self.leader_transfer.gave.is_none_or(|gave| now.since(gave) >= AGAIN)
+        let misses_primary =
+            self.replaceable_primaries().any(|node| node != self.me && !self.hears(now, node));
+        let (lasts, again) = if misses_primary { WITHOUT_PRIMARY } else { (LASTS, AGAIN) };
+        if now.since(since) >= lasts && self.leader_transfer.gave.is_none_or(|gave| now.since(gave) >= again)
         {
             Mark::LeadershipTransferred.hit();
             self.leader_transfer = LeaderTransfer { since: None, gave: Some(now) };
@@ -55,12 +63,15 @@ impl Mesh {
         }
     }
 
-    /// Whether a following voter reaches all voters that this leader reaches, and at least one more.
+    /// Whether a following voter reaches all voters that this leader reaches, and at least one more. If this leader is a
+    /// primary and reaches all, it is enough that the voter is no primary.
     fn has_better_connected_voter(&self, now: Instant) -> bool {
         let voters = &self.state.config.voters;
         let mine: BTreeSet<NodeId> =
             voters.iter().copied().filter(|voter| *voter == self.me || self.hears(now, *voter)).collect();
-        if mine.len() == voters.len() {
+        let is_primary = |node: NodeId| self.replaceable_primaries().any(|primary| primary == node);
+        let reaches_all = mine.len() == voters.len();
+        if reaches_all && !is_primary(self.me) {
             return false;
         }
         let follows = |node: &NodeId| {
@@ -71,7 +82,8 @@ impl Mesh {
         mine.iter().filter(|voter| **voter != self.me).any(|voter| {
             let Some(row) = follows(voter) else { return false };
             let hears = |node: &NodeId| node == voter || liveness::reaches(row, *node, now, PATIENCE);
-            mine.iter().all(hears) && voters.difference(&mine).any(hears)
+            mine.iter().all(hears)
+                && if reaches_all { !is_primary(*voter) } else { voters.difference(&mine).any(hears) }
         })
     }
 }

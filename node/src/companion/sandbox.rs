@@ -1,12 +1,11 @@
 //! Gives up root.
 //!
-//! The forwarder keeps only `CAP_NET_RAW`, to connect from a visitor's address. A seccomp filter denies it the
-//! raw sockets that this capability would allow, and the firewall rules in `kernel/divert.rs` let it connect
-//! only to the site's ports on this host.
+//! A seccomp filter allows only TCP sockets from then on, so `CAP_NET_RAW` gives no raw ones.
 
-use crate::kernel::divert::FORWARDER_USER;
+use super::explain;
 use rustix::process::{Gid, Resource, Rlimit, Uid, getrlimit, setrlimit};
 use rustix::thread::{self, CapabilitySet, CapabilitySets};
+use std::ffi::CStr;
 use std::io;
 use stead_proto::forward::limits::CONNECTIONS_MAX;
 
@@ -14,8 +13,12 @@ use stead_proto::forward::limits::CONNECTIONS_MAX;
 const MEMORY_BYTES_MAX: u64 = 512 << 20;
 
 /// The process must have one thread.
-pub(super) fn enter() -> io::Result<()> {
-    thread::set_name(c"stead-forwarder")?;
+pub(crate) fn enter(name: &CStr, user: u32, kept: CapabilitySet) -> io::Result<()> {
+    restrict(name, user, kept).map_err(explain("give up root".into()))
+}
+
+fn restrict(name: &CStr, user: u32, kept: CapabilitySet) -> io::Result<()> {
+    thread::set_name(name)?;
     let exactly = |limit: u64| Rlimit { current: Some(limit), maximum: Some(limit) };
     // A container may forbid raising the hard limit.
     let allowed = getrlimit(Resource::Nofile).maximum;
@@ -23,12 +26,11 @@ pub(super) fn enter() -> io::Result<()> {
         .or_else(|_| setrlimit(Resource::Nofile, Rlimit { current: allowed, maximum: allowed }))?;
     setrlimit(Resource::Data, exactly(MEMORY_BYTES_MAX))?;
 
-    let (user, group) = (Uid::from_raw(FORWARDER_USER), Gid::from_raw(FORWARDER_USER));
+    let (user, group) = (Uid::from_raw(user), Gid::from_raw(user));
     thread::set_keep_capabilities(true)?;
     thread::set_thread_groups(&[])?;
     thread::set_thread_res_gid(group, group, group)?;
     thread::set_thread_res_uid(user, user, user)?;
-    let kept = CapabilitySet::NET_RAW;
     thread::set_capabilities(
         None,
         CapabilitySets { effective: kept, permitted: kept, inheritable: CapabilitySet::empty() },

@@ -1,15 +1,15 @@
-//! The QUIC connections between forwarders.
+//! The QUIC connections between the companions of one kind.
 //!
-//! Each forwarder dials every peer, and sends visitors only over its own connection. Since both sides dial, a
-//! stateful firewall takes the packets of the other side for replies. A forwarder also dials itself, so the
-//! rare delivery to the own application needs no second code path.
+//! Each dials every peer, and opens streams only over its own connection. Since both sides dial, a
+//! stateful firewall takes the packets of the other side for replies. Each also dials itself, so a
+//! forwarder's rare delivery to its own application needs no second code path.
 //!
 //! **Invariant.** When a peer leaves the table, both of its connections close, and its key is refused.
 
 use crate::identity::Identity;
 use crate::transport::tunnel::Tunnel;
 use crate::transport::{Directory, Who};
-use quinn::Connection;
+use quinn::{Connection, Incoming};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,14 +22,23 @@ use tokio::sync::Notify;
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::timeout;
 
-pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pending handshakes with addresses that no peer is known to have, and with all addresses.
+const HANDSHAKES_MAX: [usize; 2] = [8, 64];
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const DIAL_AGAIN: Duration = Duration::from_millis(250);
 
-pub(super) struct Links {
+pub(crate) struct Links {
     pub(super) tunnel: Rc<Tunnel>,
     own: (NodeId, Contact),
     directory: Directory,
     links: RefCell<BTreeMap<NodeId, Link>>,
+    /// Each pending handshake holds a reference, which is how they are counted.
+    handshakes: Rc<()>,
+}
+
+pub(crate) struct Handshake {
+    incoming: Incoming,
+    _counted: Rc<()>,
 }
 
 struct Link {
@@ -57,10 +66,11 @@ impl Links {
             own: (me, Contact { key: identity.public(), at }),
             directory,
             links: RefCell::default(),
+            handshakes: Rc::default(),
         })
     }
 
-    pub(super) fn follow(&self, peers: &BTreeMap<NodeId, Option<Contact>>) {
+    pub(crate) fn follow(&self, peers: &BTreeMap<NodeId, Option<Contact>>) {
         let mut links = self.links.borrow_mut();
         let known = |(node, contact): (&NodeId, &Option<Contact>)| {
             Some((*node, contact.or_else(|| Some(links.get(node)?.contact))?))
@@ -85,17 +95,17 @@ impl Links {
         }
     }
 
-    pub(super) fn to(&self, node: NodeId) -> Option<Rc<Connection>> {
+    pub(crate) fn to(&self, node: NodeId) -> Option<Rc<Connection>> {
         self.links.borrow().get(&node)?.outbound.connection.borrow().clone()
     }
 
     /// How many visitors' connections go to `node`.
-    pub(super) fn load(&self, node: NodeId) -> u64 {
+    pub(crate) fn load(&self, node: NodeId) -> u64 {
         // One reference is the link's, and one is this one.
         self.to(node).and_then(|link| u64::try_from(Rc::strong_count(&link) - 2).ok()).unwrap_or_default()
     }
 
-    pub(super) fn connected(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn connected(&self) -> BTreeSet<NodeId> {
         self.links
             .borrow()
             .keys()
@@ -104,19 +114,36 @@ impl Links {
             .collect()
     }
 
-    pub(super) fn is_peer(&self, address: IpAddr) -> bool {
+    /// Waits for the next peer that may begin a handshake, and returns the handshake. `None` once closed.
+    pub(crate) async fn accept(&self) -> Option<Handshake> {
+        loop {
+            let incoming = self.tunnel.endpoint.accept().await?;
+            let [strangers_max, all_max] = HANDSHAKES_MAX;
+            let max = if self.is_peer(incoming.remote_address().ip()) { all_max } else { strangers_max };
+            if Rc::strong_count(&self.handshakes) > max {
+                incoming.ignore();
+            } else if incoming.remote_address_validated() {
+                return Some(Handshake { incoming, _counted: self.handshakes.clone() });
+            } else {
+                drop(incoming.retry());
+            }
+        }
+    }
+
+    fn is_peer(&self, address: IpAddr) -> bool {
         self.links.borrow().values().any(|link| link.contact.at.ip() == address.to_canonical())
     }
 
     /// Registers a peer's connection in place of its earlier one. `None` if its key is no longer in the table.
-    pub(super) fn admit(&self, connection: Connection) -> Option<Connection> {
+    pub(crate) async fn admit(&self, handshake: Handshake) -> Option<(NodeId, Connection)> {
+        let connection = timeout(HANDSHAKE_TIMEOUT, handshake.incoming).await.ok()?.ok()?;
         let (key, mut links) = (Tunnel::peer_key(&connection)?, self.links.borrow_mut());
-        let link = links.values_mut().find(|link| link.contact.key == key)?;
+        let (node, link) = links.iter_mut().find(|(_, link)| link.contact.key == key)?;
         link.inbound.replace(connection.clone()).iter().for_each(close);
         link.outbound.peer_is_up.notify_one();
         // The dialling side finishes its handshake before its key is checked. This tells it the result.
         connection.send_datagram([0].as_slice().into()).ok()?;
-        Some(connection)
+        Some((*node, connection))
     }
 }
 

@@ -1,0 +1,63 @@
+//! Checks that no acknowledged commit is lost, on real PostgreSQL in network namespaces. Needs root.
+
+use std::collections::BTreeMap;
+use std::io::{Write as _, stdout};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use chaos_tests::lab::database::DatabaseLab;
+use chaos_tests::lab::database::checker::Checker;
+use chaos_tests::lab::database::fault::{Fault, play};
+use chaos_tests::rng::Rng;
+use clap::{Parser, ValueEnum as _};
+use stead_proto::site::database::Alone;
+
+/// Inject faults into a database with a copy, and check every acknowledged commit.
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// First each fault alone, then random pairs.
+    #[arg(long, default_value_t = 32)]
+    runs: usize,
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Use only these faults, each alone.
+    #[arg(long)]
+    fault: Vec<Fault>,
+}
+
+fn main() -> anyhow::Result<ExitCode> {
+    // Lab processes run this same binary.
+    if let Some(code) = chaos_tests::flood::part(&std::env::args_os().collect::<Vec<_>>()) {
+        return Ok(code);
+    }
+    let arguments = Arguments::parse();
+    let (mut rng, all) = (Rng::new(arguments.seed), Fault::value_variants());
+    let mut singles = all.iter().filter(|_| arguments.fault.is_empty()).chain(arguments.fault.iter().cycle());
+    let mut lab = DatabaseLab::begin(&std::env::current_exe()?)?;
+    lab.apply(Alone::Write)?;
+    let (checker, mut pauses) = (Checker::start(&lab)?, BTreeMap::<Fault, Vec<Duration>>::new());
+    for run in 1..=arguments.runs {
+        let mut any = || all.get(rng.place(all.len())).copied();
+        let faults: Vec<Fault> =
+            singles.next().map_or_else(|| any().into_iter().chain(any()).collect(), |one| vec![*one]);
+        write!(stdout(), "run {run}: {faults:?}: ").and_then(|()| stdout().flush())?;
+        let pause = play(&mut lab, &checker, &faults, Duration::from_millis(rng.between(50, 1_000)))?;
+        writeln!(stdout(), "no write for {} ms", pause.as_millis())?;
+        if let [fault] = faults.as_slice() {
+            pauses.entry(*fault).or_default().push(pause);
+        }
+    }
+    let acknowledged = checker.finish(&mut lab)?;
+    writeln!(stdout(), "\n| fault | runs | no write for: median | longest |\n|---|---|---|---|")?;
+    for (fault, mut pauses) in pauses {
+        pauses.sort();
+        let [median, longest] =
+            [pauses.get(pauses.len() / 2), pauses.last()].map(|it| it.map_or(0, Duration::as_millis));
+        writeln!(stdout(), "| {fault:?} | {} | {median} ms | {longest} ms |", pauses.len())?;
+    }
+    writeln!(
+        stdout(),
+        "\n{acknowledged} commits were acknowledged. None of them, and none that was read, is lost."
+    )?;
+    lab.end().map(|()| ExitCode::SUCCESS)
+}

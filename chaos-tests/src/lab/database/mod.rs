@@ -1,0 +1,174 @@
+//! A mesh with a real PostgreSQL: the database is on the servers a and b, and c has only a relay.
+//!
+//! Each server is a PID namespace, whose first process restarts the agent as systemd would. So a server dies as a
+//! whole, and no PostgreSQL outlives the lab.
+
+pub mod checker;
+pub mod fault;
+mod server;
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
+use stead_deploy::lab::Family;
+use stead_proto::admin::{Answer, Status};
+use stead_proto::command::Outcome;
+use stead_proto::database::{Record, Stage};
+use stead_proto::id::Name;
+use stead_proto::order::Act;
+use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
+
+pub use server::{DATA, Part, Server};
+
+/// The application's connection, on every server. Its user may write to the table `entries`.
+pub const APPLICATION: &str = "host=127.0.0.1 port=6432 user=shop password=secret dbname=postgres";
+pub const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Small segments and buffers make copies and starts quick.
+const CREATE: &str = "
+initdb --no-sync --wal-segsize=1 --auth-local=peer --auth-host=scram-sha-256 \"$PGDATA\"
+printf '%s\\n' shared_buffers=16MB min_wal_size=4MB \"unix_socket_directories='/run/postgresql'\" >> \"$PGDATA/postgresql.conf\"
+pg_ctl start --log \"$PGDATA.log\"
+psql -c \"create role shop login password 'secret'; create table entries (client int, number int); alter table entries owner to shop\"";
+
+#[derive(Debug)]
+pub struct DatabaseLab {
+    pub servers: Vec<Server>,
+    pub mesh: LabMesh,
+    pub name: Name,
+    directory: PathBuf,
+    programs: String,
+}
+
+impl DatabaseLab {
+    /// Starts the mesh, and a PostgreSQL on a that the site does not know yet. `STEAD_TEST_POSTGRES` may name the
+    /// directory with PostgreSQL's programs.
+    pub fn begin(program: &Path) -> anyhow::Result<Self> {
+        let directory = scratch(&std::env::temp_dir())?;
+        let (program, family) = (program.to_owned(), Family::Ip4);
+        let spec = LabMeshSpec {
+            nodes: 3,
+            lease_ms: 350,
+            program,
+            directory: directory.clone(),
+            gate: None,
+            family,
+            judges: true,
+        };
+        let (mut mesh, programs) = (LabMesh::launch(&spec)?, programs()?);
+        std::fs::set_permissions(&directory, std::fs::Permissions::from_mode(0o755))?;
+        mesh.change_site(|_| ())?;
+        let mut servers = Vec::new();
+        for i in 0..mesh.players.len() {
+            drop(mesh.stop_agent_alone(i)?);
+            servers.push(Server::start(&mesh, i, &spec.program, &programs)?);
+        }
+        let mut lab = Self { servers, mesh, name: "main".parse()?, directory, programs };
+        lab.until("the first server runs", |lab| lab.server(0)?.shell("true").map(Some))?;
+        lab.server(0)?.shell(CREATE)?;
+        Ok(lab)
+    }
+
+    /// Stops the mesh and deletes its files.
+    pub fn end(self) -> anyhow::Result<()> {
+        drop((self.servers, self.mesh));
+        Ok(std::fs::remove_dir_all(self.directory)?)
+    }
+
+    /// Adds the database to the site.
+    pub fn apply(&mut self, alone: Alone) -> anyhow::Result<()> {
+        let spec = DatabaseSpec {
+            on: vec!["a".parse()?, "b".parse()?],
+            installation: Installation::Directory { data: DATA.into(), programs: self.programs.clone() },
+            port: 6_432,
+            alone,
+            patience_ms: 2_000,
+            endpoint: Some("www".parse()?),
+        };
+        self.until("the site is changed", |lab| {
+            let name = lab.name.clone();
+            lab.mesh.change_site(|site| drop(site.databases.insert(name, spec.clone()))).map(Some)
+        })
+    }
+
+    pub fn server(&mut self, i: usize) -> anyhow::Result<&mut Server> {
+        self.servers.get_mut(i).context("there is no such server")
+    }
+
+    /// Waits until one server serves the database and the other could take over. Returns them in that order.
+    pub fn until_protected(&mut self) -> anyhow::Result<[usize; 2]> {
+        self.until("the database has a synchronous copy", |lab| {
+            let (status, record) = lab.record()?;
+            let has = |i: usize, stage| {
+                let seen = lab.mesh.status(i).ok().and_then(|status| status.own.database(&lab.name).cloned());
+                seen.is_some_and(|seen| {
+                    seen.stage == stage && seen.revision == record.revision && seen.problem.is_none()
+                })
+            };
+            let order = if status.state.name_of(record.primary) == "a" { [0, 1] } else { [1, 0] };
+            let [primary, copy] = order;
+            Ok((!record.synced.is_empty() && has(primary, Stage::Primary) && has(copy, Stage::Following))
+                .then_some(order))
+        })
+    }
+
+    /// Moves the endpoint, and waits until the database has followed it and is protected again.
+    pub fn move_to(&mut self, server: usize) -> anyhow::Result<()> {
+        // The database follows only a change of the holder.
+        for holder in [self.until_protected()?[0], server] {
+            let to = self.mesh.player(holder)?.id;
+            self.order(&Act::Move { endpoint: "www".parse()?, to })?;
+            self.until("the endpoint has moved", |lab| Ok(lab.mesh.holder().filter(|it| *it == holder)))?;
+            self.until("the database has followed", |lab| {
+                Ok((lab.until_protected()?[0] == holder).then_some(()))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The leader's status, and the record in it.
+    pub fn record(&self) -> anyhow::Result<(Status, Record)> {
+        let status = self.mesh.status(self.mesh.leader().context("no node leads")?)?;
+        let record = status.state.databases.get(&self.name).context("the database is not adopted")?.clone();
+        Ok((status, record))
+    }
+
+    pub fn order(&mut self, act: &Act) -> anyhow::Result<()> {
+        self.until("the mesh takes a command", |lab| {
+            let answer = lab.mesh.order(lab.mesh.leader().context("no node leads")?, act.clone())?;
+            ensure!(matches!(answer, Answer::Committed { outcome: Outcome::Done, .. }), "{answer:?}");
+            Ok(Some(()))
+        })
+    }
+
+    /// Polls until `look` returns a value. Its errors count as none.
+    pub fn until<T>(
+        &mut self,
+        what: &str,
+        mut look: impl FnMut(&mut Self) -> anyhow::Result<Option<T>>,
+    ) -> anyhow::Result<T> {
+        let end = Instant::now() + TIMEOUT;
+        loop {
+            let last = match look(self) {
+                Ok(Some(found)) => return Ok(found),
+                other => other.err(),
+            };
+            ensure!(Instant::now() < end, "timed out waiting until {what}: {last:?}\n{}", self.mesh.logs());
+            std::thread::sleep(Duration::from_millis(30));
+        }
+    }
+}
+
+fn programs() -> anyhow::Result<String> {
+    std::env::var("STEAD_TEST_POSTGRES").or_else(|_| {
+        let newest =
+            Command::new("sh").args(["-c", "ls -dv /usr/lib/postgresql/*/bin | tail -n 1"]).output()?;
+        let newest = String::from_utf8(newest.stdout)?.trim().to_owned();
+        ensure!(!newest.is_empty(), "PostgreSQL is missing: apt-get install postgresql");
+        Ok(newest)
+    })
+}

@@ -1,0 +1,36 @@
+//! Database failover in virtual time: real keepers and records, on a model of PostgreSQL.
+//!
+//! The leader is as bad as the log allows: it commits any request that was ever signed, and any takeover. Each
+//! server sees the record late, and after a restart of its agent possibly an earlier one.
+//!
+//! A run fails if a commit that was acknowledged or read is missing on an open primary, if an old primary
+//! acknowledges what a new one lacks, or if the database does not regain all copies once the faults end.
+
+mod postgres;
+mod world;
+
+use stead_proto::rules::Rules;
+
+use crate::rng::Rng;
+use world::World;
+
+/// What the runs of a search have exercised.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Totals {
+    pub acknowledged: u64,
+    pub promotions: u64,
+    pub rewinds: u64,
+    pub copies: u64,
+}
+
+/// Runs the seeds in order.
+///
+/// # Errors
+/// The first seed that fails, and why.
+pub fn search(seeds: impl IntoIterator<Item = u64>, rules: Rules) -> Result<Totals, (u64, String)> {
+    let mut totals = Totals::default();
+    for seed in seeds {
+        World::new(Rng::new(seed), rules, &mut totals).run().map_err(|why| (seed, why))?;
+    }
+    Ok(totals)
+}

@@ -1,0 +1,73 @@
+//! Each database, with its primary and copies.
+
+use crate::agreement::Agreement;
+use crate::json::{Database, DatabaseServer};
+use crate::words::terminal_safe;
+use stead_proto::database::Stage;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::limits::PATIENCE;
+use stead_proto::report::Report;
+use stead_proto::state::State;
+
+pub(crate) fn databases(agreement: &Agreement<'_>) -> Vec<Database> {
+    let Some(state) = agreement.state() else { return Vec::new() };
+    state.site.databases.iter().map(|(name, spec)| database(agreement, state, name, spec.port)).collect()
+}
+
+fn database(agreement: &Agreement<'_>, state: &State, name: &Name, port: u16) -> Database {
+    let record = state.databases.get(name);
+    let last = |node| agreement.report_of(node)?.1.database(name);
+    let server = |node: NodeId| {
+        let stage = recent(agreement, node).and_then(|report| report.database(name)).map(|seen| seen.stage);
+        let primary =
+            record.filter(|record| record.primary != node).and_then(|record| last(record.primary)?.position);
+        let positions = primary
+            .zip(last(node).and_then(|seen| seen.position))
+            .filter(|(its, own)| its.timeline == own.timeline);
+        DatabaseServer {
+            node: state.name_of(node),
+            state: stage.map_or("unknown", Stage::as_str),
+            synchronous: record.is_some_and(|record| record.synced.contains(&node)),
+            copied_percent: if let Some(Stage::Copying { percent }) = stage { Some(percent) } else { None },
+            behind_bytes: positions.map(|(its, own)| its.lsn.saturating_sub(own.lsn)),
+        }
+    };
+    let servers: Vec<DatabaseServer> = state.database_servers(name).into_iter().map(server).collect();
+    let primary = record.map(|record| state.name_of(record.primary));
+    let serves = servers
+        .iter()
+        .any(|it| Some(&it.node) == primary.as_ref() && matches!(it.state, "primary" | "switching"));
+    let has_copy = servers.iter().any(|it| it.synchronous);
+    let (word, problem) = match &primary {
+        None => {
+            ("pending", Some(format!("Database {name} is not adopted yet, so port {port} leads nowhere.")))
+        }
+        Some(_) if serves && has_copy => ("protected", None),
+        Some(node) if serves => (
+            "unprotected",
+            Some(format!(
+                "Database {name} has no synchronous copy now. If {node} fails, it is down until {node} is back."
+            )),
+        ),
+        Some(node) => (
+            "down",
+            Some(format!(
+                "Database {name} is down, because {node} does not serve it. If no copy takes over within seconds, repair {node}, or run \
+             `stead database promote {name} --on SERVER --accept-loss`."
+            )),
+        ),
+    };
+    let problems = problem
+        .into_iter()
+        .chain(state.members.keys().flat_map(|node| problems(agreement, state, name, *node)));
+    Database { name: name.to_string(), port, state: word, primary, servers, problems: problems.collect() }
+}
+
+fn problems(agreement: &Agreement<'_>, state: &State, name: &Name, node: NodeId) -> Vec<String> {
+    let all = recent(agreement, node).map(|report| report.database_problems(name, &state.name_of(node)));
+    all.iter().flatten().map(|text| terminal_safe(text)).collect()
+}
+
+fn recent<'a>(agreement: &Agreement<'a>, node: NodeId) -> Option<&'a Report> {
+    agreement.report_of(node).filter(|(age_ms, _)| *age_ms <= PATIENCE.as_ms()).map(|(_, report)| report)
+}

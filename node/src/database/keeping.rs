@@ -1,0 +1,185 @@
+//! The loop of one database on this server: look at PostgreSQL, let the keeper decide, publish, act.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use stead_proto::database::relay::Target;
+use stead_proto::database::{Action, DatabaseSeen, Facts, Keeper, Local, Problem, Stage, Step};
+use stead_proto::id::{Name, NodeId};
+use stead_proto::roster::bounded_text;
+use stead_proto::rules::Rules;
+use stead_proto::site::database::DatabaseSpec;
+use stead_proto::state::State;
+use stead_proto::time::Span;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::sleep;
+
+use super::peers::Peers;
+use super::postgres::{Postgres, password::Password};
+use crate::{clock, log_events};
+
+/// A crash of PostgreSQL is noticed after half of this, on average.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The same after an action, and while writers wait for the next step.
+const LOOK_SOON: Duration = Duration::from_millis(2);
+/// How often a missing installation is looked for.
+const FIND_EVERY: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) me: NodeId,
+    pub(super) password: Arc<Password>,
+    pub(super) states: watch::Receiver<Arc<State>>,
+    pub(super) peers: watch::Receiver<Peers>,
+    /// The servers that the relay reaches.
+    pub(super) connected: watch::Receiver<BTreeSet<NodeId>>,
+    pub(super) updates: mpsc::Sender<Update>,
+}
+
+pub(super) struct Update {
+    pub(super) name: Name,
+    pub(super) seen: DatabaseSeen,
+    /// With the epoch for which it was decided.
+    pub(super) target: Option<(u64, Target)>,
+    /// Dropped once the relay has been told.
+    pub(super) applied: oneshot::Sender<()>,
+}
+
+struct Keeping {
+    context: Context,
+    name: Name,
+    /// For the log.
+    last: (Stage, Option<Problem>),
+}
+
+/// Ends when the database, or this server's copy, leaves the site.
+pub(super) async fn run(context: Context, name: Name) {
+    let mut keeping = Keeping { context, name, last: Default::default() };
+    while let Some((state, spec)) = keeping.spec() {
+        let Context { me, password, .. } = &keeping.context;
+        match Postgres::find(&spec, (state.cluster, *me), password.clone()).await {
+            Ok(postgres) => keeping.keep(postgres, &spec).await,
+            Err(error) => {
+                let problem = Some(Problem::Failed(bounded_text(&error.to_string())));
+                keeping.publish(DatabaseSeen { problem, ..DatabaseSeen::default() }, None).await;
+                sleep(FIND_EVERY).await;
+            }
+        }
+    }
+}
+
+impl Keeping {
+    fn spec(&mut self) -> Option<(Arc<State>, DatabaseSpec)> {
+        let state = self.context.states.borrow_and_update().clone();
+        let spec = state.site.databases.get(&self.name)?.clone();
+        state.database_servers(&self.name).contains(&self.context.me).then_some((state, spec))
+    }
+
+    /// Runs until the settings change.
+    async fn keep(&mut self, mut postgres: Postgres, spec: &DatabaseSpec) {
+        let mut keeper = Keeper::new(crate::sys::random(), Rules::SOUND);
+        let mut is_primary = false;
+        while self.spec().is_some_and(|(_, now)| now == *spec) {
+            let local = postgres.observe().await;
+            let Some((state, _)) = self.spec() else { break };
+            let Step { access, seen, action, is_urgent } = self.decide(&mut keeper, (&state, spec), &local);
+            let record = state.databases.get(&self.name).filter(|record| record.primary == self.context.me);
+            let target = record
+                .zip(postgres.address())
+                .map(|(record, (pid, port))| (record.epoch, Target { port, pid, access }));
+            is_primary = record.is_some();
+            self.publish(seen.clone(), target).await;
+            let pause = if is_urgent || action.is_some() { LOOK_SOON } else { LOOK_EVERY };
+            if let Some(action) = action {
+                let result = self.act(&mut postgres, &action, seen).await;
+                keeper.finished(clock::now(), &action, result);
+            }
+            tokio::select! {
+                () = sleep(pause) => {}
+                Ok(()) = self.context.states.changed() => {}
+                Ok(()) = self.context.peers.changed() => {}
+                Ok(()) = self.context.connected.changed() => {}
+            }
+        }
+        let is_removed = !self.context.states.borrow().site.databases.contains_key(&self.name);
+        if is_primary
+            && is_removed
+            && let Err(error) = postgres.release().await
+        {
+            tracing::warn!(
+                event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
+                "cannot undo stead's settings, so commits may hang: see \"Remove a database\" in docs/databases.md"
+            );
+        }
+    }
+
+    fn decide(&mut self, keeper: &mut Keeper, (state, spec): (&State, &DatabaseSpec), local: &Local) -> Step {
+        let (name, connected) = (&self.name, self.context.connected.borrow_and_update().clone());
+        let all = self.context.peers.borrow_and_update();
+        let seen = |node: NodeId| Some((node, all.get(&node)?.seen.as_ref()?.copies.get(name)?.clone()));
+        keeper.step(&Facts {
+            me: self.context.me,
+            now: clock::now(),
+            alone: spec.alone,
+            patience: Span::from_ms(spec.patience_ms.into()),
+            record: state.databases.get(name),
+            servers: &state.database_servers(name),
+            in_service: &state.database_candidates(name),
+            first: state.database_origin(name),
+            voters: state.config.voters.len(),
+            holder: state.database_holder(name),
+            peers: &connected.into_iter().filter_map(seen).collect(),
+            local,
+        })
+    }
+
+    async fn act(
+        &mut self,
+        postgres: &mut Postgres,
+        action: &Action,
+        mut seen: DatabaseSeen,
+    ) -> Result<(), String> {
+        let verifiers: BTreeMap<NodeId, _> = self
+            .context
+            .peers
+            .borrow()
+            .iter()
+            .filter_map(|(node, peer)| Some((*node, peer.seen.as_ref()?.verifier)))
+            .collect();
+        let (begun, (progress, mut percents)) = (clock::now(), watch::channel(0));
+        let mut running = Box::pin(postgres.carry_out(action, &verifiers, &progress));
+        let result = loop {
+            tokio::select! {
+                result = &mut running => break result,
+                Ok(()) = percents.changed() => {
+                    seen.stage = Stage::Copying { percent: *percents.borrow_and_update() };
+                    self.publish(seen.clone(), None).await;
+                }
+            }
+        };
+        if result.is_ok() {
+            let (database, took_us) = (&self.name, clock::us_since(begun));
+            tracing::info!(event = %log_events::DATABASE_CHANGED, %database, took_us, "done: {}", action.as_str());
+        }
+        result.map_err(|error| error.to_string())
+    }
+
+    /// Returns once the relay has the target.
+    async fn publish(&mut self, seen: DatabaseSeen, target: Option<(u64, Target)>) {
+        let (database, (stage, problem)) =
+            (&self.name, std::mem::replace(&mut self.last, (seen.stage, seen.problem.clone())));
+        if stage.as_str() != seen.stage.as_str() {
+            tracing::info!(event = %log_events::DATABASE_STAGE, %database, "the database here is now: {}", seen.stage.as_str());
+        }
+        if let Some(news) = seen.problem.as_ref().filter(|_| seen.problem != problem) {
+            let node = self.context.states.borrow().name_of(self.context.me);
+            tracing::warn!(event = %log_events::DATABASE_PROBLEM, %database, "{}", news.advice(database, &node));
+        }
+        let (applied, is_applied) = oneshot::channel();
+        if self.context.updates.send(Update { name: self.name.clone(), seen, target, applied }).await.is_ok()
+        {
+            let _ = is_applied.await;
+        }
+    }
+}

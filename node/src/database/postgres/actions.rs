@@ -1,0 +1,238 @@
+//! Carries out a keeper's actions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rustix::process::{Signal, kill_process};
+use stead_proto::database::{Action, Awaited, Marker};
+use stead_proto::id::NodeId;
+use tokio::process::Command;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::error::Error;
+use super::{Postgres, scripts, sql};
+
+/// For a statement or a script that has little to do.
+const QUICK: Duration = Duration::from_secs(10);
+/// For a checkpoint, and for the replay before a promotion.
+const SLOW: Duration = Duration::from_secs(300);
+/// A rewind prints nothing until its end, and a copy nothing while it flushes.
+const COPY_SILENCE_MAX: Duration = Duration::from_secs(3_600);
+/// A start that takes longer goes on by itself.
+const START_WITHIN: Duration = Duration::from_secs(2);
+/// How long a fast shutdown gets, and then an immediate one.
+const STOP_WITHIN: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(1)];
+/// Writers may be stalled during a proof.
+const PROVE_WITHIN: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(2);
+
+impl Postgres {
+    /// `verifiers` are those of the other servers. `progress` gets the percentage of a copy.
+    pub(in crate::database) async fn carry_out(
+        &mut self,
+        action: &Action,
+        verifiers: &BTreeMap<NodeId, [[u8; 32]; 2]>,
+        progress: &watch::Sender<u8>,
+    ) -> Result<(), Error> {
+        match action {
+            Action::Start => self.start().await,
+            Action::Stop => self.stop().await,
+            Action::Kill => self.kill().await,
+            Action::Configure => self.configure().await,
+            Action::Mark(marker) => self.mark(*marker).await,
+            Action::Promote(marker) => self.promote(*marker).await,
+            Action::Checkpoint => self.query("checkpoint", SLOW).await.map(drop),
+            Action::SetSlots { add, keep } => {
+                let added = add.iter().filter_map(|node| Some((*node, *verifiers.get(node)?))).collect();
+                self.query(&(sql::add_copies(&added) + &sql::drop_copies_except(keep)), QUICK).await.map(drop)
+            }
+            Action::Await(awaited) => {
+                let proof = self.prove_waiting(awaited).await;
+                self.set_awaited(awaited).await.and(proof)
+            }
+            Action::Relax(awaited) => self.set_awaited(awaited).await,
+            Action::Rewind => self.refill(scripts::REWIND, "", progress).await,
+            Action::Copy { keeps_old } => {
+                self.refill(scripts::COPY, if *keeps_old { "yes" } else { "" }, progress).await
+            }
+        }
+    }
+
+    /// Leaves a primary that works without stead.
+    pub(in crate::database) async fn release(&mut self) -> Result<(), Error> {
+        self.query(sql::RELEASE, QUICK).await?;
+        self.set_awaited(&Awaited::NOBODY).await?;
+        self.run(scripts::RELEASE, "").await?;
+        // The slots are in use until the relay has ended.
+        let drop_all = sql::drop_copies_except(&BTreeSet::new());
+        let end = Instant::now() + QUICK;
+        while let Err(error) = self.query(&drop_all, QUICK).await {
+            if Instant::now() >= end {
+                return Err(error);
+            }
+            sleep(POLL * 100).await;
+        }
+        Ok(())
+    }
+
+    async fn start(&mut self) -> Result<(), Error> {
+        // Sessions of a postmaster that was killed may still run.
+        self.kill().await?;
+        self.run(scripts::START_READ_ONLY, "").await?;
+        let started = match &self.unit {
+            None => self.run(scripts::START, "").await,
+            Some(unit) => {
+                let mut command = Command::new("systemctl");
+                command.args(["restart", "--", unit]);
+                let started = scripts::run(command, "", START_WITHIN, drop).await;
+                started.map_err(|error| Error::Refused(format!("{error}. See `journalctl -u {unit}`")))
+            }
+        };
+        // Debian's unit succeeds even if PostgreSQL does not start.
+        if self.directory.postmaster().is_some() {
+            return Ok(());
+        }
+        started.and(Err(Error::Refused("it ended at once. See its log in /var/log/postgresql".into())))
+    }
+
+    async fn stop(&mut self) -> Result<(), Error> {
+        let [within, _] = STOP_WITHIN;
+        if let Some(postmaster) = self.directory.postmaster() {
+            let _ = kill_process(postmaster.pid, Signal::INT);
+            until(within, || self.directory.postmaster().is_none()).await;
+        }
+        self.kill().await
+    }
+
+    async fn kill(&mut self) -> Result<(), Error> {
+        let [_, within] = STOP_WITHIN;
+        self.session = None;
+        for signal in [Signal::QUIT, Signal::KILL] {
+            for pid in self.directory.processes() {
+                let _ = kill_process(pid, signal);
+            }
+            if until(within, || self.directory.processes().is_empty()).await {
+                return Ok(());
+            }
+        }
+        Err(Error::Timeout)
+    }
+
+    async fn configure(&mut self) -> Result<(), Error> {
+        self.store_password().await?;
+        self.query(&sql::configure(&self.conninfo, &self.role), QUICK).await?;
+        self.reload("primary_conninfo", &self.conninfo.clone()).await
+    }
+
+    async fn mark(&self, marker: Marker) -> Result<(), Error> {
+        self.run(scripts::MARK, &self.directory.marker_text(marker)).await
+    }
+
+    /// The setting may be the one that was copied from the old primary.
+    async fn promote(&mut self, marker: Marker) -> Result<(), Error> {
+        self.mark(marker).await?;
+        self.set_names("").await?;
+        self.query(&format!("{}; select pg_promote(false)", sql::END_SESSIONS), QUICK).await?;
+        self.until_true("select not pg_is_in_recovery()", SLOW).await
+    }
+
+    /// PostgreSQL switches the waiting on some time after a reload, and only a commit that hangs shows when.
+    async fn prove_waiting(&mut self, awaited: &Awaited) -> Result<(), Error> {
+        let postmaster = self.directory.postmaster().ok_or(Error::Stopped)?;
+        let first = "set synchronous_commit = on; select pg_backend_pid()";
+        let (mut probe, pid) = timeout(QUICK, self.connect(&postmaster, first)).await??;
+        let is_proven = sql::is_proven(serde_json::from_str(&pid)?);
+        self.set_names(&sql::names_for_proof(awaited)).await?;
+        let end = Instant::now() + PROVE_WITHIN;
+        probe.send(sql::COMMIT).await;
+        let proof = loop {
+            if let Ok(answer) = timeout(POLL, probe.answer()).await {
+                answer?;
+                probe.send(sql::COMMIT).await;
+            } else if self.query(&is_proven, QUICK).await? == "t" {
+                break Ok(());
+            }
+            if Instant::now() >= end {
+                break Err(Error::Timeout);
+            }
+        };
+        self.query(&format!("select pg_terminate_backend({pid})"), QUICK).await.and(proof)
+    }
+
+    /// The commit makes the remaining copies answer, which releases the writers that waited for another.
+    async fn set_awaited(&mut self, awaited: &Awaited) -> Result<(), Error> {
+        self.set_names(&sql::names(awaited)).await?;
+        self.query(sql::COMMIT, QUICK).await.map(drop)
+    }
+
+    async fn set_names(&mut self, names: &str) -> Result<(), Error> {
+        self.query(&format!("alter system set synchronous_standby_names = '{names}'"), QUICK).await?;
+        self.reload("synchronous_standby_names", names).await
+    }
+
+    /// Returns once the setting has this value.
+    async fn reload(&mut self, setting: &str, value: &str) -> Result<(), Error> {
+        self.query("select pg_reload_conf()", QUICK).await?;
+        let loaded =
+            self.until_true(&format!("select current_setting('{setting}') = '{value}'"), PROVE_WITHIN).await;
+        loaded.map_err(|_| {
+            Error::Refused(format!(
+                "{setting} did not change. See PostgreSQL's log for errors in its settings"
+            ))
+        })
+    }
+
+    /// Runs a script that fills the data directory from the primary.
+    async fn refill(&mut self, script: &str, keep: &str, progress: &watch::Sender<u8>) -> Result<(), Error> {
+        // Commits must not wait for a session that only copies files.
+        let conninfo = format!("{} application_name=stead_copying", self.conninfo);
+        self.store_password().await?;
+        self.run(scripts::LOG_IN, &conninfo).await?;
+        self.stop().await?;
+        let mut command = self.script(script, &conninfo);
+        command.env("ROLE", &self.role).env("KEEP", keep);
+        let settings =
+            format!("\nprimary_slot_name = '{}'\nprimary_conninfo = '{}'\n", self.role, self.conninfo);
+        let on_percent = |percent| {
+            progress.send_if_modified(|before| std::mem::replace(before, percent) != percent);
+        };
+        scripts::run(command, &settings, COPY_SILENCE_MAX, on_percent).await
+    }
+
+    async fn store_password(&self) -> Result<(), Error> {
+        scripts::run(self.script(scripts::STORE_PASSWORD, ""), &self.password_file(), QUICK, drop).await
+    }
+
+    async fn run(&self, script: &str, text: &str) -> Result<(), Error> {
+        scripts::run(self.script(script, text), "", QUICK, drop).await
+    }
+
+    fn script(&self, script: &str, text: &str) -> Command {
+        let mut command = self.command("/bin/sh");
+        command.args(["-ec", scripts::LOCKED, script]);
+        command.env("DATA", &self.directory.data).env("SIDE", &self.directory.side).env("TEXT", text);
+        command
+    }
+
+    async fn until_true(&mut self, sql: &str, within: Duration) -> Result<(), Error> {
+        let end = Instant::now() + within;
+        while self.query(sql, QUICK).await? != "t" {
+            if Instant::now() >= end {
+                return Err(Error::Timeout);
+            }
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+}
+
+/// Polls for the end of processes that are not the agent's children. Returns whether it came in time.
+async fn until(within: Duration, is_done: impl Fn() -> bool) -> bool {
+    let polling = async {
+        while !is_done() {
+            sleep(POLL * 5).await;
+        }
+    };
+    timeout(within, polling).await.is_ok()
+}

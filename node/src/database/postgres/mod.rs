@@ -1,0 +1,220 @@
+//! The local PostgreSQL: finds it, and looks at it. `actions.rs` changes it.
+//!
+//! The agent is a superuser over PostgreSQL's Unix socket, and changes settings with `ALTER SYSTEM`. It edits
+//! neither `postgresql.conf` nor `pg_hba.conf`.
+
+mod actions;
+mod directory;
+mod error;
+pub(super) mod password;
+mod scripts;
+pub(super) mod session;
+mod sql;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use stead_proto::database::relay::role_of;
+use stead_proto::database::{Data, Local, Server};
+use stead_proto::id::{ClusterId, NodeId};
+use stead_proto::roster::bounded_text;
+use stead_proto::site::database::{DatabaseSpec, Installation, cluster_of_unit, is_plain_path};
+use tokio::process::Command;
+use tokio::task::block_in_place;
+use tokio::time::timeout;
+
+use directory::{Directory, Postmaster, read_text};
+use error::Error;
+use password::Password;
+use session::Session;
+
+const VERSION_MIN: u16 = 13;
+/// For programs that only print something.
+const PRINT_WITHIN: Duration = Duration::from_secs(10);
+const CHECK_SETTINGS_EVERY: Duration = Duration::from_secs(5);
+/// The agent's sessions ignore the operator's defaults, and are not logged.
+const OPTIONS: &str = "-c search_path=pg_catalog -c statement_timeout=0 -c default_transaction_read_only=off -c jit=off \
+                       -c client_min_messages=error -c log_statement=none -c log_min_duration_statement=-1";
+
+pub(super) struct Postgres {
+    directory: Directory,
+    programs: PathBuf,
+    unit: Option<String>,
+    platform: String,
+    role: String,
+    password: Arc<Password>,
+    /// How this server's copy reaches the primary.
+    conninfo: String,
+    patience: Duration,
+    /// The postmaster that answered last.
+    postmaster: Option<Postmaster>,
+    session: Option<Session>,
+    /// With the time of the check.
+    unsafe_setting: Option<(Instant, Option<String>)>,
+}
+
+impl Postgres {
+    pub(super) async fn find(
+        spec: &DatabaseSpec,
+        (cluster, me): (ClusterId, NodeId),
+        password: Arc<Password>,
+    ) -> Result<Self, Error> {
+        let (data, programs, unit) = match &spec.installation {
+            Installation::Directory { data, programs } => (data.clone(), PathBuf::from(programs), None),
+            Installation::Unit(unit) => {
+                let (version, name) = cluster_of_unit(unit).expect("the site was checked");
+                let arguments = ["--short", &version.to_string(), name, "show", "data_directory"];
+                let data = print(Command::new("pg_conftool").args(arguments)).await?;
+                (data, format!("/usr/lib/postgresql/{version}/bin").into(), Some(unit.clone()))
+            }
+        };
+        // That user can edit the file that names the data directory.
+        let user = match unit {
+            Some(_) => {
+                Some(serde_json::from_str(&print(Command::new("id").args(["-u", "postgres"])).await?)?)
+            }
+            None => None,
+        };
+        let directory = Directory::at(Path::new(&data), user, cluster)?;
+        let passfile = directory.side.join("password").to_string_lossy().into_owned();
+        if !is_plain_path(&passfile) {
+            return Err(Error::Refused(format!(
+                "the path {data:?} may have only letters, digits and - _ . @ +"
+            )));
+        }
+        let (role, port) = (role_of(me), spec.port);
+        let conninfo = format!(
+            "host=127.0.0.1 port={port} user={role} application_name={role} passfile={passfile} sslmode=disable gssencmode=disable"
+        );
+        let mut postgres = Self {
+            directory,
+            programs,
+            unit,
+            platform: String::new(),
+            role,
+            password,
+            conninfo,
+            patience: Duration::from_millis(spec.patience_ms.into()),
+            postmaster: None,
+            session: None,
+            unsafe_setting: None,
+        };
+        postgres.platform = postgres.platform().await?;
+        Ok(postgres)
+    }
+
+    /// The process ID and the port of the server that answered last.
+    pub(super) fn address(&self) -> Option<(u32, u16)> {
+        self.postmaster.as_ref().map(|it| (it.pid.as_raw_nonzero().get().unsigned_abs(), it.port))
+    }
+
+    pub(super) async fn observe(&mut self) -> Local {
+        let (server, error) = match self.look().await {
+            Ok(server) => (server, None),
+            Err(Error::Stopped) => (Server::Stopped, None),
+            Err(Error::Timeout) => (Server::Hung, Some("PostgreSQL does not answer".into())),
+            // It is starting or stopping.
+            Err(_) if !self.directory.postmaster().is_some_and(|it| it.is_ready) => {
+                (Server::Unavailable, None)
+            }
+            Err(error) => (Server::Unavailable, Some(error.to_string())),
+        };
+        let (data, error) = match block_in_place(|| self.directory.inspect()) {
+            Ok(data) => (data, error),
+            Err(error) => (Data::Unknown, Some(error.to_string())),
+        };
+        let unsafe_setting = self.unsafe_setting.as_ref().and_then(|(_, advice)| advice.clone());
+        Local {
+            data,
+            server,
+            platform: self.platform.clone(),
+            unsafe_setting,
+            error: error.as_deref().map(bounded_text),
+        }
+    }
+
+    async fn look(&mut self) -> Result<Server, Error> {
+        let had_session = self.session.is_some();
+        let look = match self.query(sql::LOOK, self.patience).await {
+            // Somebody may have ended just this session.
+            Err(Error::Refused(_)) if had_session => self.query(sql::LOOK, self.patience).await?,
+            other => other?,
+        };
+        if self.unsafe_setting.as_ref().is_none_or(|(at, _)| at.elapsed() >= CHECK_SETTINGS_EVERY) {
+            let advice = self.query(sql::UNSAFE_SETTING, self.patience).await?;
+            self.unsafe_setting = Some((Instant::now(), Some(advice).filter(|it| !it.is_empty())));
+        }
+        let has_password = read_text(&self.directory.side.join("password")) == Some(self.password_file());
+        Ok(serde_json::from_str::<sql::Look>(&look)?.into_server(has_password.then_some(&self.conninfo)))
+    }
+
+    /// Connects if necessary. After an error or a cancellation, the next query has a new session.
+    async fn query(&mut self, sql: &str, within: Duration) -> Result<String, Error> {
+        let postmaster = self.directory.postmaster().ok_or(Error::Stopped)?;
+        let session = self
+            .session
+            .take()
+            .filter(|_| self.postmaster.as_ref().is_some_and(|it| it.pid == postmaster.pid));
+        let answered = async {
+            let mut session = match session {
+                Some(session) => session,
+                None => self.connect(&postmaster, sql::BEGIN).await?.0,
+            };
+            session.query(sql).await.map(|rows| (session, rows))
+        };
+        let (session, rows) = timeout(within, answered).await??;
+        (self.session, self.postmaster) = (Some(session), Some(postmaster));
+        Ok(rows)
+    }
+
+    /// Returns a new session, and its answer to `first`.
+    async fn connect(&self, postmaster: &Postmaster, first: &str) -> Result<(Session, String), Error> {
+        if !postmaster.is_ready {
+            return Err(Error::Refused("PostgreSQL is starting or stopping".into()));
+        }
+        let mut psql = self.command(self.programs.join("psql"));
+        psql.env("PGHOST", &postmaster.socket_dir).env("PGPORT", postmaster.port.to_string());
+        psql.envs([("PGDATABASE", "postgres"), ("PGAPPNAME", "stead"), ("PGOPTIONS", OPTIONS)]);
+        let mut session = Session::open(psql)?;
+        session.query(first).await.map(|rows| (session, rows))
+    }
+
+    /// A command that runs as PostgreSQL's user, with English messages.
+    fn command(&self, program: impl AsRef<Path>) -> Command {
+        let mut command = Command::new(program.as_ref());
+        command.uid(self.directory.user).gid(self.directory.group).current_dir("/").env_clear();
+        command.env("PATH", format!("{}:/usr/bin:/bin", self.programs.display())).env("LC_ALL", "C");
+        crate::sys::use_service_defaults(&mut command);
+        command
+    }
+
+    fn password_file(&self) -> String {
+        format!("*:*:*:{}:{}\n", self.role, *self.password.text)
+    }
+
+    /// Another C library may sort text differently, which would silently corrupt the indexes of a copy.
+    async fn platform(&self) -> Result<String, Error> {
+        let version = print(self.command(self.programs.join("postgres")).arg("--version")).await?;
+        let major =
+            version.split(|c: char| !c.is_ascii_digit()).find_map(|digits| digits.parse::<u16>().ok());
+        let major = major.filter(|major| *major >= VERSION_MIN).ok_or(Error::Version(version))?;
+        let library = print(self.command("getconf").arg("GNU_LIBC_VERSION"))
+            .await
+            .unwrap_or_else(|_| "no glibc".into());
+        Ok(bounded_text(&format!("PostgreSQL {major} on {} with {library}", std::env::consts::ARCH)))
+    }
+}
+
+/// What a program prints.
+async fn print(command: &mut Command) -> Result<String, Error> {
+    let program = command.as_std().get_program().to_string_lossy().into_owned();
+    let output = timeout(PRINT_WITHIN, command.kill_on_drop(true).output()).await?;
+    let output = output.map_err(|source| Error::Spawn { program: program.clone(), source })?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(Error::Refused(format!("{program}: {}", text(&output.stderr))))
+    }
+}

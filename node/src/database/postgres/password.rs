@@ -1,0 +1,58 @@
+//! The password with which this server's copy logs in at the primary.
+//!
+//! **Invariant.** It is derived from the node's key, so it cannot be lost, and never leaves this server. The
+//! primary gets only the verifier (SCRAM-SHA-256, RFC 5802 and 7677).
+
+use std::num::NonZeroU32;
+use std::sync::OnceLock;
+
+use base64ct::{Base64, Base64UrlUnpadded, Encoding as _};
+use ring::{digest, hmac, pbkdf2};
+use stead_proto::database::relay::role_of;
+use stead_proto::id::NodeId;
+use zeroize::Zeroizing;
+
+use crate::identity::Identity;
+
+/// PostgreSQL's default.
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");
+
+pub(crate) struct Password {
+    node: NodeId,
+    pub(super) text: Zeroizing<String>,
+    verifier: OnceLock<[[u8; 32]; 2]>,
+}
+
+impl Password {
+    pub(crate) fn of(node: NodeId, identity: &Identity) -> Self {
+        let text = Base64UrlUnpadded::encode_string(identity.derive("database").as_slice()).into();
+        Self { node, text, verifier: OnceLock::new() }
+    }
+
+    /// The stored key and the server key. The password is random, so the role's name will do as the salt.
+    pub(crate) fn verifier(&self) -> [[u8; 32]; 2] {
+        *self.verifier.get_or_init(|| {
+            let (mut salted, salt) = (Zeroizing::new([0; 32]), role_of(self.node));
+            pbkdf2::derive(
+                pbkdf2::PBKDF2_HMAC_SHA256,
+                ITERATIONS,
+                salt.as_bytes(),
+                self.text.as_bytes(),
+                &mut *salted,
+            );
+            let sign = |text: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &*salted), text);
+            let (stored, server) =
+                (digest::digest(&digest::SHA256, sign(b"Client Key").as_ref()), sign(b"Server Key"));
+            [stored.as_ref(), server.as_ref()].map(|key| key.try_into().expect("SHA-256 has 32 bytes"))
+        })
+    }
+}
+
+/// A verifier as `CREATE ROLE … PASSWORD` takes it. It contains no quote, whatever a peer has sent.
+pub(super) fn verifier_text(node: NodeId, verifier: &[[u8; 32]; 2]) -> String {
+    let [stored, server] = verifier.map(|key| Base64::encode_string(&key));
+    format!(
+        "SCRAM-SHA-256${ITERATIONS}:{}${stored}:{server}",
+        Base64::encode_string(role_of(node).as_bytes())
+    )
+}

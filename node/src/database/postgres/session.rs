@@ -1,0 +1,88 @@
+//! One SQL session, through PostgreSQL's own `psql`.
+//!
+//! As a process of PostgreSQL's user, it passes peer authentication without a password, and its version always
+//! fits the server's.
+
+use std::process::Stdio;
+
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Take};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+
+use super::error::Error;
+
+/// Printed after each answer.
+const END: &str = "-- end of answer";
+const ANSWER_BYTES_MAX: u64 = 16 << 20;
+const ERROR_BYTES_MAX: u64 = 4_096;
+
+/// It ends at the first error, and when it is dropped.
+#[derive(Debug)]
+pub struct Session {
+    child: Child,
+    input: ChildStdin,
+    output: Take<BufReader<ChildStdout>>,
+    /// The part of the answer that has arrived.
+    answer: Vec<u8>,
+}
+
+impl Session {
+    /// Starts `psql`, a command that has the arguments for the connection.
+    ///
+    /// # Errors
+    /// If the program cannot be started. A failed connection shows in the first answer.
+    pub fn open(mut psql: Command) -> Result<Self, Error> {
+        psql.args([
+            "--no-psqlrc",
+            "--quiet",
+            "--no-align",
+            "--tuples-only",
+            "--no-password",
+            "--set=ON_ERROR_STOP=1",
+        ]);
+        let spawned = psql
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn();
+        let program = psql.as_std().get_program().to_string_lossy().into_owned();
+        let mut child = spawned.map_err(|source| Error::Spawn { program, source })?;
+        let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
+        Ok(Self { child, input, output: BufReader::new(output).take(0), answer: Vec::new() })
+    }
+
+    /// Runs statements, and returns their rows as lines. The caller sets the deadline.
+    ///
+    /// # Errors
+    /// The message of the server, or of a lost connection.
+    pub async fn query(&mut self, sql: &str) -> Result<String, Error> {
+        self.send(sql).await;
+        self.answer().await
+    }
+
+    /// Follow with [`Self::answer`].
+    pub(super) async fn send(&mut self, sql: &str) {
+        self.output.set_limit(ANSWER_BYTES_MAX);
+        // If `psql` has ended, the answer says why.
+        let _ = self.input.write_all(format!("{sql};\n\\echo {END}\n").as_bytes()).await;
+    }
+
+    /// May be cancelled and called again.
+    pub(super) async fn answer(&mut self) -> Result<String, Error> {
+        while self.output.read_until(b'\n', &mut self.answer).await.is_ok_and(|bytes| bytes > 0) {
+            if let Some(rows) = self.answer.trim_ascii_end().strip_suffix(END.as_bytes()) {
+                let rows = String::from_utf8_lossy(rows).trim().into();
+                self.answer.clear();
+                return Ok(rows);
+            }
+        }
+        let mut message = Vec::new();
+        if let Some(errors) = self.child.stderr.take() {
+            let _ = errors.take(ERROR_BYTES_MAX).read_to_end(&mut message).await;
+        }
+        let message = String::from_utf8_lossy(&message);
+        Err(Error::Refused(
+            message.lines().next().unwrap_or("psql has ended").trim_start_matches("psql: ").into(),
+        ))
+    }
+}

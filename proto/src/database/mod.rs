@@ -1,0 +1,31 @@
+//! Database failover: which copy is the primary, and which copies may replace it.
+//!
+//! The replicated state has a [`Record`] for each database. Each server's [`Keeper`] compares it with the local
+//! PostgreSQL, and asks for changes in its signed report.
+//!
+//! **Invariant.** Every copy in [`Record::synced`] has every acknowledged commit, and only such a copy is promoted.
+//! No clock or lease is needed for that:
+//!
+//! - D1. A copy joins in this order: the primary provably waits for it, it has everything from before, the log names it.
+//! - D2. It leaves in the opposite order: the log, then the primary's setting.
+//! - D3. Each change names the revision that it replaces, and each promotion empties the set. So an old primary
+//!   waits for ever for the copy that replaced it.
+//! - D4. PostgreSQL always starts read-only, and writes only after a new entry. A crash makes commits visible that no
+//!   copy has, so the application is kept out until then.
+//! - D5. A copy that is incomplete, or behind [`Record::floor`], is never promoted.
+
+mod backoff;
+mod copy;
+mod keeper;
+mod local;
+mod primary;
+mod record;
+pub mod relay;
+mod seen;
+mod turn;
+
+pub use keeper::Keeper;
+pub use local::{Action, Awaited, Data, Local, Marker, Sender, Server, Standby, Writable};
+pub use record::{Change, Position, Record, Request, Takeover};
+pub use seen::{DatabaseSeen, DatabasesSeen, Peer, Problem, Stage};
+pub use turn::{Facts, Step};

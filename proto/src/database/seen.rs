@@ -1,0 +1,152 @@
+//! What a server reports about its databases.
+
+use super::record::{Change, Position, Record, Request};
+use crate::forward::Contact;
+use crate::id::{Name, PublicKey};
+use alloc::{collections::BTreeMap, format, string::String};
+use serde::{Deserialize, Serialize};
+
+/// One server's relay, and its copies of the databases.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabasesSeen {
+    pub relay_key: PublicKey,
+    /// UDP.
+    pub relay_port: u16,
+    /// Why the application on this server cannot reach a primary.
+    pub relay_problem: Option<String>,
+    /// The SCRAM keys (RFC 5802: stored key, server key) of this server's role. They do not allow a login.
+    pub verifier: [[u8; 32]; 2],
+    pub copies: BTreeMap<Name, DatabaseSeen>,
+}
+
+/// One database on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseSeen {
+    /// That of the record that the server acts on.
+    pub revision: u64,
+    pub stage: Stage,
+    /// What a primary has flushed, or a copy has replayed. `None` if unknown, or if the data is not this database's.
+    pub position: Option<Position>,
+    /// From a copy: the last epoch whose primary it has followed.
+    pub followed: u64,
+    /// From the primary: what all synchronous copies have replayed.
+    pub confirmed: Position,
+    pub request: Option<Request>,
+    pub problem: Option<Problem>,
+    /// Copies need the same major version, architecture and C library as their primary.
+    pub platform: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stage {
+    /// PostgreSQL does not run or answer, or it has no part in this database.
+    #[default]
+    Down,
+    /// Read-only, and without the primary's log.
+    Waiting,
+    /// Receives the primary's log.
+    Following,
+    Rewinding,
+    Copying {
+        percent: u8,
+    },
+    /// Writable, but not yet or no longer open to both the application and the copies.
+    Switching,
+    Primary,
+}
+
+/// Something that stead cannot mend, or has failed to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Problem {
+    /// The data directory holds something that must not be overwritten unasked.
+    OtherData,
+    PromotedByHand,
+    /// The primary's data is missing, or older than it was.
+    DataLost,
+    /// The database to adopt does not run as a primary.
+    NothingToAdopt,
+    TooFewVoters,
+    /// The primary's platform is this one.
+    Platform(String),
+    /// A setting of PostgreSQL breaks a guarantee.
+    Setting(String),
+    Failed(String),
+}
+
+/// Another server, as the keepers and the relay need it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Peer {
+    pub contact: Option<Contact>,
+    /// `None` without a recent report.
+    pub seen: Option<DatabasesSeen>,
+}
+
+impl DatabasesSeen {
+    /// Whether anything has changed besides positions, which change all the time.
+    #[must_use]
+    pub fn is_news(&self, before: Option<&Self>) -> bool {
+        let rest = |seen: &Self| {
+            let mut rest = seen.clone();
+            for copy in rest.copies.values_mut() {
+                (copy.position, copy.confirmed) = (None, Position::default());
+            }
+            rest
+        };
+        before.map(rest) != Some(rest(self))
+    }
+}
+
+impl DatabaseSeen {
+    pub(crate) fn offers_takeover(&self, record: &Record) -> bool {
+        self.request.as_ref().is_some_and(|it| it.revision == record.revision && it.change == Change::Promote)
+    }
+}
+
+impl Stage {
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Down => "down",
+            Self::Waiting => "waiting",
+            Self::Following => "following",
+            Self::Rewinding => "rewinding",
+            Self::Copying { .. } => "copying",
+            Self::Switching => "switching",
+            Self::Primary => "primary",
+        }
+    }
+}
+
+impl Problem {
+    /// What is wrong and what to do, as a sentence.
+    #[must_use]
+    pub fn advice(&self, database: &Name, node: &str) -> String {
+        let replace =
+            format!("`stead database replace {database} --on {node}` sets it aside, and makes a new copy");
+        match self {
+            Self::OtherData => {
+                format!("{node} has other data where its copy of {database} belongs. {replace}")
+            }
+            Self::PromotedByHand => {
+                format!(
+                    "the copy of {database} on {node} was promoted by hand, and is no longer used. {replace}"
+                )
+            }
+            Self::DataLost => format!(
+                "the data of {database} on {node} is missing, or older than it was. Put it back, or choose a primary with \
+                 `stead database promote {database} --on SERVER --accept-loss`"
+            ),
+            Self::NothingToAdopt => format!(
+                "{node} runs no writable PostgreSQL for {database}. Start it, or name the server with the data first in `on`"
+            ),
+            Self::TooFewVoters => {
+                format!("{database} is not adopted, because its failover needs three voters. Add a witness")
+            }
+            Self::Platform(primary) => {
+                format!("{node} cannot hold a copy of {database}: it needs {primary}, like the primary")
+            }
+            Self::Setting(what) => format!("{database} on {node} is unsafe: {what}"),
+            Self::Failed(why) => format!("{database} on {node}: {why}"),
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The site's PostgreSQL databases.
+
+use super::EndpointSpec;
+use crate::id::Name;
+use crate::limits::{
+    DATABASE_PATIENCE_MS_MIN, DATABASE_SERVERS_MAX, DATABASES_MAX, PATIENCE_MS_MAX, TEXT_BYTES_MAX,
+    UNIT_BYTES_MAX,
+};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+use serde::{Deserialize, Serialize};
+
+/// The relay binds its ports after it has given up root.
+const PORT_MIN: u16 = 1_024;
+
+/// One PostgreSQL cluster, with a copy on each named server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseSpec {
+    /// The first of them has the database that is adopted.
+    pub on: Vec<Name>,
+    pub installation: Installation,
+    /// The port on 127.0.0.1 that leads to the primary, on every server.
+    pub port: u16,
+    pub alone: Alone,
+    /// How long a silent copy or primary is waited for.
+    pub patience_ms: u32,
+    /// The primary follows the holder of this endpoint.
+    pub endpoint: Option<Name>,
+}
+
+/// Where PostgreSQL is, and how it is started.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Installation {
+    /// A cluster of Debian's packages, such as `postgresql@15-main.service`.
+    Unit(String),
+    /// A data directory, and the directory with `pg_ctl` and `psql`.
+    Directory { data: String, programs: String },
+}
+
+/// What a primary does without a synchronous copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Alone {
+    Write,
+    /// Commits wait until a copy has them.
+    Wait,
+}
+
+impl Alone {
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Write => "write",
+            Self::Wait => "wait",
+        }
+    }
+}
+
+/// The major version and the cluster name in the name of one of Debian's units.
+#[must_use]
+pub fn cluster_of_unit(unit: &str) -> Option<(u16, &str)> {
+    let instance = unit.strip_prefix("postgresql@")?;
+    let (version, name) = instance.strip_suffix(".service").unwrap_or(instance).split_once('-')?;
+    let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
+    Some((version.parse().ok()?, name)).filter(|_| is_plain && unit.len() <= UNIT_BYTES_MAX)
+}
+
+/// Whether a path is absolute, and needs no quoting in PostgreSQL's settings.
+#[must_use]
+pub fn is_plain_path(path: &str) -> bool {
+    let is_part = |part: &str| {
+        !matches!(part, "" | "." | "..")
+            && part.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@' | '+'))
+    };
+    path.len() <= TEXT_BYTES_MAX && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_part))
+}
+
+pub(super) fn check(
+    all: &BTreeMap<Name, DatabaseSpec>,
+    endpoints: &BTreeMap<Name, EndpointSpec>,
+    report_error: &mut impl FnMut(String, String),
+) {
+    if all.len() > DATABASES_MAX {
+        report_error("database".into(), format!("{} databases; at most {DATABASES_MAX}", all.len()));
+    }
+    let (mut ports, mut installations) = (BTreeMap::new(), BTreeMap::new());
+    for (name, spec) in all {
+        let mut report_error = |key: &str, text| report_error(format!("database.{name}.{key}"), text);
+        spec.check(&mut report_error);
+        if let Some(first) = ports.insert(spec.port, name) {
+            report_error("port", format!("database {first} has this port too; give each its own"));
+        }
+        if let Some(first) = installations.insert(&spec.installation, name) {
+            report_error(
+                "on",
+                format!(
+                    "database {first} is the same PostgreSQL cluster; one section covers all its databases"
+                ),
+            );
+        }
+        if let Some(endpoint) = spec.endpoint.as_ref().filter(|it| !endpoints.contains_key(*it)) {
+            report_error("endpoint", format!("there is no endpoint {endpoint}; write the name of one"));
+        }
+    }
+}
+
+impl DatabaseSpec {
+    fn check(&self, report_error: &mut impl FnMut(&str, String)) {
+        let distinct = self.on.iter().collect::<BTreeSet<_>>().len();
+        if distinct != self.on.len() || !(2..=DATABASE_SERVERS_MAX).contains(&distinct) {
+            report_error(
+                "on",
+                format!(
+                    "write 2 to {DATABASE_SERVERS_MAX} different servers, first the one that has the data"
+                ),
+            );
+        }
+        if self.port < PORT_MIN {
+            report_error("port", format!("write a free port from {PORT_MIN} on, such as 6432"));
+        }
+        if !(DATABASE_PATIENCE_MS_MIN..=PATIENCE_MS_MAX).contains(&self.patience_ms) {
+            report_error(
+                "patience",
+                format!("choose between {DATABASE_PATIENCE_MS_MIN} ms and {PATIENCE_MS_MAX} ms"),
+            );
+        }
+        match &self.installation {
+            Installation::Unit(unit) if cluster_of_unit(unit).is_none() => report_error(
+                "unit",
+                "write the unit of one cluster, such as \"postgresql@15-main.service\"; `pg_lsclusters` lists them".into(),
+            ),
+            Installation::Unit(_) => {}
+            Installation::Directory { data, programs } => {
+                for (key, _) in [("directory", data), ("programs", programs)].into_iter().filter(|(_, path)| !is_plain_path(path)) {
+                    report_error(key, "write an absolute path of letters, digits and - _ . @ +".into());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Samples of databases: their settings, records and reports, and the frames between agent and relay.
+
+use stead_proto::database::relay::{Access, RelayActivity, RelayRoute, RelayTable, Target};
+use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Problem, Record, Request, Stage};
+use stead_proto::forward::Contact;
+use stead_proto::id::NodeId;
+use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
+use stead_proto::report::Report;
+use stead_proto::site::Site;
+use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
+use stead_proto::state::State;
+
+use crate::parts::{CLUSTER, genesis, key, name};
+use crate::reports;
+use crate::sample::{Samples, every};
+
+const AT: Position = Position { timeline: 3, lsn: 70_001 };
+
+pub(crate) fn seen() -> DatabasesSeen {
+    let copy = DatabaseSeen {
+        revision: 251,
+        stage: Stage::Primary,
+        position: Some(AT),
+        followed: 250,
+        confirmed: Position { lsn: 70_000, ..AT },
+        request: Some(Request {
+            revision: 251,
+            nonce: 7,
+            change: Change::Grow { node: NodeId(2), floor: AT },
+        }),
+        problem: Some(Problem::OtherData),
+        platform: "PostgreSQL 15 on aarch64 with glibc 2.36".into(),
+    };
+    DatabasesSeen {
+        relay_key: key(1).public(),
+        relay_port: 7834,
+        relay_problem: Some("no port".into()),
+        verifier: [[1; 32], [2; 32]],
+        copies: [(name("main"), copy)].into(),
+    }
+}
+
+pub(crate) fn add(samples: &mut Samples) {
+    let installations = every!(Installation:
+        Unit("postgresql@15-main".into());
+        Directory { data: "/srv/pg".into(), programs: "/opt/bin".into() };
+    );
+    let spec = DatabaseSpec {
+        on: vec![name("b"), name("a")],
+        installation: installations[0].1.clone(),
+        port: 6432,
+        alone: Alone::Wait,
+        patience_ms: 2_000,
+        endpoint: Some(name("www")),
+    };
+    let record = Record {
+        revision: 253,
+        epoch: 252,
+        epoch_min: 251,
+        primary: NodeId(1),
+        synced: [NodeId(2)].into(),
+        floor: AT,
+        system_id: u64::MAX,
+        nonce: 7,
+        replace: [NodeId(3)].into(),
+    };
+    let changes = every!(Change:
+        Adopt { system_id: 9 }; Grow { node: NodeId(2), floor: AT }; Shrink([NodeId(2)].into()); Promote; HandOver;
+    );
+    let stages =
+        every!(Stage: Down; Waiting; Following; Rewinding; Copying { percent: 40 }; Switching; Primary;);
+    let problems = every!(Problem:
+        OtherData; PromotedByHand; DataLost; NothingToAdopt; TooFewVoters;
+        Platform("p".into()); Setting("s".into()); Failed("f".into());
+    );
+    let copy = seen().copies[&name("main")].clone();
+    samples.add_all("database::Installation", installations, LIMIT);
+    samples.add_all("database::Alone", every!(Alone: Write; Wait;), LIMIT);
+    samples.add_all("database::Change", changes, LIMIT);
+    samples.add_all("database::Stage", stages, LIMIT);
+    samples.add_all("database::Problem", problems, LIMIT);
+    samples.add("database::DatabaseSpec", spec.clone(), LIMIT);
+    samples.add("database::Position", AT, LIMIT);
+    samples.add("database::Record", record.clone(), LIMIT);
+    samples.add("database::Request", copy.request.clone().unwrap(), LIMIT);
+    samples.add("database::DatabaseSeen", copy, LIMIT);
+    samples.add("database::DatabasesSeen", seen(), LIMIT);
+    samples.add(
+        "site::Site::databases",
+        Site { databases: [(name("main"), spec)].into(), ..Site::default() },
+        LIMIT,
+    );
+    let state = State { databases: [(name("main"), record)].into(), ..State::begin(CLUSTER, &genesis()) };
+    samples.add("state::State::databases", state, LIMIT);
+    samples.add(
+        "report::Report::databases",
+        Report { databases: Some(seen().into()), ..reports::full() },
+        LIMIT,
+    );
+    let route = table().routes[&6432].clone();
+    samples.add("relay::Access", route.target.clone().unwrap().access, LIMIT);
+    samples.add("relay::Target", route.target.clone().unwrap(), LIMIT);
+    samples.add("relay::RelayRoute", route, LIMIT);
+    samples.add("relay::RelayTable", table(), LIMIT);
+    samples.add("relay::RelayActivity", activity(), LIMIT);
+}
+
+fn table() -> RelayTable {
+    let contact = Contact { key: key(2).public(), at: "192.0.2.2:7834".parse().unwrap() };
+    let access = Access { applications: true, cancels: false, copies: [NodeId(2)].into() };
+    let route =
+        RelayRoute { primary: NodeId(1), epoch: 252, target: Some(Target { port: 5432, pid: 300, access }) };
+    RelayTable { peers: [(NodeId(2), Some(contact))].into(), routes: [(6432, route)].into() }
+}
+
+fn activity() -> RelayActivity {
+    RelayActivity { connected: [NodeId(2)].into(), sessions: 3, taken: [6432].into() }
+}
+
+/// A relay of an earlier release talks to a new agent.
+#[test]
+fn the_frames_of_a_relay_stay_what_they_are() {
+    let frames =
+        [stead_proto::codec::encode(&table(), LIMIT), stead_proto::codec::encode(&activity(), LIMIT)];
+    insta::assert_snapshot!(frames.map(|frame| crate::sample::hex(&frame.unwrap())).join("\n"));
+}

@@ -1,0 +1,128 @@
+//! When the mesh lets a copy replace a primary, and whose requests it commits. The tests stand in for the keepers.
+
+use crate::isolation::others;
+use crate::restart::raise_version;
+use crate::world::{World, key, member, settled, www};
+use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Record, Request, Stage};
+use stead_proto::id::{Name, NodeId};
+use stead_proto::incident::IncidentKind;
+use stead_proto::mesh::Event;
+use stead_proto::order::Act;
+use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
+
+const FLOOR: Position = Position { timeline: 1, lsn: 100 };
+const LATER: Position = Position { timeline: 1, lsn: 200 };
+
+#[test]
+fn a_copy_takes_over_together_with_the_endpoint() {
+    let (mut world, [primary, copy, _]) = protected(false);
+    assert_eq!(world.holders(), [primary]);
+    world.crash(primary);
+    world.run_ms(700);
+    assert_eq!((record(&world).primary, record(&world).synced.len()), (copy, 0));
+}
+
+#[test]
+fn a_copy_that_alone_has_lost_the_primary_does_not_take_over() {
+    let (mut world, [primary, copy, _]) = protected(false);
+    world.cut.extend([(primary, copy), (copy, primary)]);
+    world.run_ms(10_000);
+    assert_eq!(record(&world).primary, primary);
+}
+
+#[test]
+fn a_copy_behind_what_the_primary_saw_on_it_is_not_promoted() {
+    let (mut world, [primary, copy, _]) = protected(false);
+    tell(&mut world, copy, FLOOR, Some(Change::Promote));
+    world.crash(primary);
+    world.run_ms(10_000);
+    let state = world.state_at(world.log.len());
+    assert!(state.incidents.open(&IncidentKind::DatabaseDown(name())).is_some());
+    assert_eq!(record(&world).primary, primary);
+    tell(&mut world, copy, LATER, Some(Change::Promote));
+    world.run_ms(1_200);
+    assert_eq!(record(&world).primary, copy);
+}
+
+#[test]
+fn only_the_primary_changes_the_synchronous_copies_and_only_those_take_over() {
+    let (mut world, [primary, copy, other]) = protected(false);
+    let before = record(&world);
+    tell(&mut world, other, LATER, Some(Change::Grow { node: other, floor: FLOOR }));
+    tell(&mut world, copy, LATER, Some(Change::Shrink([copy].into())));
+    tell(&mut world, other, LATER, Some(Change::Adopt { system_id: 8 }));
+    tell(&mut world, other, LATER, Some(Change::Promote));
+    world.crash(primary);
+    world.run_ms(10_000);
+    assert_eq!(record(&world), before);
+}
+
+#[test]
+fn an_isolated_primary_is_replaced() {
+    let (mut world, [primary, copy, _]) = protected(false);
+    world.order(Act::Isolate { node: primary, reason: "hostile".into() });
+    world.run_ms(300);
+    assert_eq!(record(&world).primary, copy);
+}
+
+#[test]
+fn a_primary_does_not_stay_the_leader() {
+    let (mut world, [primary, ..]) = protected(true);
+    world.run_ms(11_000);
+    assert!(world.nodes[&primary].rejected_leaders.contains(&primary));
+}
+
+/// The primary, which holds the endpoint; its synchronous copy, which offers to take over; and another copy.
+fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
+    let (mut world, _) = settled(3);
+    raise_version(&mut world);
+    let leader = world.leader.unwrap();
+    let primary = if primary_leads { leader } else { others(&world, leader)[0] };
+    let all = [primary, others(&world, primary)[0], others(&world, primary)[1]];
+    let mut state = world.state_at(world.log.len());
+    let spec = DatabaseSpec {
+        on: all.map(|node| member(node.0).name).into(),
+        installation: Installation::Unit("postgresql@15-main".into()),
+        port: 6_432,
+        alone: Alone::Write,
+        patience_ms: 2_000,
+        endpoint: Some(www()),
+    };
+    state.site.databases.insert(name(), spec);
+    world.order(Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() });
+    world.run_ms(100);
+    world.order(Act::Move { endpoint: www(), to: primary });
+    tell(&mut world, primary, FLOOR, Some(Change::Adopt { system_id: 7 }));
+    tell(&mut world, primary, FLOOR, Some(Change::Grow { node: all[1], floor: FLOOR }));
+    tell(&mut world, primary, LATER, None);
+    tell(&mut world, all[1], LATER, Some(Change::Promote));
+    assert_eq!((record(&world).primary, record(&world).synced), (primary, [all[1]].into()));
+    (world, all)
+}
+
+fn tell(world: &mut World, node: NodeId, at: Position, change: Option<Change>) {
+    let revision = world.state_at(world.log.len()).databases.get(&name()).map_or(0, |it| it.revision);
+    let request = change.map(|change| Request { revision, nonce: 1, change });
+    let stage = if request.is_none() { Stage::Primary } else { Stage::Waiting };
+    let seen = DatabaseSeen {
+        revision,
+        stage,
+        position: Some(at),
+        confirmed: at,
+        request,
+        ..DatabaseSeen::default()
+    };
+    let (relay_key, copies) = (key(node.0 as u8).public(), [(name(), seen)].into());
+    let seen =
+        DatabasesSeen { relay_key, relay_port: 7_834, relay_problem: None, verifier: [[0; 32]; 2], copies };
+    world.handle(node, Event::Databases(seen.into()));
+    world.run_ms(200);
+}
+
+fn record(world: &World) -> Record {
+    world.state_at(world.log.len()).databases[&name()].clone()
+}
+
+fn name() -> Name {
+    "main".parse().unwrap()
+}
