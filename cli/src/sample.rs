@@ -309,6 +309,7 @@ fn report(id: u64) -> Report {
         certificates: Vec::new(),
         certificate_claim: None,
         databases: None,
+        backups: BTreeMap::new(),
         routing: Vec::new(),
         forwarder: None,
     }

@@ -11,6 +11,18 @@ pub(crate) fn span(ms: u64) -> String {
     }
 }
 
+/// A size: `12 B`, `1.5 kB`, `230 MB`.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [(1_000_000_000_000, "TB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1_000, "kB")];
+    match units.into_iter().find(|(unit, _)| bytes >= *unit) {
+        Some((unit, name)) if bytes < 100 * unit => {
+            format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit)
+        }
+        Some((unit, name)) => format!("{} {name}", bytes / unit),
+        None => format!("{bytes} B"),
+    }
+}
+
 /// Names: `a`, `a and b`, `a, b and c`.
 pub(crate) fn list<T: AsRef<str>>(names: &[T]) -> String {
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
@@ -126,6 +138,11 @@ mod tests {
     fn names_are_joined_with_commas_and_and() {
         assert_eq!([list(&["a"]), list(&["a", "b"]), list(&["a", "b", "c"])], ["a", "a and b", "a, b and c"]);
         assert_eq!(list::<&str>(&[]), "");
+    }
+
+    #[test]
+    fn sizes_are_short() {
+        assert_eq!([12, 1_590, 230_900_000, u64::MAX].map(size), ["12 B", "1.5 kB", "230 MB", "18446744 TB"]);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! into system calls, datagrams and proposals. Start reading at [`agent`].
 
 pub mod agent;
+pub mod backup;
 pub mod certificates;
 pub mod ciphers;
 pub mod clock;
@@ -19,7 +20,9 @@ pub mod kernel;
 pub mod notify;
 mod observe;
 pub mod outside;
+mod process_group;
 mod providers;
+mod seccomp;
 pub mod service;
 pub mod storage;
 pub mod sys;

@@ -195,53 +195,30 @@ pub fn attached_programs(ifindex: u32, attach_type: u32) -> io::Result<Vec<u32>>
     Ok(ids)
 }
 
-/// `AUDIT_ARCH_*` of `linux/audit.h`, for the architectures that the seccomp filter supports.
-const AUDIT_ARCH: Option<u32> = if cfg!(target_arch = "x86_64") {
-    Some(0xc000_003e)
-} else if cfg!(target_arch = "aarch64") {
-    Some(0xc000_00b7)
-} else {
-    None
-};
-
-/// Denies this thread new sockets other than TCP, new programs and io_uring, for good (seccomp(2)).
+/// Denies this thread new sockets other than TCP, new programs and io_uring, for good.
 ///
 /// # Errors
 /// Without `no_new_privs`, or on another architecture than x86-64 and ARM64.
 pub fn allow_only_tcp_sockets() -> io::Result<()> {
-    // Instructions of classic BPF.
-    const LOAD: u16 = 0x20;
-    const AND: u16 = 0x54;
-    const IF_EQUAL: u16 = 0x15;
-    const IF_AT_LEAST: u16 = 0x35;
-    const RETURN: u16 = 0x06;
-    // Offsets in `struct seccomp_data`.
-    let [call, architecture, family, kind, protocol] = [0, 4, 16, 24, 32];
-    let number = |call: libc::c_long| u32::try_from(call).expect("system calls have small numbers");
-    // Each row: the instruction, its operand, and how many rows to skip if true and if false.
-    let mut filter = [
-        (LOAD, architecture, 0, 0),
-        (IF_EQUAL, AUDIT_ARCH.ok_or(io::ErrorKind::Unsupported)?, 0, 15),
-        (LOAD, call, 0, 0),
-        // The calls of the x32 interface.
-        (IF_AT_LEAST, 0x4000_0000, 13, 0),
-        (IF_EQUAL, number(libc::SYS_execve), 12, 0),
-        (IF_EQUAL, number(libc::SYS_execveat), 11, 0),
-        (IF_EQUAL, number(libc::SYS_io_uring_setup), 10, 0),
-        (IF_EQUAL, number(libc::SYS_socket), 0, 8),
-        (LOAD, family, 0, 0),
-        (IF_EQUAL, libc::AF_INET.cast_unsigned(), 1, 0),
-        (IF_EQUAL, libc::AF_INET6.cast_unsigned(), 0, 6),
-        (LOAD, kind, 0, 0),
-        (AND, 0xf, 0, 0),
-        (IF_EQUAL, libc::SOCK_STREAM.cast_unsigned(), 0, 3),
-        (LOAD, protocol, 0, 0),
-        (IF_EQUAL, libc::IPPROTO_TCP.cast_unsigned(), 0, 1),
-        (RETURN, libc::SECCOMP_RET_ALLOW, 0, 0),
-        (RETURN, libc::SECCOMP_RET_ERRNO | libc::EPERM.cast_unsigned(), 0, 0),
-    ]
-    .map(|(code, k, jt, jf)| libc::sock_filter { code, jt, jf, k });
-    let len = u16::try_from(filter.len()).map_err(io::Error::other)?;
+    install_filter(&mut crate::seccomp::only_tcp_sockets()?)
+}
+
+/// Makes `command` start without a network, and unable to gain privileges or to leave its process group.
+pub(crate) fn confine(command: &mut tokio::process::Command) -> io::Result<()> {
+    let mut filter = crate::seccomp::only_unix_sockets()?;
+    let install = move || {
+        rustix::thread::set_no_new_privs(true)?;
+        install_filter(&mut filter)
+    };
+    // SAFETY: `install` makes two system calls. It allocates nothing, takes no lock and cannot panic.
+    unsafe {
+        command.pre_exec(install);
+    }
+    Ok(())
+}
+
+fn install_filter(filter: &mut [libc::sock_filter]) -> io::Result<()> {
+    let len = u16::try_from(filter.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
     let program = libc::sock_fprog { len, filter: filter.as_mut_ptr() };
     // SAFETY: `program` describes `filter`. Both outlive the call, which copies them and writes to neither.
     let result =

@@ -11,6 +11,7 @@
 
 extern crate alloc;
 
+pub mod backup;
 mod base;
 pub mod certificates;
 pub mod database;

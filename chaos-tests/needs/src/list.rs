@@ -8,7 +8,7 @@ use std::sync::Once;
 use std::{env, fs};
 
 /// What has to be installed on Debian 12 for the programs that tests start.
-const PACKAGES: [(&str, &str); 20] = [
+const PACKAGES: [(&str, &str); 21] = [
     ("aiosmtpd", "python3-aiosmtpd"),
     ("clang-14", "clang-14 llvm-14 libbpf-dev"),
     ("ip", "iproute2"),
@@ -24,6 +24,7 @@ const PACKAGES: [(&str, &str); 20] = [
     ("pebble", "pebble"),
     ("pg_lsclusters", "postgresql"),
     ("promtool", "prometheus"),
+    ("restic", "restic"),
     ("ssh-keygen", "openssh-client"),
     ("sqlite3", "sqlite3"),
     ("sshd", "openssh-server"),

@@ -23,6 +23,9 @@ struct Arguments {
     /// Use only these faults, each alone.
     #[arg(long)]
     fault: Vec<Fault>,
+    /// Instead, measure the backup and the proof of a database of about this size. Needs four times the room.
+    #[arg(long, value_name = "MB")]
+    backup: Option<u64>,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -34,6 +37,11 @@ fn main() -> anyhow::Result<ExitCode> {
     let (mut rng, all) = (Rng::new(arguments.seed), Fault::value_variants());
     let mut singles = all.iter().filter(|_| arguments.fault.is_empty()).chain(arguments.fault.iter().cycle());
     let mut lab = DatabaseLab::begin(&std::env::current_exe()?)?;
+    if let Some(megabytes) = arguments.backup {
+        let table = lab.measure_backup(megabytes, |step| drop(writeln!(std::io::stderr(), "{step}")))?;
+        writeln!(stdout(), "\n{table}")?;
+        return lab.end().map(|()| ExitCode::SUCCESS);
+    }
     lab.apply(Alone::Write)?;
     let (checker, mut pauses) = (Checker::start(&lab)?, BTreeMap::<Fault, Vec<Duration>>::new());
     for run in 1..=arguments.runs {

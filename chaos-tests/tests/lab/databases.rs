@@ -13,7 +13,7 @@ use stead_node::database::Session;
 use stead_proto::site::database::Alone;
 use stead_test_needs::{ROOT, needs};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
 
 #[test]
 fn a_database_survives_its_servers_without_losing_a_commit() {
@@ -36,38 +36,37 @@ fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
     needs!(ROOT, "pg_lsclusters");
     run(|lab| {
         let set = |lab: &mut DatabaseLab, value| {
-            sql(lab, 0, &format!("alter role shop set synchronous_commit = {value}"))
+            lab.sql(0, &format!("alter role shop set synchronous_commit = {value}"))
         };
         set(lab, "off")?;
         lab.server(1)?.shell("mkdir \"$PGDATA\"; echo precious > \"$PGDATA/file\"")?;
         lab.apply(Alone::Wait)?;
-        until_status_says(lab, "turns synchronous_commit off")?;
+        lab.until_status_says("turns synchronous_commit off")?;
         set(lab, "on")?;
-        until_status_says(lab, "`stead database replace main --on b`")?;
+        lab.until_status_says("`stead database replace main --on b`")?;
         ensure!(write(lab, 2, 1).is_err(), "a commit was acknowledged without a copy");
-        stead(lab, "database replace main --on b")?;
+        lab.stead("database replace main --on b")?;
         lab.until_protected()?;
         ensure!(lab.server(1)?.shell("cat \"$PGDATA\".stead/replaced-*/file")? == "precious");
         ensure!(
-            stead(lab, "database promote main --on b --accept-loss").is_err(),
+            lab.stead("database promote main --on b --accept-loss").is_err(),
             "a working primary was replaced"
         );
 
         lab.apply(Alone::Write)?;
         lab.server(1)?.shell("pg_ctl promote")?;
-        until_status_says(lab, "was promoted by hand")?;
+        lab.until_status_says("was promoted by hand")?;
         lab.until("a writes alone", |lab| write(lab, 2, 2).map(Some))?;
         lab.server(0)?.kill()?;
-        until_status_says(lab, "Database main is down")?;
-        lab.until("b is promoted", |lab| stead(lab, "database promote main --on b --accept-loss").map(Some))?;
+        lab.until_status_says("Database main is down")?;
+        lab.until("b is promoted", |lab| lab.stead("database promote main --on b --accept-loss").map(Some))?;
         write(lab, 2, 3)?;
         lab.server(0)?.boot()?;
-        until_status_says(lab, "`stead database replace main --on a`")?;
-        ensure!(
-            sql(lab, 0, "select count(*) > 0 from entries where number = 2")? == "t",
-            "the lost commit was not kept"
-        );
-        stead(lab, "database replace main --on a")?;
+        lab.until_status_says("`stead database replace main --on a`")?;
+        let kept = lab
+            .until("a has started", |lab| lab.sql(0, "select 2 in (select number from entries)").map(Some))?;
+        ensure!(kept == "t", "the lost commit was not kept");
+        lab.stead("database replace main --on a")?;
         lab.until_protected()?;
 
         lab.until("the database is removed", |lab| {
@@ -75,18 +74,16 @@ fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
         })?;
         let leftovers =
             "select count(*), current_setting('synchronous_standby_names') from pg_replication_slots";
-        lab.until("the primary is released", |lab| Ok((sql(lab, 1, leftovers)? == "0|").then_some(())))?;
+        lab.until("the primary is released", |lab| Ok((lab.sql(1, leftovers)? == "0|").then_some(())))?;
         lab.server(1)?.shell("pg_ctl restart --log /dev/null")?;
-        sql(lab, 1, "insert into entries values (9, 4)").map(drop)
+        lab.sql(1, "insert into entries values (9, 4)").map(drop)
     });
 }
 
 fn restarts_of_agents_cut_no_session(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     let [primary, _] = lab.until_protected()?;
     // A slow machine must not turn the restart into a takeover.
-    lab.mesh.change_site(|site| {
-        site.databases.values_mut().for_each(|it| (it.patience_ms, it.endpoint) = (60_000, None))
-    })?;
+    lab.apply_steady()?;
     lab.until_protected()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let psql = lab.server(2)?.command(&format!("exec psql '{APPLICATION}' \"$@\""))?;
@@ -112,10 +109,10 @@ fn a_report_on_the_copy_does_not_delay_its_promotion(lab: &mut DatabaseLab) -> a
     let mut report = lab.server(copy)?.command("psql -c 'select count(*), pg_sleep(600) from entries'")?;
     let mut report = report.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
     let count = |lab: &mut DatabaseLab, of| {
-        Ok((sql(lab, copy, &format!("select count(*) from {of}"))? == "1").then_some(()))
+        Ok((lab.sql(copy, &format!("select count(*) from {of}"))? == "1").then_some(()))
     };
     lab.until("the report runs", |lab| count(lab, "pg_stat_activity where wait_event = 'PgSleep'"))?;
-    sql(lab, primary, "alter table entries add column more int")?;
+    lab.sql(primary, "alter table entries add column more int")?;
     lab.until("the replay waits", |lab| {
         count(lab, "pg_stat_activity where backend_type = 'startup' and wait_event_type = 'Lock'")
     })?;
@@ -129,7 +126,7 @@ fn a_report_on_the_copy_does_not_delay_its_promotion(lab: &mut DatabaseLab) -> a
 
 fn a_copy_cannot_run_programs_on_the_primary(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     let [_, copy] = lab.until_protected()?;
-    let conninfo = sql(lab, copy, "show primary_conninfo")?;
+    let conninfo = lab.sql(copy, "show primary_conninfo")?;
     let mut as_copy = |more: &str, sql: &str| {
         lab.server(copy)?.shell(&format!("psql -wAt '{conninfo} dbname=postgres {more}' -c \"{sql}\""))
     };
@@ -146,7 +143,7 @@ fn a_copy_cannot_run_programs_on_the_primary(lab: &mut DatabaseLab) -> anyhow::R
     Ok(())
 }
 
-fn run(test: impl FnOnce(&mut DatabaseLab) -> anyhow::Result<()>) {
+pub(crate) fn run(test: impl FnOnce(&mut DatabaseLab) -> anyhow::Result<()>) {
     let result =
         DatabaseLab::begin(Path::new(PROGRAM)).and_then(|mut lab| test(&mut lab).and_then(|()| lab.end()));
     assert!(result.is_ok(), "{result:?}");
@@ -158,34 +155,8 @@ fn with_arguments(mut script: Command) -> Command {
     script
 }
 
-/// As the superuser, past the relay.
-fn sql(lab: &mut DatabaseLab, server: usize, sql: &str) -> anyhow::Result<String> {
-    lab.server(server)?.shell(&format!("psql -Atc \"{sql}\""))
-}
-
 /// As the application.
 fn write(lab: &mut DatabaseLab, server: usize, number: u32) -> anyhow::Result<String> {
     lab.server(server)?
         .shell(&format!("timeout 4 psql '{APPLICATION}' -c 'insert into entries values (9, {number})'"))
-}
-
-fn until_status_says(lab: &mut DatabaseLab, text: &str) -> anyhow::Result<()> {
-    lab.until(text, |lab| {
-        let status = stead(lab, "status").unwrap_or_else(|error| error.to_string());
-        ensure!(status.contains(text), "{status}");
-        Ok(Some(()))
-    })
-}
-
-fn stead(lab: &mut DatabaseLab, arguments: &str) -> anyhow::Result<String> {
-    let mut command = Command::new(PROGRAM);
-    command
-        .arg("--context")
-        .arg(lab.mesh.directory.join("operator/mesh.toml"))
-        .args(arguments.split(' '))
-        .stdin(Stdio::null());
-    let output = lab.server(2)?.network.run(|| command.output())??;
-    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
-    ensure!(output.status.success(), "{text}");
-    Ok(text)
 }

@@ -4,6 +4,7 @@
 //! Needs root: `cargo test -p chaos-tests --test lab`; `… --test lab hostile::` runs the tests of one file.
 
 mod address;
+mod backups;
 mod bad_input;
 mod by_name;
 mod by_provider;

@@ -153,6 +153,12 @@ impl<'a> Agreement<'a> {
             .min_by_key(|(age, _)| *age)
     }
 
+    /// The same, unless the node has been silent since.
+    pub(crate) fn recent_report_of(&self, node: NodeId) -> Option<&'a Report> {
+        let is_recent = |(age_ms, _): &(u64, _)| *age_ms <= stead_proto::limits::PATIENCE.as_ms();
+        self.report_of(node).filter(is_recent).map(|(_, report)| report)
+    }
+
     #[must_use]
     pub fn holding(&self, endpoint: &Name) -> Holding {
         let says_so =

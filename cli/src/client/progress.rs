@@ -8,6 +8,11 @@ const AFTER: Duration = Duration::from_secs(1);
 
 /// Awaits `work`. On a terminal, a temporary line shows the elapsed seconds.
 pub(crate) async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
+    during_steps(|| what.into(), work).await
+}
+
+/// The same with a text that changes.
+pub(crate) async fn during_steps<T>(what: impl Fn() -> String, work: impl Future<Output = T>) -> T {
     if !io::stderr().is_terminal() {
         return work.await;
     }
@@ -19,7 +24,7 @@ pub(crate) async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
     loop {
         tokio::select! {
             done = &mut work => return done,
-            _ = ticks.tick() => line.show(what, begun.elapsed().as_secs()),
+            _ = ticks.tick() => line.show(&what(), begun.elapsed().as_secs()),
         }
     }
 }

@@ -256,6 +256,7 @@ fn classify(answer: Result<Answer, ask::LinkError>) -> Attempt {
             Answer::Status(_)
             | Answer::Genesis(_)
             | Answer::History(_)
+            | Answer::Snapshots(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
         ) => Attempt::MaybeTaken("unexpected answer type".into()),
@@ -351,6 +352,7 @@ mod tests {
                 Request::Genesis
                 | Request::Witness(_)
                 | Request::History(_)
+                | Request::Snapshots(_)
                 | Request::Remains
                 | Request::Recover(_) => {
                     panic!("unexpected request")

@@ -173,7 +173,7 @@ fn fitted(state: &State, file: &SiteFile) -> Result<SiteFile, Failure> {
     Ok(fitted)
 }
 
-/// What happens to the databases that the file adds or removes.
+/// What happens to the databases and backups that the file adds or removes.
 fn database_notes(state: &State, file: &SiteFile) -> Vec<String> {
     let (old, new) = (&state.site.databases, &file.site.databases);
     let added = new.iter().filter(|(name, _)| !old.contains_key(*name)).filter_map(|(name, spec)| {
@@ -192,7 +192,17 @@ fn database_notes(state: &State, file: &SiteFile) -> Vec<String> {
             spec.port
         )
     });
-    added.chain(removed).collect()
+    let backups = file.site.backups.iter().filter(|(name, _)| !state.site.backups.contains_key(*name)).map(|(name, spec)| {
+        format!(
+            "Backup {name} needs restic and the file {} on {}. Keep that password elsewhere too: without it, no backup can be \
+             read. `stead backup run {name} --prove` tests it all.",
+            spec.password_file,
+            crate::words::list(&Vec::from_iter(spec.servers.iter().map(Name::as_str)))
+        )
+    });
+    let ended = state.site.backups.keys().filter(|name| !file.site.backups.contains_key(*name));
+    let ended = ended.map(|name| format!("Backup {name} is no longer made. Its snapshots stay."));
+    added.chain(removed).chain(backups).chain(ended).collect()
 }
 
 fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {

@@ -98,6 +98,7 @@ enum Urgency {
     Disconnected,
     Unwell,
     Database,
+    Backup,
     Certificate,
     Forwarder,
     /// Two nodes might serve an address at once.
@@ -264,6 +265,9 @@ fn wrong(
             for problem in status.own.database_problems(name, &node.name) {
                 say(Urgency::Database, format!("has a database problem: {}", terminal_safe(&problem)));
             }
+        }
+        for problem in status.own.backups.values().filter_map(|seen| seen.problem.as_ref()) {
+            say(Urgency::Backup, terminal_safe(problem));
         }
         for problem in status.own.certificates.iter().filter_map(|seen| seen.problem()) {
             say(Urgency::Certificate, terminal_safe(&problem));

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Start", &["demo", "deploy", "init"]),
     ("Inspect", &["status", "watch", "why", "doctor", "nodes", "endpoints", "services", "syn"]),
     ("Past events", &["report", "incidents", "cases"]),
-    ("Configure", &["apply", "site", "notify", "database"]),
+    ("Configure", &["apply", "site", "notify", "database", "backup"]),
     ("Move the site", &["move", "drill", "drain", "undrain"]),
     ("Servers", &["invite", "join", "admit", "role", "remove", "agent"]),
     ("Hostile servers", &["isolate", "readmit", "accept"]),

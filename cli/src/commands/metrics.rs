@@ -69,6 +69,7 @@ mod tests {
     use super::*;
     use crate::sample;
     use stead_proto::admin::HandshakeRefusal;
+    use stead_proto::backup::{BackupSeen, Snapshot};
     use stead_proto::database::{DatabaseSeen, DatabasesSeen, Record, Stage};
     use stead_proto::forward::{Activity, ForwarderSeen};
     use stead_proto::id::NodeId;
@@ -114,6 +115,11 @@ mod tests {
             verifier: [[0; 32]; 2],
             copies: [(sample::name("main"), copy)].into(),
         }));
+        let newest = Some(Snapshot { id: "4f2a91c0".into(), unix_ms: 9_000, bytes: 70, from: "b".into() });
+        a.own.backups.insert(
+            sample::name("main"),
+            BackupSeen { newest, proven_unix_ms: Some(8_000), ..BackupSeen::default() },
+        );
         a.own.unwell = vec![NodeFault::DiskFull];
         a.transport.refused_by_peers = [(HandshakeRefusal::WrongPlane, 7)].into();
         let failing = Some(("no route to host".to_string(), 61_000));

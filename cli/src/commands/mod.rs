@@ -6,6 +6,7 @@ mod accept;
 mod admit;
 mod agent;
 mod apply;
+mod backup;
 mod cases;
 mod companions;
 mod completions;
@@ -98,6 +99,8 @@ enum Command {
     Site(site::SiteCommand),
     #[command(subcommand)]
     Database(database::DatabaseCommand),
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     Watch(watch::WatchArgs),
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
@@ -147,6 +150,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Recover(args) => on_runtime(session()?, async |s| recover::run(s, args).await),
         Command::Apply(args) => apply::run(args, global, output),
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
+        Command::Backup(args) => on_runtime(session()?, async |s| backup::run(s, args).await),
         Command::Database(args) => on_runtime(session()?, async |s| database::run(s, args).await),
         Command::Watch(args) => on_runtime(session()?, async |s| watch::run(s, args).await),
         Command::Operator(args) => operator::run(args, global, output),

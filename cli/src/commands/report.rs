@@ -2,7 +2,7 @@
 
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
-use crate::ask::{Link, roster};
+use crate::ask::ask_each;
 use crate::exit::{Exit, Failure};
 use crate::output::{note, text};
 use crate::report::{self, Period};
@@ -16,7 +16,6 @@ use std::time::Duration;
 use stead_proto::admin::{Answer, Request};
 use stead_proto::history::{Bucket, Series};
 use stead_proto::id::{Name, NodeId};
-use tokio::task::JoinSet;
 
 /// Timeout for one node's history: five weeks of data over a slow connection.
 const HISTORY_WITHIN: Duration = Duration::from_secs(10);
@@ -126,26 +125,11 @@ async fn histories(
     answers: &crate::agreement::Answers,
     since_unix_ms: u64,
 ) -> BTreeMap<NodeId, Series> {
-    let mut tasks = JoinSet::new();
-    for node in nodes {
-        let (access, members) = (session.access.clone(), roster(answers));
-        tasks.spawn(async move {
-            let asked = async {
-                let link = Link::to_node(&access, node, &members, HISTORY_WITHIN).await?;
-                let answer = link.ask(&Request::History(since_unix_ms), HISTORY_WITHIN).await;
-                link.close().await;
-                answer
-            };
-            (node, tokio::time::timeout(HISTORY_WITHIN, asked).await)
-        });
-    }
-    let mut seen = BTreeMap::new();
-    while let Some(done) = tasks.join_next().await {
-        if let Ok((node, Ok(Ok(Answer::History(series))))) = done {
-            seen.insert(node, series);
-        }
-    }
-    seen
+    let all =
+        ask_each(&session.access, answers, nodes, &Request::History(since_unix_ms), HISTORY_WITHIN).await;
+    let series =
+        |(node, answer)| if let Answer::History(series) = answer { Some((node, series)) } else { None };
+    all.into_iter().filter_map(series).collect()
 }
 
 /// The total outage of an endpoint since `since_unix_ms`: the maximum over all nodes' histories.

@@ -112,6 +112,7 @@ pub(super) struct Assembled {
     pub(super) rejected_connections: mpsc::Receiver<std::net::SocketAddr>,
     /// This node's role in a recovery.
     pub(super) recoveries: mpsc::Receiver<Part>,
+    pub(super) dump_reads: mpsc::Receiver<crate::backup::Asked>,
 }
 
 /// Reads the store's position and increments its incarnation.
@@ -168,6 +169,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
     let (task_sender, worker_tasks) = mpsc::channel::<Task>(TASKS_MAX);
     let (isolated_sender, isolated) = watch::channel(BTreeSet::new());
     let (rejected_sender, rejected_connections) = mpsc::channel(REJECTED_CONNECTIONS_MAX);
+    let (dump_sender, dump_reads) = mpsc::channel(stead_proto::limits::BACKUP_PLACES_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
     let (dead_man_timer, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
     let event_loop = EventLoop {
@@ -202,6 +204,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         vendor: parts.vendor,
         history_file: history_file.clone(),
         recoveries: recovery_sender,
+        snapshots: watch::Sender::default(),
     };
     let inbox = Inbox {
         consensus: consensus.clone(),
@@ -209,6 +212,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         events: event_sender.clone(),
         joined: joined.clone(),
         rejected_connections: rejected_sender,
+        dump_reads: dump_sender,
     };
 
     let mut tasks = JoinSet::new();
@@ -256,5 +260,6 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         followed,
         rejected_connections,
         recoveries,
+        dump_reads,
     })
 }

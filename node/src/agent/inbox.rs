@@ -32,6 +32,7 @@ pub(super) struct Inbox {
     pub(super) joined: Arc<AtomicBool>,
     /// The addresses of rejected connections, for the recovery notifier.
     pub(super) rejected_connections: mpsc::Sender<SocketAddr>,
+    pub(super) dump_reads: mpsc::Sender<crate::backup::Asked>,
 }
 
 impl Inbox {
@@ -104,6 +105,8 @@ impl Inbox {
             Ok(PeerRequest::Admin(reader, request)) => {
                 send(reply, reader, self.admin.answer(Requester::Peer, *request).await);
             }
+            // The peer sees a dropped request, and tries again.
+            Ok(PeerRequest::Dump(frame)) => drop(self.dump_reads.try_send((from, frame.into(), reply))),
             Err(error) => tracing::debug!(%from, %error, "unreadable frame"),
         }
     }

@@ -207,6 +207,15 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
 
     let peers = agent.worker.database_peers.subscribe();
     let databases = Databases::new(me, config, &identity, (states.clone(), peers), event_sender.clone());
+    let carrier = transport.clone();
+    let backups = crate::backup::Context {
+        me,
+        states: states.clone(),
+        events: event_sender.clone(),
+        call: Arc::new(move |to, frame| Box::pin(super::peers::rpc::read_dump(carrier.clone(), to, frame))),
+        catalog: agent.admin.snapshots.clone(),
+        turn: Arc::default(),
+    };
     let notifier = RecoveryNotifier {
         me,
         cluster,
@@ -258,6 +267,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         keys: agent.worker.pages.keys.clone(),
     }));
     tasks.spawn(databases.run());
+    tasks.spawn(crate::backup::run(backups, agent.dump_reads));
     tasks.spawn(history_file.clone().keep());
     tasks.spawn(driver_ended);
     tasks.spawn(monitor_ended);

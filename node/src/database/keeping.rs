@@ -7,7 +7,6 @@ use std::time::Duration;
 use stead_proto::database::relay::Target;
 use stead_proto::database::{Action, DatabaseSeen, Facts, Keeper, Local, Problem, Stage, Step};
 use stead_proto::id::{Name, NodeId};
-use stead_proto::roster::bounded_text;
 use stead_proto::rules::Rules;
 use stead_proto::site::database::DatabaseSpec;
 use stead_proto::state::State;
@@ -61,8 +60,9 @@ pub(super) async fn run(context: Context, name: Name) {
         match Postgres::find(&spec, (state.cluster, *me), password.clone()).await {
             Ok(postgres) => keeping.keep(postgres, &spec).await,
             Err(error) => {
-                let problem = Some(Problem::Failed(bounded_text(&error.to_string())));
-                keeping.publish(DatabaseSeen { problem, ..DatabaseSeen::default() }, None).await;
+                let seen =
+                    DatabaseSeen::not_found(*me, state.databases.get(&keeping.name), &error.to_string());
+                keeping.publish(seen, None).await;
                 sleep(FIND_EVERY).await;
             }
         }
@@ -80,9 +80,9 @@ impl Keeping {
     async fn keep(&mut self, mut postgres: Postgres, spec: &DatabaseSpec) {
         let mut keeper = Keeper::new(crate::sys::random(), Rules::SOUND);
         let mut is_primary = false;
-        while self.spec().is_some_and(|(_, now)| now == *spec) {
+        loop {
             let local = postgres.observe().await;
-            let Some((state, _)) = self.spec() else { break };
+            let Some((state, _)) = self.spec().filter(|(_, now)| now == spec) else { break };
             let Step { access, seen, action, is_urgent } = self.decide(&mut keeper, (&state, spec), &local);
             let record = state.databases.get(&self.name).filter(|record| record.primary == self.context.me);
             let target = record

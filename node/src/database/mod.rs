@@ -12,6 +12,7 @@ pub mod relay;
 
 pub(crate) use peers::Peers;
 pub use postgres::session::Session;
+pub(crate) use postgres::{dump_command, programs_of};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -45,6 +45,14 @@ pub const DATABASES_MAX: usize = 4;
 pub const DATABASE_SERVERS_MAX: usize = 5;
 /// A shorter silence is normal between two reports.
 pub const DATABASE_PATIENCE_MS_MIN: u32 = 1_000;
+/// Backups of a site. Each is in every report of its servers.
+pub const BACKUPS_MAX: usize = 4;
+/// The servers and other locations of one backup.
+pub const BACKUP_PLACES_MAX: usize = 8;
+/// From 5 minutes to 7 days.
+pub const BACKUP_EVERY_MS: core::ops::RangeInclusive<u32> = 300_000..=604_800_000;
+/// No snapshot is removed in its first 14 days, whatever the site says.
+pub const BACKUP_KEEP_MS_MIN: u32 = 1_209_600_000;
 /// TLS certificates of one site.
 pub const CERTIFICATES_MAX: usize = 8;
 /// Names in one certificate: the limit of Let's Encrypt's strictest profile.

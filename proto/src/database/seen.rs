@@ -2,7 +2,8 @@
 
 use super::record::{Change, Position, Record, Request};
 use crate::forward::Contact;
-use crate::id::{Name, PublicKey};
+use crate::id::{Name, NodeId, PublicKey};
+use crate::text::bounded_text;
 use alloc::{collections::BTreeMap, format, string::String};
 use serde::{Deserialize, Serialize};
 
@@ -97,6 +98,19 @@ impl DatabasesSeen {
 }
 
 impl DatabaseSeen {
+    /// The report of a server that cannot find its PostgreSQL. If it is the primary, a copy should take over.
+    #[must_use]
+    pub fn not_found(me: NodeId, record: Option<&Record>, why: &str) -> Self {
+        let revision = record.map_or(0, |record| record.revision);
+        let hands_over = record.is_some_and(|record| record.primary == me && !record.synced.is_empty());
+        Self {
+            revision,
+            request: hands_over.then_some(Request { revision, nonce: 0, change: Change::HandOver }),
+            problem: Some(Problem::Failed(bounded_text(why))),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn offers_takeover(&self, record: &Record) -> bool {
         self.request.as_ref().is_some_and(|it| it.revision == record.revision && it.change == Change::Promote)
     }

@@ -3,6 +3,7 @@
 //! Requests arrive over QUIC with an operator's key, or over the local socket as root. Any role may read. A
 //! change needs a signed [`Order`], however it arrives.
 
+use crate::backup::Snapshot;
 use crate::codec::versions::{FIRST, MeshVersion, is_default};
 use crate::codec::{self, CodecError};
 use crate::command::Outcome;
@@ -41,6 +42,8 @@ pub enum Request {
     Remains,
     /// Act on a recovery order: as the recovery node, a follower or a lost node.
     Recover(Signed<Order>),
+    /// Get the snapshots that this node has of a backup.
+    Snapshots(Name),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +69,8 @@ pub enum Answer {
     Remains(LogSummary),
     /// The recovery order is stored, and the agent exits to act on it.
     Recovers(Part),
+    /// The oldest first.
+    Snapshots(Vec<Snapshot>),
 }
 
 impl Request {
@@ -119,6 +124,7 @@ impl Answer {
             | Self::Unavailable { .. }
             | Self::Genesis(_)
             | Self::History(_)
+            | Self::Snapshots(_)
             | Self::Remains(_)
             | Self::Recovers(_) => {}
         }

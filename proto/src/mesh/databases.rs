@@ -2,11 +2,9 @@
 
 use super::{Effect, Mesh, Task};
 use crate::database::{DatabasesSeen, Peer};
-use crate::forward::Contact;
 use crate::id::NodeId;
 use crate::time::Instant;
 use alloc::{boxed::Box, vec::Vec};
-use core::net::SocketAddr;
 
 impl Mesh {
     pub(super) fn take_databases(&mut self, seen: Box<DatabasesSeen>) {
@@ -29,9 +27,8 @@ impl Mesh {
         }
         let peer = |node: NodeId| {
             let seen = self.reports_at(now, node).and_then(|report| report.databases.as_deref()).cloned();
-            let contact = seen.as_ref().zip(self.peer_address(node));
-            let contact = contact
-                .map(|(seen, ip)| Contact { key: seen.relay_key, at: SocketAddr::new(ip, seen.relay_port) });
+            let contact =
+                seen.as_ref().and_then(|seen| self.companion_of(node, seen.relay_key, seen.relay_port));
             (node, Peer { contact, seen })
         };
         let servers = self.peers().filter(|node| self.state.is_server(*node));

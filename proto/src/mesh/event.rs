@@ -1,6 +1,7 @@
 //! The inputs (events) and outputs (effects and tasks) of the mesh core.
 
 use super::{Records, StoredIsolation};
+use crate::backup::BackupSeen;
 use crate::command::Command;
 use crate::database::{DatabasesSeen, Peer};
 use crate::dns::Dns;
@@ -108,6 +109,8 @@ pub enum Event {
     Forwarder(Option<Box<ForwarderSeen>>),
     /// The state of this server's databases and of its relay.
     Databases(Box<DatabasesSeen>),
+    /// The state of a backup that this server makes.
+    Backup { name: Name, seen: Box<BackupSeen> },
     /// A [`Task::Swap`] has finished.
     Swapped {
         swap: Swap,

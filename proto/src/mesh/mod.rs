@@ -7,6 +7,7 @@
 //! depends on it. Until the rollback check has passed (rule P3), this node does not promise, vote or report.
 
 pub mod admin;
+mod backups;
 mod certificates;
 mod databases;
 mod event;
@@ -26,6 +27,7 @@ pub use sanctions::StoredIsolation;
 pub use serving::records::Records;
 pub use serving::shutdown::survives_restart;
 
+use crate::backup::BackupSeen;
 use crate::database::DatabasesSeen;
 use crate::election::{self, Election};
 use crate::flood::monitor::TrafficSeen;
@@ -121,6 +123,7 @@ pub struct Mesh {
     services: BTreeMap<Name, ServiceSeen>,
     certificates: BTreeMap<Name, (CertificateSeen, Option<Box<CertificateClaim>>)>,
     databases: Option<Box<DatabasesSeen>>,
+    backups: BTreeMap<Name, BackupSeen>,
     gate: GateSeen,
     faults: BTreeSet<NodeFault>,
     traffic: TrafficSeen,
@@ -179,6 +182,7 @@ impl Mesh {
             services: BTreeMap::new(),
             certificates: BTreeMap::new(),
             databases: None,
+            backups: BTreeMap::new(),
             gate: start.gate,
             faults: BTreeSet::new(),
             traffic: TrafficSeen::default(),
@@ -287,6 +291,7 @@ impl Mesh {
                 self.reconsider_all(now.at, out);
             }
             Event::Forwarder(seen) => self.take_forwarder(seen),
+            Event::Backup { name, seen } => self.take_backup(name, *seen),
             Event::Databases(seen) => self.take_databases(seen),
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),

@@ -97,6 +97,7 @@ impl Mesh {
             certificates: self.certificates_seen(),
             certificate_claim: self.certificate_claim(self.reporter.sequence),
             databases: self.databases_seen(),
+            backups: self.backups_seen(),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),

@@ -109,6 +109,7 @@ pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<Incid
         | IncidentKind::ForwardingFailed(_)
         | IncidentKind::Database(_)
         | IncidentKind::DatabaseDown(_)
+        | IncidentKind::Backup(_)
         | IncidentKind::Isolated(_) => None,
     }
 }

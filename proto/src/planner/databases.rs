@@ -103,7 +103,7 @@ fn is_down(state: &State, inventory: &Inventory, name: &Name, record: &Record) -
     let confirmed = last.map(|seen| seen.confirmed).unwrap_or_default();
     // Such a copy takes over within the database's patience.
     let is_current = |seen: &DatabaseSeen| seen.position >= Some(confirmed) && seen.offers_takeover(record);
-    if inventory.live_reports().filter_map(|report| report.database(name)).any(is_current) {
+    if inventory.reports_of_live(&record.synced).filter_map(|report| report.database(name)).any(is_current) {
         return false;
     }
     match inventory.live_report(primary) {
@@ -111,13 +111,7 @@ fn is_down(state: &State, inventory: &Inventory, name: &Name, record: &Record) -
             seen.problem.is_some() && !matches!(seen.stage, Stage::Primary | Stage::Switching)
         }),
         None => {
-            let is_lost = |since| since >= INCIDENT_AFTER;
-            // A leader that has just started knows nothing of the primary yet.
-            !state.database_servers(name).contains(&primary)
-                || inventory.nodes.get(&primary).map_or_else(
-                    || inventory.nodes.values().all(|it| is_lost(it.since)),
-                    |it| is_lost(it.since),
-                )
+            !state.database_servers(name).contains(&primary) || inventory.is_lost(primary, INCIDENT_AFTER)
         }
     }
 }

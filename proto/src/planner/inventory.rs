@@ -41,6 +41,16 @@ impl Inventory {
         self.nodes.get(&node).is_some_and(|n| n.liveness == Liveness::Up)
     }
 
+    /// Whether a node has been silent for `span`. A leader that has just started knows nothing of it yet.
+    #[must_use]
+    pub fn is_lost(&self, node: NodeId, span: Span) -> bool {
+        self.live_report(node).is_none()
+            && self
+                .nodes
+                .get(&node)
+                .map_or_else(|| self.nodes.values().all(|it| it.since >= span), |it| it.since >= span)
+    }
+
     /// The signed reports of nodes that are up, as evidence.
     #[must_use]
     pub fn evidence(&self, of: &BTreeSet<NodeId>) -> alloc::vec::Vec<Signed<Report>> {

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod alarms;
+mod backups;
 mod certificates;
 mod databases;
 mod digests;

@@ -11,6 +11,7 @@ pub mod history;
 pub mod outside;
 pub mod routing;
 
+use crate::backup::BackupSeen;
 use crate::codec::versions::is_default;
 use crate::config::Confirmation;
 use crate::database::{DatabaseSeen, DatabasesSeen};
@@ -24,7 +25,7 @@ use crate::outside::{HostKey, HostKeyCheck, Ssh};
 use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
 use crate::sign::{Signed, Statement};
-use alloc::{boxed::Box, string::String, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -71,6 +72,8 @@ pub struct Report {
     pub certificate_claim: Option<Box<certificates::CertificateClaim>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub databases: Option<Box<DatabasesSeen>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backups: BTreeMap<Name, BackupSeen>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -239,6 +242,7 @@ impl Report {
     pub fn shorten(&mut self) {
         const REASON_BYTES_MAX: usize = 100;
         (self.certificates, self.certificate_claim) = (Vec::new(), None);
+        self.backups.clear();
         for seen in self.databases.iter_mut() {
             seen.relay_problem = None;
             seen.copies.values_mut().for_each(|copy| copy.problem = None);

@@ -3,6 +3,7 @@
 //! A [`Site`] that passes [`Site::check`] can be served. Parsing files, with their lines and units, is done
 //! by the CLI.
 
+pub mod backup;
 pub mod bans;
 pub mod certificate;
 pub mod database;
@@ -52,6 +53,8 @@ pub struct Site {
     pub certificates: BTreeMap<Name, certificate::CertificateSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub databases: BTreeMap<Name, database::DatabaseSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backups: BTreeMap<Name, backup::BackupSpec>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -214,6 +217,7 @@ impl Site {
         self.check_fence_tokens(&mut report_error);
         certificate::check(&self.certificates, &mut report_error);
         database::check(&self.databases, &self.endpoints, &mut report_error);
+        backup::check(&self.backups, &self.databases, &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(recipients::check(&self.notify));

@@ -72,6 +72,8 @@ pub enum IncidentKind {
     Database(Name),
     /// A database has no working primary, and no copy can take over.
     DatabaseDown(Name),
+    /// A backup fails, is late, has shrunk, or cannot be restored.
+    Backup(Name),
 }
 
 impl fmt::Display for IncidentKind {
@@ -105,6 +107,7 @@ impl fmt::Display for IncidentKind {
                 write!(f, "database {name} is not protected against the loss of a server")
             }
             Self::DatabaseDown(name) => write!(f, "database {name} is down"),
+            Self::Backup(name) => write!(f, "backup {name} needs attention"),
             Self::Recovery => f.write_str("the mesh was recovered"),
             Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }

@@ -247,6 +247,12 @@ sentences! {
             = "the primary {node} does not serve, and no copy can take over without a loss. See `stead status`";
         DatabaseSafe { node: String } = "{node} is the primary, and a copy has every commit";
         DatabaseRemoved = "the database is no longer part of the site";
+
+        // Backups.
+        BackupProblem { node: String, problem: String } = "{node} {problem}";
+        BackupWithoutServer = "no server that makes this backup is in service. Repair one, or add another to `to` in site.toml";
+        BackupWorks = "the backup works again";
+        BackupRemoved = "the backup is no longer part of the site";
     }
 }
 

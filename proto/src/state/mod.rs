@@ -5,6 +5,7 @@
 
 mod addresses;
 mod apply;
+mod backups;
 pub mod command;
 mod databases;
 mod deliveries;
@@ -37,6 +38,7 @@ mod voters;
 pub use invitations::Invitation;
 pub use isolations::{Authority, Isolation};
 
+use crate::backup::BackupRequest;
 use crate::codec::versions::{MeshVersion, is_default};
 use crate::config::Config;
 use crate::database::Record;
@@ -105,6 +107,9 @@ pub struct State {
     /// The record of each database that has been adopted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub databases: BTreeMap<Name, Record>,
+    /// The last request for each backup.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backups: BTreeMap<Name, BackupRequest>,
 }
 
 /// One version of the site.
@@ -155,6 +160,7 @@ impl State {
             recoveries: Vec::new(),
             version: MeshVersion::default(),
             databases: BTreeMap::new(),
+            backups: BTreeMap::new(),
         }
     }
 

@@ -138,6 +138,7 @@ impl IncidentKind {
             | Self::Certificate(..)
             | Self::ForwardingFailed(_)
             | Self::Database(_)
+            | Self::Backup(_)
             | Self::Trial => false,
         }
     }

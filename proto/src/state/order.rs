@@ -87,6 +87,8 @@ pub enum Act {
     ReplaceCopy { database: Name, node: NodeId },
     /// Make a server the primary, although it may lack acknowledged commits.
     ForcePrimary { database: Name, node: NodeId },
+    /// Make a backup now, and perhaps restore it as a proof.
+    RunBackup { backup: Name, prove: bool },
 }
 
 /// The steps of a drill.
@@ -109,6 +111,7 @@ impl Act {
             | Self::Drain { .. }
             | Self::Isolate { .. }
             | Self::Drill { .. }
+            | Self::RunBackup { .. }
             | Self::TryNotices => OperatorRole::Caretaker,
             Self::Apply { .. }
             | Self::Rollback { .. }
@@ -148,6 +151,7 @@ impl Act {
             Self::Drill { .. } => "drill",
             Self::ReplaceCopy { .. } => "replace-copy",
             Self::ForcePrimary { .. } => "force-primary",
+            Self::RunBackup { .. } => "run-backup",
         }
     }
 }

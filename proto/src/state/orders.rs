@@ -1,6 +1,7 @@
 //! Verifies and applies operator commands.
 
 use super::{Invitation, SiteVersion, State};
+use crate::backup::BackupRequest;
 use crate::command::Outcome;
 use crate::id::{Name, NodeId};
 use crate::incident::IncidentKind;
@@ -81,6 +82,9 @@ impl State {
             }
             Act::Drill { endpoint, step } => self.drill(index, &endpoint, step, &operator, unix_ms)?,
             Act::Recover(recovery) => self.recover(index, &recovery, signed, &operator, unix_ms)?,
+            Act::RunBackup { backup, prove } => {
+                self.request_backup(backup, BackupRequest { index, prove })?
+            }
             Act::ReplaceCopy { database, node } => self.allow_replacement(&database, node)?,
             Act::ForcePrimary { database, node } => {
                 self.force_primary(index, (&database, node), &operator, unix_ms)?
@@ -129,6 +133,7 @@ impl State {
         }
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
+        self.backups.retain(|name, _| site.backups.contains_key(name));
         if site.fence != self.site.fence {
             self.fences_spent = 0;
         }

@@ -229,6 +229,9 @@ sentences! {
         NoSuchDatabase { database: Name } = "the mesh has not adopted a database {database}: `stead status` lists all";
         NoCopyThere { database: Name, node: String } = "{node} keeps no copy of {database}: add it to `on` in site.toml";
         DatabaseChangeUnjustified { database: Name } = "the reports do not justify this change of database {database}";
+
+        // Backups.
+        NoSuchBackup { backup: Name } = "the site has no backup {backup}: `stead backup list` shows all";
     }
 }
 

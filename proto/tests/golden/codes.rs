@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 82] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 83] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -107,10 +107,11 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 82] {
         NoSuchDatabase { database: name("main") };
         NoCopyThere { database: name("main"), node: text() };
         DatabaseChangeUnjustified { database: name("main") };
+        NoSuchBackup { backup: name("main") };
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 99] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 103] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -211,6 +212,10 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 99] {
         DatabaseDown { node: text() };
         DatabaseSafe { node: text() };
         DatabaseRemoved;
+        BackupProblem { node: text(), problem: text() };
+        BackupWithoutServer;
+        BackupWorks;
+        BackupRemoved;
     )
 }
 

@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 18] {
+fn acts() -> [(&'static str, Act); 19] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -35,6 +35,7 @@ fn acts() -> [(&'static str, Act); 18] {
         Drill { endpoint: name("www"), step: Drill::There(NodeId(300)) };
         ReplaceCopy { database: name("main"), node: NodeId(300) };
         ForcePrimary { database: name("main"), node: NodeId(300) };
+        RunBackup { backup: name("main"), prove: true };
     )
 }
 
@@ -75,7 +76,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 26] {
+fn matters() -> [(&'static str, IncidentKind); 27] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -103,6 +104,7 @@ fn matters() -> [(&'static str, IncidentKind); 26] {
         ForwardingFailed(NodeId(2));
         Database(name("main"));
         DatabaseDown(name("main"));
+        Backup(name("main"));
     )
 }
 

@@ -229,6 +229,7 @@ fn report() -> impl Strategy<Value = Report> {
                     certificates: Vec::new(),
                     certificate_claim: None,
                     databases: None,
+                    backups: std::collections::BTreeMap::new(),
                     routing: Vec::new(),
                     forwarder: None,
                 }

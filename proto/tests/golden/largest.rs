@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use stead_proto::backup::BackupSeen;
 use stead_proto::codec;
 use stead_proto::command::{Command, PlanReason};
 use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Problem, Request};
@@ -167,6 +168,9 @@ fn report() -> Report {
         isolated: vec![NODE; NODES_MAX],
         forwarder: Some(forwarder()),
         databases: Some(databases().into()),
+        backups: (0..stead_proto::limits::BACKUPS_MAX)
+            .map(|number| (name(number), BackupSeen { problem: Some(text()), ..crate::backups::seen() }))
+            .collect(),
         fenced: vec![Fenced { node: NODE, epoch: u64::MAX, failed: Some(text()) }; FENCE_RESULTS_MAX],
         gate: GateSeen { rung: "lifetime".into(), slack_ms: u32::MAX, shortfalls: vec![text(); SHORTFALLS] },
         traffic: traffic(),

@@ -7,6 +7,7 @@
 //! Deliberately absent: consensus frames and the files of `node`, which that crate tests.
 #![allow(missing_docs, clippy::as_conversions, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
+mod backups;
 mod canonical;
 mod certificates;
 mod codes;
@@ -53,6 +54,7 @@ pub(crate) fn all() -> Samples {
     election::add(&mut samples);
     certificates::add(&mut samples);
     databases::add(&mut samples);
+    backups::add(&mut samples);
     samples
 }
 

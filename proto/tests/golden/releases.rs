@@ -20,7 +20,7 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
 /// Codes that the sample lacks because `apply` never reaches them, each with the reason.
-const UNREACHED: [(&str, &str); 8] = [
+const UNREACHED: [(&str, &str); 9] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
     ("NoRecovery", "only said to the operator, see `State::recovery_in`"),
@@ -29,10 +29,11 @@ const UNREACHED: [(&str, &str); 8] = [
     ("NoSuchDatabase", "databases came later than the sample"),
     ("NoCopyThere", "databases came later than the sample"),
     ("DatabaseChangeUnjustified", "databases came later than the sample"),
+    ("NoSuchBackup", "backups came later than the sample"),
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 68] = [
+const PROPOSED: [&str; 72] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -101,6 +102,10 @@ const PROPOSED: [&str; 68] = [
     "DatabaseDown",
     "DatabaseSafe",
     "DatabaseRemoved",
+    "BackupProblem",
+    "BackupWithoutServer",
+    "BackupWorks",
+    "BackupRemoved",
 ];
 
 /// One command and the state that it is applied to.

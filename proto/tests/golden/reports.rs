@@ -118,6 +118,7 @@ fn first() -> Report {
         certificates: Vec::new(),
         certificate_claim: None,
         databases: None,
+        backups: std::collections::BTreeMap::new(),
         routing: Vec::new(),
         forwarder: None,
     }
@@ -144,6 +145,7 @@ pub(crate) fn full() -> Report {
         certificates: Vec::new(),
         certificate_claim: None,
         databases: None,
+        backups: std::collections::BTreeMap::new(),
         routing: Vec::new(),
         forwarder: None,
     }

@@ -157,6 +157,7 @@ pub(crate) fn site() -> Site {
         notify: notify::recipients(),
         certificates: BTreeMap::new(),
         databases: BTreeMap::new(),
+        backups: BTreeMap::new(),
     }
 }
 

@@ -67,6 +67,7 @@ fn state() -> State {
         recoveries: vec![commands::recovered()],
         version: MeshVersion::default(),
         databases: BTreeMap::new(),
+        backups: BTreeMap::new(),
     }
 }
 
@@ -188,11 +189,11 @@ fn history() -> History {
     history
 }
 
-fn requests() -> [(&'static str, Request); 8] {
-    every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order());)
+fn requests() -> [(&'static str, Request); 9] {
+    every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));)
 }
 
-fn answers() -> [(&'static str, Answer); 8] {
+fn answers() -> [(&'static str, Answer); 9] {
     every!(Answer:
         Status(Box::new(status()));
         Committed { index: 70_001, outcome: Outcome::Site(300) };
@@ -202,6 +203,7 @@ fn answers() -> [(&'static str, Answer); 8] {
         History(series());
         Remains(commands::remains());
         Recovers(Part::Follower);
+        Snapshots(vec![crate::backups::snapshot()]);
     )
 }
 

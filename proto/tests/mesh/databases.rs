@@ -58,6 +58,24 @@ fn only_the_primary_changes_the_synchronous_copies_and_only_those_take_over() {
 }
 
 #[test]
+fn an_offer_from_outside_the_synchronous_copies_does_not_hide_that_the_database_is_down() {
+    let (mut world, [primary, copy, other]) = protected(false);
+    tell(&mut world, copy, FLOOR, Some(Change::Promote));
+    tell(&mut world, other, LATER, Some(Change::Promote));
+    world.crash(primary);
+    world.run_ms(10_000);
+    assert!(world.state_at(world.log.len()).incidents.open(&IncidentKind::DatabaseDown(name())).is_some());
+}
+
+#[test]
+fn a_primary_that_cannot_find_postgresql_is_replaced() {
+    let (mut world, [primary, copy, _]) = protected(false);
+    let seen = DatabaseSeen::not_found(primary, Some(&record(&world)), "no such directory");
+    report(&mut world, primary, seen);
+    assert_eq!(record(&world).primary, copy);
+}
+
+#[test]
 fn an_isolated_primary_is_replaced() {
     let (mut world, [primary, copy, _]) = protected(false);
     world.order(Act::Isolate { node: primary, reason: "hostile".into() });
@@ -73,7 +91,7 @@ fn a_primary_does_not_stay_the_leader() {
 }
 
 /// The primary, which holds the endpoint; its synchronous copy, which offers to take over; and another copy.
-fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
+pub(crate) fn protected(primary_leads: bool) -> (World, [NodeId; 3]) {
     let (mut world, _) = settled(3);
     raise_version(&mut world);
     let leader = world.leader.unwrap();
@@ -112,6 +130,10 @@ fn tell(world: &mut World, node: NodeId, at: Position, change: Option<Change>) {
         request,
         ..DatabaseSeen::default()
     };
+    report(world, node, seen);
+}
+
+fn report(world: &mut World, node: NodeId, seen: DatabaseSeen) {
     let (relay_key, copies) = (key(node.0 as u8).public(), [(name(), seen)].into());
     let seen =
         DatabasesSeen { relay_key, relay_port: 7_834, relay_problem: None, verifier: [[0; 32]; 2], copies };
@@ -123,6 +145,6 @@ fn record(world: &World) -> Record {
     world.state_at(world.log.len()).databases[&name()].clone()
 }
 
-fn name() -> Name {
+pub(crate) fn name() -> Name {
     "main".parse().unwrap()
 }

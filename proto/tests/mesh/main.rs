@@ -6,6 +6,7 @@ mod accusations;
 mod address_conflicts;
 mod addresses;
 mod alarms;
+mod backups;
 mod certificates;
 mod codes;
 mod copies;

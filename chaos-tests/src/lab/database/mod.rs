@@ -3,13 +3,14 @@
 //! Each server is a PID namespace, whose first process restarts the agent as systemd would. So a server dies as a
 //! whole, and no PostgreSQL outlives the lab.
 
+pub mod backup;
 pub mod checker;
 pub mod fault;
 mod server;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -41,6 +42,7 @@ pub struct DatabaseLab {
     pub mesh: LabMesh,
     pub name: Name,
     directory: PathBuf,
+    program: PathBuf,
     programs: String,
 }
 
@@ -67,7 +69,8 @@ impl DatabaseLab {
             drop(mesh.stop_agent_alone(i)?);
             servers.push(Server::start(&mesh, i, &spec.program, &programs)?);
         }
-        let mut lab = Self { servers, mesh, name: "main".parse()?, directory, programs };
+        let mut lab =
+            Self { servers, mesh, name: "main".parse()?, directory, program: spec.program, programs };
         lab.until("the first server runs", |lab| lab.server(0)?.shell("true").map(Some))?;
         lab.server(0)?.shell(CREATE)?;
         Ok(lab)
@@ -81,13 +84,22 @@ impl DatabaseLab {
 
     /// Adds the database to the site.
     pub fn apply(&mut self, alone: Alone) -> anyhow::Result<()> {
+        self.apply_with(alone, 2_000, Some("www".parse()?))
+    }
+
+    /// The same with a primary that stays where it is, also on a slow machine.
+    pub fn apply_steady(&mut self) -> anyhow::Result<()> {
+        self.apply_with(Alone::Write, 60_000, None)
+    }
+
+    fn apply_with(&mut self, alone: Alone, patience_ms: u32, endpoint: Option<Name>) -> anyhow::Result<()> {
         let spec = DatabaseSpec {
             on: vec!["a".parse()?, "b".parse()?],
             installation: Installation::Directory { data: DATA.into(), programs: self.programs.clone() },
             port: 6_432,
             alone,
-            patience_ms: 2_000,
-            endpoint: Some("www".parse()?),
+            patience_ms,
+            endpoint,
         };
         self.until("the site is changed", |lab| {
             let name = lab.name.clone();
@@ -141,6 +153,30 @@ impl DatabaseLab {
         self.until("the mesh takes a command", |lab| {
             let answer = lab.mesh.order(lab.mesh.leader().context("no node leads")?, act.clone())?;
             ensure!(matches!(answer, Answer::Committed { outcome: Outcome::Done, .. }), "{answer:?}");
+            Ok(Some(()))
+        })
+    }
+
+    /// As the superuser, past the relay.
+    pub fn sql(&mut self, server: usize, sql: &str) -> anyhow::Result<String> {
+        self.server(server)?.shell(&format!("psql -Atc \"{sql}\""))
+    }
+
+    /// Runs a command as the operator. If it fails, the error is what it has printed.
+    pub fn stead(&mut self, arguments: &str) -> anyhow::Result<String> {
+        let mut command = Command::new(&self.program);
+        command.arg("--context").arg(self.mesh.directory.join("operator/mesh.toml"));
+        command.args(arguments.split(' ')).stdin(Stdio::null());
+        let output = self.server(2)?.network.run(|| command.output())??;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(output.status.success(), "{text}");
+        Ok(text)
+    }
+
+    pub fn until_status_says(&mut self, text: &str) -> anyhow::Result<()> {
+        self.until(text, |lab| {
+            let status = lab.stead("status").unwrap_or_else(|error| error.to_string());
+            ensure!(status.contains(text), "{status}");
             Ok(Some(()))
         })
     }

@@ -15,9 +15,10 @@ pub const DATA: &str = "/run/database/main";
 
 /// Gets the program, the node's directory and PostgreSQL's programs. Like Debian, it starts PostgreSQL at boot.
 const INIT: &str = r#"
-mkdir -p "$2/database" /run/database /run/postgresql
+mkdir -p "$2/database" "$2/backups" /run/database /run/backups /run/postgresql
 chown postgres: "$2/database" /run/postgresql
 mount --bind "$2/database" /run/database
+mount --bind "$2/backups" /run/backups
 mount -t tmpfs tmpfs /dev/shm
 cd /
 [ ! -e "$PGDATA" ] || setpriv --reuid=postgres --regid=postgres --clear-groups "$3/pg_ctl" start -W -s -l "$PGDATA.log" || true
@@ -110,26 +111,26 @@ impl Server {
 
     /// Runs a script as PostgreSQL's user, and returns its output.
     pub fn shell(&self, script: &str) -> anyhow::Result<String> {
-        let output = self.command(script)?.stdin(Stdio::null()).output()?;
+        self.shell_as("postgres", script)
+    }
+
+    pub fn shell_as(&self, user: &str, script: &str) -> anyhow::Result<String> {
+        let output = self.command_as(user, script)?.stdin(Stdio::null()).output()?;
         ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?.trim().into())
     }
 
     /// The command behind [`Self::shell`].
     pub fn command(&self, script: &str) -> anyhow::Result<Command> {
+        self.command_as("postgres", script)
+    }
+
+    fn command_as(&self, user: &str, script: &str) -> anyhow::Result<Command> {
         let init = self.init().context("the server is off")?;
         ensure!(Path::new(&format!("/proc/{init}/root/run/booted")).exists(), "the server is booting");
         let mut command = Command::new("nsenter");
         command.args(["--target", &init.to_string(), "--pid", "--ipc", "--mount", "--net"]);
-        command.args([
-            "setpriv",
-            "--reuid=postgres",
-            "--regid=postgres",
-            "--clear-groups",
-            "sh",
-            "-ec",
-            script,
-        ]);
+        command.args(["setpriv", "--reuid", user, "--regid", user, "--clear-groups", "sh", "-ec", script]);
         command.env_clear().env("PATH", format!("{}:/usr/bin:/bin", self.programs));
         command.envs([("PGDATA", DATA), ("PGHOST", "/run/postgresql")]);
         Ok(command)

@@ -119,6 +119,7 @@ fn a_leader_with_a_full_disk_refuses_commands_until_space_is_freed() {
         | Answer::Committed { .. }
         | Answer::Genesis(_)
         | Answer::History(_)
+        | Answer::Snapshots(_)
         | Answer::Remains(_)
         | Answer::Recovers(_)
         | Answer::Unavailable { .. }) => panic!("{other:?}"),

@@ -52,6 +52,30 @@ pub async fn query_all(access: &MeshAccess, deadline: Duration) -> Answers {
     answers
 }
 
+/// The answers of these nodes to one request. Through the local socket, only the local agent can be asked.
+pub(crate) async fn ask_each(
+    access: &MeshAccess,
+    answers: &Answers,
+    nodes: impl IntoIterator<Item = NodeId>,
+    request: &Request,
+    within: Duration,
+) -> BTreeMap<NodeId, Answer> {
+    let is_local = |node: &NodeId| answers.get(node).is_some_and(|it| it.via.is_none() && it.answer.is_ok());
+    let mut tasks = JoinSet::new();
+    for node in
+        nodes.into_iter().filter(|node| matches!(access, MeshAccess::Network { .. }) || is_local(node))
+    {
+        let (access, members, request) = (access.clone(), roster(answers), request.clone());
+        tasks.spawn(tokio::time::timeout(within, async move {
+            let link = Link::to_node(&access, node, &members, within).await.ok()?;
+            let answer = link.ask(&request, within).await;
+            link.close().await;
+            Some((node, answer.ok()?))
+        }));
+    }
+    tasks.join_all().await.into_iter().filter_map(|asked| asked.ok()?).collect()
+}
+
 /// Drops nodes that the context file still lists but that a majority reports as removed.
 fn forget_removed(answers: &mut Answers) {
     let agreement = Agreement::of(answers);
@@ -117,6 +141,7 @@ async fn one(
             Answer::Committed { .. }
             | Answer::Genesis(_)
             | Answer::History(_)
+            | Answer::Snapshots(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
         )) => Err("unexpected answer type".into()),
@@ -221,6 +246,7 @@ mod tests {
             | Request::Witness(_)
             | Request::Genesis
             | Request::History(_)
+            | Request::Snapshots(_)
             | Request::Remains
             | Request::Recover(_) => {
                 panic!("unexpected request")

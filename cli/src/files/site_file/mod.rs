@@ -3,6 +3,7 @@
 //! **Invariant.** The site in a [`SiteFile`] passes [`Site::check`]. For an invalid file, all problems are
 //! returned at once, each with its line.
 
+mod backup;
 mod certificate;
 mod database;
 mod endpoint;
@@ -93,6 +94,13 @@ impl SiteFile {
                 site.databases.insert(name, spec);
             }
         }
+        for (name, value) in root.named_tables("backup") {
+            if let Some((name, table)) = named(name, &value)
+                && let Some(spec) = backup::read(&table, &name)
+            {
+                site.backups.insert(name, spec);
+            }
+        }
         if let Some(table) = root.get("charter").and_then(|value| value.table()) {
             site.charter = charter(table);
         }
@@ -141,9 +149,14 @@ impl SiteFile {
         let databases = self.site.databases.iter();
         let copies = databases
             .flat_map(|(name, spec)| spec.on.iter().map(move |node| (format!("database.{name}.on"), node)));
+        let backups = self.site.backups.iter();
+        let stores = backups.flat_map(|(name, spec)| {
+            spec.servers.iter().map(move |node| (format!("backup.{name}.to"), node))
+        });
         preferred
             .chain(fencing)
             .chain(copies)
+            .chain(stores)
             .filter(|(_, node)| !nodes.contains(node))
             .map(|(key, node)| {
                 self.lines.problem(&key, format!("there is no node {node:?}; write one of: {known}"))

@@ -14,6 +14,7 @@ use stead_proto::guard::{Allowed, GuardPolicy};
 use stead_proto::id::Name;
 use stead_proto::notify::{Channel, Secret, Security, Style};
 use stead_proto::service::{Check, Restart, RestartHow, Service};
+use stead_proto::site::backup::{BackupSpec, Keep, Proof};
 use stead_proto::site::certificate::{CertificateSpec, Reload};
 use stead_proto::site::database::{DatabaseSpec, Installation};
 use stead_proto::site::{Driver, EndpointSpec, Site};
@@ -24,6 +25,7 @@ pub fn write(site: &Site) -> String {
     sections.extend(site.endpoints.iter().map(|(name, spec)| endpoint(name, spec)));
     sections.extend(site.certificates.iter().map(|(name, spec)| certificate(name, spec)));
     sections.extend(site.databases.iter().map(|(name, spec)| database(name, spec)));
+    sections.extend(site.backups.iter().map(|(name, spec)| backup(name, spec)));
     let charter = &site.charter;
     let mut lines = Lines::under("[charter]");
     lines.set("demote_after", quoted(&ms_text(charter.demote_after_ms)));
@@ -163,6 +165,31 @@ fn database(name: &Name, spec: &DatabaseSpec) -> String {
     lines.set("alone", quoted(spec.alone.as_str()));
     lines.set("patience", quoted(&ms_text(spec.patience_ms)));
     spec.endpoint.iter().for_each(|endpoint| lines.set("endpoint", quoted(endpoint.as_str())));
+    lines.0
+}
+
+fn backup(name: &Name, spec: &BackupSpec) -> String {
+    let mut lines = Lines::under(&format!("[backup.{}]", key(name)));
+    lines.set("of", quoted(spec.of.as_str()));
+    lines.set(
+        "to",
+        list(&Vec::from_iter(spec.servers.iter().map(Name::to_string).chain(spec.locations.clone()))),
+    );
+    lines.set("every", quoted(&ms_text(spec.every_ms)));
+    let Keep { within_ms, daily, monthly } = spec.keep;
+    lines.set(
+        "keep",
+        format!("{{ within = \"{}\", daily = {daily}, monthly = {monthly} }}", ms_text(within_ms)),
+    );
+    lines.set("directory", quoted(&spec.directory));
+    lines.set("password_file", quoted(&spec.password_file));
+    spec.credentials_file.iter().for_each(|file| lines.set("credentials_file", quoted(file)));
+    let Proof { on, at_minute, database, query, least } = &spec.proof;
+    lines.set("prove.on", names(on.iter()));
+    lines.set("prove.at", format!("\"{:02}:{:02}\"", at_minute / 60, at_minute % 60));
+    lines.set("prove.database", quoted(database));
+    query.iter().for_each(|query| lines.set("prove.query", quoted(query)));
+    lines.set("prove.least", least);
     lines.0
 }
 

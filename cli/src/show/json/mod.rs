@@ -6,6 +6,7 @@
 //!
 //! A failed command prints [`Failed`] on standard output, with the same exit code as without `--json`.
 
+mod backup;
 mod cases;
 mod certificate;
 mod database;
@@ -15,6 +16,7 @@ mod recipients;
 mod report;
 mod traffic;
 
+pub use backup::{Backup, Snapshot};
 pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
 pub use certificate::Certificate;
 pub use database::{Database, DatabaseServer};
@@ -98,6 +100,8 @@ pub struct Mesh {
     pub certificates: Vec<Certificate>,
     /// The databases.
     pub databases: Vec<Database>,
+    /// Each backup on each node that makes it.
+    pub backups: Vec<Backup>,
     /// The open incidents, the newest first.
     pub incidents: Vec<Incident>,
     /// The recipients of notifications, by name.

@@ -47,6 +47,10 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
         text.push('\n');
         text.push_str(&databases(&mesh.databases, paint));
     }
+    if !mesh.backups.is_empty() {
+        text.push('\n');
+        text.push_str(&super::backup::backups(&mesh.backups, paint, now_unix_ms));
+    }
     if !mesh.incidents.is_empty() {
         text.push('\n');
         text.push_str(&incidents(&mesh.incidents, paint, now_unix_ms));

@@ -5,8 +5,6 @@ use crate::json::{Database, DatabaseServer};
 use crate::words::terminal_safe;
 use stead_proto::database::Stage;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::limits::PATIENCE;
-use stead_proto::report::Report;
 use stead_proto::state::State;
 
 pub(crate) fn databases(agreement: &Agreement<'_>) -> Vec<Database> {
@@ -18,7 +16,8 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, port: u16) ->
     let record = state.databases.get(name);
     let last = |node| agreement.report_of(node)?.1.database(name);
     let server = |node: NodeId| {
-        let stage = recent(agreement, node).and_then(|report| report.database(name)).map(|seen| seen.stage);
+        let stage =
+            agreement.recent_report_of(node).and_then(|report| report.database(name)).map(|seen| seen.stage);
         let primary =
             record.filter(|record| record.primary != node).and_then(|record| last(record.primary)?.position);
         let positions = primary
@@ -64,10 +63,7 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, port: u16) ->
 }
 
 fn problems(agreement: &Agreement<'_>, state: &State, name: &Name, node: NodeId) -> Vec<String> {
-    let all = recent(agreement, node).map(|report| report.database_problems(name, &state.name_of(node)));
+    let all =
+        agreement.recent_report_of(node).map(|report| report.database_problems(name, &state.name_of(node)));
     all.iter().flatten().map(|text| terminal_safe(text)).collect()
-}
-
-fn recent<'a>(agreement: &Agreement<'a>, node: NodeId) -> Option<&'a Report> {
-    agreement.report_of(node).filter(|(age_ms, _)| *age_ms <= PATIENCE.as_ms()).map(|(_, report)| report)
 }

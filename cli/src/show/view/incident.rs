@@ -55,5 +55,6 @@ const fn word(kind: &IncidentKind) -> &'static str {
         IncidentKind::Certificate(..) => "certificate",
         IncidentKind::Database(_) => "database",
         IncidentKind::DatabaseDown(_) => "database-down",
+        IncidentKind::Backup(_) => "backup",
     }
 }

@@ -3,6 +3,7 @@
 //! **Invariant.** Pure: the same answers give the same view.
 
 pub(crate) mod advice;
+mod backup;
 mod candidates;
 mod cases;
 mod certificate;
@@ -18,6 +19,7 @@ mod traffic;
 mod transport;
 mod why;
 
+pub(crate) use backup::{backup_seen, backups, snapshot};
 pub(crate) use candidates::unfit;
 pub(crate) use cases::cases;
 pub(crate) use database::databases;
@@ -56,6 +58,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         services,
         certificates: certificate::certificates(agreement),
         databases: databases(agreement),
+        backups: backups(agreement),
         incidents: open.unwrap_or_default(),
         recipients: state.map(|state| recipients(agreement, state)).unwrap_or_default(),
         advice: Vec::new(),

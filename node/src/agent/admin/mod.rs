@@ -54,6 +54,7 @@ pub(super) struct Admin {
     pub(super) history_file: HistoryFile,
     /// Receives this node's role in a recovery, which makes the agent restart.
     pub(super) recoveries: mpsc::Sender<Part>,
+    pub(super) snapshots: crate::backup::Catalog,
 }
 
 impl Admin {
@@ -72,6 +73,9 @@ impl Admin {
             Request::Submit(signed) => self.submit(requester, signed).await,
             Request::Witness(signed) if requester == Requester::Peer => self.track_and_submit(signed).await,
             Request::Witness(_) => unavailable("only nodes may send this request".into()),
+            Request::Snapshots(backup) => {
+                Answer::Snapshots(self.snapshots.borrow().get(&backup).cloned().unwrap_or_default())
+            }
             Request::Remains => self.log_summary(),
             Request::Recover(signed) => self.recover(signed).await,
         }
@@ -92,7 +96,8 @@ impl Admin {
             | Answer::Genesis(_)
             | Answer::Remains(_)
             | Answer::Recovers(_)
-            | Answer::History(_) => None,
+            | Answer::History(_)
+            | Answer::Snapshots(_) => None,
         }
     }
 

@@ -179,7 +179,8 @@ impl Admin {
             | Answer::Genesis(_)
             | Answer::Remains(_)
             | Answer::Recovers(_)
-            | Answer::History(_) => {
+            | Answer::History(_)
+            | Answer::Snapshots(_) => {
                 let why = format!("this node's state does not confirm the answer of leader {leader}");
                 Attempt::Uncertain(Answer::Unavailable { why, unknown: true })
             }
@@ -196,7 +197,8 @@ impl Admin {
             | Answer::Genesis(_)
             | Answer::Remains(_)
             | Answer::Recovers(_)
-            | Answer::History(_) => return false,
+            | Answer::History(_)
+            | Answer::Snapshots(_) => return false,
         };
         let mut states = self.state.clone();
         let applied = timeout(APPLY_DEADLINE, states.wait_for(|state| state.applied >= index));

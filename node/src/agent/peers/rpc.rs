@@ -1,4 +1,4 @@
-//! Requests on the Raft plane: Raft frames and forwarded operator requests.
+//! Requests on the Raft plane: Raft frames, forwarded operator requests, and reads of dumps.
 //!
 //! A request is one type byte and the frame, so Raft frames need no envelope.
 
@@ -18,12 +18,17 @@ use crate::transport::CallError;
 
 const CONSENSUS: u8 = 0;
 const ADMIN: u8 = 1;
+const DUMP: u8 = 2;
+
+/// A chunk crosses a line of 1 Mbit/s in a third of this.
+const DUMP_DEADLINE: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(crate) enum PeerRequest<'a> {
     Consensus(&'a [u8]),
     /// A forwarded operator request, and the version that the peer can read.
     Admin(MeshVersion, Box<admin::Request>),
+    Dump(&'a [u8]),
 }
 
 impl<'a> PeerRequest<'a> {
@@ -33,6 +38,7 @@ impl<'a> PeerRequest<'a> {
             Some((&ADMIN, body)) => {
                 Ok(Self::Admin(MeshVersion::of(body), codec::decode(body, ADMIN_FRAME_BYTES_MAX)?))
             }
+            Some((&DUMP, body)) => Ok(Self::Dump(body)),
             Some(_) | None => Err(CodecError::Malformed),
         }
     }
@@ -51,6 +57,15 @@ pub(crate) async fn forward(
         why: format!("unreadable answer from {to}: {error}"),
         unknown: true,
     }))
+}
+
+/// Asks a peer for a part of a dump.
+pub(crate) async fn read_dump(
+    carrier: impl Carrier,
+    to: NodeId,
+    body: Vec<u8>,
+) -> Result<Vec<u8>, CallError> {
+    carrier.call(to, frame(DUMP, &body), DUMP_DEADLINE, crate::backup::FRAME_BYTES_MAX).await
 }
 
 /// Sends Raft frames over a [`Carrier`].

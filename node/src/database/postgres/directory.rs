@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::Pid;
 use stead_proto::database::{Data, Marker};
 use stead_proto::id::{ClusterId, NodeId};
+use tokio::process::Command;
 
 use super::error::Error;
 
@@ -51,6 +52,15 @@ impl Directory {
         }
         let side = data.with_added_extension("stead");
         Ok(Self { data, side, user: owner.uid(), group: owner.gid(), cluster })
+    }
+
+    /// A command that runs as PostgreSQL's user, with English messages.
+    pub(super) fn command(&self, program: &Path, programs: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.uid(self.user).gid(self.group).current_dir("/").env_clear();
+        command.env("PATH", format!("{}:/usr/bin:/bin", programs.display())).env("LC_ALL", "C");
+        crate::sys::use_service_defaults(&mut command);
+        command
     }
 
     pub(super) fn inspect(&self) -> Result<Data, Error> {

@@ -60,27 +60,12 @@ impl Postgres {
         (cluster, me): (ClusterId, NodeId),
         password: Arc<Password>,
     ) -> Result<Self, Error> {
-        let (data, programs, unit) = match &spec.installation {
-            Installation::Directory { data, programs } => (data.clone(), PathBuf::from(programs), None),
-            Installation::Unit(unit) => {
-                let (version, name) = cluster_of_unit(unit).expect("the site was checked");
-                let arguments = ["--short", &version.to_string(), name, "show", "data_directory"];
-                let data = print(Command::new("pg_conftool").args(arguments)).await?;
-                (data, format!("/usr/lib/postgresql/{version}/bin").into(), Some(unit.clone()))
-            }
-        };
-        // That user can edit the file that names the data directory.
-        let user = match unit {
-            Some(_) => {
-                Some(serde_json::from_str(&print(Command::new("id").args(["-u", "postgres"])).await?)?)
-            }
-            None => None,
-        };
-        let directory = Directory::at(Path::new(&data), user, cluster)?;
+        let (directory, programs) = (locate(spec, cluster).await?, programs_of(spec));
         let passfile = directory.side.join("password").to_string_lossy().into_owned();
         if !is_plain_path(&passfile) {
             return Err(Error::Refused(format!(
-                "the path {data:?} may have only letters, digits and - _ . @ +"
+                "the path {:?} may have only letters, digits and - _ . @ +",
+                directory.data
             )));
         }
         let (role, port) = (role_of(me), spec.port);
@@ -90,7 +75,7 @@ impl Postgres {
         let mut postgres = Self {
             directory,
             programs,
-            unit,
+            unit: if let Installation::Unit(unit) = &spec.installation { Some(unit.clone()) } else { None },
             platform: String::new(),
             role,
             password,
@@ -180,13 +165,8 @@ impl Postgres {
         session.query(first).await.map(|rows| (session, rows))
     }
 
-    /// A command that runs as PostgreSQL's user, with English messages.
     fn command(&self, program: impl AsRef<Path>) -> Command {
-        let mut command = Command::new(program.as_ref());
-        command.uid(self.directory.user).gid(self.directory.group).current_dir("/").env_clear();
-        command.env("PATH", format!("{}:/usr/bin:/bin", self.programs.display())).env("LC_ALL", "C");
-        crate::sys::use_service_defaults(&mut command);
-        command
+        self.directory.command(program.as_ref(), &self.programs)
     }
 
     fn password_file(&self) -> String {
@@ -204,6 +184,42 @@ impl Postgres {
             .unwrap_or_else(|_| "no glibc".into());
         Ok(bounded_text(&format!("PostgreSQL {major} on {} with {library}", std::env::consts::ARCH)))
     }
+}
+
+/// The directory with `pg_ctl`, `psql` and the others.
+pub(crate) fn programs_of(spec: &DatabaseSpec) -> PathBuf {
+    match &spec.installation {
+        Installation::Directory { programs, .. } => programs.into(),
+        Installation::Unit(unit) => {
+            let (version, _) = cluster_of_unit(unit).expect("the site was checked");
+            format!("/usr/lib/postgresql/{version}/bin").into()
+        }
+    }
+}
+
+/// A command that prints the local cluster as SQL, with its roles and all its databases.
+pub(crate) async fn dump_command(spec: &DatabaseSpec, cluster: ClusterId) -> Result<Command, Error> {
+    let (directory, programs) = (locate(spec, cluster).await?, programs_of(spec));
+    let postmaster = directory.postmaster().ok_or(Error::Stopped)?;
+    let mut command = directory.command(&programs.join("pg_dumpall"), &programs);
+    command
+        .env("PGHOST", postmaster.socket_dir)
+        .env("PGPORT", postmaster.port.to_string())
+        .arg("--no-password");
+    Ok(command)
+}
+
+async fn locate(spec: &DatabaseSpec, cluster: ClusterId) -> Result<Directory, Error> {
+    let unit = match &spec.installation {
+        Installation::Directory { data, .. } => return Directory::at(Path::new(data), None, cluster),
+        Installation::Unit(unit) => unit,
+    };
+    let (version, name) = cluster_of_unit(unit).expect("the site was checked");
+    let arguments = ["--short", &version.to_string(), name, "show", "data_directory"];
+    let data = print(Command::new("pg_conftool").args(arguments)).await?;
+    // That user can edit the file that names the data directory.
+    let user = serde_json::from_str(&print(Command::new("id").args(["-u", "postgres"])).await?)?;
+    Directory::at(Path::new(&data), Some(user), cluster)
 }
 
 /// What a program prints.

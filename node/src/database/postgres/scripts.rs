@@ -8,12 +8,12 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::error::Error;
+use crate::process_group::ProcessGroup;
 
 /// Takes the lock, and runs the script in `$0`.
 pub(super) const LOCKED: &str = r#"
@@ -75,18 +75,6 @@ pub(super) const RELEASE: &str = r#"rm -f "$DATA/standby.signal" "$SIDE/password
 
 const LINE_BYTES_MAX: u64 = 1_024;
 
-/// Kills the whole script when its task is cancelled.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The ID is gone once the process has been reaped.
-        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-            let _ = kill_process_group(group, Signal::KILL);
-        }
-    }
-}
-
 /// Runs a command to its end. It fails if it prints nothing for `silence_max`.
 pub(super) async fn run(
     mut command: Command,
@@ -95,9 +83,9 @@ pub(super) async fn run(
     mut on_percent: impl FnMut(u8),
 ) -> Result<(), Error> {
     let spawned =
-        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).process_group(0).spawn();
+        ProcessGroup::spawn(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()));
     let program = command.as_std().get_program().to_string_lossy().into_owned();
-    let mut running = Running(spawned.map_err(|source| Error::Spawn { program, source })?);
+    let mut running = spawned.map_err(|source| Error::Spawn { program, source })?;
     let (mut to_child, errors) = running.0.stdin.take().zip(running.0.stderr.take()).expect("both are pipes");
     // It fits into the pipe. A command that has ended shows that in its status.
     let _ = to_child.write_all(input.as_bytes()).await;
@@ -115,7 +103,7 @@ pub(super) async fn run(
         }
         line.clear();
     }
-    match timeout(silence_max, running.0.wait()).await? {
+    match timeout(silence_max, running.wait()).await? {
         Ok(status) if status.success() => Ok(()),
         Ok(status) if message.is_empty() => Err(Error::Refused(status.to_string())),
         Ok(_) | Err(_) => Err(Error::Refused(message)),

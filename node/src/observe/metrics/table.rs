@@ -2,6 +2,7 @@
 
 use super::exposition::{Kind, Value};
 use stead_proto::admin::{HandshakeRefusal, Status};
+use stead_proto::backup::BackupSeen;
 use stead_proto::database::Stage;
 use stead_proto::flood::monitor::ThrottleState;
 use stead_proto::liveness::Liveness;
@@ -246,10 +247,7 @@ pub(super) const METRICS: &[Metric] = &[
     ),
     gauge("stead_database_synchronous_copies", "Copies that have every acknowledged commit.", |s, take| {
         for (name, record) in &s.state.databases {
-            take(
-                &[("database", name.as_str())],
-                u64::try_from(record.synced.len()).unwrap_or(u64::MAX).into(),
-            );
+            take(&[("database", name.as_str())], count(record.synced.len()));
         }
     }),
     gauge(
@@ -259,6 +257,31 @@ pub(super) const METRICS: &[Metric] = &[
             for (name, seen) in s.own.databases.iter().flat_map(|all| &all.copies) {
                 take(&[("database", name.as_str())], seen.problem.is_some().into());
             }
+        },
+    ),
+    // Backups.
+    gauge(
+        "stead_backup_newest_timestamp_seconds",
+        "When the node's newest snapshot was begun.",
+        |s, take| {
+            each_backup(s, take, |seen| Some(seen.newest.as_ref()?.unix_ms / 1_000));
+        },
+    ),
+    gauge(
+        "stead_backup_proven_timestamp_seconds",
+        "The same for the last one that it has restored.",
+        |s, take| {
+            each_backup(s, take, |seen| Some(seen.proven_unix_ms? / 1_000));
+        },
+    ),
+    gauge("stead_backup_newest_bytes", "The size of the newest dump, before compression.", |s, take| {
+        each_backup(s, take, |seen| Some(seen.newest.as_ref()?.bytes));
+    }),
+    gauge(
+        "stead_backup_problem",
+        "Whether the node's backup needs attention. `stead status` says why.",
+        |s, take| {
+            each_backup(s, take, |seen| Some(seen.is_lasting.into()));
         },
     ),
     // Notifications; only the leader has these values.
@@ -334,5 +357,11 @@ const fn cause(why: HandshakeRefusal) -> &'static str {
         HandshakeRefusal::WrongPlane => "wrong-plane",
         HandshakeRefusal::Malformed => "malformed",
         HandshakeRefusal::Crowded => "crowded",
+    }
+}
+
+fn each_backup(status: &Status, take: Take<'_>, value: fn(&BackupSeen) -> Option<u64>) {
+    for (name, value) in status.own.backups.iter().filter_map(|(name, seen)| Some((name, value(seen)?))) {
+        take(&[("backup", name.as_str())], value.into());
     }
 }

@@ -138,6 +138,18 @@ pub const ADDED: &[Added] = &[
     Added { version: 7, to: "Reason", name: "NoSuchDatabase" },
     Added { version: 7, to: "Reason", name: "NoCopyThere" },
     Added { version: 7, to: "Reason", name: "DatabaseChangeUnjustified" },
+    Added { version: 7, to: "Site", name: "backups" },
+    Added { version: 7, to: "State", name: "backups" },
+    Added { version: 7, to: "Report", name: "backups" },
+    Added { version: 7, to: "Act", name: "RunBackup" },
+    Added { version: 7, to: "Request", name: "Snapshots" },
+    Added { version: 7, to: "Answer", name: "Snapshots" },
+    Added { version: 7, to: "IncidentKind", name: "Backup" },
+    Added { version: 7, to: "IncidentText", name: "BackupProblem" },
+    Added { version: 7, to: "IncidentText", name: "BackupWithoutServer" },
+    Added { version: 7, to: "IncidentText", name: "BackupWorks" },
+    Added { version: 7, to: "IncidentText", name: "BackupRemoved" },
+    Added { version: 7, to: "Reason", name: "NoSuchBackup" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

@@ -4,7 +4,7 @@
 //! previous agent, so a restart changes no route.
 
 use crate::forward::{Admission, Contact, Forward, ForwarderSeen, Forwarding, Route, Serve, WEIGHT_MAX};
-use crate::id::{Name, NodeId};
+use crate::id::{Name, NodeId, PublicKey};
 use crate::limits::{ADDRESSES_MAX, PATIENCE};
 use crate::mesh::reports::promised;
 use crate::mesh::{Effect, Mesh, Phase};
@@ -164,7 +164,12 @@ impl Mesh {
 
     fn contact(&self, node: NodeId) -> Option<Contact> {
         let seen = self.forwarder_of(node)?;
-        Some(Contact { key: seen.key, at: SocketAddr::new(self.peer_address(node)?, seen.port) })
+        self.companion_of(node, seen.key, seen.port)
+    }
+
+    /// How a peer's forwarder or relay is reached.
+    pub(crate) fn companion_of(&self, node: NodeId, key: PublicKey, port: u16) -> Option<Contact> {
+        Some(Contact { key, at: SocketAddr::new(self.peer_address(node)?, port) })
     }
 
     /// If no server is healthy, the holder gets the visitors for its holding page.

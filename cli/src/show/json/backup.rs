@@ -1,0 +1,41 @@
+//! The site's backups in `status` and `backup`.
+
+use serde::Serialize;
+
+/// One backup on one of the nodes that make it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Backup {
+    /// Its name in site.toml.
+    pub name: String,
+    /// The node's name.
+    pub node: String,
+    /// `ok`, `failing`, `pending` before the first snapshot, or `unknown` without a recent report.
+    pub state: &'static str,
+    /// `idle`, `dumping`, `copying`, `checking`, `restoring` or `pruning`.
+    pub step: &'static str,
+    /// How much of a dump that step has passed on.
+    pub step_bytes: u64,
+    /// How many snapshots the node has.
+    pub count: u32,
+    /// The newest of them.
+    pub newest: Option<Snapshot>,
+    /// The time of the last snapshot that the node has restored as a proof.
+    pub proven_unix_ms: Option<u64>,
+    /// What is wrong and what to do about it.
+    pub problem: Option<String>,
+}
+
+/// One complete dump.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Snapshot {
+    /// Its ID for `stead backup restore` and for restic.
+    pub id: String,
+    /// The node that stores it.
+    pub node: String,
+    /// The node whose copy of the database was dumped.
+    pub from: String,
+    /// When the dump began.
+    pub unix_ms: u64,
+    /// Its size before compression.
+    pub bytes: u64,
+}

@@ -1,0 +1,278 @@
+//! One backup on this server: its runs, and the reports about them.
+//!
+//! **Invariant.** Old snapshots are removed only right after the newest has passed all checks. No step fills the disk,
+//! which a database may share, and none runs for ever.
+
+use std::time::{Duration, Instant};
+
+use stead_proto::backup::{
+    BackupSeen, BackupStep, Ledger, Run, Snapshot, has_shrunk, newest, time_allowed_ms,
+};
+use stead_proto::id::{Name, NodeId};
+use stead_proto::mesh::Event;
+use stead_proto::site::backup::BackupSpec;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::context::Context;
+use super::error::Error;
+use super::repository::Repository;
+use super::scratch;
+use super::transfer::Dump;
+use crate::{clock, log_events};
+
+const TICK: Duration = Duration::from_millis(250);
+const FREE_BYTES_MIN: u64 = 1 << 30;
+const LEDGER: &str = "ledger.json";
+const SCRATCH: &str = "scratch";
+
+pub(super) struct Job {
+    context: Context,
+    name: Name,
+    spec: BackupSpec,
+    repository: Repository,
+    /// What the reports are made of. The ledger changes only between runs.
+    book: watch::Sender<Book>,
+}
+
+#[derive(Default)]
+struct Book {
+    ledger: Ledger,
+    snapshots: Vec<Snapshot>,
+    step: BackupStep,
+    step_bytes: u64,
+}
+
+impl Job {
+    pub(super) fn new(context: Context, name: Name, spec: BackupSpec) -> Self {
+        Self { repository: Repository::of(&name, &spec), context, name, spec, book: watch::Sender::default() }
+    }
+
+    /// Runs until it is cancelled.
+    pub(super) async fn run(self) {
+        let stored = std::fs::read(self.repository.directory.join(LEDGER)).unwrap_or_default();
+        // Without a ledger, the next run begins at once and checks everything.
+        let mut ledger: Ledger = serde_json::from_slice(&stored).unwrap_or_default();
+        if ledger.since_unix_ms == 0 {
+            ledger.since_unix_ms = clock::unix_ms();
+        }
+        // Without snapshots to list, the first run says why.
+        if self.watched(BackupStep::Idle, self.list(&mut ledger)).await.is_err() {
+            ledger.run_unix_ms = 0;
+        }
+        ledger.retry();
+        self.book.send_modify(|book| book.ledger = ledger.clone());
+        tokio::join!(self.report(), self.work(ledger));
+    }
+
+    async fn report(&self) {
+        let mut reported = None;
+        loop {
+            let seen = {
+                let Book { ledger, snapshots, step, step_bytes } = &*self.book.borrow();
+                let idle = ledger.seen((&self.name, &self.spec), snapshots, clock::unix_ms());
+                BackupSeen { step: *step, step_bytes: *step_bytes, ..idle }
+            };
+            if reported.replace(seen.clone()) != reported {
+                // An error means that the core has ended.
+                let _ = self
+                    .context
+                    .events
+                    .send(Event::Backup { name: self.name.clone(), seen: seen.into() })
+                    .await;
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    async fn work(&self, mut ledger: Ledger) {
+        loop {
+            sleep(TICK).await;
+            let _turn = self.context.turn.lock().await;
+            let (state, now) = (self.context.state(), clock::unix_ms());
+            let request = state.backups.get(&self.name).copied().unwrap_or_default();
+            let due =
+                ledger.due(&self.spec, request, now).filter(|_| state.databases.contains_key(&self.spec.of));
+            let Some(run) = due else { continue };
+            (ledger.run_unix_ms, ledger.answered) = (now, request.index);
+            Box::pin(self.carry_out(run, &mut ledger)).await;
+            let (path, json) =
+                (self.repository.directory.join(LEDGER), serde_json::to_vec(&ledger).unwrap_or_default());
+            if self.repository.make_directories().is_ok() {
+                // A ledger that is lost or torn costs one run.
+                let _ = tokio::fs::write(path, json).await;
+            }
+            self.book.send_modify(|book| {
+                (book.ledger, book.step, book.step_bytes) = (ledger.clone(), BackupStep::Idle, 0)
+            });
+        }
+    }
+
+    async fn carry_out(&self, run: Run, ledger: &mut Ledger) {
+        let (backup, begun) = (&self.name, Instant::now());
+        let dumped = self.dump(ledger).await.map_err(|error| self.failure("make", &error));
+        ledger.dumped(dumped.as_ref().map(drop).map_err(String::clone));
+        let Ok(snapshot) = dumped else { return };
+        let (Snapshot { id, bytes, from, .. }, took_ms) = (&snapshot, begun.elapsed().as_millis());
+        tracing::info!(event = %log_events::BACKUP_MADE, %backup, %id, bytes, %from, took_ms, "made a backup");
+        ledger.copy_failure = None;
+        let below = format!("{backup}/{}", self.own_name());
+        for location in &self.spec.locations {
+            if let Err(error) =
+                self.watched(BackupStep::Copying, self.repository.copy(&snapshot, location, &below)).await
+            {
+                ledger.copy_failure = Some(format!("{location}: {}", self.failure("copy", &error)));
+            }
+        }
+        if run.checks {
+            ledger.check_failure =
+                self.check(&snapshot, ledger).await.err().map(|error| self.failure("prove", &error));
+        }
+    }
+
+    /// Tries each source in turn. The error is that of the first.
+    async fn dump(&self, ledger: &mut Ledger) -> Result<Snapshot, Error> {
+        self.repository.make_directories()?;
+        scratch::remove(&self.repository.directory.join(SCRATCH))?;
+        let (state, mut first_error) = (self.context.state(), None);
+        for source in state.backup_sources(&self.name, self.context.me) {
+            self.watched(BackupStep::Dumping, self.repository.prepare()).await?;
+            let Err(error) = self.watched(BackupStep::Dumping, self.with_room(self.store(source))).await
+            else {
+                self.watched(BackupStep::Dumping, self.list(ledger)).await?;
+                let made = newest(&self.book.borrow().snapshots, clock::unix_ms()).cloned();
+                return made.ok_or_else(|| Error::Refused("the new snapshot is missing".into()));
+            };
+            if self.book.borrow().step_bytes > 0 {
+                // The cause of the failure matters more than whether this works.
+                let _ = self.watched(BackupStep::Pruning, self.tidy(ledger)).await;
+            }
+            first_error.get_or_insert(error);
+        }
+        Err(first_error
+            .unwrap_or_else(|| Error::Refused("no server has a current copy of the database".into())))
+    }
+
+    async fn store(&self, source: NodeId) -> Result<(), Error> {
+        let state = self.context.state();
+        let (from, mut writer) = (state.name_of(source), self.repository.write()?);
+        let blame = |error| Error::Refused(format!("no dump from {from}: {error}"));
+        let mut dump = if source == self.context.me {
+            Dump::local(&state, &self.name).await.map_err(blame)?
+        } else {
+            Dump::remote(self.context.call.clone(), source, &self.name)
+        };
+        while let Some(chunk) = dump.read().await.map_err(blame)? {
+            writer.write(&chunk).await?;
+            self.count(&chunk);
+        }
+        let bytes = self.book.borrow().step_bytes;
+        self.repository.complete(writer, bytes, &from).await
+    }
+
+    async fn tidy(&self, ledger: &mut Ledger) -> Result<(), Error> {
+        self.repository.prepare().await?;
+        self.repository.tidy(&self.list(ledger).await?).await
+    }
+
+    async fn check(&self, snapshot: &Snapshot, ledger: &mut Ledger) -> Result<(), Error> {
+        let (backup, begun) = (&self.name, Instant::now());
+        self.watched(BackupStep::Checking, self.repository.check()).await?;
+        if self.spec.proof.on.iter().any(|name| name.as_str() == self.own_name()) {
+            let restored = self.watched(BackupStep::Restoring, self.with_room(self.restore(snapshot))).await;
+            restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)))?;
+            ledger.proven_unix_ms = Some(snapshot.unix_ms);
+            let (id, took_ms) = (&snapshot.id, begun.elapsed().as_millis());
+            tracing::info!(event = %log_events::BACKUP_PROVEN, %backup, %id, took_ms, "restored a backup as a proof");
+        }
+        if !has_shrunk(&self.book.borrow().snapshots, clock::unix_ms()) {
+            self.watched(BackupStep::Pruning, async {
+                self.repository.expire(&self.list(ledger).await?).await?;
+                self.list(ledger).await
+            })
+            .await?;
+        }
+        ledger.checked_unix_ms = ledger.run_unix_ms;
+        Ok(())
+    }
+
+    async fn restore(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        let programs =
+            self.context.state().site.databases.get(&self.spec.of).map(crate::database::programs_of);
+        let directory = self.repository.directory.join(SCRATCH);
+        let mut server = scratch::start(&directory, &programs.unwrap_or_default(), &self.spec.proof)?;
+        let mut reader = self.repository.read(snapshot)?;
+        while let Some(chunk) = reader.read().await? {
+            server.write(&chunk).await?;
+            self.count(&chunk);
+        }
+        scratch::judge(server, &self.spec.proof).await
+    }
+
+    /// Publishes the complete snapshots, and returns the IDs of the partial ones.
+    async fn list(&self, ledger: &mut Ledger) -> Result<Vec<String>, Error> {
+        let listing = self.repository.list().await?;
+        ledger.foreign = listing.foreign;
+        self.context.catalog.send_modify(|all| drop(all.insert(self.name.clone(), listing.complete.clone())));
+        self.book.send_modify(|book| book.snapshots = listing.complete);
+        Ok(listing.partial)
+    }
+
+    /// Reports a step, and cancels it when its time is up. A dump earns its time by the bytes that arrive.
+    async fn watched<T>(
+        &self,
+        step: BackupStep,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        self.book.send_modify(|book| (book.step, book.step_bytes) = (step, 0));
+        let begun = Instant::now();
+        unless(work, || {
+            let book = self.book.borrow();
+            let largest = book.snapshots.iter().map(|snapshot| snapshot.bytes).max().unwrap_or_default();
+            let bytes = if step == BackupStep::Dumping { book.step_bytes } else { largest };
+            (begun.elapsed() > Duration::from_millis(time_allowed_ms(bytes)))
+                .then_some(Error::TooSlow(step.as_str()))
+        })
+        .await
+    }
+
+    async fn with_room(&self, work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        let directory = &self.repository.directory;
+        unless(work, || {
+            let disk = rustix::fs::statvfs(directory).ok()?;
+            (disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN)
+                .then(|| Error::DiskFull(directory.clone()))
+        })
+        .await
+    }
+
+    fn count(&self, chunk: &[u8]) {
+        self.book.send_modify(|book| book.step_bytes += u64::try_from(chunk.len()).unwrap_or_default());
+    }
+
+    /// Logs a failure, and returns its text.
+    fn failure(&self, verb: &str, error: &Error) -> String {
+        tracing::warn!(event = %log_events::BACKUP_FAILED, backup = %self.name, %error, "cannot {verb} a backup");
+        stead_proto::roster::bounded_text(&error.to_string())
+    }
+
+    fn own_name(&self) -> String {
+        self.context.state().name_of(self.context.me)
+    }
+}
+
+/// Runs `work` until `objection` has one.
+async fn unless<T>(
+    work: impl Future<Output = Result<T, Error>>,
+    objection: impl Fn() -> Option<Error>,
+) -> Result<T, Error> {
+    let mut work = Box::pin(work);
+    loop {
+        if let Some(error) = objection() {
+            return Err(error);
+        }
+        if let Ok(result) = tokio::time::timeout(TICK, &mut work).await {
+            return result;
+        }
+    }
+}
