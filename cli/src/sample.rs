@@ -310,6 +310,7 @@ fn report(id: u64) -> Report {
         certificate_claim: None,
         databases: None,
         backups: BTreeMap::new(),
+        files: BTreeMap::new(),
         routing: Vec::new(),
         forwarder: None,
     }

@@ -5,6 +5,7 @@
 
 pub mod agent;
 pub mod backup;
+mod bulk;
 pub mod certificates;
 pub mod ciphers;
 pub mod clock;
@@ -12,6 +13,8 @@ mod companion;
 pub mod config;
 pub mod consensus;
 pub mod database;
+mod disk;
+mod files;
 pub mod flood;
 pub mod forwarder;
 pub mod holding;

@@ -217,6 +217,33 @@ pub(crate) fn confine(command: &mut tokio::process::Command) -> io::Result<()> {
     Ok(())
 }
 
+/// Runs `work` with the file permissions of a user and a group, on this thread alone (setfsuid(2)). Unlike a change of
+/// the real user, this does not let that user send signals to the agent. Without root, nothing changes.
+pub(crate) fn with_file_rights_of<T>((user, group): (u32, u32), work: impl FnOnce() -> T) -> io::Result<T> {
+    struct Restore((u32, u32));
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            set_file_ids(self.0);
+        }
+    }
+    if !rustix::process::geteuid().is_root() {
+        return Ok(work());
+    }
+    let _restore = Restore(set_file_ids((user, group)));
+    // A failure shows only in the result of the next call.
+    if set_file_ids((user, group)) != (user, group) {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    Ok(work())
+}
+
+/// Returns the user and the group that the thread had before.
+fn set_file_ids((user, group): (u32, u32)) -> (u32, u32) {
+    // SAFETY: both calls take a number, and touch no memory.
+    let (group, user) = unsafe { (libc::setfsgid(group), libc::setfsuid(user)) };
+    (user.cast_unsigned(), group.cast_unsigned())
+}
+
 fn install_filter(filter: &mut [libc::sock_filter]) -> io::Result<()> {
     let len = u16::try_from(filter.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
     let program = libc::sock_fprog { len, filter: filter.as_mut_ptr() };

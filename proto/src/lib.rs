@@ -16,6 +16,7 @@ mod base;
 pub mod certificates;
 pub mod database;
 pub mod election;
+pub mod files;
 pub mod flood;
 pub mod forward;
 pub mod isolation;

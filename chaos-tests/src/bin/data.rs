@@ -5,9 +5,9 @@ use std::io::{Write as _, stdout};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chaos_tests::lab::database::DatabaseLab;
 use chaos_tests::lab::database::checker::Checker;
 use chaos_tests::lab::database::fault::{Fault, play};
+use chaos_tests::lab::database::{DatabaseLab, wiki};
 use chaos_tests::rng::Rng;
 use clap::{Parser, ValueEnum as _};
 use stead_proto::site::database::Alone;
@@ -23,9 +23,15 @@ struct Arguments {
     /// Use only these faults, each alone.
     #[arg(long)]
     fault: Vec<Fault>,
+    /// Follow each fault that is alone with this one.
+    #[arg(long, value_name = "FAULT")]
+    then: Option<Fault>,
     /// Instead, measure the backup and the proof of a database of about this size. Needs four times the room.
     #[arg(long, value_name = "MB")]
     backup: Option<u64>,
+    /// Instead, lose each server of a MediaWiki in turn, while a user edits and uploads.
+    #[arg(long, conflicts_with = "backup")]
+    wiki: bool,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -37,8 +43,12 @@ fn main() -> anyhow::Result<ExitCode> {
     let (mut rng, all) = (Rng::new(arguments.seed), Fault::value_variants());
     let mut singles = all.iter().filter(|_| arguments.fault.is_empty()).chain(arguments.fault.iter().cycle());
     let mut lab = DatabaseLab::begin(&std::env::current_exe()?)?;
-    if let Some(megabytes) = arguments.backup {
-        let table = lab.measure_backup(megabytes, |step| drop(writeln!(std::io::stderr(), "{step}")))?;
+    let progress = |step: &str| drop(writeln!(std::io::stderr(), "{step}"));
+    let table = match arguments.backup {
+        Some(megabytes) => Some(lab.measure_backup(megabytes, progress)?),
+        None => arguments.wiki.then(|| wiki::survive(&mut lab, progress)).transpose()?,
+    };
+    if let Some(table) = table {
         writeln!(stdout(), "\n{table}")?;
         return lab.end().map(|()| ExitCode::SUCCESS);
     }
@@ -46,8 +56,10 @@ fn main() -> anyhow::Result<ExitCode> {
     let (checker, mut pauses) = (Checker::start(&lab)?, BTreeMap::<Fault, Vec<Duration>>::new());
     for run in 1..=arguments.runs {
         let mut any = || all.get(rng.place(all.len())).copied();
-        let faults: Vec<Fault> =
-            singles.next().map_or_else(|| any().into_iter().chain(any()).collect(), |one| vec![*one]);
+        let faults: Vec<Fault> = singles.next().map_or_else(
+            || any().into_iter().chain(any()).collect(),
+            |one| [*one].into_iter().chain(arguments.then).collect(),
+        );
         write!(stdout(), "run {run}: {faults:?}: ").and_then(|()| stdout().flush())?;
         let pause = play(&mut lab, &checker, &faults, Duration::from_millis(rng.between(50, 1_000)))?;
         writeln!(stdout(), "no write for {} ms", pause.as_millis())?;

@@ -9,6 +9,8 @@ use stead_test_needs::{ROOT, needs};
 
 use crate::databases::{PROGRAM, run};
 
+/// A busy machine must not look like a mesh that does not answer.
+const PATIENT: &str = "--timeout 90s";
 const SUM: &str = "select count(*), sum(number) from entries";
 
 #[test]
@@ -25,7 +27,7 @@ fn a_backup_is_proven_and_restored_with_and_without_stead() {
         lab.write_password(2)?;
         lab.with_restic("mkdir /run/backups/disk")?;
         fails(lab, "backup run main --prove", "b cannot copy backup main to /run/backups/disk")?;
-        let listed: Value = serde_json::from_str(&lab.stead("backup list main --json")?)?;
+        let listed: Value = serde_json::from_str(&lab.stead(&format!("backup list main --json {PATIENT}"))?)?;
         let snapshots = listed["snapshots"].as_array().cloned().unwrap_or_default();
         ensure!(["b", "c"].iter().all(|node| snapshots.iter().any(|it| it["node"] == *node)), "{listed}");
         ensure!(snapshots.iter().all(|it| it["from"] == "b"), "the primary was dumped: {listed}");
@@ -37,7 +39,7 @@ fn a_backup_is_proven_and_restored_with_and_without_stead() {
 
         let context = lab.mesh.directory.join("operator/mesh.toml");
         let restore = format!(
-            "{PROGRAM} --context {} backup restore main --output /run/backups/main.sql",
+            "{PROGRAM} --context {} backup restore main {PATIENT} --output /run/backups/main.sql",
             context.display()
         );
         lab.with_restic(&restore)?;
@@ -69,22 +71,33 @@ fn a_hostile_server_can_neither_delete_nor_poison_a_backup() {
              echo foreign | restic backup --stdin --time '2020-01-02 00:00:00'",
         )?;
 
-        a_hostile_dump_is_confined(lab)?;
-        ensure!(lab.backup_seen()?.snapshots == 3, "a snapshot expired");
-        lab.until_status_says("backup main needs attention")?;
+        let has = |lab: &DatabaseLab, count, from| {
+            let seen = lab.backup_seen()?;
+            ensure!(
+                seen.snapshots == count && seen.newest.as_ref().is_some_and(|it| it.from == from),
+                "{seen:?}"
+            );
+            Ok(())
+        };
 
-        // Half a dump does not count, so the primary is asked. Only its proof lets the old snapshot expire.
+        // Half a dump does not count, so the primary is asked.
         send_instead_of_a_dump(lab, "yes -- '-- half' | head -n 100000; exit 1")?;
         fails(lab, "backup run main", "that stead did not make")?;
-        let seen = lab.backup_seen()?;
-        ensure!(seen.snapshots == 3 && seen.newest.as_ref().is_some_and(|it| it.from == "a"), "{seen:?}");
+        has(lab, 3, "a")?;
+        a_hostile_dump_is_confined(lab)?;
+        has(lab, 4, "b")?;
+        lab.until_status_says("backup main needs attention")?;
+
+        // After a failed proof, another server is asked. Only a proof lets the old snapshot expire.
+        fails(lab, "backup run main", "that stead did not make")?;
+        has(lab, 4, "a")?;
         let all =
             lab.with_restic(&format!("restic dump {} dump.sql | tail -n 3; restic snapshots", good.id))?;
         ensure!(all.contains("dump complete") && all.contains("2020-01-02"), "{all}");
         ensure!(!all.contains("2020-01-01") && !all.contains("partial"), "{all}");
 
         lab.with_restic("mount -t tmpfs -o size=20m,mode=711 tmpfs /run/backups/stead")?;
-        fails(lab, "backup run main", "less than 1 GiB is free")
+        fails(lab, "backup run main", "less than 1 GiB")
     });
 }
 
@@ -128,7 +141,7 @@ fn fill(lab: &mut DatabaseLab) -> anyhow::Result<String> {
 }
 
 fn fails(lab: &mut DatabaseLab, arguments: &str, text: &str) -> anyhow::Result<()> {
-    let result = lab.stead(arguments);
+    let result = lab.stead(&format!("{arguments} {PATIENT}"));
     ensure!(result.as_ref().is_err_and(|error| error.to_string().contains(text)), "{arguments}: {result:?}");
     Ok(())
 }

@@ -45,7 +45,7 @@ fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
         set(lab, "on")?;
         lab.until_status_says("`stead database replace main --on b`")?;
         ensure!(write(lab, 2, 1).is_err(), "a commit was acknowledged without a copy");
-        lab.stead("database replace main --on b")?;
+        lab.until("the mesh takes a command", |lab| lab.stead("database replace main --on b").map(Some))?;
         lab.until_protected()?;
         ensure!(lab.server(1)?.shell("cat \"$PGDATA\".stead/replaced-*/file")? == "precious");
         ensure!(
@@ -57,16 +57,19 @@ fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
         lab.server(1)?.shell("pg_ctl promote")?;
         lab.until_status_says("was promoted by hand")?;
         lab.until("a writes alone", |lab| write(lab, 2, 2).map(Some))?;
+        lab.until("why names the cause", |lab| Ok(lab.stead("why main")?.find("was promoted by hand")))?;
+        let is_down = |error: anyhow::Error| error.to_string().find("Database main would accept no writes");
+        lab.until("what-if warns", |lab| Ok(lab.stead("what-if --without a").err().and_then(is_down)))?;
         lab.server(0)?.kill()?;
         lab.until_status_says("Database main is down")?;
         lab.until("b is promoted", |lab| lab.stead("database promote main --on b --accept-loss").map(Some))?;
-        write(lab, 2, 3)?;
+        lab.until("b accepts a write", |lab| write(lab, 2, 3).map(Some))?;
         lab.server(0)?.boot()?;
         lab.until_status_says("`stead database replace main --on a`")?;
         let kept = lab
             .until("a has started", |lab| lab.sql(0, "select 2 in (select number from entries)").map(Some))?;
         ensure!(kept == "t", "the lost commit was not kept");
-        lab.stead("database replace main --on a")?;
+        lab.until("the mesh takes a command", |lab| lab.stead("database replace main --on a").map(Some))?;
         lab.until_protected()?;
 
         lab.until("the database is removed", |lab| {

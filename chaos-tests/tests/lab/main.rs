@@ -12,6 +12,7 @@ mod certificates;
 mod chaos;
 mod databases;
 mod durability;
+mod files;
 mod flood;
 mod forwarding;
 mod graceful_stop;

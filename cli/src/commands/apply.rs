@@ -103,7 +103,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
             format!("{} will no longer be served, because it is not in the file.", removed.join(", "));
         confirm(&question, args.yes).await?;
     }
-    database_notes(state, file).iter().for_each(|text| note(&format!("stead: {text}")));
+    data_notes(state, file).iter().for_each(|text| note(&format!("stead: {text}")));
     let act = Act::Apply { base, site: Box::new(file.site.clone()), text: file.text.clone() };
     match submit(session, act.clone(), &answers).await {
         Ok(timed) => finish(session, &done(&act, format!("{} is applied", args.file.display()), timed)),
@@ -136,7 +136,7 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
         });
     let Findings { warnings, mut notes } =
         preflight::check_with_progress(&file.site, &args.file, servers.collect()).await;
-    notes.extend(newest.into_iter().flat_map(|state| database_notes(state, file)));
+    notes.extend(newest.into_iter().flat_map(|state| data_notes(state, file)));
     let checked = Checked {
         newest: newest.map(|state| state.site_version),
         changes: newest.map(|state| differs(state, file)),
@@ -173,8 +173,8 @@ fn fitted(state: &State, file: &SiteFile) -> Result<SiteFile, Failure> {
     Ok(fitted)
 }
 
-/// What happens to the databases and backups that the file adds or removes.
-fn database_notes(state: &State, file: &SiteFile) -> Vec<String> {
+/// What happens to the databases, directories and backups that the file adds or removes.
+fn data_notes(state: &State, file: &SiteFile) -> Vec<String> {
     let (old, new) = (&state.site.databases, &file.site.databases);
     let added = new.iter().filter(|(name, _)| !old.contains_key(*name)).filter_map(|(name, spec)| {
         let (first, others) = spec.on.split_first()?;
@@ -202,7 +202,15 @@ fn database_notes(state: &State, file: &SiteFile) -> Vec<String> {
     });
     let ended = state.site.backups.keys().filter(|name| !file.site.backups.contains_key(*name));
     let ended = ended.map(|name| format!("Backup {name} is no longer made. Its snapshots stay."));
-    added.chain(removed).chain(backups).chain(ended).collect()
+    let files = file.site.files.iter().filter(|(name, _)| !state.site.files.contains_key(*name)).map(|(_, spec)| {
+        format!(
+            "{} must exist on {}, and belong to the application's user. Each gets the files of the others. If two have different \
+             files of one name, both versions stay.",
+            spec.path,
+            crate::words::list(&Vec::from_iter(spec.on.iter().map(Name::as_str)))
+        )
+    });
+    added.chain(removed).chain(files).chain(backups).chain(ended).collect()
 }
 
 fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {

@@ -98,7 +98,8 @@ enum Urgency {
     Disconnected,
     Unwell,
     Database,
-    Backup,
+    /// A directory or a backup.
+    Data,
     Certificate,
     Forwarder,
     /// Two nodes might serve an address at once.
@@ -266,8 +267,9 @@ fn wrong(
                 say(Urgency::Database, format!("has a database problem: {}", terminal_safe(&problem)));
             }
         }
-        for problem in status.own.backups.values().filter_map(|seen| seen.problem.as_ref()) {
-            say(Urgency::Backup, terminal_safe(problem));
+        let of_files = status.own.files.values().map(|seen| &seen.problem);
+        for problem in of_files.chain(status.own.backups.values().map(|seen| &seen.problem)).flatten() {
+            say(Urgency::Data, terminal_safe(problem));
         }
         for problem in status.own.certificates.iter().filter_map(|seen| seen.problem()) {
             say(Urgency::Certificate, terminal_safe(&problem));

@@ -19,7 +19,7 @@ use stead_proto::what_if::{Prediction, SimulatedMesh, free_name};
 /// Predict what still works if some servers are lost
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-It changes nothing. It shows which servers would vote, which one would serve each endpoint, whether the others could still isolate
+It changes nothing. It shows which servers would vote, which one would serve each endpoint and database, whether the others could still isolate
 a hostile server, and how many more may be lost. In the JSON, `then` is the state right after the loss, and `later` the state after
 the mesh has adapted its voters. The exit code is 3 if the site would not be served.
 
@@ -52,7 +52,7 @@ struct WhatIf {
     then: Availability,
     /// The state after the voters have changed as the policy allows; `null` if equal to `then`.
     later: Option<Availability>,
-    /// Whether every endpoint would be served.
+    /// Whether every endpoint and database would be served.
     served: bool,
     /// The prediction in sentences.
     sentences: Vec<String>,
@@ -82,6 +82,9 @@ struct Availability {
     decides: bool,
     /// The holder of each endpoint.
     endpoints: Vec<Served>,
+    /// The primary of each database; `null` if none would accept writes. Left out if there is no database.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    databases: BTreeMap<String, Option<String>>,
     /// Whether any one hostile node could be isolated by the others.
     isolates: bool,
     /// How many more nodes may fail at once, in the worst case.
@@ -141,7 +144,8 @@ fn predict(
     let names = mesh.state();
     let [now, then, later] = [now, then, later].map(|outlook| availability(names, &outlook));
     let later = (later != then).then_some(later);
-    let served = then.endpoints.iter().all(|one| one.by.is_some());
+    let served =
+        then.endpoints.iter().all(|one| one.by.is_some()) && then.databases.values().all(Option::is_some);
     let without = without.iter().map(|id| node_name(agreement, *id)).collect();
     let mut prediction = WhatIf { without, silent, added, now, then, later, served, sentences: Vec::new() };
     prediction.sentences = sentences(&prediction);
@@ -159,6 +163,11 @@ fn availability(names: &State, outlook: &Prediction) -> Availability {
         present: outlook.present.len(),
         decides: outlook.decides,
         endpoints: outlook.endpoints.iter().map(served).collect(),
+        databases: outlook
+            .databases
+            .iter()
+            .map(|(name, primary)| (name.to_string(), primary.map(|node| names.name_of(node))))
+            .collect(),
         isolates: outlook.isolates,
         spare: outlook.spare,
     }
@@ -191,6 +200,12 @@ fn sentences(prediction: &WhatIf) -> Vec<String> {
             }
         });
     }
+    said.extend(then.databases.iter().map(|(name, primary)| match primary {
+        Some(node) => {
+            format!("{node} would be the primary of database {name}, with every acknowledged commit.")
+        }
+        None => format!("Database {name} would accept no writes."),
+    }));
     if then.decides && !then.isolates {
         said.push("A hostile server could not be isolated automatically.".into());
     }
@@ -237,6 +252,11 @@ fn render(prediction: &WhatIf, paint: Paint) -> String {
     row("can change", &|p| yes(p.decides));
     for (place, Served { endpoint, .. }) in prediction.now.endpoints.iter().enumerate() {
         row(endpoint, &|p| p.endpoints.get(place).map(server).unwrap_or_default());
+    }
+    for name in prediction.now.databases.keys() {
+        row(&format!("database {name}"), &|p| {
+            p.databases.get(name).cloned().flatten().unwrap_or_else(|| "none".into())
+        });
     }
     row("can isolate", &|p| yes(p.isolates));
     row("may lose next", &|p| p.spare.to_string());

@@ -4,24 +4,42 @@ use super::shared::lookup::no_such_endpoint;
 use super::shared::session::{Session, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
+use crate::json::{Database, Document, Incident};
 use crate::words::now_unix_ms;
 use crate::{render, view};
 use clap::Args;
+use serde::Serialize;
 use stead_proto::id::Name;
+use stead_proto::incident::IncidentKind;
+use stead_proto::state::State;
 
 /// Explain why a server serves an endpoint, and which would be next
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 It shows the last move of the endpoint and its cause, and lists all servers in takeover order. VERDICT is
 `holds` (serves it now), `next` (would take over first), `able` (could take over after that) or `unable`, with
-the reason.
+the reason. For a database, it shows the copies that could take over, and its last incident.
 
 Examples:
   stead why www
   stead why www --json | jq '.candidates[] | select(.verdict == \"unable\")'")]
 pub(super) struct WhyArgs {
-    /// The endpoint
+    /// The endpoint, or a database
     endpoint: Name,
+}
+
+/// `why` for a database.
+#[derive(Serialize)]
+struct WhyDatabase {
+    database: Database,
+    /// The endpoint that its primary follows.
+    follows: Option<String>,
+    /// The last one, which says how the primary was chosen.
+    incident: Option<Incident>,
+}
+
+impl Document for WhyDatabase {
+    const KIND: &'static str = "why-database";
 }
 
 pub(super) async fn run(session: &Session, args: &WhyArgs) -> Result<Exit, Failure> {
@@ -29,10 +47,30 @@ pub(super) async fn run(session: &Session, args: &WhyArgs) -> Result<Exit, Failu
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let (state, exit) = state(&agreement)?;
-    let why = view::why(&agreement, endpoint).ok_or_else(|| no_such_endpoint(state, endpoint))?;
-    let paint = session.output.paint;
-    session.output.document(&why, |why| render::why(why, paint, now_unix_ms()))?;
+    let (paint, now) = (session.output.paint, now_unix_ms());
+    if let Some(why) = view::why(&agreement, endpoint) {
+        return session.output.document(&why, |why| render::why(why, paint, now)).map(|()| exit);
+    }
+    let why = why_database(&agreement, state, endpoint).ok_or_else(|| no_such_endpoint(state, endpoint))?;
+    session.output.document(&why, |WhyDatabase { database, follows, incident }| {
+        let follows = follows
+            .iter()
+            .map(|name| format!("The primary follows endpoint {name}, if the copy there could take over."));
+        let notes = Vec::from_iter(database.problems.iter().cloned().chain(follows));
+        let incident =
+            incident.as_ref().map(|it| format!("\n{}", render::incident(it, paint, now))).unwrap_or_default();
+        render::databases(std::slice::from_ref(database), paint) + &render::advice(&notes) + &incident
+    })?;
     Ok(exit)
+}
+
+fn why_database(agreement: &Agreement<'_>, state: &State, name: &Name) -> Option<WhyDatabase> {
+    let incidents = state.incidents.iter().filter(|it| it.matter == IncidentKind::Database(name.clone()));
+    Some(WhyDatabase {
+        database: view::databases(agreement).into_iter().find(|it| it.name == name.as_str())?,
+        follows: state.site.databases.get(name)?.endpoint.as_ref().map(Name::to_string),
+        incident: incidents.max_by_key(|it| it.id).map(|it| view::incident(state, it)),
+    })
 }
 
 #[cfg(test)]

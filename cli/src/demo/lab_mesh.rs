@@ -246,15 +246,16 @@ impl LabMesh {
     /// # Errors
     /// No leader was found in time, or the change was refused.
     pub fn change_site(&mut self, change: impl FnOnce(&mut Site)) -> anyhow::Result<()> {
-        let (leader, mut state) =
-            self.until("a leader has the newest mesh version", STARTUP_TIMEOUT, |mesh| {
-                let leader = mesh.leader()?;
-                Some((leader, mesh.status(leader).ok()?.state))
-                    .filter(|(_, state)| state.version == MeshVersion::NEWEST)
-            })?;
+        let mut state = self.until("a leader has the newest mesh version", STARTUP_TIMEOUT, |mesh| {
+            Some(mesh.status(mesh.leader()?).ok()?.state).filter(|state| state.version == MeshVersion::NEWEST)
+        })?;
         change(&mut state.site);
         let act = Act::Apply { base: state.site_version, site: Box::new(state.site), text: String::new() };
-        let answer = self.order(leader, act)?;
+        // A busy machine may cost the leader its place.
+        let answer = self.until("a leader takes the site", STARTUP_TIMEOUT, |mesh| {
+            let answer = mesh.order(mesh.leader()?, act.clone());
+            Some(answer).filter(|answer| !matches!(answer, Ok(Answer::Unavailable { unknown: false, .. })))
+        })??;
         ensure!(matches!(answer, Answer::Committed { outcome: Outcome::Site(_), .. }), "{answer:?}");
         Ok(())
     }

@@ -13,7 +13,7 @@ use stead_proto::codec;
 use stead_proto::forward::Forwarding;
 use stead_proto::id::NodeId;
 use stead_proto::lease::BootId;
-use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
+use stead_proto::limits::{BACKUP_PLACES_MAX, COMMAND_FRAME_BYTES_MAX, DIRECTORIES_MAX, FILES_SERVERS_MAX};
 use stead_proto::memory::{Memories, Memory};
 use stead_proto::mesh::{Event, Mesh, Records, Start, Task, Uplink};
 use stead_proto::readiness::ReadyWhen;
@@ -112,7 +112,8 @@ pub(super) struct Assembled {
     pub(super) rejected_connections: mpsc::Receiver<std::net::SocketAddr>,
     /// This node's role in a recovery.
     pub(super) recoveries: mpsc::Receiver<Part>,
-    pub(super) dump_reads: mpsc::Receiver<crate::backup::Asked>,
+    pub(super) dump_reads: mpsc::Receiver<crate::bulk::Asked>,
+    pub(super) file_reads: mpsc::Receiver<crate::bulk::Asked>,
 }
 
 /// Reads the store's position and increments its incarnation.
@@ -169,7 +170,8 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
     let (task_sender, worker_tasks) = mpsc::channel::<Task>(TASKS_MAX);
     let (isolated_sender, isolated) = watch::channel(BTreeSet::new());
     let (rejected_sender, rejected_connections) = mpsc::channel(REJECTED_CONNECTIONS_MAX);
-    let (dump_sender, dump_reads) = mpsc::channel(stead_proto::limits::BACKUP_PLACES_MAX);
+    let (dump_sender, dump_reads) = mpsc::channel(BACKUP_PLACES_MAX);
+    let (file_sender, file_reads) = mpsc::channel(DIRECTORIES_MAX * FILES_SERVERS_MAX);
     let (recovery_sender, recoveries) = mpsc::channel(1);
     let (dead_man_timer, joined) = (DeadManTimer::default(), Arc::new(AtomicBool::new(false)));
     let event_loop = EventLoop {
@@ -213,6 +215,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         joined: joined.clone(),
         rejected_connections: rejected_sender,
         dump_reads: dump_sender,
+        file_reads: file_sender,
     };
 
     let mut tasks = JoinSet::new();
@@ -261,5 +264,6 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         rejected_connections,
         recoveries,
         dump_reads,
+        file_reads,
     })
 }

@@ -32,7 +32,8 @@ pub(super) struct Inbox {
     pub(super) joined: Arc<AtomicBool>,
     /// The addresses of rejected connections, for the recovery notifier.
     pub(super) rejected_connections: mpsc::Sender<SocketAddr>,
-    pub(super) dump_reads: mpsc::Sender<crate::backup::Asked>,
+    pub(super) dump_reads: mpsc::Sender<crate::bulk::Asked>,
+    pub(super) file_reads: mpsc::Sender<crate::bulk::Asked>,
 }
 
 impl Inbox {
@@ -107,6 +108,7 @@ impl Inbox {
             }
             // The peer sees a dropped request, and tries again.
             Ok(PeerRequest::Dump(frame)) => drop(self.dump_reads.try_send((from, frame.into(), reply))),
+            Ok(PeerRequest::Files(frame)) => drop(self.file_reads.try_send((from, frame.into(), reply))),
             Err(error) => tracing::debug!(%from, %error, "unreadable frame"),
         }
     }

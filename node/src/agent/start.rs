@@ -31,7 +31,7 @@ use super::event_loop::run::EventLoop;
 use super::events::report_unhealthy;
 use super::flood::monitor;
 use super::peers::recovery_notifier::RecoveryNotifier;
-use super::peers::rpc::PeerRaftClient;
+use super::peers::rpc::{self, PeerRaftClient};
 use super::peers::state_sync::accepted_keys;
 use super::peers::{isolation_firewall, peer_addresses, state_sync};
 use super::stored::history::HistoryFile;
@@ -207,12 +207,18 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
 
     let peers = agent.worker.database_peers.subscribe();
     let databases = Databases::new(me, config, &identity, (states.clone(), peers), event_sender.clone());
-    let carrier = transport.clone();
+    let files = crate::files::Context {
+        me,
+        data_dir: config.data_dir.join("files"),
+        states: states.clone(),
+        events: event_sender.clone(),
+        call: rpc::bulk_calls(transport.clone(), rpc::FILES),
+    };
     let backups = crate::backup::Context {
         me,
         states: states.clone(),
         events: event_sender.clone(),
-        call: Arc::new(move |to, frame| Box::pin(super::peers::rpc::read_dump(carrier.clone(), to, frame))),
+        call: rpc::bulk_calls(transport.clone(), rpc::DUMP),
         catalog: agent.admin.snapshots.clone(),
         turn: Arc::default(),
     };
@@ -267,6 +273,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         keys: agent.worker.pages.keys.clone(),
     }));
     tasks.spawn(databases.run());
+    tasks.spawn(crate::files::run(files, agent.file_reads));
     tasks.spawn(crate::backup::run(backups, agent.dump_reads));
     tasks.spawn(history_file.clone().keep());
     tasks.spawn(driver_ended);

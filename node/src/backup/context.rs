@@ -9,7 +9,7 @@ use stead_proto::mesh::Event;
 use stead_proto::state::State;
 use tokio::sync::{Mutex, mpsc, watch};
 
-use super::transfer::Call;
+use crate::bulk::Call;
 
 /// The snapshots of each backup on this server, for operators.
 pub(crate) type Catalog = watch::Sender<BTreeMap<Name, Vec<Snapshot>>>;

@@ -16,7 +16,7 @@ pub enum Error {
     OpenSecret(PathBuf),
     #[error("{} must belong to root, and be writable only by root", .0.display())]
     OpenDirectory(PathBuf),
-    #[error("less than 1 GiB is free in {}. Make room, or choose another `directory`", .0.display())]
+    #[error("less than 1 GiB or 10,000 inodes are free in {}. Make room, or choose another `directory`", .0.display())]
     DiskFull(PathBuf),
     #[error("{0} was too slow, and was stopped")]
     TooSlow(&'static str),

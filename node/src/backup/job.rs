@@ -22,7 +22,6 @@ use super::transfer::Dump;
 use crate::{clock, log_events};
 
 const TICK: Duration = Duration::from_millis(250);
-const FREE_BYTES_MIN: u64 = 1 << 30;
 const LEDGER: &str = "ledger.json";
 const SCRATCH: &str = "scratch";
 
@@ -45,7 +44,13 @@ struct Book {
 
 impl Job {
     pub(super) fn new(context: Context, name: Name, spec: BackupSpec) -> Self {
-        Self { repository: Repository::of(&name, &spec), context, name, spec, book: watch::Sender::default() }
+        Self {
+            repository: Repository::of(&context.state().site, &name, &spec),
+            context,
+            name,
+            spec,
+            book: watch::Sender::default(),
+        }
     }
 
     /// Runs until it is cancelled.
@@ -91,8 +96,9 @@ impl Job {
             let _turn = self.context.turn.lock().await;
             let (state, now) = (self.context.state(), clock::unix_ms());
             let request = state.backups.get(&self.name).copied().unwrap_or_default();
-            let due =
-                ledger.due(&self.spec, request, now).filter(|_| state.databases.contains_key(&self.spec.of));
+            let due = ledger
+                .due(&self.spec, request, now)
+                .filter(|_| !state.backup_sources(&self.name, self.context.me).is_empty());
             let Some(run) = due else { continue };
             (ledger.run_unix_ms, ledger.answered) = (now, request.index);
             Box::pin(self.carry_out(run, &mut ledger)).await;
@@ -133,14 +139,18 @@ impl Job {
     /// Tries each source in turn. The error is that of the first.
     async fn dump(&self, ledger: &mut Ledger) -> Result<Snapshot, Error> {
         self.repository.make_directories()?;
-        scratch::remove(&self.repository.directory.join(SCRATCH))?;
+        scratch::remove(&self.repository.directory.join(SCRATCH)).await?;
         let (state, mut first_error) = (self.context.state(), None);
-        for source in state.backup_sources(&self.name, self.context.me) {
+        let suspect = ledger.suspect(&self.book.borrow().snapshots, ledger.run_unix_ms).map(String::from);
+        let mut sources = state.backup_sources(&self.name, self.context.me);
+        sources.sort_by_key(|source| Some(state.name_of(*source)) == suspect);
+        for source in sources {
             self.watched(BackupStep::Dumping, self.repository.prepare()).await?;
             let Err(error) = self.watched(BackupStep::Dumping, self.with_room(self.store(source))).await
             else {
                 self.watched(BackupStep::Dumping, self.list(ledger)).await?;
                 let made = newest(&self.book.borrow().snapshots, clock::unix_ms()).cloned();
+                let made = made.filter(|made| made.unix_ms >= ledger.run_unix_ms);
                 return made.ok_or_else(|| Error::Refused("the new snapshot is missing".into()));
             };
             if self.book.borrow().step_bytes > 0 {
@@ -149,8 +159,7 @@ impl Job {
             }
             first_error.get_or_insert(error);
         }
-        Err(first_error
-            .unwrap_or_else(|| Error::Refused("no server has a current copy of the database".into())))
+        Err(first_error.unwrap_or_else(|| Error::Refused("no server has a current copy of the data".into())))
     }
 
     async fn store(&self, source: NodeId) -> Result<(), Error> {
@@ -180,7 +189,7 @@ impl Job {
         self.watched(BackupStep::Checking, self.repository.check()).await?;
         if self.spec.proof.on.iter().any(|name| name.as_str() == self.own_name()) {
             let restored = self.watched(BackupStep::Restoring, self.with_room(self.restore(snapshot))).await;
-            restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)))?;
+            restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)).await)?;
             ledger.proven_unix_ms = Some(snapshot.unix_ms);
             let (id, took_ms) = (&snapshot.id, begun.elapsed().as_millis());
             tracing::info!(event = %log_events::BACKUP_PROVEN, %backup, %id, took_ms, "restored a backup as a proof");
@@ -200,13 +209,18 @@ impl Job {
         let programs =
             self.context.state().site.databases.get(&self.spec.of).map(crate::database::programs_of);
         let directory = self.repository.directory.join(SCRATCH);
-        let mut server = scratch::start(&directory, &programs.unwrap_or_default(), &self.spec.proof)?;
+        let mut server = scratch::start(&directory, programs.as_deref(), &self.spec.proof)?;
         let mut reader = self.repository.read(snapshot)?;
         while let Some(chunk) = reader.read().await? {
             server.write(&chunk).await?;
             self.count(&chunk);
         }
-        scratch::judge(server, &self.spec.proof).await
+        let answer = server.first_line().await?;
+        match (programs, &self.spec.proof.query) {
+            (Some(_), None) => Ok(()),
+            (Some(_), Some(_)) => scratch::judge("the query returned", &answer, self.spec.proof.least),
+            (None, _) => scratch::judge("the number of files is", &answer, self.spec.proof.least),
+        }
     }
 
     /// Publishes the complete snapshots, and returns the IDs of the partial ones.
@@ -238,10 +252,9 @@ impl Job {
 
     async fn with_room(&self, work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
         let directory = &self.repository.directory;
+        let opened = std::fs::File::open(directory).map_err(Error::at(directory))?;
         unless(work, || {
-            let disk = rustix::fs::statvfs(directory).ok()?;
-            (disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN)
-                .then(|| Error::DiskFull(directory.clone()))
+            crate::disk::ensure_room(&opened, 0).err().map(|_| Error::DiskFull(directory.clone()))
         })
         .await
     }

@@ -1,8 +1,8 @@
 //! The site's backups: one job for each that this server makes, and dumps for the servers that make others.
 //!
 //! ```text
-//!  pg_dumpall on a copy ─ transfer.rs ─▶ restic ─▶ repository ─┬─▶ S3, SFTP, a directory
-//!                                                              └─▶ scratch server, each night
+//!  pg_dumpall, or tar ─ transfer.rs ─▶ restic ─▶ repository ─┬─▶ S3, SFTP, a directory
+//!                                                            └─▶ scratch server, each night
 //! ```
 //!
 //! `stead_proto::backup` makes the decisions.
@@ -18,7 +18,6 @@ mod transfer;
 pub(crate) use context::{Catalog, Context};
 pub use error::Error;
 pub use repository::Repository;
-pub(crate) use transfer::{Asked, FRAME_BYTES_MAX};
 
 use std::collections::BTreeMap;
 
@@ -26,6 +25,8 @@ use stead_proto::id::Name;
 use stead_proto::site::backup::BackupSpec;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
+
+use crate::bulk::Asked;
 
 pub(crate) async fn run(context: Context, asked: mpsc::Receiver<Asked>) {
     tokio::join!(transfer::serve(context.me, context.states.clone(), asked), keep_jobs(context));

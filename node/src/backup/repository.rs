@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use stead_proto::backup::Snapshot;
 use stead_proto::id::Name;
+use stead_proto::site::Site;
 use stead_proto::site::backup::BackupSpec;
 use tokio::process::Command;
 use zeroize::Zeroizing;
@@ -20,8 +21,6 @@ use crate::api::setting;
 
 const COMPLETE: &str = "complete";
 const PARTIAL: &str = "partial";
-/// The name of the only file in each snapshot.
-const FILE: &str = "dump.sql";
 /// Each night reads another random part, so all data is read within weeks.
 const CHECK: [&str; 2] = ["check", "--read-data-subset=15%"];
 const CREDENTIALS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"];
@@ -31,6 +30,8 @@ pub struct Repository {
     /// Holds the repository, and whatever else belongs to this backup.
     pub(super) directory: PathBuf,
     spec: BackupSpec,
+    /// The name of the only file in each snapshot.
+    file: &'static str,
 }
 
 /// All snapshots of a repository.
@@ -54,8 +55,9 @@ struct Listed {
 
 impl Repository {
     #[must_use]
-    pub fn of(name: &Name, spec: &BackupSpec) -> Self {
-        Self { directory: Path::new(&spec.directory).join(name.as_str()), spec: spec.clone() }
+    pub fn of(site: &Site, name: &Name, spec: &BackupSpec) -> Self {
+        let file = if site.files.contains_key(&spec.of) { "dump.tar" } else { "dump.sql" };
+        Self { directory: Path::new(&spec.directory).join(name.as_str()), spec: spec.clone(), file }
     }
 
     #[must_use]
@@ -74,7 +76,7 @@ impl Repository {
     /// # Errors
     /// If restic is missing.
     pub fn read(&self, snapshot: &Snapshot) -> Result<Program, Error> {
-        Program::start(self.restic(&self.path())?.args(["dump", "--no-lock", &snapshot.id, FILE]))
+        Program::start(self.restic(&self.path())?.args(["dump", "--no-lock", &snapshot.id, self.file]))
     }
 
     /// Must succeed before anything is written or deleted there.
@@ -97,7 +99,7 @@ impl Repository {
     /// Starts a program that stores its input. Follow with [`Self::complete`].
     pub(super) fn write(&self) -> Result<Program, Error> {
         let arguments =
-            ["backup", "--json", "--quiet", "--stdin", "--stdin-filename", FILE, "--tag", PARTIAL];
+            ["backup", "--json", "--quiet", "--stdin", "--stdin-filename", self.file, "--tag", PARTIAL];
         Program::start(self.restic(&self.path())?.args(arguments))
     }
 

@@ -4,7 +4,6 @@
 //! processes outlives the proof.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt as _, chown};
 use std::path::Path;
 
@@ -46,27 +45,37 @@ answer=$(PGDATABASE=$DATABASE psql -XAtq --command="$QUERY" < /dev/null)
 pg_ctl stop --silent --mode=immediate
 echo "$answer""#;
 
-/// Starts a scratch server in `directory`. Write the dump to the program, and pass that to [`judge`].
-pub(super) fn start(directory: &Path, programs: &Path, proof: &Proof) -> Result<Program, Error> {
-    if !programs.join("initdb").exists() {
+/// Unpacks its input, and prints the number of files.
+const UNPACK: &str =
+    "tar --extract --no-same-permissions; cat > /dev/null; find . -type f -printf . | wc --bytes";
+
+/// Starts a program in the new `directory` that restores a database with PostgreSQL's `programs`, or else an archive. Write the
+/// dump to it. Its first line is the number to [`judge`].
+pub(super) fn start(directory: &Path, programs: Option<&Path>, proof: &Proof) -> Result<Program, Error> {
+    if let Some(initdb) = programs.map(|programs| programs.join("initdb")).filter(|initdb| !initdb.exists()) {
+        let initdb = initdb.display();
         return Err(Error::Refused(format!(
-            "{} is missing. Install PostgreSQL there, or leave this server out of `prove.on`",
-            programs.join("initdb").display()
+            "{initdb} is missing. Install PostgreSQL there, or leave this server out of `prove.on`"
         )));
     }
-    remove(directory)?;
     let made = fs::DirBuilder::new().mode(0o700).create(directory);
     made.and_then(|()| chown(directory, Some(NOBODY), Some(NOBODY))).map_err(Error::at(directory))?;
     let mut command = Command::new("/bin/sh");
-    command.args(["-ec", RESTORE]).uid(NOBODY).gid(NOBODY).current_dir(directory).env_clear();
-    command.env("PATH", format!("{}:/usr/bin:/bin", programs.display())).env("LC_ALL", "C");
+    command
+        .args(["-ec", programs.map_or(UNPACK, |_| RESTORE)])
+        .uid(NOBODY)
+        .gid(NOBODY)
+        .current_dir(directory)
+        .env_clear();
+    command
+        .env("PATH", format!("{}:/usr/bin:/bin", programs.unwrap_or(Path::new("/bin")).display()))
+        .env("LC_ALL", "C");
     command.env("DATABASE", &proof.database).env("QUERY", proof.query.as_deref().unwrap_or("select"));
     crate::sys::confine(&mut command)?;
     Program::start(&mut command)
 }
 
-pub(super) async fn judge(scratch: Program, proof: &Proof) -> Result<(), Error> {
-    let answer = scratch.first_line().await?;
+pub(super) fn judge(what: &str, answer: &str, least: u64) -> Result<(), Error> {
     // Only the whole part of a number matters.
     let number = match answer.split('.').next().unwrap_or_default() {
         "t" => Some(1),
@@ -74,19 +83,16 @@ pub(super) async fn judge(scratch: Program, proof: &Proof) -> Result<(), Error> 
         digits => digits.parse::<i128>().ok(),
     };
     match number {
-        _ if proof.query.is_none() => Ok(()),
-        Some(number) if number >= proof.least.into() => Ok(()),
-        Some(_) => {
-            Err(Error::Refused(format!("the query returned {answer}, which is less than {}", proof.least)))
-        }
+        Some(number) if number >= least.into() => Ok(()),
+        Some(number) => Err(Error::Refused(format!("{what} {number}, which is less than {least}"))),
         None => Err(Error::Refused("the query must return one number".into())),
     }
 }
 
-/// Follows no link.
-pub(super) fn remove(directory: &Path) -> Result<(), Error> {
-    match tokio::task::block_in_place(|| fs::remove_dir_all(directory)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::at(directory)(error)),
-        Ok(()) | Err(_) => Ok(()),
-    }
+/// `rm` follows no link, and copes with a tree of any depth.
+pub(super) async fn remove(directory: &Path) -> Result<(), Error> {
+    Program::start(Command::new("rm").args(["-rf", "--one-file-system", "--"]).arg(directory))?
+        .finish()
+        .await
+        .map(drop)
 }

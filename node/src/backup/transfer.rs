@@ -1,7 +1,4 @@
-//! A dump on its way from the server that has the database to one that stores it.
-//!
-//! The storing server asks for one compressed chunk at a time, over the mesh's own connection. So a backup needs no
-//! port, ends with an isolation, and never has more than one chunk in the queues that leases share.
+//! A dump on its way from the server that has the data to one that stores it.
 //!
 //! **Invariant.** A dump ends only with [`Chunk::End`], which follows the success of the program that made it. Each
 //! peer has at most one dump, and only of a backup that the site has it make.
@@ -10,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use miniz_oxide::{deflate::compress_to_vec, inflate::decompress_to_vec_with_limit};
 use serde::{Deserialize, Serialize};
 use stead_proto::codec;
@@ -23,23 +19,15 @@ use tokio::time::{sleep, timeout};
 
 use super::error::Error;
 use super::program::{CHUNK_BYTES, Program};
-use crate::transport::{CallError, Reply};
+use crate::bulk::{Asked, Call, FRAME_BYTES_MAX};
+use crate::transport::Reply;
 
-/// Data that does not compress grows a little.
-pub(crate) const FRAME_BYTES_MAX: usize = CHUNK_BYTES + CHUNK_BYTES / 4;
 /// A slow dump is answered with [`Chunk::NotYet`], because calls that time out cost the connection.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// A dump that nobody reads holds locks.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
 const ATTEMPTS_MAX: usize = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
-
-/// Sends a frame to a peer's [`serve`], and returns the answer.
-pub(crate) type Call =
-    Arc<dyn Fn(NodeId, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, CallError>> + Send + Sync>;
-
-/// A frame from a peer.
-pub(crate) type Asked = (NodeId, Vec<u8>, Reply);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Read {
@@ -78,10 +66,15 @@ struct Serving {
 
 impl Dump {
     pub(super) async fn local(state: &State, backup: &Name) -> Result<Self, Error> {
-        let spec = state.site.backups.get(backup).and_then(|spec| state.site.databases.get(&spec.of));
-        let spec = spec.ok_or_else(|| Error::Refused("the site has no such database".into()))?;
-        let command = crate::database::dump_command(spec, state.cluster).await;
-        Program::start(&mut command.map_err(|error| Error::Refused(error.to_string()))?).map(Self::Local)
+        let (site, of) = (&state.site, state.site.backups.get(backup).map(|spec| &spec.of));
+        let command = match (of.and_then(|of| site.databases.get(of)), of.and_then(|of| site.files.get(of))) {
+            (Some(spec), _) => {
+                crate::database::dump_command(spec, state.cluster).await.map_err(|error| error.to_string())
+            }
+            (None, Some(spec)) => crate::files::dump_command(spec),
+            (None, None) => Err("the site no longer has this backup".into()),
+        };
+        Program::start(&mut command.map_err(Error::Refused)?).map(Self::Local)
     }
 
     pub(super) fn remote(call: Call, from: NodeId, backup: &Name) -> Self {
@@ -126,7 +119,7 @@ impl Remote {
     }
 }
 
-/// Answers the peers that read dumps of this server's databases.
+/// Answers the peers that read dumps of this server's data.
 pub(super) async fn serve(me: NodeId, states: watch::Receiver<Arc<State>>, mut asked: mpsc::Receiver<Asked>) {
     let (mut tasks, mut all) = (JoinSet::new(), BTreeMap::<NodeId, Serving>::new());
     while let Some((peer, frame, reply)) = asked.recv().await {
@@ -135,7 +128,7 @@ pub(super) async fn serve(me: NodeId, states: watch::Receiver<Arc<State>>, mut a
         let state = states.borrow().clone();
         let is_new = all.get(&peer).is_none_or(|serving| serving.dump != dump);
         if !state.backup_servers(&backup).contains(&peer) {
-            reply.send(failed("the site does not let this server read the database"));
+            reply.send(failed("the site does not let this server read this data"));
             continue;
         }
         if is_new && (chunk > 0 || !state.backup_sources(&backup, peer).contains(&me)) {
@@ -198,6 +191,7 @@ fn encode(frame: &impl Serialize) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transport::CallError;
     use futures_util::FutureExt as _;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::process::Command;

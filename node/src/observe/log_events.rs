@@ -40,6 +40,7 @@ log_events! {
     DATABASE_STAGE = "database-stage": "this server's copy of a database has a new state, such as primary or following",
     DATABASE_CHANGED = "database-changed": "the agent has started, promoted, rewound, copied or configured PostgreSQL",
     DATABASE_PROBLEM = "database-problem": "this server's copy of a database needs attention",
+    FILES_PROBLEM = "files-problem": "this server's copy of a directory needs attention",
     BACKUP_MADE = "backup-made": "this server has stored a dump",
     BACKUP_PROVEN = "backup-proven": "this server has restored a dump into a scratch server",
     BACKUP_FAILED = "backup-failed": "a dump could not be made, copied or proven: this is tried again",

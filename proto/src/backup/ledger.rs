@@ -76,6 +76,13 @@ impl Ledger {
         self.dump_failure = result.err();
     }
 
+    /// The server that is asked last, because its last dump has failed its proof or has shrunk.
+    #[must_use]
+    pub fn suspect<'s>(&self, snapshots: &'s [Snapshot], now_unix_ms: u64) -> Option<&'s str> {
+        let is_bad = self.check_failure.is_some() || has_shrunk(snapshots, now_unix_ms);
+        newest(snapshots, now_unix_ms).filter(|_| is_bad).map(|last| last.from.as_str())
+    }
+
     /// The report of an idle server. `snapshots` are sorted by time.
     #[must_use]
     pub fn seen(
@@ -90,7 +97,6 @@ impl Ledger {
         let failed = self.dump_failure.as_ref().map(|why| format!("cannot make backup {name}: {why}"));
         // The texts name no size or age, because each new text is a line in the incident.
         let lasting = [
-            
             is_late.then(|| format!("is late with backup {name}. `stead backup run {name}` shows why")),
             self.check_failure.as_ref().map(|why| format!("cannot prove backup {name}: {why}")),
             has_shrunk(snapshots, now_unix_ms).then(|| {

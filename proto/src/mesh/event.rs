@@ -6,6 +6,7 @@ use crate::command::Command;
 use crate::database::{DatabasesSeen, Peer};
 use crate::dns::Dns;
 use crate::fence::FenceOrder;
+use crate::files::FilesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::forward::{ForwarderSeen, Forwarding};
 use crate::history::HistorySample;
@@ -109,6 +110,8 @@ pub enum Event {
     Forwarder(Option<Box<ForwarderSeen>>),
     /// The state of this server's databases and of its relay.
     Databases(Box<DatabasesSeen>),
+    /// The state of a directory that this server shares.
+    Files { name: Name, seen: Box<FilesSeen> },
     /// The state of a backup that this server makes.
     Backup { name: Name, seen: Box<BackupSeen> },
     /// A [`Task::Swap`] has finished.

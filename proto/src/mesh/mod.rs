@@ -7,8 +7,8 @@
 //! depends on it. Until the rollback check has passed (rule P3), this node does not promise, vote or report.
 
 pub mod admin;
-mod backups;
 mod certificates;
+mod data;
 mod databases;
 mod event;
 mod evidence;
@@ -30,6 +30,7 @@ pub use serving::shutdown::survives_restart;
 use crate::backup::BackupSeen;
 use crate::database::DatabasesSeen;
 use crate::election::{self, Election};
+use crate::files::FilesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::id::{Name, NodeId};
 use crate::lease::{self, Lease};
@@ -124,6 +125,7 @@ pub struct Mesh {
     certificates: BTreeMap<Name, (CertificateSeen, Option<Box<CertificateClaim>>)>,
     databases: Option<Box<DatabasesSeen>>,
     backups: BTreeMap<Name, BackupSeen>,
+    files: BTreeMap<Name, FilesSeen>,
     gate: GateSeen,
     faults: BTreeSet<NodeFault>,
     traffic: TrafficSeen,
@@ -183,6 +185,7 @@ impl Mesh {
             certificates: BTreeMap::new(),
             databases: None,
             backups: BTreeMap::new(),
+            files: BTreeMap::new(),
             gate: start.gate,
             faults: BTreeSet::new(),
             traffic: TrafficSeen::default(),
@@ -292,6 +295,7 @@ impl Mesh {
             }
             Event::Forwarder(seen) => self.take_forwarder(seen),
             Event::Backup { name, seen } => self.take_backup(name, *seen),
+            Event::Files { name, seen } => self.take_files(name, *seen),
             Event::Databases(seen) => self.take_databases(seen),
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),

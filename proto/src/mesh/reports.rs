@@ -98,6 +98,7 @@ impl Mesh {
             certificate_claim: self.certificate_claim(self.reporter.sequence),
             databases: self.databases_seen(),
             backups: self.backups_seen(),
+            files: self.files_seen(),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),

@@ -110,6 +110,7 @@ pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<Incid
         | IncidentKind::Database(_)
         | IncidentKind::DatabaseDown(_)
         | IncidentKind::Backup(_)
+        | IncidentKind::Files(_)
         | IncidentKind::Isolated(_) => None,
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn current(state: &State, inventory: &Inventory) -> Vec<(IncidentKind
             let lasting = report.backups.get(name).filter(|seen| seen.is_lasting);
             lines.extend(lasting.and_then(|seen| seen.problem.as_deref()).map(|problem| {
                 let (node, problem) = (state.name_of(report.from), bounded_text(problem));
-                (kind.clone(), IncidentText::BackupProblem { node, problem })
+                (kind.clone(), IncidentText::DataProblem { node, problem })
             }));
         }
         if servers.iter().all(|node| inventory.is_lost(*node, INCIDENT_AFTER)) {

@@ -1,6 +1,6 @@
 //! Proposes incident lines: opens an incident when a problem persists, and closes it when the problem ends.
 
-use super::{alarms, backups, certificates, databases, digests, forwarders, host_keys, routing};
+use super::{alarms, backups, certificates, databases, digests, files, forwarders, host_keys, routing};
 use crate::codec;
 use crate::command::Command;
 use crate::id::{Name, NodeId};
@@ -42,6 +42,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     current.extend(routing::failures(state, inventory));
     current.extend(databases::current(state, inventory));
     current.extend(backups::current(state, inventory));
+    current.extend(files::current(state, inventory));
     // A new mesh has its first site a moment before it has the version for that site's incidents.
     current.retain(|(kind, _)| {
         codec::encode(kind, COMMAND_FRAME_BYTES_MAX).is_ok_and(|frame| state.version.has(&frame))
@@ -74,7 +75,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         .collect()
 }
 
-/// Flood, sensor, database and backup incidents get a line for each new fact. All others get only their opening line.
+/// Incidents about floods, sensors and data get a line for each new fact. All others get only their opening line.
 fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> bool {
     let Some(incident) = state.incidents.open(kind) else { return true };
     match kind {
@@ -82,6 +83,7 @@ fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> 
         | IncidentKind::InboundFlood(_)
         | IncidentKind::SensorBlind(_)
         | IncidentKind::Backup(_)
+        | IncidentKind::Files(_)
         | IncidentKind::Database(_) => {
             let line = Line::new(state.version, 0, incident_text.clone());
             incident.lines_dropped == 0 && incident.lines.iter().all(|told| !told.repeats(&line))
@@ -241,6 +243,7 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
             databases::ending(state, inventory, name)
         }
         IncidentKind::Backup(name) => backups::ending(state, inventory, name),
+        IncidentKind::Files(name) => files::ending(state, inventory, name),
         IncidentKind::ForwardingFailed(node) => forwarders::ending(state, inventory, *node),
         IncidentKind::Certificate(node, name) => certificates::ending(state, inventory, *node, name),
         IncidentKind::RoutingFailed(endpoint) => routing::ending(state, inventory, endpoint),

@@ -12,6 +12,7 @@ mod certificates;
 mod databases;
 mod digests;
 mod fences;
+mod files;
 mod forwarders;
 mod host_keys;
 mod incidents;

@@ -17,6 +17,7 @@ use crate::reason::Refusal;
 use crate::report::{Reach, Report, ServiceSeen};
 use crate::roster::{Member, Role, Standing};
 use crate::sign::{SecretKey, Signed};
+use crate::site::database::Alone;
 use crate::state::State;
 use crate::time::Span;
 use alloc::{
@@ -41,9 +42,11 @@ pub struct Prediction {
     pub decides: bool,
     /// The server of each endpoint, if it has one.
     pub endpoints: BTreeMap<Name, Option<Server>>,
+    /// The primary of each adopted database, if one would accept writes.
+    pub databases: BTreeMap<Name, Option<NodeId>>,
     /// Whether the others could isolate any single hostile node.
     pub isolates: bool,
-    /// How many arbitrary nodes may fail at once with every endpoint still served.
+    /// How many arbitrary nodes may fail at once with every endpoint and database still served.
     pub spare: usize,
 }
 
@@ -110,6 +113,7 @@ impl SimulatedMesh {
                 return;
             }
             self.record_holders();
+            self.record_primaries();
             let inventory = self.inventory();
             let Some(change) = planner::next_voters(&self.state, &inventory) else { return };
             let said: Vec<Confirmation> = inventory.live_reports().map(Report::confirmation).collect();
@@ -128,6 +132,12 @@ impl SimulatedMesh {
             present: config.voters.iter().copied().filter(|voter| self.up.contains_key(voter)).collect(),
             decides: self.decides(),
             endpoints: names.map(|name| (name.clone(), self.server_of(name))).collect(),
+            databases: self
+                .state
+                .databases
+                .keys()
+                .map(|name| (name.clone(), self.primary_of(name).map(|(node, _)| node)))
+                .collect(),
             isolates: self.isolates(),
             spare: self.spare(),
         }
@@ -152,6 +162,31 @@ impl SimulatedMesh {
         let ready = able.iter().copied().find(|node| inventory.is_ready(*node, spec));
         let server = |ready: bool| move |node| Server { node, ready };
         ready.map(server(true)).or_else(|| able.first().copied().map(server(false)))
+    }
+
+    /// The server that would accept writes, and how many more of the database's servers may be lost.
+    fn primary_of(&self, name: &Name) -> Option<(NodeId, usize)> {
+        let (record, spec) = self.state.databases.get(name).zip(self.state.site.databases.get(name))?;
+        let servers = &self.state.database_servers(name) & &self.up.keys().copied().collect();
+        let all = Vec::from_iter([record.primary].into_iter().chain(record.synced.iter().copied()));
+        let current = Vec::from_iter(all.iter().filter(|node| servers.contains(node)));
+        // Without a majority, a lost primary or copy cannot leave the record.
+        let can_go_on = self.decides() || current.len() == all.len();
+        let copies = servers.len().checked_sub(1 + usize::from(spec.alone == Alone::Wait))?;
+        Some((**current.first().filter(|_| can_go_on)?, copies.min(current.len() - 1)))
+    }
+
+    /// Every copy that is up becomes synchronous.
+    fn record_primaries(&mut self) {
+        for name in self.state.databases.keys().cloned().collect::<Vec<_>>() {
+            let Some((primary, _)) = self.primary_of(&name) else { continue };
+            let mut synced = self.state.database_servers(&name);
+            synced.retain(|node| *node != primary && self.up.contains_key(node));
+            self.state
+                .databases
+                .entry(name)
+                .and_modify(|record| (record.primary, record.synced) = (primary, synced));
+        }
     }
 
     /// Records takeovers: the serving node moves to the front of its plan.
@@ -182,7 +217,9 @@ impl SimulatedMesh {
         let up = |nodes: &BTreeSet<NodeId>| nodes.iter().filter(|n| self.up.contains_key(n)).count();
         let voting = up(&self.state.config.voters).saturating_sub(self.state.config.takeover_quorum());
         let serving = up(&self.state.candidates()).saturating_sub(1);
-        if endpoints.is_empty() { voting } else { voting.min(serving) }
+        let of_databases =
+            self.state.databases.keys().map(|name| self.primary_of(name).map_or(0, |(_, spare)| spare));
+        of_databases.fold(if endpoints.is_empty() { voting } else { voting.min(serving) }, usize::min)
     }
 
     /// The planner's input long after the last change.

@@ -16,6 +16,7 @@ use crate::codec::versions::is_default;
 use crate::config::Confirmation;
 use crate::database::{DatabaseSeen, DatabasesSeen};
 use crate::fence::Fenced;
+use crate::files::FilesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::forward::ForwarderSeen;
 use crate::id::{Name, NodeId};
@@ -74,6 +75,8 @@ pub struct Report {
     pub databases: Option<Box<DatabasesSeen>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: BTreeMap<Name, BackupSeen>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub files: BTreeMap<Name, FilesSeen>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -242,7 +245,7 @@ impl Report {
     pub fn shorten(&mut self) {
         const REASON_BYTES_MAX: usize = 100;
         (self.certificates, self.certificate_claim) = (Vec::new(), None);
-        self.backups.clear();
+        (self.backups, self.files) = Default::default();
         for seen in self.databases.iter_mut() {
             seen.relay_problem = None;
             seen.copies.values_mut().for_each(|copy| copy.problem = None);

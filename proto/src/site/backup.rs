@@ -1,6 +1,7 @@
 //! The site's backups.
 
 use super::database::{DatabaseSpec, is_plain_path};
+use super::files::FilesSpec;
 use crate::id::Name;
 use crate::limits::{
     BACKUP_EVERY_MS, BACKUP_KEEP_MS_MIN, BACKUP_PLACES_MAX, BACKUPS_MAX, COMMAND_BYTES_MAX, TEXT_BYTES_MAX,
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub const MINUTES_PER_DAY: u16 = 24 * 60;
 
-/// Regular dumps of one database. Each named server fetches its own, into a repository that only it can write.
+/// Regular dumps of one database or directory. Each named server fetches its own, into a repository that only it can write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
     pub of: Name,
@@ -53,12 +54,13 @@ pub struct Proof {
     pub database: String,
     /// Must return one number.
     pub query: Option<String>,
+    /// The smallest number that passes. For a directory, the number is that of its files.
     pub least: u64,
 }
 
 pub(super) fn check(
     all: &BTreeMap<Name, BackupSpec>,
-    databases: &BTreeMap<Name, DatabaseSpec>,
+    (databases, files): (&BTreeMap<Name, DatabaseSpec>, &BTreeMap<Name, FilesSpec>),
     report_error: &mut impl FnMut(String, String),
 ) {
     if all.len() > BACKUPS_MAX {
@@ -66,8 +68,15 @@ pub(super) fn check(
     }
     for (name, spec) in all {
         let mut report_error = |key: &str, text| report_error(format!("backup.{name}.{key}"), text);
-        if !databases.contains_key(&spec.of) {
-            report_error("of", format!("there is no [database.{}]; write the name of one", spec.of));
+        let (of, is_directory) = (&spec.of, files.contains_key(&spec.of));
+        if !databases.contains_key(of) && !is_directory {
+            report_error(
+                "of",
+                format!("there is neither [database.{of}] nor [files.{of}]; write the name of one"),
+            );
+        }
+        if is_directory && spec.proof.query.is_some() {
+            report_error("prove.query", "a directory's proof counts its files; remove this key".into());
         }
         spec.check_places(&mut report_error);
         spec.check_times(&mut report_error);

@@ -9,6 +9,7 @@ pub mod certificate;
 pub mod database;
 pub mod dns;
 pub mod fence;
+pub mod files;
 pub mod floating_ip;
 pub mod guard;
 pub mod health;
@@ -55,6 +56,8 @@ pub struct Site {
     pub databases: BTreeMap<Name, database::DatabaseSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: BTreeMap<Name, backup::BackupSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub files: BTreeMap<Name, files::FilesSpec>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -217,7 +220,8 @@ impl Site {
         self.check_fence_tokens(&mut report_error);
         certificate::check(&self.certificates, &mut report_error);
         database::check(&self.databases, &self.endpoints, &mut report_error);
-        backup::check(&self.backups, &self.databases, &mut report_error);
+        files::check(&self.files, &self.databases, &mut report_error);
+        backup::check(&self.backups, (&self.databases, &self.files), &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(recipients::check(&self.notify));

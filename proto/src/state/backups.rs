@@ -5,29 +5,24 @@ use crate::backup::BackupRequest;
 use crate::command::Outcome;
 use crate::id::{Name, NodeId};
 use crate::reason::{Reason, Refusal};
-use crate::roster::Standing;
 use alloc::{collections::BTreeSet, vec::Vec};
 
 impl State {
-    /// The servers that make a backup, and so may read its database. None is isolated or on probation.
+    /// The servers that make a backup, and so may read its data.
     #[must_use]
     pub fn backup_servers(&self, name: &Name) -> BTreeSet<NodeId> {
-        let names = self.site.backups.get(name).into_iter().flat_map(|spec| &spec.servers);
-        let members = names.filter_map(|name| self.member_named(name.as_str()));
-        let trusted = members.filter(|member| !matches!(member.standing, Standing::Probation { .. }));
-        trusted.map(|member| member.id).filter(|node| !self.is_isolated(*node)).collect()
+        self.site.backups.get(name).map(|spec| self.trusted_among(&spec.servers)).unwrap_or_default()
     }
 
-    /// The servers that `node` asks for a dump, in order: itself, the other synchronous copies, and last the primary.
+    /// The servers that `node` asks for a dump, in order: itself, the other current copies, and last a primary.
     #[must_use]
     pub fn backup_sources(&self, name: &Name, node: NodeId) -> Vec<NodeId> {
         let Some(of) = self.site.backups.get(name).map(|spec| &spec.of) else { return Vec::new() };
-        let Some(record) = self.databases.get(of) else { return Vec::new() };
-        let mut sources = Vec::from_iter(record.synced.iter().copied());
+        let (record, servers) = (self.databases.get(of), self.database_servers(of));
+        let copies = record.map_or_else(|| self.files_servers(of), |record| &record.synced & &servers);
+        let mut sources = Vec::from_iter(copies);
         sources.sort_by_key(|source| *source != node);
-        sources.push(record.primary);
-        let servers = self.database_servers(of);
-        sources.retain(|source| servers.contains(source));
+        sources.extend(record.map(|record| record.primary).filter(|primary| servers.contains(primary)));
         sources
     }
 

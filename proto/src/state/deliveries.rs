@@ -45,6 +45,7 @@ impl State {
             | IncidentKind::Database(_)
             | IncidentKind::DatabaseDown(_)
             | IncidentKind::Backup(_)
+            | IncidentKind::Files(_)
             | IncidentKind::Trial => format!("{kind}"),
             IncidentKind::NodeLost(node) => format!("node {} lost", name(node)),
             IncidentKind::ServiceDown(node, service) => format!("service {service} fails on {}", name(node)),

@@ -74,6 +74,8 @@ pub enum IncidentKind {
     DatabaseDown(Name),
     /// A backup fails, is late, has shrunk, or cannot be restored.
     Backup(Name),
+    /// A directory is not copied, or has two versions of a file.
+    Files(Name),
 }
 
 impl fmt::Display for IncidentKind {
@@ -108,6 +110,7 @@ impl fmt::Display for IncidentKind {
             }
             Self::DatabaseDown(name) => write!(f, "database {name} is down"),
             Self::Backup(name) => write!(f, "backup {name} needs attention"),
+            Self::Files(name) => write!(f, "directory {name} needs attention"),
             Self::Recovery => f.write_str("the mesh was recovered"),
             Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }

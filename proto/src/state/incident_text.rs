@@ -248,11 +248,13 @@ sentences! {
         DatabaseSafe { node: String } = "{node} is the primary, and a copy has every commit";
         DatabaseRemoved = "the database is no longer part of the site";
 
-        // Backups.
-        BackupProblem { node: String, problem: String } = "{node} {problem}";
+        // Backups and directories.
+        DataProblem { node: String, problem: String } = "{node} {problem}";
         BackupWithoutServer = "no server that makes this backup is in service. Repair one, or add another to `to` in site.toml";
         BackupWorks = "the backup works again";
         BackupRemoved = "the backup is no longer part of the site";
+        FilesCopied = "each server has the files of all others";
+        FilesRemoved = "the directory is no longer part of the site";
     }
 }
 

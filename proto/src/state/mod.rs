@@ -12,6 +12,7 @@ mod deliveries;
 mod drills;
 pub mod evidence;
 mod fences;
+mod files;
 pub mod genesis;
 mod host_keys;
 pub mod incident;

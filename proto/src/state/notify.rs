@@ -139,6 +139,7 @@ impl IncidentKind {
             | Self::ForwardingFailed(_)
             | Self::Database(_)
             | Self::Backup(_)
+            | Self::Files(_)
             | Self::Trial => false,
         }
     }

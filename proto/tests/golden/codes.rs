@@ -111,7 +111,7 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 83] {
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 103] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 105] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -212,10 +212,12 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 103] {
         DatabaseDown { node: text() };
         DatabaseSafe { node: text() };
         DatabaseRemoved;
-        BackupProblem { node: text(), problem: text() };
+        DataProblem { node: text(), problem: text() };
         BackupWithoutServer;
         BackupWorks;
         BackupRemoved;
+        FilesCopied;
+        FilesRemoved;
     )
 }
 

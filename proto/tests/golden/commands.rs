@@ -76,7 +76,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 27] {
+fn matters() -> [(&'static str, IncidentKind); 28] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -105,6 +105,7 @@ fn matters() -> [(&'static str, IncidentKind); 27] {
         Database(name("main"));
         DatabaseDown(name("main"));
         Backup(name("main"));
+        Files(name("uploads"));
     )
 }
 

@@ -230,6 +230,7 @@ fn report() -> impl Strategy<Value = Report> {
                     certificate_claim: None,
                     databases: None,
                     backups: std::collections::BTreeMap::new(),
+                    files: std::collections::BTreeMap::new(),
                     routing: Vec::new(),
                     forwarder: None,
                 }

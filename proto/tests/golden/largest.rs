@@ -10,6 +10,7 @@ use stead_proto::command::{Command, PlanReason};
 use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Problem, Request};
 use stead_proto::detect::{Detector, Inbound, Level};
 use stead_proto::fence::Fenced;
+use stead_proto::files::FilesSeen;
 use stead_proto::flood::monitor::{
     Attacked, Flood, InSeen, OutSeen, QueueSeen, SENDER_BYTES_MAX, SENDERS_MAX, TARGETS_MAX, ThrottleState,
     TrafficSeen,
@@ -170,6 +171,9 @@ fn report() -> Report {
         databases: Some(databases().into()),
         backups: (0..stead_proto::limits::BACKUPS_MAX)
             .map(|number| (name(number), BackupSeen { problem: Some(text()), ..crate::backups::seen() }))
+            .collect(),
+        files: (0..stead_proto::limits::DIRECTORIES_MAX)
+            .map(|number| (name(number), FilesSeen { problem: Some(text()), ..crate::files::seen() }))
             .collect(),
         fenced: vec![Fenced { node: NODE, epoch: u64::MAX, failed: Some(text()) }; FENCE_RESULTS_MAX],
         gate: GateSeen { rung: "lifetime".into(), slack_ms: u32::MAX, shortfalls: vec![text(); SHORTFALLS] },

@@ -15,6 +15,7 @@ mod commands;
 mod complete;
 mod databases;
 mod election;
+mod files;
 mod forward;
 mod frames;
 mod generate;
@@ -55,6 +56,7 @@ pub(crate) fn all() -> Samples {
     certificates::add(&mut samples);
     databases::add(&mut samples);
     backups::add(&mut samples);
+    files::add(&mut samples);
     samples
 }
 

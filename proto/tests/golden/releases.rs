@@ -33,7 +33,7 @@ const UNREACHED: [(&str, &str); 9] = [
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 72] = [
+const PROPOSED: [&str; 74] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -102,10 +102,12 @@ const PROPOSED: [&str; 72] = [
     "DatabaseDown",
     "DatabaseSafe",
     "DatabaseRemoved",
-    "BackupProblem",
+    "DataProblem",
     "BackupWithoutServer",
     "BackupWorks",
     "BackupRemoved",
+    "FilesCopied",
+    "FilesRemoved",
 ];
 
 /// One command and the state that it is applied to.

@@ -119,6 +119,7 @@ fn first() -> Report {
         certificate_claim: None,
         databases: None,
         backups: std::collections::BTreeMap::new(),
+        files: std::collections::BTreeMap::new(),
         routing: Vec::new(),
         forwarder: None,
     }
@@ -146,6 +147,7 @@ pub(crate) fn full() -> Report {
         certificate_claim: None,
         databases: None,
         backups: std::collections::BTreeMap::new(),
+        files: std::collections::BTreeMap::new(),
         routing: Vec::new(),
         forwarder: None,
     }

@@ -158,6 +158,7 @@ pub(crate) fn site() -> Site {
         certificates: BTreeMap::new(),
         databases: BTreeMap::new(),
         backups: BTreeMap::new(),
+        files: BTreeMap::new(),
     }
 }
 

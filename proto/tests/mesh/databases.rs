@@ -9,6 +9,7 @@ use stead_proto::incident::IncidentKind;
 use stead_proto::mesh::Event;
 use stead_proto::order::Act;
 use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
+use stead_proto::what_if::SimulatedMesh;
 
 const FLOOR: Position = Position { timeline: 1, lsn: 100 };
 const LATER: Position = Position { timeline: 1, lsn: 200 };
@@ -73,6 +74,23 @@ fn a_primary_that_cannot_find_postgresql_is_replaced() {
     let seen = DatabaseSeen::not_found(primary, Some(&record(&world)), "no such directory");
     report(&mut world, primary, seen);
     assert_eq!(record(&world).primary, copy);
+}
+
+#[test]
+fn what_if_predicts_a_takeover_only_by_a_synchronous_copy_with_a_majority() {
+    let (mut world, [primary, copy, other]) = protected(false);
+    let predict = |world: &World, lost: &[NodeId]| {
+        let now = stead_proto::mesh::Now { at: world.now, unix_ms: 0 };
+        let own = |node| (node, world.nodes[&node].mesh.as_ref().unwrap().status(now, "").own);
+        let reports = [primary, copy, other].map(own);
+        let mut mesh = SimulatedMesh::of(&world.state_at(world.log.len()), reports.into());
+        mesh.lose(&lost.iter().copied().collect());
+        (mesh.outlook().databases[&name()], mesh.outlook().spare)
+    };
+    assert_eq!([predict(&world, &[]), predict(&world, &[primary])], [(Some(primary), 1), (Some(copy), 0)]);
+    assert_eq!([predict(&world, &[primary, other]), predict(&world, &[copy, other])], [(None, 0); 2]);
+    tell(&mut world, primary, LATER, Some(Change::Shrink([copy].into())));
+    assert_eq!([predict(&world, &[]), predict(&world, &[primary])], [(Some(primary), 0), (None, 0)]);
 }
 
 #[test]

@@ -32,6 +32,8 @@ pub enum Fault {
     PacketsAreLost,
     CopyDies,
     CopyPauses,
+    /// The copy's server starts from an image of its database that is some seconds old.
+    CopyIsRestored,
     /// A planned switchover.
     EndpointMoves,
 }
@@ -45,7 +47,10 @@ pub fn play(
     gap: Duration,
 ) -> anyhow::Result<Duration> {
     let servers = lab.until_protected()?;
-    let [primary, _] = servers;
+    let [primary, copy] = servers;
+    if faults.contains(&Fault::CopyIsRestored) {
+        while_off(lab, copy, "rm -rf image; cp -a main image")?;
+    }
     lab.move_to(primary)?;
     let ready = Instant::now();
     lab.until("all clients write", |_| {
@@ -87,6 +92,7 @@ impl Fault {
             Self::PostgresPauses => lab.server(primary)?.signal(Part::Postgres, Signal::STOP),
             Self::AgentPauses => lab.server(primary)?.signal(Part::Agent, Signal::STOP),
             Self::CopyPauses => lab.server(copy)?.signal(Part::Postgres, Signal::STOP),
+            Self::CopyIsRestored => while_off(lab, copy, "rm -rf main; cp -a image main")?,
             Self::ServerIsCutOff => lab.mesh.set_partitioned(primary, true)?,
             Self::LinkIsCut => lab.mesh.lab.partition(&[&[here], &[there]])?,
             Self::LinkIsCutOneWay => lab.mesh.lab.cut(there, here)?,
@@ -103,6 +109,15 @@ impl Fault {
         }
         Ok(())
     }
+}
+
+/// Runs a script on a server's disk between a kill and a boot.
+fn while_off(lab: &mut DatabaseLab, server: usize, script: &str) -> anyhow::Result<()> {
+    lab.server(server)?.kill()?;
+    let disk = lab.mesh.player(server)?.directory().join("database");
+    let status = std::process::Command::new("sh").args(["-ec", script]).current_dir(disk).status()?;
+    anyhow::ensure!(status.success(), "{script}: {status}");
+    lab.server(server)?.boot()
 }
 
 fn repair(lab: &mut DatabaseLab) -> anyhow::Result<()> {

@@ -7,6 +7,7 @@ pub mod backup;
 pub mod checker;
 pub mod fault;
 mod server;
+pub mod wiki;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

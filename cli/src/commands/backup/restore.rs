@@ -20,10 +20,11 @@ use stead_node::backup::Repository;
 use stead_proto::backup;
 use stead_proto::id::Name;
 
-/// Write a snapshot as SQL
+/// Write a snapshot to a file
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Run it as root on a server that makes this backup. It changes no database: load the SQL into a new cluster with psql.
+Run it as root on a server that makes this backup. A database comes as SQL for psql, and a directory as a tar archive.
+The site itself is not changed.
 
 Examples:
   stead backup restore main --output main.sql
@@ -62,8 +63,9 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
         return Err(Failure::Usage(format!("{file} exists. Choose another name")));
     }
     let answers = session.ask().await;
-    let spec = backup_named(state(&Agreement::of(&answers))?.0, name)?;
-    let repository = Repository::of(name, spec);
+    let (state, _) = state(&Agreement::of(&answers))?;
+    let spec = backup_named(state, name)?;
+    let repository = Repository::of(&state.site, name, spec);
     if !repository.path().join("config").exists() {
         let (path, servers) =
             (repository.path(), list(&Vec::from_iter(spec.servers.iter().map(Name::as_str))));
@@ -83,12 +85,15 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
     write_file(&repository, &snapshot, &args.output).await.map_err(failed)?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let restored = Restored { snapshot: view::snapshot(&host, &snapshot), file: file.to_string() };
-    session.output.document(&restored, |_| {
+    let next = if state.site.files.contains_key(&spec.of) {
+        format!("Unpack it into an empty directory:\n  tar --extract --directory DIRECTORY --file {file}")
+    } else {
         format!(
-            "{file} is snapshot {id} of {time} ({}). Load it into a new cluster:\n  \
-             runuser -u postgres -- psql --port PORT --quiet postgres < {file}\n",
-            size(snapshot.bytes)
+            "Load it into a new cluster:\n  runuser -u postgres -- psql --port PORT --quiet postgres < {file}"
         )
+    };
+    session.output.document(&restored, |_| {
+        format!("{file} is snapshot {id} of {time} ({}). {next}\n", size(snapshot.bytes))
     })?;
     Ok(Exit::Ok)
 }

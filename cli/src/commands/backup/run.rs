@@ -41,7 +41,7 @@ pub(super) async fn run(session: &Session, args: &RunArgs) -> Result<Exit, Failu
     let agreement = Agreement::of(&answers);
     let (state, _) = state(&agreement)?;
     let of = &backup_named(state, name)?.of;
-    if !state.databases.contains_key(of) {
+    if state.site.databases.contains_key(of) && !state.databases.contains_key(of) {
         return Err(Failure::Failed(format!("database {of} is not adopted yet: `stead status` says why")));
     }
     let before = view::backups(&agreement);

@@ -8,6 +8,7 @@ mod certificate;
 mod database;
 mod endpoint;
 mod fence;
+mod files;
 mod forward;
 mod guard;
 mod notify;
@@ -94,6 +95,10 @@ impl SiteFile {
                 site.databases.insert(name, spec);
             }
         }
+        for (name, value) in root.named_tables("files") {
+            site.files
+                .extend(named(name, &value).and_then(|(name, table)| Some((name, files::read(&table)?))));
+        }
         for (name, value) in root.named_tables("backup") {
             if let Some((name, table)) = named(name, &value)
                 && let Some(spec) = backup::read(&table, &name)
@@ -146,17 +151,15 @@ impl SiteFile {
         });
         let fencing =
             self.site.fence.iter().flat_map(|fence| &fence.by).map(|node| ("fence.by".into(), node));
-        let databases = self.site.databases.iter();
-        let copies = databases
-            .flat_map(|(name, spec)| spec.on.iter().map(move |node| (format!("database.{name}.on"), node)));
-        let backups = self.site.backups.iter();
-        let stores = backups.flat_map(|(name, spec)| {
-            spec.servers.iter().map(move |node| (format!("backup.{name}.to"), node))
-        });
+        let databases =
+            self.site.databases.iter().map(|(name, spec)| (format!("database.{name}.on"), &spec.on));
+        let files = self.site.files.iter().map(|(name, spec)| (format!("files.{name}.on"), &spec.on));
+        let backups =
+            self.site.backups.iter().map(|(name, spec)| (format!("backup.{name}.to"), &spec.servers));
+        let data = databases.chain(files).chain(backups);
         preferred
             .chain(fencing)
-            .chain(copies)
-            .chain(stores)
+            .chain(data.flat_map(|(key, nodes)| nodes.iter().map(move |node| (key.clone(), node))))
             .filter(|(_, node)| !nodes.contains(node))
             .map(|(key, node)| {
                 self.lines.problem(&key, format!("there is no node {node:?}; write one of: {known}"))

@@ -17,6 +17,7 @@ use stead_proto::service::{Check, Restart, RestartHow, Service};
 use stead_proto::site::backup::{BackupSpec, Keep, Proof};
 use stead_proto::site::certificate::{CertificateSpec, Reload};
 use stead_proto::site::database::{DatabaseSpec, Installation};
+use stead_proto::site::files::FilesSpec;
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
 #[must_use]
@@ -25,6 +26,7 @@ pub fn write(site: &Site) -> String {
     sections.extend(site.endpoints.iter().map(|(name, spec)| endpoint(name, spec)));
     sections.extend(site.certificates.iter().map(|(name, spec)| certificate(name, spec)));
     sections.extend(site.databases.iter().map(|(name, spec)| database(name, spec)));
+    sections.extend(site.files.iter().map(|(name, spec)| files(name, spec)));
     sections.extend(site.backups.iter().map(|(name, spec)| backup(name, spec)));
     let charter = &site.charter;
     let mut lines = Lines::under("[charter]");
@@ -165,6 +167,14 @@ fn database(name: &Name, spec: &DatabaseSpec) -> String {
     lines.set("alone", quoted(spec.alone.as_str()));
     lines.set("patience", quoted(&ms_text(spec.patience_ms)));
     spec.endpoint.iter().for_each(|endpoint| lines.set("endpoint", quoted(endpoint.as_str())));
+    lines.0
+}
+
+fn files(name: &Name, spec: &FilesSpec) -> String {
+    let mut lines = Lines::under(&format!("[files.{}]", key(name)));
+    lines.set("on", names(spec.on.iter()));
+    lines.set("path", quoted(&spec.path));
+    lines.set("every", quoted(&ms_text(spec.every_ms)));
     lines.0
 }
 

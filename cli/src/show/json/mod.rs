@@ -11,6 +11,7 @@ mod cases;
 mod certificate;
 mod database;
 mod endpoint;
+mod files;
 mod forwarder;
 mod recipients;
 mod report;
@@ -21,6 +22,7 @@ pub use cases::{Accusation, Accused, Cases, Fence, IsolatedNode};
 pub use certificate::Certificate;
 pub use database::{Database, DatabaseServer};
 pub use endpoint::{Endpoint, Routing, Trouble};
+pub use files::Files;
 pub use forwarder::Forwarder;
 pub use recipients::Recipient;
 pub use report::{
@@ -100,6 +102,8 @@ pub struct Mesh {
     pub certificates: Vec<Certificate>,
     /// The databases.
     pub databases: Vec<Database>,
+    /// Each directory on each node that shares it.
+    pub files: Vec<Files>,
     /// Each backup on each node that makes it.
     pub backups: Vec<Backup>,
     /// The open incidents, the newest first.
@@ -278,7 +282,7 @@ pub struct Incident {
     /// Its kind: `move`, `vacant`, `node-lost`, `service-down`, `node-unwell`, `voters`, `roster`,
     /// `outbound-flood`, `inbound-flood`, `sensor-blind`, `isolated`, `host-key`, `locked-out`, `demoted`,
     /// `neglect`, `order-refused`, `trial`, `recovery`, `drill`, `diverged`, `copied`, `routing-failed`,
-    /// `forwarding-failed` or `certificate`.
+    /// `forwarding-failed`, `certificate`, `database`, `database-down`, `files` or `backup`.
     pub matter: &'static str,
     /// A one-line description.
     pub title: String,

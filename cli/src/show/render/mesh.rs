@@ -1,8 +1,9 @@
 //! The status of the mesh, its endpoints and incidents as text.
 
+use super::data;
 use super::paint::{Paint, tone};
 use super::table::Table;
-use crate::json::{Certificate, Database, Endpoint, Forwarder, Incident, Mesh, Node, health_word};
+use crate::json::{Certificate, Endpoint, Forwarder, Incident, Mesh, Node, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
@@ -45,11 +46,15 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
     }
     if !mesh.databases.is_empty() {
         text.push('\n');
-        text.push_str(&databases(&mesh.databases, paint));
+        text.push_str(&data::databases(&mesh.databases, paint));
+    }
+    if !mesh.files.is_empty() {
+        text.push('\n');
+        text.push_str(&data::files(&mesh.files, paint));
     }
     if !mesh.backups.is_empty() {
         text.push('\n');
-        text.push_str(&super::backup::backups(&mesh.backups, paint, now_unix_ms));
+        text.push_str(&data::backups(&mesh.backups, paint, now_unix_ms));
     }
     if !mesh.incidents.is_empty() {
         text.push('\n');
@@ -99,33 +104,6 @@ fn certificates(certificates: &[Certificate], paint: Paint) -> String {
         let [expires, renews] =
             [one.expires_unix_ms, one.renews_unix_ms].map(|at| at.map(date).unwrap_or_default());
         table.row([one.name.clone(), one.node.clone(), one.state.into(), expires, renews]);
-    }
-    table.render(paint)
-}
-
-fn databases(databases: &[Database], paint: Paint) -> String {
-    let mut table = Table::new(["database", "state", "port", "node", "part", "could take over"]);
-    for database in databases {
-        for one in &database.servers {
-            let part = one.copied_percent.map_or(one.state.into(), |percent| format!("copying, {percent} %"));
-            let is_primary = database.primary.as_ref() == Some(&one.node);
-            let could = if is_primary {
-                ""
-            } else if one.synchronous {
-                "yes"
-            } else {
-                "no"
-            };
-            let port = database.port.to_string();
-            table.row([
-                database.name.clone(),
-                database.state.into(),
-                port,
-                one.node.clone(),
-                part,
-                could.into(),
-            ]);
-        }
     }
     table.render(paint)
 }

@@ -2,16 +2,16 @@
 //!
 //! **Invariant.** The text depends only on a [`crate::json`] value, the colour setting and the current time.
 
-mod backup;
 mod change;
+mod data;
 mod mesh;
 mod paint;
 mod table;
 mod traffic;
 mod why;
 
-pub(crate) use backup::{backup_step, backups};
 pub(crate) use change::{FEW_VOTERS_WARNING, SYSTEMD_HINT, done, short};
+pub(crate) use data::{backup_step, backups, databases};
 pub(crate) use mesh::{advice, endpoints, incident, incidents, node_answer, node_role, node_state, status};
 pub(crate) use paint::{Paint, Tone, tone};
 pub(crate) use table::Table;

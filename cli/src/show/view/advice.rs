@@ -42,6 +42,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     wrong.extend(mesh.nodes.iter().flat_map(complaints));
     wrong.extend(mesh.services.iter().filter_map(failing));
     wrong.extend(mesh.databases.iter().flat_map(|database| database.problems.clone()));
+    wrong.extend(mesh.files.iter().filter_map(|files| files.problem.clone()));
     wrong.extend(mesh.backups.iter().filter_map(|backup| backup.problem.clone()));
     wrong.extend(
         mesh.certificates.iter().filter_map(|one| Some(format!("{} {}", one.node, one.problem.as_ref()?))),

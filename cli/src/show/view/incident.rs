@@ -56,5 +56,6 @@ const fn word(kind: &IncidentKind) -> &'static str {
         IncidentKind::Database(_) => "database",
         IncidentKind::DatabaseDown(_) => "database-down",
         IncidentKind::Backup(_) => "backup",
+        IncidentKind::Files(_) => "files",
     }
 }

@@ -9,6 +9,7 @@ mod cases;
 mod certificate;
 mod database;
 mod endpoint;
+mod files;
 mod forwarder;
 mod incident;
 mod node;
@@ -24,6 +25,7 @@ pub(crate) use candidates::unfit;
 pub(crate) use cases::cases;
 pub(crate) use database::databases;
 pub(crate) use endpoint::routes_to;
+pub(crate) use files::files;
 pub(crate) use incident::{incident, incidents};
 pub(crate) use node::node;
 pub(crate) use rates::{SAMPLES_MAX, Trace, Traces};
@@ -58,6 +60,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         services,
         certificates: certificate::certificates(agreement),
         databases: databases(agreement),
+        files: files(agreement),
         backups: backups(agreement),
         incidents: open.unwrap_or_default(),
         recipients: state.map(|state| recipients(agreement, state)).unwrap_or_default(),

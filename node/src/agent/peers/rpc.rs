@@ -1,4 +1,4 @@
-//! Requests on the Raft plane: Raft frames, forwarded operator requests, and reads of dumps.
+//! Requests on the Raft plane: Raft frames, forwarded operator requests, dumps and files.
 //!
 //! A request is one type byte and the frame, so Raft frames need no envelope.
 
@@ -13,15 +13,17 @@ use stead_proto::id::NodeId;
 use stead_proto::limits::{ADMIN_FRAME_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 
 use super::carrier::Carrier;
+use crate::bulk;
 use crate::consensus::{RaftClient, RaftClientError};
 use crate::transport::CallError;
 
 const CONSENSUS: u8 = 0;
 const ADMIN: u8 = 1;
-const DUMP: u8 = 2;
+pub(crate) const DUMP: u8 = 2;
+pub(crate) const FILES: u8 = 3;
 
 /// A chunk crosses a line of 1 Mbit/s in a third of this.
-const DUMP_DEADLINE: Duration = Duration::from_secs(15);
+const BULK_DEADLINE: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(crate) enum PeerRequest<'a> {
@@ -29,6 +31,7 @@ pub(crate) enum PeerRequest<'a> {
     /// A forwarded operator request, and the version that the peer can read.
     Admin(MeshVersion, Box<admin::Request>),
     Dump(&'a [u8]),
+    Files(&'a [u8]),
 }
 
 impl<'a> PeerRequest<'a> {
@@ -39,6 +42,7 @@ impl<'a> PeerRequest<'a> {
                 Ok(Self::Admin(MeshVersion::of(body), codec::decode(body, ADMIN_FRAME_BYTES_MAX)?))
             }
             Some((&DUMP, body)) => Ok(Self::Dump(body)),
+            Some((&FILES, body)) => Ok(Self::Files(body)),
             Some(_) | None => Err(CodecError::Malformed),
         }
     }
@@ -59,13 +63,13 @@ pub(crate) async fn forward(
     }))
 }
 
-/// Asks a peer for a part of a dump.
-pub(crate) async fn read_dump(
-    carrier: impl Carrier,
-    to: NodeId,
-    body: Vec<u8>,
-) -> Result<Vec<u8>, CallError> {
-    carrier.call(to, frame(DUMP, &body), DUMP_DEADLINE, crate::backup::FRAME_BYTES_MAX).await
+/// Makes calls of one kind: [`DUMP`] or [`FILES`].
+pub(crate) fn bulk_calls(carrier: impl Carrier + Clone, kind: u8) -> bulk::Call {
+    Arc::new(move |to, body| {
+        let carrier = carrier.clone();
+        async move { carrier.call(to, frame(kind, &body), BULK_DEADLINE, bulk::FRAME_BYTES_MAX).await }
+            .boxed()
+    })
 }
 
 /// Sends Raft frames over a [`Carrier`].

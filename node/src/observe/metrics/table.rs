@@ -259,6 +259,23 @@ pub(super) const METRICS: &[Metric] = &[
             }
         },
     ),
+    // Directories.
+    gauge("stead_files_waiting", "Changes of other nodes that the node has yet to copy.", |s, take| {
+        s.own
+            .files
+            .iter()
+            .for_each(|(name, seen)| take(&[("files", name.as_str())], u64::from(seen.waiting).into()));
+    }),
+    gauge(
+        "stead_files_problem",
+        "Whether the node's directory needs attention. `stead status` says why.",
+        |s, take| {
+            s.own
+                .files
+                .iter()
+                .for_each(|(name, seen)| take(&[("files", name.as_str())], seen.problem.is_some().into()));
+        },
+    ),
     // Backups.
     gauge(
         "stead_backup_newest_timestamp_seconds",

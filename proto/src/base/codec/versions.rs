@@ -145,11 +145,16 @@ pub const ADDED: &[Added] = &[
     Added { version: 7, to: "Request", name: "Snapshots" },
     Added { version: 7, to: "Answer", name: "Snapshots" },
     Added { version: 7, to: "IncidentKind", name: "Backup" },
-    Added { version: 7, to: "IncidentText", name: "BackupProblem" },
+    Added { version: 7, to: "IncidentText", name: "DataProblem" },
     Added { version: 7, to: "IncidentText", name: "BackupWithoutServer" },
     Added { version: 7, to: "IncidentText", name: "BackupWorks" },
     Added { version: 7, to: "IncidentText", name: "BackupRemoved" },
     Added { version: 7, to: "Reason", name: "NoSuchBackup" },
+    Added { version: 7, to: "Site", name: "files" },
+    Added { version: 7, to: "Report", name: "files" },
+    Added { version: 7, to: "IncidentKind", name: "Files" },
+    Added { version: 7, to: "IncidentText", name: "FilesCopied" },
+    Added { version: 7, to: "IncidentText", name: "FilesRemoved" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

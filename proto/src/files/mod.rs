@@ -1,0 +1,32 @@
+//! Directories that several servers keep equal: which of two versions of a file stays, and what a server reports.
+//!
+//! Each file has a version vector (Parker et al., "Detection of Mutual Inconsistency in Distributed Systems", 1983).
+//! So no server is special, and nothing has to happen at a takeover or when a server returns.
+//!
+//! **Invariant.** A version replaces only those that its author had. If two servers have changed a file
+//! independently, both contents stay, and a change wins over a deletion.
+
+mod entry;
+mod path;
+
+pub use entry::{Content, Entry, Merge};
+pub use path::{FilePath, RESERVED};
+
+use crate::id::NodeId;
+use alloc::{collections::BTreeMap, string::String};
+use serde::{Deserialize, Serialize};
+
+/// One directory on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilesSeen {
+    pub files: u32,
+    pub bytes: u64,
+    /// Links, devices and SQLite databases, which are not copied.
+    pub skipped: u32,
+    /// Changes of other servers that it knows of, and has yet to copy.
+    pub waiting: u32,
+    /// For each peer that it has ever caught up with: how much older than the last contact that state is.
+    pub behind_ms: BTreeMap<NodeId, u32>,
+    /// What is wrong and what to do. It completes a sentence that begins with the server's name.
+    pub problem: Option<String>,
+}
