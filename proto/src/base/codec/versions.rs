@@ -189,7 +189,7 @@ impl Place {
     fn find(of: &'static str, variant: Option<&'static str>) -> Self {
         let place = Self { of, variant, grew: true };
         let length = of.len() + variant.map_or(0, |variant| "::".len() + variant.len());
-        let may_have_grown = MAY_HAVE_GROWN & bit(length, of, variant.unwrap_or(of)) != 0 || cfg!(test);
+        let may_have_grown = may_be_added(length, of, variant.unwrap_or(of));
         Self { grew: may_have_grown && rows().any(|row| place.is(row.to)), ..place }
     }
 
@@ -203,7 +203,7 @@ impl Place {
 
     /// The version that added this field or variant.
     pub(super) fn since(&self, name: &str) -> u8 {
-        if !self.grew {
+        if !self.grew || !may_be_added(name.len(), name, name) {
             return FIRST;
         }
         rows().find(|row| row.name == name && self.is(row.to)).map_or(FIRST, |row| row.version)
@@ -232,20 +232,28 @@ pub(super) enum Field {
     },
 }
 
-/// A Bloom filter of the places in [`ADDED`]. It spares most values the search through all rows.
-const MAY_HAVE_GROWN: u128 = {
-    let (mut bits, mut rest) = (0, ADDED);
+/// A Bloom filter of the places and the names in [`ADDED`]. It spares most values the search through all rows.
+#[expect(clippy::indexing_slicing, reason = "`get_mut` is not available in a constant")]
+static MAY_BE_ADDED: [bool; SLOTS] = {
+    let (mut slots, mut rest) = ([false; SLOTS], ADDED);
     while let [row, others @ ..] = rest {
-        (bits, rest) = (bits | bit(row.to.len(), row.to, row.to), others);
+        slots[slot(row.to.len(), row.to, row.to)] = true;
+        slots[slot(row.name.len(), row.name, row.name)] = true;
+        rest = others;
     }
-    bits
+    slots
 };
+const SLOTS: usize = 4_096;
+
+fn may_be_added(length: usize, start: &str, end: &str) -> bool {
+    MAY_BE_ADDED.get(slot(length, start, end)) == Some(&true) || cfg!(test)
+}
 
 /// Hashes a name of `length` bytes that begins like `start` and ends like `end`.
 #[expect(clippy::as_conversions, reason = "`From` is not available in a constant")]
-const fn bit(length: usize, start: &str, end: &str) -> u128 {
-    let (&[first, ..], &[.., last]) = (start.as_bytes(), end.as_bytes()) else { return 1 };
-    1 << ((length * 23 + first as usize * 7 + last as usize) % 128)
+const fn slot(length: usize, start: &str, end: &str) -> usize {
+    let (&[first, ..], &[.., last]) = (start.as_bytes(), end.as_bytes()) else { return 0 };
+    (length * 733 + first as usize * 27 + last as usize) % SLOTS
 }
 
 fn rows() -> impl Iterator<Item = &'static Added> {
