@@ -1,11 +1,12 @@
 //! The loop of one database on this server: look at PostgreSQL, let the keeper decide, publish, act.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use stead_proto::database::relay::Target;
-use stead_proto::database::{Action, DatabaseSeen, Facts, Keeper, Local, Problem, Stage, Step};
+use stead_proto::database::{Action, DatabaseSeen, Facts, Keeper, Local, Problem, Record, Stage, Step};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::rules::Rules;
 use stead_proto::site::database::DatabaseSpec;
@@ -14,6 +15,7 @@ use stead_proto::time::Span;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 
+use super::confirmed::Confirmed;
 use super::peers::Peers;
 use super::postgres::{Postgres, password::Password};
 use crate::{clock, log_events};
@@ -29,6 +31,7 @@ const FIND_EVERY: Duration = Duration::from_secs(2);
 pub(super) struct Context {
     pub(super) me: NodeId,
     pub(super) password: Arc<Password>,
+    pub(super) data_dir: PathBuf,
     pub(super) states: watch::Receiver<Arc<State>>,
     pub(super) peers: watch::Receiver<Peers>,
     /// The servers that the relay reaches.
@@ -48,13 +51,15 @@ pub(super) struct Update {
 struct Keeping {
     context: Context,
     name: Name,
+    confirmed: Confirmed,
     /// For the log.
     last: (Stage, Option<Problem>),
 }
 
 /// Ends when the database, or this server's copy, leaves the site.
 pub(super) async fn run(context: Context, name: Name) {
-    let mut keeping = Keeping { context, name, last: Default::default() };
+    let confirmed = Confirmed::load(context.data_dir.join(format!("database-{name}.confirmed")));
+    let mut keeping = Keeping { context, name, confirmed, last: Default::default() };
     while let Some((state, spec)) = keeping.spec() {
         let Context { me, password, .. } = &keeping.context;
         match Postgres::find(&spec, (state.cluster, *me), password.clone()).await {
@@ -166,7 +171,12 @@ impl Keeping {
     }
 
     /// Returns once the relay has the target.
-    async fn publish(&mut self, seen: DatabaseSeen, target: Option<(u64, Target)>) {
+    async fn publish(&mut self, mut seen: DatabaseSeen, target: Option<(u64, Target)>) {
+        let state = self.context.states.borrow().clone();
+        let is_own = |record: &&Record| record.primary == self.context.me && record.revision == seen.revision;
+        if let Some(record) = state.databases.get(&self.name).filter(is_own) {
+            seen.confirmed = tokio::task::block_in_place(|| self.confirmed.raise(record, seen.confirmed));
+        }
         let (database, (stage, problem)) =
             (&self.name, std::mem::replace(&mut self.last, (seen.stage, seen.problem.clone())));
         if stage.as_str() != seen.stage.as_str() {

@@ -5,6 +5,7 @@
 //! **Invariant.** The relay has a keeper's decision about access before that keeper acts. After a start of the
 //! agent, the relay keeps its old table until every keeper has decided, so no session is cut.
 
+mod confirmed;
 mod keeping;
 mod peers;
 mod postgres;
@@ -77,6 +78,7 @@ impl Databases {
             context: Context {
                 me,
                 password,
+                data_dir: config.data_dir.clone(),
                 states,
                 peers,
                 connected: connected.subscribe(),

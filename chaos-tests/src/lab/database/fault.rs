@@ -56,6 +56,10 @@ pub fn play(
     lab.until("all clients write", |_| {
         Ok((0..3).all(|it| checker.first_write(&[it], ready).is_some()).then_some(()))
     })?;
+    if faults.contains(&Fault::CopyIsRestored) {
+        // The mesh learns of a copy's progress with the primary's next reports.
+        lab.until("the image is old", |_| Ok(checker.first_write(&[0, 1, 2], ready + LASTS / 2)))?;
+    }
     let begun = Instant::now();
     for fault in faults {
         fault.inject(lab, servers)?;
