@@ -190,8 +190,11 @@ fn it_is_seen_when_every_name_server_returns_the_new_address() {
                 let found = service.read().unwrap();
                 let next = wanted(&mut holder(0, 1), &found);
                 assert_eq!(behind(&next.addresses).len(), 2, "{kind:?}");
-                service.replace(&found, &next).unwrap();
                 let end = Instant::now() + Duration::from_secs(10);
+                // On a busy machine, a name server that has just started may answer SERVFAIL.
+                while let Err(error) = service.replace(&found, &next) {
+                    assert!(Instant::now() < end, "{kind:?}: {error:?}");
+                }
                 while let [behind, ..] = behind(&next.addresses).as_slice() {
                     assert!(
                         behind.server.starts_with("ns2"),
