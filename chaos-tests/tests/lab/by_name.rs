@@ -30,12 +30,24 @@ fn begin(nodes: u8) -> anyhow::Result<(NamedMesh, PathBuf)> {
     Ok((NamedMesh::begin(&cast, Kind::Bind, "")?, directory))
 }
 
+fn until_visit_is(mesh: &NamedMesh, node: usize, expected: &Result<String, ErrorKind>) -> anyhow::Result<()> {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let visited = mesh.visit(node)?;
+        if visited == *expected {
+            return Ok(());
+        }
+        anyhow::ensure!(Instant::now() < end, "node {node} answers {visited:?} instead of {expected:?}");
+    }
+}
+
 fn play() -> anyhow::Result<()> {
     let (mut mesh, directory) = begin(3)?;
     let holder = mesh.until_it_leads_to_the_holder()?;
     for node in 0..3 {
         let expected = if node == holder { Ok("200".into()) } else { Err(ErrorKind::ConnectionRefused) };
-        assert_eq!(mesh.visit(node)?, expected, "node {node}, while {holder} holds");
+        // The endpoint has only just become a name. Each agent closes its port, and then installs the rule that refuses.
+        until_visit_is(&mesh, node, &expected)?;
     }
     let took = mesh.lose_holder()?;
     println!("FIGURE the name follows {} ms after the death of the holder's host", took.as_millis());
@@ -95,10 +107,8 @@ fn play_with_tiebreaker() -> anyhow::Result<()> {
     println!("FIGURE with a tiebreaker, the name follows after {} ms", took.as_millis());
     mesh.until_the_tiebreaker_is_free()?;
     assert_eq!(mesh.until_it_leads_to_the_holder()?, second, "the site does not move back");
-    assert_eq!(
-        (mesh.visit(first)?, mesh.visit(second)?),
-        (Err(ErrorKind::ConnectionRefused), Ok("200".into()))
-    );
+    until_visit_is(&mesh, first, &Err(ErrorKind::ConnectionRefused))?;
+    assert_eq!(mesh.visit(second)?, Ok("200".into()));
     mesh.stage().lose_host(first)?;
     mesh.stage().until("the holder serves alone", PATIENCE, |stage| {
         let is_alone = stage.status(second).ok()?.peers.iter().all(|peer| peer.heard_ms_ago > Some(2_000));

@@ -10,11 +10,13 @@ use std::convert::Infallible;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 use stead_proto::id::Name;
 
-const THREADS: usize = 4;
+/// Each connection has a thread, because a visitor that was cut off after the handshake never sends its request.
+const THREADS_MAX: usize = 512;
 const HUNG_MAX: usize = 256;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,14 +33,7 @@ pub struct SampleSite {
 
 /// Serves until the process ends. Fails if the port cannot be bound.
 pub fn serve(site: &SampleSite) -> io::Result<Infallible> {
-    let listener = listen(site.port)?;
-    let page = page(&site.name);
-    thread::scope(|scope| {
-        for _ in 1..THREADS {
-            scope.spawn(|| answer_all(&listener, site, &page));
-        }
-        answer_all(&listener, site, &page)
-    })
+    answer_all(&listen(site.port)?, site)
 }
 
 /// Binds a dual-stack socket, or IPv4 only if the kernel lacks IPv6.
@@ -61,8 +56,8 @@ fn page(name: &Name) -> String {
     )
 }
 
-fn answer_all(listener: &TcpListener, site: &SampleSite, page: &str) -> ! {
-    let mut hung = VecDeque::new();
+fn answer_all(listener: &TcpListener, site: &SampleSite) -> ! {
+    let (page, mut hung) = (Arc::new(page(&site.name)), VecDeque::new());
     loop {
         // An aborted connection or a lack of descriptors is temporary.
         let Ok((stream, _)) = listener.accept() else {
@@ -74,10 +69,11 @@ fn answer_all(listener: &TcpListener, site: &SampleSite, page: &str) -> ! {
             if hung.len() > HUNG_MAX {
                 hung.pop_front();
             }
-        } else {
+        } else if Arc::strong_count(&page) <= THREADS_MAX {
             hung.clear();
-            // Ignore clients that disconnect early.
-            let _broken_off = answer(&stream, page);
+            let page = page.clone();
+            // Without a thread, the connection is closed.
+            let _detached = thread::Builder::new().spawn(move || answer(&stream, &page));
         }
     }
 }
@@ -101,6 +97,20 @@ fn answer(mut stream: &TcpStream, page: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn clients_that_send_nothing_delay_no_other() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let at = listener.local_addr().unwrap();
+        let site = SampleSite { port: at.port(), name: "a".parse().unwrap(), hang_while: None };
+        thread::spawn(move || answer_all(&listener, &site));
+        let _silent = Vec::from_iter((0..100).map(|_| TcpStream::connect(at).unwrap()));
+        let (mut client, mut page) = (TcpStream::connect(at).unwrap(), String::new());
+        client.set_read_timeout(Some(5 * CLIENT_TIMEOUT)).unwrap();
+        client.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
+        client.read_to_string(&mut page).unwrap();
+        assert!(page.contains("served by a"), "{page}");
+    }
 
     #[test]
     fn the_page_is_as_long_as_it_says_and_names_its_server() {
