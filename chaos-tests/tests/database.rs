@@ -1,18 +1,21 @@
-//! The rules of database failover, on a model of PostgreSQL. `--test lab databases` uses the real one.
+//! The rules of database failover, on a model of each engine. `--test lab_data` uses the real ones.
 
 use chaos_tests::sim::database::search;
 use stead_proto::rules::{Rule, Rules};
+use stead_proto::site::database::Engine;
 
 /// `STEAD_SEEDS=N` searches longer.
 #[test]
 fn no_acknowledged_commit_is_lost_and_every_copy_returns() {
     let seeds = std::env::var("STEAD_SEEDS").map_or(150, |seeds| seeds.parse().unwrap());
-    let totals = search(0..seeds, Rules::SOUND).unwrap();
-    println!("{seeds} runs: {totals:?}");
-    assert!(
-        totals.promotions > seeds && totals.rewinds > seeds && totals.acknowledged > 100 * seeds,
-        "{totals:?}"
-    );
+    for engine in [Engine::Postgres, Engine::MariaDb] {
+        let totals = search(0..seeds, engine, Rules::SOUND).unwrap();
+        println!("{engine:?}, {seeds} runs: {totals:?}");
+        assert!(
+            totals.promotions > seeds && totals.rewinds > seeds && totals.acknowledged > 100 * seeds,
+            "{totals:?}"
+        );
+    }
 }
 
 #[test]
@@ -31,8 +34,11 @@ fn every_rule_is_needed() {
         D5Floor,
         D5Complete,
         D5Checkpoint,
+        D6Forgotten,
     ] {
-        let mut failures = (0..300).filter_map(|seed| search([seed], Rules::SOUND.without(rule)).err());
+        let engine = if rule == D6Forgotten { Engine::MariaDb } else { Engine::Postgres };
+        let mut failures =
+            (0..300).filter_map(|seed| search([seed], engine, Rules::SOUND.without(rule)).err());
         let unsafe_run = failures.find(|(_, why)| !why.starts_with("no recovery"));
         assert!(unsafe_run.is_some(), "{rule:?} is disabled, but no run lost data");
         println!("{rule:?}: {unsafe_run:?}");

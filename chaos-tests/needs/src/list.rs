@@ -8,13 +8,14 @@ use std::sync::Once;
 use std::{env, fs};
 
 /// What has to be installed on Debian 12 for the programs that tests start.
-const PACKAGES: [(&str, &str); 21] = [
+const PACKAGES: [(&str, &str); 22] = [
     ("aiosmtpd", "python3-aiosmtpd"),
     ("clang-14", "clang-14 llvm-14 libbpf-dev"),
     ("ip", "iproute2"),
     ("iptables", "iptables"),
     ("knotd", "knot"),
     ("lexicon", "lexicon"),
+    ("mariadbd", "mariadb-server"),
     ("mkfs.btrfs", "btrfs-progs"),
     ("mkfs.ext4", "e2fsprogs"),
     ("named", "bind9"),

@@ -1,4 +1,4 @@
-//! Checks that no acknowledged commit is lost, on real PostgreSQL in network namespaces. Needs root.
+//! Checks that no acknowledged commit is lost, on real PostgreSQL or MariaDB in network namespaces. Needs root.
 
 use std::collections::BTreeMap;
 use std::io::{Write as _, stdout};
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use chaos_tests::lab::database::checker::Checker;
 use chaos_tests::lab::database::fault::{Fault, play};
-use chaos_tests::lab::database::{DatabaseLab, wiki};
+use chaos_tests::lab::database::{DatabaseLab, Disks, wiki};
 use chaos_tests::rng::Rng;
 use clap::{Parser, ValueEnum as _};
-use stead_proto::site::database::Alone;
+use stead_proto::site::database::{Alone, Engine};
 
 /// Inject faults into a database with a copy, and check every acknowledged commit.
 #[derive(Debug, Parser)]
@@ -20,6 +20,9 @@ struct Arguments {
     runs: usize,
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Use MariaDB instead of PostgreSQL.
+    #[arg(long, conflicts_with_all = ["backup", "wiki"])]
+    mariadb: bool,
     /// Use only these faults, each alone.
     #[arg(long)]
     fault: Vec<Fault>,
@@ -40,9 +43,16 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(code);
     }
     let arguments = Arguments::parse();
-    let (mut rng, all) = (Rng::new(arguments.seed), Fault::value_variants());
+    let engine = if arguments.mariadb { Engine::MariaDb } else { Engine::Postgres };
+    let all =
+        Vec::from_iter(Fault::value_variants().iter().copied().filter(|fault| fault.applies_to(engine)));
+    let needs_disks = arguments.fault.is_empty()
+        || arguments.fault.iter().chain(&arguments.then).any(|it| it.needs_disks());
+    let disks =
+        if needs_disks && arguments.backup.is_none() && !arguments.wiki { Disks::Own } else { Disks::Shared };
+    let mut rng = Rng::new(arguments.seed);
     let mut singles = all.iter().filter(|_| arguments.fault.is_empty()).chain(arguments.fault.iter().cycle());
-    let mut lab = DatabaseLab::begin(&std::env::current_exe()?)?;
+    let mut lab = DatabaseLab::begin(&std::env::current_exe()?, engine, disks)?;
     let progress = |step: &str| drop(writeln!(std::io::stderr(), "{step}"));
     let table = match arguments.backup {
         Some(megabytes) => Some(lab.measure_backup(megabytes, progress)?),

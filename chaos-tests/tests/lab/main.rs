@@ -1,18 +1,15 @@
-//! All tests with real agents in the lab. They share one binary so that two meshes run at a time, since each
+//! The tests with real agents in the lab, except those of `lab_data`. They share one binary so that two meshes run at a time, since each
 //! mostly waits for leases, elections or external checks.
 //!
 //! Needs root: `cargo test -p chaos-tests --test lab`; `… --test lab hostile::` runs the tests of one file.
 
 mod address;
-mod backups;
 mod bad_input;
 mod by_name;
 mod by_provider;
 mod certificates;
 mod chaos;
-mod databases;
 mod durability;
-mod files;
 mod flood;
 mod forwarding;
 mod graceful_stop;

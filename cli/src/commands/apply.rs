@@ -19,6 +19,8 @@ use stead_node::dns::Findings;
 use stead_proto::command::Refusal;
 use stead_proto::id::Name;
 use stead_proto::order::Act;
+use stead_proto::site::database::Engine;
+use stead_proto::site::files::FilesKind;
 use stead_proto::state::State;
 
 /// Apply a site file: endpoints, services, notifications
@@ -178,8 +180,9 @@ fn data_notes(state: &State, file: &SiteFile) -> Vec<String> {
     let (old, new) = (&state.site.databases, &file.site.databases);
     let added = new.iter().filter(|(name, _)| !old.contains_key(*name)).filter_map(|(name, spec)| {
         let (first, others) = spec.on.split_first()?;
+        let restart = if spec.engine() == Engine::MariaDb { "with one restart" } else { "without a restart" };
         Some(format!(
-            "The database on {first} is adopted as {name}, without a restart: it gets settings and roles for replication. It is \
+            "The database on {first} is adopted as {name}, {restart}: it gets settings and accounts for replication. It is \
              copied to {}, where no data is overwritten unasked. Open UDP port 7834 between the servers. Once `stead status` shows \
              the database, point the application to 127.0.0.1:{}.",
             crate::words::list(&Vec::from_iter(others.iter().map(Name::as_str))),
@@ -202,13 +205,20 @@ fn data_notes(state: &State, file: &SiteFile) -> Vec<String> {
     });
     let ended = state.site.backups.keys().filter(|name| !file.site.backups.contains_key(*name));
     let ended = ended.map(|name| format!("Backup {name} is no longer made. Its snapshots stay."));
-    let files = file.site.files.iter().filter(|(name, _)| !state.site.files.contains_key(*name)).map(|(_, spec)| {
-        format!(
-            "{} must exist on {}, and belong to the application's user. Each gets the files of the others. If two have different \
-             files of one name, both versions stay.",
-            spec.path,
-            crate::words::list(&Vec::from_iter(spec.on.iter().map(Name::as_str)))
-        )
+    let files = file.site.files.iter().filter(|(name, _)| !state.site.files.contains_key(*name)).filter_map(|(_, spec)| {
+        let (path, servers) = (&spec.path, crate::words::list(&Vec::from_iter(spec.on.iter().map(Name::as_str))));
+        Some(match &spec.kind {
+            FilesKind::Directory => format!(
+                "{path} must exist on {servers}, and belong to the application's user. Each gets the files of the others. If two have \
+                 different files of one name, both versions stay."
+            ),
+            FilesKind::Sqlite { endpoint } => format!(
+                "{path} is taken from {}, which should hold {endpoint} now. A different database on another server is set aside. \
+                 Install sqlite3 on {servers}. When {endpoint} moves, the last {} s of changes may be set aside too.",
+                spec.on.first()?,
+                spec.every_ms / 1_000
+            ),
+        })
     });
     added.chain(removed).chain(files).chain(backups).chain(ended).collect()
 }

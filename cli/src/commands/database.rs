@@ -108,10 +108,9 @@ fn loss(database: &Database, node: &str) -> Result<String, String> {
     let server = database.servers.iter().find(|it| it.node == node && it.state != "unknown");
     let server = server
         .ok_or_else(|| format!("{node} keeps no copy of {name}, or does not answer. See `stead status`"))?;
-    let known = match server.behind_bytes {
-        Some(bytes) => format!(
-            "It lacks {bytes} bytes of the log that {primary} last reported, and whatever came later."
-        ),
+    let behind = server.behind_bytes.map(|bytes| format!("{bytes} bytes of the log"));
+    let known = match behind.or(server.behind_commits.map(|commits| format!("{commits} of the commits"))) {
+        Some(behind) => format!("It lacks {behind} that {primary} last reported, and whatever came later."),
         None => "How many is unknown.".into(),
     };
     Ok(format!("{node} may lack acknowledged commits of {name}. {known}"))

@@ -112,7 +112,7 @@ mod tests {
             relay_key: a.state.members[&NodeId(1)].key,
             relay_port: 7834,
             relay_problem: None,
-            verifier: [[0; 32]; 2],
+            verifier: Default::default(),
             copies: [(sample::name("main"), copy)].into(),
         }));
         let newest = Some(Snapshot { id: "4f2a91c0".into(), unix_ms: 9_000, bytes: 70, from: "b".into() });

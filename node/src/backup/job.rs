@@ -206,21 +206,14 @@ impl Job {
     }
 
     async fn restore(&self, snapshot: &Snapshot) -> Result<(), Error> {
-        let programs =
-            self.context.state().site.databases.get(&self.spec.of).map(crate::database::programs_of);
-        let directory = self.repository.directory.join(SCRATCH);
-        let mut server = scratch::start(&directory, programs.as_deref(), &self.spec.proof)?;
+        let (state, directory) = (self.context.state(), self.repository.directory.join(SCRATCH));
+        let mut server = scratch::start(&directory, (&state.site, &self.spec.of), &self.spec.proof)?;
         let mut reader = self.repository.read(snapshot)?;
         while let Some(chunk) = reader.read().await? {
             server.write(&chunk).await?;
             self.count(&chunk);
         }
-        let answer = server.first_line().await?;
-        match (programs, &self.spec.proof.query) {
-            (Some(_), None) => Ok(()),
-            (Some(_), Some(_)) => scratch::judge("the query returned", &answer, self.spec.proof.least),
-            (None, _) => scratch::judge("the number of files is", &answer, self.spec.proof.least),
-        }
+        scratch::judge(&server.first_line().await?, (&state.site, &self.spec.of), &self.spec.proof)
     }
 
     /// Publishes the complete snapshots, and returns the IDs of the partial ones.

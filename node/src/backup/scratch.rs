@@ -7,18 +7,23 @@ use std::fs;
 use std::os::unix::fs::{DirBuilderExt as _, chown};
 use std::path::Path;
 
+use stead_proto::id::Name;
+use stead_proto::site::Site;
 use stead_proto::site::backup::Proof;
+use stead_proto::site::database::Engine;
+use stead_proto::site::files::FilesKind;
 use tokio::process::Command;
 
 use super::error::Error;
 use super::program::Program;
+use crate::database::programs_of;
 
 /// `initdb` needs a user that has a name.
 const NOBODY: u32 = 65_534;
 
 /// Restores its input as docs/backups.md tells an operator to, and prints the answer to `$QUERY`. The first trap is
 /// for an agent that has died. Every dump tries to create the role that exists already.
-const RESTORE: &str = r#"
+const RESTORE_POSTGRES: &str = r#"
 trap 'kill -KILL 0' EXIT
 export PGDATA="$PWD/data" PGHOST="$PWD" PGUSER=postgres
 initdb --no-sync --auth=trust --username=postgres --encoding=UTF8 --locale=C < /dev/null > /dev/null
@@ -45,37 +50,67 @@ answer=$(PGDATABASE=$DATABASE psql -XAtq --command="$QUERY" < /dev/null)
 pg_ctl stop --silent --mode=immediate
 echo "$answer""#;
 
+/// The same for MariaDB. Without its grant tables, the server stays open when the dump replaces them.
+const RESTORE_MARIADB: &str = r#"
+trap 'kill -KILL 0' EXIT
+own="--no-defaults --datadir=$PWD/data --tmpdir=$PWD --socket=$PWD/socket --log-error=$PWD/log --skip-networking --innodb-use-native-aio=0"
+fail() { grep -m 1 ERROR log >&2; exit; }
+mariadb-install-db $own --skip-test-db --skip-name-resolve < /dev/null > /dev/null 2>&1 || fail
+mariadbd $own --skip-grant-tables --event-scheduler=OFF --innodb-flush-log-at-trx-commit=0 --innodb-doublewrite=0 \
+    --max-allowed-packet=1G < /dev/null > /dev/null 2>&1 &
+client="mariadb --no-defaults --socket=$PWD/socket --skip-ssl --binary-mode --max-allowed-packet=1G --skip-print-query-on-error -Ns"
+until $client -e 'do 0' 2> /dev/null; do
+    kill -0 $! || fail
+    sleep 0.1
+done
+$client > /dev/null
+answer=$($client --database="$DATABASE" --execute="$QUERY" < /dev/null)
+echo "$answer""#;
+
 /// Unpacks its input, and prints the number of files.
 const UNPACK: &str =
     "tar --extract --no-same-permissions; cat > /dev/null; find . -type f -printf . | wc --bytes";
 
-/// Starts a program in the new `directory` that restores a database with PostgreSQL's `programs`, or else an archive. Write the
-/// dump to it. Its first line is the number to [`judge`].
-pub(super) fn start(directory: &Path, programs: Option<&Path>, proof: &Proof) -> Result<Program, Error> {
-    if let Some(initdb) = programs.map(|programs| programs.join("initdb")).filter(|initdb| !initdb.exists()) {
-        let initdb = initdb.display();
+/// The same for the archive of a SQLite database.
+const UNPACK_SQLITE: &str = r#"
+tar --extract --to-stdout > database
+cat > /dev/null
+damage=$(sqlite3 database 'pragma integrity_check(1)')
+[ "$damage" = ok ] || { echo "error: the database is damaged:" $damage >&2; exit 1; }
+answer=$(sqlite3 database "$QUERY")
+echo "$answer""#;
+
+/// Starts a program in the new `directory` that restores the data `of` the site. Write the dump to it, and give its
+/// first line to [`judge`].
+pub(super) fn start(directory: &Path, (site, of): (&Site, &Name), proof: &Proof) -> Result<Program, Error> {
+    let (script, needed) = match site.databases.get(of).map(|spec| (spec.engine(), spec)) {
+        Some((Engine::Postgres, spec)) => (RESTORE_POSTGRES, programs_of(spec).join("initdb")),
+        Some((Engine::MariaDb, _)) => (RESTORE_MARIADB, "/usr/sbin/mariadbd".into()),
+        None if is_directory(site, of) => (UNPACK, "/bin/tar".into()),
+        None => (UNPACK_SQLITE, "/usr/bin/sqlite3".into()),
+    };
+    if !needed.exists() {
+        let needed = needed.display();
         return Err(Error::Refused(format!(
-            "{initdb} is missing. Install PostgreSQL there, or leave this server out of `prove.on`"
+            "{needed} is missing. Install it there, or leave this server out of `prove.on`"
         )));
     }
     let made = fs::DirBuilder::new().mode(0o700).create(directory);
     made.and_then(|()| chown(directory, Some(NOBODY), Some(NOBODY))).map_err(Error::at(directory))?;
     let mut command = Command::new("/bin/sh");
-    command
-        .args(["-ec", programs.map_or(UNPACK, |_| RESTORE)])
-        .uid(NOBODY)
-        .gid(NOBODY)
-        .current_dir(directory)
-        .env_clear();
-    command
-        .env("PATH", format!("{}:/usr/bin:/bin", programs.unwrap_or(Path::new("/bin")).display()))
-        .env("LC_ALL", "C");
-    command.env("DATABASE", &proof.database).env("QUERY", proof.query.as_deref().unwrap_or("select"));
+    command.args(["-ec", script]).uid(NOBODY).gid(NOBODY).current_dir(directory).env_clear();
+    command.env("PATH", format!("{}:/usr/bin:/bin", needed.with_file_name("").display())).env("LC_ALL", "C");
+    command.env("DATABASE", &proof.database).env("QUERY", proof.query.as_deref().unwrap_or("select 1"));
     crate::sys::confine(&mut command)?;
     Program::start(&mut command)
 }
 
-pub(super) fn judge(what: &str, answer: &str, least: u64) -> Result<(), Error> {
+pub(super) fn judge(answer: &str, (site, of): (&Site, &Name), proof: &Proof) -> Result<(), Error> {
+    let (what, least) = match proof.query {
+        Some(_) => ("the query returned", proof.least),
+        None if is_directory(site, of) => ("the number of files is", proof.least),
+        None => return Ok(()),
+    };
     // Only the whole part of a number matters.
     let number = match answer.split('.').next().unwrap_or_default() {
         "t" => Some(1),
@@ -87,6 +122,10 @@ pub(super) fn judge(what: &str, answer: &str, least: u64) -> Result<(), Error> {
         Some(number) => Err(Error::Refused(format!("{what} {number}, which is less than {least}"))),
         None => Err(Error::Refused("the query must return one number".into())),
     }
+}
+
+fn is_directory(site: &Site, name: &Name) -> bool {
+    site.files.get(name).is_some_and(|spec| spec.kind == FilesKind::Directory)
 }
 
 /// `rm` follows no link, and copes with a tree of any depth.

@@ -1,6 +1,6 @@
-//! The loop of one database on this server: look at PostgreSQL, let the keeper decide, publish, act.
+//! The loop of one database on this server: look at it, let the keeper decide, publish, act.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,17 @@ use stead_proto::site::database::DatabaseSpec;
 use stead_proto::state::State;
 use stead_proto::time::Span;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::block_in_place;
 use tokio::time::sleep;
 
-use super::confirmed::Confirmed;
+use super::confirmed::ConfirmedFile;
+use super::engine::Installed;
+use super::inputs::Inputs;
+use super::password::Password;
 use super::peers::Peers;
-use super::postgres::{Postgres, password::Password};
 use crate::{clock, log_events};
 
-/// A crash of PostgreSQL is noticed after half of this, on average.
+/// A crash is noticed after half of this, on average.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// The same after an action, and while writers wait for the next step.
 const LOOK_SOON: Duration = Duration::from_millis(2);
@@ -51,19 +54,19 @@ pub(super) struct Update {
 struct Keeping {
     context: Context,
     name: Name,
-    confirmed: Confirmed,
+    confirmed: ConfirmedFile,
     /// For the log.
     last: (Stage, Option<Problem>),
 }
 
 /// Ends when the database, or this server's copy, leaves the site.
 pub(super) async fn run(context: Context, name: Name) {
-    let confirmed = Confirmed::load(context.data_dir.join(format!("database-{name}.confirmed")));
+    let confirmed = ConfirmedFile::load(context.data_dir.join(format!("database-{name}.confirmed")));
     let mut keeping = Keeping { context, name, confirmed, last: Default::default() };
     while let Some((state, spec)) = keeping.spec() {
         let Context { me, password, .. } = &keeping.context;
-        match Postgres::find(&spec, (state.cluster, *me), password.clone()).await {
-            Ok(postgres) => keeping.keep(postgres, &spec).await,
+        match Installed::find(&spec, (state.cluster, *me), password.clone()).await {
+            Ok(installed) => keeping.keep(installed, &spec).await,
             Err(error) => {
                 let seen =
                     DatabaseSeen::not_found(*me, state.databases.get(&keeping.name), &error.to_string());
@@ -82,22 +85,23 @@ impl Keeping {
     }
 
     /// Runs until the settings change.
-    async fn keep(&mut self, mut postgres: Postgres, spec: &DatabaseSpec) {
-        let mut keeper = Keeper::new(crate::sys::random(), Rules::SOUND);
+    async fn keep(&mut self, mut installed: Installed, spec: &DatabaseSpec) {
+        let mut keeper = Keeper::new(crate::sys::random(), self.confirmed.last, Rules::SOUND);
         let mut is_primary = false;
         loop {
-            let local = postgres.observe().await;
+            let local = installed.observe().await;
             let Some((state, _)) = self.spec().filter(|(_, now)| now == spec) else { break };
             let Step { access, seen, action, is_urgent } = self.decide(&mut keeper, (&state, spec), &local);
             let record = state.databases.get(&self.name).filter(|record| record.primary == self.context.me);
             let target = record
-                .zip(postgres.address())
+                .zip(installed.address())
                 .map(|(record, (pid, port))| (record.epoch, Target { port, pid, access }));
             is_primary = record.is_some();
+            block_in_place(|| self.confirmed.store(keeper.confirmed()));
             self.publish(seen.clone(), target).await;
             let pause = if is_urgent || action.is_some() { LOOK_SOON } else { LOOK_EVERY };
-            if let Some(action) = action {
-                let result = self.act(&mut postgres, &action, seen).await;
+            if let Some((action, record)) = action.zip(state.databases.get(&self.name)) {
+                let result = self.act(&mut installed, (&action, record), seen).await;
                 keeper.finished(clock::now(), &action, result);
             }
             tokio::select! {
@@ -110,7 +114,7 @@ impl Keeping {
         let is_removed = !self.context.states.borrow().site.databases.contains_key(&self.name);
         if is_primary
             && is_removed
-            && let Err(error) = postgres.release().await
+            && let Err(error) = installed.release().await
         {
             tracing::warn!(
                 event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
@@ -126,6 +130,7 @@ impl Keeping {
         keeper.step(&Facts {
             me: self.context.me,
             now: clock::now(),
+            engine: spec.engine(),
             alone: spec.alone,
             patience: Span::from_ms(spec.patience_ms.into()),
             record: state.databases.get(name),
@@ -141,11 +146,11 @@ impl Keeping {
 
     async fn act(
         &mut self,
-        postgres: &mut Postgres,
-        action: &Action,
+        installed: &mut Installed,
+        (action, record): (&Action, &Record),
         mut seen: DatabaseSeen,
     ) -> Result<(), String> {
-        let verifiers: BTreeMap<NodeId, _> = self
+        let verifiers = self
             .context
             .peers
             .borrow()
@@ -153,7 +158,8 @@ impl Keeping {
             .filter_map(|(node, peer)| Some((*node, peer.seen.as_ref()?.verifier)))
             .collect();
         let (begun, (progress, mut percents)) = (clock::now(), watch::channel(0));
-        let mut running = Box::pin(postgres.carry_out(action, &verifiers, &progress));
+        let inputs = Inputs { record: record.clone(), verifiers, progress };
+        let mut running = Box::pin(installed.carry_out(action, &inputs));
         let result = loop {
             tokio::select! {
                 result = &mut running => break result,
@@ -171,12 +177,7 @@ impl Keeping {
     }
 
     /// Returns once the relay has the target.
-    async fn publish(&mut self, mut seen: DatabaseSeen, target: Option<(u64, Target)>) {
-        let state = self.context.states.borrow().clone();
-        let is_own = |record: &&Record| record.primary == self.context.me && record.revision == seen.revision;
-        if let Some(record) = state.databases.get(&self.name).filter(is_own) {
-            seen.confirmed = tokio::task::block_in_place(|| self.confirmed.raise(record, seen.confirmed));
-        }
+    async fn publish(&mut self, seen: DatabaseSeen, target: Option<(u64, Target)>) {
         let (database, (stage, problem)) =
             (&self.name, std::mem::replace(&mut self.last, (seen.stage, seen.problem.clone())));
         if stage.as_str() != seen.stage.as_str() {

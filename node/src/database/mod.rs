@@ -6,14 +6,23 @@
 //! agent, the relay keeps its old table until every keeper has decided, so no session is cut.
 
 mod confirmed;
+mod disk;
+mod engine;
+mod error;
+mod inputs;
 mod keeping;
+mod mariadb;
+mod password;
 mod peers;
 mod postgres;
+mod program;
 pub mod relay;
+mod session;
 
+pub(crate) use engine::dump_command;
 pub(crate) use peers::Peers;
-pub use postgres::session::Session;
-pub(crate) use postgres::{dump_command, programs_of};
+pub(crate) use postgres::programs_of;
+pub use session::Session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,7 +43,7 @@ use crate::config::Config;
 use crate::identity::Identity;
 use crate::log_events;
 use keeping::{Context, Update};
-use postgres::password::Password;
+use password::Password;
 use relay::Relay;
 
 /// How often the relay is asked for its state.
@@ -160,9 +169,10 @@ impl Databases {
         let route = |(name, record): (&Name, &stead_proto::database::Record)| {
             let target = self.copies.get(name).and_then(|copy| copy.target.clone());
             let target = target.filter(|(epoch, _)| *epoch == record.epoch).map(|(_, target)| target);
+            let spec = state.site.databases.get(name)?;
             Some((
-                state.site.databases.get(name)?.port,
-                RelayRoute { primary: record.primary, epoch: record.epoch, target },
+                spec.port,
+                RelayRoute { engine: spec.engine(), primary: record.primary, epoch: record.epoch, target },
             ))
         };
         let takes_part = state.is_server(me) && !state.is_isolated(me);

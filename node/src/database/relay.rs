@@ -1,10 +1,10 @@
 //! The relay: the process that leads database sessions from every server to the primary.
 //!
 //! ```text
-//!  application or copy ─ TCP ─▶ 127.0.0.1:PORT ─ one QUIC stream ─▶ the primary's relay ─ TCP ─▶ PostgreSQL
+//!  application or copy ─ TCP ─▶ 127.0.0.1:PORT ─ one QUIC stream ─▶ the primary's relay ─ TCP ─▶ database
 //! ```
 //!
-//! **Invariant.** A session reaches only the PostgreSQL process that the primary's agent has opened for it, and
+//! **Invariant.** A session reaches only the database process that the primary's agent has opened for it, and
 //! ends when the epoch changes or that permission does. A new session waits for a primary instead of failing.
 
 use crate::companion::links::{Handshake, Links};
@@ -14,16 +14,17 @@ use quinn::{RecvStream, SendStream};
 use rustix::thread::CapabilitySet;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 use stead_proto::database::relay::{
-    Client, FIRST_PACKET_BYTES_MAX, RelayActivity, RelayRoute, RelayTable, Target,
+    Client, FIRST_PACKET_BYTES_MAX, MARIADB_COPIES_ADDRESS, RelayActivity, RelayRoute, RelayTable, Target,
 };
 use stead_proto::id::NodeId;
+use stead_proto::site::database::Engine;
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Join, copy_bidirectional_with_sizes,
 };
@@ -37,27 +38,27 @@ const RELAY_USER: u32 = FORWARDER_USER - 1;
 /// How long a new session waits for a primary. It covers a takeover.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
-/// More than PostgreSQL is ever allowed on a small server.
+/// More than a database is ever allowed on a small server.
 const SESSIONS_MAX: usize = 2_048;
 const BUFFER_BYTES: usize = 32 * 1024;
-/// The first byte on a stream whose session has reached PostgreSQL.
+/// The first byte on a stream whose session has reached the database.
 const ACCEPTED: u8 = 1;
 
 pub(super) struct Relay {
     me: NodeId,
     links: Links,
     table: watch::Sender<RelayTable>,
-    listeners: RefCell<BTreeMap<u16, AbortHandle>>,
+    listeners: RefCell<BTreeMap<SocketAddrV4, AbortHandle>>,
     /// Each session holds a reference to the first, and an application's also to the second.
     counts: [Rc<()>; 2],
 }
 
-/// A session that has not reached PostgreSQL yet.
+/// A session that has not reached the database yet.
 struct Opening {
     port: u16,
     from: NodeId,
     client: Client,
-    /// The client's first packet, with its length.
+    /// For PostgreSQL, the client's first packet with its length. For MariaDB, a byte that is 1 for a copy.
     packet: Vec<u8>,
     _counted: Option<Rc<()>>,
 }
@@ -106,18 +107,16 @@ impl Companion for Relay {
             return None;
         }
         let mut listeners = self.listeners.borrow_mut();
-        listeners
-            .extract_if(.., |port, _| !table.routes.contains_key(port))
-            .for_each(|(_, task)| task.abort());
-        for port in table.routes.keys() {
-            if !listeners.contains_key(port)
-                && let Ok(listener) = listen(*port)
+        let wanted: BTreeSet<SocketAddrV4> = table.routes.iter().flat_map(addresses).collect();
+        listeners.extract_if(.., |at, _| !wanted.contains(at)).for_each(|(_, task)| task.abort());
+        for at in &wanted {
+            if !listeners.contains_key(at)
+                && let Ok(listener) = listen(*at)
             {
-                listeners
-                    .insert(*port, spawn_local(self.clone().accept_clients(listener, *port)).abort_handle());
+                listeners.insert(*at, spawn_local(self.clone().accept_clients(listener, *at)).abort_handle());
             }
         }
-        let taken = table.routes.keys().copied().filter(|port| !listeners.contains_key(port)).collect();
+        let taken = wanted.iter().filter(|at| !listeners.contains_key(at)).map(SocketAddrV4::port).collect();
         if *self.table.borrow() != table {
             self.links.follow(&table.peers);
             self.table.send_replace(table);
@@ -134,20 +133,26 @@ impl Companion for Relay {
 }
 
 impl Relay {
-    async fn accept_clients(self: Rc<Self>, listener: TcpListener, port: u16) {
+    async fn accept_clients(self: Rc<Self>, listener: TcpListener, at: SocketAddrV4) {
         loop {
             match listener.accept().await {
-                Ok((socket, _)) => drop(spawn_local(self.clone().serve_client(socket, port))),
+                Ok((socket, _)) => drop(spawn_local(self.clone().serve_client(socket, at))),
                 // Out of descriptors.
                 Err(_) => sleep(AGAIN_AFTER).await,
             }
         }
     }
 
-    async fn serve_client(self: Rc<Self>, mut socket: TcpStream, port: u16) -> Option<()> {
+    async fn serve_client(self: Rc<Self>, mut socket: TcpStream, at: SocketAddrV4) -> Option<()> {
         let _counted = self.count()?;
         socket.set_nodelay(true).ok()?;
-        let opening = timeout(WAIT_MAX, self.read_opening(&mut socket, port, self.me)).await.ok()??;
+        let (port, is_copy) = (at.port(), [u8::from(*at.ip() == MARIADB_COPIES_ADDRESS)]);
+        let opening = match self.engine(port)? {
+            Engine::Postgres => {
+                timeout(WAIT_MAX, self.read_opening(&mut socket, port, self.me)).await.ok()??
+            }
+            Engine::MariaDb => self.read_opening(&mut is_copy.as_slice(), port, self.me).await?,
+        };
         let (route, upstream) = timeout(WAIT_MAX, self.reach_primary(&opening)).await.ok()??;
         match upstream {
             Upstream::Local(server) => {
@@ -161,6 +166,10 @@ impl Relay {
     async fn reach_primary(&self, opening: &Opening) -> Option<(RelayRoute, Upstream)> {
         loop {
             let route = self.table.borrow().routes.get(&opening.port)?.clone();
+            // MariaDB says goodbye to its primary when it is promoted, and would wait for itself.
+            if route.primary == self.me && opening.client == Client::Copy(self.me) {
+                return None;
+            }
             let attempt = async {
                 if route.primary == self.me {
                     return self.connect(opening, route.epoch).await.map(Upstream::Local);
@@ -219,17 +228,19 @@ impl Relay {
         port: u16,
         from: NodeId,
     ) -> Option<Opening> {
-        let length = from_client.read_u32().await.ok()?;
-        let mut packet = length.to_be_bytes().to_vec();
-        packet.resize(usize::try_from(length).ok().filter(|bytes| *bytes <= FIRST_PACKET_BYTES_MAX)?, 0);
-        let body = packet.get_mut(size_of::<u32>()..)?;
-        from_client.read_exact(body).await.ok()?;
-        let (client, [_, applications]) = (Client::of(body), &self.counts);
+        let (client, packet) = match self.engine(port)? {
+            Engine::Postgres => read_first_packet(from_client).await?,
+            Engine::MariaDb => {
+                let is_copy = from_client.read_u8().await.ok()?;
+                (if is_copy == 0 { Client::Application } else { Client::Copy(from) }, vec![is_copy])
+            }
+        };
+        let [_, applications] = &self.counts;
         let _counted = (client == Client::Application).then(|| applications.clone());
         Some(Opening { port, from, client, packet, _counted })
     }
 
-    /// Waits until the session is admitted, and connects it to the local PostgreSQL.
+    /// Waits until the session is admitted, and connects it to the local database.
     async fn connect(&self, opening: &Opening, epoch: u64) -> Option<Server> {
         let is_decided =
             |table: &RelayTable| opening.client == Client::Cancel || opening.target(table, epoch).is_some();
@@ -242,7 +253,9 @@ impl Relay {
         // While that process lives, no other can have its port.
         Path::new("/proc").join(pid.to_string()).exists().then_some(())?;
         socket.set_nodelay(true).ok()?;
-        socket.write_all(&opening.packet).await.ok()?;
+        if self.engine(opening.port)? == Engine::Postgres {
+            socket.write_all(&opening.packet).await.ok()?;
+        }
         Some(Server { socket, pid })
     }
 
@@ -258,6 +271,10 @@ impl Relay {
         drop(self.table.subscribe().wait_for(is_replaced).await);
     }
 
+    fn engine(&self, port: u16) -> Option<Engine> {
+        self.table.borrow().routes.get(&port).map(|route| route.engine)
+    }
+
     fn count(&self) -> Option<Rc<()>> {
         let [all, _] = &self.counts;
         (Rc::strong_count(all) <= SESSIONS_MAX).then(|| all.clone())
@@ -265,11 +282,30 @@ impl Relay {
 }
 
 impl Opening {
-    /// The local PostgreSQL, if it is the primary of `epoch` and open to this session.
+    /// The local database, if it is the primary of `epoch` and open to this session.
     fn target<'t>(&self, table: &'t RelayTable, epoch: u64) -> Option<&'t Target> {
         let route = table.routes.get(&self.port).filter(|route| route.epoch == epoch)?;
         route.target.as_ref().filter(|target| target.access.admits(self.client, self.from))
     }
+}
+
+async fn read_first_packet(from_client: &mut (impl AsyncRead + Unpin)) -> Option<(Client, Vec<u8>)> {
+    let length = from_client.read_u32().await.ok()?;
+    let mut packet = length.to_be_bytes().to_vec();
+    packet.resize(usize::try_from(length).ok().filter(|bytes| *bytes <= FIRST_PACKET_BYTES_MAX)?, 0);
+    let body = packet.get_mut(size_of::<u32>()..)?;
+    from_client.read_exact(body).await.ok()?;
+    Some((Client::of(body), packet))
+}
+
+/// Where a route listens.
+fn addresses((port, route): (&u16, &RelayRoute)) -> Vec<SocketAddrV4> {
+    let for_copies = (route.engine == Engine::MariaDb).then_some(MARIADB_COPIES_ADDRESS);
+    for_copies
+        .into_iter()
+        .chain([Ipv4Addr::LOCALHOST])
+        .map(|address| SocketAddrV4::new(address, *port))
+        .collect()
 }
 
 /// The sandbox requires that the protocol is named.
@@ -278,14 +314,14 @@ fn tcp_socket() -> io::Result<TcpSocket> {
     Ok(TcpSocket::from_std_stream(socket.into()))
 }
 
-fn listen(port: u16) -> io::Result<TcpListener> {
+fn listen(at: SocketAddrV4) -> io::Result<TcpListener> {
     let socket = tcp_socket()?;
     socket.set_reuseaddr(true)?;
-    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    socket.bind(at.into())?;
     socket.listen(1_024)
 }
 
-/// PostgreSQL's messages have lengths, so a client notices an early end without a reset.
+/// Both engines' messages have lengths, so a client notices an early end without a reset.
 async fn pipe(
     mut client: impl AsyncRead + AsyncWrite + Unpin,
     mut server: impl AsyncRead + AsyncWrite + Unpin,

@@ -60,9 +60,7 @@ impl Follower {
                     begun.elapsed() < FETCH_GRACE + Duration::from_millis(offset / FETCH_BYTES_PER_MS_MIN);
                 match ask(Question::Read { path: path.clone(), offset }).filter(|_| is_in_time) {
                     Some(Answer::Data(chunk)) => Ok(chunk),
-                    Some(Answer::Changes { .. } | Answer::Unready) | None => {
-                        Err(io::ErrorKind::TimedOut.into())
-                    }
+                    Some(_) | None => Err(io::ErrorKind::TimedOut.into()),
                 }
             };
             let taken = replica.take(&path, &entry, read);

@@ -1,6 +1,7 @@
-//! What servers ask each other about a directory. A frame is its name and a [`Question`].
+//! What servers ask each other about a directory or a SQLite database. A frame is its name and a [`Question`].
 
 use serde::{Deserialize, Serialize};
+use stead_proto::files::sqlite::Version;
 use stead_proto::files::{Entry, FilePath};
 
 pub(super) const CHUNK_BYTES: u64 = 512 * 1024;
@@ -15,7 +16,18 @@ pub(super) struct Cursor {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Question {
     Changes(Cursor),
-    Read { path: FilePath, offset: u64 },
+    Read {
+        path: FilePath,
+        offset: u64,
+    },
+    /// This and the following are for SQLite.
+    Version,
+    Snapshot,
+    /// Of the last snapshot that the peer has asked for.
+    Blocks {
+        first: u64,
+        count: u8,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,6 +42,16 @@ pub(super) enum Answer {
     Data(#[serde(with = "serde_bytes")] Vec<u8>),
     /// It has not scanned the directory, or does not share it with this peer.
     Unready,
+    Version {
+        version: Option<Version>,
+        /// Since the last look at the database.
+        age_ms: u32,
+    },
+    Snapshot {
+        version: Version,
+        bytes: u64,
+        hashes: Vec<[u8; 32]>,
+    },
 }
 
 #[cfg(test)]
@@ -52,6 +74,16 @@ mod tests {
         assert_eq!(
             answers.map(|it| encode(&it, 99).unwrap()),
             [&[1, 0, 1, 1, b'f', 0, 0, 7, 8, 1, 5][..], &[1, 1, 1, 6], &[1, 2]]
+        );
+        let questions = [Question::Version, Question::Snapshot, Question::Blocks { first: 3, count: 4 }];
+        let answers = [
+            Answer::Version { version: None, age_ms: 5 },
+            Answer::Snapshot { version: Version::default(), bytes: 6, hashes: Vec::new() },
+        ];
+        assert_eq!(questions.map(|it| encode(&it, 99).unwrap()), [&[1, 2][..], &[1, 3], &[1, 4, 3, 4]]);
+        assert_eq!(
+            answers.map(|it| encode(&it, 99).unwrap()),
+            [&[1, 3, 0, 5][..], &[1, 4, 0, 0, 0, 0, 6, 0]]
         );
     }
 }

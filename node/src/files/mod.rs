@@ -1,15 +1,17 @@
-//! The site's directories: one thread for each that this server has, and answers for the other servers.
+//! The site's directories and SQLite databases: one thread for each that this server has, and answers for the other servers.
 //!
 //! Each server scans its own directory, and fetches what the others have found. `stead_proto::files` decides which
 //! version of a file stays.
 //!
 //! **Invariant.** A server answers only the servers that share the directory. A site without one costs no thread.
 
+mod directory;
 mod follower;
 mod index;
 mod job;
 mod messages;
 mod replica;
+mod sqlite;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -25,7 +27,7 @@ use stead_proto::codec;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::{DIRECTORIES_MAX, FILES_SERVERS_MAX};
 use stead_proto::mesh::Event;
-use stead_proto::site::files::FilesSpec;
+use stead_proto::site::files::{FilesKind, FilesSpec};
 use stead_proto::state::State;
 use tokio::process::Command;
 use tokio::sync::{mpsc, watch};
@@ -36,6 +38,7 @@ use replica::Replica;
 
 /// How often a thread that has ended is noticed.
 const TICK: Duration = Duration::from_secs(1);
+const NICENESS: i32 = 10;
 /// An honest peer asks one question about each directory at a time.
 const ANSWERS_MAX: usize = DIRECTORIES_MAX * FILES_SERVERS_MAX;
 /// A file that changes while it is read makes `tar` exit with 1.
@@ -50,7 +53,14 @@ pub(crate) struct Context {
     pub(crate) call: Call,
 }
 
-type Running = BTreeMap<Name, (Arc<Replica>, thread::JoinHandle<()>)>;
+/// What a thread shares with the answers to its peers.
+#[derive(Clone)]
+enum Shared {
+    Directory(Arc<Replica>),
+    Sqlite(Arc<sqlite::Offer>),
+}
+
+type Running = BTreeMap<Name, (Shared, thread::JoinHandle<()>)>;
 
 pub(crate) async fn run(mut context: Context, mut asked: mpsc::Receiver<Asked>) {
     let (mut running, mut answers) = (Running::new(), tokio::task::JoinSet::new());
@@ -71,24 +81,30 @@ pub(crate) async fn run(mut context: Context, mut asked: mpsc::Receiver<Asked>) 
                 while answers.try_join_next().is_some() {}
                 let Ok((name, question)) = codec::decode::<(Name, Question)>(&frame, FRAME_BYTES_MAX) else { continue };
                 let is_allowed = state.files_servers(&name).contains(&peer) && answers.len() < ANSWERS_MAX;
-                let Some((replica, _)) = running.get(&name).filter(|_| is_allowed) else {
+                let Some((shared, _)) = running.get(&name).filter(|_| is_allowed) else {
                     reply.send(encode(&Answer::Unready));
                     continue;
                 };
-                let replica = replica.clone();
-                answers.spawn_blocking(move || reply.send(encode(&replica.answer(&question))));
+                let shared = shared.clone();
+                answers.spawn_blocking(move || reply.send(encode(&match shared {
+                    Shared::Directory(replica) => replica.answer(&question),
+                    Shared::Sqlite(offer) => offer.answer(peer, &question),
+                })));
             }
             () = tokio::time::sleep(TICK), if !state.site.files.is_empty() || !running.is_empty() => {}
         }
     }
 }
 
-/// A command that prints the local directory as a tar archive, with the rights of its owner.
+/// A command that prints the local directory or database as a tar archive, with the rights of its owner.
 pub(crate) fn dump_command(spec: &FilesSpec) -> Result<Command, String> {
-    let (user, group) =
-        tree::Tree::open(Path::new(&spec.path)).map_err(|why| format!("{} {why}", spec.path))?.owner;
+    let (path, script) = match spec.kind {
+        FilesKind::Directory => (Path::new(&spec.path).into(), ARCHIVE),
+        FilesKind::Sqlite { .. } => (Path::new(&spec.path).with_file_name(""), sqlite::ARCHIVE),
+    };
+    let (user, group) = tree::Tree::open(&path).map_err(|why| format!("{} {why}", path.display()))?.owner;
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", ARCHIVE, &spec.path]).uid(user).gid(group).current_dir("/");
+    command.args(["-c", script, &spec.path]).uid(user).gid(group).current_dir("/");
     command.env_clear().env("PATH", "/usr/bin:/bin");
     Ok(command)
 }
@@ -97,9 +113,14 @@ fn start(
     context: &Context,
     name: &Name,
     spec: &FilesSpec,
-) -> std::io::Result<(Arc<Replica>, thread::JoinHandle<()>)> {
-    let replica =
-        Arc::new(Replica::open(context.me, Path::new(&spec.path), context.data_dir.join(name.as_str())));
+) -> std::io::Result<(Shared, thread::JoinHandle<()>)> {
+    let home = context.data_dir.join(name.as_str());
+    let shared = match spec.kind {
+        FilesKind::Directory => {
+            Shared::Directory(Replica::open(context.me, Path::new(&spec.path), home.clone()).into())
+        }
+        FilesKind::Sqlite { .. } => Shared::Sqlite(Arc::default()),
+    };
     let job = job::Job {
         me: context.me,
         name: name.clone(),
@@ -107,13 +128,18 @@ fn start(
         states: context.states.clone(),
         events: context.events.clone(),
         call: context.call.clone(),
-        replica: replica.clone(),
     };
-    let run = move || match tokio::runtime::Builder::new_current_thread().enable_time().build() {
-        Ok(runtime) => job.run(&runtime),
-        Err(error) => tracing::warn!(files = %job.name, %error, "cannot start a runtime"),
+    let for_peers = shared.clone();
+    let run = move || {
+        // On Linux, this concerns only the thread. Any process may lower its priority.
+        let _ = rustix::process::nice(NICENESS);
+        match (tokio::runtime::Builder::new_current_thread().enable_all().build(), shared) {
+            (Ok(runtime), Shared::Directory(replica)) => directory::run(&job, &runtime, &replica),
+            (Ok(runtime), Shared::Sqlite(offer)) => sqlite::run(&job, &runtime, &offer, &home),
+            (Err(error), _) => tracing::warn!(files = %job.name, %error, "cannot start a runtime"),
+        }
     };
-    Ok((replica, thread::Builder::new().name("stead-files".into()).spawn(run)?))
+    Ok((for_peers, thread::Builder::new().name("stead-files".into()).spawn(run)?))
 }
 
 fn encode(answer: &Answer) -> Vec<u8> {

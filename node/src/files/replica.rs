@@ -116,6 +116,7 @@ impl Replica {
                 let file = tree.read(path).ok().flatten().filter(|_| is_listed);
                 Answer::Data(file.and_then(|file| read_chunk(file, *offset).ok()).unwrap_or_default())
             }
+            Question::Version | Question::Snapshot | Question::Blocks { .. } => Answer::Unready,
         }
     }
 
@@ -263,9 +264,9 @@ fn look(tree: &Tree, path: &FilePath, known: Option<&Known>) -> io::Result<Found
     }
     // A file that changes meanwhile has another stamp at the next scan, and no peer gets this content.
     let (mut hash, mut bytes) = (Sha256::new(), 0);
-    while let chunk = read_chunk(&file, bytes)?
+    while bytes < found.len()
+        && let chunk = read_chunk(&file, bytes)?
         && !chunk.is_empty()
-        && bytes < found.len()
     {
         hash.update(&chunk);
         bytes += length(&chunk);

@@ -11,7 +11,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
+use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use stead_proto::files::{Content, FilePath, RESERVED};
@@ -83,11 +83,7 @@ impl Tree {
 
     pub(super) fn marker(&self) -> Option<u64> {
         let mut text = String::new();
-        self.as_owner(|| open_file(&self.root, MARKER.as_bytes()))
-            .ok()??
-            .take(32)
-            .read_to_string(&mut text)
-            .ok()?;
+        self.read_own(MARKER)?.take(32).read_to_string(&mut text).ok()?;
         text.trim().parse().ok()
     }
 
@@ -95,7 +91,7 @@ impl Tree {
         let mut partial = self.begin()?;
         writeln!(partial.file, "{id}")?;
         partial.file.sync_all()?;
-        self.as_owner(|| rename((&self.root, PARTIAL.as_bytes()), (&self.root, MARKER.as_bytes())))
+        self.rename(PARTIAL, MARKER)
     }
 
     /// Lists a few more than [`FILES_MAX`] files at most. It is only a hint: [`Self::read`] tells what is there.
@@ -124,12 +120,7 @@ impl Tree {
     }
 
     pub(super) fn begin(&self) -> io::Result<Partial> {
-        self.as_owner(|| {
-            let _ = unlinkat(&self.root, PARTIAL, AtFlags::empty());
-            let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-            let file = openat(&self.root, PARTIAL, flags, Mode::RUSR | Mode::WUSR)?.into();
-            Ok(Partial { file, directory: self.root.try_clone()? })
-        })
+        Ok(Partial { file: self.create(PARTIAL)?, directory: self.root.try_clone()? })
     }
 
     /// Follows [`Partial::seal`].
@@ -152,6 +143,47 @@ impl Tree {
             };
             rename((&directory, name), (&directory, to.parts().1))
         })
+    }
+
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let place = |tree: &Self| tree.root.metadata().ok().map(|it| (it.dev(), it.ino(), tree.owner));
+        place(self) == place(other)
+    }
+
+    /// This and the following take names in the top directory, which may be reserved ones.
+    pub(super) fn read_own(&self, name: &str) -> Option<File> {
+        self.as_owner(|| open_file(&self.root, name.as_bytes())).ok()?
+    }
+
+    /// An empty file, in place of any other.
+    pub(super) fn create(&self, name: &str) -> io::Result<File> {
+        let _ = self.unlink(name);
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        self.as_owner(|| Ok(openat(&self.root, name, flags, Mode::RUSR | Mode::WUSR)?.into()))
+    }
+
+    pub(super) fn unlink(&self, name: &str) -> io::Result<()> {
+        self.as_owner(|| Ok(unlinkat(&self.root, name, AtFlags::empty())?))
+    }
+
+    pub(super) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.as_owner(|| rename((&self.root, from.as_bytes()), (&self.root, to.as_bytes())))
+    }
+
+    /// Gives a file a second name, in place of any other.
+    pub(super) fn link(&self, from: &str, to: &str) -> io::Result<()> {
+        let _ = self.unlink(to);
+        self.as_owner(|| Ok(linkat(&self.root, from, &self.root, to, AtFlags::empty())?))?;
+        self.root.sync_all()
+    }
+
+    pub(super) fn name_that_begins(&self, start: &str) -> Option<String> {
+        let names = self.as_owner(|| fs::read_dir(&self.path)).ok()?.flatten().map(|entry| entry.file_name());
+        names
+            .take(FILES_MAX)
+            .filter_map(|name| name.into_string().ok())
+            .filter(|name| name.starts_with(start))
+            .min()
     }
 
     fn list(&self, directory: &Path, walk: &mut Walk, directories: &mut Vec<PathBuf>) -> io::Result<()> {

@@ -38,7 +38,7 @@ log_events! {
     CERTIFICATE_FAILED = "certificate-failed": "a certificate could not be ordered, loaded or revoked: this is tried again",
     RELAY_STARTED = "relay-started": "the process that leads database sessions to the primary has started",
     DATABASE_STAGE = "database-stage": "this server's copy of a database has a new state, such as primary or following",
-    DATABASE_CHANGED = "database-changed": "the agent has started, promoted, rewound, copied or configured PostgreSQL",
+    DATABASE_CHANGED = "database-changed": "the agent has started, promoted, rewound, copied or configured a database",
     DATABASE_PROBLEM = "database-problem": "this server's copy of a database needs attention",
     FILES_PROBLEM = "files-problem": "this server's copy of a directory needs attention",
     BACKUP_MADE = "backup-made": "this server has stored a dump",

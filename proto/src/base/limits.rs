@@ -51,6 +51,8 @@ pub const DIRECTORIES_MAX: usize = 4;
 pub const FILES_SERVERS_MAX: usize = 5;
 /// Files in one. Each is in the agent's memory.
 pub const FILES_MAX: usize = 200_000;
+/// A SQLite database is read and written whole for each change.
+pub const SQLITE_BYTES_MAX: u64 = 1 << 30;
 /// From 1 second to 1 hour.
 pub const FILES_EVERY_MS: core::ops::RangeInclusive<u32> = 1_000..=3_600_000;
 /// Backups of a site. Each is in every report of its servers.

@@ -95,6 +95,8 @@ pub enum Rule {
     D5Complete,
     /// A new primary writes a checkpoint before a copy may rewind from it.
     D5Checkpoint,
+    /// A copy that forgets commits after it was chosen is not promoted.
+    D6Forgotten,
 }
 
 /// The rules in force for one lease or isolation quorum, so that tests in one process can differ.

@@ -17,7 +17,7 @@ use alloc::collections::BTreeSet;
 const REWIND_AFTER: Span = Span::from_ms(1_500);
 /// Without progress for this long, the primary no longer has the log that the copy needs.
 const COPY_AFTER: Span = Span::from_ms(60_000);
-/// The same while PostgreSQL starts, where progress cannot be seen.
+/// The same while the server starts, where progress cannot be seen.
 const COPY_AFTER_STARTING: Span = Span::from_ms(900_000);
 /// The pause between new copies, in case they do not help.
 const COPIES: [Span; 2] = [Span::from_ms(60_000), Span::from_ms(21_600_000)];
@@ -71,7 +71,10 @@ impl Following {
         self.stuck = primary.map(|_| stuck);
         let stuck_for = self.stuck.map_or(Span::ZERO, |(_, since)| facts.now.since(since));
         let is_on_earlier_timeline = position.zip(timeline).is_some_and(|(own, its)| own.timeline < its);
-        if is_on_earlier_timeline && stuck_for >= REWIND_AFTER && self.rewound_in != Some(record.epoch) {
+        let is_told =
+            if let Server::Standby(standby) = &facts.local.server { standby.has_diverged } else { None };
+        let has_diverged = is_on_earlier_timeline && is_told.unwrap_or(stuck_for >= REWIND_AFTER);
+        if has_diverged && self.rewound_in != Some(record.epoch) {
             if turn.act(Action::Rewind) {
                 (self.rewound_in, turn.change, turn.step.seen.stage) =
                     (Some(record.epoch), None, Stage::Rewinding);
@@ -126,7 +129,8 @@ fn follow(
     turn.step.seen.position = Some(standby.position);
     (turn.step.seen.stage, turn.step.seen.followed) = (Stage::Waiting, marker.epoch);
     let is_synced = record.synced.contains(&turn.facts.me) || !turn.rules.has(Rule::D3Synced);
-    if is_synced && !turn.is_below_floor(record) {
+    let is_whole = !standby.may_have_forgotten;
+    if is_synced && is_whole && !turn.is_below_floor(record) {
         turn.change = Some(Change::Promote);
     }
     if !standby.is_configured {
@@ -135,10 +139,10 @@ fn follow(
     if standby.has_slots {
         turn.act(Action::SetSlots { add: BTreeSet::new(), keep: BTreeSet::new() });
     }
-    if is_following && marker == Marker::of(record) {
-        turn.step.seen.stage = Stage::Following;
-    } else if is_following {
+    if is_following && marker != Marker::of(record) {
         turn.act(Action::Mark(Marker::of(record)));
+    } else if is_following && is_whole {
+        turn.step.seen.stage = Stage::Following;
     }
     is_following
 }

@@ -9,9 +9,11 @@ use super::relay::Access;
 use super::seen::{Problem, Stage};
 use super::turn::{Facts, Step, Turn};
 use crate::rules::{Rule, Rules};
+use crate::site::database::Engine;
 use crate::text::bounded_text;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeMap, format, string::String};
+use serde::{Deserialize, Serialize};
 
 /// With fewer, the loss of a copy would also end the majority that lets the primary go on without it.
 const VOTERS_MIN: usize = 3;
@@ -19,6 +21,15 @@ const VOTERS_MIN: usize = 3;
 const RETRY: [Span; 2] = [Span::from_ms(500), Span::from_ms(60_000)];
 /// A server that is hung for this long is stopped, and started again.
 const HUNG_MAX: Span = Span::from_ms(30_000);
+
+/// The highest position that a primary has seen on all synchronous copies. Without it, a primary that returns would
+/// hand over to a copy that was restored from an image.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confirmed {
+    system_id: u64,
+    epoch: u64,
+    position: Position,
+}
 
 /// Call [`Keeper::step`] a few times a second, and [`Keeper::finished`] after each action.
 #[derive(Debug)]
@@ -36,13 +47,13 @@ pub struct Keeper {
     /// By [`Action::as_str`].
     failures: BTreeMap<&'static str, (Backoff, String)>,
     access: Access,
-    confirmed: Position,
+    confirmed: Confirmed,
 }
 
 impl Keeper {
-    /// `nonce` must be random.
+    /// `nonce` must be random. `confirmed` is the last [`Self::confirmed`] of an earlier keeper.
     #[must_use]
-    pub fn new(nonce: u64, rules: Rules) -> Self {
+    pub fn new(nonce: u64, confirmed: Confirmed, rules: Rules) -> Self {
         Self {
             nonce,
             rules,
@@ -55,8 +66,14 @@ impl Keeper {
             has_stopped_it: false,
             failures: BTreeMap::new(),
             access: Access::default(),
-            confirmed: Position::default(),
+            confirmed,
         }
+    }
+
+    /// Store it before a step is published.
+    #[must_use]
+    pub const fn confirmed(&self) -> Confirmed {
+        self.confirmed
     }
 
     pub fn step(&mut self, facts: &Facts<'_>) -> Step {
@@ -130,7 +147,16 @@ impl Keeper {
         let Data::Present { system_id, marker, starts_read_only } = local.data else {
             return turn.complain(Problem::DataLost);
         };
-        if system_id != record.system_id || turn.is_below_floor(record) {
+        // It was chosen as a copy, and has restarted before its promotion. Without a floor, an operator chose it.
+        let has_forgotten = matches!(&local.server, Server::Standby(standby) if standby.may_have_forgotten)
+            && marker.is_some_and(|marker| marker.primary != record.primary)
+            && record.floor != Position::default()
+            && self.rules.has(Rule::D6Forgotten);
+        if has_forgotten && record.previous.is_some_and(|previous| turn.facts.servers.contains(&previous)) {
+            (self.offered_in, turn.change) = (None, Some(Change::GiveBack));
+            return;
+        }
+        if has_forgotten || system_id != record.system_id || turn.is_below_floor(record) {
             return turn.complain(Problem::DataLost);
         }
         turn.step.seen.position = local.server.position();
@@ -150,7 +176,7 @@ impl Keeper {
         }
     }
 
-    /// The primary is read-only: it has just been chosen, or PostgreSQL has restarted. A copy is preferred then,
+    /// The primary is read-only: it has just been chosen, or it has restarted. A copy is preferred then,
     /// because the cause of a crash may last.
     fn resume(&mut self, turn: &mut Turn<'_>, record: &Record, position: Position) {
         let facts = turn.facts;
@@ -179,7 +205,7 @@ impl Keeper {
     }
 
     fn conclude(&mut self, turn: Turn<'_>) -> Step {
-        let Facts { record, local, .. } = *turn.facts;
+        let Facts { me, record, local, .. } = *turn.facts;
         if !matches!(turn.step.seen.stage, Stage::Primary | Stage::Switching) {
             self.leading.end();
         }
@@ -190,11 +216,18 @@ impl Keeper {
         let setting = local.unsafe_setting.clone().map(Problem::Setting);
         let Turn { mut step, change, .. } = turn;
         let revision = record.map_or(0, |record| record.revision);
-        self.confirmed = self.confirmed.max(step.seen.confirmed);
+        if let Some(&Record { system_id, epoch, .. }) = record.filter(|record| record.primary == me) {
+            let before = Some(self.confirmed).filter(|it| (it.system_id, it.epoch) == (system_id, epoch));
+            step.seen.confirmed = step.seen.confirmed.max(before.unwrap_or_default().position);
+            // An agent that has just started may have an outdated record.
+            if step.seen.confirmed != Position::default() {
+                self.confirmed = Confirmed { system_id, epoch, position: step.seen.confirmed };
+            }
+        }
         self.access.clone_from(&step.access);
         step.seen.problem = step.seen.problem.or(failure.cloned().map(Problem::Failed)).or(setting);
         step.seen.request = change.map(|change| Request { revision, nonce: self.nonce, change });
-        (step.seen.revision, step.seen.confirmed) = (revision, self.confirmed);
+        step.seen.revision = revision;
         step.seen.platform.clone_from(&local.platform);
         step
     }
@@ -202,7 +235,7 @@ impl Keeper {
 
 /// Changes nothing: the database is configured only once the log has it.
 fn adopt(turn: &mut Turn<'_>) {
-    let Facts { me, first, voters, local, .. } = *turn.facts;
+    let Facts { me, engine, first, voters, local, .. } = *turn.facts;
     if first != Some(me) || local.error.is_some() {
         return;
     }
@@ -212,7 +245,11 @@ fn adopt(turn: &mut Turn<'_>) {
     if voters < VOTERS_MIN {
         turn.complain(Problem::TooFewVoters);
     } else if server.awaited != Some(Awaited::NOBODY) {
-        turn.complain(Problem::Setting("synchronous_standby_names is set; stead needs it empty".into()));
+        let advice = match engine {
+            Engine::Postgres => "synchronous_standby_names is set; stead needs it empty",
+            Engine::MariaDb => "rpl_semi_sync_master_enabled is on; stead needs it off",
+        };
+        turn.complain(Problem::Setting(advice.into()));
     } else if local.unsafe_setting.is_none() {
         turn.change = Some(Change::Adopt { system_id });
     }

@@ -1,4 +1,4 @@
-//! The local PostgreSQL: what a keeper sees of it, and what it can have done.
+//! The local database server: what a keeper sees of it, and what it can have done.
 
 use super::record::Position;
 use crate::id::NodeId;
@@ -14,7 +14,7 @@ pub struct Local {
     pub platform: String,
     /// A setting that breaks a guarantee, and what to write instead.
     pub unsafe_setting: Option<String>,
-    /// Why PostgreSQL could not be queried.
+    /// Why it could not be queried.
     pub error: Option<String>,
 }
 
@@ -31,7 +31,7 @@ pub enum Data {
     Present {
         system_id: u64,
         marker: Option<Marker>,
-        /// Whether it has a `standby.signal` file.
+        /// Whether it has the file that makes it so: `standby.signal`, or stead's settings for MariaDB.
         starts_read_only: bool,
     },
 }
@@ -63,6 +63,10 @@ pub struct Standby {
     pub is_configured: bool,
     /// Replication slots from its time as the primary would fill its disk.
     pub has_slots: bool,
+    /// Whether it may lack commits that it has confirmed (rule D6).
+    pub may_have_forgotten: bool,
+    /// Whether the primary has refused its history. `None` if the engine does not tell.
+    pub has_diverged: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,19 +93,20 @@ pub enum Awaited {
     Forever,
 }
 
-/// How far a copy has come, in bytes of the log.
+/// How far a copy has come, as in [`Position::lsn`]. MariaDB tells neither value. There, `flushed` is 0 while
+/// commits are stuck, and `replayed` is the commit that proved the waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
     pub flushed: u64,
     pub replayed: u64,
 }
 
-/// One operation on the local PostgreSQL. Each may fail or be interrupted at any point.
+/// One operation on the local database server. Each may fail or be interrupted at any point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Start read-only.
     Start,
-    /// Stop, after the copies have received everything.
+    /// Stop writing, after the copies have received everything.
     Stop,
     /// Stop at once.
     Kill,
@@ -134,8 +139,8 @@ impl Action {
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
-            Self::Start => "start PostgreSQL",
-            Self::Stop | Self::Kill => "stop PostgreSQL",
+            Self::Start => "start the database",
+            Self::Stop | Self::Kill => "stop the database",
             Self::Configure => "change the settings",
             Self::Mark(_) => "write to the data directory",
             Self::Promote(_) => "promote the copy",

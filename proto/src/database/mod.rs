@@ -1,7 +1,7 @@
 //! Database failover: which copy is the primary, and which copies may replace it.
 //!
 //! The replicated state has a [`Record`] for each database. Each server's [`Keeper`] compares it with the local
-//! PostgreSQL, and asks for changes in its signed report.
+//! database server, and asks for changes in its signed report.
 //!
 //! **Invariant.** Every copy in [`Record::synced`] has every acknowledged commit, and only such a copy is promoted.
 //! No clock or lease is needed for that:
@@ -10,9 +10,11 @@
 //! - D2. It leaves in the opposite order: the log, then the primary's setting.
 //! - D3. Each change names the revision that it replaces, and each promotion empties the set. So an old primary
 //!   waits for ever for the copy that replaced it.
-//! - D4. PostgreSQL always starts read-only, and writes only after a new entry. A crash makes commits visible that no
+//! - D4. The database always starts read-only, and writes only after a new entry. A crash makes commits visible that no
 //!   copy has, so the application is kept out until then.
 //! - D5. A copy that is incomplete, or behind [`Record::floor`], is never promoted.
+//! - D6. A MariaDB copy confirms commits before it applies them, and forgets those at a restart. It is not promoted
+//!   until it has everything that the primary had afterwards. If it was chosen already, the old primary returns.
 
 mod backoff;
 mod copy;
@@ -24,8 +26,8 @@ pub mod relay;
 mod seen;
 mod turn;
 
-pub use keeper::Keeper;
+pub use keeper::{Confirmed, Keeper};
 pub use local::{Action, Awaited, Data, Local, Marker, Sender, Server, Standby, Writable};
 pub use record::{Change, Position, Record, Request, Takeover};
-pub use seen::{DatabaseSeen, DatabasesSeen, Peer, Problem, Stage};
+pub use seen::{DatabaseSeen, DatabasesSeen, Peer, Problem, Stage, Verifier};
 pub use turn::{Facts, Step};

@@ -7,7 +7,7 @@ use super::seen::Stage;
 use super::turn::Turn;
 use crate::id::NodeId;
 use crate::rules::Rule;
-use crate::site::database::Alone;
+use crate::site::database::{Alone, Engine};
 use crate::time::{Instant, Span};
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -92,6 +92,11 @@ impl Leading {
         self.advance_join(&mut term, turn, record, server, &awaited);
         let is_settled = self.settle_setting(&mut term, turn, record, server, &awaited);
         term.open(turn, record, server, &awaited);
+        // Nothing may be acknowledged while the database could still be given back.
+        if facts.engine == Engine::MariaDb && record.previous.is_some() {
+            (turn.step.access.applications, turn.step.seen.stage) = (false, Stage::Switching);
+            turn.change = Some(Change::Shrink(BTreeSet::new()));
+        }
         prepare(turn, server);
         if is_settled && turn.step.seen.stage == Stage::Primary && !term.switch_over(turn, record) {
             self.begin_join(&mut term, turn, record, server);
@@ -117,7 +122,14 @@ impl Leading {
         let progress = match progress {
             _ if !awaited.contains(&node) || term.is_overdue(turn, node) => None,
             Progress::Setting => None,
-            Progress::Proven => Some(Progress::Reaching { lsn: server.position.lsn, since: facts.now }),
+            Progress::Proven => {
+                let lsn = match facts.engine {
+                    Engine::Postgres => server.position.lsn,
+                    // The copy has confirmed the proof's commit, and so all earlier ones.
+                    Engine::MariaDb => replayed,
+                };
+                Some(Progress::Reaching { lsn, since: facts.now })
+            }
             Progress::Reaching { lsn, .. } if replayed >= lsn || !turn.rules.has(Rule::D1CatchUp) => {
                 Some(Progress::Proposed { floor: Position { lsn: replayed, ..server.position } })
             }
@@ -183,7 +195,8 @@ impl Leading {
             let lag =
                 server.senders.get(node).and_then(|sender| server.position.lsn.checked_sub(sender.replayed));
             let peer = facts.peers.get(node).filter(|peer| peer.revision >= record.epoch);
-            lag.is_some_and(|lag| lag <= JOIN_LAG_BYTES_MAX)
+            // A MariaDB copy is `Following` only once it has caught up.
+            lag.is_some_and(|lag| lag <= JOIN_LAG_BYTES_MAX || facts.engine == Engine::MariaDb)
                 && peer.is_some_and(|peer| peer.stage == Stage::Following)
         };
         let candidate = facts.servers.difference(&record.synced).copied().find(is_close);
@@ -226,7 +239,11 @@ impl Term {
         access.applications = waits_as_recorded && !is_cut_off;
         access.cancels = server.awaited != Some(Awaited::Forever)
             && self.owed.values().all(|(_, since)| *since == facts.now);
-        access.copies = server.slots.intersection(facts.servers).copied().filter(|_| has_copies).collect();
+        // MariaDB would take a confirmation from any copy.
+        let is_welcome = |node: &NodeId| {
+            has_copies && (facts.engine == Engine::Postgres || awaited.is_empty() || awaited.contains(node))
+        };
+        access.copies = server.slots.intersection(facts.servers).copied().filter(is_welcome).collect();
         turn.step.seen.stage =
             if access.applications && has_copies { Stage::Primary } else { Stage::Switching };
         let replayed = |node| server.senders.get(node).map_or(0, |sender| sender.replayed);
@@ -235,7 +252,7 @@ impl Term {
         }
     }
 
-    /// Stops PostgreSQL if another server should be the primary. From then on, this is like any other stop.
+    /// Stops the database if another server should be the primary. From then on, this is like any other stop.
     fn switch_over(&mut self, turn: &mut Turn<'_>, record: &Record) -> bool {
         let facts = turn.facts;
         self.first_holder.take_if(|first| Some(*first) != facts.holder);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     pub timeline: u32,
-    /// In bytes.
+    /// In bytes, or for MariaDB in transactions.
     pub lsn: u64,
 }
 
@@ -26,12 +26,14 @@ pub struct Record {
     pub synced: BTreeSet<NodeId>,
     /// The primary and these copies have reached this position. One that is behind it was restored from an image.
     pub floor: Position,
-    /// PostgreSQL's identifier of the cluster.
+    /// Tells this database's data from any other.
     pub system_id: u64,
     /// That of the request behind the last change. A keeper that finds its own knows that the record is recent.
     pub nonce: u64,
     /// The servers whose data an operator has allowed to replace.
     pub replace: BTreeSet<NodeId>,
+    /// The primary that the last takeover replaced, until the new one changes its copies. MariaDB stays closed until then.
+    pub previous: Option<NodeId>,
 }
 
 /// A change that a server asks for. Once signed, it can be committed until the revision changes.
@@ -56,6 +58,8 @@ pub enum Change {
     Promote,
     /// The primary does not serve, and a copy should take over.
     HandOver,
+    /// The author has forgotten commits between its takeover and its promotion. The previous primary has them all.
+    GiveBack,
 }
 
 /// What is known when a copy offers to take over.
@@ -83,6 +87,7 @@ impl Record {
             system_id,
             nonce: 0,
             replace: BTreeSet::new(),
+            previous: None,
         }
     }
 
@@ -104,9 +109,9 @@ impl Record {
             (Change::Grow { node, floor }, true) if *node != by => {
                 next.synced.insert(*node);
                 next.replace.remove(node);
-                next.floor = self.floor.max(*floor);
+                (next.floor, next.previous) = (self.floor.max(*floor), None);
             }
-            (Change::Shrink(nodes), true) => next.synced.retain(|node| !nodes.contains(node)),
+            (Change::Shrink(nodes), true) => (next.synced, next.previous) = (&self.synced - nodes, None),
             (Change::Promote, true) => (next.epoch, next.synced) = (index, BTreeSet::new()),
             (Change::Promote, false) => {
                 next.floor = self.floor.max(takeover.confirmed);
@@ -116,8 +121,17 @@ impl Record {
                     return None;
                 }
                 (next.primary, next.epoch, next.synced) = (by, index, BTreeSet::new());
+                next.previous = Some(self.primary);
             }
-            (Change::Adopt { .. } | Change::Grow { .. } | Change::Shrink(_) | Change::HandOver, _) => {
+            (Change::GiveBack, true) => (next.primary, next.epoch) = (next.previous.take()?, index),
+            (
+                Change::Adopt { .. }
+                | Change::Grow { .. }
+                | Change::Shrink(_)
+                | Change::HandOver
+                | Change::GiveBack,
+                _,
+            ) => {
                 return None;
             }
         }

@@ -4,15 +4,19 @@
 
 use crate::forward::Contact;
 use crate::id::NodeId;
+use crate::site::database::Engine;
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     format,
     string::String,
 };
+use core::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 
 /// The first packet of a session has at most this size in PostgreSQL.
 pub const FIRST_PACKET_BYTES_MAX: usize = 10_000;
+/// MariaDB speaks first, so a session cannot be told by its first packet. Copies use this address instead of 127.0.0.1.
+pub const MARIADB_COPIES_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const ROLE_PREFIX: &str = "stead_";
 /// PostgreSQL manual, "Message Formats": CancelRequest.
 const CANCEL_CODE: [u8; 4] = 80_877_102_u32.to_be_bytes();
@@ -28,17 +32,18 @@ pub struct RelayTable {
 /// The sessions of a route end when its epoch changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayRoute {
+    pub engine: Engine,
     pub primary: NodeId,
     pub epoch: u64,
     /// Only on the primary.
     pub target: Option<Target>,
 }
 
-/// The local PostgreSQL.
+/// The local database server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
     pub port: u16,
-    /// The postmaster that `access` is meant for. After a restart, nobody is admitted.
+    /// The process that `access` is meant for. After a restart, nobody is admitted.
     pub pid: u32,
     pub access: Access,
 }
@@ -64,14 +69,14 @@ pub struct RelayActivity {
 /// Who opens a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
-    /// Also every session with TLS, which hides the role. PostgreSQL checks its password.
+    /// Also every session with TLS, which hides the role. The database checks its password.
     Application,
     Cancel,
     Copy(NodeId),
 }
 
 impl Client {
-    /// Reads the first packet of a session, without its length.
+    /// Reads the first packet of a PostgreSQL session, without its length.
     #[must_use]
     pub fn of(packet: &[u8]) -> Self {
         let Some((code, rest)) = packet.split_first_chunk() else { return Self::Application };

@@ -15,9 +15,17 @@ pub struct DatabasesSeen {
     pub relay_port: u16,
     /// Why the application on this server cannot reach a primary.
     pub relay_problem: Option<String>,
-    /// The SCRAM keys (RFC 5802: stored key, server key) of this server's role. They do not allow a login.
-    pub verifier: [[u8; 32]; 2],
+    pub verifier: Verifier,
     pub copies: BTreeMap<Name, DatabaseSeen>,
+}
+
+/// What checks the password of a server's role. It does not allow a login.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verifier {
+    /// The stored key and the server key of RFC 5802.
+    pub scram: [[u8; 32]; 2],
+    /// For `mysql_native_password`.
+    pub native: [u8; 20],
 }
 
 /// One database on one server.
@@ -34,13 +42,13 @@ pub struct DatabaseSeen {
     pub confirmed: Position,
     pub request: Option<Request>,
     pub problem: Option<Problem>,
-    /// Copies need the same major version, architecture and C library as their primary.
+    /// Copies need that of their primary: its version, and for PostgreSQL its architecture and C library.
     pub platform: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// PostgreSQL does not run or answer, or it has no part in this database.
+    /// The server does not run or answer, or it has no part in this database.
     #[default]
     Down,
     /// Read-only, and without the primary's log.
@@ -69,7 +77,7 @@ pub enum Problem {
     TooFewVoters,
     /// The primary's platform is this one.
     Platform(String),
-    /// A setting of PostgreSQL breaks a guarantee.
+    /// A setting breaks a guarantee.
     Setting(String),
     Failed(String),
 }
@@ -98,7 +106,7 @@ impl DatabasesSeen {
 }
 
 impl DatabaseSeen {
-    /// The report of a server that cannot find its PostgreSQL. If it is the primary, a copy should take over.
+    /// The report of a server that cannot find its database. If it is the primary, a copy should take over.
     #[must_use]
     pub fn not_found(me: NodeId, record: Option<&Record>, why: &str) -> Self {
         let revision = record.map_or(0, |record| record.revision);
@@ -151,7 +159,7 @@ impl Problem {
                  `stead database promote {database} --on SERVER --accept-loss`"
             ),
             Self::NothingToAdopt => format!(
-                "{node} runs no writable PostgreSQL for {database}. Start it, or name the server with the data first in `on`"
+                "{node} runs no writable server for {database}. Start it, or name the server with the data first in `on`"
             ),
             Self::TooFewVoters => {
                 format!("{database} is not adopted, because its failover needs three voters. Add a witness")

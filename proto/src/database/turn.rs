@@ -6,7 +6,7 @@ use super::relay::Access;
 use super::seen::{DatabaseSeen, Problem};
 use crate::id::NodeId;
 use crate::rules::{Rule, Rules};
-use crate::site::database::Alone;
+use crate::site::database::{Alone, Engine};
 use crate::time::{Instant, Span};
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 pub struct Facts<'a> {
     pub me: NodeId,
     pub now: Instant,
+    pub engine: Engine,
     pub alone: Alone,
     pub patience: Span,
     /// It may be outdated. It never goes back while one keeper runs.
@@ -52,7 +53,7 @@ pub(super) struct Turn<'a> {
     pub(super) rules: Rules,
     /// The actions that have failed and must wait, by [`Action::as_str`].
     pub(super) paused: BTreeSet<&'static str>,
-    /// False if PostgreSQL was stopped by somebody else on a drained server, as for maintenance.
+    /// False if the database was stopped by somebody else on a drained server, as for maintenance.
     pub(super) may_start: bool,
     /// Whether any action was wanted, even a paused one.
     pub(super) wants_action: bool,

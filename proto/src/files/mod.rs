@@ -8,6 +8,7 @@
 
 mod entry;
 mod path;
+pub mod sqlite;
 
 pub use entry::{Content, Entry, Merge};
 pub use path::{FilePath, RESERVED};
@@ -16,7 +17,7 @@ use crate::id::NodeId;
 use alloc::{collections::BTreeMap, string::String};
 use serde::{Deserialize, Serialize};
 
-/// One directory on one server.
+/// One directory or SQLite database on one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilesSeen {
     pub files: u32,
@@ -29,4 +30,12 @@ pub struct FilesSeen {
     pub behind_ms: BTreeMap<NodeId, u32>,
     /// What is wrong and what to do. It completes a sentence that begins with the server's name.
     pub problem: Option<String>,
+}
+
+impl FilesSeen {
+    /// Whether it has caught up with each of its peers, of so many servers in all.
+    #[must_use]
+    pub fn has_all(&self, servers: usize) -> bool {
+        self.behind_ms.len() + 1 >= servers
+    }
 }

@@ -30,7 +30,7 @@ pub(super) fn ending(state: &State, inventory: &Inventory, name: &Name) -> Optio
     let servers = state.files_servers(name);
     let has_all = |node| {
         let seen = inventory.live_report(node).and_then(|report| report.files.get(name));
-        seen.is_some_and(|seen| seen.behind_ms.len() + 1 >= servers.len())
+        seen.is_some_and(|seen| seen.has_all(servers.len()))
     };
     servers.iter().copied().all(has_all).then_some(IncidentText::FilesCopied)
 }

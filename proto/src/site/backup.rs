@@ -1,7 +1,7 @@
 //! The site's backups.
 
 use super::database::{DatabaseSpec, is_plain_path};
-use super::files::FilesSpec;
+use super::files::{FilesKind, FilesSpec};
 use crate::id::Name;
 use crate::limits::{
     BACKUP_EVERY_MS, BACKUP_KEEP_MS_MIN, BACKUP_PLACES_MAX, BACKUPS_MAX, COMMAND_BYTES_MAX, TEXT_BYTES_MAX,
@@ -68,8 +68,9 @@ pub(super) fn check(
     }
     for (name, spec) in all {
         let mut report_error = |key: &str, text| report_error(format!("backup.{name}.{key}"), text);
-        let (of, is_directory) = (&spec.of, files.contains_key(&spec.of));
-        if !databases.contains_key(of) && !is_directory {
+        let (of, is_directory) =
+            (&spec.of, files.get(&spec.of).is_some_and(|it| it.kind == FilesKind::Directory));
+        if !databases.contains_key(of) && !files.contains_key(of) {
             report_error(
                 "of",
                 format!("there is neither [database.{of}] nor [files.{of}]; write the name of one"),

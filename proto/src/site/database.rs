@@ -1,4 +1,4 @@
-//! The site's PostgreSQL databases.
+//! The site's PostgreSQL and MariaDB databases.
 
 use super::EndpointSpec;
 use crate::id::Name;
@@ -16,8 +16,9 @@ use serde::{Deserialize, Serialize};
 
 /// The relay binds its ports after it has given up root.
 const PORT_MIN: u16 = 1_024;
+const MARIADB_UNIT: &str = "mariadb";
 
-/// One PostgreSQL cluster, with a copy on each named server.
+/// One PostgreSQL cluster or MariaDB server, with a copy on each named server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseSpec {
     /// The first of them has the database that is adopted.
@@ -32,13 +33,38 @@ pub struct DatabaseSpec {
     pub endpoint: Option<Name>,
 }
 
-/// Where PostgreSQL is, and how it is started.
+/// Where the database is, and how it is started.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Installation {
-    /// A cluster of Debian's packages, such as `postgresql@15-main.service`.
+    /// A unit of Debian's packages, such as `postgresql@15-main.service` or `mariadb.service`.
     Unit(String),
-    /// A data directory, and the directory with `pg_ctl` and `psql`.
+    /// PostgreSQL's data directory, and the directory with `pg_ctl` and `psql`.
     Directory { data: String, programs: String },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Engine {
+    Postgres,
+    MariaDb,
+}
+
+impl Engine {
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Postgres => "PostgreSQL",
+            Self::MariaDb => "MariaDB",
+        }
+    }
+
+    /// Including the primary. A commit in MariaDB waits for any one copy, so only one may exist.
+    #[must_use]
+    pub const fn servers_max(self) -> usize {
+        match self {
+            Self::Postgres => DATABASE_SERVERS_MAX,
+            Self::MariaDb => 2,
+        }
+    }
 }
 
 /// What a primary does without a synchronous copy.
@@ -94,12 +120,11 @@ pub(super) fn check(
         if let Some(first) = ports.insert(spec.port, name) {
             report_error("port", format!("database {first} has this port too; give each its own"));
         }
-        if let Some(first) = installations.insert(&spec.installation, name) {
+        let cluster = (spec.engine() == Engine::Postgres).then_some(&spec.installation);
+        if let Some(first) = installations.insert(cluster, name) {
             report_error(
                 "on",
-                format!(
-                    "database {first} is the same PostgreSQL cluster; one section covers all its databases"
-                ),
+                format!("database {first} is the same installation; one section covers all its databases"),
             );
         }
         if let Some(endpoint) = spec.endpoint.as_ref().filter(|it| !endpoints.contains_key(*it)) {
@@ -109,15 +134,22 @@ pub(super) fn check(
 }
 
 impl DatabaseSpec {
+    #[must_use]
+    pub fn engine(&self) -> Engine {
+        match &self.installation {
+            Installation::Unit(unit) if unit.strip_suffix(".service").unwrap_or(unit) == MARIADB_UNIT => {
+                Engine::MariaDb
+            }
+            Installation::Unit(_) | Installation::Directory { .. } => Engine::Postgres,
+        }
+    }
+
     fn check(&self, report_error: &mut impl FnMut(&str, String)) {
         let distinct = self.on.iter().collect::<BTreeSet<_>>().len();
-        if distinct != self.on.len() || !(2..=DATABASE_SERVERS_MAX).contains(&distinct) {
-            report_error(
-                "on",
-                format!(
-                    "write 2 to {DATABASE_SERVERS_MAX} different servers, first the one that has the data"
-                ),
-            );
+        let most = self.engine().servers_max();
+        if distinct != self.on.len() || !(2..=most).contains(&distinct) {
+            let count = if most == 2 { "2".into() } else { format!("2 to {most}") };
+            report_error("on", format!("write {count} different servers, first the one that has the data"));
         }
         if self.port < PORT_MIN {
             report_error("port", format!("write a free port from {PORT_MIN} on, such as 6432"));
@@ -129,9 +161,9 @@ impl DatabaseSpec {
             );
         }
         match &self.installation {
-            Installation::Unit(unit) if cluster_of_unit(unit).is_none() => report_error(
+            Installation::Unit(unit) if self.engine() == Engine::Postgres && cluster_of_unit(unit).is_none() => report_error(
                 "unit",
-                "write the unit of one cluster, such as \"postgresql@15-main.service\"; `pg_lsclusters` lists them".into(),
+                "write \"mariadb.service\", or the unit of one cluster of `pg_lsclusters`, such as \"postgresql@15-main.service\"".into(),
             ),
             Installation::Unit(_) => {}
             Installation::Directory { data, programs } => {

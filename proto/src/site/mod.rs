@@ -220,7 +220,7 @@ impl Site {
         self.check_fence_tokens(&mut report_error);
         certificate::check(&self.certificates, &mut report_error);
         database::check(&self.databases, &self.endpoints, &mut report_error);
-        files::check(&self.files, &self.databases, &mut report_error);
+        files::check(&self.files, (&self.databases, &self.endpoints), &mut report_error);
         backup::check(&self.backups, (&self.databases, &self.files), &mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));

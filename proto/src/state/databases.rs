@@ -15,7 +15,7 @@ use crate::report::Report;
 use crate::roster::{Member, Operator, Standing};
 use crate::rules::Rules;
 use crate::sign::Signed;
-use crate::site::database::DatabaseSpec;
+use crate::site::database::{DatabaseSpec, Engine};
 use alloc::{collections::BTreeSet, vec::Vec};
 
 impl State {
@@ -25,8 +25,14 @@ impl State {
         let named =
             self.named_for(name).filter(|member| !matches!(member.standing, Standing::Probation { .. }));
         let primary = self.databases.get(name).map(|record| record.primary);
-        let all = named.map(|member| member.id).chain(primary);
-        all.filter(|node| self.members.contains_key(node) && !self.is_isolated(*node)).collect()
+        let all =
+            primary.into_iter().chain(named.map(|member| member.id).filter(|node| Some(*node) != primary));
+        // A primary that is no longer named comes on top, unless the engine cannot have another copy.
+        let most = match self.site.databases.get(name).map(DatabaseSpec::engine) {
+            Some(Engine::MariaDb) => Engine::MariaDb.servers_max(),
+            Some(Engine::Postgres) | None => usize::MAX,
+        };
+        all.filter(|node| self.members.contains_key(node) && !self.is_isolated(*node)).take(most).collect()
     }
 
     /// The servers that should be the primary if they can.

@@ -239,7 +239,7 @@ sentences! {
         // Databases.
         DatabaseAdopted { node: String } = "the database on {node} was adopted";
         DatabaseMoved { from: String, to: String } = "{to} took over from {from}, with every acknowledged commit";
-        DatabaseResumed { node: String } = "PostgreSQL has restarted on {node}, which remains the primary";
+        DatabaseResumed { node: String } = "the database has restarted on {node}, which remains the primary";
         DatabaseForced { by: Name, node: String } = "{by} made {node} the primary, and accepted the loss of commits";
         DatabaseProblem { problem: String } = "{problem}";
         DatabaseAlone { node: String } = "{node} is the primary, and no copy could take over now";

@@ -1,13 +1,15 @@
 //! Samples of databases: their settings, records and reports, and the frames between agent and relay.
 
 use stead_proto::database::relay::{Access, RelayActivity, RelayRoute, RelayTable, Target};
-use stead_proto::database::{Change, DatabaseSeen, DatabasesSeen, Position, Problem, Record, Request, Stage};
+use stead_proto::database::{
+    Change, Confirmed, DatabaseSeen, DatabasesSeen, Position, Problem, Record, Request, Stage, Verifier,
+};
 use stead_proto::forward::Contact;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
 use stead_proto::site::Site;
-use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
+use stead_proto::site::database::{Alone, DatabaseSpec, Engine, Installation};
 use stead_proto::state::State;
 
 use crate::parts::{CLUSTER, genesis, key, name};
@@ -35,7 +37,7 @@ pub(crate) fn seen() -> DatabasesSeen {
         relay_key: key(1).public(),
         relay_port: 7834,
         relay_problem: Some("no port".into()),
-        verifier: [[1; 32], [2; 32]],
+        verifier: Verifier { scram: [[1; 32], [2; 32]], native: [3; 20] },
         copies: [(name("main"), copy)].into(),
     }
 }
@@ -63,9 +65,10 @@ pub(crate) fn add(samples: &mut Samples) {
         system_id: u64::MAX,
         nonce: 7,
         replace: [NodeId(3)].into(),
+        previous: Some(NodeId(2)),
     };
     let changes = every!(Change:
-        Adopt { system_id: 9 }; Grow { node: NodeId(2), floor: AT }; Shrink([NodeId(2)].into()); Promote; HandOver;
+        Adopt { system_id: 9 }; Grow { node: NodeId(2), floor: AT }; Shrink([NodeId(2)].into()); Promote; HandOver; GiveBack;
     );
     let stages =
         every!(Stage: Down; Waiting; Following; Rewinding; Copying { percent: 40 }; Switching; Primary;);
@@ -76,6 +79,9 @@ pub(crate) fn add(samples: &mut Samples) {
     let copy = seen().copies[&name("main")].clone();
     samples.add_all("database::Installation", installations, LIMIT);
     samples.add_all("database::Alone", every!(Alone: Write; Wait;), LIMIT);
+    samples.add_all("database::Engine", every!(Engine: Postgres; MariaDb;), LIMIT);
+    samples.add("database::Verifier", seen().verifier, LIMIT);
+    samples.add("database::Confirmed", Confirmed::default(), LIMIT);
     samples.add_all("database::Change", changes, LIMIT);
     samples.add_all("database::Stage", stages, LIMIT);
     samples.add_all("database::Problem", problems, LIMIT);
@@ -108,8 +114,12 @@ pub(crate) fn add(samples: &mut Samples) {
 fn table() -> RelayTable {
     let contact = Contact { key: key(2).public(), at: "192.0.2.2:7834".parse().unwrap() };
     let access = Access { applications: true, cancels: false, copies: [NodeId(2)].into() };
-    let route =
-        RelayRoute { primary: NodeId(1), epoch: 252, target: Some(Target { port: 5432, pid: 300, access }) };
+    let route = RelayRoute {
+        engine: Engine::MariaDb,
+        primary: NodeId(1),
+        epoch: 252,
+        target: Some(Target { port: 5432, pid: 300, access }),
+    };
     RelayTable { peers: [(NodeId(2), Some(contact))].into(), routes: [(6432, route)].into() }
 }
 

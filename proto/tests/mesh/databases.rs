@@ -153,8 +153,13 @@ fn tell(world: &mut World, node: NodeId, at: Position, change: Option<Change>) {
 
 fn report(world: &mut World, node: NodeId, seen: DatabaseSeen) {
     let (relay_key, copies) = (key(node.0 as u8).public(), [(name(), seen)].into());
-    let seen =
-        DatabasesSeen { relay_key, relay_port: 7_834, relay_problem: None, verifier: [[0; 32]; 2], copies };
+    let seen = DatabasesSeen {
+        relay_key,
+        relay_port: 7_834,
+        relay_problem: None,
+        verifier: Default::default(),
+        copies,
+    };
     world.handle(node, Event::Databases(seen.into()));
     world.run_ms(200);
 }

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use stead_deploy::lab::namespace::Namespace;
-use stead_node::database::Session;
-use tokio::process::Command;
+use stead_proto::site::database::Engine;
 use tokio::time::{sleep, timeout};
 
-use super::{APPLICATION, DatabaseLab};
+use super::DatabaseLab;
+use super::engine::{connect, dialect};
 
 /// Longer than a relay holds a new session.
 const ANSWER_WITHIN: Duration = Duration::from_secs(12);
@@ -41,11 +41,12 @@ impl Checker {
     pub fn start(lab: &DatabaseLab) -> anyhow::Result<Self> {
         let mut checker = Self { observed: Arc::default(), ends: Arc::default(), threads: Vec::new() };
         for (client, server) in lab.servers.iter().enumerate() {
-            let (network, psql) = (server.network.try_clone()?, format!("{}/psql", server.programs));
+            let (network, engine, programs) =
+                (server.network.try_clone()?, lab.engine, server.programs.clone());
             let (observed, ends) = (checker.observed.clone(), checker.ends.clone());
-            checker
-                .threads
-                .push(thread::spawn(move || run_client(&network, (client, &psql), &observed, &ends)));
+            checker.threads.push(thread::spawn(move || {
+                run_client(&network, (client, engine, &programs), &observed, &ends)
+            }));
         }
         Ok(checker)
     }
@@ -77,9 +78,7 @@ impl Checker {
         for thread in self.threads.drain(..) {
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         }
-        let rows = |lab: &mut DatabaseLab, i| {
-            lab.server(i)?.shell("psql -Atc 'select client, number from entries order by 1, 2'")
-        };
+        let rows = |lab: &mut DatabaseLab, i| lab.sql(i, dialect(lab.engine).all);
         let [primary, copy] = lab.until_protected()?;
         let all = lab.until("the copy equals the primary", |lab| {
             let all = rows(lab, primary)?;
@@ -105,22 +104,16 @@ impl Drop for Checker {
 
 fn run_client(
     network: &Namespace,
-    (client, psql): (usize, &str),
+    (client, engine, programs): (usize, Engine, &str),
     observed: &Mutex<Observed>,
     ends: &AtomicBool,
 ) -> anyhow::Result<()> {
-    // The last rows of the table, which are the newest.
-    const READ: &str = "select client, number from entries where ctid >= \
-                        (select format('(%s,0)', greatest(pg_relation_size('entries') / 8192 - 1, 0))::tid) \
-                        order by ctid desc limit 6";
     let observed = || observed.lock().unwrap_or_else(PoisonError::into_inner);
     let mut numbers = 0..;
     let mut one_session = async || {
-        let mut command = Command::new(psql);
-        command.arg(APPLICATION);
-        let mut session = Session::open(command).ok()?;
+        let mut session = connect(engine, programs)?;
         while !ends.load(Ordering::Relaxed) {
-            let rows = timeout(ANSWER_WITHIN, session.query(READ)).await.ok()?.ok()?;
+            let rows = timeout(ANSWER_WITHIN, session.query(dialect(engine).newest)).await.ok()?.ok()?;
             observed().read.extend(entries(&rows));
             let (number, sent) = (numbers.next()?, Instant::now());
             let insert = format!("insert into entries values ({client}, {number})");

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use rustix::process::Signal;
 use stead_deploy::lab::impairment::Impairment;
 use stead_proto::order::Act;
+use stead_proto::site::database::Engine;
 
 use super::checker::Checker;
 use super::{DatabaseLab, Part};
@@ -13,18 +14,20 @@ use crate::rng::Rng;
 
 /// Longer than the database's patience, so that the mesh must act.
 const LASTS: Duration = Duration::from_secs(3);
+const RESTORE: &str = "rm -rf database; cp -a image database";
+const FILL: &str = "for size in 64M 1M 4K; do while fallocate -l $size $(mktemp /run/database/filler.XXXXXX); do :; done; done";
 
 /// Each strikes the primary's server, unless it names the copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Fault {
     ServerDies,
-    PostgresDies,
+    DatabaseDies,
     PostmasterDies,
     BackendDies,
     AgentDies,
     RelayDies,
     ServerPauses,
-    PostgresPauses,
+    DatabasePauses,
     AgentPauses,
     ServerIsCutOff,
     LinkIsCut,
@@ -36,6 +39,14 @@ pub enum Fault {
     CopyIsRestored,
     /// A planned switchover.
     EndpointMoves,
+    /// The same as [`Self::CopyIsRestored`] for the primary.
+    ServerIsRestored,
+    PowerIsCut,
+    CopyLosesPower,
+    /// Both servers lose their power.
+    Blackout,
+    DiskIsFull,
+    CopyDiskIsFull,
 }
 
 /// Injects the faults at most `gap` apart, repairs them, and waits until the database is protected again. Returns
@@ -48,15 +59,21 @@ pub fn play(
 ) -> anyhow::Result<Duration> {
     let servers = lab.until_protected()?;
     let [primary, copy] = servers;
-    if faults.contains(&Fault::CopyIsRestored) {
-        while_off(lab, copy, "rm -rf image; cp -a main image")?;
+    let restored = [(Fault::CopyIsRestored, copy), (Fault::ServerIsRestored, primary)];
+    let restored = Vec::from_iter(restored.into_iter().filter(|(fault, _)| faults.contains(fault)));
+    for (_, server) in &restored {
+        lab.server(*server)?.while_off("rm -rf image; cp -a database image")?;
+        // The mesh may not have noticed the restart yet.
+        let booted = Instant::now();
+        lab.until("its client writes", |_| Ok(checker.first_write(&[*server], booted)))?;
+        lab.until_protected()?;
     }
     lab.move_to(primary)?;
     let ready = Instant::now();
     lab.until("all clients write", |_| {
         Ok((0..3).all(|it| checker.first_write(&[it], ready).is_some()).then_some(()))
     })?;
-    if faults.contains(&Fault::CopyIsRestored) {
+    if !restored.is_empty() {
         // The mesh learns of a copy's progress with the primary's next reports.
         lab.until("the image is old", |_| Ok(checker.first_write(&[0, 1, 2], ready + LASTS / 2)))?;
     }
@@ -66,7 +83,7 @@ pub fn play(
         std::thread::sleep(gap);
     }
     // One fault must be survived without a repair. Two may cost the majority, or the last copy.
-    let (struck, is_single) = (Instant::now(), faults.len() == 1 && faults != [Fault::PacketsAreLost]);
+    let (struck, is_single) = (Instant::now(), matches!(faults, [fault] if fault.is_survived()));
     lab.until("a write succeeds during the fault", |_| {
         let written = checker.first_write(&[0, 1, 2], struck + gap).filter(|_| struck.elapsed() >= LASTS);
         Ok((written.is_some() || !is_single && struck.elapsed() >= LASTS).then_some(()))
@@ -79,6 +96,30 @@ pub fn play(
 }
 
 impl Fault {
+    /// Whether it needs [`super::Disks::Own`].
+    #[must_use]
+    pub const fn needs_disks(self) -> bool {
+        matches!(
+            self,
+            Self::PowerIsCut
+                | Self::CopyLosesPower
+                | Self::Blackout
+                | Self::DiskIsFull
+                | Self::CopyDiskIsFull
+        )
+    }
+
+    /// MariaDB is one process.
+    #[must_use]
+    pub fn applies_to(self, engine: Engine) -> bool {
+        engine == Engine::Postgres || !matches!(self, Self::PostmasterDies | Self::BackendDies)
+    }
+
+    /// Whether writes must go on while it lasts, with either engine.
+    const fn is_survived(self) -> bool {
+        !matches!(self, Self::PacketsAreLost | Self::Blackout | Self::DiskIsFull)
+    }
+
     fn inject(self, lab: &mut DatabaseLab, [primary, copy]: [usize; 2]) -> anyhow::Result<()> {
         let (here, there) = (lab.mesh.player(primary)?.place, lab.mesh.player(copy)?.place);
         match self {
@@ -87,16 +128,28 @@ impl Fault {
                 lab.mesh.set_partitioned(server, true)?;
                 lab.server(server)?.kill()?;
             }
-            Self::PostgresDies => lab.server(primary)?.signal(Part::Postgres, Signal::KILL),
+            Self::DatabaseDies => lab.server(primary)?.signal(Part::Database, Signal::KILL),
             Self::PostmasterDies => lab.server(primary)?.signal(Part::Postmaster, Signal::KILL),
             Self::BackendDies => lab.server(primary)?.signal(Part::Backend, Signal::KILL),
             Self::AgentDies => lab.server(primary)?.signal(Part::Agent, Signal::KILL),
             Self::RelayDies => lab.server(primary)?.signal(Part::Relay, Signal::KILL),
             Self::ServerPauses => lab.server(primary)?.signal(Part::All, Signal::STOP),
-            Self::PostgresPauses => lab.server(primary)?.signal(Part::Postgres, Signal::STOP),
+            Self::DatabasePauses => lab.server(primary)?.signal(Part::Database, Signal::STOP),
             Self::AgentPauses => lab.server(primary)?.signal(Part::Agent, Signal::STOP),
-            Self::CopyPauses => lab.server(copy)?.signal(Part::Postgres, Signal::STOP),
-            Self::CopyIsRestored => while_off(lab, copy, "rm -rf main; cp -a image main")?,
+            Self::CopyPauses => lab.server(copy)?.signal(Part::Database, Signal::STOP),
+            Self::CopyIsRestored => lab.server(copy)?.while_off(RESTORE)?,
+            Self::ServerIsRestored => lab.server(primary)?.while_off(RESTORE)?,
+            Self::PowerIsCut | Self::CopyLosesPower => {
+                let server = if self == Self::PowerIsCut { primary } else { copy };
+                lab.mesh.set_partitioned(server, true)?;
+                lab.server(server)?.cut_power()?;
+            }
+            Self::Blackout => [Self::CopyLosesPower, Self::PowerIsCut]
+                .iter()
+                .try_for_each(|it| it.inject(lab, [primary, copy]))?,
+            // An earlier fault may have stopped the server.
+            Self::DiskIsFull => drop(lab.server(primary)?.shell_as("root", FILL)),
+            Self::CopyDiskIsFull => drop(lab.server(copy)?.shell_as("root", FILL)),
             Self::ServerIsCutOff => lab.mesh.set_partitioned(primary, true)?,
             Self::LinkIsCut => lab.mesh.lab.partition(&[&[here], &[there]])?,
             Self::LinkIsCutOneWay => lab.mesh.lab.cut(there, here)?,
@@ -115,15 +168,6 @@ impl Fault {
     }
 }
 
-/// Runs a script on a server's disk between a kill and a boot.
-fn while_off(lab: &mut DatabaseLab, server: usize, script: &str) -> anyhow::Result<()> {
-    lab.server(server)?.kill()?;
-    let disk = lab.mesh.player(server)?.directory().join("database");
-    let status = std::process::Command::new("sh").args(["-ec", script]).current_dir(disk).status()?;
-    anyhow::ensure!(status.success(), "{script}: {status}");
-    lab.server(server)?.boot()
-}
-
 fn repair(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     lab.mesh.lab.heal_all()?;
     for (server, node) in lab.servers.iter_mut().zip(&lab.mesh.players) {
@@ -131,5 +175,9 @@ fn repair(lab: &mut DatabaseLab) -> anyhow::Result<()> {
         server.signal(Part::All, Signal::CONT);
         server.boot()?;
     }
-    Ok(())
+    (0..2).try_for_each(|i| {
+        lab.until("the disk has room", |lab| {
+            lab.server(i)?.shell_as("root", "rm -f /run/database/filler.*").map(|_| Some(()))
+        })
+    })
 }

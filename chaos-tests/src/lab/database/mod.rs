@@ -1,10 +1,11 @@
-//! A mesh with a real PostgreSQL: the database is on the servers a and b, and c has only a relay.
+//! A mesh with a real PostgreSQL or MariaDB: the database is on the servers a and b, and c has only a relay.
 //!
 //! Each server is a PID namespace, whose first process restarts the agent as systemd would. So a server dies as a
-//! whole, and no PostgreSQL outlives the lab.
+//! whole, and no database outlives the lab.
 
 pub mod backup;
 pub mod checker;
+mod engine;
 pub mod fault;
 mod server;
 pub mod wiki;
@@ -22,35 +23,27 @@ use stead_proto::command::Outcome;
 use stead_proto::database::{Record, Stage};
 use stead_proto::id::Name;
 use stead_proto::order::Act;
-use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
+use stead_proto::site::database::{Alone, DatabaseSpec, Engine, Installation};
 
-pub use server::{DATA, Part, Server};
+pub use engine::{APPLICATION, MARIADB_APPLICATION};
+pub use server::{DATA, Disks, Part, Server};
 
-/// The application's connection, on every server. Its user may write to the table `entries`.
-pub const APPLICATION: &str = "host=127.0.0.1 port=6432 user=shop password=secret dbname=postgres";
 pub const TIMEOUT: Duration = Duration::from_secs(90);
-
-/// Small segments and buffers make copies and starts quick.
-const CREATE: &str = "
-initdb --no-sync --wal-segsize=1 --auth-local=peer --auth-host=scram-sha-256 \"$PGDATA\"
-printf '%s\\n' shared_buffers=16MB min_wal_size=4MB \"unix_socket_directories='/run/postgresql'\" >> \"$PGDATA/postgresql.conf\"
-pg_ctl start --log \"$PGDATA.log\"
-psql -c \"create role shop login password 'secret'; create table entries (client int, number int); alter table entries owner to shop\"";
 
 #[derive(Debug)]
 pub struct DatabaseLab {
     pub servers: Vec<Server>,
     pub mesh: LabMesh,
     pub name: Name,
+    pub engine: Engine,
     directory: PathBuf,
     program: PathBuf,
     programs: String,
 }
 
 impl DatabaseLab {
-    /// Starts the mesh, and a PostgreSQL on a that the site does not know yet. `STEAD_TEST_POSTGRES` may name the
-    /// directory with PostgreSQL's programs.
-    pub fn begin(program: &Path) -> anyhow::Result<Self> {
+    /// Starts the mesh, and a database on a that the site does not know yet.
+    pub fn begin(program: &Path, engine: Engine, disks: Disks) -> anyhow::Result<Self> {
         let directory = scratch(&std::env::temp_dir())?;
         let (program, family) = (program.to_owned(), Family::Ip4);
         let spec = LabMeshSpec {
@@ -62,18 +55,18 @@ impl DatabaseLab {
             family,
             judges: true,
         };
-        let (mut mesh, programs) = (LabMesh::launch(&spec)?, programs()?);
+        let (mut mesh, programs) = (LabMesh::launch(&spec)?, engine::programs(engine)?);
         std::fs::set_permissions(&directory, std::fs::Permissions::from_mode(0o755))?;
         mesh.change_site(|_| ())?;
         let mut servers = Vec::new();
         for i in 0..mesh.players.len() {
             drop(mesh.stop_agent_alone(i)?);
-            servers.push(Server::start(&mesh, i, &spec.program, &programs)?);
+            servers.push(Server::start(&mesh, i, &spec.program, (engine, &programs), disks)?);
         }
         let mut lab =
-            Self { servers, mesh, name: "main".parse()?, directory, program: spec.program, programs };
+            Self { servers, mesh, name: "main".parse()?, engine, directory, program: spec.program, programs };
         lab.until("the first server runs", |lab| lab.server(0)?.shell("true").map(Some))?;
-        lab.server(0)?.shell(CREATE)?;
+        lab.server(0)?.shell(engine::dialect(engine).create)?;
         Ok(lab)
     }
 
@@ -96,7 +89,12 @@ impl DatabaseLab {
     fn apply_with(&mut self, alone: Alone, patience_ms: u32, endpoint: Option<Name>) -> anyhow::Result<()> {
         let spec = DatabaseSpec {
             on: vec!["a".parse()?, "b".parse()?],
-            installation: Installation::Directory { data: DATA.into(), programs: self.programs.clone() },
+            installation: match self.engine {
+                Engine::Postgres => {
+                    Installation::Directory { data: DATA.into(), programs: self.programs.clone() }
+                }
+                Engine::MariaDb => Installation::Unit("mariadb.service".into()),
+            },
             port: 6_432,
             alone,
             patience_ms,
@@ -160,7 +158,8 @@ impl DatabaseLab {
 
     /// As the superuser, past the relay.
     pub fn sql(&mut self, server: usize, sql: &str) -> anyhow::Result<String> {
-        self.server(server)?.shell(&format!("psql -Atc \"{sql}\""))
+        let client = engine::dialect(self.engine).client;
+        self.server(server)?.shell(&format!("{client} \"{sql}\""))
     }
 
     /// Runs a command as the operator. If it fails, the error is what it has printed.
@@ -198,14 +197,4 @@ impl DatabaseLab {
             std::thread::sleep(Duration::from_millis(30));
         }
     }
-}
-
-fn programs() -> anyhow::Result<String> {
-    std::env::var("STEAD_TEST_POSTGRES").or_else(|_| {
-        let newest =
-            Command::new("sh").args(["-c", "ls -dv /usr/lib/postgresql/*/bin | tail -n 1"]).output()?;
-        let newest = String::from_utf8(newest.stdout)?.trim().to_owned();
-        ensure!(!newest.is_empty(), "PostgreSQL is missing: apt-get install postgresql");
-        Ok(newest)
-    })
 }

@@ -1,7 +1,7 @@
 //! One server of the database lab, and its processes.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -9,30 +9,52 @@ use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use stead::demo::lab_mesh::LabMesh;
 use stead_deploy::lab::{namespace::Namespace, process::Process};
+use stead_proto::site::database::Engine;
+
+use super::engine::dialect;
 
 /// The same path on every server.
 pub const DATA: &str = "/run/database/main";
 
-/// Gets the program, the node's directory and PostgreSQL's programs. Like Debian, it starts PostgreSQL at boot.
-const INIT: &str = r#"
-mkdir -p "$2/database" "$2/backups" /run/database /run/backups /run/postgresql
-chown postgres: "$2/database" /run/postgresql
-mount --bind "$2/database" /run/database
-mount --bind "$2/backups" /run/backups
+/// The first process begins with this, goes on with the engine's part, and ends with [`SERVE`].
+const MOUNT: &str = r#"
+NODE=$2 PROGRAMS=$3
+mkdir -p "$NODE/backups" /run/database /run/backups
+if [ -f "$NODE/database" ]; then
+    mount -o loop "$NODE/database" /run/database
+else
+    mkdir -p "$NODE/database"
+    mount --bind "$NODE/database" /run/database
+fi
+mount --bind "$NODE/backups" /run/backups
 mount -t tmpfs tmpfs /dev/shm
-cd /
-[ ! -e "$PGDATA" ] || setpriv --reuid=postgres --regid=postgres --clear-groups "$3/pg_ctl" start -W -s -l "$PGDATA.log" || true
+cd /"#;
+const SERVE: &str = r#"
 touch /run/booted
-while :; do "$1" agent --config "$2/agent.toml" || sleep 1; done"#;
+while :; do "$1" agent --config "$NODE/agent.toml" || sleep 1; done"#;
+/// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`: nothing more reaches the disk.
+const CUT_POWER: &str =
+    r#"perl -e 'open D, "<", "/run/database"; $how = pack "L", 2; ioctl D, 0x8004587d, $how or die $!'"#;
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct Server {
     pub network: Namespace,
     pub programs: String,
+    engine: Engine,
+    /// A directory, or an image.
+    disk: PathBuf,
     argv: Vec<String>,
-    log: std::path::PathBuf,
+    log: PathBuf,
     running: Option<Process>,
+}
+
+/// Where the servers keep their databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disks {
+    Shared,
+    /// Each on a small file system of its own, which can be filled or lose its power. Writes are slower.
+    Own,
 }
 
 /// Some of a server's processes.
@@ -41,22 +63,41 @@ pub enum Part {
     All,
     Agent,
     Relay,
-    Postgres,
+    Database,
+    /// The first process of the database.
     Postmaster,
     /// One session of the application.
     Backend,
 }
 
 impl Server {
-    pub(super) fn start(mesh: &LabMesh, i: usize, program: &Path, programs: &str) -> anyhow::Result<Self> {
+    pub(super) fn start(
+        mesh: &LabMesh,
+        i: usize,
+        program: &Path,
+        (engine, programs): (Engine, &str),
+        disks: Disks,
+    ) -> anyhow::Result<Self> {
         let node = mesh.player(i)?;
+        let (disk, init) = (node.directory().join("database"), [MOUNT, dialect(engine).boot, SERVE].concat());
+        if disks == Disks::Own {
+            let made = Command::new("mkfs.ext4")
+                .args(["-q", "-m", "0"])
+                .arg(&disk)
+                .arg("1G")
+                .output()
+                .context("mkfs.ext4")?;
+            ensure!(made.status.success(), "{made:?}");
+        }
         let unshare =
-            ["unshare", "--pid", "--ipc", "--kill-child", "--mount-proc", "sh", "-ec", INIT, "init"];
+            ["unshare", "--pid", "--ipc", "--kill-child", "--mount-proc", "sh", "-ec", &init, "init"];
         let paths =
             [program, node.directory(), Path::new(programs)].map(|path| path.to_string_lossy().into_owned());
         let mut server = Self {
             network: mesh.lab.namespace(node.place)?.try_clone()?,
             programs: programs.into(),
+            engine,
+            disk,
             argv: unshare.map(String::from).into_iter().chain(paths).collect(),
             log: node.directory().join("agent.log"),
             running: None,
@@ -85,6 +126,26 @@ impl Server {
         Ok(())
     }
 
+    /// Like [`Self::kill`], but what is not synced is lost. Needs [`Disks::Own`].
+    pub fn cut_power(&mut self) -> anyhow::Result<()> {
+        ensure!(self.disk.is_file(), "this server has no disk of its own");
+        self.signal(Part::All, Signal::STOP);
+        // It may be off, or still booting.
+        if let Ok(mut command) = self.command_as("root", CUT_POWER) {
+            ensure!(command.status()?.success(), "cannot shut the file system down");
+        }
+        self.kill()
+    }
+
+    /// Runs a script in the node's directory, where `database` is the disk, between a kill and a boot.
+    pub(super) fn while_off(&mut self, script: &str) -> anyhow::Result<()> {
+        self.kill()?;
+        let status =
+            Command::new("sh").args(["-ec", script]).current_dir(self.disk.with_file_name("")).status()?;
+        ensure!(status.success(), "{script}: {status}");
+        self.boot()
+    }
+
     pub fn signal(&self, part: Part, signal: Signal) {
         let mut all = Vec::from_iter(self.init());
         let mut visited = 0;
@@ -95,12 +156,15 @@ impl Server {
         let is_part = |pid: &u32| {
             let line =
                 fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default().replace('\0', " ");
-            let is_postmaster = line.split(' ').next().is_some_and(|program| program.ends_with("/postgres"));
+            let is_postmaster = line
+                .split(' ')
+                .next()
+                .is_some_and(|program| program.ends_with("/postgres") || program.ends_with("/mariadbd"));
             match part {
                 Part::All => true,
                 Part::Agent => line.contains(" agent --config /"),
                 Part::Relay => line.starts_with("stead relay"),
-                Part::Postgres => is_postmaster || line.starts_with("postgres: "),
+                Part::Database => is_postmaster || line.starts_with("postgres: "),
                 Part::Postmaster => is_postmaster,
                 Part::Backend => line.starts_with("postgres: shop"),
             }
@@ -109,9 +173,9 @@ impl Server {
         all.into_iter().skip(1).filter(is_part).take(count).for_each(|pid| send(pid, signal));
     }
 
-    /// Runs a script as PostgreSQL's user, and returns its output.
+    /// Runs a script as the database's user, and returns its output.
     pub fn shell(&self, script: &str) -> anyhow::Result<String> {
-        self.shell_as("postgres", script)
+        self.shell_as(dialect(self.engine).user, script)
     }
 
     pub fn shell_as(&self, user: &str, script: &str) -> anyhow::Result<String> {
@@ -122,7 +186,7 @@ impl Server {
 
     /// The command behind [`Self::shell`].
     pub fn command(&self, script: &str) -> anyhow::Result<Command> {
-        self.command_as("postgres", script)
+        self.command_as(dialect(self.engine).user, script)
     }
 
     fn command_as(&self, user: &str, script: &str) -> anyhow::Result<Command> {

@@ -1,4 +1,4 @@
-//! Database failover in virtual time: real keepers and records, on a model of PostgreSQL.
+//! Database failover in virtual time: real keepers and records, on a model of PostgreSQL or MariaDB.
 //!
 //! The leader is as bad as the log allows: it commits any request that was ever signed, and any takeover. Each
 //! server sees the record late, and after a restart of its agent possibly an earlier one.
@@ -10,6 +10,7 @@ mod postgres;
 mod world;
 
 use stead_proto::rules::Rules;
+use stead_proto::site::database::Engine;
 
 use crate::rng::Rng;
 use world::World;
@@ -27,10 +28,14 @@ pub struct Totals {
 ///
 /// # Errors
 /// The first seed that fails, and why.
-pub fn search(seeds: impl IntoIterator<Item = u64>, rules: Rules) -> Result<Totals, (u64, String)> {
+pub fn search(
+    seeds: impl IntoIterator<Item = u64>,
+    engine: Engine,
+    rules: Rules,
+) -> Result<Totals, (u64, String)> {
     let mut totals = Totals::default();
     for seed in seeds {
-        World::new(Rng::new(seed), rules, &mut totals).run().map_err(|why| (seed, why))?;
+        World::new(Rng::new(seed), engine, rules, &mut totals).run().map_err(|why| (seed, why))?;
     }
     Ok(totals)
 }

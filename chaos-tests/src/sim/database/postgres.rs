@@ -2,11 +2,14 @@
 //!
 //! Commits begin to wait for a copy some time after the setting says so. A crash makes waiting commits visible. A
 //! rewind from a primary without a checkpoint, or an interrupted one, loses data.
+//!
+//! As a MariaDB, a copy confirms what it has not applied yet, and forgets that at a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use stead_proto::database::{Awaited, Data, Local, Marker, Position, Sender, Server, Standby, Writable};
 use stead_proto::id::NodeId;
+use stead_proto::site::database::Engine;
 
 pub(super) const SYSTEM_ID: u64 = 7;
 /// Stands for a record that a bad rewind has destroyed.
@@ -21,6 +24,8 @@ pub(super) struct Disk {
     pub(super) starts_read_only: bool,
     pub(super) awaited: Option<Awaited>,
     pub(super) is_damaged: bool,
+    /// How many of the last records a restart discards.
+    pub(super) unapplied: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -51,6 +56,8 @@ pub(super) struct Postgres {
     pub(super) process: Process,
     /// Stands for the process ID.
     pub(super) starts: u64,
+    /// The length of the primary's log at the first contact after the start.
+    pub(super) target: Option<usize>,
 }
 
 impl Disk {
@@ -67,7 +74,7 @@ impl Disk {
 }
 
 impl Postgres {
-    pub(super) fn observe(&self) -> Local {
+    pub(super) fn observe(&self, engine: Engine) -> Local {
         let Some(disk) = &self.disk else { return Local::default() };
         let (position, is_configured) = (disk.position(), true);
         let server = match &self.process {
@@ -77,6 +84,9 @@ impl Postgres {
                 is_streaming: *is_streaming,
                 is_configured,
                 has_slots: false,
+                may_have_forgotten: engine == Engine::MariaDb
+                    && self.target.is_none_or(|length| disk.wal.len() < length),
+                has_diverged: None,
             }),
             Process::Primary(primary) => Server::Writable(Writable {
                 position,
@@ -101,7 +111,10 @@ impl Postgres {
 
     /// As at boot: the signal file decides.
     pub(super) fn start(&mut self) {
-        self.starts += 1;
+        (self.starts, self.target) = (self.starts + 1, None);
+        if let Some(disk) = &mut self.disk {
+            disk.wal.truncate(disk.wal.len() - std::mem::take(&mut disk.unapplied));
+        }
         self.process = match &self.disk {
             None => Process::Stopped,
             Some(disk) if disk.starts_read_only => Process::Standby { is_streaming: false },

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use stead_proto::database::relay::Access;
 use stead_proto::database::{
-    Action, Awaited, DatabaseSeen, Facts, Keeper, Position, Record, Request, Takeover,
+    Action, Awaited, Confirmed, DatabaseSeen, Facts, Keeper, Position, Record, Request, Takeover,
 };
 use stead_proto::id::NodeId;
 use stead_proto::rules::Rules;
-use stead_proto::site::database::Alone;
+use stead_proto::site::database::{Alone, Engine};
 use stead_proto::time::{Instant, Span};
 
 use super::Totals;
@@ -29,6 +29,7 @@ pub(super) struct World<'t> {
     totals: &'t mut Totals,
     now: Instant,
     is_faulty: bool,
+    engine: Engine,
     alone: Alone,
     hosts: Vec<Host>,
     /// Every version of the record.
@@ -51,6 +52,8 @@ struct Host {
     postgres: Postgres,
     /// `None` while the agent is down.
     keeper: Option<Keeper>,
+    /// It outlives the agent.
+    confirmed: Confirmed,
     /// The version of the record that the agent has.
     view: usize,
     seen: DatabaseSeen,
@@ -63,25 +66,34 @@ struct Host {
 }
 
 impl<'t> World<'t> {
-    pub(super) fn new(mut rng: Rng, rules: Rules, totals: &'t mut Totals) -> Self {
+    pub(super) fn new(mut rng: Rng, engine: Engine, rules: Rules, totals: &'t mut Totals) -> Self {
         let host = |id| Host {
             id: NodeId(id),
             postgres: Postgres::default(),
             keeper: None,
+            confirmed: Confirmed::default(),
             view: 0,
             seen: DatabaseSeen::default(),
             open: Default::default(),
             image: None,
             is_held_back: false,
         };
-        let mut hosts: Vec<Host> = (0..rng.between(2, 3)).map(host).collect();
+        let mut hosts: Vec<Host> =
+            (0..rng.between(2, if engine == Engine::MariaDb { 2 } else { 3 })).map(host).collect();
         let (wal, awaited) = (vec![(1, 0)], Some(Awaited::NOBODY));
-        hosts[0].postgres.disk =
-            Some(Disk { wal, marker: None, starts_read_only: false, awaited, is_damaged: false });
+        hosts[0].postgres.disk = Some(Disk {
+            wal,
+            marker: None,
+            starts_read_only: false,
+            awaited,
+            is_damaged: false,
+            unapplied: 0,
+        });
         hosts[0].postgres.start();
         Self {
             alone: if rng.chance(200_000) { Alone::Wait } else { Alone::Write },
             rng,
+            engine,
             rules,
             totals,
             now: Instant::ZERO,
@@ -192,7 +204,7 @@ impl<'t> World<'t> {
         let host = &mut self.hosts[at];
         let Some(keeper) = &mut host.keeper else {
             if !is_slow {
-                host.keeper = Some(Keeper::new(self.rng.bits(), self.rules));
+                host.keeper = Some(Keeper::new(self.rng.bits(), host.confirmed, self.rules));
                 host.view = host.view.saturating_sub(self.rng.place(4));
             }
             return Ok(());
@@ -204,6 +216,7 @@ impl<'t> World<'t> {
         let step = keeper.step(&Facts {
             me: host.id,
             now: self.now,
+            engine: self.engine,
             alone: self.alone,
             patience: PATIENCE,
             record: Some(record),
@@ -213,8 +226,9 @@ impl<'t> World<'t> {
             voters: 3,
             holder: Some(self.holder),
             peers: &peers,
-            local: &host.postgres.observe(),
+            local: &host.postgres.observe(self.engine),
         });
+        host.confirmed = keeper.confirmed();
         let (was_open, is_open) = (host.access(record.epoch).applications, step.access.applications);
         (host.open, host.seen) = ((step.access, record.epoch, host.postgres.starts), step.seen);
         if let Some(request) = host.seen.request.clone() {
@@ -252,7 +266,7 @@ impl<'t> World<'t> {
                 (disk.marker, disk.starts_read_only) = (Some(*marker), true)
             }
             (Action::Promote(marker), process @ Process::Standby { .. }, Some(disk)) => {
-                (disk.marker, disk.awaited) = (Some(*marker), Some(Awaited::NOBODY));
+                (disk.marker, disk.awaited, disk.unapplied) = (Some(*marker), Some(Awaited::NOBODY), 0);
                 if !is_interrupted {
                     self.numbers += 1;
                     disk.wal.push((disk.position().timeline + 1, self.numbers));
@@ -265,6 +279,11 @@ impl<'t> World<'t> {
             (Action::Await(awaited), Process::Primary(primary), Some(disk)) => {
                 disk.awaited = (!is_interrupted || self.rng.chance(500_000)).then(|| awaited.clone());
                 primary.waits |= !is_interrupted;
+                // MariaDB's proof is a commit that the copy confirms.
+                let lsn = disk.position().lsn;
+                let has_all =
+                    |node: &NodeId| primary.senders.get(node).is_some_and(|confirmed| *confirmed >= lsn);
+                (self.engine == Engine::Postgres || awaited.nodes().iter().all(has_all)).then_some(())?;
             }
             (Action::Relax(awaited), Process::Primary(primary), Some(disk)) => {
                 disk.awaited = Some(awaited.clone());
@@ -313,11 +332,15 @@ impl<'t> World<'t> {
             .zip(from)
             .filter(|(own, from)| own.shared_with(from) == own.wal.len())
             .map(|(own, from)| from.wal.iter().skip(own.wal.len()).take(batch).copied().collect());
+        let length = from.filter(|_| next.is_some()).map(|from| from.wal.len());
+        let is_applying = self.engine == Engine::Postgres || !self.is_faulty || self.rng.chance(300_000);
         let postgres = &mut self.hosts[at].postgres;
+        postgres.target = postgres.target.or(length);
         if let Process::Standby { is_streaming } = &mut postgres.process {
             *is_streaming = next.is_some();
         }
         let confirmed = postgres.disk.as_mut().zip(next).map(|(disk, next)| {
+            disk.unapplied = if is_applying { 0 } else { disk.unapplied + next.len() };
             disk.wal.extend(next);
             disk.position().lsn
         });
@@ -368,8 +391,10 @@ impl<'t> World<'t> {
         let record = self.record();
         let is_down =
             |host: &Host| host.id == record.primary && !matches!(host.postgres.process, Process::Primary(_));
-        let takeover =
-            Takeover { is_due: is_hasty || self.hosts.iter().any(is_down), position, ..Takeover::default() };
+        let primary =
+            self.hosts.iter().find(|host| host.id == record.primary && host.seen.revision == record.revision);
+        let confirmed = primary.map(|host| host.seen.confirmed).unwrap_or_default();
+        let takeover = Takeover { is_due: is_hasty || self.hosts.iter().any(is_down), position, confirmed };
         if let Some(next) = record.after(record.revision + 1, by, &request, takeover, self.rules) {
             self.hosts.iter_mut().for_each(|host| host.is_held_back &= next.synced.contains(&host.id));
             self.requests.retain(|(_, known, _)| *known != request);

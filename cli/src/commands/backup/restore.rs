@@ -19,11 +19,12 @@ use std::path::{Path, PathBuf};
 use stead_node::backup::Repository;
 use stead_proto::backup;
 use stead_proto::id::Name;
+use stead_proto::site::database::{DatabaseSpec, Engine};
 
 /// Write a snapshot to a file
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Run it as root on a server that makes this backup. A database comes as SQL for psql, and a directory as a tar archive.
+Run it as root on a server that makes this backup. A database comes as SQL, and a directory as a tar archive.
 The site itself is not changed.
 
 Examples:
@@ -85,12 +86,16 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
     write_file(&repository, &snapshot, &args.output).await.map_err(failed)?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let restored = Restored { snapshot: view::snapshot(&host, &snapshot), file: file.to_string() };
-    let next = if state.site.files.contains_key(&spec.of) {
-        format!("Unpack it into an empty directory:\n  tar --extract --directory DIRECTORY --file {file}")
-    } else {
-        format!(
+    let next = match state.site.databases.get(&spec.of).map(DatabaseSpec::engine) {
+        None => {
+            format!("Unpack it into an empty directory:\n  tar --extract --directory DIRECTORY --file {file}")
+        }
+        Some(Engine::Postgres) => format!(
             "Load it into a new cluster:\n  runuser -u postgres -- psql --port PORT --quiet postgres < {file}"
-        )
+        ),
+        Some(Engine::MariaDb) => {
+            format!("Load it into a new server:\n  mariadb --binary-mode < {file} && mariadb-admin reload")
+        }
     };
     session.output.document(&restored, |_| {
         format!("{file} is snapshot {id} of {time} ({}). {next}\n", size(snapshot.bytes))

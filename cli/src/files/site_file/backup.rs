@@ -3,7 +3,9 @@
 use crate::files::document::{Table, Value};
 use stead_proto::id::Name;
 use stead_proto::limits::{BACKUP_EVERY_MS, BACKUP_KEEP_MS_MIN};
+use stead_proto::site::Site;
 use stead_proto::site::backup::{BackupSpec, Keep, Proof};
+use stead_proto::site::database::Engine;
 
 const TO_EXAMPLE: &str = "[\"a\", \"b\"]";
 const EVERY_MS_DEFAULT: u32 = 3_600_000;
@@ -15,20 +17,24 @@ const PASSWORD_FILE_DEFAULT: &str = "/etc/stead/backup.password";
 const PROVE_AT_MINUTE_DEFAULT: u16 = 4 * 60;
 
 /// `None` if `to` is missing or invalid. That is reported.
-pub(super) fn read(table: &Table<'_>, name: &Name) -> Option<BackupSpec> {
+pub(super) fn read(table: &Table<'_>, name: &Name, site: &Site) -> Option<BackupSpec> {
     let path = |key| table.get(key).and_then(|value| Some(value.text()?.trim_end_matches('/').to_owned()));
     let places = table.require("to", TO_EXAMPLE).and_then(|value| places(&value));
     let (servers, locations) = places.clone().unwrap_or_default();
     let every = table.get("every").and_then(|value| value.ms(BACKUP_EVERY_MS, "1h"));
+    let of =
+        table.get("of").and_then(|value| value.parse("name", "\"main\"")).unwrap_or_else(|| name.clone());
+    let is_mariadb = site.databases.get(&of).is_some_and(|spec| spec.engine() == Engine::MariaDb);
+    let database_default = if is_mariadb { "mysql" } else { "postgres" };
     let spec = BackupSpec {
-        of: table.get("of").and_then(|value| value.parse("name", "\"main\"")).unwrap_or_else(|| name.clone()),
+        of,
         locations,
         every_ms: every.unwrap_or(EVERY_MS_DEFAULT),
         keep: table.get("keep").and_then(|value| value.table()).map_or(KEEP_DEFAULT, |table| keep(&table)),
         directory: path("directory").unwrap_or_else(|| DIRECTORY_DEFAULT.into()),
         password_file: path("password_file").unwrap_or_else(|| PASSWORD_FILE_DEFAULT.into()),
         credentials_file: path("credentials_file"),
-        proof: proof(table.get("prove").and_then(|value| value.table()).as_ref(), &servers),
+        proof: proof(table.get("prove").and_then(|value| value.table()).as_ref(), &servers, database_default),
         servers,
     };
     table.finish();
@@ -59,7 +65,7 @@ fn keep(table: &Table<'_>) -> Keep {
     keep
 }
 
-fn proof(table: Option<&Table<'_>>, servers: &[Name]) -> Proof {
+fn proof(table: Option<&Table<'_>>, servers: &[Name], database_default: &str) -> Proof {
     let get = |key| table?.get(key);
     let text = |key| get(key)?.text().map(String::from);
     let proof = Proof {
@@ -67,7 +73,7 @@ fn proof(table: Option<&Table<'_>>, servers: &[Name]) -> Proof {
             .and_then(|value| value.parse_all("server name", TO_EXAMPLE))
             .unwrap_or_else(|| servers.into()),
         at_minute: get("at").and_then(|value| minute(&value)).unwrap_or(PROVE_AT_MINUTE_DEFAULT),
-        database: text("database").unwrap_or_else(|| "postgres".into()),
+        database: text("database").unwrap_or_else(|| database_default.into()),
         query: text("query"),
         least: get("least").and_then(|value| value.number(0..=u64::MAX / 2)).unwrap_or(1),
     };

@@ -96,12 +96,13 @@ impl SiteFile {
             }
         }
         for (name, value) in root.named_tables("files") {
-            site.files
-                .extend(named(name, &value).and_then(|(name, table)| Some((name, files::read(&table)?))));
+            site.files.extend(
+                named(name, &value).and_then(|(name, table)| Some((name, files::read(&table, &site)?))),
+            );
         }
         for (name, value) in root.named_tables("backup") {
             if let Some((name, table)) = named(name, &value)
-                && let Some(spec) = backup::read(&table, &name)
+                && let Some(spec) = backup::read(&table, &name, &site)
             {
                 site.backups.insert(name, spec);
             }

@@ -17,7 +17,7 @@ use stead_proto::service::{Check, Restart, RestartHow, Service};
 use stead_proto::site::backup::{BackupSpec, Keep, Proof};
 use stead_proto::site::certificate::{CertificateSpec, Reload};
 use stead_proto::site::database::{DatabaseSpec, Installation};
-use stead_proto::site::files::FilesSpec;
+use stead_proto::site::files::{FilesKind, FilesSpec};
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
 #[must_use]
@@ -173,7 +173,13 @@ fn database(name: &Name, spec: &DatabaseSpec) -> String {
 fn files(name: &Name, spec: &FilesSpec) -> String {
     let mut lines = Lines::under(&format!("[files.{}]", key(name)));
     lines.set("on", names(spec.on.iter()));
-    lines.set("path", quoted(&spec.path));
+    match &spec.kind {
+        FilesKind::Directory => lines.set("path", quoted(&spec.path)),
+        FilesKind::Sqlite { endpoint } => {
+            lines.set("sqlite", quoted(&spec.path));
+            lines.set("endpoint", quoted(endpoint.as_str()));
+        }
+    }
     lines.set("every", quoted(&ms_text(spec.every_ms)));
     lines.0
 }

@@ -31,4 +31,6 @@ pub struct DatabaseServer {
     pub copied_percent: Option<u8>,
     /// How much of the log a copy lacked in its last report, next to the primary's last.
     pub behind_bytes: Option<u64>,
+    /// The same for MariaDB, which counts commits instead.
+    pub behind_commits: Option<u64>,
 }

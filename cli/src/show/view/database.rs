@@ -5,15 +5,16 @@ use crate::json::{Database, DatabaseServer};
 use crate::words::terminal_safe;
 use stead_proto::database::Stage;
 use stead_proto::id::{Name, NodeId};
+use stead_proto::site::database::{DatabaseSpec, Engine};
 use stead_proto::state::State;
 
 pub(crate) fn databases(agreement: &Agreement<'_>) -> Vec<Database> {
     let Some(state) = agreement.state() else { return Vec::new() };
-    state.site.databases.iter().map(|(name, spec)| database(agreement, state, name, spec.port)).collect()
+    state.site.databases.iter().map(|(name, spec)| database(agreement, state, name, spec)).collect()
 }
 
-fn database(agreement: &Agreement<'_>, state: &State, name: &Name, port: u16) -> Database {
-    let record = state.databases.get(name);
+fn database(agreement: &Agreement<'_>, state: &State, name: &Name, spec: &DatabaseSpec) -> Database {
+    let (record, port) = (state.databases.get(name), spec.port);
     let last = |node| agreement.report_of(node)?.1.database(name);
     let server = |node: NodeId| {
         let stage =
@@ -23,12 +24,14 @@ fn database(agreement: &Agreement<'_>, state: &State, name: &Name, port: u16) ->
         let positions = primary
             .zip(last(node).and_then(|seen| seen.position))
             .filter(|(its, own)| its.timeline == own.timeline);
+        let behind = positions.map(|(its, own)| its.lsn.saturating_sub(own.lsn));
         DatabaseServer {
             node: state.name_of(node),
             state: stage.map_or("unknown", Stage::as_str),
             synchronous: record.is_some_and(|record| record.synced.contains(&node)),
             copied_percent: if let Some(Stage::Copying { percent }) = stage { Some(percent) } else { None },
-            behind_bytes: positions.map(|(its, own)| its.lsn.saturating_sub(own.lsn)),
+            behind_bytes: behind.filter(|_| spec.engine() == Engine::Postgres),
+            behind_commits: behind.filter(|_| spec.engine() == Engine::MariaDb),
         }
     };
     let servers: Vec<DatabaseServer> = state.database_servers(name).into_iter().map(server).collect();

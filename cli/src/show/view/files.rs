@@ -16,7 +16,7 @@ pub(crate) fn files(agreement: &Agreement<'_>) -> Vec<Files> {
 fn one(agreement: &Agreement<'_>, state: &State, name: &Name, id: NodeId) -> Files {
     let reported = agreement.recent_report_of(id).and_then(|report| report.files.get(name));
     let (seen, node) = (reported.cloned().unwrap_or_default(), state.name_of(id));
-    let has_all = seen.behind_ms.len() + 1 >= state.files_servers(name).len();
+    let has_all = seen.has_all(state.files_servers(name).len());
     Files {
         name: name.to_string(),
         state: match (reported, &seen.problem) {

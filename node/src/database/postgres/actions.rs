@@ -1,39 +1,25 @@
 //! Carries out a keeper's actions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rustix::process::{Signal, kill_process};
+use rustix::process::Signal;
 use stead_proto::database::{Action, Awaited, Marker};
-use stead_proto::id::NodeId;
 use tokio::process::Command;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::error::Error;
 use super::{Postgres, scripts, sql};
+use crate::database::error::Error;
+use crate::database::inputs::Inputs;
+use crate::database::program::{self, COPY_SILENCE_MAX, PROVE_WITHIN, QUICK, SLOW};
 
-/// For a statement or a script that has little to do.
-const QUICK: Duration = Duration::from_secs(10);
-/// For a checkpoint, and for the replay before a promotion.
-const SLOW: Duration = Duration::from_secs(300);
-/// A rewind prints nothing until its end, and a copy nothing while it flushes.
-const COPY_SILENCE_MAX: Duration = Duration::from_secs(3_600);
-/// A start that takes longer goes on by itself.
-const START_WITHIN: Duration = Duration::from_secs(2);
-/// How long a fast shutdown gets, and then an immediate one.
-const STOP_WITHIN: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(1)];
-/// Writers may be stalled during a proof.
-const PROVE_WITHIN: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(2);
 
 impl Postgres {
-    /// `verifiers` are those of the other servers. `progress` gets the percentage of a copy.
     pub(in crate::database) async fn carry_out(
         &mut self,
         action: &Action,
-        verifiers: &BTreeMap<NodeId, [[u8; 32]; 2]>,
-        progress: &watch::Sender<u8>,
+        inputs: &Inputs,
     ) -> Result<(), Error> {
         match action {
             Action::Start => self.start().await,
@@ -44,7 +30,7 @@ impl Postgres {
             Action::Promote(marker) => self.promote(*marker).await,
             Action::Checkpoint => self.query("checkpoint", SLOW).await.map(drop),
             Action::SetSlots { add, keep } => {
-                let added = add.iter().filter_map(|node| Some((*node, *verifiers.get(node)?))).collect();
+                let added = inputs.verifiers_of(add);
                 self.query(&(sql::add_copies(&added) + &sql::drop_copies_except(keep)), QUICK).await.map(drop)
             }
             Action::Await(awaited) => {
@@ -52,14 +38,13 @@ impl Postgres {
                 self.set_awaited(awaited).await.and(proof)
             }
             Action::Relax(awaited) => self.set_awaited(awaited).await,
-            Action::Rewind => self.refill(scripts::REWIND, "", progress).await,
+            Action::Rewind => self.refill(scripts::REWIND, "", inputs).await,
             Action::Copy { keeps_old } => {
-                self.refill(scripts::COPY, if *keeps_old { "yes" } else { "" }, progress).await
+                self.refill(scripts::COPY, if *keeps_old { "yes" } else { "" }, inputs).await
             }
         }
     }
 
-    /// Leaves a primary that works without stead.
     pub(in crate::database) async fn release(&mut self) -> Result<(), Error> {
         self.query(sql::RELEASE, QUICK).await?;
         self.set_awaited(&Awaited::NOBODY).await?;
@@ -82,12 +67,7 @@ impl Postgres {
         self.run(scripts::START_READ_ONLY, "").await?;
         let started = match &self.unit {
             None => self.run(scripts::START, "").await,
-            Some(unit) => {
-                let mut command = Command::new("systemctl");
-                command.args(["restart", "--", unit]);
-                let started = scripts::run(command, "", START_WITHIN, drop).await;
-                started.map_err(|error| Error::Refused(format!("{error}. See `journalctl -u {unit}`")))
-            }
+            Some(unit) => program::systemctl("restart", unit).await,
         };
         // Debian's unit succeeds even if PostgreSQL does not start.
         if self.directory.postmaster().is_some() {
@@ -97,26 +77,15 @@ impl Postgres {
     }
 
     async fn stop(&mut self) -> Result<(), Error> {
-        let [within, _] = STOP_WITHIN;
         if let Some(postmaster) = self.directory.postmaster() {
-            let _ = kill_process(postmaster.pid, Signal::INT);
-            until(within, || self.directory.postmaster().is_none()).await;
+            self.directory.processes().stop(postmaster.pid, Signal::INT).await;
         }
         self.kill().await
     }
 
     async fn kill(&mut self) -> Result<(), Error> {
-        let [_, within] = STOP_WITHIN;
         self.session = None;
-        for signal in [Signal::QUIT, Signal::KILL] {
-            for pid in self.directory.processes() {
-                let _ = kill_process(pid, signal);
-            }
-            if until(within, || self.directory.processes().is_empty()).await {
-                return Ok(());
-            }
-        }
-        Err(Error::Timeout)
+        self.directory.processes().kill(&[Signal::QUIT, Signal::KILL]).await
     }
 
     async fn configure(&mut self) -> Result<(), Error> {
@@ -184,7 +153,7 @@ impl Postgres {
     }
 
     /// Runs a script that fills the data directory from the primary.
-    async fn refill(&mut self, script: &str, keep: &str, progress: &watch::Sender<u8>) -> Result<(), Error> {
+    async fn refill(&mut self, script: &str, keep: &str, inputs: &Inputs) -> Result<(), Error> {
         // Commits must not wait for a session that only copies files.
         let conninfo = format!("{} application_name=stead_copying", self.conninfo);
         self.store_password().await?;
@@ -194,18 +163,15 @@ impl Postgres {
         command.env("ROLE", &self.role).env("KEEP", keep);
         let settings =
             format!("\nprimary_slot_name = '{}'\nprimary_conninfo = '{}'\n", self.role, self.conninfo);
-        let on_percent = |percent| {
-            progress.send_if_modified(|before| std::mem::replace(before, percent) != percent);
-        };
-        scripts::run(command, &settings, COPY_SILENCE_MAX, on_percent).await
+        program::run(command, &settings, COPY_SILENCE_MAX, |percent| inputs.report(percent)).await
     }
 
     async fn store_password(&self) -> Result<(), Error> {
-        scripts::run(self.script(scripts::STORE_PASSWORD, ""), &self.password_file(), QUICK, drop).await
+        program::run(self.script(scripts::STORE_PASSWORD, ""), &self.password_file(), QUICK, drop).await
     }
 
     async fn run(&self, script: &str, text: &str) -> Result<(), Error> {
-        scripts::run(self.script(script, text), "", QUICK, drop).await
+        program::run(self.script(script, text), "", QUICK, drop).await
     }
 
     fn script(&self, script: &str, text: &str) -> Command {
@@ -225,14 +191,4 @@ impl Postgres {
         }
         Ok(())
     }
-}
-
-/// Polls for the end of processes that are not the agent's children. Returns whether it came in time.
-async fn until(within: Duration, is_done: impl Fn() -> bool) -> bool {
-    let polling = async {
-        while !is_done() {
-            sleep(POLL * 5).await;
-        }
-    };
-    timeout(within, polling).await.is_ok()
 }

@@ -1,11 +1,9 @@
-//! A data directory and the processes that work in it, as root sees them.
+//! PostgreSQL's data directory, as root sees it.
 //!
-//! **Invariant.** Root only reads here, and only small regular files: PostgreSQL's user controls every path. All
-//! changes are made as that user, in `scripts.rs`.
+//! **Invariant.** Root only reads here. All changes are made as PostgreSQL's user, in `scripts.rs`.
 
-use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Read as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Pid;
@@ -13,9 +11,9 @@ use stead_proto::database::{Data, Marker};
 use stead_proto::id::{ClusterId, NodeId};
 use tokio::process::Command;
 
-use super::error::Error;
-
-const FILE_BYTES_MAX: u64 = 4_096;
+use crate::database::disk::{Processes, read, read_text, without_database};
+use crate::database::error::Error;
+use crate::database::program::command_as;
 
 pub(super) struct Directory {
     pub(super) data: PathBuf,
@@ -54,13 +52,8 @@ impl Directory {
         Ok(Self { data, side, user: owner.uid(), group: owner.gid(), cluster })
     }
 
-    /// A command that runs as PostgreSQL's user, with English messages.
     pub(super) fn command(&self, program: &Path, programs: &Path) -> Command {
-        let mut command = Command::new(program);
-        command.uid(self.user).gid(self.group).current_dir("/").env_clear();
-        command.env("PATH", format!("{}:/usr/bin:/bin", programs.display())).env("LC_ALL", "C");
-        crate::sys::use_service_defaults(&mut command);
-        command
+        command_as((self.user, self.group), program, programs)
     }
 
     pub(super) fn inspect(&self) -> Result<Data, Error> {
@@ -77,12 +70,7 @@ impl Directory {
                 starts_read_only,
             });
         }
-        match fs::read_dir(&self.data).map(|mut entries| entries.next()) {
-            Ok(Some(_)) => Ok(Data::Unknown),
-            Ok(None) => Ok(Data::Missing),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Data::Missing),
-            Err(source) => Err(Error::Read { path: self.data.clone(), source }),
-        }
+        without_database(&self.data)
     }
 
     pub(super) fn marker_text(&self, marker: Marker) -> String {
@@ -100,44 +88,15 @@ impl Directory {
     pub(super) fn postmaster(&self) -> Option<Postmaster> {
         let text = read_text(&self.data.join("postmaster.pid"))?;
         let line = |number: usize| text.lines().nth(number - 1).unwrap_or_default().trim();
-        let pid =
-            Pid::from_raw(line(1).parse().ok().filter(|pid| *pid > 0)?).filter(|pid| self.is_server(*pid))?;
+        let pid = Pid::from_raw(line(1).parse().ok().filter(|pid| *pid > 0)?)
+            .filter(|pid| self.processes().has(*pid))?;
         let port = line(4).parse().unwrap_or_default();
         Some(Postmaster { pid, port, socket_dir: line(5).into(), is_ready: line(8) == "ready" })
     }
 
-    /// All processes of the server, including those that have outlived their postmaster.
-    pub(super) fn processes(&self) -> Vec<Pid> {
-        let pid = |entry: fs::DirEntry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
-        fs::read_dir("/proc")
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(pid)
-            .filter(|pid| self.is_server(*pid))
-            .collect()
+    pub(super) fn processes(&self) -> Processes<'_> {
+        Processes { data: &self.data, names: ["postgres", "postmaster"] }
     }
-
-    fn is_server(&self, pid: Pid) -> bool {
-        let process = Path::new("/proc").join(pid.as_raw_nonzero().to_string());
-        let place = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
-        let is_inside = place(&process.join("cwd")).is_some_and(|cwd| Some(cwd) == place(&self.data));
-        is_inside
-            && read_text(&process.join("comm"))
-                .is_some_and(|name| matches!(name.trim(), "postgres" | "postmaster"))
-    }
-}
-
-pub(super) fn read_text(path: &Path) -> Option<String> {
-    String::from_utf8(read(path)?).ok()
-}
-
-fn read(path: &Path) -> Option<Vec<u8>> {
-    let file =
-        OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path).ok()?;
-    let mut bytes = Vec::new();
-    file.metadata().ok().filter(fs::Metadata::is_file)?;
-    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).ok().map(|_| bytes)
 }
 
 #[cfg(test)]

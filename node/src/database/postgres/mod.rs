@@ -5,16 +5,14 @@
 
 mod actions;
 mod directory;
-mod error;
-pub(super) mod password;
 mod scripts;
-pub(super) mod session;
 mod sql;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rustix::process::Pid;
 use stead_proto::database::relay::role_of;
 use stead_proto::database::{Data, Local, Server};
 use stead_proto::id::{ClusterId, NodeId};
@@ -24,14 +22,14 @@ use tokio::process::Command;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-use directory::{Directory, Postmaster, read_text};
-use error::Error;
-use password::Password;
-use session::Session;
+use super::disk::read_text;
+use super::error::Error;
+use super::password::Password;
+use super::program::print;
+use super::session::Session;
+use directory::{Directory, Postmaster};
 
 const VERSION_MIN: u16 = 13;
-/// For programs that only print something.
-const PRINT_WITHIN: Duration = Duration::from_secs(10);
 const CHECK_SETTINGS_EVERY: Duration = Duration::from_secs(5);
 /// The agent's sessions ignore the operator's defaults, and are not logged.
 const OPTIONS: &str = "-c search_path=pg_catalog -c statement_timeout=0 -c default_transaction_read_only=off -c jit=off \
@@ -89,9 +87,8 @@ impl Postgres {
         Ok(postgres)
     }
 
-    /// The process ID and the port of the server that answered last.
-    pub(super) fn address(&self) -> Option<(u32, u16)> {
-        self.postmaster.as_ref().map(|it| (it.pid.as_raw_nonzero().get().unsigned_abs(), it.port))
+    pub(super) fn address(&self) -> Option<(Pid, u16)> {
+        self.postmaster.as_ref().map(|it| (it.pid, it.port))
     }
 
     pub(super) async fn observe(&mut self) -> Local {
@@ -178,7 +175,9 @@ impl Postgres {
         let version = print(self.command(self.programs.join("postgres")).arg("--version")).await?;
         let major =
             version.split(|c: char| !c.is_ascii_digit()).find_map(|digits| digits.parse::<u16>().ok());
-        let major = major.filter(|major| *major >= VERSION_MIN).ok_or(Error::Version(version))?;
+        let major = major
+            .filter(|major| *major >= VERSION_MIN)
+            .ok_or(Error::Version { needed: "PostgreSQL 13", found: version })?;
         let library = print(self.command("getconf").arg("GNU_LIBC_VERSION"))
             .await
             .unwrap_or_else(|_| "no glibc".into());
@@ -197,8 +196,7 @@ pub(crate) fn programs_of(spec: &DatabaseSpec) -> PathBuf {
     }
 }
 
-/// A command that prints the local cluster as SQL, with its roles and all its databases.
-pub(crate) async fn dump_command(spec: &DatabaseSpec, cluster: ClusterId) -> Result<Command, Error> {
+pub(super) async fn dump_command(spec: &DatabaseSpec, cluster: ClusterId) -> Result<Command, Error> {
     let (directory, programs) = (locate(spec, cluster).await?, programs_of(spec));
     let postmaster = directory.postmaster().ok_or(Error::Stopped)?;
     let mut command = directory.command(&programs.join("pg_dumpall"), &programs);
@@ -220,17 +218,4 @@ async fn locate(spec: &DatabaseSpec, cluster: ClusterId) -> Result<Directory, Er
     // That user can edit the file that names the data directory.
     let user = serde_json::from_str(&print(Command::new("id").args(["-u", "postgres"])).await?)?;
     Directory::at(Path::new(&data), Some(user), cluster)
-}
-
-/// What a program prints.
-async fn print(command: &mut Command) -> Result<String, Error> {
-    let program = command.as_std().get_program().to_string_lossy().into_owned();
-    let output = timeout(PRINT_WITHIN, command.kill_on_drop(true).output()).await?;
-    let output = output.map_err(|source| Error::Spawn { program: program.clone(), source })?;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    if output.status.success() {
-        Ok(text(&output.stdout))
-    } else {
-        Err(Error::Refused(format!("{program}: {}", text(&output.stderr))))
-    }
 }

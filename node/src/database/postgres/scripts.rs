@@ -5,16 +5,6 @@
 //! **Invariant.** One runs at a time, even if an earlier agent has left one behind. Data is replaced only by a
 //! complete copy, and `$SIDE/damaged` exists whenever an interruption would leave the directory unusable.
 
-use std::process::Stdio;
-use std::time::Duration;
-
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::process::Command;
-use tokio::time::timeout;
-
-use super::error::Error;
-use crate::process_group::ProcessGroup;
-
 /// Takes the lock, and runs the script in `$0`.
 pub(super) const LOCKED: &str = r#"
 umask 077
@@ -72,64 +62,3 @@ rm -rf damaged old
 sync ."#;
 
 pub(super) const RELEASE: &str = r#"rm -f "$DATA/standby.signal" "$SIDE/password"; sync "$DATA""#;
-
-const LINE_BYTES_MAX: u64 = 1_024;
-
-/// Runs a command to its end. It fails if it prints nothing for `silence_max`.
-pub(super) async fn run(
-    mut command: Command,
-    input: &str,
-    silence_max: Duration,
-    mut on_percent: impl FnMut(u8),
-) -> Result<(), Error> {
-    let spawned =
-        ProcessGroup::spawn(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()));
-    let program = command.as_std().get_program().to_string_lossy().into_owned();
-    let mut running = spawned.map_err(|source| Error::Spawn { program, source })?;
-    let (mut to_child, errors) = running.0.stdin.take().zip(running.0.stderr.take()).expect("both are pipes");
-    // It fits into the pipe. A command that has ended shows that in its status.
-    let _ = to_child.write_all(input.as_bytes()).await;
-    drop(to_child);
-    let (mut errors, mut line, mut message) = (BufReader::new(errors), Vec::new(), String::new());
-    while timeout(silence_max, (&mut errors).take(LINE_BYTES_MAX).read_until(b'\n', &mut line))
-        .await?
-        .is_ok_and(|n| n > 0)
-    {
-        let text = String::from_utf8_lossy(&line).trim().to_owned();
-        match percent(&text) {
-            Some(percent) => on_percent(percent),
-            None if text.is_empty() || message.contains("error:") => {}
-            None => message = text,
-        }
-        line.clear();
-    }
-    match timeout(silence_max, running.wait()).await? {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) if message.is_empty() => Err(Error::Refused(status.to_string())),
-        Ok(_) | Err(_) => Err(Error::Refused(message)),
-    }
-}
-
-/// Reads a progress line of `pg_basebackup`.
-fn percent(line: &str) -> Option<u8> {
-    line.split_once(" kB (")?.1.split_once("%)")?.0.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn progress_is_passed_on_and_the_first_error_is_kept() {
-        let mut command = Command::new("sh");
-        command.args(["-c", "cat >&2; exit 1"]);
-        let output =
-            " 5/20 kB (25%), 0/1 tablespace\npg_basebackup: error: disk full\npg_basebackup: removing it\n";
-        let mut percents = Vec::new();
-        let result = run(command, output, Duration::from_secs(30), |percent| percents.push(percent)).await;
-        assert_eq!(
-            (result.unwrap_err().to_string().as_str(), percents),
-            ("pg_basebackup: error: disk full", vec![25])
-        );
-    }
-}

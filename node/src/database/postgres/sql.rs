@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use stead_proto::database::relay::{node_of_role, role_of};
-use stead_proto::database::{Awaited, Position, Sender, Server, Standby, Writable};
+use stead_proto::database::{Awaited, Position, Sender, Server, Standby, Verifier, Writable};
 use stead_proto::id::NodeId;
 use stead_proto::limits::DATABASE_SERVERS_MAX;
 
-use super::password::verifier_text;
+use crate::database::password::scram_text;
 
 /// A copy that does not exist.
 const NOBODY: &str = "stead_none";
@@ -95,6 +95,8 @@ impl Look {
                 is_streaming: self.is_streaming,
                 is_configured,
                 has_slots,
+                may_have_forgotten: false,
+                has_diverged: None,
             });
         }
         let sender = |(role, flushed, replayed): &(String, u64, u64)| {
@@ -162,9 +164,9 @@ pub(super) fn configure(conninfo: &str, role: &str) -> String {
 }
 
 /// The roles may do what `pg_rewind` needs, and no more. A slot is created after its role, so it stands for both.
-pub(super) fn add_copies(verifiers: &BTreeMap<NodeId, [[u8; 32]; 2]>) -> String {
-    let add = |(node, verifier): (&NodeId, &[[u8; 32]; 2])| {
-        let (role, verifier) = (role_of(*node), verifier_text(*node, verifier));
+pub(super) fn add_copies(verifiers: &BTreeMap<NodeId, Verifier>) -> String {
+    let add = |(node, verifier): (&NodeId, &Verifier)| {
+        let (role, verifier) = (role_of(*node), scram_text(*node, verifier));
         format!(
             "select 'create role stead_copy' where to_regrole('stead_copy') is null \\gexec
              grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),

@@ -1,6 +1,6 @@
-//! One SQL session, through PostgreSQL's own `psql`.
+//! One SQL session, through the database's own client: `psql`, `mariadb` or `sqlite3`.
 //!
-//! As a process of PostgreSQL's user, it passes peer authentication without a password, and its version always
+//! As a process of the database's user, it passes peer authentication without a password, and its version always
 //! fits the server's.
 
 use std::process::Stdio;
@@ -19,6 +19,8 @@ const ERROR_BYTES_MAX: u64 = 4_096;
 #[derive(Debug)]
 pub struct Session {
     child: Child,
+    /// Follows each statement, and prints [`END`].
+    ending: String,
     input: ChildStdin,
     output: Take<BufReader<ChildStdout>>,
     /// The part of the answer that has arrived.
@@ -39,16 +41,46 @@ impl Session {
             "--no-password",
             "--set=ON_ERROR_STOP=1",
         ]);
-        let spawned = psql
+        Self::start(psql, format!(";\n\\echo {END}\n"))
+    }
+
+    /// The same for `mariadb`. With column names, only answers that end in `\G` are of use.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn open_mariadb(mut mariadb: Command) -> Result<Self, Error> {
+        mariadb.args([
+            "--batch",
+            "--raw",
+            "--unbuffered",
+            "--skip-reconnect",
+            "--skip-force",
+            "--skip-ssl",
+            "--skip-print-query-on-error",
+        ]);
+        Self::start(mariadb, format!(";\nselect '{END}' as '';\n"))
+    }
+
+    /// The same for `sqlite3`, which waits 5 s for a lock.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn open_sqlite(mut sqlite: Command) -> Result<Self, Error> {
+        sqlite.args(["-batch", "-bail", "-init", "/dev/null", "-cmd", ".timeout 5000"]);
+        Self::start(sqlite, format!(";\n.print {END}\n"))
+    }
+
+    fn start(mut client: Command, ending: String) -> Result<Self, Error> {
+        let spawned = client
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn();
-        let program = psql.as_std().get_program().to_string_lossy().into_owned();
+        let program = client.as_std().get_program().to_string_lossy().into_owned();
         let mut child = spawned.map_err(|source| Error::Spawn { program, source })?;
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
-        Ok(Self { child, input, output: BufReader::new(output).take(0), answer: Vec::new() })
+        Ok(Self { child, ending, input, output: BufReader::new(output).take(0), answer: Vec::new() })
     }
 
     /// Runs statements, and returns their rows as lines. The caller sets the deadline.
@@ -63,8 +95,8 @@ impl Session {
     /// Follow with [`Self::answer`].
     pub(super) async fn send(&mut self, sql: &str) {
         self.output.set_limit(ANSWER_BYTES_MAX);
-        // If `psql` has ended, the answer says why.
-        let _ = self.input.write_all(format!("{sql};\n\\echo {END}\n").as_bytes()).await;
+        // If the client has ended, the answer says why.
+        let _ = self.input.write_all(format!("{sql}{}", self.ending).as_bytes()).await;
     }
 
     /// May be cancelled and called again.
@@ -82,7 +114,7 @@ impl Session {
         }
         let message = String::from_utf8_lossy(&message);
         Err(Error::Refused(
-            message.lines().next().unwrap_or("psql has ended").trim_start_matches("psql: ").into(),
+            message.lines().next().unwrap_or("the session has ended").trim_start_matches("psql: ").into(),
         ))
     }
 }

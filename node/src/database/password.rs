@@ -1,13 +1,14 @@
 //! The password with which this server's copy logs in at the primary.
 //!
 //! **Invariant.** It is derived from the node's key, so it cannot be lost, and never leaves this server. The
-//! primary gets only the verifier (SCRAM-SHA-256, RFC 5802 and 7677).
+//! primary gets only the verifier.
 
 use std::num::NonZeroU32;
 use std::sync::OnceLock;
 
 use base64ct::{Base64, Base64UrlUnpadded, Encoding as _};
 use ring::{digest, hmac, pbkdf2};
+use stead_proto::database::Verifier;
 use stead_proto::database::relay::role_of;
 use stead_proto::id::NodeId;
 use zeroize::Zeroizing;
@@ -20,7 +21,7 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");
 pub(crate) struct Password {
     node: NodeId,
     pub(super) text: Zeroizing<String>,
-    verifier: OnceLock<[[u8; 32]; 2]>,
+    verifier: OnceLock<Verifier>,
 }
 
 impl Password {
@@ -29,8 +30,8 @@ impl Password {
         Self { node, text, verifier: OnceLock::new() }
     }
 
-    /// The stored key and the server key. The password is random, so the role's name will do as the salt.
-    pub(crate) fn verifier(&self) -> [[u8; 32]; 2] {
+    /// The password is random, so the role's name will do as the salt.
+    pub(crate) fn verifier(&self) -> Verifier {
         *self.verifier.get_or_init(|| {
             let (mut salted, salt) = (Zeroizing::new([0; 32]), role_of(self.node));
             pbkdf2::derive(
@@ -43,16 +44,29 @@ impl Password {
             let sign = |text: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &*salted), text);
             let (stored, server) =
                 (digest::digest(&digest::SHA256, sign(b"Client Key").as_ref()), sign(b"Server Key"));
-            [stored.as_ref(), server.as_ref()].map(|key| key.try_into().expect("SHA-256 has 32 bytes"))
+            let sha1 = |bytes: &[u8]| digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, bytes);
+            Verifier {
+                scram: [stored.as_ref(), server.as_ref()]
+                    .map(|key| key.try_into().expect("SHA-256 has 32 bytes")),
+                native: sha1(sha1(self.text.as_bytes()).as_ref())
+                    .as_ref()
+                    .try_into()
+                    .expect("SHA-1 has 20 bytes"),
+            }
         })
     }
 }
 
-/// A verifier as `CREATE ROLE … PASSWORD` takes it. It contains no quote, whatever a peer has sent.
-pub(super) fn verifier_text(node: NodeId, verifier: &[[u8; 32]; 2]) -> String {
-    let [stored, server] = verifier.map(|key| Base64::encode_string(&key));
+/// A verifier as PostgreSQL takes it (RFC 5802 and 7677). It contains no quote, whatever a peer has sent.
+pub(super) fn scram_text(node: NodeId, verifier: &Verifier) -> String {
+    let [stored, server] = verifier.scram.map(|key| Base64::encode_string(&key));
     format!(
         "SCRAM-SHA-256${ITERATIONS}:{}${stored}:{server}",
         Base64::encode_string(role_of(node).as_bytes())
     )
+}
+
+/// The same for MariaDB.
+pub(super) fn native_text(verifier: &Verifier) -> String {
+    verifier.native.iter().fold("*".into(), |text, byte| format!("{text}{byte:02X}"))
 }

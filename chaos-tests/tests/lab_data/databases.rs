@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use chaos_tests::lab::database::checker::Checker;
 use chaos_tests::lab::database::fault::{Fault, play};
-use chaos_tests::lab::database::{APPLICATION, DatabaseLab, Part};
+use chaos_tests::lab::database::{APPLICATION, DatabaseLab, Disks, Part};
 use rustix::process::Signal;
 use stead_node::database::Session;
-use stead_proto::site::database::Alone;
+use stead_proto::site::database::{Alone, Engine};
 use stead_test_needs::{ROOT, needs};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_stead_under_test");
@@ -120,7 +120,7 @@ fn a_report_on_the_copy_does_not_delay_its_promotion(lab: &mut DatabaseLab) -> a
         count(lab, "pg_stat_activity where backend_type = 'startup' and wait_event_type = 'Lock'")
     })?;
     let begun = Instant::now();
-    lab.server(primary)?.signal(Part::Postgres, Signal::KILL);
+    lab.server(primary)?.signal(Part::Database, Signal::KILL);
     lab.until("the copy accepts a write", |lab| write(lab, copy, 0).map(Some))?;
     // PostgreSQL ends such a report by itself after 30 s.
     ensure!(begun.elapsed() < Duration::from_secs(20) && !report.wait()?.success());
@@ -147,8 +147,12 @@ fn a_copy_cannot_run_programs_on_the_primary(lab: &mut DatabaseLab) -> anyhow::R
 }
 
 pub(crate) fn run(test: impl FnOnce(&mut DatabaseLab) -> anyhow::Result<()>) {
-    let result =
-        DatabaseLab::begin(Path::new(PROGRAM)).and_then(|mut lab| test(&mut lab).and_then(|()| lab.end()));
+    run_with(Engine::Postgres, test);
+}
+
+pub(crate) fn run_with(engine: Engine, test: impl FnOnce(&mut DatabaseLab) -> anyhow::Result<()>) {
+    let result = DatabaseLab::begin(Path::new(PROGRAM), engine, Disks::Shared)
+        .and_then(|mut lab| test(&mut lab).and_then(|()| lab.end()));
     assert!(result.is_ok(), "{result:?}");
 }
 

@@ -1,0 +1,39 @@
+//! Why an operation on a database failed.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot run {program}: {source}. Is the database installed there?")]
+    Spawn { program: String, source: io::Error },
+    /// What a program of the database printed.
+    #[error("{0}")]
+    Refused(String),
+    #[error("no answer in time")]
+    Timeout,
+    #[error("{}: {source}", path.display())]
+    File { path: PathBuf, source: io::Error },
+    #[error("{} must exist and belong to PostgreSQL's user, because new copies are made there", .0.display())]
+    Parent(PathBuf),
+    #[error("{} is a mount point, so it cannot be replaced; use a directory below it", .0.display())]
+    MountPoint(PathBuf),
+    #[error("stead needs {needed} or later, and found {found:?}")]
+    Version { needed: &'static str, found: String },
+    #[error("unexpected answer from the database: {0}")]
+    Answer(#[from] serde_json::Error),
+    #[error("the database does not run")]
+    Stopped,
+}
+
+impl Error {
+    pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::File { path: path.into(), source }
+    }
+}
+
+impl From<tokio::time::error::Elapsed> for Error {
+    fn from(_: tokio::time::error::Elapsed) -> Self {
+        Self::Timeout
+    }
+}

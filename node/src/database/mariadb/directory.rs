@@ -1,0 +1,155 @@
+//! MariaDB's data directory, the directory beside it, and stead's file of settings.
+//!
+//! **Invariant.** Root changes only directories that belong to root. Within the data directory it only reads.
+
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use stead_proto::database::{Data, Marker, Record};
+use stead_proto::id::{ClusterId, NodeId};
+use stead_proto::site::database::is_plain_path;
+use tokio::process::Command;
+
+use crate::database::disk::{Processes, read_text, without_database};
+use crate::database::error::Error;
+use crate::database::program::{command_as, print};
+
+/// Debian's `my.cnf` reads this directory last.
+const SETTINGS: &str = "/etc/mysql/mariadb.conf.d/99-stead.cnf";
+const DATA_DEFAULT: &str = "/var/lib/mysql";
+
+pub(super) struct Directory {
+    pub(super) data: PathBuf,
+    /// `DATA.stead`, for new copies and replaced data.
+    pub(super) side: PathBuf,
+    owner: (u32, u32),
+    cluster: ClusterId,
+}
+
+impl Directory {
+    pub(super) async fn find(cluster: ClusterId) -> Result<Self, Error> {
+        let options = options().await?;
+        let data = Path::new(
+            options.lines().rev().find_map(|line| line.strip_prefix("--datadir=")).unwrap_or(DATA_DEFAULT),
+        );
+        // A link is followed, so that new copies are made on the right disk.
+        let data = data.canonicalize().unwrap_or_else(|_| data.components().collect());
+        let is_of_root =
+            |path: &Path| fs::metadata(path).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o002 == 0);
+        if !data.to_str().is_some_and(is_plain_path) || !data.ancestors().skip(1).all(is_of_root) {
+            let rule = "may have only letters, digits and - _ . @ +, and all directories above it must belong to root";
+            return Err(Error::Refused(format!("MariaDB's directory {data:?} {rule}")));
+        }
+        let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
+        if device(&data).is_some_and(|own| data.parent().and_then(device) != Some(own)) {
+            return Err(Error::MountPoint(data));
+        }
+        let id = async |flag| {
+            Ok::<u32, Error>(serde_json::from_str(&print(Command::new("id").args([flag, "mysql"])).await?)?)
+        };
+        Ok(Self {
+            side: data.with_added_extension("stead"),
+            data,
+            owner: (id("-u").await?, id("-g").await?),
+            cluster,
+        })
+    }
+
+    pub(super) fn command(&self, program: &str) -> Command {
+        command_as(self.owner, Path::new(program), Path::new("/usr/sbin"))
+    }
+
+    pub(super) fn local_client(&self, program: &str) -> Command {
+        let mut client = self.command(program);
+        client.args(["--user=mysql", "--protocol=socket"]);
+        client
+    }
+
+    pub(super) fn processes(&self) -> Processes<'_> {
+        Processes { data: &self.data, names: ["mariadbd", "mysqld"] }
+    }
+
+    /// MariaDB has no identifier, so stead takes the time at which the directory was made, and keeps it in the marker.
+    pub(super) fn inspect(&self) -> Result<Data, Error> {
+        let Some(schema) = fs::symlink_metadata(self.data.join("mysql")).ok().filter(fs::Metadata::is_dir)
+        else {
+            return without_database(&self.data);
+        };
+        let born = schema
+            .created()
+            .ok()
+            .and_then(|at| at.duration_since(UNIX_EPOCH).ok()?.as_nanos().try_into().ok());
+        let (marker, system_id) = self.marker().unzip();
+        let system_id = system_id.or(born).unwrap_or(schema.ino());
+        Ok(Data::Present { system_id, marker, starts_read_only: Path::new(SETTINGS).exists() })
+    }
+
+    pub(super) fn marker_text(&self, record: &Record) -> String {
+        format!("{} {} {} {}", self.cluster, record.epoch, record.primary.0, record.system_id)
+    }
+
+    /// The epochs of another mesh mean nothing here.
+    fn marker(&self) -> Option<(Marker, u64)> {
+        let text = read_text(&self.data.join("stead.epoch"))?;
+        let mut numbers =
+            text.strip_prefix(&self.cluster.to_string())?.split_whitespace().map_while(|it| it.parse().ok());
+        Some((Marker { epoch: numbers.next()?, primary: NodeId(numbers.next()?) }, numbers.next()?))
+    }
+
+    /// Makes [`Self::side`] if it is missing.
+    pub(super) fn make_side(&self) -> Result<(), Error> {
+        let made = fs::create_dir_all(&self.side)
+            .and_then(|()| fs::set_permissions(&self.side, Permissions::from_mode(0o711)));
+        made.map_err(Error::at(&self.side))
+    }
+
+    /// An empty directory for a new copy.
+    pub(super) fn make_new(&self) -> Result<PathBuf, Error> {
+        let (new, (user, group)) = (self.side.join("new"), self.owner);
+        let made =
+            DirBuilder::new().mode(0o700).create(&new).and_then(|()| chown(&new, Some(user), Some(group)));
+        made.map_err(Error::at(&new)).map(|()| new)
+    }
+
+    /// Moves the data to `old` in [`Self::side`], and `new` into its place.
+    pub(super) fn replace_with(&self, new: &Path, old: &str) -> Result<(), Error> {
+        let sync = || io::Result::Ok(rustix::fs::syncfs(File::open(&self.side)?)?);
+        let replace = || {
+            sync()?;
+            if self.data.exists() {
+                fs::rename(&self.data, self.side.join(old))?;
+            }
+            fs::rename(new, &self.data).and_then(|()| sync())
+        };
+        replace().map_err(Error::at(&self.data))
+    }
+}
+
+/// The server's options from all files of settings, one on each line.
+pub(super) async fn options() -> Result<String, Error> {
+    print(Command::new("my_print_defaults").arg("--mysqld").env_remove("HOME")).await
+}
+
+pub(super) fn write_settings(text: &str) -> Result<(), Error> {
+    let (path, new) = (Path::new(SETTINGS), Path::new(SETTINGS).with_extension("new"));
+    let write = || {
+        let mut file = File::create(&new)?;
+        file.set_permissions(Permissions::from_mode(0o644))?;
+        file.write_all(text.as_bytes()).and_then(|()| file.sync_all())?;
+        fs::rename(&new, path).and_then(|()| File::open(path.with_file_name("."))?.sync_all())
+    };
+    match read_text(path).filter(|before| before == text).map_or_else(write, |_| Ok(())) {
+        // The agent's unit opens only directories that exist at its start.
+        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Err(Error::Refused(format!(
+            "{SETTINGS} is read-only for the agent. Run `systemctl restart stead`"
+        ))),
+        result => result.map_err(Error::at(path)),
+    }
+}
+
+pub(super) fn remove_settings() -> Result<(), Error> {
+    fs::remove_file(SETTINGS).map_err(Error::at(Path::new(SETTINGS)))
+}

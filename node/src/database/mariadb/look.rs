@@ -1,0 +1,131 @@
+//! The meaning of MariaDB's answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
+
+use stead_proto::database::relay::node_of_role;
+use stead_proto::database::{Position, Sender, Writable};
+use stead_proto::id::NodeId;
+
+use super::sql::{COPY_IDS_MIN, awaited};
+
+/// The primary does not have the GTID from which the copy wants to go on.
+const REFUSED: u32 = 1_236;
+
+/// The columns of an answer in vertical format.
+#[derive(Debug)]
+pub(super) struct Look(BTreeMap<String, String>);
+
+impl Look {
+    /// The first value of a name counts: error texts come late, quote the site's data, and may have several lines.
+    pub(super) fn parse(answer: &str) -> Self {
+        let columns = answer.lines().rev().filter_map(|line| line.split_once(':'));
+        Self(columns.map(|(name, value)| (name.trim().into(), value.trim().into())).collect())
+    }
+
+    /// `None` if it is empty.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str).filter(|value| !matches!(*value, "" | "NULL"))
+    }
+
+    pub(super) fn number<T: FromStr + Default>(&self, name: &str) -> T {
+        self.get(name).and_then(|text| text.parse().ok()).unwrap_or_default()
+    }
+
+    pub(super) fn nodes(&self, name: &str) -> BTreeSet<NodeId> {
+        self.get(name).unwrap_or_default().split(',').filter_map(node_of_role).collect()
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        !matches!(self.get("read_only"), Some("0" | "OFF"))
+    }
+
+    /// Whether the server was started with stead's settings.
+    pub(super) fn has_settings(&self) -> bool {
+        self.get("has_settings") == Some("1")
+    }
+
+    pub(super) fn applied(&self) -> Position {
+        self.position("applied")
+    }
+
+    /// What it has applied, or is about to.
+    pub(super) fn received(&self) -> Position {
+        let (applied, received) = (self.applied(), self.position("Gtid_IO_Pos"));
+        if self.applier().is_some() && received.lsn > applied.lsn { received } else { applied }
+    }
+
+    /// stead's settings use only the domain 0.
+    fn position(&self, name: &str) -> Position {
+        let read = |gtid: &str| {
+            let (timeline, lsn) = gtid.trim().strip_prefix("0-")?.split_once('-')?;
+            Some(Position { timeline: timeline.parse().ok()?, lsn: lsn.parse().ok()? })
+        };
+        self.get(name).unwrap_or_default().split(',').find_map(read).unwrap_or_default()
+    }
+
+    /// The thread that applies what was received. The next one discards the rest.
+    pub(super) fn applier(&self) -> Option<u64> {
+        self.get("applier")?.parse().ok().filter(|_| self.get("Slave_SQL_Running") == Some("Yes"))
+    }
+
+    pub(super) fn is_streaming(&self) -> bool {
+        self.get("Slave_IO_Running") == Some("Yes") && self.applier().is_some()
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        self.get("Slave_IO_Running") == Some("No") && self.number::<u32>("Last_IO_Errno") == REFUSED
+    }
+
+    /// Whether replication is set up, and runs unless it has met an error that another start would not mend.
+    pub(super) fn replicates(&self, role: &str, port: u16) -> bool {
+        let runs = self.get("Slave_IO_Running") != Some("No") && self.applier().is_some();
+        let has_failed = self.is_refused() || self.number::<u32>("Last_SQL_Errno") != 0;
+        self.has_settings()
+            && self.get("Master_User") == Some(role)
+            && self.number::<u16>("Master_Port") == port
+            && (runs || has_failed)
+    }
+
+    /// The text of the error may quote the site's data, so it stays in MariaDB.
+    pub(super) fn replication_error(&self) -> Option<String> {
+        let code = Some(self.number::<u32>("Last_SQL_Errno")).filter(|code| *code != 0)?;
+        Some(format!(
+            "the copy cannot apply a change (error {code}), and will be replaced. See `show slave status`"
+        ))
+    }
+
+    pub(super) fn writable(&self, sender: Sender) -> Writable {
+        // Otherwise somebody has made it writable by hand.
+        let is_configured = self.has_settings() && self.number::<u32>("server_id") < COPY_IDS_MIN;
+        Writable {
+            position: self.applied(),
+            is_configured,
+            is_checkpointed: is_configured,
+            awaited: awaited(
+                self.get("waits") == Some("1"),
+                self.get("is_strict") == Some("1") && self.get("status") == Some("ON"),
+                self.number("timeout"),
+            ),
+            slots: self.nodes("accounts"),
+            senders: self.nodes("senders").into_iter().map(|node| (node, sender)).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const COPY: &str = "*** 1. row ***\nread_only: 1\n  applied: 7-1-3,0-12-40\n  applier: 9\n*** 1. row ***\n \
+                        Slave_IO_Running: Yes\nSlave_SQL_Running: Yes\nLast_Error: \nGtid_IO_Pos: 0-15-44\n";
+
+    #[test]
+    fn what_was_received_counts_only_while_it_is_being_applied() {
+        assert_eq!(Look::parse(COPY).received(), Position { timeline: 15, lsn: 44 });
+        let error = "SQL_Running: No\nLast_Error: duplicate '\nSlave_SQL_Running: Yes\nread_only: 0\n'";
+        let stopped = Look::parse(&COPY.replace("SQL_Running: Yes", error));
+        assert_eq!(stopped.received(), Position { timeline: 12, lsn: 40 });
+        assert!(stopped.is_read_only() && !stopped.is_streaming());
+    }
+}

@@ -1,0 +1,255 @@
+//! The thread of one SQLite database: look at it, ask the peers for their versions, publish or take a snapshot.
+//!
+//! `stead_proto::files::sqlite` decides.
+
+mod copy;
+mod database;
+mod snapshot;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use stead_proto::files::FilesSeen;
+use stead_proto::files::sqlite::{Facts, Live, Origin, Silence, Step, Version};
+use stead_proto::id::NodeId;
+use tokio::runtime::Runtime;
+
+use super::job::{Job, PATIENCE, silence_text};
+use super::messages::{Answer, Question};
+use crate::clock;
+use copy::LocalCopy;
+use database::{Beside, Database};
+use snapshot::Snapshot;
+
+/// Each snapshot reads and writes the whole database. It is followed by a pause so many times as long.
+const PAUSE_PER_WORK: u32 = 4;
+/// Agents that have started are connected by then.
+const SILENCE_LASTS_AFTER: Duration = Duration::from_secs(10);
+/// A fetch may take this long, and a second for each block.
+const FETCH_GRACE: Duration = Duration::from_secs(30);
+
+/// Gets the path of a database, and prints its snapshot as a tar archive with the database's name.
+pub(super) const ARCHIVE: &str =
+    r#"name=${0##*/}; tar --create --directory "${0%/*}" --transform "s|.*|$name|" ".stead-$name.snapshot""#;
+
+/// What the peers are told.
+#[derive(Default)]
+pub(super) struct Offer(Mutex<Offered>);
+
+#[derive(Default)]
+struct Offered {
+    /// When the database was last looked at. `None` while it is not usable.
+    looked_at: Option<Instant>,
+    own: Option<(Version, Arc<Snapshot>)>,
+    /// The snapshot that each peer is fetching, which a newer one must not interrupt.
+    fetching: BTreeMap<NodeId, Arc<Snapshot>>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Peer {
+    heard_at: Option<Instant>,
+    /// How much older than that the peer's last state is which this server has, or has overruled.
+    behind: Option<Duration>,
+}
+
+struct Copying<'a> {
+    job: &'a Job,
+    runtime: &'a Runtime,
+    offer: &'a Offer,
+    since: Instant,
+    peers: BTreeMap<NodeId, Peer>,
+    origin: Origin,
+}
+
+impl Offer {
+    pub(super) fn answer(&self, peer: NodeId, question: &Question) -> Answer {
+        let mut offered = self.lock();
+        let Some(looked_at) = offered.looked_at else { return Answer::Unready };
+        match (question, offered.own.clone()) {
+            (Question::Version, own) => {
+                offered.fetching.remove(&peer);
+                let age_ms = looked_at.elapsed().as_millis().try_into().unwrap_or(u32::MAX);
+                Answer::Version { version: own.map(|(version, _)| version), age_ms }
+            }
+            (Question::Snapshot, Some((version, own))) => {
+                offered.fetching.insert(peer, own.clone());
+                Answer::Snapshot { version, bytes: own.bytes, hashes: own.hashes.clone() }
+            }
+            (Question::Blocks { first, count }, _) => {
+                let snapshot = offered.fetching.get(&peer).cloned();
+                drop(offered);
+                snapshot.and_then(|it| it.read(*first, *count).ok()).map_or(Answer::Unready, Answer::Data)
+            }
+            (Question::Snapshot | Question::Changes(_) | Question::Read { .. }, _) => Answer::Unready,
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Offered> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Ends when the settings change, or the agent ends.
+pub(super) fn run(job: &Job, runtime: &Runtime, offer: &Offer, home: &Path) {
+    let mut copying = Copying {
+        job,
+        runtime,
+        offer,
+        since: Instant::now(),
+        peers: BTreeMap::new(),
+        origin: Origin::Visitors,
+    };
+    let (mut copy, mut problem, (name, path)) = (None::<LocalCopy>, None, (&job.name, &job.spec.path));
+    while job.is_wanted() {
+        let begun = Instant::now();
+        // A deployment may have replaced the directory.
+        let opened = Database::open(path).map(|database| match copy.take() {
+            Some(copy) if copy.database.tree.is_same(&database.tree) => copy,
+            Some(_) | None => LocalCopy::open(database, home.into()),
+        });
+        let round = opened.map_err(|why| format!("the directory of {path} {why}")).and_then(|mut opened| {
+            let seen = copying.round(&mut opened).map_err(|error| format!("{path}: {error}"))?;
+            copy = Some(opened);
+            Ok(seen)
+        });
+        let seen = round.unwrap_or_else(|why| FilesSeen {
+            problem: Some(format!("cannot copy {name}: {why}")),
+            ..FilesSeen::default()
+        });
+        job.report(seen, &mut problem);
+        job.pause(job.half().max(begun.elapsed().min(PATIENCE / 10) * PAUSE_PER_WORK));
+    }
+}
+
+impl Copying<'_> {
+    fn round(&mut self, copy: &mut LocalCopy) -> io::Result<FilesSeen> {
+        let (Job { me, name, spec, .. }, state) = (self.job, self.job.states.borrow().clone());
+        let looked_at = Instant::now();
+        copy.look(self.runtime)?;
+        let holder = state.files_holder(name);
+        let is_holder = holder == Some(*me);
+        if is_holder {
+            self.origin = Origin::Visitors;
+        }
+        let answers = self.ask_peers();
+        let is_recent = |peer: &Peer| peer.heard_at.unwrap_or(self.since).elapsed() < SILENCE_LASTS_AFTER;
+        let silent = Vec::from_iter(
+            self.peers.iter().filter(|(node, _)| !answers.contains_key(node)).map(|(_, peer)| peer),
+        );
+        let facts = Facts {
+            me: *me,
+            unix_ms: clock::unix_ms(),
+            first: spec
+                .on
+                .first()
+                .and_then(|first| state.member_named(first.as_str()))
+                .map(|member| member.id),
+            holder,
+            own: copy.version(),
+            live: copy.live,
+            origin: self.origin,
+            peers: &answers
+                .iter()
+                .filter_map(|(node, (version, _))| Some((*node, version.clone()?)))
+                .collect(),
+            silence: match silent.as_slice() {
+                [] => Silence::Nobody,
+                some if some.iter().copied().any(is_recent) => Silence::Recent,
+                _ => Silence::Lasting,
+            },
+        };
+        let step = facts.decide();
+        match &step {
+            Step::Wait | Step::Stray => {}
+            Step::Publish(version) => copy.publish(version.clone())?,
+            Step::Take(peer) => {
+                let fetched = self
+                    .fetch(copy, *peer)
+                    .map_err(|error| io::Error::other(format!("from {}: {error}", state.name_of(*peer))))?;
+                copy.take(self.runtime, fetched, self.origin)?;
+            }
+        }
+        if !is_holder && copy.live == Live::Same {
+            self.origin = Origin::Stray;
+        }
+        let mut offered = self.offer.lock();
+        (offered.looked_at, offered.own) = (Some(looked_at), copy.own.clone());
+        drop(offered);
+        for (node, (version, age)) in answers {
+            if copy.version().is_some_and(|own| Some(own) >= version.as_ref()) {
+                self.peers.entry(node).or_default().behind = Some(age);
+            }
+        }
+        Ok(self.seen(copy, &step))
+    }
+
+    /// The version of each peer that answers, and the age of its last look.
+    fn ask_peers(&mut self) -> BTreeMap<NodeId, (Option<Version>, Duration)> {
+        let (servers, mut answers) =
+            (self.job.states.borrow().files_servers(&self.job.name), BTreeMap::new());
+        self.peers.retain(|node, _| servers.contains(node));
+        self.offer.lock().fetching.retain(|node, _| servers.contains(node));
+        for node in servers.into_iter().filter(|node| *node != self.job.me) {
+            let peer = self.peers.entry(node).or_default();
+            if let Some(Answer::Version { version, age_ms }) =
+                self.job.ask(self.runtime, node, Question::Version)
+            {
+                peer.heard_at = Some(Instant::now());
+                answers.insert(node, (version, Duration::from_millis(age_ms.into())));
+            }
+        }
+        answers
+    }
+
+    fn fetch(&self, copy: &LocalCopy, peer: NodeId) -> io::Result<(Version, Snapshot)> {
+        let (begun, lost) = (Instant::now(), || io::Error::other("it has stopped answering"));
+        let Some(Answer::Snapshot { version, bytes, hashes }) =
+            self.job.ask(self.runtime, peer, Question::Snapshot)
+        else {
+            return Err(lost());
+        };
+        let read = |first, count| {
+            let is_in_time = begun.elapsed() < FETCH_GRACE + Duration::from_secs(first);
+            let answer =
+                self.job.ask(self.runtime, peer, Question::Blocks { first, count }).filter(|_| is_in_time);
+            if let Some(Answer::Data(data)) = answer { Ok(data) } else { Err(lost()) }
+        };
+        let file = copy.database.tree.create(&copy.database.beside(Beside::Fetched))?;
+        Ok((version, Snapshot::fetch(file, (bytes, hashes), copy.own.as_ref().map(|(_, own)| &**own), read)?))
+    }
+
+    fn seen(&self, copy: &LocalCopy, step: &Step) -> FilesSeen {
+        let (Job { name, spec, .. }, state) = (self.job, self.job.states.borrow().clone());
+        let is_old =
+            |at: Option<Instant>| at.unwrap_or(self.since).elapsed() > PATIENCE + 4 * self.job.half();
+        let silent = self.peers.iter().find(|(_, peer)| is_old(peer.heard_at));
+        let problem = if let Some(lost) = copy.lost() {
+            Some(format!(
+                "had changes of {name} that the other servers lack. They are in {lost:?} beside it. Compare the two, then delete that"
+            ))
+        } else if let Some((node, peer)) = silent {
+            Some(silence_text(name, &state.name_of(*node), peer.behind))
+        } else if *step == Step::Stray {
+            Some(format!(
+                "writes to {name} without holding the endpoint. These changes will be set aside. Run jobs that write only on the holder"
+            ))
+        } else if copy.own.is_none() && is_old(None) {
+            Some(format!("has no copy of {name}: {} must exist on the first server in `on`", spec.path))
+        } else {
+            None
+        };
+        let behind = |(node, peer): (&NodeId, &Peer)| {
+            Some((*node, peer.behind?.as_millis().try_into().unwrap_or(u32::MAX)))
+        };
+        FilesSeen {
+            files: copy.own.is_some().into(),
+            bytes: copy.own.as_ref().map_or(0, |(_, own)| own.bytes),
+            behind_ms: self.peers.iter().filter_map(behind).collect(),
+            problem,
+            ..FilesSeen::default()
+        }
+    }
+}
