@@ -25,6 +25,12 @@ fn a_database_survives_its_servers_without_losing_a_commit() {
             play(lab, &checker, &[fault], Duration::from_millis(100))?;
         }
         ensure!(checker.finish(lab)? > 100);
+        let [primary, _] = lab.until_protected()?;
+        lab.move_to(primary)?;
+        // The drill goes to the next server, which must be the one with the copy.
+        lab.until("c is drained", |lab| lab.stead("drain c").map(Some))?;
+        let drill = lab.until("a drill passes", |lab| lab.stead("drill www --stay 1s").map(Some))?;
+        ensure!(drill.contains("database main followed both times"), "{drill}");
         restarts_of_agents_cut_no_session(lab)?;
         a_report_on_the_copy_does_not_delay_its_promotion(lab)?;
         a_copy_cannot_run_programs_on_the_primary(lab)

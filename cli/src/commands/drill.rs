@@ -24,6 +24,8 @@ use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::IncidentKind;
 use stead_proto::order::{self, Act};
 use stead_proto::site::Driver;
+use stead_proto::site::files::FilesKind;
+use stead_proto::state::State;
 
 /// How long new visitors may take to reach a server where a DNS service or a provider routes them.
 const ROUTED_WITHIN: Duration = Duration::from_secs(60);
@@ -31,6 +33,8 @@ const ROUTED_WITHIN: Duration = Duration::from_secs(60);
 const RESOLVE_EVERY: Duration = Duration::from_millis(200);
 /// How long that visitor may take to find the original holder again.
 const RESOLVED_WITHIN: Duration = Duration::from_secs(5);
+/// How long a database may take to follow, and to have a synchronous copy again.
+const PROTECTED_WITHIN: Duration = Duration::from_secs(120);
 
 /// Test failover for real: move an endpoint away and back
 ///
@@ -40,7 +44,7 @@ const RESOLVED_WITHIN: Duration = Duration::from_secs(5);
 It moves the endpoint to the next server for a moment, and then back. Meanwhile it connects to the site every 20 ms from this
 machine, and reports how long visitors waited. An incident records the result. If the mesh has a problem, if the endpoint is being
 moved already, or if it could not return, the command is refused and moves nothing. Ctrl-C ends it early, and moves the endpoint back
-first.
+first. A database that follows the endpoint must move too, and be protected again each time; that ends its sessions.
 
 Exit codes: 0 if the endpoint moved there and back; 3 if that took too long, or visitors waited longer than --within; 1 if it was
 refused. So you can run it regularly, with cron for example:
@@ -88,6 +92,10 @@ struct Drill {
     routed: bool,
     /// The longest outage that any node recorded.
     unserved_ms: Option<u64>,
+    /// The databases that had to follow.
+    databases: Vec<String>,
+    /// Whether each of them was protected again on both servers.
+    databases_followed: bool,
     /// Whether both moves succeeded within the time limit.
     passed: bool,
     /// Whether a signal ended the drill early. The endpoint is still moved back.
@@ -103,7 +111,7 @@ impl Document for Drill {
 pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Failure> {
     session.submitter()?;
     let (endpoint, answers) = (&args.endpoint, session.ask().await);
-    let DrillPlan { from, to, at, domain, routed } = plan(&Agreement::of(&answers), endpoint)?;
+    let DrillPlan { from, to, at, domain, routed, databases } = plan(&Agreement::of(&answers), endpoint)?;
     let within = if routed { session.timeout().unwrap_or(ROUTED_WITHIN) } else { session.order_within() };
     let (visits, cached_visits) = match (at, &domain) {
         (Some(at), _) => (OutageProbe::begin(at).await, None),
@@ -121,10 +129,11 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     let begun = Instant::now();
     let sent = step(session, endpoint, order::Drill::There(to.0), &answers).await;
     sent.map_err(|failure| if let Failure::Unknown(why) = failure { lost(why) } else { failure })?;
-    let mut there_ms = None;
+    let (mut there_ms, mut databases_followed) = (None, databases.is_empty());
     let stay = async {
         there_ms = is_served_within(session, endpoint, to.0, within).await.then(|| ms(begun.elapsed()));
         if there_ms.is_some() {
+            databases_followed = are_protected_on(session, &databases, &to.1).await;
             let what = format!("{} serves {endpoint} for a while", to.1);
             progress::during(&what, tokio::time::sleep(args.stay)).await;
         }
@@ -139,7 +148,10 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
     let begun = Instant::now();
     let back = async {
         step(session, endpoint, order::Drill::Back(from.0), &answers).await?;
-        Ok(is_served_within(session, endpoint, from.0, within).await.then(|| ms(begun.elapsed())))
+        let back_ms = is_served_within(session, endpoint, from.0, within).await.then(|| ms(begun.elapsed()));
+        databases_followed &=
+            back_ms.is_some() && !interrupted && are_protected_on(session, &databases, &from.1).await;
+        Ok(back_ms)
     };
     let back_ms = tokio::select! {
         back = back => back.map_err(|failure: Failure| lost(failure.to_string()))?,
@@ -165,7 +177,12 @@ pub(super) async fn run(session: &Session, args: &DrillArgs) -> Result<Exit, Fai
         cached_visitors_waited_ms: cached_waited.map(ms),
         routed,
         unserved_ms: super::report::unserved_ms(session, &answers, endpoint, begun_unix_ms).await,
-        passed: !interrupted && there_ms.is_some() && back_ms.is_some() && longest <= args.within.or(longest),
+        databases_followed: databases_followed || databases.is_empty(),
+        databases,
+        passed: databases_followed
+            && there_ms.is_some()
+            && back_ms.is_some()
+            && longest <= args.within.or(longest),
         interrupted,
         incident: incident(&answers, endpoint),
     };
@@ -201,6 +218,28 @@ async fn is_served_within(session: &Session, endpoint: &Name, node: NodeId, with
     until_within(session, within, &what, serves).await
 }
 
+async fn are_protected_on(session: &Session, databases: &[String], primary: &str) -> bool {
+    let are_there = |agreement: &Agreement<'_>| {
+        let all = view::databases(agreement);
+        let mut wanted = all.iter().filter(|it| databases.contains(&it.name));
+        wanted.all(|it| it.state == "protected" && it.primary.as_deref() == Some(primary))
+    };
+    let what = format!("waiting until {} is protected on {primary}", databases.join(", "));
+    databases.is_empty() || until_within(session, PROTECTED_WITHIN, &what, are_there).await
+}
+
+/// The databases that move with the endpoint between these servers.
+fn following(state: &State, endpoint: &Name, from: NodeId, to: NodeId) -> Vec<String> {
+    let follows = |name: &Name| {
+        state.site.databases.get(name).is_some_and(|spec| spec.endpoint.as_ref() == Some(endpoint))
+    };
+    let moving = state
+        .databases
+        .iter()
+        .filter(|(name, record)| follows(name) && record.primary == from && record.synced.contains(&to));
+    moving.map(|(name, _)| name.to_string()).collect()
+}
+
 fn incident(answers: &Answers, endpoint: &Name) -> Option<u64> {
     let agreement = Agreement::of(answers);
     Some(agreement.state()?.incidents.open(&IncidentKind::Drill(endpoint.clone()))?.id)
@@ -215,6 +254,7 @@ struct DrillPlan {
     domain: Option<(Dns, String, u16)>,
     /// Whether visitors are routed by a DNS service or a provider.
     routed: bool,
+    databases: Vec<String>,
 }
 
 /// Chooses the two nodes. Fails unless both can serve the endpoint and the mesh is healthy.
@@ -224,6 +264,12 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
     let state = agreement.state().ok_or_else(|| refused("no server answers".into()))?;
     let spec = state.site.endpoints.get(endpoint);
     let spec = spec.ok_or_else(|| Failure::Usage(format!("there is no endpoint {endpoint}")))?;
+    let sqlite = FilesKind::Sqlite { endpoint: endpoint.clone() };
+    if let Some((name, _)) = state.site.files.iter().find(|(_, files)| files.kind == sqlite) {
+        return Err(refused(format!(
+            "each move can set the last changes of {name} aside. Use `stead move` while nobody writes"
+        )));
+    }
     let shown = view::mesh(agreement);
     if shown.health != Health::Ok {
         let why = shown.advice.first().cloned().unwrap_or_else(|| "`stead status` shows why".into());
@@ -258,6 +304,7 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
         at,
         domain: domain.map(|((dns, host), port)| (dns.clone(), host.into(), *port)),
         routed,
+        databases: following(state, endpoint, holder.id, next.id),
     })
 }
 
@@ -276,6 +323,11 @@ fn render(drill: &Drill) -> String {
     };
     if drill.routed {
         text.push_str(", until new visitors reached the server");
+    }
+    match (drill.databases.join(", "), drill.databases_followed) {
+        (names, _) if names.is_empty() => {}
+        (names, true) => text.push_str(&format!("; database {names} followed both times")),
+        (names, false) => text.push_str(&format!("; database {names} did not follow: see `stead status`")),
     }
     match visitors_waited_ms {
         Some(waited) => text.push_str(&format!("; visitors from this machine waited at most {waited} ms")),
