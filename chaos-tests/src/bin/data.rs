@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chaos_tests::lab::database::checker::Checker;
+use chaos_tests::lab::database::compare::compare;
 use chaos_tests::lab::database::fault::{Fault, play};
 use chaos_tests::lab::database::{DatabaseLab, Disks, wiki};
 use chaos_tests::rng::Rng;
@@ -35,6 +36,9 @@ struct Arguments {
     /// Instead, lose each server of a MediaWiki in turn, while a user edits and uploads.
     #[arg(long, conflicts_with = "backup")]
     wiki: bool,
+    /// Instead, lose the primary's server in each run, and so many times with each setup of Patroni and repmgr.
+    #[arg(long, value_name = "RUNS", conflicts_with_all = ["backup", "wiki", "mariadb"])]
+    compare: Option<usize>,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -48,15 +52,16 @@ fn main() -> anyhow::Result<ExitCode> {
         Vec::from_iter(Fault::value_variants().iter().copied().filter(|fault| fault.applies_to(engine)));
     let needs_disks = arguments.fault.is_empty()
         || arguments.fault.iter().chain(&arguments.then).any(|it| it.needs_disks());
-    let disks =
-        if needs_disks && arguments.backup.is_none() && !arguments.wiki { Disks::Own } else { Disks::Shared };
+    let is_measurement = arguments.backup.is_some() || arguments.compare.is_some() || arguments.wiki;
+    let disks = if needs_disks && !is_measurement { Disks::Own } else { Disks::Shared };
     let mut rng = Rng::new(arguments.seed);
     let mut singles = all.iter().filter(|_| arguments.fault.is_empty()).chain(arguments.fault.iter().cycle());
     let mut lab = DatabaseLab::begin(&std::env::current_exe()?, engine, disks)?;
     let progress = |step: &str| drop(writeln!(std::io::stderr(), "{step}"));
-    let table = match arguments.backup {
-        Some(megabytes) => Some(lab.measure_backup(megabytes, progress)?),
-        None => arguments.wiki.then(|| wiki::survive(&mut lab, progress)).transpose()?,
+    let table = match (arguments.backup, arguments.compare) {
+        (_, Some(runs)) => Some(compare(&mut lab, [arguments.runs, runs], progress)?),
+        (Some(megabytes), None) => Some(lab.measure_backup(megabytes, progress)?),
+        (None, None) => arguments.wiki.then(|| wiki::survive(&mut lab, progress)).transpose()?,
     };
     if let Some(table) = table {
         writeln!(stdout(), "\n{table}")?;
@@ -66,10 +71,14 @@ fn main() -> anyhow::Result<ExitCode> {
     let (checker, mut pauses) = (Checker::start(&lab)?, BTreeMap::<Fault, Vec<Duration>>::new());
     for run in 1..=arguments.runs {
         let mut any = || all.get(rng.place(all.len())).copied();
-        let faults: Vec<Fault> = singles.next().map_or_else(
+        let mut faults: Vec<Fault> = singles.next().map_or_else(
             || any().into_iter().chain(any()).collect(),
             |one| [*one].into_iter().chain(arguments.then).collect(),
         );
+        // If the copy fails too, a restored primary's commits may be nowhere, and only an operator can go on.
+        if faults.len() > 1 && arguments.then.is_none() {
+            faults.retain(|fault| *fault != Fault::ServerIsRestored);
+        }
         write!(stdout(), "run {run}: {faults:?}: ").and_then(|()| stdout().flush())?;
         let pause = play(&mut lab, &checker, &faults, Duration::from_millis(rng.between(50, 1_000)))?;
         writeln!(stdout(), "no write for {} ms", pause.as_millis())?;

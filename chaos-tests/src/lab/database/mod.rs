@@ -5,6 +5,7 @@
 
 pub mod backup;
 pub mod checker;
+pub mod compare;
 mod engine;
 pub mod fault;
 mod server;
