@@ -38,8 +38,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 const LIST_DEAD_MAN_TIMER: [&str; 5] = ["list", "set", "netdev", "stead_guard_2", "licence"];
 /// How long a flooder may go on beyond its time.
 const OVERTIME: Duration = Duration::from_secs(10);
-/// How long a request may take.
-const VISIT_TIMEOUT: Span = Span::from_ms(250);
+/// How long a request may take. A dropped SYN is repeated after a second, so it fails. A pause of a busy machine does not.
+const VISIT_TIMEOUT: Span = Span::from_ms(900);
 
 /// A mesh, a victim and visitors.
 #[derive(Debug)]
@@ -222,7 +222,8 @@ impl FloodLab {
 
     /// A visitor of the site at one of its addresses.
     pub(super) fn visit(&self, to: IpAddr) -> anyhow::Result<Visitor> {
-        Ok(Visitor::start(&self.stage.lab, Route::to(SocketAddr::new(to, SITE_PORT)))?)
+        let timeout = Duration::from_millis(VISIT_TIMEOUT.as_ms());
+        Ok(Visitor::start(&self.stage.lab, Route { timeout, ..Route::to(SocketAddr::new(to, SITE_PORT)) })?)
     }
 
     /// Waits until node `i` is unthrottled, its dead-man timer is armed, and it has no open flood incident.
