@@ -1,7 +1,9 @@
 //! The room that backups and copies of files leave on a disk, which the site and the agent's store share.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
+use std::process::Command;
 
 /// Unit tests also run on small disks.
 const FREE_BYTES_MIN: u64 = if cfg!(test) { 0 } else { 1 << 30 };
@@ -19,4 +21,11 @@ pub(crate) fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Removes trees that another user has written. `rm` follows no link, and copes with any depth.
+pub(crate) fn remove_command(paths: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
+    let mut command = Command::new("rm");
+    command.args(["-rf", "--one-file-system", "--"]).args(paths);
+    command
 }

@@ -8,9 +8,10 @@ use std::sync::Once;
 use std::{env, fs};
 
 /// What has to be installed on Debian 12 for the programs that tests start.
-const PACKAGES: [(&str, &str); 22] = [
+const PACKAGES: [(&str, &str); 23] = [
     ("aiosmtpd", "python3-aiosmtpd"),
     ("clang-14", "clang-14 llvm-14 libbpf-dev"),
+    ("dockerd", "docker.io"),
     ("ip", "iproute2"),
     ("iptables", "iptables"),
     ("knotd", "knot"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chaos_tests::lab::database::checker::Checker;
 use chaos_tests::lab::database::compare::compare;
-use chaos_tests::lab::database::fault::{Fault, play};
+use chaos_tests::lab::database::fault::{Fault, Second, play};
 use chaos_tests::lab::database::{DatabaseLab, Disks, wiki};
 use chaos_tests::rng::Rng;
 use clap::{Parser, ValueEnum as _};
@@ -24,6 +24,15 @@ struct Arguments {
     /// Use MariaDB instead of PostgreSQL.
     #[arg(long, conflicts_with_all = ["backup", "wiki"])]
     mariadb: bool,
+    /// Use Oracle's MySQL, whose programs are in this directory.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["backup", "wiki", "mariadb", "compare", "docker"])]
+    mysql: Option<String>,
+    /// Run PostgreSQL in Docker containers.
+    #[arg(long, conflicts_with_all = ["backup", "wiki", "mariadb", "compare"])]
+    docker: bool,
+    /// At the end, make a backup and wait for its proof.
+    #[arg(long, conflicts_with_all = ["backup", "wiki", "compare"])]
+    prove: bool,
     /// Use only these faults, each alone.
     #[arg(long)]
     fault: Vec<Fault>,
@@ -47,7 +56,8 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(code);
     }
     let arguments = Arguments::parse();
-    let engine = if arguments.mariadb { Engine::MariaDb } else { Engine::Postgres };
+    let engine =
+        if arguments.mariadb || arguments.mysql.is_some() { Engine::MariaDb } else { Engine::Postgres };
     let all =
         Vec::from_iter(Fault::value_variants().iter().copied().filter(|fault| fault.applies_to(engine)));
     let needs_disks = arguments.fault.is_empty()
@@ -56,7 +66,10 @@ fn main() -> anyhow::Result<ExitCode> {
     let disks = if needs_disks && !is_measurement { Disks::Own } else { Disks::Shared };
     let mut rng = Rng::new(arguments.seed);
     let mut singles = all.iter().filter(|_| arguments.fault.is_empty()).chain(arguments.fault.iter().cycle());
-    let mut lab = DatabaseLab::begin(&std::env::current_exe()?, engine, disks)?;
+    let mut lab = match &arguments.mysql {
+        Some(programs) => DatabaseLab::begin_mysql(&std::env::current_exe()?, programs, disks)?,
+        None => DatabaseLab::begin(&std::env::current_exe()?, engine, disks)?,
+    };
     let progress = |step: &str| drop(writeln!(std::io::stderr(), "{step}"));
     let table = match (arguments.backup, arguments.compare) {
         (_, Some(runs)) => Some(compare(&mut lab, [arguments.runs, runs], progress)?),
@@ -67,6 +80,9 @@ fn main() -> anyhow::Result<ExitCode> {
         writeln!(stdout(), "\n{table}")?;
         return lab.end().map(|()| ExitCode::SUCCESS);
     }
+    if arguments.docker {
+        lab.use_containers()?;
+    }
     lab.apply(Alone::Write)?;
     let (checker, mut pauses) = (Checker::start(&lab)?, BTreeMap::<Fault, Vec<Duration>>::new());
     for run in 1..=arguments.runs {
@@ -75,18 +91,30 @@ fn main() -> anyhow::Result<ExitCode> {
             || any().into_iter().chain(any()).collect(),
             |one| [*one].into_iter().chain(arguments.then).collect(),
         );
-        // If the copy fails too, a restored primary's commits may be nowhere, and only an operator can go on.
         if faults.len() > 1 && arguments.then.is_none() {
+            // If the copy fails too, a restored primary's commits may be nowhere, and only an operator can go on.
             faults.retain(|fault| *fault != Fault::ServerIsRestored);
+            // The same if the copy has taken over before it is restored.
+            faults.sort_by_key(|fault| *fault != Fault::CopyIsRestored);
         }
-        write!(stdout(), "run {run}: {faults:?}: ").and_then(|()| stdout().flush())?;
-        let pause = play(&mut lab, &checker, &faults, Duration::from_millis(rng.between(50, 1_000)))?;
-        writeln!(stdout(), "no write for {} ms", pause.as_millis())?;
+        let second = if faults.len() > 1 && rng.chance(300_000) {
+            Second::AfterRepair(Duration::from_millis(rng.between(50, 3_000)))
+        } else {
+            Second::After(Duration::from_millis(rng.between(50, 1_000)))
+        };
+        let timing = if faults.len() > 1 { format!(" {second:?}") } else { String::new() };
+        write!(stdout(), "run {run}: {faults:?}{timing}: ").and_then(|()| stdout().flush())?;
+        let begun = std::time::Instant::now();
+        let pause = play(&mut lab, &checker, &faults, second)?;
+        writeln!(stdout(), "no write for {} ms, {} errors", pause.as_millis(), checker.errors(begun).len())?;
         if let [fault] = faults.as_slice() {
             pauses.entry(*fault).or_default().push(pause);
         }
     }
     let acknowledged = checker.finish(&mut lab)?;
+    if arguments.prove {
+        lab.prove_backup()?;
+    }
     writeln!(stdout(), "\n| fault | runs | no write for: median | longest |\n|---|---|---|---|")?;
     for (fault, mut pauses) in pauses {
         pauses.sort();
@@ -96,7 +124,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     writeln!(
         stdout(),
-        "\n{acknowledged} commits were acknowledged. None of them, and none that was read, is lost."
+        "\n{acknowledged} commits were acknowledged. None of them, and none that was read, is lost. No two primaries acknowledged."
     )?;
     lab.end().map(|()| ExitCode::SUCCESS)
 }

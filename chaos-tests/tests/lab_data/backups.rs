@@ -10,7 +10,7 @@ use stead_test_needs::{ROOT, needs};
 use crate::databases::{PROGRAM, run};
 
 /// A busy machine must not look like a mesh that does not answer.
-const PATIENT: &str = "--timeout 90s";
+const PATIENT: &str = "--timeout 300s";
 const SUM: &str = "select count(*), sum(number) from entries";
 
 #[test]
@@ -51,7 +51,80 @@ fn a_backup_is_proven_and_restored_with_and_without_stead() {
              setpriv --reuid postgres psql --quiet postgres < /run/backups/main.sql",
         )?;
         ensure!(lab.sql(2, SUM)? == sum);
-        Ok(())
+
+        lab.with_restic(&format!("echo forgotten > {PASSWORD_FILE}"))?;
+        fails(lab, "backup run main", "c cannot make backup main: Fatal: wrong password")?;
+        lab.with_restic("restic dump --tag complete latest dump.sql | cmp - /run/backups/main.sql").map(drop)
+    });
+}
+
+#[test]
+fn a_dropped_table_is_restored_to_the_moment_before_even_across_a_switchover() {
+    needs!(ROOT, "pg_lsclusters", "restic");
+    run(|lab| {
+        fill(lab)?;
+        lab.write_password(2)?;
+        lab.back_up(|spec| {
+            spec.point_in_time_ms = 86_400_000;
+            spec.locations.push("/run/backups".into());
+        })?;
+        lab.until_proven()?;
+        // Without the slot, these checkpoints would remove the log.
+        for server in [0, 1] {
+            lab.sql(server, "alter system set wal_keep_size = 1")?;
+            lab.sql(server, "select pg_reload_conf()")?;
+        }
+        lab.sql(0, "insert into entries select 2, n from generate_series(1, 200000) n")?;
+        lab.stead(&format!("drain a {PATIENT}"))?;
+        lab.until("b is the primary", |lab| Ok((lab.until_protected()? == [1, 0]).then_some(())))?;
+        lab.sql(1, "insert into entries values (3, 7)")?;
+        let (sum, before) = (lab.sql(1, SUM)?, lab.sql(1, "select now()")?);
+        lab.sql(1, "drop table entries; create table entries as select 1 as number; checkpoint")?;
+        let after = lab.sql(1, "select now()")?;
+        lab.sql(0, "checkpoint")?;
+
+        let context = lab.mesh.directory.join("operator/mesh.toml");
+        let restore = |lab: &mut DatabaseLab, at: &str| {
+            let stead = format!("{PROGRAM} --context {} {PATIENT}", context.display());
+            lab.with_restic(&format!("rm -f /run/backups/main.sql; {stead} backup restore main --at '{at}' --output /run/backups/main.sql"))
+        };
+        let early = restore(lab, &before).map_err(|error| error.to_string());
+        ensure!(
+            early.as_ref().is_err_and(|why| why.contains("`stead backup run main` fetches")),
+            "{early:?}"
+        );
+        fails(lab, "backup run main --prove", "less than half the earlier size")?;
+        let seen = lab.backup_seen()?;
+        ensure!(seen.proven_unix_ms == seen.newest.as_ref().map(|it| it.unix_ms), "{seen:?}");
+        lab.server(2)?
+            .shell("initdb --no-sync \"$PGDATA\"; pg_ctl start -l \"$PGDATA.log\" -o '-k /run/postgresql'")?;
+        for (at, expected) in [(&after, "1|1"), (&before, &sum)] {
+            restore(lab, at)?;
+            lab.sql(2, "drop table if exists entries")?;
+            lab.with_restic("setpriv --reuid postgres psql --quiet postgres < /run/backups/main.sql")?;
+            ensure!(lab.sql(2, SUM)? == expected, "at {at}");
+        }
+        lab.server(2)?.shell("pg_ctl stop; rm -r \"$PGDATA\"; mkdir -m 700 \"$PGDATA\"")?;
+        lab.with_restic(&format!(
+            r#"for id in $(restic snapshots --tag base --tag log | grep -oE '^[0-9a-f]{{8}}'); do
+                   restic dump $id data.tar | tar --extract --directory "$PGDATA"
+               done
+               cd "$PGDATA"; mv standby.signal recovery.signal
+               printf '%s\n' "restore_command = 'false'" "recovery_target_time = '{before}'" 'recovery_target_action = promote' > postgresql.auto.conf"#
+        ))?;
+        lab.server(2)?.shell("pg_ctl start -l \"$PGDATA.log\"")?;
+        lab.until("a restore without stead is complete", |lab| Ok((lab.sql(2, SUM)? == sum).then_some(())))?;
+        let elsewhere = "restic --repo /run/backups/main/c snapshots --tag base --tag log | grep snapshots$; ls /run/backups/stead/main";
+        let found = lab.with_restic(elsewhere)?;
+        ensure!(found == "3 snapshots\nledger.json\nrepository", "{found}");
+
+        lab.until("the backup is removed", |lab| {
+            lab.mesh.change_site(|site| site.backups.clear()).map(Some)
+        })?;
+        let slots = "select count(*) from pg_replication_slots where slot_name = 'stead_log'";
+        lab.until("the log is let go", |lab| {
+            Ok((lab.sql(0, slots)? + &lab.sql(1, slots)? == "00").then_some(()))
+        })
     });
 }
 
@@ -123,13 +196,8 @@ fn a_hostile_dump_is_confined(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     lab.until("the dump's processes have ended", |lab| lab.with_restic(survivors).map(Some)).map(drop)
 }
 
-/// Replaces `pg_dumpall` on b.
 fn send_instead_of_a_dump(lab: &mut DatabaseLab, script: &str) -> anyhow::Result<()> {
-    let install = format!(
-        "file=$(mktemp -p /run/backups); chmod 755 $file; cat > $file << 'END'\n#!/bin/sh\n{script}\nEND\n\
-         mount --bind $file \"$(command -v pg_dumpall)\""
-    );
-    lab.server(1)?.shell_as("root", &install).map(drop)
+    lab.replace_program(1, "pg_dumpall", script)
 }
 
 /// Makes a dump of several chunks, and returns its checksum.

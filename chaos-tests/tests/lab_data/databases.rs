@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use chaos_tests::lab::database::checker::Checker;
-use chaos_tests::lab::database::fault::{Fault, play};
-use chaos_tests::lab::database::{APPLICATION, DatabaseLab, Disks, Part};
+use chaos_tests::lab::database::fault::{Fault, Second, play};
+use chaos_tests::lab::database::{APPLICATION, DATA, DatabaseLab, Disks, Part};
 use rustix::process::Signal;
 use stead_node::database::Session;
 use stead_proto::site::database::{Alone, Engine};
@@ -22,7 +22,7 @@ fn a_database_survives_its_servers_without_losing_a_commit() {
         lab.apply(Alone::Write)?;
         let checker = Checker::start(lab)?;
         for fault in [Fault::ServerDies, Fault::EndpointMoves, Fault::ServerIsCutOff, Fault::BackendDies] {
-            play(lab, &checker, &[fault], Duration::from_millis(100))?;
+            play(lab, &checker, &[fault], Second::After(Duration::from_millis(100)))?;
         }
         ensure!(checker.finish(lab)? > 100);
         let [primary, _] = lab.until_protected()?;
@@ -31,9 +31,25 @@ fn a_database_survives_its_servers_without_losing_a_commit() {
         lab.until("c is drained", |lab| lab.stead("drain c").map(Some))?;
         let drill = lab.until("a drill passes", |lab| lab.stead("drill www --stay 1s").map(Some))?;
         ensure!(drill.contains("database main followed both times"), "{drill}");
+        a_switchover_lets_a_transaction_end(lab)?;
         restarts_of_agents_cut_no_session(lab)?;
         a_report_on_the_copy_does_not_delay_its_promotion(lab)?;
         a_copy_cannot_run_programs_on_the_primary(lab)
+    });
+}
+
+#[test]
+fn a_database_in_a_container_fails_over_and_is_backed_up() {
+    needs!(ROOT, "pg_lsclusters", "dockerd", "restic");
+    run(|lab| {
+        lab.use_containers()?;
+        lab.apply(Alone::Write)?;
+        let checker = Checker::start(lab)?;
+        for fault in [Fault::ServerDies, Fault::EndpointMoves] {
+            play(lab, &checker, &[fault], Second::After(Duration::ZERO))?;
+        }
+        checker.finish(lab)?;
+        lab.prove_backup()
     });
 }
 
@@ -46,6 +62,7 @@ fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
         };
         set(lab, "off")?;
         lab.server(1)?.shell("mkdir \"$PGDATA\"; echo precious > \"$PGDATA/file\"")?;
+        a_check_measures_the_database(lab)?;
         lab.apply(Alone::Wait)?;
         lab.until_status_says("turns synchronous_commit off")?;
         set(lab, "on")?;
@@ -87,6 +104,91 @@ fn other_data_is_kept_and_only_an_operator_accepts_a_loss() {
         lab.server(1)?.shell("pg_ctl restart --log /dev/null")?;
         lab.sql(1, "insert into entries values (9, 4)").map(drop)
     });
+}
+
+#[test]
+fn a_copy_that_cannot_work_says_why_or_is_replaced() {
+    needs!(ROOT, "pg_lsclusters");
+    run(|lab| {
+        lab.replace_program(1, "getconf", "echo glibc 2.0")?;
+        lab.apply_steady()?;
+        lab.until_status_says("b cannot hold a copy of main: it needs PostgreSQL")?;
+        lab.server(1)?.kill()?;
+        lab.server(1)?.boot()?;
+        ensure!(lab.until_protected()? == [0, 1]);
+
+        // Each start of the primary fails.
+        lab.replace_program(
+            0,
+            "pg_rewind",
+            "rm \"$DATA/global/pg_control\"; touch /run/database/rewound; exit 1",
+        )?;
+        lab.server(0)?.shell("echo 'work_mem = much' >> \"$PGDATA/postgresql.conf\"")?;
+        // Without its sender, a gets log that b lacks.
+        let diverge = "kill -STOP $(psql -Atc 'select pid from pg_stat_replication')
+                       psql -c 'set synchronous_commit = local' -c 'insert into entries values (9, 9)'";
+        lab.server(0)?.shell(diverge)?;
+        lab.server(0)?.signal(Part::Database, Signal::KILL);
+        lab.until("b accepts a write", |lab| write(lab, 2, 0).map(Some))?;
+        lab.until_status_says("main on a: cannot start the database")?;
+
+        lab.server(0)?.shell("sed -i /much/d \"$PGDATA/postgresql.conf\"")?;
+        lab.until_protected()?;
+        lab.server(0)?.shell("test -e /run/database/rewound")?;
+
+        // A dead copy holds no more log than the limit.
+        lab.apply(Alone::Write)?;
+        let [primary, copy] = lab.until_protected()?;
+        lab.server(copy)?.kill()?;
+        lab.until("the primary writes alone", |lab| write(lab, 2, 1).map(Some))?;
+        ensure!(lab.sql(primary, "show max_slot_wal_keep_size")? == "4GB");
+        for sql in [
+            "alter system set max_slot_wal_keep_size = 2",
+            "alter system set wal_keep_size = 1",
+            "select pg_reload_conf()",
+            "insert into entries select 1, n from generate_series(1, 200000) n",
+        ] {
+            lab.sql(primary, sql)?;
+        }
+        let held = "checkpoint; select coalesce(max(pg_current_wal_lsn() - restart_lsn), 0) < 4e6 from pg_replication_slots";
+        lab.until("the log is let go", |lab| Ok(lab.sql(primary, held)?.ends_with('t').then_some(())))
+    });
+}
+
+fn a_check_measures_the_database(lab: &mut DatabaseLab) -> anyhow::Result<()> {
+    let file = lab.mesh.directory.join("new.toml");
+    let site = format!("[database.main]\non = ['a', 'b']\ndirectory = '{DATA}'\nprograms = '/missing'\n");
+    std::fs::write(&file, site)?;
+    lab.sql(0, "create unlogged table cache ()")?;
+    lab.until("the check has asked both servers", |lab| {
+        let printed = lab.stead(&format!("apply --check {}", file.display()))?;
+        let expected = [" MB. Each copy takes about", "b has other data where", "has unlogged tables"];
+        ensure!(expected.iter().all(|text| printed.contains(text)), "{printed}");
+        Ok(Some(()))
+    })
+}
+
+/// The transaction ends only once an idle session has been ended. A busy machine may miss that moment.
+fn a_switchover_lets_a_transaction_end(lab: &mut DatabaseLab) -> anyhow::Result<()> {
+    let wait = "do \\$\\$ begin while (select count(*) from pg_stat_activity where usename = 'shop') > 1 loop \
+                perform pg_sleep(0.005), pg_stat_clear_snapshot(); end loop; end \\$\\$";
+    let script = format!(
+        "{{ echo '\\\\! touch /run/database/open'; while [ -e /run/database/held ]; do sleep 0.1; done; }} | psql '{APPLICATION}' &
+         until rm /run/database/open; do sleep 0.02; done 2> /dev/null
+         psql '{APPLICATION}' -1 -c 'insert into entries values (7, 0)' -c \"{wait}\""
+    );
+    lab.until("a transaction outlasts an idle session", |lab| {
+        let [primary, copy] = lab.until_protected()?;
+        lab.move_to(primary)?;
+        lab.server(primary)?.shell("touch /run/database/held")?;
+        let mut client =
+            lab.server(primary)?.command(&script)?.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        let waits = "select 1 from pg_stat_activity where usename = 'shop' and query like 'do %'";
+        lab.until("the transaction waits", |lab| Ok((lab.sql(primary, waits)? == "1").then_some(())))?;
+        lab.move_to(copy)?;
+        lab.server(primary)?.shell("rm /run/database/held")?;
+        Ok(client.wait()?.success().then_some(()))
+    })
 }
 
 fn restarts_of_agents_cut_no_session(lab: &mut DatabaseLab) -> anyhow::Result<()> {

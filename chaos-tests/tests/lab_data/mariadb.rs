@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use chaos_tests::lab::database::checker::Checker;
-use chaos_tests::lab::database::fault::{Fault, play};
+use chaos_tests::lab::database::fault::{Fault, Second, play};
 use chaos_tests::lab::database::{DatabaseLab, MARIADB_APPLICATION, Part};
 use rustix::process::Signal;
 use stead_proto::incident::IncidentKind;
@@ -26,7 +26,7 @@ fn mariadb_survives_its_servers_without_losing_a_commit() {
         lab.until("the mesh takes a command", |lab| lab.stead("database replace main --on b").map(Some))?;
         let checker = Checker::start(lab)?;
         for fault in [Fault::ServerDies, Fault::EndpointMoves, Fault::ServerIsCutOff] {
-            play(lab, &checker, &[fault], Duration::from_millis(100))?;
+            play(lab, &checker, &[fault], Second::After(Duration::from_millis(100)))?;
         }
         ensure!(checker.finish(lab)? > 100);
         lab.server(1)?.shell_as("root", "test -e \"$PGDATA\".stead/replaced-*/precious").map(drop)

@@ -257,6 +257,7 @@ fn classify(answer: Result<Answer, ask::LinkError>) -> Attempt {
             | Answer::Genesis(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Survey(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
         ) => Attempt::MaybeTaken("unexpected answer type".into()),
@@ -353,6 +354,7 @@ mod tests {
                 | Request::Witness(_)
                 | Request::History(_)
                 | Request::Snapshots(_)
+                | Request::Survey(_)
                 | Request::Remains
                 | Request::Recover(_) => {
                     panic!("unexpected request")

@@ -11,12 +11,15 @@ mod context;
 mod error;
 mod job;
 mod program;
+mod recovery;
 mod repository;
 mod scratch;
 mod transfer;
 
 pub(crate) use context::{Catalog, Context};
 pub use error::Error;
+pub use program::Program;
+pub use recovery::Recovery;
 pub use repository::Repository;
 
 use std::collections::BTreeMap;

@@ -62,9 +62,13 @@ impl Program {
         }
     }
 
+    pub(super) fn end_input(&mut self) {
+        drop(self.group.0.stdin.take());
+    }
+
     /// Ends its input, and returns its output.
     pub(super) async fn finish(mut self) -> Result<Vec<u8>, Error> {
-        drop(self.group.0.stdin.take());
+        self.end_input();
         let mut output = Vec::new();
         while let Some(chunk) = self.read().await? {
             output.extend(chunk);
@@ -77,7 +81,7 @@ impl Program {
 
     /// Ends its input, and kills all its processes once it has printed a line. Anything less is a failure.
     pub(super) async fn first_line(mut self) -> Result<String, Error> {
-        drop(self.group.0.stdin.take());
+        self.end_input();
         let mut line = Vec::new();
         BufReader::new((&mut self.output).take(LINE_BYTES_MAX)).read_until(b'\n', &mut line).await?;
         if line.is_empty() {

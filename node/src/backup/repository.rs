@@ -1,14 +1,15 @@
 //! This server's restic repository for one backup, and its copies outside the mesh.
 //!
-//! **Invariant.** Only a snapshot with the tag `complete` counts. It gets that tag after its source has confirmed the
-//! end of the dump, because restic also saves what it has read if the agent dies.
+//! **Invariant.** Only a snapshot with the tag `complete`, `base` or `log` counts. It gets that tag after its source has
+//! confirmed the end, because restic also saves what it has read if the agent dies.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use stead_proto::backup::Snapshot;
+use stead_proto::backup::{Archive, Piece, Snapshot};
+use stead_proto::database::Position;
 use stead_proto::id::Name;
 use stead_proto::site::Site;
 use stead_proto::site::backup::BackupSpec;
@@ -21,6 +22,10 @@ use crate::api::setting;
 
 const COMPLETE: &str = "complete";
 const PARTIAL: &str = "partial";
+const BASE: &str = "base";
+const LOG: &str = "log";
+/// The name of the only file in a base or a log.
+const PIECE_FILE: &str = "data.tar";
 /// Each night reads another random part, so all data is read within weeks.
 const CHECK: [&str; 2] = ["check", "--read-data-subset=15%"];
 const CREDENTIALS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"];
@@ -39,6 +44,7 @@ pub struct Repository {
 pub struct Listing {
     /// The oldest first.
     pub complete: Vec<Snapshot>,
+    pub archive: Archive,
     /// The IDs of those that were interrupted.
     pub(super) partial: Vec<String>,
     /// How many stead did not make.
@@ -76,7 +82,11 @@ impl Repository {
     /// # Errors
     /// If restic is missing.
     pub fn read(&self, snapshot: &Snapshot) -> Result<Program, Error> {
-        Program::start(self.restic(&self.path())?.args(["dump", "--no-lock", &snapshot.id, self.file]))
+        self.print(&snapshot.id, self.file)
+    }
+
+    pub(super) fn read_piece(&self, piece: &Piece) -> Result<Program, Error> {
+        self.print(&piece.id, PIECE_FILE)
     }
 
     /// Must succeed before anything is written or deleted there.
@@ -98,30 +108,37 @@ impl Repository {
 
     /// Starts a program that stores its input. Follow with [`Self::complete`].
     pub(super) fn write(&self) -> Result<Program, Error> {
-        let arguments =
-            ["backup", "--json", "--quiet", "--stdin", "--stdin-filename", self.file, "--tag", PARTIAL];
-        Program::start(self.restic(&self.path())?.args(arguments))
+        self.store(self.file)
+    }
+
+    /// Follow with [`Self::complete_piece`].
+    pub(super) fn write_piece(&self) -> Result<Program, Error> {
+        self.store(PIECE_FILE)
     }
 
     pub(super) async fn complete(&self, writer: Program, bytes: u64, from: &str) -> Result<(), Error> {
-        #[derive(Deserialize)]
-        struct Summary {
-            snapshot_id: String,
-        }
-        let output = writer.finish().await?;
-        let last = output.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-        let Summary { snapshot_id } = serde_json::from_slice(last)?;
-        let tags = format!("{COMPLETE},bytes={bytes},from={from}");
-        self.run(&["tag", "--set", &tags, &snapshot_id]).await.map(drop)
+        self.tag(writer, &format!("{COMPLETE},bytes={bytes},from={from}")).await
+    }
+
+    /// Restic chooses the ID.
+    pub(super) async fn complete_piece(&self, writer: Program, piece: &Piece) -> Result<(), Error> {
+        let Piece { unix_ms, bytes, lineage, begin, end, .. } = piece;
+        let text = |Position { timeline, lsn }: &Position| format!("{timeline}-{lsn}");
+        let kind = end.as_ref().map_or(BASE.into(), |end| format!("{LOG},end={}", text(end)));
+        self.tag(
+            writer,
+            &format!("{kind},begin={},at={unix_ms},bytes={bytes},lineage={lineage}", text(begin)),
+        )
+        .await
     }
 
     pub(super) async fn check(&self) -> Result<(), Error> {
         self.run(&CHECK).await.map(drop)
     }
 
-    /// Removes these partial snapshots, and the complete ones that the site no longer wants.
-    pub(super) async fn expire(&self, partial: &[String]) -> Result<(), Error> {
-        self.forget(partial).await?;
+    /// Removes these snapshots, and the dumps that the site no longer wants.
+    pub(super) async fn expire(&self, ids: &[String]) -> Result<(), Error> {
+        self.forget(ids).await?;
         let (keep, last) = (self.spec.keep, self.spec.keep_last());
         let policy = format!(
             "forget --tag={COMPLETE} --group-by= --keep-within={}h --keep-last={last} --keep-daily={} --keep-monthly={}",
@@ -139,26 +156,47 @@ impl Repository {
         self.run(&["prune", "--max-repack-size=0"]).await.map(drop)
     }
 
-    /// Copies a snapshot into the repository `below` a location. Nothing there is ever deleted, except locks.
-    pub(super) async fn copy(&self, snapshot: &Snapshot, location: &str, below: &str) -> Result<(), Error> {
+    /// Copies snapshots into the repository `below` a location. Nothing there is ever deleted, except locks.
+    pub(super) async fn copy(&self, ids: &[String], location: &str, below: &str) -> Result<(), Error> {
         if location.starts_with('/') {
             // Restic would create it, although a disk that is not mounted is the likely cause.
             fs::metadata(location).map_err(Error::at(location))?;
         }
         let credentials =
             self.spec.credentials_file.as_deref().map(read_secret).transpose()?.unwrap_or_default();
-        let run = async |arguments: [&str; 2]| {
+        let run = async |verb: &str, arguments: &[String]| {
             let mut restic = self.restic(Path::new(&format!("{location}/{below}")))?;
-            restic.args(arguments).arg("--from-repo").arg(self.path());
+            restic.arg(verb).args(arguments).arg("--from-repo").arg(self.path());
             restic.args(["--from-password-file", &self.spec.password_file]);
             restic.envs(CREDENTIALS.into_iter().filter_map(|key| Some((key, setting(&credentials, key)?))));
             Program::start(&mut restic)?.finish().await.map(drop)
         };
-        let Err(error) = run(["copy", &snapshot.id]).await else { return Ok(()) };
-        match run(["init", "--copy-chunker-params"]).await {
-            Ok(()) => run(["copy", &snapshot.id]).await,
+        let Err(error) = run("copy", ids).await else { return Ok(()) };
+        match run("init", &["--copy-chunker-params".into()]).await {
+            Ok(()) => run("copy", ids).await,
             Err(_) => Err(error),
         }
+    }
+
+    fn print(&self, id: &str, file: &str) -> Result<Program, Error> {
+        Program::start(self.restic(&self.path())?.args(["dump", "--no-lock", id, file]))
+    }
+
+    fn store(&self, file: &str) -> Result<Program, Error> {
+        let arguments =
+            ["backup", "--json", "--quiet", "--stdin", "--stdin-filename", file, "--tag", PARTIAL];
+        Program::start(self.restic(&self.path())?.args(arguments))
+    }
+
+    async fn tag(&self, writer: Program, tags: &str) -> Result<(), Error> {
+        #[derive(Deserialize)]
+        struct Summary {
+            snapshot_id: String,
+        }
+        let output = writer.finish().await?;
+        let last = output.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
+        let Summary { snapshot_id } = serde_json::from_slice(last)?;
+        self.run(&["tag", "--set", tags, &snapshot_id]).await.map(drop)
     }
 
     async fn forget(&self, ids: &[String]) -> Result<(), Error> {
@@ -209,13 +247,15 @@ fn make_directory(path: &Path) -> Result<(), Error> {
 fn parse_listing(json: &[u8]) -> Result<Listing, Error> {
     let mut listing = Listing::default();
     for listed in serde_json::from_slice::<Option<Vec<Listed>>>(json)?.unwrap_or_default() {
-        match listed.as_complete() {
-            Some(snapshot) => listing.complete.push(snapshot),
-            None if listed.tag(PARTIAL) == Some("") => listing.partial.push(listed.short_id),
-            None => listing.foreign += 1,
+        match (listed.as_complete(), listed.as_piece()) {
+            (Some(snapshot), _) => listing.complete.push(snapshot),
+            (None, Some(piece)) => listing.archive.0.push(piece),
+            (None, None) if listed.tag(PARTIAL) == Some("") => listing.partial.push(listed.short_id),
+            (None, None) => listing.foreign += 1,
         }
     }
     listing.complete.sort_by_key(|snapshot| snapshot.unix_ms);
+    listing.archive.0.sort_by_key(|piece| piece.unix_ms);
     Ok(listing)
 }
 
@@ -227,6 +267,22 @@ impl Listed {
             unix_ms: self.time.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()?,
             bytes: self.tag("bytes=")?.parse().ok()?,
             from: self.tag("from=")?.into(),
+        })
+    }
+
+    fn as_piece(&self) -> Option<Piece> {
+        let position = |start| {
+            let (timeline, lsn) = self.tag(start)?.split_once('-')?;
+            Some(Position { timeline: timeline.parse().ok()?, lsn: lsn.parse().ok()? })
+        };
+        let number = |start| self.tag(start)?.parse().ok();
+        Some(Piece {
+            id: self.short_id.clone(),
+            unix_ms: number("at=")?,
+            bytes: number("bytes=")?,
+            lineage: number("lineage=")?,
+            begin: position("begin=")?,
+            end: if self.tag(BASE) == Some("") { None } else { Some(position("end=")?) },
         })
     }
 
@@ -245,6 +301,8 @@ mod tests {
         let json = r#"[
             {"short_id": "b", "time": "1970-01-01T01:00:02.5+01:00", "tags": ["complete", "bytes=7", "from=web2"]},
             {"short_id": "a", "time": "1970-01-01T00:00:01Z", "tags": ["from=web1", "bytes=6", "complete"]},
+            {"short_id": "f", "time": "", "tags": ["log", "end=2-9", "begin=1-5", "at=8", "bytes=3", "lineage=4"]},
+            {"short_id": "g", "time": "", "tags": ["base", "begin=1-5", "at=7", "bytes=3", "lineage=4"]},
             {"short_id": "c", "time": "1970-01-01T00:00:03Z", "tags": ["partial"]},
             {"short_id": "d", "time": "1970-01-01T00:00:04Z", "tags": ["partially"]},
             {"short_id": "e", "time": "1970-01-01T00:00:05Z"}
@@ -253,6 +311,7 @@ mod tests {
         let complete =
             listing.complete.iter().map(|it| (it.id.as_str(), it.unix_ms, it.bytes, it.from.as_str()));
         assert_eq!(Vec::from_iter(complete), [("a", 1_000, 6, "web1"), ("b", 2_500, 7, "web2")]);
+        assert_eq!(listing.archive.resume_at(4), Some(Position { timeline: 2, lsn: 9 }));
         assert_eq!((listing.partial, listing.foreign), (vec!["c".to_owned()], 2));
         assert_eq!(parse_listing(b"null").unwrap(), Listing::default());
     }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use miniz_oxide::{deflate::compress_to_vec, inflate::decompress_to_vec_with_limit};
 use serde::{Deserialize, Serialize};
-use stead_proto::codec;
+use stead_proto::backup::Fetch;
+use stead_proto::codec::{self, versions::is_default};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::roster::bounded_text;
 use stead_proto::state::State;
@@ -36,6 +37,8 @@ struct Read {
     dump: u64,
     /// From 0. The last one may be read again.
     chunk: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    fetch: Fetch,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -65,23 +68,23 @@ struct Serving {
 }
 
 impl Dump {
-    pub(super) async fn local(state: &State, backup: &Name) -> Result<Self, Error> {
+    pub(super) async fn local(state: &State, backup: &Name, fetch: Fetch) -> Result<Self, Error> {
         let (site, of) = (&state.site, state.site.backups.get(backup).map(|spec| &spec.of));
         let command = match (of.and_then(|of| site.databases.get(of)), of.and_then(|of| site.files.get(of))) {
-            (Some(spec), _) => {
-                crate::database::dump_command(spec, state.cluster).await.map_err(|error| error.to_string())
-            }
+            (Some(spec), _) => crate::database::dump_command(spec, state.cluster, fetch)
+                .await
+                .map_err(|error| error.to_string()),
             (None, Some(spec)) => crate::files::dump_command(spec),
             (None, None) => Err("the site no longer has this backup".into()),
         };
         Program::start(&mut command.map_err(Error::Refused)?).map(Self::Local)
     }
 
-    pub(super) fn remote(call: Call, from: NodeId, backup: &Name) -> Self {
+    pub(super) fn remote(call: Call, from: NodeId, backup: &Name, fetch: Fetch) -> Self {
         Self::Remote(Remote {
             call,
             from,
-            next: Read { backup: backup.clone(), dump: crate::sys::random(), chunk: 0 },
+            next: Read { backup: backup.clone(), dump: crate::sys::random(), chunk: 0, fetch },
         })
     }
 
@@ -124,7 +127,9 @@ pub(super) async fn serve(me: NodeId, states: watch::Receiver<Arc<State>>, mut a
     let (mut tasks, mut all) = (JoinSet::new(), BTreeMap::<NodeId, Serving>::new());
     while let Some((peer, frame, reply)) = asked.recv().await {
         while tasks.try_join_next().is_some() {}
-        let Ok(Read { backup, dump, chunk }) = codec::decode(&frame, FRAME_BYTES_MAX) else { continue };
+        let Ok(Read { backup, dump, chunk, fetch }) = codec::decode(&frame, FRAME_BYTES_MAX) else {
+            continue;
+        };
         let state = states.borrow().clone();
         let is_new = all.get(&peer).is_none_or(|serving| serving.dump != dump);
         if !state.backup_servers(&backup).contains(&peer) {
@@ -137,7 +142,8 @@ pub(super) async fn serve(me: NodeId, states: watch::Receiver<Arc<State>>, mut a
         }
         if is_new {
             let (reads, receiver) = mpsc::channel(1);
-            let task = tasks.spawn(async move { send(Dump::local(&state, &backup).await, receiver).await });
+            let task =
+                tasks.spawn(async move { send(Dump::local(&state, &backup, fetch).await, receiver).await });
             all.insert(peer, Serving { dump, reads, task }).iter().for_each(|before| before.task.abort());
         }
         // The peer sees a dropped request, and tries again.
@@ -220,10 +226,13 @@ mod tests {
     /// Nodes of two releases exchange them.
     #[test]
     fn the_frames_stay_what_they_are() {
-        let read = encode(&Read { backup: "m".parse().unwrap(), dump: 7, chunk: 2 });
+        let read = |fetch| encode(&Read { backup: "m".parse().unwrap(), dump: 7, chunk: 2, fetch });
         let chunks = [Chunk::Data(vec![9]), Chunk::NotYet, Chunk::End, Chunk::Failed("f".into())]
             .map(|it| encode(&it));
-        assert_eq!(read, [1, 1, b'm', 7, 2]);
+        assert_eq!(
+            [Fetch::Dump, Fetch::Base].map(read),
+            [&[1, 1, b'm', 7, 2][..], &[8, 1, b'm', 7, 2, 1, 1]]
+        );
         assert_eq!(chunks, [&[1, 0, 1, 9][..], &[1, 1], &[1, 2], &[1, 3, 1, b'f']]);
     }
 
@@ -245,7 +254,8 @@ mod tests {
     }
 
     async fn fetch(call: Call) -> Result<Vec<u8>, Error> {
-        let (mut dump, mut all) = (Dump::remote(call, NodeId(1), &"main".parse().unwrap()), Vec::new());
+        let (mut dump, mut all) =
+            (Dump::remote(call, NodeId(1), &"main".parse().unwrap(), Fetch::Dump), Vec::new());
         while let Some(chunk) = dump.read().await? {
             all.extend(chunk);
         }

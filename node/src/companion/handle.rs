@@ -62,13 +62,17 @@ impl<C: Companion> Handle<C> {
         self.setup.listen.port()
     }
 
+    /// Whether a companion of this build runs, which can read all fields of a table.
+    pub(crate) fn is_current(&self) -> bool {
+        self.running.as_ref().and_then(|running| running.build.as_ref()) == Some(&self.setup.build)
+    }
+
     /// Sends a table. Starts a new companion if there is none, or if it is hung or outdated.
     pub(crate) async fn send(&mut self, table: &C::Table) -> io::Result<C::Activity> {
-        if let Ok(activity) = self.exchange(table).await {
-            let build = self.running.as_ref().and_then(|running| running.build.as_ref());
-            if build == Some(&self.setup.build) || C::is_busy(&activity) {
-                return Ok(activity);
-            }
+        if let Ok(activity) = self.exchange(table).await
+            && (self.is_current() || C::is_busy(&activity))
+        {
+            return Ok(activity);
         }
         self.stop().await;
         timeout(ANSWER_WITHIN, start(C::NAME, &self.setup)).await??;

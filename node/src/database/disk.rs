@@ -9,16 +9,23 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use stead_proto::database::Data;
+use stead_proto::database::{Data, Survey};
+use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 use super::error::Error;
+use super::program::print;
 
 const FILE_BYTES_MAX: u64 = 4_096;
 /// How long a clean shutdown gets.
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 const KILL_WITHIN: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(10);
+/// Prints a directory's size, and whether it has the file of an unlogged table. Files come and go meanwhile, so errors
+/// mean nothing.
+const MEASURE: &str = r#"
+[ -z "$(find "$0/base" -name '*_init' -print -quit)" ] && unlogged=false || unlogged=true
+echo "[$(du -sxB1 "$0" | cut -f 1), $unlogged]""#;
 
 /// Those with one of these names whose working directory is `data`.
 pub(super) struct Processes<'a> {
@@ -75,6 +82,25 @@ pub(super) fn without_database(data: &Path) -> Result<Data, Error> {
     }
 }
 
+/// `shell` is a `sh` of the database's user, which finds the directory `data` at `seen_at`.
+pub(super) async fn survey(
+    data: &Path,
+    found: Data,
+    mut shell: Command,
+    seen_at: &Path,
+) -> Result<Survey, Error> {
+    let parent = data.parent().unwrap_or(data);
+    let disk = rustix::fs::statvfs(parent).map_err(|error| Error::at(parent)(error.into()))?;
+    let (bytes, has_unlogged_tables) = match found {
+        Data::Missing => (None, false),
+        Data::Damaged | Data::Unknown => (Some(0), false),
+        Data::Present { .. } => {
+            serde_json::from_str(&print(shell.args(["-c", MEASURE]).arg(seen_at)).await?)?
+        }
+    };
+    Ok(Survey { bytes, free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize), has_unlogged_tables })
+}
+
 pub(super) fn read_text(path: &Path) -> Option<String> {
     String::from_utf8(read(path)?).ok()
 }
@@ -88,7 +114,7 @@ pub(super) fn read(path: &Path) -> Option<Vec<u8>> {
 }
 
 /// Polls for the end of processes that are not the agent's children. Returns whether it came in time.
-async fn until(within: Duration, is_done: impl Fn() -> bool) -> bool {
+pub(super) async fn until(within: Duration, is_done: impl Fn() -> bool) -> bool {
     let polling = async {
         while !is_done() {
             sleep(POLL).await;

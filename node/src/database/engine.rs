@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use stead_proto::database::{Action, Local};
+use stead_proto::backup::Fetch;
+use stead_proto::database::{Action, Local, Survey};
 use stead_proto::id::{ClusterId, NodeId};
-use stead_proto::site::database::{DatabaseSpec, Engine};
+use stead_proto::site::database::{DatabaseSpec, Engine, Installation};
 use tokio::process::Command;
 
 use super::error::Error;
@@ -26,7 +27,7 @@ impl Installed {
     ) -> Result<Self, Error> {
         Ok(match spec.engine() {
             Engine::Postgres => Self::Postgres(Postgres::find(spec, who, password).await?.into()),
-            Engine::MariaDb => Self::MariaDb(MariaDb::find(spec, who, password).await?.into()),
+            Engine::MariaDb => Self::MariaDb(MariaDb::find(spec, who, &password).await?.into()),
         })
     }
 
@@ -53,6 +54,14 @@ impl Installed {
         }
     }
 
+    /// Has the server keep its log of so many milliseconds for backups, or no longer.
+    pub(super) async fn keep_log(&mut self, ms: Option<u64>) -> Result<(), Error> {
+        match self {
+            Self::Postgres(it) => it.keep_log(ms).await,
+            Self::MariaDb(_) => Ok(()),
+        }
+    }
+
     /// Leaves a primary that works without stead.
     pub(super) async fn release(&mut self) -> Result<(), Error> {
         match self {
@@ -62,10 +71,25 @@ impl Installed {
     }
 }
 
-/// A command that prints the local copy as SQL, with its accounts and all its databases.
-pub(crate) async fn dump_command(spec: &DatabaseSpec, cluster: ClusterId) -> Result<Command, Error> {
+/// A command that prints a part of a backup from the local copy. A dump is SQL, with all accounts and databases.
+pub(crate) async fn dump_command(
+    spec: &DatabaseSpec,
+    cluster: ClusterId,
+    fetch: Fetch,
+) -> Result<Command, Error> {
     match spec.engine() {
-        Engine::Postgres => postgres::dump_command(spec, cluster).await,
-        Engine::MariaDb => mariadb::dump_command(cluster).await,
+        Engine::Postgres => postgres::dump_command(&spec.installation, cluster, fetch).await,
+        Engine::MariaDb => mariadb::dump_command(&spec.installation, cluster).await,
+    }
+}
+
+/// Every operator may ask for this, so it runs no program that `installation` names.
+pub(crate) async fn survey(installation: &Installation, cluster: ClusterId) -> Result<Survey, Error> {
+    let mut invalid = None;
+    installation.check(&mut |_, text| invalid = Some(Error::Refused(text)));
+    match (invalid, installation.engine()) {
+        (Some(error), _) => Err(error),
+        (None, Engine::Postgres) => postgres::survey(installation, cluster).await,
+        (None, Engine::MariaDb) => mariadb::survey(installation, cluster).await,
     }
 }

@@ -18,7 +18,7 @@ pub enum Error {
     Parent(PathBuf),
     #[error("{} is a mount point, so it cannot be replaced; use a directory below it", .0.display())]
     MountPoint(PathBuf),
-    #[error("stead needs {needed} or later, and found {found:?}")]
+    #[error("stead needs {needed}, and found {found:?}")]
     Version { needed: &'static str, found: String },
     #[error("unexpected answer from the database: {0}")]
     Answer(#[from] serde_json::Error),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use stead_proto::database::relay::Target;
 use stead_proto::database::{Action, DatabaseSeen, Facts, Keeper, Local, Problem, Record, Stage, Step};
@@ -29,6 +29,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const LOOK_SOON: Duration = Duration::from_millis(2);
 /// How often a missing installation is looked for.
 const FIND_EVERY: Duration = Duration::from_secs(2);
+/// How often the log that backups no longer need is let go.
+const KEEP_LOG_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(super) struct Context {
@@ -57,12 +59,14 @@ struct Keeping {
     confirmed: ConfirmedFile,
     /// For the log.
     last: (Stage, Option<Problem>),
+    /// The last setting for the log that backups fetch, and when it was applied.
+    log_kept: Option<(Option<u64>, Instant)>,
 }
 
 /// Ends when the database, or this server's copy, leaves the site.
 pub(super) async fn run(context: Context, name: Name) {
     let confirmed = ConfirmedFile::load(context.data_dir.join(format!("database-{name}.confirmed")));
-    let mut keeping = Keeping { context, name, confirmed, last: Default::default() };
+    let mut keeping = Keeping { context, name, confirmed, last: Default::default(), log_kept: None };
     while let Some((state, spec)) = keeping.spec() {
         let Context { me, password, .. } = &keeping.context;
         match Installed::find(&spec, (state.cluster, *me), password.clone()).await {
@@ -100,6 +104,12 @@ impl Keeping {
             block_in_place(|| self.confirmed.store(keeper.confirmed()));
             self.publish(seen.clone(), target).await;
             let pause = if is_urgent || action.is_some() { LOOK_SOON } else { LOOK_EVERY };
+            if !matches!(seen.stage, Stage::Primary | Stage::Following) {
+                // A rewind or a new copy drops it.
+                self.log_kept = None;
+            } else if pause == LOOK_EVERY {
+                self.keep_log(&mut installed, state.log_kept_ms(&self.name)).await;
+            }
             if let Some((action, record)) = action.zip(state.databases.get(&self.name)) {
                 let result = self.act(&mut installed, (&action, record), seen).await;
                 keeper.finished(clock::now(), &action, result);
@@ -111,6 +121,9 @@ impl Keeping {
                 Ok(()) = self.context.connected.changed() => {}
             }
         }
+        if self.spec().is_none() {
+            self.keep_log(&mut installed, None).await;
+        }
         let is_removed = !self.context.states.borrow().site.databases.contains_key(&self.name);
         if is_primary
             && is_removed
@@ -119,6 +132,19 @@ impl Keeping {
             tracing::warn!(
                 event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
                 "cannot undo stead's settings, so commits may hang: see \"Remove a database\" in docs/databases.md"
+            );
+        }
+    }
+
+    async fn keep_log(&mut self, installed: &mut Installed, ms: Option<u64>) {
+        if self.log_kept.is_some_and(|(before, at)| before == ms && at.elapsed() < KEEP_LOG_EVERY) {
+            return;
+        }
+        self.log_kept = Some((ms, Instant::now()));
+        if let Err(error) = installed.keep_log(ms).await {
+            tracing::warn!(
+                event = %log_events::DATABASE_PROBLEM, database = %self.name, %error,
+                "cannot adjust the replication slot stead_log, which keeps the log for backups"
             );
         }
     }

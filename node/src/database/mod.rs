@@ -7,6 +7,7 @@
 
 mod confirmed;
 mod disk;
+mod drain;
 mod engine;
 mod error;
 mod inputs;
@@ -19,7 +20,7 @@ mod program;
 pub mod relay;
 mod session;
 
-pub(crate) use engine::dump_command;
+pub(crate) use engine::{dump_command, survey};
 pub(crate) use peers::Peers;
 pub(crate) use postgres::programs_of;
 pub use session::Session;
@@ -168,7 +169,8 @@ impl Databases {
         let me = self.context.me;
         let route = |(name, record): (&Name, &stead_proto::database::Record)| {
             let target = self.copies.get(name).and_then(|copy| copy.target.clone());
-            let target = target.filter(|(epoch, _)| *epoch == record.epoch).map(|(_, target)| target);
+            let mut target = target.filter(|(epoch, _)| *epoch == record.epoch).map(|(_, target)| target);
+            target.iter_mut().for_each(|it| it.access.keeps_sessions &= self.relay.is_current());
             let spec = state.site.databases.get(name)?;
             Some((
                 spec.port,
@@ -194,7 +196,7 @@ impl Databases {
             relay_key: self.relay.key,
             relay_port: self.relay.port(),
             relay_problem: self.relay_problem(state).as_deref().map(bounded_text),
-            verifier: self.context.password.verifier(),
+            verifier: self.context.password.verifier_in(&state.site),
         }
     }
 

@@ -11,12 +11,15 @@ use ring::{digest, hmac, pbkdf2};
 use stead_proto::database::Verifier;
 use stead_proto::database::relay::role_of;
 use stead_proto::id::NodeId;
+use stead_proto::site::{Site, database::Installation};
 use zeroize::Zeroizing;
 
 use crate::identity::Identity;
 
 /// PostgreSQL's default.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");
+/// MySQL's replication takes no longer password. That leaves 192 bits.
+const MYSQL_CHARACTERS_MAX: usize = 32;
 
 pub(crate) struct Password {
     node: NodeId,
@@ -28,6 +31,22 @@ impl Password {
     pub(crate) fn of(node: NodeId, identity: &Identity) -> Self {
         let text = Base64UrlUnpadded::encode_string(identity.derive("database").as_slice()).into();
         Self { node, text, verifier: OnceLock::new() }
+    }
+
+    /// The password for this server in a database of MariaDB's family.
+    pub(super) fn native_for(&self, installation: &Installation) -> Zeroizing<String> {
+        let length = if *installation == Installation::MySql { MYSQL_CHARACTERS_MAX } else { usize::MAX };
+        Zeroizing::new(self.text.chars().take(length).collect())
+    }
+
+    /// A site has at most one database of that family.
+    pub(super) fn verifier_in(&self, site: &Site) -> Verifier {
+        let mysql = site.databases.values().find(|spec| spec.installation == Installation::MySql);
+        let verifier = self.verifier();
+        mysql.map_or(verifier, |spec| Verifier {
+            native: native(&self.native_for(&spec.installation)),
+            ..verifier
+        })
     }
 
     /// The password is random, so the role's name will do as the salt.
@@ -44,17 +63,18 @@ impl Password {
             let sign = |text: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &*salted), text);
             let (stored, server) =
                 (digest::digest(&digest::SHA256, sign(b"Client Key").as_ref()), sign(b"Server Key"));
-            let sha1 = |bytes: &[u8]| digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, bytes);
             Verifier {
                 scram: [stored.as_ref(), server.as_ref()]
                     .map(|key| key.try_into().expect("SHA-256 has 32 bytes")),
-                native: sha1(sha1(self.text.as_bytes()).as_ref())
-                    .as_ref()
-                    .try_into()
-                    .expect("SHA-1 has 20 bytes"),
+                native: native(&self.text),
             }
         })
     }
+}
+
+fn native(password: &str) -> [u8; 20] {
+    let sha1 = |bytes: &[u8]| digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, bytes);
+    sha1(sha1(password.as_bytes()).as_ref()).as_ref().try_into().expect("SHA-1 has 20 bytes")
 }
 
 /// A verifier as PostgreSQL takes it (RFC 5802 and 7677). It contains no quote, whatever a peer has sent.

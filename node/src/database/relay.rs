@@ -243,11 +243,11 @@ impl Relay {
     /// Waits until the session is admitted, and connects it to the local database.
     async fn connect(&self, opening: &Opening, epoch: u64) -> Option<Server> {
         let is_decided =
-            |table: &RelayTable| opening.client == Client::Cancel || opening.target(table, epoch).is_some();
+            |table: &RelayTable| opening.client == Client::Cancel || opening.admitted(table, epoch).is_some();
         let (port, pid) = {
             let mut tables = self.table.subscribe();
             let table = tables.wait_for(is_decided).await.ok()?;
-            opening.target(&table, epoch).map(|target| (target.port, target.pid))?
+            opening.admitted(&table, epoch).map(|target| (target.port, target.pid))?
         };
         let mut socket = tcp_socket().ok()?.connect((Ipv4Addr::LOCALHOST, port).into()).await.ok()?;
         // While that process lives, no other can have its port.
@@ -260,8 +260,11 @@ impl Relay {
     }
 
     async fn until_revoked(&self, opening: &Opening, epoch: u64, pid: u32) {
-        let is_revoked =
-            |table: &RelayTable| opening.target(table, epoch).is_none_or(|target| target.pid != pid);
+        let is_revoked = |table: &RelayTable| {
+            opening
+                .target(table, epoch)
+                .is_none_or(|target| target.pid != pid || !target.access.keeps(opening.client, opening.from))
+        };
         drop(self.table.subscribe().wait_for(is_revoked).await);
     }
 
@@ -282,10 +285,14 @@ impl Relay {
 }
 
 impl Opening {
-    /// The local database, if it is the primary of `epoch` and open to this session.
+    /// The local database, if it is the primary of `epoch`.
     fn target<'t>(&self, table: &'t RelayTable, epoch: u64) -> Option<&'t Target> {
-        let route = table.routes.get(&self.port).filter(|route| route.epoch == epoch)?;
-        route.target.as_ref().filter(|target| target.access.admits(self.client, self.from))
+        table.routes.get(&self.port).filter(|route| route.epoch == epoch)?.target.as_ref()
+    }
+
+    /// The same if it is open to this session.
+    fn admitted<'t>(&self, table: &'t RelayTable, epoch: u64) -> Option<&'t Target> {
+        self.target(table, epoch).filter(|target| target.access.admits(self.client, self.from))
     }
 }
 

@@ -49,16 +49,17 @@ impl Session {
     /// # Errors
     /// As for [`Self::open`].
     pub fn open_mariadb(mut mariadb: Command) -> Result<Self, Error> {
-        mariadb.args([
-            "--batch",
-            "--raw",
-            "--unbuffered",
-            "--skip-reconnect",
-            "--skip-force",
-            "--skip-ssl",
-            "--skip-print-query-on-error",
-        ]);
-        Self::start(mariadb, format!(";\nselect '{END}' as '';\n"))
+        mariadb.args(["--skip-ssl", "--skip-print-query-on-error"]);
+        Self::open_mysql(mariadb)
+    }
+
+    /// The same for Oracle's `mysql`.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn open_mysql(mut mysql: Command) -> Result<Self, Error> {
+        mysql.args(["--batch", "--raw", "--unbuffered", "--skip-reconnect", "--skip-force"]);
+        Self::start(mysql, format!(";\nselect '{END}' as '';\n"))
     }
 
     /// The same for `sqlite3`, which waits 5 s for a lock.

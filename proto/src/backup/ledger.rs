@@ -2,19 +2,18 @@
 
 use super::{BackupRequest, BackupSeen, Snapshot};
 use crate::id::Name;
+use crate::limits::BACKUP_GRACE_MS;
 use crate::site::backup::BackupSpec;
 use crate::text::bounded_text;
 use alloc::{format, string::String};
 use serde::{Deserialize, Serialize};
 
 const MINUTE_MS: u64 = 60_000;
-const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
+pub(super) const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 /// The pause after a failed dump. It doubles with each further one.
 const RETRY_MS: u64 = MINUTE_MS;
 /// Failed dumps in a row that open an incident.
 const FAILURES_TOLERATED: u32 = 2;
-/// What a step may take besides the time for its data.
-const GRACE_MS: u64 = 10 * MINUTE_MS;
 /// A step that is slower than 1 MB/s has hung, or is held up on purpose.
 const BYTES_PER_MS_MIN: u64 = 1_000;
 
@@ -93,7 +92,7 @@ impl Ledger {
     ) -> BackupSeen {
         let last = newest(snapshots, now_unix_ms);
         let age_ms = now_unix_ms.saturating_sub(last.map_or(self.since_unix_ms, |last| last.unix_ms));
-        let is_late = age_ms > 2 * u64::from(spec.every_ms) + GRACE_MS;
+        let is_late = age_ms > spec.age_ms_max();
         let failed = self.dump_failure.as_ref().map(|why| format!("cannot make backup {name}: {why}"));
         // The texts name no size or age, because each new text is a line in the incident.
         let lasting = [
@@ -138,11 +137,11 @@ pub fn has_shrunk(snapshots: &[Snapshot], now_unix_ms: u64) -> bool {
 /// How long one step may take for a dump of this size.
 #[must_use]
 pub fn time_allowed_ms(bytes: u64) -> u64 {
-    (GRACE_MS + bytes / BYTES_PER_MS_MIN).min(DAY_MS)
+    (BACKUP_GRACE_MS + bytes / BYTES_PER_MS_MIN).min(DAY_MS)
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::site::backup::{Keep, Proof};
     use alloc::vec::Vec;
@@ -228,7 +227,7 @@ mod tests {
         Snapshot { id: String::new(), unix_ms: MIDNIGHT + hour * HOUR_MS, bytes, from: String::new() }
     }
 
-    fn spec(every_h: u32) -> BackupSpec {
+    pub(in crate::backup) fn spec(every_h: u32) -> BackupSpec {
         BackupSpec {
             of: "main".parse().unwrap(),
             servers: Vec::new(),
@@ -239,6 +238,7 @@ mod tests {
             password_file: String::new(),
             credentials_file: None,
             proof: Proof { on: Vec::new(), at_minute: 240, database: String::new(), query: None, least: 1 },
+            point_in_time_ms: 0,
         }
     }
 }

@@ -6,10 +6,13 @@
 //! Deliberately absent: a repository that accepts files from peers. In restic's format, one added index file makes
 //! all snapshots unreadable.
 
+mod archive;
 mod ledger;
 
+pub use archive::{Archive, Fetch, Piece};
 pub use ledger::{Ledger, Run, has_shrunk, newest, time_allowed_ms};
 
+use crate::codec::versions::is_default;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +53,9 @@ pub struct BackupSeen {
     pub problem: Option<String>,
     /// Whether the problem is worth an incident. One failed dump is not: a takeover interrupts it.
     pub is_lasting: bool,
+    /// The database can be restored to any moment between these two.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restorable_unix_ms: Option<[u64; 2]>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

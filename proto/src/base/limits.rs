@@ -63,6 +63,8 @@ pub const BACKUP_PLACES_MAX: usize = 8;
 pub const BACKUP_EVERY_MS: core::ops::RangeInclusive<u32> = 300_000..=604_800_000;
 /// No snapshot is removed in its first 14 days, whatever the site says.
 pub const BACKUP_KEEP_MS_MIN: u32 = 1_209_600_000;
+/// What a step of a backup may take besides the time for its data.
+pub const BACKUP_GRACE_MS: u64 = 600_000;
 /// TLS certificates of one site.
 pub const CERTIFICATES_MAX: usize = 8;
 /// Names in one certificate: the limit of Let's Encrypt's strictest profile.

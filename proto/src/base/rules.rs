@@ -87,6 +87,8 @@ pub enum Rule {
     D3Synced,
     /// A primary that has restarted needs a new entry.
     D4Entry,
+    /// That entry empties the set of synchronous copies, because a promoted server waits for none.
+    D4Emptied,
     /// Until then, the application cannot read from it.
     D4Closed,
     /// Data that is behind the floor is not promoted.

@@ -164,7 +164,9 @@ impl Keeper {
             Server::Stopped => turn.start_if_allowed(),
             Server::Unavailable => {}
             // It may only be slow, so its sessions go on until a copy has taken over.
-            Server::Hung => turn.step.access = Access { cancels: false, ..self.access.clone() },
+            Server::Hung => {
+                turn.step.access = Access { cancels: false, keeps_sessions: false, ..self.access.clone() }
+            }
             Server::Standby(standby) => self.resume(turn, record, standby.position),
             Server::Writable(server) => {
                 (self.offered_in, turn.change) = (None, None);
@@ -247,7 +249,7 @@ fn adopt(turn: &mut Turn<'_>) {
     } else if server.awaited != Some(Awaited::NOBODY) {
         let advice = match engine {
             Engine::Postgres => "synchronous_standby_names is set; stead needs it empty",
-            Engine::MariaDb => "rpl_semi_sync_master_enabled is on; stead needs it off",
+            Engine::MariaDb => "semi-synchronous replication is on; stead needs it off",
         };
         turn.complain(Problem::Setting(advice.into()));
     } else if local.unsafe_setting.is_none() {

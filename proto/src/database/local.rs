@@ -106,7 +106,7 @@ pub struct Sender {
 pub enum Action {
     /// Start read-only.
     Start,
-    /// Stop writing, after the copies have received everything.
+    /// End each session between two transactions, and stop writing after the copies have received everything.
     Stop,
     /// Stop at once.
     Kill,

@@ -29,5 +29,5 @@ mod turn;
 pub use keeper::{Confirmed, Keeper};
 pub use local::{Action, Awaited, Data, Local, Marker, Sender, Server, Standby, Writable};
 pub use record::{Change, Position, Record, Request, Takeover};
-pub use seen::{DatabaseSeen, DatabasesSeen, Peer, Problem, Stage, Verifier};
+pub use seen::{DatabaseSeen, DatabasesSeen, Peer, Problem, Stage, Survey, Verifier};
 pub use turn::{Facts, Step};

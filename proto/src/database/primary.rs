@@ -228,7 +228,8 @@ impl Term {
 
     fn open(&self, turn: &mut Turn<'_>, record: &Record, server: &Writable, awaited: &BTreeSet<NodeId>) {
         let facts = turn.facts;
-        let waits_as_recorded = (record.synced.is_subset(awaited) || !turn.rules.has(Rule::D1Order))
+        let is_checked = turn.rules.has(Rule::D1Order) && turn.rules.has(Rule::D4Emptied);
+        let waits_as_recorded = (record.synced.is_subset(awaited) || !is_checked)
             && (facts.alone == Alone::Write
                 || server.awaited.as_ref().is_some_and(|it| *it != Awaited::NOBODY));
         // Neither a copy nor a majority answers, so another server may be the primary by now.
@@ -271,6 +272,7 @@ impl Term {
             self.is_leaving = turn.act(Action::Checkpoint);
         } else if turn.act(Action::Stop) {
             (turn.step.access.applications, turn.step.seen.stage) = (false, Stage::Switching);
+            turn.step.access.keeps_sessions = true;
         }
         self.is_leaving
     }

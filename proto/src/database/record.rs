@@ -112,6 +112,7 @@ impl Record {
                 (next.floor, next.previous) = (self.floor.max(*floor), None);
             }
             (Change::Shrink(nodes), true) => (next.synced, next.previous) = (&self.synced - nodes, None),
+            (Change::Promote, true) if !rules.has(Rule::D4Emptied) => next.epoch = index,
             (Change::Promote, true) => (next.epoch, next.synced) = (index, BTreeSet::new()),
             (Change::Promote, false) => {
                 next.floor = self.floor.max(takeover.confirmed);

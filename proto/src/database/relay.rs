@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** A relay outlives its agent, so later releases must write these types as this one does.
 
+use crate::codec::versions::is_default;
 use crate::forward::Contact;
 use crate::id::NodeId;
 use crate::site::database::Engine;
@@ -55,6 +56,9 @@ pub struct Access {
     /// If a commit is cancelled while it waits for a copy, PostgreSQL reports success.
     pub cancels: bool,
     pub copies: BTreeSet<NodeId>,
+    /// Before a switchover: the applications' open sessions stay, and new ones wait.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_sessions: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +106,12 @@ impl Access {
             Client::Cancel => self.applications && self.cancels,
             Client::Copy(node) => node == from && self.copies.contains(&node),
         }
+    }
+
+    /// Whether it may keep one that is open.
+    #[must_use]
+    pub fn keeps(&self, client: Client, from: NodeId) -> bool {
+        self.admits(client, from) || (self.keeps_sessions && client == Client::Application)
     }
 }
 

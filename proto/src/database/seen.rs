@@ -82,6 +82,17 @@ pub enum Problem {
     Failed(String),
 }
 
+/// What a server has where a database would be, before the site names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Survey {
+    /// `None` if the data directory is missing or empty, and 0 if it holds no database.
+    pub bytes: Option<u64>,
+    /// On its disk.
+    pub free_bytes: u64,
+    /// PostgreSQL does not copy their rows.
+    pub has_unlogged_tables: bool,
+}
+
 /// Another server, as the keepers and the relay need it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {

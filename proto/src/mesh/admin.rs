@@ -7,6 +7,7 @@ use crate::backup::Snapshot;
 use crate::codec::versions::{FIRST, MeshVersion, is_default};
 use crate::codec::{self, CodecError};
 use crate::command::Outcome;
+use crate::database::Survey;
 use crate::history::Series;
 use crate::id::{Name, NodeId};
 use crate::isolation::Accusation;
@@ -20,6 +21,7 @@ use crate::recovery::{LogSummary, Part};
 use crate::report::Report;
 use crate::sentences::has_codes;
 use crate::sign::Signed;
+use crate::site::database::Installation;
 use crate::state::State;
 use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
@@ -44,6 +46,8 @@ pub enum Request {
     Recover(Signed<Order>),
     /// Get the snapshots that this node has of a backup.
     Snapshots(Name),
+    /// Look at a database that is about to be adopted or copied.
+    Survey(Installation),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +75,7 @@ pub enum Answer {
     Recovers(Part),
     /// The oldest first.
     Snapshots(Vec<Snapshot>),
+    Survey(Survey),
 }
 
 impl Request {
@@ -125,6 +130,7 @@ impl Answer {
             | Self::Genesis(_)
             | Self::History(_)
             | Self::Snapshots(_)
+            | Self::Survey(_)
             | Self::Remains(_)
             | Self::Recovers(_) => {}
         }

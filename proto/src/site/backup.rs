@@ -1,10 +1,12 @@
 //! The site's backups.
 
-use super::database::{DatabaseSpec, is_plain_path};
+use super::database::{DatabaseSpec, Engine, is_plain_path};
 use super::files::{FilesKind, FilesSpec};
+use crate::codec::versions::is_default;
 use crate::id::Name;
 use crate::limits::{
-    BACKUP_EVERY_MS, BACKUP_KEEP_MS_MIN, BACKUP_PLACES_MAX, BACKUPS_MAX, COMMAND_BYTES_MAX, TEXT_BYTES_MAX,
+    BACKUP_EVERY_MS, BACKUP_GRACE_MS, BACKUP_KEEP_MS_MIN, BACKUP_PLACES_MAX, BACKUPS_MAX, COMMAND_BYTES_MAX,
+    TEXT_BYTES_MAX,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -31,6 +33,9 @@ pub struct BackupSpec {
     /// The access key for S3.
     pub credentials_file: Option<String>,
     pub proof: Proof,
+    /// How far back PostgreSQL can be restored to any moment. 0 turns that off.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub point_in_time_ms: u32,
 }
 
 /// Which snapshots a server keeps.
@@ -79,6 +84,12 @@ pub(super) fn check(
         if is_directory && spec.proof.query.is_some() {
             report_error("prove.query", "a directory's proof counts its files; remove this key".into());
         }
+        if spec.point_in_time_ms > 0 && databases.get(of).is_none_or(|it| it.engine() != Engine::Postgres) {
+            report_error(
+                "point_in_time",
+                "only PostgreSQL can be restored to any moment; remove this key".into(),
+            );
+        }
         spec.check_places(&mut report_error);
         spec.check_times(&mut report_error);
         spec.proof.check(&spec.servers, &mut report_error);
@@ -90,6 +101,12 @@ impl BackupSpec {
     #[must_use]
     pub fn keep_last(&self) -> u32 {
         self.keep.within_ms.div_ceil(self.every_ms.max(1))
+    }
+
+    /// A backup whose newest snapshot is older than this is late.
+    #[must_use]
+    pub fn age_ms_max(&self) -> u64 {
+        2 * u64::from(self.every_ms) + BACKUP_GRACE_MS
     }
 
     fn check_places(&self, report_error: &mut impl FnMut(&str, String)) {

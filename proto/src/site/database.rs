@@ -1,4 +1,4 @@
-//! The site's PostgreSQL and MariaDB databases.
+//! The site's PostgreSQL, MariaDB and MySQL databases.
 
 use super::EndpointSpec;
 use crate::id::Name;
@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 /// The relay binds its ports after it has given up root.
 const PORT_MIN: u16 = 1_024;
 const MARIADB_UNIT: &str = "mariadb";
+pub const MYSQL_UNIT: &str = "mysql.service";
 
 /// One PostgreSQL cluster or MariaDB server, with a copy on each named server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +41,10 @@ pub enum Installation {
     Unit(String),
     /// PostgreSQL's data directory, and the directory with `pg_ctl` and `psql`.
     Directory { data: String, programs: String },
+    /// The name of a Docker container of PostgreSQL's official image.
+    Container(String),
+    /// Oracle's MySQL, with the unit [`MYSQL_UNIT`]. The rules for it are those of [`Engine::MariaDb`].
+    MySql,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,15 +138,42 @@ pub(super) fn check(
     }
 }
 
+impl Installation {
+    #[must_use]
+    pub fn engine(&self) -> Engine {
+        match self {
+            Self::Unit(unit) if unit.strip_suffix(".service").unwrap_or(unit) == MARIADB_UNIT => {
+                Engine::MariaDb
+            }
+            Self::MySql => Engine::MariaDb,
+            Self::Unit(_) | Self::Directory { .. } | Self::Container(_) => Engine::Postgres,
+        }
+    }
+
+    /// Reports each error with its key in site.toml.
+    pub fn check(&self, report_error: &mut impl FnMut(&str, String)) {
+        match self {
+            Self::Unit(unit) if self.engine() == Engine::Postgres && cluster_of_unit(unit).is_none() => report_error(
+                "unit",
+                "write \"mariadb.service\", or the unit of one cluster of `pg_lsclusters`, such as \"postgresql@15-main.service\"".into(),
+            ),
+            Self::Container(name) if !is_container_name(name) => {
+                report_error("container", "write a name from `docker ps`, such as \"app-db-1\"".into());
+            }
+            Self::Unit(_) | Self::Container(_) | Self::MySql => {}
+            Self::Directory { data, programs } => {
+                for (key, _) in [("directory", data), ("programs", programs)].into_iter().filter(|(_, path)| !is_plain_path(path)) {
+                    report_error(key, "write an absolute path of letters, digits and - _ . @ +".into());
+                }
+            }
+        }
+    }
+}
+
 impl DatabaseSpec {
     #[must_use]
     pub fn engine(&self) -> Engine {
-        match &self.installation {
-            Installation::Unit(unit) if unit.strip_suffix(".service").unwrap_or(unit) == MARIADB_UNIT => {
-                Engine::MariaDb
-            }
-            Installation::Unit(_) | Installation::Directory { .. } => Engine::Postgres,
-        }
+        self.installation.engine()
     }
 
     fn check(&self, report_error: &mut impl FnMut(&str, String)) {
@@ -160,17 +192,12 @@ impl DatabaseSpec {
                 format!("choose between {DATABASE_PATIENCE_MS_MIN} ms and {PATIENCE_MS_MAX} ms"),
             );
         }
-        match &self.installation {
-            Installation::Unit(unit) if self.engine() == Engine::Postgres && cluster_of_unit(unit).is_none() => report_error(
-                "unit",
-                "write \"mariadb.service\", or the unit of one cluster of `pg_lsclusters`, such as \"postgresql@15-main.service\"".into(),
-            ),
-            Installation::Unit(_) => {}
-            Installation::Directory { data, programs } => {
-                for (key, _) in [("directory", data), ("programs", programs)].into_iter().filter(|(_, path)| !is_plain_path(path)) {
-                    report_error(key, "write an absolute path of letters, digits and - _ . @ +".into());
-                }
-            }
-        }
+        self.installation.check(report_error);
     }
+}
+
+fn is_container_name(name: &str) -> bool {
+    name.len() <= UNIT_BYTES_MAX
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'))
 }

@@ -5,6 +5,7 @@ use crate::backup::BackupRequest;
 use crate::command::Outcome;
 use crate::id::{Name, NodeId};
 use crate::reason::{Reason, Refusal};
+use crate::site::backup::BackupSpec;
 use alloc::{collections::BTreeSet, vec::Vec};
 
 impl State {
@@ -24,6 +25,13 @@ impl State {
         sources.sort_by_key(|source| *source != node);
         sources.extend(record.map(|record| record.primary).filter(|primary| servers.contains(primary)));
         sources
+    }
+
+    /// How long each server of a database keeps its log, so that backups can fetch it.
+    #[must_use]
+    pub fn log_kept_ms(&self, database: &Name) -> Option<u64> {
+        let archives = self.site.backups.values().filter(|it| it.of == *database && it.point_in_time_ms > 0);
+        archives.map(BackupSpec::age_ms_max).max()
     }
 
     pub(super) fn request_backup(&mut self, name: Name, request: BackupRequest) -> Result<Outcome, Refusal> {

@@ -1,6 +1,6 @@
 //! Samples of backups: their settings, requests and reports.
 
-use stead_proto::backup::{BackupRequest, BackupSeen, BackupStep, Ledger, Snapshot};
+use stead_proto::backup::{BackupRequest, BackupSeen, BackupStep, Fetch, Ledger, Snapshot};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
 use stead_proto::site::Site;
@@ -25,6 +25,7 @@ pub(crate) fn seen() -> BackupSeen {
         answered: 251,
         problem: Some("is late".into()),
         is_lasting: true,
+        restorable_unix_ms: None,
     }
 }
 
@@ -47,6 +48,7 @@ pub(crate) fn add(samples: &mut Samples) {
         password_file: "/p".into(),
         credentials_file: Some("/c".into()),
         proof: proof.clone(),
+        point_in_time_ms: 0,
     };
     let request = BackupRequest { index: 251, prove: true };
     let ledger =
@@ -58,6 +60,15 @@ pub(crate) fn add(samples: &mut Samples) {
     samples.add("backup::BackupSpec", spec.clone(), LIMIT);
     samples.add("backup::BackupRequest", request, LIMIT);
     samples.add("backup::BackupSeen", seen(), LIMIT);
+    let restorable = BackupSeen { restorable_unix_ms: Some([UNIX_MS, UNIX_MS + 1]), ..seen() };
+    samples.add("backup::BackupSeen::restorable_unix_ms", restorable, LIMIT);
+    samples.add(
+        "backup::BackupSpec::point_in_time_ms",
+        BackupSpec { point_in_time_ms: 70_001, ..spec.clone() },
+        LIMIT,
+    );
+    let at = stead_proto::database::Position { timeline: 3, lsn: 70_001 };
+    samples.add_all("backup::Fetch", every!(Fetch: Dump; Base; Log(at);), LIMIT);
     samples.add("backup::Snapshot", snapshot(), LIMIT);
     samples.add("backup::Ledger", ledger, LIMIT);
     samples.add(

@@ -2,7 +2,8 @@
 
 use stead_proto::database::relay::{Access, RelayActivity, RelayRoute, RelayTable, Target};
 use stead_proto::database::{
-    Change, Confirmed, DatabaseSeen, DatabasesSeen, Position, Problem, Record, Request, Stage, Verifier,
+    Change, Confirmed, DatabaseSeen, DatabasesSeen, Position, Problem, Record, Request, Stage, Survey,
+    Verifier,
 };
 use stead_proto::forward::Contact;
 use stead_proto::id::NodeId;
@@ -17,6 +18,8 @@ use crate::reports;
 use crate::sample::{Samples, every};
 
 const AT: Position = Position { timeline: 3, lsn: 70_001 };
+pub(crate) const SURVEY: Survey =
+    Survey { bytes: Some(70_001), free_bytes: 70_002, has_unlogged_tables: true };
 
 pub(crate) fn seen() -> DatabasesSeen {
     let copy = DatabaseSeen {
@@ -46,6 +49,8 @@ pub(crate) fn add(samples: &mut Samples) {
     let installations = every!(Installation:
         Unit("postgresql@15-main".into());
         Directory { data: "/srv/pg".into(), programs: "/opt/bin".into() };
+        Container("db".into());
+        MySql;
     );
     let spec = DatabaseSpec {
         on: vec![name("b"), name("a")],
@@ -105,6 +110,8 @@ pub(crate) fn add(samples: &mut Samples) {
     );
     let route = table().routes[&6432].clone();
     samples.add("relay::Access", route.target.clone().unwrap().access, LIMIT);
+    samples.add("relay::Access::keeps_sessions", Access { keeps_sessions: true, ..Access::default() }, LIMIT);
+    samples.add("database::Survey", SURVEY, LIMIT);
     samples.add("relay::Target", route.target.clone().unwrap(), LIMIT);
     samples.add("relay::RelayRoute", route, LIMIT);
     samples.add("relay::RelayTable", table(), LIMIT);
@@ -113,7 +120,8 @@ pub(crate) fn add(samples: &mut Samples) {
 
 fn table() -> RelayTable {
     let contact = Contact { key: key(2).public(), at: "192.0.2.2:7834".parse().unwrap() };
-    let access = Access { applications: true, cancels: false, copies: [NodeId(2)].into() };
+    let access =
+        Access { applications: true, cancels: false, copies: [NodeId(2)].into(), keeps_sessions: false };
     let route = RelayRoute {
         engine: Engine::MariaDb,
         primary: NodeId(1),

@@ -170,7 +170,16 @@ fn report() -> Report {
         forwarder: Some(forwarder()),
         databases: Some(databases().into()),
         backups: (0..stead_proto::limits::BACKUPS_MAX)
-            .map(|number| (name(number), BackupSeen { problem: Some(text()), ..crate::backups::seen() }))
+            .map(|number| {
+                (
+                    name(number),
+                    BackupSeen {
+                        problem: Some(text()),
+                        restorable_unix_ms: Some([u64::MAX; 2]),
+                        ..crate::backups::seen()
+                    },
+                )
+            })
             .collect(),
         files: (0..stead_proto::limits::DIRECTORIES_MAX)
             .map(|number| (name(number), FilesSeen { problem: Some(text()), ..crate::files::seen() }))

@@ -189,11 +189,12 @@ fn history() -> History {
     history
 }
 
-fn requests() -> [(&'static str, Request); 9] {
-    every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));)
+fn requests() -> [(&'static str, Request); 10] {
+    every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));
+        Survey(stead_proto::site::database::Installation::Container("db".into()));)
 }
 
-fn answers() -> [(&'static str, Answer); 9] {
+fn answers() -> [(&'static str, Answer); 10] {
     every!(Answer:
         Status(Box::new(status()));
         Committed { index: 70_001, outcome: Outcome::Site(300) };
@@ -204,6 +205,7 @@ fn answers() -> [(&'static str, Answer); 9] {
         Remains(commands::remains());
         Recovers(Part::Follower);
         Snapshots(vec![crate::backups::snapshot()]);
+        Survey(crate::databases::SURVEY);
     )
 }
 

@@ -54,6 +54,7 @@ fn a_backup_whose_only_server_is_lost_is_an_incident() {
 fn back_up_on(world: &mut World, nodes: &[NodeId]) {
     let (mut state, servers) = (state(world), Vec::from_iter(nodes.iter().map(|node| member(node.0).name)));
     let spec = BackupSpec {
+        point_in_time_ms: 0,
         of: name(),
         proof: Proof { on: servers.clone(), at_minute: 0, database: "shop".into(), query: None, least: 1 },
         servers,

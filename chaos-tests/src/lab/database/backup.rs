@@ -8,6 +8,7 @@ use stead_proto::backup::{BackupSeen, BackupStep};
 use stead_proto::limits::BACKUP_KEEP_MS_MIN;
 use stead_proto::order::Act;
 use stead_proto::site::backup::{BackupSpec, Keep, Proof};
+use stead_proto::site::database::Engine;
 
 use super::DatabaseLab;
 
@@ -34,6 +35,7 @@ impl DatabaseLab {
             directory: "/run/backups/stead".into(),
             password_file: PASSWORD_FILE.into(),
             credentials_file: None,
+            point_in_time_ms: 0,
         };
         change(&mut spec);
         self.until("the site has the backup", |lab| {
@@ -57,6 +59,27 @@ impl DatabaseLab {
 
     pub fn backup_seen(&self) -> anyhow::Result<BackupSeen> {
         self.mesh.status(2)?.own.backups.remove(&self.name).context("c reports no backup")
+    }
+
+    /// Has c make a backup, for PostgreSQL with its log, and waits for the proof.
+    pub fn prove_backup(&mut self) -> anyhow::Result<()> {
+        self.write_password(2)?;
+        let engine = self.engine;
+        self.back_up(|spec| match engine {
+            Engine::Postgres => spec.point_in_time_ms = spec.every_ms,
+            Engine::MariaDb => spec.proof.database = "shop".into(),
+        })?;
+        self.until_proven()
+    }
+
+    /// With a log, a run starts restic some twenty times. On a busy machine, that takes longer than one wait.
+    pub fn until_proven(&mut self) -> anyhow::Result<()> {
+        let is_over = |seen: &BackupSeen| seen.problem.is_some() || seen.proven_unix_ms.is_some();
+        let mut wait =
+            || self.until("the backup is proven", |lab| Ok(Some(lab.backup_seen()?).filter(is_over)));
+        let seen = (0..3).find_map(|_| wait().ok()).map_or_else(wait, Ok)?;
+        anyhow::ensure!(seen.problem.is_none(), "{seen:?}");
+        Ok(())
     }
 
     /// Fills a table, and describes two backups of it: the first with its proof, and one after a small change.

@@ -1,5 +1,7 @@
 //! Clients that write and read through the relays of all servers, and the check of what they were told.
 //!
+//! Like a pool, each tests its session before a query, and replaces it if that fails.
+//!
 //! A write that fails or gets no answer may or may not be committed. Every other one must be.
 
 use std::collections::BTreeSet;
@@ -10,11 +12,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use stead_deploy::lab::namespace::Namespace;
-use stead_proto::site::database::Engine;
+use stead_node::database::Session;
 use tokio::time::{sleep, timeout};
 
 use super::DatabaseLab;
-use super::engine::{connect, dialect};
+use super::engine::{Dialect, dialect};
 
 /// Longer than a relay holds a new session.
 const ANSWER_WITHIN: Duration = Duration::from_secs(12);
@@ -25,9 +27,20 @@ type Entry = (usize, u64);
 
 #[derive(Debug, Default)]
 struct Observed {
-    /// With the times at which the write was sent and acknowledged.
-    acknowledged: Vec<(Entry, Instant, Instant)>,
+    /// In the order of their answers.
+    acknowledged: Vec<Write>,
     read: BTreeSet<Entry>,
+    /// When a query failed in a session that was new, or had just passed its test.
+    errors: Vec<(Instant, String)>,
+}
+
+#[derive(Debug)]
+struct Write {
+    entry: Entry,
+    /// That of the primary. It is higher for each new one.
+    timeline: u64,
+    sent: Instant,
+    answered: Instant,
 }
 
 #[derive(Debug)]
@@ -41,11 +54,11 @@ impl Checker {
     pub fn start(lab: &DatabaseLab) -> anyhow::Result<Self> {
         let mut checker = Self { observed: Arc::default(), ends: Arc::default(), threads: Vec::new() };
         for (client, server) in lab.servers.iter().enumerate() {
-            let (network, engine, programs) =
-                (server.network.try_clone()?, lab.engine, server.programs.clone());
+            let (network, dialect, programs) =
+                (server.network.try_clone()?, dialect(&lab.installation), server.programs.clone());
             let (observed, ends) = (checker.observed.clone(), checker.ends.clone());
             checker.threads.push(thread::spawn(move || {
-                run_client(&network, (client, engine, &programs), &observed, &ends)
+                run_client(&network, (client, dialect, &programs), &observed, &ends)
             }));
         }
         Ok(checker)
@@ -55,30 +68,42 @@ impl Checker {
     #[must_use]
     pub fn first_write(&self, clients: &[usize], since: Instant) -> Option<Instant> {
         let observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
-        let later = observed.acknowledged.iter().rev().take_while(|(.., at)| *at > since);
-        later
-            .filter(|((client, _), sent, _)| clients.contains(client) && *sent > since)
-            .map(|(.., at)| *at)
-            .min()
+        let later = observed.acknowledged.iter().rev().take_while(|it| it.answered > since);
+        later.filter(|it| clients.contains(&it.entry.0) && it.sent > since).map(|it| it.answered).min()
     }
 
-    /// The longest time after `since` in which no write was acknowledged.
+    pub fn until_all_write(&self, lab: &mut DatabaseLab) -> anyhow::Result<()> {
+        let now = Instant::now();
+        lab.until("all clients write", |_| {
+            Ok((0..3).all(|it| self.first_write(&[it], now).is_some()).then_some(()))
+        })
+    }
+
+    /// The longest time after `since` in which no write of one of `clients` was acknowledged.
     #[must_use]
-    pub fn longest_pause(&self, since: Instant) -> Duration {
+    pub fn longest_pause(&self, clients: &[usize], since: Instant) -> Duration {
         let observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
-        let later = observed.acknowledged.iter().map(|(.., at)| *at).filter(|at| *at > since);
-        let times: Vec<Instant> = std::iter::once(since).chain(later).collect();
+        let later =
+            observed.acknowledged.iter().filter(|it| it.answered > since && clients.contains(&it.entry.0));
+        let times: Vec<Instant> = std::iter::once(since).chain(later.map(|it| it.answered)).collect();
         times.iter().zip(times.iter().skip(1)).map(|(one, next)| *next - *one).max().unwrap_or_default()
     }
 
-    /// Stops the clients. Checks that the primary and the copy have each acknowledged or read entry exactly once.
-    /// Returns the number of acknowledged ones.
+    /// The errors that an application behind such a pool would have seen.
+    #[must_use]
+    pub fn errors(&self, since: Instant) -> Vec<String> {
+        let observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
+        observed.errors.iter().filter(|(at, _)| *at > since).map(|(_, text)| text.clone()).collect()
+    }
+
+    /// Stops the clients. Checks that the primary and the copy have each acknowledged or read entry exactly once,
+    /// and that no primary acknowledged a write that was sent after a later one had acknowledged any. Returns the number of acknowledged ones.
     pub fn finish(mut self, lab: &mut DatabaseLab) -> anyhow::Result<usize> {
         self.ends.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         }
-        let rows = |lab: &mut DatabaseLab, i| lab.sql(i, dialect(lab.engine).all);
+        let rows = |lab: &mut DatabaseLab, i| lab.sql(i, dialect(&lab.installation).all);
         let [primary, copy] = lab.until_protected()?;
         let all = lab.until("the copy equals the primary", |lab| {
             let all = rows(lab, primary)?;
@@ -88,10 +113,16 @@ impl Checker {
         ensure!(stored.len() == all.lines().count(), "an entry is stored twice");
         let observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
         let lost: Vec<&Entry> =
-            observed.acknowledged.iter().map(|(entry, ..)| entry).filter(|it| !stored.contains(it)).collect();
+            observed.acknowledged.iter().map(|it| &it.entry).filter(|it| !stored.contains(it)).collect();
         ensure!(lost.is_empty(), "acknowledged commits are lost: {lost:?}\n{}", lab.mesh.logs());
         let vanished: Vec<&Entry> = observed.read.difference(&stored).collect();
         ensure!(vanished.is_empty(), "commits that were read are lost: {vanished:?}\n{}", lab.mesh.logs());
+        let mut newest: Option<&Write> = None;
+        for write in &observed.acknowledged {
+            let later = newest.filter(|first| first.timeline > write.timeline && first.answered < write.sent);
+            ensure!(later.is_none(), "two primaries have acknowledged: {later:?}, then {write:?}");
+            newest = newest.filter(|first| first.timeline >= write.timeline).or(Some(write));
+        }
         Ok(observed.acknowledged.len())
     }
 }
@@ -104,33 +135,47 @@ impl Drop for Checker {
 
 fn run_client(
     network: &Namespace,
-    (client, engine, programs): (usize, Engine, &str),
+    (client, dialect, programs): (usize, &Dialect, &str),
     observed: &Mutex<Observed>,
     ends: &AtomicBool,
 ) -> anyhow::Result<()> {
     let observed = || observed.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut numbers = 0..;
-    let mut one_session = async || {
-        let mut session = connect(engine, programs)?;
-        while !ends.load(Ordering::Relaxed) {
-            let rows = timeout(ANSWER_WITHIN, session.query(dialect(engine).newest)).await.ok()?.ok()?;
-            observed().read.extend(entries(&rows));
-            let (number, sent) = (numbers.next()?, Instant::now());
-            let insert = format!("insert into entries values ({client}, {number})");
-            timeout(ANSWER_WITHIN, session.query(&insert)).await.ok()?.ok()?;
-            observed().acknowledged.push(((client, number), sent, Instant::now()));
-            sleep(PAUSE).await;
+    let mut pooled: Option<Session> = None;
+    let ask = async |session: &mut Session, sql: &str| {
+        anyhow::Ok(timeout(ANSWER_WITHIN, session.query(sql)).await??)
+    };
+    let mut query = async |sql: &str| {
+        let mut session = pooled.take();
+        if let Some(old) = &mut session
+            && ask(old, "select 1").await.is_err()
+        {
+            session = None;
         }
-        Some(())
+        let mut session = session.or_else(|| (dialect.connect)(programs))?;
+        let rows = ask(&mut session, sql).await;
+        match &rows {
+            Ok(_) => pooled = Some(session),
+            Err(error) => observed().errors.push((Instant::now(), error.to_string())),
+        }
+        rows.ok()
     };
     let mut all_sessions = async || {
-        while !ends.load(Ordering::Relaxed) && one_session().await.is_none() {
+        for number in (0..).take_while(|_| !ends.load(Ordering::Relaxed)) {
+            let rows = query(dialect.newest).await.unwrap_or_default();
+            observed().read.extend(entries(&rows));
+            let insert = format!("insert into entries values ({client}, {number}) {}", dialect.timeline);
+            let sent = Instant::now();
+            if let Some(timeline) = query(&insert).await {
+                let (entry, timeline) = ((client, number), timeline.parse()?);
+                let mut observed = observed();
+                observed.acknowledged.push(Write { entry, timeline, sent, answered: Instant::now() });
+            }
             sleep(PAUSE).await;
         }
+        Ok(())
     };
     network.run(|| {
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(all_sessions());
-        Ok(())
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(all_sessions())
     })?
 }
 

@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use stead_proto::site::database::Alone;
 
+use super::checker::Checker;
 use super::{APPLICATION, DatabaseLab};
 
 /// Longer than repmgr's default.
 const TAKEOVER_WITHIN: Duration = Duration::from_secs(150);
-const BENCH_SECONDS: u32 = 5;
+const BENCH_SECONDS: u32 = 10;
 const DIRECT: &str = "host=127.0.0.1 port=5432 user=shop password=secret dbname=postgres";
 const RIVAL: &str = "host=127.0.0.1 port=5440 user=postgres dbname=postgres";
 
@@ -108,9 +109,9 @@ pub fn compare(
         ["patroni", "etcd", "repmgrd"].into_iter().all(has),
         "the rivals are missing: apt-get install patroni python3-etcd etcd-server repmgr"
     );
-    let mut table = "| with | takeovers | median | 99th percentile | commits a second: 1 client | 8 clients |\n|---|---|---|---|---|---|\n".to_owned();
+    let mut table = "| with | takeovers | median | 99th percentile | longest | commits a second: 1 client | 8 clients |\n|---|---|---|---|---|---|---|\n".to_owned();
     on_progress("measuring commits");
-    writeln!(table, "| one server | | | | {} |", commits(lab, 0, DIRECT)?)?;
+    writeln!(table, "| one server | | | | | {} |", commits(lab, 0, DIRECT)?)?;
     lab.apply(Alone::Write)?;
     lab.move_to(0)?;
     let (local, remote, mut pauses) =
@@ -122,8 +123,12 @@ pub fn compare(
         pauses.push(takeover(lab, [primary, copy], APPLICATION)?);
     }
     writeln!(table, "| stead (synchronous) | {} | {local} |", summary(pauses))?;
-    writeln!(table, "| the same, from another server | | | | {remote} |")?;
-    lab.until_protected()?;
+    writeln!(table, "| the same, from another server | | | | | {remote} |")?;
+    on_progress("stead: switchovers");
+    let (pauses, errors) = switch_over(lab, runs)?;
+    errors.iter().for_each(|error| on_progress(error));
+    let errors = errors.len();
+    writeln!(table, "| stead, planned; the pools saw {errors} errors | {} | | |", summary(pauses))?;
     for rival in &RIVALS {
         let (mut pauses, mut rates) = (Vec::new(), None);
         for run in 1..=rival_runs {
@@ -135,6 +140,23 @@ pub fn compare(
         writeln!(table, "| {} | {} | {} |", rival.name, summary(pauses), rates.unwrap_or_default())?;
     }
     Ok(table)
+}
+
+/// Moves the endpoint so many times. Returns the longest pause of any client in each, and their errors.
+fn switch_over(lab: &mut DatabaseLab, runs: usize) -> anyhow::Result<(Vec<Duration>, Vec<String>)> {
+    let [primary, _] = lab.until_protected()?;
+    lab.move_to(primary)?;
+    lab.sql(primary, "truncate entries")?;
+    let (checker, mut pauses, mut errors) = (Checker::start(lab)?, Vec::new(), Vec::new());
+    checker.until_all_write(lab)?;
+    for _ in 0..runs {
+        let ([_, copy], begun) = (lab.until_protected()?, Instant::now());
+        lab.move_to(copy)?;
+        checker.until_all_write(lab)?;
+        pauses.extend((0..3).map(|client| checker.longest_pause(&[client], begun)).max());
+        errors.extend(checker.errors(begun));
+    }
+    checker.finish(lab).map(|_| (pauses, errors))
 }
 
 impl Rival {
@@ -198,11 +220,11 @@ fn commits(lab: &mut DatabaseLab, server: usize, conninfo: &str) -> anyhow::Resu
     Ok(format!("{} | {}", rate(1)?, rate(8)?))
 }
 
-/// Three cells: the number, the median and the 99th percentile.
+/// Four cells: the number, the median, the 99th percentile and the longest.
 fn summary(mut pauses: Vec<Duration>) -> String {
     pauses.sort();
     let at = |percent: usize| {
         pauses.get((pauses.len() * percent).div_ceil(100).saturating_sub(1)).map_or(0, Duration::as_millis)
     };
-    format!("{} | {} ms | {} ms", pauses.len(), at(50), at(99))
+    format!("{} | {} ms | {} ms | {} ms", pauses.len(), at(50), at(99), at(100))
 }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 use stead_node::database::Session;
-use stead_proto::site::database::Engine;
+use stead_proto::site::database::{Engine, Installation};
 
 /// The application's connection to PostgreSQL, on every server. Its user may write to the table `entries`.
 pub const APPLICATION: &str = "host=127.0.0.1 port=6432 user=shop password=secret dbname=postgres";
@@ -16,7 +16,7 @@ pub const MARIADB_APPLICATION: &str =
 pub(super) struct Dialect {
     pub(super) user: &'static str,
     /// Runs as root at each boot. Like Debian, it starts the database. `$NODE` is the node's directory.
-    pub(super) boot: &'static str,
+    pub(super) boot: &'static [&'static str],
     /// Makes and starts a database with the table `entries`.
     pub(super) create: &'static str,
     /// Runs its next argument as the superuser.
@@ -24,15 +24,21 @@ pub(super) struct Dialect {
     /// The newest entries, and all of them in order, as `CLIENT|NUMBER`.
     pub(super) newest: &'static str,
     pub(super) all: &'static str,
+    /// Follows an insert, and returns the number of the timeline.
+    pub(super) timeline: &'static str,
+    /// Holds a lock on `entries` for 40 s.
+    pub(super) report: &'static str,
+    /// Opens a session of the application, with the programs in this directory.
+    pub(super) connect: fn(&str) -> Option<Session>,
 }
 
 /// Small segments and buffers make copies and starts quick.
 const POSTGRES: Dialect = Dialect {
     user: "postgres",
-    boot: r#"
+    boot: &[r#"
 mkdir -p /run/postgresql
 chown postgres: /run/database /run/postgresql
-[ ! -e "$PGDATA" ] || setpriv --reuid=postgres --regid=postgres --clear-groups "$PROGRAMS/pg_ctl" start -W -s -l "$PGDATA.log" || true"#,
+[ ! -e "$PGDATA" ] || setpriv --reuid=postgres --regid=postgres --clear-groups "$PROGRAMS/pg_ctl" start -W -s -l "$PGDATA.log" || true"#],
     create: r#"
 initdb --no-sync --wal-segsize=1 --auth-local=peer --auth-host=scram-sha-256 "$PGDATA"
 printf '%s\n' shared_buffers=16MB min_wal_size=4MB "unix_socket_directories='/run/postgresql'" >> "$PGDATA/postgresql.conf"
@@ -43,34 +49,40 @@ psql -c "create role shop login password 'secret'; create table entries (client 
     newest: "select client, number from entries where ctid >= \
              (select format('(%s,0)', greatest(pg_relation_size('entries') / 8192 - 1, 0))::tid) order by ctid desc limit 6",
     all: "select client, number from entries order by 1, 2",
+    timeline: "returning ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int",
+    report: "select count(*), pg_sleep(40) from entries",
+    connect: |programs| Session::open(client(&format!("{programs}/psql"), [APPLICATION])).ok(),
 };
 
 /// Each server has its own `/etc/mysql`, and a `systemctl` for this one unit, whose jobs outlive their caller.
-const MARIADB: Dialect = Dialect {
-    user: "mysql",
-    boot: r#"
+const BOOT_MYSQLD: &str = r#"
 chmod 755 /run
 mkdir -p /run/mysqld /run/bin "$NODE/log" /run/log
 chown mysql: /run/mysqld "$NODE/log"
 mount --bind "$NODE/log" /run/log
 [ -d "$NODE/etc" ] || {
-    cp -a /etc/mysql "$NODE/etc"
-    printf '%s\n' '[mariadbd]' "datadir=$PGDATA" innodb_buffer_pool_size=32M innodb_log_file_size=8M log_error=/run/log/mariadb.log \
-        > "$NODE/etc/mariadb.conf.d/70-lab.cnf"
+    mkdir -p "$NODE/etc/$KIND.conf.d"
+    printf '%s\n' '[client]' socket=/run/mysqld/mysqld.sock '[mysqld]' socket=/run/mysqld/mysqld.sock pid_file=/run/mysqld/mysqld.pid \
+        bind_address=127.0.0.1 "datadir=$PGDATA" innodb_buffer_pool_size=32M log_error=/run/log/error.log $SETTINGS \
+        "!includedir /etc/mysql/$KIND.conf.d/" > "$NODE/etc/my.cnf"
     install -d -o mysql -g mysql "$PGDATA"
 }
 mount --bind "$NODE/etc" /etc/mysql
-cat > /run/bin/systemctl << 'END'
-#!/bin/sh
+printf '%s\n' '#!/bin/sh' KIND=$KIND > /run/bin/systemctl
+cat >> /run/bin/systemctl << 'END'
 [ -n "$JOB" ] || JOB=1 exec setsid --fork --wait flock --close /run/mysqld "$0" "$@" > /dev/null 2>&1
 pid=$(cat /run/mysqld/mysqld.pid) && kill "$pid" && while [ -e "/proc/$pid/cwd" ]; do sleep 0.05; done
 [ "$1" != stop ] || exit 0
-/usr/sbin/mariadbd --user=mysql &
-until mariadb-admin ping; do kill -0 $! || exit 1; sleep 0.05; done
+/usr/sbin/${KIND}d --user=mysql &
+until mysqladmin ping; do kill -0 $! || exit 1; sleep 0.05; done
 END
 chmod 755 /run/bin/systemctl
 PATH=/run/bin:$PATH
-[ ! -e "$PGDATA/mysql" ] || systemctl restart &"#,
+[ ! -e "$PGDATA/mysql" ] || systemctl restart &"#;
+
+const MARIADB: Dialect = Dialect {
+    user: "mysql",
+    boot: &["\nKIND=mariadb SETTINGS='innodb_log_file_size=8M character_set_server=utf8mb4'", BOOT_MYSQLD],
     create: r#"
 mariadb-install-db --skip-test-db --auth-root-socket-user=mysql > /dev/null
 /run/bin/systemctl restart
@@ -79,11 +91,41 @@ mariadb -u mysql -e "create database shop; create table shop.entries (id serial 
     client: "mariadb -u mysql shop -Nse",
     newest: "select concat(client, '|', number) from entries order by id desc limit 6",
     all: "select concat(client, '|', number) from entries order by client, number",
+    timeline: "; select @@global.server_id",
+    report: "select count(*), sleep(40) from entries",
+    connect: |_| Session::open_mariadb(client("mariadb", MARIADB_APPLICATION.split(' '))).ok(),
 };
 
-pub(super) const fn dialect(engine: Engine) -> &'static Dialect {
-    match engine {
+/// Its programs are put where Ubuntu's package has them.
+const MYSQL: Dialect = Dialect {
+    boot: &[
+        r#"
+KIND=mysql SETTINGS='innodb_redo_log_capacity=16M mysqlx=0 plugin_load_add=auth_socket.so'
+mkdir -p /run/usr/bin /run/usr/sbin
+printf '%s\n' '#!/bin/sh' "exec $PROGRAMS/mysqld \"\$@\"" > /run/usr/sbin/mysqld
+chmod 755 /run/usr/sbin/mysqld
+for name in mysql mysqladmin mysqldump my_print_defaults; do ln -s "$PROGRAMS/$name" /run/usr/bin; done
+mount -t overlay -o lowerdir=/run/usr:/usr overlay /usr"#,
+        BOOT_MYSQLD,
+    ],
+    create: r#"
+mysqld --initialize-insecure
+/run/bin/systemctl restart
+mysql -u root -e "create database shop; create table shop.entries (id serial invisible, client int, number int, primary key (id));
+                  create user shop@localhost identified by 'secret', mysql@localhost identified with auth_socket;
+                  grant all on shop.* to shop@localhost; grant all on *.* to mysql@localhost with grant option;
+                  alter user root@localhost identified with auth_socket""#,
+    client: "mysql -u mysql shop -Nse",
+    connect: |programs| {
+        Session::open_mysql(client(&format!("{programs}/mysql"), MARIADB_APPLICATION.split(' '))).ok()
+    },
+    ..MARIADB
+};
+
+pub(super) fn dialect(installation: &Installation) -> &'static Dialect {
+    match installation.engine() {
         Engine::Postgres => &POSTGRES,
+        Engine::MariaDb if *installation == Installation::MySql => &MYSQL,
         Engine::MariaDb => &MARIADB,
     }
 }
@@ -106,17 +148,8 @@ pub(super) fn programs(engine: Engine) -> anyhow::Result<String> {
     })
 }
 
-/// A session of the application.
-pub(super) fn connect(engine: Engine, programs: &str) -> Option<Session> {
-    let client = |program: &str, arguments: Vec<&str>| {
-        let mut command = tokio::process::Command::new(program);
-        command.args(arguments);
-        command
-    };
-    match engine {
-        Engine::Postgres => Session::open(client(&format!("{programs}/psql"), vec![APPLICATION])).ok(),
-        Engine::MariaDb => {
-            Session::open_mariadb(client("mariadb", MARIADB_APPLICATION.split(' ').collect())).ok()
-        }
-    }
+fn client<'a>(program: &str, arguments: impl IntoIterator<Item = &'a str>) -> tokio::process::Command {
+    let mut command = tokio::process::Command::new(program);
+    command.args(arguments);
+    command
 }

@@ -9,6 +9,7 @@ use stead_proto::order::Act;
 use stead_proto::site::database::Engine;
 
 use super::checker::Checker;
+use super::engine::{Dialect, dialect};
 use super::{DatabaseLab, Part};
 use crate::rng::Rng;
 
@@ -47,17 +48,32 @@ pub enum Fault {
     Blackout,
     DiskIsFull,
     CopyDiskIsFull,
+    /// The copy's disk stalls most of the time.
+    CopyDiskIsSlow,
+    /// The primary's time of day jumps an hour ahead, and the copy's an hour back.
+    ClocksStep,
+    /// The database dies while a report on the copy holds up an `ALTER TABLE` there.
+    ReportBlocksCopy,
 }
 
-/// Injects the faults at most `gap` apart, repairs them, and waits until the database is protected again. Returns
-/// the longest time without an acknowledged write.
+/// When a second fault strikes.
+#[derive(Clone, Copy, Debug)]
+pub enum Second {
+    /// So long after the first: during a takeover, or while a copy leaves.
+    After(Duration),
+    /// So long after the repair of the first: during a rewind or a new copy, or while a copy joins.
+    AfterRepair(Duration),
+}
+
+/// Injects the faults, repairs them, and waits until the database is protected again. Returns the longest time
+/// without an acknowledged write.
 pub fn play(
     lab: &mut DatabaseLab,
     checker: &Checker,
     faults: &[Fault],
-    gap: Duration,
+    second: Second,
 ) -> anyhow::Result<Duration> {
-    let servers = lab.until_protected()?;
+    let mut servers = lab.until_protected()?;
     let [primary, copy] = servers;
     let restored = [(Fault::CopyIsRestored, copy), (Fault::ServerIsRestored, primary)];
     let restored = Vec::from_iter(restored.into_iter().filter(|(fault, _)| faults.contains(fault)));
@@ -70,29 +86,42 @@ pub fn play(
     }
     lab.move_to(primary)?;
     let ready = Instant::now();
-    lab.until("all clients write", |_| {
-        Ok((0..3).all(|it| checker.first_write(&[it], ready).is_some()).then_some(()))
-    })?;
+    checker.until_all_write(lab)?;
     if !restored.is_empty() {
         // The mesh learns of a copy's progress with the primary's next reports.
         lab.until("the image is old", |_| Ok(checker.first_write(&[0, 1, 2], ready + LASTS / 2)))?;
     }
     let begun = Instant::now();
-    for fault in faults {
-        fault.inject(lab, servers)?;
-        std::thread::sleep(gap);
+    let (together, gap) = match second {
+        Second::After(gap) => (faults.len().max(1), gap),
+        Second::AfterRepair(gap) => (1, gap),
+    };
+    for (place, group) in faults.chunks(together).enumerate() {
+        if place > 0 {
+            std::thread::sleep(gap);
+            // An image belongs to the server that it was made of.
+            if restored.is_empty() && lab.primary().is_ok_and(|now| now != primary) {
+                servers.reverse();
+            }
+        }
+        for (place, fault) in group.iter().enumerate() {
+            std::thread::sleep(if place > 0 { gap } else { Duration::ZERO });
+            fault.inject(lab, servers)?;
+        }
+        // One fault must be survived without a repair. Two may cost the majority, or the last copy.
+        let (struck, is_single) =
+            (Instant::now(), place == 0 && matches!(group, [fault] if fault.is_survived()));
+        lab.until("a write succeeds during the fault", |_| {
+            let is_over = !is_single || checker.first_write(&[0, 1, 2], struck + LASTS / 2).is_some();
+            Ok((is_over && struck.elapsed() >= LASTS).then_some(()))
+        })?;
+        repair(lab)?;
     }
-    // One fault must be survived without a repair. Two may cost the majority, or the last copy.
-    let (struck, is_single) = (Instant::now(), matches!(faults, [fault] if fault.is_survived()));
-    lab.until("a write succeeds during the fault", |_| {
-        let written = checker.first_write(&[0, 1, 2], struck + gap).filter(|_| struck.elapsed() >= LASTS);
-        Ok((written.is_some() || !is_single && struck.elapsed() >= LASTS).then_some(()))
-    })?;
-    repair(lab)?;
-    lab.until_protected()?;
+    // After many faults in a row, a keeper pauses for up to two minutes.
+    lab.until_protected().or_else(|_| lab.until_protected())?;
     let repaired = Instant::now();
     lab.until("a write succeeds after the repair", |_| Ok(checker.first_write(&[0, 1, 2], repaired)))?;
-    Ok(checker.longest_pause(begun))
+    Ok(checker.longest_pause(&[0, 1, 2], begun))
 }
 
 impl Fault {
@@ -106,13 +135,16 @@ impl Fault {
                 | Self::Blackout
                 | Self::DiskIsFull
                 | Self::CopyDiskIsFull
+                | Self::CopyDiskIsSlow
+                | Self::ClocksStep
         )
     }
 
-    /// MariaDB is one process.
+    /// MariaDB is one process. It also waits for times of day, which the kernel would not see stepped.
     #[must_use]
     pub fn applies_to(self, engine: Engine) -> bool {
-        engine == Engine::Postgres || !matches!(self, Self::PostmasterDies | Self::BackendDies)
+        engine == Engine::Postgres
+            || !matches!(self, Self::PostmasterDies | Self::BackendDies | Self::ClocksStep)
     }
 
     /// Whether writes must go on while it lasts, with either engine.
@@ -150,6 +182,18 @@ impl Fault {
             // An earlier fault may have stopped the server.
             Self::DiskIsFull => drop(lab.server(primary)?.shell_as("root", FILL)),
             Self::CopyDiskIsFull => drop(lab.server(copy)?.shell_as("root", FILL)),
+            Self::CopyDiskIsSlow => lab.server(copy)?.slow_disk_down(),
+            Self::ClocksStep => {
+                lab.server(primary)?.set_clock(3_600)?;
+                lab.server(copy)?.set_clock(-3_600)?;
+            }
+            Self::ReportBlocksCopy => {
+                let Dialect { client, report, .. } = dialect(&lab.installation);
+                drop(lab.server(copy)?.shell(&format!("{client} '{report}' > /dev/null 2>&1 & sleep 0.3")));
+                let alter = "alter table entries alter client set default 0";
+                drop(lab.server(primary)?.shell(&format!("timeout 1 {client} '{alter}'")));
+                Self::DatabaseDies.inject(lab, [primary, copy])?;
+            }
             Self::ServerIsCutOff => lab.mesh.set_partitioned(primary, true)?,
             Self::LinkIsCut => lab.mesh.lab.partition(&[&[here], &[there]])?,
             Self::LinkIsCutOneWay => lab.mesh.lab.cut(there, here)?,
@@ -173,6 +217,7 @@ fn repair(lab: &mut DatabaseLab) -> anyhow::Result<()> {
     for (server, node) in lab.servers.iter_mut().zip(&lab.mesh.players) {
         lab.mesh.lab.clear_impairment(node.place)?;
         server.signal(Part::All, Signal::CONT);
+        server.set_clock(0)?;
         server.boot()?;
     }
     (0..2).try_for_each(|i| {

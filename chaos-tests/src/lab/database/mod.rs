@@ -6,6 +6,7 @@
 pub mod backup;
 pub mod checker;
 pub mod compare;
+mod container;
 mod engine;
 pub mod fault;
 mod server;
@@ -39,12 +40,34 @@ pub struct DatabaseLab {
     pub engine: Engine,
     directory: PathBuf,
     program: PathBuf,
-    programs: String,
+    installation: Installation,
+    /// Dropped after the servers.
+    cgroups: Option<container::Cgroups>,
 }
 
 impl DatabaseLab {
     /// Starts the mesh, and a database on a that the site does not know yet.
     pub fn begin(program: &Path, engine: Engine, disks: Disks) -> anyhow::Result<Self> {
+        let programs = engine::programs(engine)?;
+        let installation = match engine {
+            Engine::Postgres => Installation::Directory { data: DATA.into(), programs: programs.clone() },
+            Engine::MariaDb => Installation::Unit("mariadb.service".into()),
+        };
+        Self::begin_with(program, installation, &programs, disks)
+    }
+
+    /// The same with Oracle's MySQL, whose programs are in `programs`.
+    pub fn begin_mysql(program: &Path, programs: &str, disks: Disks) -> anyhow::Result<Self> {
+        Self::begin_with(program, Installation::MySql, programs, disks)
+    }
+
+    fn begin_with(
+        program: &Path,
+        installation: Installation,
+        programs: &str,
+        disks: Disks,
+    ) -> anyhow::Result<Self> {
+        let (engine, dialect) = (installation.engine(), engine::dialect(&installation));
         let directory = scratch(&std::env::temp_dir())?;
         let (program, family) = (program.to_owned(), Family::Ip4);
         let spec = LabMeshSpec {
@@ -56,18 +79,26 @@ impl DatabaseLab {
             family,
             judges: true,
         };
-        let (mut mesh, programs) = (LabMesh::launch(&spec)?, engine::programs(engine)?);
+        let mut mesh = LabMesh::launch(&spec)?;
         std::fs::set_permissions(&directory, std::fs::Permissions::from_mode(0o755))?;
         mesh.change_site(|_| ())?;
         let mut servers = Vec::new();
         for i in 0..mesh.players.len() {
             drop(mesh.stop_agent_alone(i)?);
-            servers.push(Server::start(&mesh, i, &spec.program, (engine, &programs), disks)?);
+            servers.push(Server::start(&mesh, i, &spec.program, (dialect, programs), disks)?);
         }
-        let mut lab =
-            Self { servers, mesh, name: "main".parse()?, engine, directory, program: spec.program, programs };
+        let mut lab = Self {
+            servers,
+            mesh,
+            name: "main".parse()?,
+            engine,
+            directory,
+            program: spec.program,
+            installation,
+            cgroups: None,
+        };
         lab.until("the first server runs", |lab| lab.server(0)?.shell("true").map(Some))?;
-        lab.server(0)?.shell(engine::dialect(engine).create)?;
+        lab.server(0)?.shell(dialect.create)?;
         Ok(lab)
     }
 
@@ -90,12 +121,7 @@ impl DatabaseLab {
     fn apply_with(&mut self, alone: Alone, patience_ms: u32, endpoint: Option<Name>) -> anyhow::Result<()> {
         let spec = DatabaseSpec {
             on: vec!["a".parse()?, "b".parse()?],
-            installation: match self.engine {
-                Engine::Postgres => {
-                    Installation::Directory { data: DATA.into(), programs: self.programs.clone() }
-                }
-                Engine::MariaDb => Installation::Unit("mariadb.service".into()),
-            },
+            installation: self.installation.clone(),
             port: 6_432,
             alone,
             patience_ms,
@@ -142,6 +168,12 @@ impl DatabaseLab {
         Ok(())
     }
 
+    /// The server that the log names.
+    pub fn primary(&self) -> anyhow::Result<usize> {
+        let (_, record) = self.record()?;
+        self.mesh.players.iter().position(|node| node.id == record.primary).context("the primary is unknown")
+    }
+
     /// The leader's status, and the record in it.
     pub fn record(&self) -> anyhow::Result<(Status, Record)> {
         let status = self.mesh.status(self.mesh.leader().context("no node leads")?)?;
@@ -159,8 +191,24 @@ impl DatabaseLab {
 
     /// As the superuser, past the relay.
     pub fn sql(&mut self, server: usize, sql: &str) -> anyhow::Result<String> {
-        let client = engine::dialect(self.engine).client;
+        let client = engine::dialect(&self.installation).client;
+        if let Installation::Container(name) = self.installation.clone() {
+            return self
+                .server(server)?
+                .shell_as("root", &format!("docker exec -u postgres {name} {client} \"{sql}\""));
+        }
         self.server(server)?.shell(&format!("{client} \"{sql}\""))
+    }
+
+    /// Puts a shell script in the place of a program, until that server restarts.
+    pub fn replace_program(&mut self, server: usize, name: &str, script: &str) -> anyhow::Result<()> {
+        let install = format!(
+            "file=$(mktemp -p /run/backups); chmod 755 $file; cat > $file << 'END'\n#!/bin/sh\n{script}\nEND\n\
+             mount --bind $file \"$(command -v {name})\""
+        );
+        self.until("a program is replaced", |lab| {
+            lab.server(server)?.shell_as("root", &install).map(|_| Some(()))
+        })
     }
 
     /// Runs a command as the operator. If it fails, the error is what it has printed.

@@ -142,6 +142,7 @@ async fn one(
             | Answer::Genesis(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Survey(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
         )) => Err("unexpected answer type".into()),
@@ -247,6 +248,7 @@ mod tests {
             | Request::Genesis
             | Request::History(_)
             | Request::Snapshots(_)
+            | Request::Survey(_)
             | Request::Remains
             | Request::Recover(_) => {
                 panic!("unexpected request")

@@ -81,6 +81,16 @@ impl Backups {
         }
         let snapshots = if self.snapshots.is_empty() { String::new() } else { table.render(paint) + "\n" };
         let problems = Vec::from_iter(self.backups.iter().filter_map(|backup| backup.problem.clone()));
-        snapshots + &render::backups(&self.backups, paint, now_unix_ms()) + &render::advice(&problems)
+        let restorable = |it: &Backup| {
+            let ([first, last], Backup { name, node, .. }) = (it.restorable_unix_ms?, it);
+            // Only whole seconds are shown.
+            let [first, last] = [first.saturating_add(999).min(last), last].map(date);
+            Some(format!("\n{node} can restore {name} to any moment from {first} to {last}.\n"))
+        };
+        let restorable = String::from_iter(self.backups.iter().filter_map(restorable));
+        snapshots
+            + &render::backups(&self.backups, paint, now_unix_ms())
+            + &restorable
+            + &render::advice(&problems)
     }
 }

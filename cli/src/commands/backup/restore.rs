@@ -16,10 +16,11 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use stead_node::backup::Repository;
-use stead_proto::backup;
+use stead_node::backup::{Program, Recovery, Repository};
+use stead_proto::backup::{self, Archive};
 use stead_proto::id::Name;
-use stead_proto::site::database::{DatabaseSpec, Engine};
+use stead_proto::site::Site;
+use stead_proto::site::database::{DatabaseSpec, Engine, Installation};
 
 /// Write a snapshot to a file
 #[derive(Debug, Args)]
@@ -29,13 +30,17 @@ The site itself is not changed.
 
 Examples:
   stead backup restore main --output main.sql
-  stead backup restore main --snapshot 4f2a91c0 --output main.sql")]
+  stead backup restore main --snapshot 4f2a91c0 --output main.sql
+  stead backup restore main --at '2027-03-01 14:05' --output main.sql")]
 pub(crate) struct RestoreArgs {
     /// The backup's name in site.toml
     backup: Name,
     /// An ID from `stead backup list BACKUP` [default: this server's newest]
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
+    /// Instead, the database as it was at this time; UTC unless it ends with an offset. Needs `point_in_time`
+    #[arg(long, value_name = "TIME", conflicts_with = "snapshot", value_parser = moment)]
+    at: Option<u64>,
     /// A file that does not exist yet, or - for the standard output
     #[arg(long, value_name = "FILE")]
     output: PathBuf,
@@ -44,6 +49,7 @@ pub(crate) struct RestoreArgs {
 /// `backup restore`.
 #[derive(Serialize)]
 struct Restored {
+    /// With `--at`, it has the ID of the base, and the time and the size of the result.
     snapshot: Snapshot,
     file: String,
 }
@@ -75,41 +81,58 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Exit, F
             path.display()
         )));
     }
-    let snapshot = find(&repository, args).await?;
-    let (id, time) = (&snapshot.id, date(snapshot.unix_ms));
-    let failed = |error| Failure::Failed(format!("cannot restore snapshot {id} to {file}: {error}"));
+    let listed = progress::during("reading the repository", repository.list()).await;
+    let listing = listed.map_err(|error| Failure::Failed(format!("cannot read the repository: {error}")))?;
+    let (snapshot, what) = match args.at {
+        Some(at) => {
+            let snapshot =
+                recover((&repository, &listing.archive), (&state.site, &spec.of), at, args).await?;
+            (snapshot, format!("database {} as it was at {}", spec.of, date(at)))
+        }
+        None => {
+            let snapshot = find(&listing.complete, args)?;
+            let failed = |error| {
+                Failure::Failed(format!("cannot restore snapshot {} to {file}: {error}", snapshot.id))
+            };
+            let mut reader = repository.read(&snapshot).map_err(io::Error::other).map_err(failed)?;
+            write(&mut reader, &format!("of {}", size(snapshot.bytes)), &args.output)
+                .await
+                .map_err(failed)?;
+            let what = format!("snapshot {} of {}", snapshot.id, date(snapshot.unix_ms));
+            (snapshot, what)
+        }
+    };
     if is_piped {
-        copy(&repository, &snapshot, &mut io::stdout()).await.map_err(failed)?;
-        output::note(&format!("stead: wrote snapshot {id} of {time}"));
+        output::note(&format!("stead: wrote {what}"));
         return Ok(Exit::Ok);
     }
-    write_file(&repository, &snapshot, &args.output).await.map_err(failed)?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let restored = Restored { snapshot: view::snapshot(&host, &snapshot), file: file.to_string() };
-    let next = match state.site.databases.get(&spec.of).map(DatabaseSpec::engine) {
+    let database = state.site.databases.get(&spec.of);
+    let next = match database.map(DatabaseSpec::engine) {
         None => {
             format!("Unpack it into an empty directory:\n  tar --extract --directory DIRECTORY --file {file}")
         }
         Some(Engine::Postgres) => format!(
             "Load it into a new cluster:\n  runuser -u postgres -- psql --port PORT --quiet postgres < {file}"
         ),
+        Some(Engine::MariaDb) if database.is_some_and(|it| it.installation == Installation::MySql) => {
+            format!("Load it into a new server:\n  mysql --binary-mode < {file} && mysqladmin reload")
+        }
         Some(Engine::MariaDb) => {
             format!("Load it into a new server:\n  mariadb --binary-mode < {file} && mariadb-admin reload")
         }
     };
-    session.output.document(&restored, |_| {
-        format!("{file} is snapshot {id} of {time} ({}). {next}\n", size(snapshot.bytes))
-    })?;
+    session
+        .output
+        .document(&restored, |_| format!("{file} is {what} ({}). {next}\n", size(snapshot.bytes)))?;
     Ok(Exit::Ok)
 }
 
-async fn find(repository: &Repository, args: &RestoreArgs) -> Result<backup::Snapshot, Failure> {
-    let listed = progress::during("reading the repository", repository.list()).await;
-    let all =
-        listed.map_err(|error| Failure::Failed(format!("cannot read the repository: {error}")))?.complete;
+fn find(all: &[backup::Snapshot], args: &RestoreArgs) -> Result<backup::Snapshot, Failure> {
     let found = match &args.snapshot {
         Some(id) => all.iter().find(|snapshot| snapshot.id.eq_ignore_ascii_case(id.trim())),
-        None => backup::newest(&all, now_unix_ms()).or(all.last()),
+        None => backup::newest(all, now_unix_ms()).or(all.last()),
     };
     let missing = || {
         format!(
@@ -120,31 +143,106 @@ async fn find(repository: &Repository, args: &RestoreArgs) -> Result<backup::Sna
     found.cloned().ok_or_else(|| Failure::Failed(missing()))
 }
 
-async fn write_file(repository: &Repository, snapshot: &backup::Snapshot, path: &Path) -> io::Result<()> {
+/// Writes a dump of the database as it was `at` that time, and describes it.
+async fn recover(
+    (repository, archive): (&Repository, &Archive),
+    data: (&Site, &Name),
+    at: u64,
+    args: &RestoreArgs,
+) -> Result<backup::Snapshot, Failure> {
+    let failed =
+        |why: &dyn ToString| Failure::Failed(format!("cannot restore to {}: {}", date(at), why.to_string()));
+    let pieces = archive.until(at).ok_or_else(|| failed(&why_not(archive, at, &args.backup)))?;
+    let (read, all) = (Cell::new(0), size(pieces.iter().map(|piece| piece.bytes).sum()));
+    let started = Recovery::start(repository, &pieces, data, at, |chunk| count(&read, chunk));
+    let started =
+        progress::during_steps(|| format!("unpacking {} of {all}", size(read.get())), started).await;
+    let mut recovery = started.map_err(|error| failed(&error))?;
+    let bytes = write(&mut recovery.dump, "dumped after the replay", &args.output)
+        .await
+        .map_err(|error| failed(&error))?;
+    let id = pieces.first().map(|base| base.id.clone()).unwrap_or_default();
+    Ok(backup::Snapshot { id, unix_ms: at, bytes, from: String::new() })
+}
+
+fn why_not(archive: &Archive, at: u64, backup: &Name) -> String {
+    match archive.restorable() {
+        _ if at > now_unix_ms() => "that is in the future. A time without an offset is UTC".into(),
+        None => format!("this server has no log. That needs `point_in_time` in [backup.{backup}]"),
+        Some([_, last]) if at > last => {
+            format!("the log here ends at {}. `stead backup run {backup}` fetches the rest", date(last))
+        }
+        Some([first, _]) => {
+            format!("the log here is complete only after {}. Try another server, or a snapshot", date(first))
+        }
+    }
+}
+
+/// Returns the number of bytes. `label` follows it in the progress line.
+async fn write(reader: &mut Program, label: &str, path: &Path) -> io::Result<u64> {
+    if path == Path::new("-") {
+        return copy(reader, label, &mut io::stdout()).await;
+    }
     let name = path.with_added_extension(format!("partial-{}", std::process::id()));
     let (mut file, partial) =
         (File::options().write(true).create_new(true).mode(0o600).open(&name)?, Partial(name));
-    copy(repository, snapshot, &mut file).await?;
+    let bytes = copy(reader, label, &mut file).await?;
     file.sync_all()?;
-    fs::rename(&partial.0, path)
+    fs::rename(&partial.0, path).map(|()| bytes)
 }
 
-async fn copy(repository: &Repository, snapshot: &backup::Snapshot, to: &mut impl Write) -> io::Result<()> {
+async fn copy(reader: &mut Program, label: &str, to: &mut impl Write) -> io::Result<u64> {
     let written = Cell::new(0);
     let copying = async {
-        let mut reader = repository.read(snapshot).map_err(io::Error::other)?;
         while let Some(chunk) = reader.read().await.map_err(io::Error::other)? {
             to.write_all(&chunk)?;
-            written.set(written.get() + u64::try_from(chunk.len()).unwrap_or_default());
+            count(&written, &chunk);
         }
-        to.flush()
+        to.flush().map(|()| written.get())
     };
-    progress::during_steps(|| format!("{} of {}", size(written.get()), size(snapshot.bytes)), copying).await
+    progress::during_steps(|| format!("{} {label}", size(written.get())), copying).await
+}
+
+fn count(bytes: &Cell<u64>, chunk: &[u8]) {
+    bytes.set(bytes.get() + u64::try_from(chunk.len()).unwrap_or_default());
+}
+
+/// In Unix milliseconds.
+fn moment(text: &str) -> Result<u64, String> {
+    let text = text.trim().to_uppercase();
+    let text = text.trim_end_matches("UTC").trim_end().replace(" +", "+").replace(" -", "-");
+    let at = text.parse::<jiff::Timestamp>().or_else(|_| format!("{text}Z").parse());
+    let unix_ms = at.ok().and_then(|at| at.as_millisecond().try_into().ok());
+    unix_ms.ok_or_else(|| {
+        "write a date and a time, such as '2027-03-01 14:05' or '2027-03-01 15:05:30+01:00'".into()
+    })
 }
 
 impl Drop for Partial {
     fn drop(&mut self) {
         // It is gone if it was complete.
         let _ = fs::remove_file(&self.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_read_as_stead_postgresql_and_date_print_it() {
+        let same = [
+            "2027-01-15 08:00",
+            "2027-01-15 08:00:00Z",
+            " 2027-01-15t08:00:00z",
+            "2027-01-15 08:00:00.000 UTC",
+            "2027-01-15 09:00:00+01",
+            "2027-01-15 03:00:00 -0500",
+        ];
+        assert_eq!(same.map(moment), same.map(|_| Ok(1_800_000_000_000)));
+        for bad in ["", "08:00", "2027-01-15", "2027-02-30 08:00", "2027-01-15 08:00 CET", "1969-01-01 00:00"]
+        {
+            assert!(moment(bad).is_err(), "{bad}");
+        }
     }
 }

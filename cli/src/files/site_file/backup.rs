@@ -12,6 +12,7 @@ const EVERY_MS_DEFAULT: u32 = 3_600_000;
 const KEEP_DEFAULT: Keep = Keep { within_ms: BACKUP_KEEP_MS_MIN, daily: 60, monthly: 12 };
 /// 49 days, the longest duration that the site can hold.
 const KEEP_MS_MAX: u32 = 4_233_600_000;
+const POINT_IN_TIME_MS: std::ops::RangeInclusive<u32> = 86_400_000..=KEEP_MS_MAX;
 const DIRECTORY_DEFAULT: &str = "/var/backups/stead";
 const PASSWORD_FILE_DEFAULT: &str = "/etc/stead/backup.password";
 const PROVE_AT_MINUTE_DEFAULT: u16 = 4 * 60;
@@ -36,6 +37,10 @@ pub(super) fn read(table: &Table<'_>, name: &Name, site: &Site) -> Option<Backup
         credentials_file: path("credentials_file"),
         proof: proof(table.get("prove").and_then(|value| value.table()).as_ref(), &servers, database_default),
         servers,
+        point_in_time_ms: table
+            .get("point_in_time")
+            .and_then(|value| value.ms(POINT_IN_TIME_MS, "7d"))
+            .unwrap_or(0),
     };
     table.finish();
     places.map(|_| spec)
@@ -107,7 +112,7 @@ mod tests {
             "{DATABASE}[backup.main]\nto = ['a', 'b']\n\
              [backup.far]\nof = 'main'\nto = ['c', '/mnt/disk/', 'a', 's3:https://s3.example.org/b']\nevery = '1d'\n\
              keep = {{ within = '30d', daily = 0, monthly = 3 }}\ndirectory = '/srv/b/'\npassword_file = '/p'\n\
-             credentials_file = '/c'\nprove = {{ on = ['a'], at = '3:05', database = 'shop', query = \"select 'x\\\"'\\n\", least = 9 }}\n"
+             credentials_file = '/c'\npoint_in_time = '7d'\nprove = {{ on = ['a'], at = '3:05', database = 'shop', query = \"select 'x\\\"'\\n\", least = 9 }}\n"
         );
         let site = SiteFile::parse("site.toml", &text).unwrap().site;
         let specs = site
@@ -121,7 +126,7 @@ mod tests {
     #[test]
     fn all_errors_of_backups_are_reported_at_once() {
         let text = format!(
-            "{DATABASE}[backup.a]\nto = ['s3:https://key:secret@host/b']\nevery = '1s'\n\
+            "{DATABASE}[backup.a]\nto = ['s3:https://key:secret@host/b']\nevery = '1s'\npoint_in_time = '7d'\n\
              [backup.main]\nto = ['a']\nkeep = {{ within = '1d', weekly = 4 }}\ndirectory = 'backups'\n\
              prove = {{ on = ['b'], at = '24:00', query = '' }}\n[backup.c]\nof = 'main'\n"
         );

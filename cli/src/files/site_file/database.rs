@@ -4,7 +4,7 @@ use crate::files::document::{Table, Value};
 use stead_proto::id::Name;
 use stead_proto::limits::{DATABASE_PATIENCE_MS_MIN, PATIENCE_MS_MAX};
 use stead_proto::site::Site;
-use stead_proto::site::database::{Alone, DatabaseSpec, Installation};
+use stead_proto::site::database::{Alone, DatabaseSpec, Installation, MYSQL_UNIT};
 
 const ON_EXAMPLE: &str = "[\"a\", \"b\"]";
 const PORT_DEFAULT: u16 = 6_432;
@@ -33,13 +33,17 @@ pub(super) fn read(table: &Table<'_>, site: &Site) -> Option<DatabaseSpec> {
 
 fn installation(table: &Table<'_>) -> Option<Installation> {
     let path = |value: Value<'_>| value.text().map(|text| text.trim_end_matches('/').into());
-    match (table.get("unit"), table.get("directory"), table.get("programs")) {
-        (Some(unit), None, None) => unit.text().map(|unit| Installation::Unit(unit.into())),
-        (None, Some(data), Some(programs)) => {
+    match (table.get("container"), table.get("unit"), table.get("directory"), table.get("programs")) {
+        (Some(name), None, None, None) => name.text().map(|name| Installation::Container(name.into())),
+        (None, Some(unit), None, None) => unit.text().map(|unit| match unit {
+            "mysql" | MYSQL_UNIT => Installation::MySql,
+            _ => Installation::Unit(unit.into()),
+        }),
+        (None, None, Some(data), Some(programs)) => {
             path(data).zip(path(programs)).map(|(data, programs)| Installation::Directory { data, programs })
         }
         _ => {
-            let text = "needs either `unit`, or `directory` and `programs`; write for example unit = \"postgresql@15-main.service\"";
+            let text = "needs either `unit`, or `container`, or `directory` and `programs`; write for example unit = \"postgresql@15-main.service\"";
             table.complain("", text);
             None
         }
@@ -68,15 +72,27 @@ mod tests {
         let text = format!(
             "{ENDPOINT}[database.main]\non = ['a', 'b']\nunit = 'postgresql@15-main'\n\
              [database.other]\non = ['b', 'a']\ndirectory = '/srv/pg/data/'\nprograms = '/opt/pg/bin'\nport = 7000\n\
-             alone = 'Wait'\npatience = '5s'\n"
+             alone = 'Wait'\npatience = '5s'\n[database.third]\non = ['a', 'b']\ncontainer = 'app-db-1'\nport = 7001\n"
         );
         let site = SiteFile::parse("site.toml", &text).unwrap().site;
         let specs =
             site.databases.values().map(|it| (it.port, it.alone, it.patience_ms, it.endpoint.is_some()));
         assert_eq!(
             Vec::from_iter(specs),
-            [(6_432, Alone::Write, 2_000, true), (7_000, Alone::Wait, 5_000, true)]
+            [
+                (6_432, Alone::Write, 2_000, true),
+                (7_000, Alone::Wait, 5_000, true),
+                (7_001, Alone::Write, 2_000, true)
+            ]
         );
+        assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
+    }
+
+    #[test]
+    fn the_unit_tells_mysql_from_mariadb() {
+        let site =
+            SiteFile::parse("site.toml", "[database.main]\non = ['a', 'b']\nunit = 'mysql'\n").unwrap().site;
+        assert!(site.databases.values().all(|it| it.installation == Installation::MySql));
         assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
     }
 
@@ -85,7 +101,8 @@ mod tests {
         let text = "[database.a]\non = ['a', 'a']\nunit = 'postgresql.service'\nendpoint = 'www'\nalone = 'no'\n\
                     [database.b]\non = ['a', 'b']\ndirectory = \"/srv/it's\"\nprograms = 'bin'\npatience = '1ms'\n\
                     [database.c]\non = ['a', 'b']\nunit = 'postgresql@15-main'\nport = 80\n\
-                    [database.d]\non = 'a'\ndirectory = '/srv/pg'\n";
+                    [database.d]\non = 'a'\ndirectory = '/srv/pg'\n\
+                    [database.e]\non = ['a', 'b']\ncontainer = '--privileged'\nport = 7000\n";
         let problems = SiteFile::parse("site.toml", text).unwrap_err();
         insta::assert_snapshot!(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
     }

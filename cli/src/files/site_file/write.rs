@@ -158,6 +158,8 @@ fn database(name: &Name, spec: &DatabaseSpec) -> String {
     lines.set("on", names(spec.on.iter()));
     match &spec.installation {
         Installation::Unit(unit) => lines.set("unit", quoted(unit)),
+        Installation::MySql => lines.set("unit", quoted(stead_proto::site::database::MYSQL_UNIT)),
+        Installation::Container(name) => lines.set("container", quoted(name)),
         Installation::Directory { data, programs } => {
             lines.set("directory", quoted(data));
             lines.set("programs", quoted(programs));
@@ -197,6 +199,9 @@ fn backup(name: &Name, spec: &BackupSpec) -> String {
         "keep",
         format!("{{ within = \"{}\", daily = {daily}, monthly = {monthly} }}", ms_text(within_ms)),
     );
+    if spec.point_in_time_ms > 0 {
+        lines.set("point_in_time", quoted(&ms_text(spec.point_in_time_ms)));
+    }
     lines.set("directory", quoted(&spec.directory));
     lines.set("password_file", quoted(&spec.password_file));
     spec.credentials_file.iter().for_each(|file| lines.set("credentials_file", quoted(file)));

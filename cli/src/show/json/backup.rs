@@ -21,6 +21,8 @@ pub struct Backup {
     pub newest: Option<Snapshot>,
     /// The time of the last snapshot that the node has restored as a proof.
     pub proven_unix_ms: Option<u64>,
+    /// With `point_in_time`: the database can be restored to any moment between these two.
+    pub restorable_unix_ms: Option<[u64; 2]>,
     /// What is wrong and what to do about it.
     pub problem: Option<String>,
 }

@@ -58,6 +58,7 @@ fn backup(agreement: &Agreement<'_>, state: &State, name: &Name, node: &str) -> 
         count: seen.snapshots,
         newest: seen.newest.map(|newest| snapshot(node, &newest)),
         proven_unix_ms: seen.proven_unix_ms,
+        restorable_unix_ms: seen.restorable_unix_ms,
         problem: problem.map(|problem| format!("{node} {problem}")),
     }
 }

@@ -76,6 +76,12 @@ impl Admin {
             Request::Snapshots(backup) => {
                 Answer::Snapshots(self.snapshots.borrow().get(&backup).cloned().unwrap_or_default())
             }
+            Request::Survey(installation) if requester == Requester::Operator => {
+                let cluster = self.state.borrow().cluster;
+                let survey = Box::pin(crate::database::survey(&installation, cluster)).await;
+                survey.map_or_else(|error| unavailable(error.to_string()), Answer::Survey)
+            }
+            Request::Survey(_) => unavailable("only operators may send this request".into()),
             Request::Remains => self.log_summary(),
             Request::Recover(signed) => self.recover(signed).await,
         }
@@ -97,7 +103,8 @@ impl Admin {
             | Answer::Remains(_)
             | Answer::Recovers(_)
             | Answer::History(_)
-            | Answer::Snapshots(_) => None,
+            | Answer::Snapshots(_)
+            | Answer::Survey(_) => None,
         }
     }
 

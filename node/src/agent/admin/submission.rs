@@ -180,7 +180,8 @@ impl Admin {
             | Answer::Remains(_)
             | Answer::Recovers(_)
             | Answer::History(_)
-            | Answer::Snapshots(_) => {
+            | Answer::Snapshots(_)
+            | Answer::Survey(_) => {
                 let why = format!("this node's state does not confirm the answer of leader {leader}");
                 Attempt::Uncertain(Answer::Unavailable { why, unknown: true })
             }
@@ -198,7 +199,8 @@ impl Admin {
             | Answer::Remains(_)
             | Answer::Recovers(_)
             | Answer::History(_)
-            | Answer::Snapshots(_) => return false,
+            | Answer::Snapshots(_)
+            | Answer::Survey(_) => return false,
         };
         let mut states = self.state.clone();
         let applied = timeout(APPLY_DEADLINE, states.wait_for(|state| state.applied >= index));

@@ -33,7 +33,7 @@ impl CatchUp {
         let _ = std::fs::remove_file(&self.path);
     }
 
-    /// The position for this process and thread. If it is unknown, the primary is asked in the background.
+    /// The position for this process and thread. If it is unknown, `primary` is run in the background, and prints it.
     pub(super) fn target(&mut self, applier: Option<(Pid, u64)>, primary: Option<Command>) -> Option<u64> {
         let (pid, thread) = applier?;
         let applier = format!("{} {} {thread}", self.boot, pid.as_raw_nonzero());
@@ -44,7 +44,6 @@ impl CatchUp {
         }
         let target = self.known.as_ref().filter(|(its, _)| *its == applier).map(|(_, lsn)| *lsn);
         if let Some(mut client) = primary.filter(|_| target.is_none() && self.asking.is_empty()) {
-            client.args(["--vertical", "--execute=select @@gtid_binlog_pos as applied"]);
             self.asking.spawn(async move {
                 Some((applier, Look::parse(&print(&mut client).await.ok()?).applied().lsn))
             });

@@ -1,4 +1,4 @@
-//! MariaDB's data directory, the directory beside it, and stead's file of settings.
+//! The data directory, the directory beside it, and stead's file of settings.
 //!
 //! **Invariant.** Root changes only directories that belong to root. Within the data directory it only reads.
 
@@ -13,15 +13,15 @@ use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::site::database::is_plain_path;
 use tokio::process::Command;
 
+use super::dialect::Dialect;
 use crate::database::disk::{Processes, read_text, without_database};
 use crate::database::error::Error;
 use crate::database::program::{command_as, print};
 
-/// Debian's `my.cnf` reads this directory last.
-const SETTINGS: &str = "/etc/mysql/mariadb.conf.d/99-stead.cnf";
 const DATA_DEFAULT: &str = "/var/lib/mysql";
 
 pub(super) struct Directory {
+    pub(super) dialect: &'static Dialect,
     pub(super) data: PathBuf,
     /// `DATA.stead`, for new copies and replaced data.
     pub(super) side: PathBuf,
@@ -30,8 +30,8 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    pub(super) async fn find(cluster: ClusterId) -> Result<Self, Error> {
-        let options = options().await?;
+    pub(super) async fn find(dialect: &'static Dialect, cluster: ClusterId) -> Result<Self, Error> {
+        let options = options(dialect).await?;
         let data = Path::new(
             options.lines().rev().find_map(|line| line.strip_prefix("--datadir=")).unwrap_or(DATA_DEFAULT),
         );
@@ -41,7 +41,7 @@ impl Directory {
             |path: &Path| fs::metadata(path).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o002 == 0);
         if !data.to_str().is_some_and(is_plain_path) || !data.ancestors().skip(1).all(is_of_root) {
             let rule = "may have only letters, digits and - _ . @ +, and all directories above it must belong to root";
-            return Err(Error::Refused(format!("MariaDB's directory {data:?} {rule}")));
+            return Err(Error::Refused(format!("the directory {data:?} {rule}")));
         }
         let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
         if device(&data).is_some_and(|own| data.parent().and_then(device) != Some(own)) {
@@ -51,6 +51,7 @@ impl Directory {
             Ok::<u32, Error>(serde_json::from_str(&print(Command::new("id").args([flag, "mysql"])).await?)?)
         };
         Ok(Self {
+            dialect,
             side: data.with_added_extension("stead"),
             data,
             owner: (id("-u").await?, id("-g").await?),
@@ -72,7 +73,7 @@ impl Directory {
         Processes { data: &self.data, names: ["mariadbd", "mysqld"] }
     }
 
-    /// MariaDB has no identifier, so stead takes the time at which the directory was made, and keeps it in the marker.
+    /// The data has no identifier, so stead takes the time at which the directory was made, and keeps it in the marker.
     pub(super) fn inspect(&self) -> Result<Data, Error> {
         let Some(schema) = fs::symlink_metadata(self.data.join("mysql")).ok().filter(fs::Metadata::is_dir)
         else {
@@ -84,7 +85,11 @@ impl Directory {
             .and_then(|at| at.duration_since(UNIX_EPOCH).ok()?.as_nanos().try_into().ok());
         let (marker, system_id) = self.marker().unzip();
         let system_id = system_id.or(born).unwrap_or(schema.ino());
-        Ok(Data::Present { system_id, marker, starts_read_only: Path::new(SETTINGS).exists() })
+        Ok(Data::Present {
+            system_id,
+            marker,
+            starts_read_only: Path::new(self.dialect.settings_file).exists(),
+        })
     }
 
     pub(super) fn marker_text(&self, record: &Record) -> String {
@@ -129,12 +134,13 @@ impl Directory {
 }
 
 /// The server's options from all files of settings, one on each line.
-pub(super) async fn options() -> Result<String, Error> {
-    print(Command::new("my_print_defaults").arg("--mysqld").env_remove("HOME")).await
+pub(super) async fn options(dialect: &Dialect) -> Result<String, Error> {
+    print(Command::new("my_print_defaults").arg(dialect.options_argument).env_remove("HOME")).await
 }
 
-pub(super) fn write_settings(text: &str) -> Result<(), Error> {
-    let (path, new) = (Path::new(SETTINGS), Path::new(SETTINGS).with_extension("new"));
+pub(super) fn write_settings(dialect: &Dialect, me: NodeId) -> Result<(), Error> {
+    let (name, text) = (dialect.settings_file, &dialect.settings(me));
+    let (path, new) = (Path::new(name), Path::new(name).with_extension("new"));
     let write = || {
         let mut file = File::create(&new)?;
         file.set_permissions(Permissions::from_mode(0o644))?;
@@ -143,13 +149,13 @@ pub(super) fn write_settings(text: &str) -> Result<(), Error> {
     };
     match read_text(path).filter(|before| before == text).map_or_else(write, |_| Ok(())) {
         // The agent's unit opens only directories that exist at its start.
-        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Err(Error::Refused(format!(
-            "{SETTINGS} is read-only for the agent. Run `systemctl restart stead`"
-        ))),
+        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
+            Err(Error::Refused(format!("{name} is read-only for the agent. Run `systemctl restart stead`")))
+        }
         result => result.map_err(Error::at(path)),
     }
 }
 
-pub(super) fn remove_settings() -> Result<(), Error> {
-    fs::remove_file(SETTINGS).map_err(Error::at(Path::new(SETTINGS)))
+pub(super) fn remove_settings(dialect: &Dialect) -> Result<(), Error> {
+    fs::remove_file(dialect.settings_file).map_err(Error::at(Path::new(dialect.settings_file)))
 }

@@ -1,4 +1,4 @@
-//! The meaning of MariaDB's answers.
+//! The meaning of the server's answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -7,8 +7,10 @@ use stead_proto::database::relay::node_of_role;
 use stead_proto::database::{Position, Sender, Writable};
 use stead_proto::id::NodeId;
 
-use super::sql::{COPY_IDS_MIN, awaited};
+use super::dialect::{COPY_IDS_MIN, awaited};
 
+/// In MySQL, the numbers of this source's transactions are epochs.
+pub(super) const TIMELINES_UUID: &str = "57ead000-0000-0000-0000-000000000000";
 /// The primary does not have the GTID from which the copy wants to go on.
 const REFUSED: u32 = 1_236;
 
@@ -55,13 +57,14 @@ impl Look {
         if self.applier().is_some() && received.lsn > applied.lsn { received } else { applied }
     }
 
-    /// stead's settings use only the domain 0.
+    /// With stead's settings, MariaDB uses only the domain 0.
     fn position(&self, name: &str) -> Position {
         let read = |gtid: &str| {
             let (timeline, lsn) = gtid.trim().strip_prefix("0-")?.split_once('-')?;
             Some(Position { timeline: timeline.parse().ok()?, lsn: lsn.parse().ok()? })
         };
-        self.get(name).unwrap_or_default().split(',').find_map(read).unwrap_or_default()
+        let text = self.get(name).unwrap_or_default();
+        text.split(',').find_map(read).unwrap_or_else(|| position_of_set(text))
     }
 
     /// The thread that applies what was received. The next one discards the rest.
@@ -87,11 +90,11 @@ impl Look {
             && (runs || has_failed)
     }
 
-    /// The text of the error may quote the site's data, so it stays in MariaDB.
+    /// The text of the error may quote the site's data, so it stays in the server.
     pub(super) fn replication_error(&self) -> Option<String> {
         let code = Some(self.number::<u32>("Last_SQL_Errno")).filter(|code| *code != 0)?;
         Some(format!(
-            "the copy cannot apply a change (error {code}), and will be replaced. See `show slave status`"
+            "the copy cannot apply a change (error {code}), and will be replaced. See `show replica status`"
         ))
     }
 
@@ -113,12 +116,34 @@ impl Look {
     }
 }
 
+/// Reads a set of MySQL's GTIDs, such as `UUID:1-5:7,UUID:2`. Its parts may also be tags.
+fn position_of_set(text: &str) -> Position {
+    let mut position = Position::default();
+    for (source, ranges) in text.split(',').filter_map(|part| part.trim().split_once(':')) {
+        for range in ranges.split(':') {
+            let (first, last) = range.split_once('-').unwrap_or((range, range));
+            let (Ok(first), Ok(last)) = (first.parse::<u64>(), last.parse::<u64>()) else { continue };
+            position.lsn = position.lsn.saturating_add(last.saturating_add(1).saturating_sub(first));
+            if source == TIMELINES_UUID {
+                position.timeline = position.timeline.max(last.try_into().unwrap_or(u32::MAX));
+            }
+        }
+    }
+    position
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const COPY: &str = "*** 1. row ***\nread_only: 1\n  applied: 7-1-3,0-12-40\n  applier: 9\n*** 1. row ***\n \
                         Slave_IO_Running: Yes\nSlave_SQL_Running: Yes\nLast_Error: \nGtid_IO_Pos: 0-15-44\n";
+
+    #[test]
+    fn a_set_of_gtids_is_counted() {
+        let look = Look::parse(&format!("applied: 0a-1:1-5:9:tag:1-2,{TIMELINES_UUID}:12:40-41,ff-2:7"));
+        assert_eq!(look.applied(), Position { timeline: 41, lsn: 12 });
+    }
 
     #[test]
     fn what_was_received_counts_only_while_it_is_being_applied() {

@@ -1,50 +1,54 @@
-//! The local MariaDB of Debian's package: finds it, and looks at it. `actions.rs` changes it.
+//! The local MariaDB or MySQL of a distribution's package: finds it, and looks at it. `actions.rs` changes it.
 //!
 //! The agent uses the account `mysql@localhost` over the Unix socket. Replication is semi-synchronous, by GTID.
-//! A primary's `server_id` is its epoch, so the last GTID of a copy tells both its timeline and its position.
 
 mod actions;
 mod catch_up;
+mod dialect;
 mod directory;
 mod look;
+mod mysql;
 mod scripts;
 mod sql;
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 use stead_proto::database::relay::{MARIADB_COPIES_ADDRESS, role_of};
-use stead_proto::database::{Data, Local, Sender, Server, Standby};
+use stead_proto::database::{Data, Local, Sender, Server, Standby, Survey};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::roster::bounded_text;
-use stead_proto::site::database::DatabaseSpec;
+use stead_proto::site::database::{DatabaseSpec, Installation};
 use tokio::process::Command;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
+use zeroize::Zeroizing;
 
 use super::error::Error;
 use super::password::Password;
 use super::program::{QUICK, print};
 use super::session::Session;
 use catch_up::CatchUp;
+use dialect::Dialect;
 use directory::Directory;
 use look::Look;
 
-const VERSION_MIN: (u16, u16) = (10, 11);
 /// The check opens every table's definition.
 const CHECK_SETTINGS_EVERY: Duration = Duration::from_secs(30);
 const CHECK_BAD_SETTINGS_EVERY: Duration = Duration::from_secs(2);
 /// Replication that stops at once is not started more often.
 const RECONNECT_EVERY: Duration = Duration::from_secs(2);
+/// Longer than a keeper waits before it replaces a copy that is stuck.
+const COMPARE_EVERY: Duration = Duration::from_secs(120);
 /// The client's error for a server that does not listen.
 const NOT_LISTENING: &str = "ERROR 2002";
 
 pub(super) struct MariaDb {
+    dialect: &'static Dialect,
     directory: Directory,
     me: NodeId,
     platform: String,
-    password: Arc<Password>,
+    password: Zeroizing<String>,
     relay_port: u16,
     patience: Duration,
     /// The process that answered last, and its port.
@@ -56,6 +60,8 @@ pub(super) struct MariaDb {
     applier: Option<(Pid, u64)>,
     catch_up: CatchUp,
     configured_at: Option<Instant>,
+    /// The process whose data was found to have commits that the primary lacks, and when.
+    diverged: Option<(Pid, Instant)>,
     /// On a primary: what is known of its copy, and the number of confirmed commits at the last look.
     sender: (Sender, u64),
 }
@@ -64,19 +70,21 @@ impl MariaDb {
     pub(super) async fn find(
         spec: &DatabaseSpec,
         (cluster, me): (ClusterId, NodeId),
-        password: Arc<Password>,
+        password: &Password,
     ) -> Result<Self, Error> {
-        let directory = Directory::find(cluster).await?;
-        let found = print(directory.command("mariadbd").arg("--version")).await?;
-        let (major, minor) = version(&found)
-            .filter(|it| *it >= VERSION_MIN)
-            .ok_or(Error::Version { needed: "MariaDB 10.11", found })?;
+        let dialect = dialect_of(&spec.installation);
+        let directory = Directory::find(dialect, cluster).await?;
+        let (found, (min, end, needed)) =
+            (print(directory.command(dialect.server).arg("--version")).await?, dialect.versions);
+        let [major, minor, _] =
+            version(&found).filter(|it| (min..end).contains(it)).ok_or(Error::Version { needed, found })?;
         Ok(Self {
             catch_up: CatchUp::new(directory.side.join("caught-up")),
+            dialect,
             directory,
             me,
-            platform: format!("MariaDB {major}.{minor}"),
-            password,
+            platform: format!("{} {major}.{minor}", dialect.name),
+            password: password.native_for(&spec.installation),
             relay_port: spec.port,
             patience: Duration::from_millis(spec.patience_ms.into()),
             address: None,
@@ -84,6 +92,7 @@ impl MariaDb {
             unsafe_setting: None,
             applier: None,
             configured_at: None,
+            diverged: None,
             sender: (Sender { flushed: 0, replayed: 0 }, 0),
         })
     }
@@ -94,13 +103,11 @@ impl MariaDb {
 
     pub(super) async fn observe(&mut self) -> Local {
         let (server, error) = match self.look().await {
-            Ok(look) if look.number::<u64>("lack_room") > 0 => {
-                (Server::Hung, Some("the disk is full".into()))
-            }
+            Ok(look) if self.lacks_room(&look) => (Server::Hung, Some("the disk is full".into())),
             Ok(look) => self.interpret(&look),
             Err(Error::Stopped) => (Server::Stopped, None),
-            Err(Error::Timeout) => (Server::Hung, Some("MariaDB does not answer".into())),
-            Err(error) => (Server::Unavailable, advice(&error.to_string())),
+            Err(Error::Timeout) => (Server::Hung, Some(format!("{} does not answer", self.dialect.name))),
+            Err(error) => (Server::Unavailable, advice(self.dialect, &error.to_string())),
         };
         let (data, error) = match block_in_place(|| self.directory.inspect()) {
             Ok(data) => (data, error),
@@ -120,18 +127,24 @@ impl MariaDb {
             at.elapsed() >= if advice.is_some() { CHECK_BAD_SETTINGS_EVERY } else { CHECK_SETTINGS_EVERY }
         };
         let had_session = self.session.is_some();
-        let answer = match self.query(sql::LOOK, self.patience).await {
+        let answer = match self.query(self.dialect.look, self.patience).await {
             // Somebody may have ended just this session.
-            Err(Error::Refused(_)) if had_session => self.query(sql::LOOK, self.patience).await?,
+            Err(Error::Refused(_)) if had_session => self.query(self.dialect.look, self.patience).await?,
             other => other?,
         };
         let look = Look::parse(&answer);
         self.address = self.session.as_ref().map(|(pid, _)| (*pid, look.number("port")));
         if self.unsafe_setting.as_ref().is_none_or(is_due) {
-            let found = self.query(sql::UNSAFE_SETTING, QUICK).await?;
+            let found = self.query(self.dialect.unsafe_setting, QUICK).await?;
             self.unsafe_setting = Some((Instant::now(), Look::parse(&found).get("advice").map(bounded_text)));
         }
         Ok(look)
+    }
+
+    /// MySQL does not show that a commit waits for room in the binary log.
+    fn lacks_room(&self, look: &Look) -> bool {
+        let is_full = || rustix::fs::statvfs(&self.directory.data).is_ok_and(|disk| disk.f_bavail == 0);
+        look.number::<u64>("lack_room") > 0 || (look.number::<u64>("committing") > 0 && is_full())
     }
 
     /// Also returns why replication fails.
@@ -145,16 +158,19 @@ impl MariaDb {
         }
         let position = look.received();
         self.applier = self.applier_in(look);
-        let (client, is_streaming) = (self.primary_client("mariadb"), look.is_streaming());
-        let target = block_in_place(|| self.catch_up.target(self.applier, is_streaming.then_some(client)));
+        let is_streaming = look.is_streaming();
+        let client = is_streaming.then(|| self.ask_primary(self.dialect.position));
+        let target = block_in_place(|| self.catch_up.target(self.applier, client));
+        let has_diverged =
+            self.diverged.is_some_and(|(pid, at)| Some(pid) == self.pid() && at.elapsed() < COMPARE_EVERY);
         let is_recent = self.configured_at.is_some_and(|at| at.elapsed() < RECONNECT_EVERY);
         let standby = Standby {
             position,
             is_streaming,
-            is_configured: is_recent || look.replicates(&role_of(self.me), self.relay_port),
+            is_configured: is_recent || has_diverged || look.replicates(&role_of(self.me), self.relay_port),
             has_slots: !look.nodes("accounts").is_empty(),
             may_have_forgotten: target.is_none_or(|lsn| position.lsn < lsn),
-            has_diverged: Some(look.is_refused()),
+            has_diverged: Some(has_diverged || look.is_refused()),
         };
         (Server::Standby(standby), look.replication_error())
     }
@@ -172,7 +188,7 @@ impl MariaDb {
                 Some((_, session)) => session,
                 None => {
                     let mut session = self.connect()?;
-                    session.query(&sql::begin()).await.map(|_| session)?
+                    session.query(self.dialect.begin).await.map(|_| session)?
                 }
             };
             session.query(sql).await.map(|rows| (session, rows))
@@ -183,9 +199,9 @@ impl MariaDb {
     }
 
     fn connect(&self) -> Result<Session, Error> {
-        let mut client = self.directory.local_client("mariadb");
+        let mut client = self.directory.local_client(self.dialect.client);
         client.arg("--column-names");
-        Session::open_mariadb(client)
+        (self.dialect.open)(client)
     }
 
     fn pid(&self) -> Option<Pid> {
@@ -195,36 +211,50 @@ impl MariaDb {
 
     /// A client's arguments that lead to the primary. It needs the password too.
     fn primary_arguments(&self) -> String {
-        let (port, role) = (self.relay_port, role_of(self.me));
+        let (port, role, plain) = (self.relay_port, role_of(self.me), self.dialect.plain);
         format!(
-            "--no-defaults --protocol=tcp --skip-ssl --host={MARIADB_COPIES_ADDRESS} --port={port} --user={role}"
+            "--no-defaults --protocol=tcp {plain} --host={MARIADB_COPIES_ADDRESS} --port={port} --user={role}"
         )
     }
 
-    fn primary_client(&self, program: &str) -> Command {
-        let mut client = self.directory.command(program);
-        client.args(self.primary_arguments().split(' ')).env("MYSQL_PWD", &*self.password.text);
+    /// A command that prints the primary's answer.
+    fn ask_primary(&self, sql: &str) -> Command {
+        let mut client = self.directory.command(self.dialect.client);
+        client.args(self.primary_arguments().split(' ')).env("MYSQL_PWD", &*self.password);
+        client.args(["--vertical", "--execute", sql]);
         client
     }
 }
 
-pub(super) async fn dump_command(cluster: ClusterId) -> Result<Command, Error> {
-    let mut command = Directory::find(cluster).await?.local_client("mariadb-dump");
-    command.args(scripts::DUMP_OPTIONS.split(' '));
+pub(super) async fn dump_command(installation: &Installation, cluster: ClusterId) -> Result<Command, Error> {
+    let dialect = dialect_of(installation);
+    let mut words = dialect.dump.split(' ');
+    let mut command = Directory::find(dialect, cluster).await?.local_client(words.next().unwrap_or_default());
+    command.args(words).args(dialect.dump_for_backup);
     Ok(command)
 }
 
+pub(super) async fn survey(installation: &Installation, cluster: ClusterId) -> Result<Survey, Error> {
+    let directory = Directory::find(dialect_of(installation), cluster).await?;
+    super::disk::survey(&directory.data, directory.inspect()?, directory.command("/bin/sh"), &directory.data)
+        .await
+}
+
+fn dialect_of(installation: &Installation) -> &'static Dialect {
+    if *installation == Installation::MySql { &mysql::MYSQL } else { &sql::MARIADB }
+}
+
 /// Reads the output of `mariadbd --version`.
-fn version(text: &str) -> Option<(u16, u16)> {
-    let mut numbers = text.split_once("Ver ")?.1.split('.').map(str::parse);
-    numbers.next()?.ok().zip(numbers.next()?.ok())
+fn version(text: &str) -> Option<[u16; 3]> {
+    let mut numbers =
+        text.split_once("Ver ")?.1.split(|c: char| !c.is_ascii_digit()).map_while(|it| it.parse().ok());
+    Some([numbers.next()?, numbers.next()?, numbers.next()?])
 }
 
 /// `None` while the server starts or stops.
-fn advice(error: &str) -> Option<String> {
+fn advice(dialect: &Dialect, error: &str) -> Option<String> {
     if error.contains("Access denied") {
-        let grant = "grant all on *.* to mysql@localhost identified via unix_socket with grant option";
-        return Some(format!("stead needs an account in MariaDB. Run there: {grant}"));
+        return Some(format!("stead needs an account. Run there: {}", dialect.account));
     }
     (!error.starts_with(NOT_LISTENING)).then(|| error.into())
 }

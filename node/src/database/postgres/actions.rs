@@ -9,6 +9,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Postgres, scripts, sql};
+use crate::database::disk::until;
 use crate::database::error::Error;
 use crate::database::inputs::Inputs;
 use crate::database::program::{self, COPY_SILENCE_MAX, PROVE_WITHIN, QUICK, SLOW};
@@ -23,7 +24,10 @@ impl Postgres {
     ) -> Result<(), Error> {
         match action {
             Action::Start => self.start().await,
-            Action::Stop => self.stop().await,
+            Action::Stop => {
+                self.drain().await;
+                self.stop().await
+            }
             Action::Kill => self.kill().await,
             Action::Configure => self.configure().await,
             Action::Mark(marker) => self.mark(*marker).await,
@@ -43,6 +47,10 @@ impl Postgres {
                 self.refill(scripts::COPY, if *keeps_old { "yes" } else { "" }, inputs).await
             }
         }
+    }
+
+    pub(in crate::database) async fn keep_log(&mut self, ms: Option<u64>) -> Result<(), Error> {
+        self.query(&sql::keep_log(ms), self.patience).await.map(drop)
     }
 
     pub(in crate::database) async fn release(&mut self) -> Result<(), Error> {
@@ -65,6 +73,14 @@ impl Postgres {
         // Sessions of a postmaster that was killed may still run.
         self.kill().await?;
         self.run(scripts::START_READ_ONLY, "").await?;
+        if let Some(container) = &self.directory.container {
+            container.control(&["start"]).await?;
+            let ended = || Error::Refused(format!("it does not run. See `docker logs {}`", container.name));
+            return until(QUICK, || self.directory.postmaster().is_some())
+                .await
+                .then_some(())
+                .ok_or_else(ended);
+        }
         let started = match &self.unit {
             None => self.run(scripts::START, "").await,
             Some(unit) => program::systemctl("restart", unit).await,
@@ -77,6 +93,10 @@ impl Postgres {
     }
 
     async fn stop(&mut self) -> Result<(), Error> {
+        if let Some(container) = &self.directory.container {
+            // If Docker hangs, the signals below still work.
+            let _ = container.control(&["stop", "-t", "8"]).await;
+        }
         if let Some(postmaster) = self.directory.postmaster() {
             self.directory.processes().stop(postmaster.pid, Signal::INT).await;
         }
@@ -85,7 +105,12 @@ impl Postgres {
 
     async fn kill(&mut self) -> Result<(), Error> {
         self.session = None;
-        self.directory.processes().kill(&[Signal::QUIT, Signal::KILL]).await
+        self.directory.processes().kill(&[Signal::QUIT, Signal::KILL]).await?;
+        match &self.directory.container {
+            // Otherwise Docker may restart it.
+            Some(container) => container.control(&["stop", "-t", "1"]).await,
+            None => Ok(()),
+        }
     }
 
     async fn configure(&mut self) -> Result<(), Error> {
@@ -177,7 +202,8 @@ impl Postgres {
     fn script(&self, script: &str, text: &str) -> Command {
         let mut command = self.command("/bin/sh");
         command.args(["-ec", scripts::LOCKED, script]);
-        command.env("DATA", &self.directory.data).env("SIDE", &self.directory.side).env("TEXT", text);
+        let [data, side] = self.directory.inner_paths();
+        command.env("DATA", data).env("SIDE", side).env("TEXT", text);
         command
     }
 

@@ -4,9 +4,14 @@
 //! neither `postgresql.conf` nor `pg_hba.conf`.
 
 mod actions;
+mod backup;
+mod container;
 mod directory;
 mod scripts;
+mod sessions;
 mod sql;
+
+pub(super) use backup::dump_command;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,10 +19,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 use stead_proto::database::relay::role_of;
-use stead_proto::database::{Data, Local, Server};
+use stead_proto::database::{Data, Local, Server, Survey};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::roster::bounded_text;
-use stead_proto::site::database::{DatabaseSpec, Installation, cluster_of_unit, is_plain_path};
+use stead_proto::site::database::{DatabaseSpec, Installation, is_plain_path};
 use tokio::process::Command;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
@@ -27,6 +32,7 @@ use super::error::Error;
 use super::password::Password;
 use super::program::print;
 use super::session::Session;
+pub(crate) use directory::programs_of;
 use directory::{Directory, Postmaster};
 
 const VERSION_MIN: u16 = 13;
@@ -58,8 +64,10 @@ impl Postgres {
         (cluster, me): (ClusterId, NodeId),
         password: Arc<Password>,
     ) -> Result<Self, Error> {
-        let (directory, programs) = (locate(spec, cluster).await?, programs_of(spec));
-        let passfile = directory.side.join("password").to_string_lossy().into_owned();
+        let (directory, programs) =
+            (Directory::find(&spec.installation, cluster).await?, programs_of(&spec.installation));
+        let [_, side] = directory.inner_paths();
+        let passfile = side.join("password").to_string_lossy().into_owned();
         if !is_plain_path(&passfile) {
             return Err(Error::Refused(format!(
                 "the path {:?} may have only letters, digits and - _ . @ +",
@@ -155,15 +163,14 @@ impl Postgres {
         if !postmaster.is_ready {
             return Err(Error::Refused("PostgreSQL is starting or stopping".into()));
         }
-        let mut psql = self.command(self.programs.join("psql"));
-        psql.env("PGHOST", &postmaster.socket_dir).env("PGPORT", postmaster.port.to_string());
-        psql.envs([("PGDATABASE", "postgres"), ("PGAPPNAME", "stead"), ("PGOPTIONS", OPTIONS)]);
+        let mut psql = self.directory.client("psql", &self.programs, postmaster);
+        psql.envs([("PGAPPNAME", "stead"), ("PGOPTIONS", OPTIONS)]);
         let mut session = Session::open(psql)?;
         session.query(first).await.map(|rows| (session, rows))
     }
 
-    fn command(&self, program: impl AsRef<Path>) -> Command {
-        self.directory.command(program.as_ref(), &self.programs)
+    fn command(&self, program: &str) -> Command {
+        self.directory.command(program, &self.programs)
     }
 
     fn password_file(&self) -> String {
@@ -172,50 +179,28 @@ impl Postgres {
 
     /// Another C library may sort text differently, which would silently corrupt the indexes of a copy.
     async fn platform(&self) -> Result<String, Error> {
-        let version = print(self.command(self.programs.join("postgres")).arg("--version")).await?;
+        let version = print(self.command("postgres").arg("--version")).await?;
         let major =
             version.split(|c: char| !c.is_ascii_digit()).find_map(|digits| digits.parse::<u16>().ok());
         let major = major
             .filter(|major| *major >= VERSION_MIN)
-            .ok_or(Error::Version { needed: "PostgreSQL 13", found: version })?;
-        let library = print(self.command("getconf").arg("GNU_LIBC_VERSION"))
-            .await
-            .unwrap_or_else(|_| "no glibc".into());
+            .ok_or(Error::Version { needed: "PostgreSQL 13 or later", found: version })?;
+        let library = match print(self.command("/usr/bin/getconf").arg("GNU_LIBC_VERSION")).await {
+            Ok(library) => library,
+            // The scripts need GNU's programs.
+            Err(error) if self.directory.container.is_some() => {
+                return Err(Error::Refused(format!(
+                    "the image must be based on Debian, not on Alpine ({error})"
+                )));
+            }
+            Err(_) => "no glibc".into(),
+        };
         Ok(bounded_text(&format!("PostgreSQL {major} on {} with {library}", std::env::consts::ARCH)))
     }
 }
 
-/// The directory with `pg_ctl`, `psql` and the others.
-pub(crate) fn programs_of(spec: &DatabaseSpec) -> PathBuf {
-    match &spec.installation {
-        Installation::Directory { programs, .. } => programs.into(),
-        Installation::Unit(unit) => {
-            let (version, _) = cluster_of_unit(unit).expect("the site was checked");
-            format!("/usr/lib/postgresql/{version}/bin").into()
-        }
-    }
-}
-
-pub(super) async fn dump_command(spec: &DatabaseSpec, cluster: ClusterId) -> Result<Command, Error> {
-    let (directory, programs) = (locate(spec, cluster).await?, programs_of(spec));
-    let postmaster = directory.postmaster().ok_or(Error::Stopped)?;
-    let mut command = directory.command(&programs.join("pg_dumpall"), &programs);
-    command
-        .env("PGHOST", postmaster.socket_dir)
-        .env("PGPORT", postmaster.port.to_string())
-        .arg("--no-password");
-    Ok(command)
-}
-
-async fn locate(spec: &DatabaseSpec, cluster: ClusterId) -> Result<Directory, Error> {
-    let unit = match &spec.installation {
-        Installation::Directory { data, .. } => return Directory::at(Path::new(data), None, cluster),
-        Installation::Unit(unit) => unit,
-    };
-    let (version, name) = cluster_of_unit(unit).expect("the site was checked");
-    let arguments = ["--short", &version.to_string(), name, "show", "data_directory"];
-    let data = print(Command::new("pg_conftool").args(arguments)).await?;
-    // That user can edit the file that names the data directory.
-    let user = serde_json::from_str(&print(Command::new("id").args(["-u", "postgres"])).await?)?;
-    Directory::at(Path::new(&data), Some(user), cluster)
+pub(super) async fn survey(installation: &Installation, cluster: ClusterId) -> Result<Survey, Error> {
+    let directory = Directory::find(installation, cluster).await?;
+    let (shell, [data, _]) = (directory.command("/bin/sh", Path::new("/usr/bin")), directory.inner_paths());
+    super::disk::survey(&directory.data, directory.inspect()?, shell, &data).await
 }

@@ -58,6 +58,16 @@ select advice from (values
 /// A report on a copy can hold a lock that keeps the promotion waiting.
 pub(super) const END_SESSIONS: &str = "select count(pg_terminate_backend(pid)) from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()";
 
+/// What `backup.rs` needs to know of the log.
+pub(super) const LOG: &str = "
+select json_build_object(
+  'redo', (select json_build_object('timeline', timeline_id, 'lsn', (redo_lsn - '0/0')::bigint) from pg_control_checkpoint()),
+  'lsn', (case when pg_is_in_recovery() then greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
+    else pg_current_wal_flush_lsn() end - '0/0')::bigint,
+  'segment_bytes', (select bytes_per_wal_segment from pg_control_init()),
+  'files', array(select f from pg_ls_dir('pg_wal') f where f ~ '^([0-9A-F]{24}|[0-9A-F]{8}[.]history)$' order by f collate \"C\"),
+  'history', (select pg_read_file('pg_wal/' || max(f collate \"C\")) from pg_ls_dir('pg_wal') f where f ~ '^[0-9A-F]{8}[.]history$'))";
+
 /// A commit that changes nothing.
 pub(super) const COMMIT: &str = "select pg_logical_emit_message(true, 'stead', '')";
 
@@ -133,6 +143,33 @@ pub(super) fn names_for_proof(awaited: &Awaited) -> String {
     let all =
         std::iter::repeat_n(NOBODY.into(), DATABASE_SERVERS_MAX).chain(nodes.iter().map(|it| role_of(*it)));
     format!("FIRST {} ({})", nodes.len() + 1, Vec::from_iter(all).join(", "))
+}
+
+/// The application's sessions, each with whether it seems unused. One that a pool has just tested is about to be used.
+pub(super) fn sessions(idle_ms: u128) -> String {
+    format!(
+        r"select pid, state = 'idle' and clock_timestamp() - state_change >= interval '1 ms' * case
+             when query ~* '^\s*(commit|end|rollback)\W*$' then 0
+             when query ~* '^\s*(select\s+(1|version)|(--|/\*)\s*ping)?\W*$' then 100
+             else {idle_ms} end
+           from pg_stat_activity where backend_type = 'client backend' and client_addr is not null"
+    )
+}
+
+/// Has a slot hold the segments that were written within so many milliseconds, and one more. `None` drops it.
+pub(super) fn keep_log(ms: Option<u64>) -> String {
+    let slot = "from pg_replication_slots where slot_name = 'stead_log'";
+    let Some(ms) = ms else { return format!("select pg_drop_replication_slot(slot_name) {slot}") };
+    format!(
+        "select pg_drop_replication_slot(slot_name) {slot} and (restart_lsn is null or wal_status = 'lost');
+         select pg_create_physical_replication_slot('stead_log', true) where not exists (select {slot});
+         with files as (
+           select (substr(name, 9, 8) || '/' || to_hex(('x' || substr(name, 17))::bit(32)::bigint * bytes_per_wal_segment))::pg_lsn as lsn,
+             modification > now() - interval '1 ms' * {ms} as is_recent
+           from pg_ls_waldir(), pg_control_init() where name ~ '^[0-9A-F]{{24}}$')
+         select pg_replication_slot_advance('stead_log', max(lsn)) from files where lsn < (select min(lsn) from files where is_recent)
+           having max(lsn) > (select restart_lsn {slot})"
+    )
 }
 
 /// Whether the session `pid` waits for a copy, and no sender still goes by an earlier setting.

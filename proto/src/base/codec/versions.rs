@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The newest version of this release.
-const NEWEST: u8 = 7;
+const NEWEST: u8 = 8;
 
 /// The newest version that this build reads and writes. The feature `next` simulates a later release.
 pub const VERSION: u8 = if cfg!(feature = "next") { NEWEST + 1 } else { NEWEST };
@@ -155,6 +155,14 @@ pub const ADDED: &[Added] = &[
     Added { version: 7, to: "IncidentKind", name: "Files" },
     Added { version: 7, to: "IncidentText", name: "FilesCopied" },
     Added { version: 7, to: "IncidentText", name: "FilesRemoved" },
+    Added { version: 8, to: "Access", name: "keeps_sessions" },
+    Added { version: 8, to: "Installation", name: "Container" },
+    Added { version: 8, to: "Installation", name: "MySql" },
+    Added { version: 8, to: "Request", name: "Survey" },
+    Added { version: 8, to: "Answer", name: "Survey" },
+    Added { version: 8, to: "BackupSpec", name: "point_in_time_ms" },
+    Added { version: 8, to: "BackupSeen", name: "restorable_unix_ms" },
+    Added { version: 8, to: "Read", name: "fetch" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]

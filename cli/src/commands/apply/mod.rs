@@ -1,5 +1,7 @@
 //! `stead apply`: checks a site file, and makes it the newest version of the site.
 
+mod data;
+
 use super::shared::change::{confirm, done, failure, finish, submit};
 use super::shared::session::{Global, Session, on_runtime, state};
 use crate::agreement::Agreement;
@@ -19,8 +21,6 @@ use stead_node::dns::Findings;
 use stead_proto::command::Refusal;
 use stead_proto::id::Name;
 use stead_proto::order::Act;
-use stead_proto::site::database::Engine;
-use stead_proto::site::files::FilesKind;
 use stead_proto::state::State;
 
 /// Apply a site file: endpoints, services, notifications
@@ -105,7 +105,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
             format!("{} will no longer be served, because it is not in the file.", removed.join(", "));
         confirm(&question, args.yes).await?;
     }
-    data_notes(state, file).iter().for_each(|text| note(&format!("stead: {text}")));
+    data::notes(state, file).iter().for_each(|text| note(&format!("stead: {text}")));
     let act = Act::Apply { base, site: Box::new(file.site.clone()), text: file.text.clone() };
     match submit(session, act.clone(), &answers).await {
         Ok(timed) => finish(session, &done(&act, format!("{} is applied", args.file.display()), timed)),
@@ -136,9 +136,14 @@ async fn check(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
             addresses: member.addresses.iter().map(ToString::to_string).collect(),
             vendor: agreement.status_of(member.id).map(|status| status.vendor.clone()).unwrap_or_default(),
         });
-    let Findings { warnings, mut notes } =
+    let Findings { mut warnings, mut notes } =
         preflight::check_with_progress(&file.site, &args.file, servers.collect()).await;
-    notes.extend(newest.into_iter().flat_map(|state| data_notes(state, file)));
+    notes.extend(newest.into_iter().flat_map(|state| data::notes(state, file)));
+    if let Some(state) = newest {
+        let surveyed = data::survey(session, &answers, state, file).await;
+        warnings.extend(surveyed.warnings);
+        notes.extend(surveyed.notes);
+    }
     let checked = Checked {
         newest: newest.map(|state| state.site_version),
         changes: newest.map(|state| differs(state, file)),
@@ -173,54 +178,6 @@ fn fitted(state: &State, file: &SiteFile) -> Result<SiteFile, Failure> {
         ));
     }
     Ok(fitted)
-}
-
-/// What happens to the databases, directories and backups that the file adds or removes.
-fn data_notes(state: &State, file: &SiteFile) -> Vec<String> {
-    let (old, new) = (&state.site.databases, &file.site.databases);
-    let added = new.iter().filter(|(name, _)| !old.contains_key(*name)).filter_map(|(name, spec)| {
-        let (first, others) = spec.on.split_first()?;
-        let restart = if spec.engine() == Engine::MariaDb { "with one restart" } else { "without a restart" };
-        Some(format!(
-            "The database on {first} is adopted as {name}, {restart}: it gets settings and accounts for replication. It is \
-             copied to {}, where no data is overwritten unasked. Open UDP port 7834 between the servers. Once `stead status` shows \
-             the database, point the application to 127.0.0.1:{}.",
-            crate::words::list(&Vec::from_iter(others.iter().map(Name::as_str))),
-            spec.port
-        ))
-    });
-    let removed = old.iter().filter(|(name, _)| !new.contains_key(*name)).map(|(name, spec)| {
-        format!(
-            "Database {name} is released: port {} closes, and the copies stop following. No data is deleted.",
-            spec.port
-        )
-    });
-    let backups = file.site.backups.iter().filter(|(name, _)| !state.site.backups.contains_key(*name)).map(|(name, spec)| {
-        format!(
-            "Backup {name} needs restic and the file {} on {}. Keep that password elsewhere too: without it, no backup can be \
-             read. `stead backup run {name} --prove` tests it all.",
-            spec.password_file,
-            crate::words::list(&Vec::from_iter(spec.servers.iter().map(Name::as_str)))
-        )
-    });
-    let ended = state.site.backups.keys().filter(|name| !file.site.backups.contains_key(*name));
-    let ended = ended.map(|name| format!("Backup {name} is no longer made. Its snapshots stay."));
-    let files = file.site.files.iter().filter(|(name, _)| !state.site.files.contains_key(*name)).filter_map(|(_, spec)| {
-        let (path, servers) = (&spec.path, crate::words::list(&Vec::from_iter(spec.on.iter().map(Name::as_str))));
-        Some(match &spec.kind {
-            FilesKind::Directory => format!(
-                "{path} must exist on {servers}, and belong to the application's user. Each gets the files of the others. If two have \
-                 different files of one name, both versions stay."
-            ),
-            FilesKind::Sqlite { endpoint } => format!(
-                "{path} is taken from {}, which should hold {endpoint} now. A different database on another server is set aside. \
-                 Install sqlite3 on {servers}. When {endpoint} moves, the last {} s of changes may be set aside too.",
-                spec.on.first()?,
-                spec.every_ms / 1_000
-            ),
-        })
-    });
-    added.chain(removed).chain(files).chain(backups).chain(ended).collect()
 }
 
 fn stale(base: u64, state: &State, args: &ApplyArgs, file: &SiteFile) -> Failure {

@@ -3,10 +3,12 @@
 //! **Invariant.** Old snapshots are removed only right after the newest has passed all checks. No step fills the disk,
 //! which a database may share, and none runs for ever.
 
+mod archive;
+
 use std::time::{Duration, Instant};
 
 use stead_proto::backup::{
-    BackupSeen, BackupStep, Ledger, Run, Snapshot, has_shrunk, newest, time_allowed_ms,
+    Archive, BackupSeen, BackupStep, Fetch, Ledger, Run, Snapshot, has_shrunk, newest, time_allowed_ms,
 };
 use stead_proto::id::{Name, NodeId};
 use stead_proto::mesh::Event;
@@ -38,6 +40,8 @@ pub(super) struct Job {
 struct Book {
     ledger: Ledger,
     snapshots: Vec<Snapshot>,
+    archive: Archive,
+    restorable_unix_ms: Option<[u64; 2]>,
     step: BackupStep,
     step_bytes: u64,
 }
@@ -74,9 +78,15 @@ impl Job {
         let mut reported = None;
         loop {
             let seen = {
-                let Book { ledger, snapshots, step, step_bytes } = &*self.book.borrow();
+                let Book { ledger, snapshots, restorable_unix_ms, step, step_bytes, .. } =
+                    &*self.book.borrow();
                 let idle = ledger.seen((&self.name, &self.spec), snapshots, clock::unix_ms());
-                BackupSeen { step: *step, step_bytes: *step_bytes, ..idle }
+                BackupSeen {
+                    step: *step,
+                    step_bytes: *step_bytes,
+                    restorable_unix_ms: *restorable_unix_ms,
+                    ..idle
+                }
             };
             if reported.replace(seen.clone()) != reported {
                 // An error means that the core has ended.
@@ -116,16 +126,19 @@ impl Job {
 
     async fn carry_out(&self, run: Run, ledger: &mut Ledger) {
         let (backup, begun) = (&self.name, Instant::now());
+        let archived = self.extend_archive(run, ledger).await.map_err(|error| self.failure("make", &error));
         let dumped = self.dump(ledger).await.map_err(|error| self.failure("make", &error));
-        ledger.dumped(dumped.as_ref().map(drop).map_err(String::clone));
+        ledger.dumped(dumped.as_ref().map(drop).map_err(String::clone).and(archived));
         let Ok(snapshot) = dumped else { return };
         let (Snapshot { id, bytes, from, .. }, took_ms) = (&snapshot, begun.elapsed().as_millis());
         tracing::info!(event = %log_events::BACKUP_MADE, %backup, %id, bytes, %from, took_ms, "made a backup");
         ledger.copy_failure = None;
         let below = format!("{backup}/{}", self.own_name());
+        let mut ids = self.recent_pieces();
+        ids.push(snapshot.id.clone());
         for location in &self.spec.locations {
             if let Err(error) =
-                self.watched(BackupStep::Copying, self.repository.copy(&snapshot, location, &below)).await
+                self.watched(BackupStep::Copying, self.repository.copy(&ids, location, &below)).await
             {
                 ledger.copy_failure = Some(format!("{location}: {}", self.failure("copy", &error)));
             }
@@ -140,11 +153,8 @@ impl Job {
     async fn dump(&self, ledger: &mut Ledger) -> Result<Snapshot, Error> {
         self.repository.make_directories()?;
         scratch::remove(&self.repository.directory.join(SCRATCH)).await?;
-        let (state, mut first_error) = (self.context.state(), None);
-        let suspect = ledger.suspect(&self.book.borrow().snapshots, ledger.run_unix_ms).map(String::from);
-        let mut sources = state.backup_sources(&self.name, self.context.me);
-        sources.sort_by_key(|source| Some(state.name_of(*source)) == suspect);
-        for source in sources {
+        let mut first_error = None;
+        for source in self.sources(ledger) {
             self.watched(BackupStep::Dumping, self.repository.prepare()).await?;
             let Err(error) = self.watched(BackupStep::Dumping, self.with_room(self.store(source))).await
             else {
@@ -162,21 +172,32 @@ impl Job {
         Err(first_error.unwrap_or_else(|| Error::Refused("no server has a current copy of the data".into())))
     }
 
-    async fn store(&self, source: NodeId) -> Result<(), Error> {
+    /// One that is suspected comes last.
+    fn sources(&self, ledger: &Ledger) -> Vec<NodeId> {
         let state = self.context.state();
-        let (from, mut writer) = (state.name_of(source), self.repository.write()?);
+        let suspect = ledger.suspect(&self.book.borrow().snapshots, ledger.run_unix_ms).map(String::from);
+        let mut sources = state.backup_sources(&self.name, self.context.me);
+        sources.sort_by_key(|source| Some(state.name_of(*source)) == suspect);
+        sources
+    }
+
+    async fn store(&self, source: NodeId) -> Result<(), Error> {
+        let (from, mut writer) = (self.context.state().name_of(source), self.repository.write()?);
         let blame = |error| Error::Refused(format!("no dump from {from}: {error}"));
-        let mut dump = if source == self.context.me {
-            Dump::local(&state, &self.name).await.map_err(blame)?
-        } else {
-            Dump::remote(self.context.call.clone(), source, &self.name)
-        };
+        let mut dump = self.open(source, Fetch::Dump).await.map_err(blame)?;
         while let Some(chunk) = dump.read().await.map_err(blame)? {
             writer.write(&chunk).await?;
             self.count(&chunk);
         }
         let bytes = self.book.borrow().step_bytes;
         self.repository.complete(writer, bytes, &from).await
+    }
+
+    async fn open(&self, source: NodeId, fetch: Fetch) -> Result<Dump, Error> {
+        if source == self.context.me {
+            return Dump::local(&self.context.state(), &self.name, fetch).await;
+        }
+        Ok(Dump::remote(self.context.call.clone(), source, &self.name, fetch))
     }
 
     async fn tidy(&self, ledger: &mut Ledger) -> Result<(), Error> {
@@ -190,13 +211,18 @@ impl Job {
         if self.spec.proof.on.iter().any(|name| name.as_str() == self.own_name()) {
             let restored = self.watched(BackupStep::Restoring, self.with_room(self.restore(snapshot))).await;
             restored.and(scratch::remove(&self.repository.directory.join(SCRATCH)).await)?;
+            self.prove_archive().await?;
             ledger.proven_unix_ms = Some(snapshot.unix_ms);
             let (id, took_ms) = (&snapshot.id, begun.elapsed().as_millis());
             tracing::info!(event = %log_events::BACKUP_PROVEN, %backup, %id, took_ms, "restored a backup as a proof");
         }
         if !has_shrunk(&self.book.borrow().snapshots, clock::unix_ms()) {
             self.watched(BackupStep::Pruning, async {
-                self.repository.expire(&self.list(ledger).await?).await?;
+                let mut ids = self.list(ledger).await?;
+                ids.extend(
+                    self.book.borrow().archive.expired(&self.spec, clock::unix_ms()).map(|it| it.id.clone()),
+                );
+                self.repository.expire(&ids).await?;
                 self.list(ledger).await
             })
             .await?;
@@ -221,7 +247,10 @@ impl Job {
         let listing = self.repository.list().await?;
         ledger.foreign = listing.foreign;
         self.context.catalog.send_modify(|all| drop(all.insert(self.name.clone(), listing.complete.clone())));
-        self.book.send_modify(|book| book.snapshots = listing.complete);
+        self.book.send_modify(|book| {
+            book.restorable_unix_ms = listing.archive.restorable();
+            (book.snapshots, book.archive) = (listing.complete, listing.archive);
+        });
         Ok(listing.partial)
     }
 
@@ -236,6 +265,7 @@ impl Job {
         unless(work, || {
             let book = self.book.borrow();
             let largest = book.snapshots.iter().map(|snapshot| snapshot.bytes).max().unwrap_or_default();
+            let largest = largest.max(book.archive.for_proof().iter().map(|piece| piece.bytes).sum());
             let bytes = if step == BackupStep::Dumping { book.step_bytes } else { largest };
             (begun.elapsed() > Duration::from_millis(time_allowed_ms(bytes)))
                 .then_some(Error::TooSlow(step.as_str()))
@@ -243,7 +273,7 @@ impl Job {
         .await
     }
 
-    async fn with_room(&self, work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+    async fn with_room<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let directory = &self.repository.directory;
         let opened = std::fs::File::open(directory).map_err(Error::at(directory))?;
         unless(work, || {
