@@ -1,6 +1,6 @@
 //! The rules of database failover, on a model of each engine. `--test lab_data` uses the real ones.
 
-use chaos_tests::sim::database::search;
+use chaos_tests::sim::database::{Defect, provoke, search};
 use stead_proto::rules::{Rule, Rules};
 use stead_proto::site::database::Engine;
 
@@ -30,6 +30,7 @@ fn every_rule_is_needed() {
         D3Revision,
         D3Synced,
         D4Entry,
+        D4Emptied,
         D4Closed,
         D5Floor,
         D5Complete,
@@ -37,10 +38,26 @@ fn every_rule_is_needed() {
         D6Forgotten,
     ] {
         let engine = if rule == D6Forgotten { Engine::MariaDb } else { Engine::Postgres };
-        let mut failures =
-            (0..300).filter_map(|seed| search([seed], engine, Rules::SOUND.without(rule)).err());
+        // This one needs a takeover within a moment, and 621 is the first seed that has it.
+        let seeds = if rule == D4Emptied { 621..3_000 } else { 0..300 };
+        let mut failures = seeds.filter_map(|seed| search([seed], engine, Rules::SOUND.without(rule)).err());
         let unsafe_run = failures.find(|(_, why)| !why.starts_with("no recovery"));
         assert!(unsafe_run.is_some(), "{rule:?} is disabled, but no run lost data");
         println!("{rule:?}: {unsafe_run:?}");
+    }
+}
+
+#[test]
+fn every_defect_of_a_driver_is_found() {
+    for (defect, engine) in [
+        (Defect::StartsWritable, Engine::Postgres),
+        (Defect::CopiesInPlace, Engine::Postgres),
+        (Defect::StartsWritable, Engine::MariaDb),
+        (Defect::WaitTimesOut, Engine::MariaDb),
+    ] {
+        let mut failures = (0..2_000).filter_map(|seed| Some((seed, provoke(seed, engine, defect)?)));
+        let unsafe_run = failures.find(|(_, why)| !why.starts_with("no recovery"));
+        assert!(unsafe_run.is_some(), "{engine:?} has the defect {defect:?}, but no run lost data");
+        println!("{engine:?}, {defect:?}: {unsafe_run:?}");
     }
 }

@@ -24,6 +24,17 @@ pub struct Totals {
     pub copies: u64,
 }
 
+/// A bug in a driver, which a search must find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Defect {
+    /// A primary that has crashed goes on by itself: it lacks `standby.signal`, or MariaDB's `read_only`.
+    StartsWritable,
+    /// Commits stop waiting for a silent copy, as MariaDB's do by default.
+    WaitTimesOut,
+    /// A copy is made anew in its place, where it counts although it is incomplete.
+    CopiesInPlace,
+}
+
 /// Runs the seeds in order.
 ///
 /// # Errors
@@ -35,7 +46,13 @@ pub fn search(
 ) -> Result<Totals, (u64, String)> {
     let mut totals = Totals::default();
     for seed in seeds {
-        World::new(Rng::new(seed), engine, rules, &mut totals).run().map_err(|why| (seed, why))?;
+        World::new(Rng::new(seed), engine, rules, &mut totals).run(None).map_err(|why| (seed, why))?;
     }
     Ok(totals)
+}
+
+/// Why the run of this seed fails with a defect, if it does.
+#[must_use]
+pub fn provoke(seed: u64, engine: Engine, defect: Defect) -> Option<String> {
+    World::new(Rng::new(seed), engine, Rules::SOUND, &mut Totals::default()).run(Some(defect)).err()
 }

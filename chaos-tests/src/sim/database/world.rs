@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stead_proto::database::relay::Access;
+use stead_proto::database::relay::{Access, Client};
 use stead_proto::database::{
     Action, Awaited, Confirmed, DatabaseSeen, Facts, Keeper, Position, Record, Request, Takeover,
 };
@@ -12,8 +12,8 @@ use stead_proto::rules::Rules;
 use stead_proto::site::database::{Alone, Engine};
 use stead_proto::time::{Instant, Span};
 
-use super::Totals;
 use super::postgres::{Disk, GARBAGE, Postgres, Primary, Process, SYSTEM_ID};
+use super::{Defect, Totals};
 use crate::rng::Rng;
 
 const TICK: Span = Span::from_ms(100);
@@ -22,10 +22,13 @@ const FAULTY_TICKS: u64 = 1_500;
 /// Longer than the keepers' pauses after that many faults.
 const CALM_TICKS_MAX: u64 = 12_000;
 const REQUESTS_KEPT: usize = 24;
+/// In waiting commits.
+const TIMES_OUT_AFTER: usize = 8;
 
 pub(super) struct World<'t> {
     rng: Rng,
     rules: Rules,
+    defect: Option<Defect>,
     totals: &'t mut Totals,
     now: Instant,
     is_faulty: bool,
@@ -95,6 +98,7 @@ impl<'t> World<'t> {
             rng,
             engine,
             rules,
+            defect: None,
             totals,
             now: Instant::ZERO,
             is_faulty: false,
@@ -110,9 +114,9 @@ impl<'t> World<'t> {
         }
     }
 
-    pub(super) fn run(mut self) -> Result<(), String> {
+    pub(super) fn run(mut self, defect: Option<Defect>) -> Result<(), String> {
         self.calm_down()?;
-        self.is_faulty = true;
+        (self.is_faulty, self.defect) = (true, defect);
         let fault_ppm = self.rng.pick(&[10_000, 30_000, 100_000]);
         for _ in 0..FAULTY_TICKS {
             if self.rng.chance(fault_ppm) {
@@ -171,6 +175,9 @@ impl<'t> World<'t> {
             2..=4 => host.keeper = None,
             5..=7 => {
                 (host.keeper, host.open) = (None, Default::default());
+                if let (Process::Primary(_), Some(disk)) = (&host.postgres.process, &mut host.postgres.disk) {
+                    disk.starts_read_only &= self.defect != Some(Defect::StartsWritable);
+                }
                 host.postgres.start();
             }
             8..=10 => drop(self.cuts.insert((at.min(other), at.max(other)))),
@@ -302,7 +309,10 @@ impl<'t> World<'t> {
                 self.totals.rewinds += 1;
             }
             (Action::Copy { .. }, process, disk) => {
-                let from = source?.disk.filter(|_| !is_interrupted)?;
+                let mut from = source?.disk?;
+                if is_interrupted {
+                    from.wal.last_mut().filter(|_| self.defect == Some(Defect::CopiesInPlace))?.1 = GARBAGE;
+                }
                 (*process, *disk) = (Process::Stopped, Some(Disk { starts_read_only: true, ..from }));
                 self.totals.copies += 1;
             }
@@ -358,8 +368,10 @@ impl<'t> World<'t> {
         let epoch = host.open.1;
         if let (Process::Primary(primary), Some(disk)) = (&mut host.postgres.process, &host.postgres.disk) {
             primary.waits |= disk.awaited != Some(Awaited::NOBODY) && self.rng.chance(50_000);
+            primary.waits &=
+                self.defect != Some(Defect::WaitTimesOut) || primary.pending.len() < TIMES_OUT_AFTER;
         }
-        let is_open = host.access(epoch).applications;
+        let is_open = host.access(epoch).keeps(Client::Application, host.id);
         if is_open && self.rng.chance(if self.is_faulty { 600_000 } else { 50_000 }) {
             self.numbers += 1;
             host.postgres.write(self.numbers);
