@@ -3,6 +3,7 @@
 //! **Invariant.** Every outage is measured at the visitor, outside the mesh, and only observed results are
 //! printed. The demo always cleans up.
 
+mod database;
 mod dns_failover;
 mod interrupt;
 pub mod lab_mesh;
@@ -140,6 +141,12 @@ pub fn run(options: &Options) -> anyhow::Result<bool> {
         (false, false) => {
             timeline.print("note: skipping the DNS failover scenes, which need BPF: run the demo as root")
         }
+    }
+    match (options.keep, database::programs().filter(|_| privilege == Privilege::Root)) {
+        (true, _) => {}
+        (false, Some(programs)) => database::play(&spec, &programs, &mut timeline)?,
+        (false, None) => timeline
+            .print("note: skipping the database scene, which needs root and Debian's package postgresql"),
     }
     Ok(timeline.end(&visit_log))
 }

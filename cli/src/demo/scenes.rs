@@ -33,6 +33,8 @@ pub(super) enum Scene {
     RentedServerLost,
     ProviderLost,
     ForwardedApplicationDies,
+    /// Runs on a third mesh. See [`super::database`].
+    PrimaryLost,
 }
 
 impl Scene {
@@ -61,6 +63,7 @@ impl Scene {
             Self::Malware => "malware starts a SYN flood on the active server, the leader",
             Self::RentedServerLost => "the server that the domain points to fails",
             Self::ProviderLost => "the provider of the new active server goes offline",
+            Self::PrimaryLost => "the server with the database's primary is lost",
             Self::ForwardedApplicationDies => {
                 "with forwarding: the application on the active server is killed"
             }
@@ -71,6 +74,8 @@ impl Scene {
     pub(super) const fn goal(self) -> Span {
         match self {
             Self::Malware => Span::from_ms(1_000),
+            // It covers an election, in case that server also leads.
+            Self::PrimaryLost => Span::from_ms(5_000),
             // The TTL plus one second.
             Self::RentedServerLost | Self::ProviderLost => Span::from_ms(11_000),
             Self::HostLost | Self::Partition | Self::AgentKilled => Span::from_ms(800),
@@ -165,7 +170,11 @@ fn inject(scene: Scene, mesh: &mut LabMesh, holder: usize) -> anyhow::Result<(us
             Ok((to, true))
         }
         Scene::AgentKilled => mesh.kill_agent(holder).map(|()| (holder, true)),
-        Scene::Malware | Scene::RentedServerLost | Scene::ProviderLost | Scene::ForwardedApplicationDies => {
+        Scene::Malware
+        | Scene::RentedServerLost
+        | Scene::ProviderLost
+        | Scene::ForwardedApplicationDies
+        | Scene::PrimaryLost => {
             bail!("this scene has its own runner")
         }
     }
