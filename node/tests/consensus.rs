@@ -312,6 +312,18 @@ fn settings(dir: PathBuf, me: u64, compaction: Compaction) -> Settings {
 const SMALL: Compaction = Compaction { entries: 50, bytes: 1 << 20, keep: 10, log_bytes_max: 1 << 30 };
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_stops_leaves_no_voter_without_its_last_commit() {
+    let cluster = Cluster::of(3, Compaction::default()).await;
+    cluster.elect(1).await;
+    cluster.partition(3);
+    cluster.write(1, "a new plan").await;
+    cluster.heal();
+    cluster.node(1).announce_commits(TIMEOUT).await;
+    cluster.partition(1);
+    cluster.agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_was_acknowledged_outlives_every_leader() {
     for nodes in [3, 5] {
         let mut cluster = Cluster::of(nodes, Compaction::default()).await;

@@ -63,6 +63,9 @@ const MESSAGES_MAX: usize = 64;
 /// How long shutdown may take to notify the peers.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How long a leader that stops waits for a slow voter. It serves meanwhile.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// The kernel facilities available for leases.
 struct Kernel {
     gate: Option<Box<dyn PacketGate>>,
@@ -288,6 +291,9 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let found = link_changes::Uplink { name: config.uplink.clone(), ifindex: kernel.ifindex };
     let another_uplink = link_changes::run(found, drives, event_sender.clone());
     let ended = wait_for_end(worker, agent.tasks, another_uplink, agent.recoveries, outgrown, config).await;
+    if matches!(ended, Ok(End::Stop)) {
+        consensus.announce_commits(ANNOUNCE_TIMEOUT).await;
+    }
     let last = if matches!(ended, Ok(End::Restart)) { Event::Restart } else { Event::Stop };
     let _ = event_sender.send(last).await;
     let thread =

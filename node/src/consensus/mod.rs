@@ -32,6 +32,7 @@ mod regroup;
 mod rejoin;
 mod snapshot_check;
 mod status;
+mod stopping;
 mod terms;
 mod types;
 mod wire;

@@ -84,7 +84,9 @@ pub(super) fn check(
         if is_directory && spec.proof.query.is_some() {
             report_error("prove.query", "a directory's proof counts its files; remove this key".into());
         }
-        if spec.point_in_time_ms > 0 && databases.get(of).is_none_or(|it| it.engine() != Engine::Postgres) {
+        let is_other =
+            files.contains_key(of) || databases.get(of).is_some_and(|it| it.engine() != Engine::Postgres);
+        if spec.point_in_time_ms > 0 && is_other {
             report_error(
                 "point_in_time",
                 "only PostgreSQL can be restored to any moment; remove this key".into(),
