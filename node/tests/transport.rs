@@ -565,6 +565,24 @@ async fn dropping_the_last_handle_tells_the_peers_and_frees_the_port() {
 }
 
 #[tokio::test]
+async fn a_datagram_that_arrives_together_with_the_close_is_delivered() {
+    // Which of the two the receiver sees first is random.
+    for _ in 0..20 {
+        let (a, mut b) = pair().await;
+        for number in 0..20 {
+            a.transport.send_datagram(id(2), vec![number].into()).unwrap();
+        }
+        // The sender runs until the datagrams are on their way, and closes before the receiver has a turn.
+        tokio::task::yield_now().await;
+        a.transport.close(Duration::ZERO).await;
+        for number in 0..20 {
+            let datagram = tokio::time::timeout(SOON, b.datagrams.recv()).await.unwrap().unwrap();
+            assert_eq!(datagram.bytes[..], [number]);
+        }
+    }
+}
+
+#[tokio::test]
 async fn queued_datagrams_are_sent_before_closing() {
     let (a, mut b) = pair().await;
     // As in an agent's shutdown, nothing else runs on this thread between the last send and the close.

@@ -14,7 +14,7 @@ use super::plane::Plane;
 use super::profile::{ANSWER_WAIT_MAX, INBOX_WAIT_MAX, READ_MAX, REPORTS_AT_ONCE_MAX};
 use super::wire::{read_frame, send_frame};
 use crate::clock;
-use quinn::{ReadToEndError, RecvStream, SendStream};
+use quinn::{ConnectionError, ReadToEndError, RecvStream, SendStream};
 use std::net::IpAddr;
 use std::sync::Arc;
 use stead_proto::id::NodeId;
@@ -41,6 +41,12 @@ pub(super) async fn serve(core: &Arc<Core>, live: &Arc<Live>, admitted: Admitted
         _ = live.connection.closed() => {}
         () = work => {}
         () = settle(core, live, admitted) => {}
+    }
+    // A peer that stops closes right after its lease release, so both may arrive at once.
+    if let (Plane::Report, Who::Node(from), Some(ConnectionError::ApplicationClosed(_))) =
+        (live.plane, live.who, live.connection.close_reason())
+    {
+        take_datagrams(core, live, from).await;
     }
     core.links.remove(live);
 }
