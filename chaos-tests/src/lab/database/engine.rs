@@ -63,7 +63,7 @@ mount --bind "$NODE/log" /run/log
 [ -d "$NODE/etc" ] || {
     mkdir -p "$NODE/etc/$KIND.conf.d"
     printf '%s\n' '[client]' socket=/run/mysqld/mysqld.sock '[mysqld]' socket=/run/mysqld/mysqld.sock pid_file=/run/mysqld/mysqld.pid \
-        bind_address=127.0.0.1 "datadir=$PGDATA" innodb_buffer_pool_size=32M log_error=/run/log/error.log $SETTINGS \
+        tmpdir=/run/mysqld bind_address=127.0.0.1 "datadir=$PGDATA" innodb_buffer_pool_size=32M log_error=/run/log/error.log $SETTINGS \
         "!includedir /etc/mysql/$KIND.conf.d/" > "$NODE/etc/my.cnf"
     install -d -o mysql -g mysql "$PGDATA"
 }
@@ -84,7 +84,7 @@ const MARIADB: Dialect = Dialect {
     user: "mysql",
     boot: &["\nKIND=mariadb SETTINGS='innodb_log_file_size=8M character_set_server=utf8mb4'", BOOT_MYSQLD],
     create: r#"
-mariadb-install-db --skip-test-db --auth-root-socket-user=mysql > /dev/null
+mariadb-install-db --skip-test-db --auth-root-socket-user=mysql >&2
 /run/bin/systemctl restart
 mariadb -u mysql -e "create database shop; create table shop.entries (id serial invisible, client int, number int, primary key (id));
                      grant all on shop.* to shop@localhost identified by 'secret'""#,
