@@ -311,6 +311,8 @@ fn report(id: u64) -> Report {
         databases: None,
         backups: BTreeMap::new(),
         files: BTreeMap::new(),
+        firewall: None,
+        integrity: None,
         routing: Vec::new(),
         forwarder: None,
     }

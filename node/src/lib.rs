@@ -18,6 +18,7 @@ mod files;
 pub mod flood;
 pub mod forwarder;
 pub mod holding;
+pub mod host;
 pub mod identity;
 pub mod kernel;
 pub mod notify;

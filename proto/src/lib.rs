@@ -19,6 +19,7 @@ pub mod election;
 pub mod files;
 pub mod flood;
 pub mod forward;
+pub mod host;
 pub mod isolation;
 pub mod lease;
 pub mod mesh;

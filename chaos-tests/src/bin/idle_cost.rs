@@ -16,6 +16,7 @@ use clap::Parser;
 use serde::Serialize;
 use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead_deploy::lab::Family;
+use stead_proto::{host::FirewallTrial, order::Act, site::firewall::Firewall};
 
 #[derive(Debug, Parser)]
 struct Options {
@@ -25,6 +26,12 @@ struct Options {
     /// The lease in milliseconds.
     #[arg(long, default_value_t = 350)]
     lease: u32,
+    /// The `stead` that the agents run. Defaults to this one.
+    #[arg(long, value_name = "FILE")]
+    program: Option<std::path::PathBuf>,
+    /// Turn the firewall on, and let the agents check the system files of this Debian root, such as `/`.
+    #[arg(long, value_name = "DIRECTORY")]
+    host: Option<std::path::PathBuf>,
     /// Print JSON lines besides the table.
     #[arg(long)]
     json: bool,
@@ -56,7 +63,8 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let options = Options::parse();
     let directory = scratch(&std::env::temp_dir())?;
-    let program = std::env::current_exe().context("find this program")?;
+    let program = options.program.as_ref().map_or_else(std::env::current_exe, std::fs::canonicalize);
+    let program = program.context("find the program")?;
     let cast = LabMeshSpec {
         nodes: 3,
         lease_ms: options.lease,
@@ -69,6 +77,18 @@ fn main() -> anyhow::Result<ExitCode> {
     let mut stage = LabMesh::launch(&cast)?;
     let holder = stage.until_served()?;
     let leader = stage.until("a node leads", Duration::from_secs(10), |stage| stage.leader())?;
+    if let Some(root) = &options.host {
+        for player in &stage.players {
+            std::os::unix::fs::symlink(root.canonicalize()?, player.directory().join("root"))?;
+        }
+        stage.change_site(|_| {})?;
+        let firewall = Firewall::for_site(&stage.status(leader)?.state.site);
+        stage.order(
+            leader,
+            Act::TryFirewall(Some(FirewallTrial { firewall: firewall.clone(), lasts_ms: 0 })),
+        )?;
+        stage.change_site(|site| site.firewall = Some(firewall))?;
+    }
     eprintln!("watching for {} s", options.seconds);
     std::thread::sleep(Duration::from_secs(5));
     let before = Footprint::of_agents(&mut stage)?;

@@ -9,5 +9,6 @@ pub mod deploy_walk;
 pub mod failover;
 pub mod flood;
 pub mod forwarding;
+pub mod host;
 pub mod soak;
 pub mod upgrade_walk;

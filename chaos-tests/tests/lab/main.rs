@@ -14,6 +14,7 @@ mod flood;
 mod forwarding;
 mod graceful_stop;
 mod honest_faults;
+mod host;
 mod hostile;
 mod membership;
 mod notifications;

@@ -28,6 +28,7 @@ pub(super) enum EvidenceItem {
     Flooded,
     Silence,
     Withholding,
+    AccessChanged,
 }
 
 const GROUNDS_MAX: u64 = 10;
@@ -97,6 +98,7 @@ impl Reader<'_> {
             }
             5 => EvidenceItem::Silence,
             6 => EvidenceItem::Withholding,
+            7 => EvidenceItem::AccessChanged,
             _ => return None,
         })
     }

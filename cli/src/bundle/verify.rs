@@ -283,6 +283,7 @@ fn check_reports(
             | EvidenceItem::Probed(_)
             | EvidenceItem::Flooded
             | EvidenceItem::Silence
+            | EvidenceItem::AccessChanged
             | EvidenceItem::Withholding => {}
         }
     }
@@ -346,6 +347,7 @@ fn describe(item: &EvidenceItem) -> String {
         EvidenceItem::Probed(_) => "a TLS certificate that browsers reject".into(),
         EvidenceItem::Flooded => "a flood received from its address".into(),
         EvidenceItem::Silence => "reports missing without explanation".into(),
+        EvidenceItem::AccessChanged => "a new SSH key, or a changed login program".into(),
         EvidenceItem::Withholding => "an endpoint that it holds but does not serve".into(),
     }
 }

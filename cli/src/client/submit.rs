@@ -258,6 +258,7 @@ fn classify(answer: Result<Answer, ask::LinkError>) -> Attempt {
             | Answer::History(_)
             | Answer::Snapshots(_)
             | Answer::Survey(_)
+            | Answer::Inspection(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
         ) => Attempt::MaybeTaken("unexpected answer type".into()),
@@ -355,6 +356,7 @@ mod tests {
                 | Request::History(_)
                 | Request::Snapshots(_)
                 | Request::Survey(_)
+                | Request::Inspect
                 | Request::Remains
                 | Request::Recover(_) => {
                     panic!("unexpected request")

@@ -1,31 +1,39 @@
-//! `stead accept`: confirms that the operator, not an attacker, changed a node's SSH host key.
+//! `stead accept`: confirms that the operator, not an attacker, changed a node's system files or SSH host key.
 
 use super::shared::change::{confirm, finish, order};
+use super::shared::inspections;
 use super::shared::lookup::no_such_node;
 use super::shared::session::{Session, settled_state};
-use crate::agreement::Agreement;
+use crate::agreement::{Agreement, Answers};
 use crate::exit::{Exit, Failure};
+use crate::json::Done;
+use crate::output::note;
+use crate::{render, view};
 use clap::Args;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::order::Act;
 use stead_proto::outside::HostKey;
+use stead_proto::state::State;
 
-/// Confirm that you changed a server's SSH host key
+/// Confirm that you changed a server's files or host key
 ///
 /// Needs the admin role.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-The servers check each other's SSH host keys and remember the first one that they see. A different key may mean that an attacker
+Shows how the server's system files, SSH keys and accounts differ from its baseline, and asks. Exactly what is shown becomes the
+new baseline.
+
+The servers also check each other's SSH host keys and remember the first one that they see. A different key may mean that an attacker
 controls the server. Until you accept it, that server cannot lead, and serves only if no other server can. Compare the key first, on
 the server's console: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub
 
 Examples:
-  stead accept b                          # shows both keys, and asks
+  stead accept b                          # shows what has changed, and asks
   stead accept b --host-key SHA256:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU")]
 pub(super) struct AcceptArgs {
     /// The server
     node: Name,
-    /// The new key [default: the one that the other servers see]
+    /// Accept only this host key [default: the one that the other servers see]
     #[arg(long, value_name = "FINGERPRINT")]
     host_key: Option<HostKey>,
     /// Do not ask for confirmation
@@ -37,16 +45,22 @@ pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Fa
     let AcceptArgs { ref node, host_key: given, yes } = *args;
     session.submitter()?;
     let answers = session.ask().await;
-    let (id, known, key) = {
-        let agreement = Agreement::of(&answers);
-        let state = settled_state(&agreement)?;
-        let member = state.member_named(node.as_str()).ok_or_else(|| no_such_node(state, node))?;
-        let key = match given {
-            Some(key) => key,
-            None => observed_key(&agreement, node, member.id)?,
-        };
-        (member.id, state.host_keys.get(&member.id).copied(), key)
-    };
+    let agreement = Agreement::of(&answers);
+    let state = settled_state(&agreement)?;
+    let id = state.member_named(node.as_str()).ok_or_else(|| no_such_node(state, node))?.id;
+    let known = state.host_keys.get(&id).copied();
+    let key = given.map_or_else(|| observed_key(&agreement, node, id), Ok);
+    let has_changes =
+        agreement.recent_report_of(id).and_then(|it| it.integrity.as_ref()).is_some_and(|it| it.count > 0);
+    if has_changes && given.is_none() {
+        let done = accept_files(session, &answers, state, id, args).await?;
+        if !key.as_ref().is_ok_and(|key| known.is_some_and(|known| known != *key)) {
+            return finish(session, &done);
+        }
+        note(&format!("stead: {}", done.text));
+    }
+    let key =
+        key.map_err(|failure| Failure::Failed(format!("{node} reports no changed files, and {failure}")))?;
     if known == Some(key) {
         return Err(Failure::Failed(format!(
             "{key} is the host key that the mesh already expects from {node}. Nothing was changed."
@@ -63,6 +77,28 @@ pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Fa
     );
     let done = order(session, Act::AcceptHostKey { node: id, key }, &answers, text).await?;
     finish(session, &done)
+}
+
+async fn accept_files(
+    session: &Session,
+    answers: &Answers,
+    state: &State,
+    id: NodeId,
+    AcceptArgs { node, yes, .. }: &AcceptArgs,
+) -> Result<Done, Failure> {
+    let changes = inspections::of_one(session, answers, id, node).await?.changes.unwrap_or_default();
+    if changes.is_empty() {
+        return Err(Failure::Failed(format!("the files of {node} match its baseline. Nothing was changed.")));
+    }
+    let shown = Vec::from_iter(changes.iter().map(|change| view::file_change(state, id, change)));
+    note(&render::file_changes(&shown, session.output.paint));
+    confirm(&format!("These changes will count as yours, and become the baseline of {node}."), *yes).await?;
+    let mut text = format!("the baseline of {node} now has these changes");
+    if changes.iter().any(|change| change.grants_access) {
+        text.push_str("; within ten minutes the server may lead and serve again");
+    }
+    let updates = changes.into_iter().map(|change| (change.name, change.now)).collect();
+    order(session, Act::AcceptFiles { node: id, updates }, answers, text).await
 }
 
 /// The host key that the other nodes observe. Fails if they observe none, or several.

@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** A server that does not answer is never reported as healthy.
 
+use super::shared::inspections;
 use super::shared::lookup::unknown;
 use super::shared::session::Session;
 use crate::agreement::{Agreement, NodeAnswer, node_name};
@@ -12,13 +13,15 @@ use crate::view;
 use crate::words::{span, terminal_safe};
 use clap::Args;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use stead_proto::admin::{FallbackSeen, Status};
 use stead_proto::flood::monitor::TrafficSeen;
 use stead_proto::forward::ForwarderSeen;
+use stead_proto::host::{Inspection, Listener};
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
+use stead_proto::state::State;
 
 const LEASE_GATE: &str = "lease gate";
 /// The fallback level of a part that does not work at all.
@@ -92,11 +95,15 @@ enum Urgency {
     Silent,
     /// The node sends a flood.
     Flood,
+    /// Its system files have changed, or its firewall fails.
+    Host,
     /// Two machines use the same key.
     Copied,
     /// The node is disconnected from its peers or disagrees with them.
     Disconnected,
     Unwell,
+    /// A database or an admin page is open to everybody.
+    Exposed,
     Database,
     /// A directory or a backup.
     Data,
@@ -121,7 +128,8 @@ pub(super) async fn run(session: &Session, args: &DoctorArgs) -> Result<Exit, Fa
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let known = || answers.values().map(|heard| heard.name.as_str());
-    let doctor = diagnose(&agreement, only).ok_or_else(|| {
+    let inspections = inspections::of_all(session, &answers).await;
+    let doctor = diagnose(&agreement, &inspections, only).ok_or_else(|| {
         let name = only.map(Name::as_str).unwrap_or_default();
         Failure::Usage(unknown("server", name, &known().collect::<Vec<_>>()))
     })?;
@@ -130,7 +138,11 @@ pub(super) async fn run(session: &Session, args: &DoctorArgs) -> Result<Exit, Fa
 }
 
 /// Checks all nodes, or the one named `only`. Returns `None` if there is no such node.
-fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
+fn diagnose(
+    agreement: &Agreement<'_>,
+    inspections: &BTreeMap<NodeId, Inspection>,
+    only: Option<&Name>,
+) -> Option<Doctor> {
     let asked = |(id, _): &(&NodeId, &NodeAnswer)| {
         only.is_none_or(|name| node_name(agreement, **id) == name.as_str())
     };
@@ -142,6 +154,8 @@ fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
         let parts: Vec<Part> = status.map(parts).unwrap_or_default();
         let mut wrong = wrong(agreement, &shown, status, &parts);
         wrong.extend(copied(agreement, *id).map(|what| (Urgency::Copied, what)));
+        let exposed = agreement.state().zip(inspections.get(id)).map(|(state, it)| exposed(state, it));
+        wrong.extend(exposed.into_iter().flatten().map(|what| (Urgency::Exposed, what)));
         let mut due = fixes(&parts);
         match (shown.opinion, view::advice::answer(&shown)) {
             ("silent", Some(what)) => drop(todo.entry((Urgency::Silent, what)).or_default()),
@@ -156,6 +170,8 @@ fn diagnose(agreement: &Agreement<'_>, only: Option<&Name>) -> Option<Doctor> {
     if nodes.is_empty() {
         return None;
     }
+    let hosts = view::hosts(agreement).into_iter().filter(|host| nodes.iter().any(|it| it.node == host.node));
+    todo.extend(hosts.flat_map(|host| host.problems).map(|problem| ((Urgency::Host, problem), Vec::new())));
     if !agreement.quorum {
         let text = "Less than a majority of the voters answers, so nothing can be changed. `stead status` shows details.";
         todo.insert((Urgency::Quorum, text.into()), Vec::new());
@@ -283,6 +299,23 @@ fn wrong(
     wrong
 }
 
+/// Databases and admin pages that the internet can reach. Another firewall may close them, but rarely Docker's ports.
+fn exposed(state: &State, inspection: &Inspection) -> BTreeSet<String> {
+    let is_open = |it: &&Listener| {
+        let may_be_closed = !inspection.other_firewalls.is_empty() && it.command() != "docker-proxy";
+        let is_meant = state.site.public_ports().contains(&it.at.port());
+        it.is_public() && inspections::open_to(state, it) == "everybody" && !may_be_closed && !is_meant
+    };
+    let advice = |it: &Listener| {
+        Some(format!(
+            "lets everybody connect to port {} ({}): make that program listen on 127.0.0.1, or see `stead firewall suggest`",
+            it.ports(),
+            it.private_service()?
+        ))
+    };
+    inspection.listeners.iter().filter(is_open).filter_map(advice).collect()
+}
+
 fn forwarder(agreement: &Agreement<'_>, seen: &ForwarderSeen) -> Option<String> {
     if let Some(why) = &seen.problem {
         return Some(format!("cannot forward visitors: {}", terminal_safe(why)));
@@ -382,13 +415,13 @@ mod tests {
     use stead_proto::report::NodeFault;
 
     fn examined(answers: &Answers) -> String {
-        render(&diagnose(&Agreement::of(answers), None).unwrap(), Paint::Plain)
+        render(&diagnose(&Agreement::of(answers), &BTreeMap::new(), None).unwrap(), Paint::Plain)
     }
 
     #[test]
     fn doctor_of_a_sound_mesh() {
         let answers = sample::healthy();
-        assert!(diagnose(&Agreement::of(&answers), None).unwrap().sound);
+        assert!(diagnose(&Agreement::of(&answers), &BTreeMap::new(), None).unwrap().sound);
         insta::assert_snapshot!(examined(&answers));
     }
 
@@ -419,7 +452,7 @@ mod tests {
     fn doctor_of_one_node_mentions_no_other() {
         let answers = sample::poor();
         let agreement = Agreement::of(&answers);
-        let of = |name: &str| diagnose(&agreement, Some(&sample::name(name)));
+        let of = |name: &str| diagnose(&agreement, &BTreeMap::new(), Some(&sample::name(name)));
         let (a, b) = (of("a").unwrap(), of("b").unwrap());
         assert!(a.sound && !b.sound && b.nodes.len() == 1);
         assert!(b.todo.iter().all(|line| line.starts_with("b: ")), "{:?}", b.todo);
@@ -431,7 +464,7 @@ mod tests {
         let mut answers = sample::healthy();
         let a = sample::status(&mut answers, 1);
         (a.rungs, a.own.gate.shortfalls) = (Vec::new(), vec!["no BPF: EPERM".into()]);
-        let examined = diagnose(&Agreement::of(&answers), None).unwrap();
+        let examined = diagnose(&Agreement::of(&answers), &BTreeMap::new(), None).unwrap();
         let [gate] = &examined.nodes[0].parts[..] else { panic!("{:?}", examined.nodes[0]) };
         assert_eq!((&*gate.part, &*gate.rung, gate.best), ("lease gate", "bpf", false));
         assert_eq!(examined.todo, ["a: lease gate: no BPF: EPERM"]);
@@ -449,7 +482,7 @@ mod tests {
                 unreachable: unreachable.iter().copied().collect(),
                 activity: Default::default(),
             });
-            diagnose(&Agreement::of(&answers), None).unwrap().todo
+            diagnose(&Agreement::of(&answers), &BTreeMap::new(), None).unwrap().todo
         };
         assert_eq!(todo(None, &[]), [""; 0]);
         assert_eq!(todo(Some("nft is missing"), &[]), ["a: cannot forward visitors: nft is missing"]);
@@ -462,7 +495,7 @@ mod tests {
     #[test]
     fn the_json_of_doctor_keeps_its_shape() {
         let answers = sample::poor();
-        let shown = diagnose(&Agreement::of(&answers), Some(&sample::name("b"))).unwrap();
+        let shown = diagnose(&Agreement::of(&answers), &BTreeMap::new(), Some(&sample::name("b"))).unwrap();
         insta::assert_snapshot!(format!("{:#}", shown.to_json()));
     }
 }

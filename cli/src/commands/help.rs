@@ -10,10 +10,10 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Start", &["demo", "deploy", "init"]),
     ("Inspect", &["status", "watch", "why", "doctor", "nodes", "endpoints", "services", "syn"]),
     ("Past events", &["report", "incidents", "cases"]),
-    ("Configure", &["apply", "site", "notify", "database", "backup"]),
+    ("Configure", &["apply", "site", "notify", "firewall", "database", "backup"]),
     ("Move the site", &["move", "drill", "drain", "undrain"]),
     ("Servers", &["invite", "join", "admit", "role", "remove", "agent"]),
-    ("Hostile servers", &["isolate", "readmit", "accept"]),
+    ("Hostile servers", &["inspect", "accept", "isolate", "readmit"]),
     ("Lost servers", &["what-if", "recover"]),
     ("Operators and monitoring", &["operator", "metrics"]),
 ];

@@ -105,6 +105,12 @@ pub(super) fn run(args: &InitArgs, output: &Output) -> Result<Exit, Failure> {
             vendor: String::new(),
         });
         preflight::print(&preflight::check(&plan.site, file, &servers.collect::<Vec<_>>()));
+        if plan.site.firewall.is_some() {
+            let file = file.display();
+            crate::output::note(&format!(
+                "stead: the firewall is still off. Once the agents run, `stead apply {file}` tries it."
+            ));
+        }
     }
     let made =
         |((id, directory), (name, _, address)): (&(NodeId, PathBuf), (&Name, Role, &str))| CreatedNode {

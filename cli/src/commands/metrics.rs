@@ -121,6 +121,7 @@ mod tests {
             BackupSeen { newest, proven_unix_ms: Some(8_000), ..BackupSeen::default() },
         );
         a.own.files.insert(sample::name("uploads"), stead_proto::files::FilesSeen::default());
+        (a.own.firewall, a.own.integrity) = (Some(Box::default()), Some(Box::default()));
         a.own.unwell = vec![NodeFault::DiskFull];
         a.transport.refused_by_peers = [(HandshakeRefusal::WrongPlane, 7)].into();
         let failing = Some(("no route to host".to_string(), 61_000));

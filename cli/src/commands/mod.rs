@@ -17,10 +17,12 @@ mod doctor;
 mod drain;
 mod drill;
 mod endpoints;
+mod firewall;
 pub mod help;
 mod host_key;
 mod incidents;
 mod init;
+mod inspect;
 mod invite;
 mod isolate;
 mod join;
@@ -90,6 +92,7 @@ enum Command {
     Remove(remove::RemoveArgs),
     Isolate(isolate::IsolateArgs),
     Accept(accept::AcceptArgs),
+    Inspect(inspect::InspectArgs),
     Readmit(admit::ReadmitArgs),
     Role(role::RoleArgs),
     WhatIf(what_if::WhatIfArgs),
@@ -101,6 +104,8 @@ enum Command {
     Database(database::DatabaseCommand),
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    #[command(subcommand)]
+    Firewall(firewall::FirewallCommand),
     Watch(watch::WatchArgs),
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
@@ -118,7 +123,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Agent(args) => agent::run(args, output),
         Command::Demo(args) => demo::run(args, global.json),
         Command::SampleSite(args) => demo::sample_site(args),
-        Command::Deploy(args) => deploy::run(args, output),
+        Command::Deploy(args) => deploy::run(args, global, output),
         Command::Forwarder(_) => companions::run("forwarder", stead_node::forwarder::run),
         Command::Relay(_) => companions::run("relay", stead_node::database::relay::run),
         Command::HostKey(args) => host_key::run(args),
@@ -152,6 +157,8 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Site(args) => on_runtime(session()?, async |s| site::run(s, args).await),
         Command::Backup(args) => on_runtime(session()?, async |s| backup::run(s, args).await),
         Command::Database(args) => on_runtime(session()?, async |s| database::run(s, args).await),
+        Command::Firewall(args) => on_runtime(session()?, async |s| firewall::run(s, args).await),
+        Command::Inspect(args) => on_runtime(session()?, async |s| inspect::run(s, args).await),
         Command::Watch(args) => on_runtime(session()?, async |s| watch::run(s, args).await),
         Command::Operator(args) => operator::run(args, global, output),
         Command::Metrics(args) => on_runtime(session()?, async |s| metrics::run(s, args).await),

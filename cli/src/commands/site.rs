@@ -114,9 +114,9 @@ async fn rollback(session: &Session, to: Option<u64>) -> Result<Exit, Failure> {
         if to == state.site_version {
             return Err(Failure::Usage(format!("version {to} is the newest already")));
         }
-        if !state.site_history.iter().any(|kept| kept.version == to) {
-            return Err(no_such_version(to));
-        }
+        let earlier =
+            state.site_history.iter().find(|kept| kept.version == to).ok_or_else(|| no_such_version(to))?;
+        super::shared::firewall_trial::run(session, &answers, state, &earlier.site, false).await?;
         (state.site_version, to)
     };
     let done =

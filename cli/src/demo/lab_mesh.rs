@@ -282,7 +282,10 @@ impl LabMesh {
         }
         player.ran_before = true;
         let log = player.directory.join("agent.log");
-        let process = Process::start(self.lab.namespace(player.place)?, &argv, &[], &log)?;
+        // Not this machine's files, which other programs may change. The directory exists only if a test makes it.
+        let root = player.directory.join("root");
+        let env = [(stead_node::host::ROOT_VARIABLE, &*root.to_string_lossy())];
+        let process = Process::start(self.lab.namespace(player.place)?, &argv, &env, &log)?;
         player.agent = Some(process);
         Ok(())
     }

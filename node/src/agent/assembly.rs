@@ -207,6 +207,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         history_file: history_file.clone(),
         recoveries: recovery_sender,
         snapshots: watch::Sender::default(),
+        host: crate::host::inspection::Findings::default(),
     };
     let inbox = Inbox {
         consensus: consensus.clone(),
@@ -247,6 +248,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         pages: Pages::default(),
         certificate_claims: crate::certificates::Claims::default(),
         database_peers: watch::Sender::default(),
+        bans: watch::Sender::default(),
         history_file,
         memories,
         stored_isolations,

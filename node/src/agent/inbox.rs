@@ -53,9 +53,9 @@ impl Inbox {
                     let inbox = self.clone();
                     tokio::spawn(async move { inbox.peer(from, &bytes, reply).await });
                 }
-                Inbound::Admin { from, bytes, reply, .. } => {
+                Inbound::Admin { from, remote, bytes, reply, .. } => {
                     let inbox = self.clone();
-                    tokio::spawn(async move { inbox.operator(from, &bytes, reply).await });
+                    tokio::spawn(async move { inbox.operator(from, remote, &bytes, reply).await });
                 }
                 Inbound::Connected { peer } => {
                     tracing::info!(event = %log_events::PEER_REACHED, %peer, "connected to another server");
@@ -113,15 +113,18 @@ impl Inbox {
         }
     }
 
-    async fn operator(&self, from: Who, bytes: &[u8], reply: Reply) {
+    async fn operator(&self, from: Who, remote: SocketAddr, bytes: &[u8], reply: Reply) {
         let requester = match from {
             Who::Operator => Requester::Operator,
             Who::Node(_) => Requester::Peer,
         };
-        let answer = match codec::decode::<Request>(bytes, COMMAND_FRAME_BYTES_MAX) {
+        let mut answer = match codec::decode::<Request>(bytes, COMMAND_FRAME_BYTES_MAX) {
             Ok(request) => self.admin.answer(requester, request).await,
             Err(error) => unavailable(format!("unreadable request: {error}")),
         };
+        if let Answer::Inspection(inspection) = &mut answer {
+            inspection.asked_from = Some(remote.ip());
+        }
         send(reply, MeshVersion::of(bytes), answer);
     }
 }

@@ -44,6 +44,7 @@ use crate::config::Config;
 use crate::consensus::{Compaction, Consensus, Settings, Timing};
 use crate::database::Databases;
 use crate::forwarder::leases::MirroredGate;
+use crate::host::{firewall, integrity};
 use crate::identity::Identity;
 use crate::kernel::gate::{FallbackLevel, Gate, GateConfig, PacketGate};
 use crate::kernel::host_addresses::HostAddresses;
@@ -233,7 +234,15 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         transport: transport.clone(),
         consensus: consensus.clone(),
     };
+    let (events, findings) = (event_sender.clone(), agent.admin.host.clone());
+    let checker =
+        integrity::Checker { me, states: states.clone(), events: events.clone(), findings: findings.clone() };
+    let bans = agent.worker.bans.subscribe();
+    let firewall =
+        firewall::Context { states: states.clone(), bans, events, transport: transport.clone(), findings };
     let tasks = &mut agent.tasks;
+    tasks.spawn(firewall::Keeper::new(firewall, config, &instance(config, cluster)).run());
+    tasks.spawn(checker.run());
     if let Some(listen) = config.metrics {
         let admin = agent.admin.clone();
         tasks.spawn(metrics::serve(listen, move || {

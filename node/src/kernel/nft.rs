@@ -15,6 +15,12 @@ const POLL: Duration = Duration::from_millis(1);
 /// Callers compare errors with this text, to report a missing nft only once.
 pub(crate) const MISSING: &str = "the program nft cannot be started: install the package nftables";
 
+/// A table name that is stable across restarts and unique per agent on this host.
+pub(crate) fn table_name(purpose: &str, instance: &str) -> String {
+    let name: String = instance.chars().filter(char::is_ascii_alphanumeric).collect();
+    format!("stead_{purpose}_{}", name.to_lowercase())
+}
+
 /// Runs a script as one transaction.
 pub(crate) fn run(script: &str) -> Result<(), String> {
     call(&["-f", "-"], script).map(drop)

@@ -140,6 +140,33 @@ pub const UNIT_BYTES_MAX: usize = 255;
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// How long a holder may wait for a service restart before it hands the endpoint over.
 pub const PATIENCE_MS_MAX: u32 = 60_000;
+
+/// Rules of `[firewall]`. The kernel tries them in turn for each new connection.
+pub const FIREWALL_RULES_MAX: usize = 128;
+/// How long new firewall rules apply without a confirmation.
+pub const FIREWALL_TRIAL_MS_MAX: u32 = 120_000;
+/// Addresses with failed logins in one report.
+pub const FAILED_LOGINS_REPORTED_MAX: usize = 16;
+/// Networks that are banned at once.
+pub const BANS_MAX: usize = 1_024;
+/// Paths in each list of `[integrity]`.
+pub const INTEGRITY_PATHS_MAX: usize = 64;
+/// The baseline of one server, about 1,200 items. That of a fresh Debian has a twentieth of this.
+pub const BASELINE_BYTES_MAX: usize = 100_000;
+/// All baselines together, which must fit into a snapshot.
+pub const BASELINES_BYTES_MAX: usize = 400_000;
+/// Changed items that `stead inspect` shows, and that fit into one `stead accept`.
+pub const CHANGES_LISTED_MAX: usize = 1_000;
+/// The name of an item in a baseline. A longer path is shortened.
+pub const ITEM_NAME_BYTES_MAX: usize = 140;
+/// The version of a package in a baseline.
+pub const ITEM_VERSION_BYTES_MAX: usize = 48;
+/// Changed items in one report, and therefore in an incident at once.
+pub const CHANGES_REPORTED_MAX: usize = 6;
+/// Items that one report offers for the baseline.
+pub const UPDATES_REPORTED_MAX: usize = 40;
+/// Digests of deployed files that are remembered: the program and the unit of four upgrades.
+pub const DEPLOYED_MAX: usize = 8;
 /// The shortest time between two restarts of a service.
 pub const BACKOFF_MS_MIN: u32 = 100;
 /// The longest time between two restarts of a service.

@@ -65,17 +65,19 @@ pub enum EvidenceKind {
     /// Holder not serving: by its own reports it keeps the lease of an endpoint without serving it, although
     /// another node is ready.
     Withholding,
+    /// Its own report shows a new SSH key, or a change to a program that checks logins.
+    AccessChanged,
 }
 
 impl EvidenceKind {
     /// Whether this evidence requires the key or session of the accused. An attacker on the network path can
     /// forge the other kinds: by answering for its addresses, spoofing them, or dropping every packet longer
-    /// than a lease message.
+    /// than a lease message. A changed access counts as forgeable, because operators cause it on many servers at once.
     #[must_use]
     pub const fn is_unforgeable(self) -> bool {
         match self {
             Self::Contradiction { .. } | Self::Confession { .. } | Self::AtHome | Self::Withholding => true,
-            Self::Probed(_) | Self::Flooded { .. } | Self::Silence => false,
+            Self::Probed(_) | Self::Flooded { .. } | Self::Silence | Self::AccessChanged => false,
         }
     }
 }
@@ -126,7 +128,7 @@ impl Accusation {
 /// [`EvidenceKind::Flooded`], whose source any host can forge. Isolation needs evidence that the accused signed: an
 /// equivocation, or a self-report plus further evidence, so that a stolen key alone is not enough (rule P11).
 /// External observations alone never isolate a node: a host on the same network can fake all of them by
-/// impersonating an honest server.
+/// impersonating an honest server. A changed access never adds to an isolation, because a stolen key can sign that too.
 #[must_use]
 pub fn suffices(sanction: Sanction, evidence: &[EvidenceKind]) -> bool {
     let (mut proven, mut self_reported, mut charged, mut at_home) = (false, false, false, false);
@@ -136,11 +138,13 @@ pub fn suffices(sanction: Sanction, evidence: &[EvidenceKind]) -> bool {
             EvidenceKind::Confession { .. } => self_reported = true,
             EvidenceKind::Probed(_) | EvidenceKind::Silence | EvidenceKind::Withholding => charged = true,
             EvidenceKind::AtHome => at_home = true,
-            EvidenceKind::Flooded { .. } => {}
+            EvidenceKind::Flooded { .. } | EvidenceKind::AccessChanged => {}
         }
     }
     match sanction {
-        Sanction::Demote => proven || self_reported || charged,
+        Sanction::Demote => {
+            proven || self_reported || charged || evidence.contains(&EvidenceKind::AccessChanged)
+        }
         Sanction::Isolate => proven || (self_reported && (charged || at_home)),
     }
 }
@@ -158,7 +162,9 @@ impl fmt::Display for EvidenceKind {
             Self::Probed(Probe::HostKey) => "its SSH host key changed",
             Self::Probed(Probe::Ports) => "a port of the site is closed on it, or does not answer",
             Self::Probed(Probe::Content) => "it serves different content than the other servers",
-            Self::Probed(Probe::Certificate) | Self::Flooded { .. } => return self.first_wording(f),
+            Self::Probed(Probe::Certificate) | Self::Flooded { .. } | Self::AccessChanged => {
+                return self.first_wording(f);
+            }
             Self::Silence => "it stopped sending reports, although it is reachable",
             Self::Withholding => "it holds the endpoint, but neither serves it nor hands it over",
         })
@@ -179,6 +185,7 @@ impl EvidenceKind {
             Self::Probed(Probe::Certificate) => {
                 f.write_str("it shows visitors a certificate that browsers refuse")
             }
+            Self::AccessChanged => f.write_str("it reports a new SSH key, or a changed login program"),
             Self::Flooded { per_second } => write!(f, "it sent up to {per_second} SYNs a second here"),
             Self::Silence => {
                 f.write_str("its reports stopped while its host answers, and it did not say why")
@@ -252,6 +259,7 @@ mod tests {
             any::<u32>().prop_map(|per_second| EvidenceKind::Flooded { per_second }),
             Just(EvidenceKind::Silence),
             Just(EvidenceKind::Withholding),
+            Just(EvidenceKind::AccessChanged),
         ]
     }
 

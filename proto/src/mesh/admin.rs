@@ -9,6 +9,7 @@ use crate::codec::{self, CodecError};
 use crate::command::Outcome;
 use crate::database::Survey;
 use crate::history::Series;
+use crate::host::Inspection;
 use crate::id::{Name, NodeId};
 use crate::isolation::Accusation;
 use crate::limits::ADMIN_FRAME_BYTES_MAX;
@@ -48,6 +49,8 @@ pub enum Request {
     Snapshots(Name),
     /// Look at a database that is about to be adopted or copied.
     Survey(Installation),
+    /// Get this server's listeners, logins and changed files.
+    Inspect,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +79,7 @@ pub enum Answer {
     /// The oldest first.
     Snapshots(Vec<Snapshot>),
     Survey(Survey),
+    Inspection(Box<Inspection>),
 }
 
 impl Request {
@@ -131,6 +135,7 @@ impl Answer {
             | Self::History(_)
             | Self::Snapshots(_)
             | Self::Survey(_)
+            | Self::Inspection(_)
             | Self::Remains(_)
             | Self::Recovers(_) => {}
         }

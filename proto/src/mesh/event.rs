@@ -10,6 +10,7 @@ use crate::files::FilesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::forward::{ForwarderSeen, Forwarding};
 use crate::history::HistorySample;
+use crate::host::{FirewallSeen, bans::Bans, baseline::IntegritySeen};
 use crate::id::{Name, NodeId};
 use crate::lease::tiebreaker::{Swap, Swapped};
 use crate::memory::{Memories, Memory};
@@ -114,6 +115,10 @@ pub enum Event {
     Files { name: Name, seen: Box<FilesSeen> },
     /// The state of a backup that this server makes.
     Backup { name: Name, seen: Box<BackupSeen> },
+    /// The state of this server's firewall; `None` if it has none.
+    Firewall(Option<Box<FirewallSeen>>),
+    /// How this server's system files differ from its baseline; `None` if they are not checked.
+    Integrity(Option<Box<IntegritySeen>>),
     /// A [`Task::Swap`] has finished.
     Swapped {
         swap: Swap,
@@ -230,6 +235,8 @@ pub enum Task {
     RememberCertificate { node: NodeId, claim: Box<CertificateClaim> },
     /// Tell the databases' keepers and the relay about the other servers.
     DatabasePeers(BTreeMap<NodeId, Peer>),
+    /// Close the SSH port for these sources, instead of the earlier ones.
+    Ban(Bans),
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ticket in the DNS record for `host`. The result is [`Event::Swapped`].

@@ -13,6 +13,7 @@ mod databases;
 mod event;
 mod evidence;
 mod history_log;
+mod hosts;
 mod leader;
 pub mod message;
 mod peer_addresses;
@@ -126,6 +127,7 @@ pub struct Mesh {
     databases: Option<Box<DatabasesSeen>>,
     backups: BTreeMap<Name, BackupSeen>,
     files: BTreeMap<Name, FilesSeen>,
+    host: hosts::Host,
     gate: GateSeen,
     faults: BTreeSet<NodeFault>,
     traffic: TrafficSeen,
@@ -186,6 +188,7 @@ impl Mesh {
             databases: None,
             backups: BTreeMap::new(),
             files: BTreeMap::new(),
+            host: hosts::Host::default(),
             gate: start.gate,
             faults: BTreeSet::new(),
             traffic: TrafficSeen::default(),
@@ -296,6 +299,8 @@ impl Mesh {
             Event::Forwarder(seen) => self.take_forwarder(seen),
             Event::Backup { name, seen } => self.take_backup(name, *seen),
             Event::Files { name, seen } => self.take_files(name, *seen),
+            Event::Firewall(seen) => self.take_firewall(seen),
+            Event::Integrity(seen) => self.take_integrity(seen),
             Event::Databases(seen) => self.take_databases(seen),
             Event::Swapped { swap, result } => self.take_swapped(now.at, &swap, result, out),
             Event::Fenced { node, epoch, failed } => self.take_fenced(node, epoch, failed),

@@ -75,6 +75,7 @@ impl Mesh {
         out.push(Effect::Report(bytes.expect("a signed report fits its frame")));
         self.remember_row(now.at, report, signed);
         self.publish_database_peers(now.at, out);
+        self.ban_attackers(now.at, out);
     }
 
     pub(super) fn compose_report(&self, now: Now) -> Report {
@@ -99,6 +100,8 @@ impl Mesh {
             databases: self.databases_seen(),
             backups: self.backups_seen(),
             files: self.files_seen(),
+            firewall: self.host.firewall.clone(),
+            integrity: self.host.integrity.clone(),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),
@@ -257,5 +260,6 @@ fn differs_for_planner(old: &Report, new: &Report) -> bool {
         || old.isolated != new.isolated
         || old.fenced != new.fenced
         || old.routing != new.routing
+        || old.integrity != new.integrity
         || new.databases.as_ref().is_some_and(|seen| seen.is_news(old.databases.as_deref()))
 }

@@ -111,6 +111,9 @@ pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<Incid
         | IncidentKind::DatabaseDown(_)
         | IncidentKind::Backup(_)
         | IncidentKind::Files(_)
+        | IncidentKind::Firewall(_)
+        | IncidentKind::Integrity(_)
+        | IncidentKind::Access(_)
         | IncidentKind::Isolated(_) => None,
     }
 }

@@ -1,6 +1,8 @@
 //! Proposes incident lines: opens an incident when a problem persists, and closes it when the problem ends.
 
-use super::{alarms, backups, certificates, databases, digests, files, forwarders, host_keys, routing};
+use super::{
+    alarms, backups, certificates, databases, digests, files, forwarders, host_keys, hosts, routing,
+};
 use crate::codec;
 use crate::command::Command;
 use crate::id::{Name, NodeId};
@@ -26,6 +28,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         current.extend(alarms::current(state, *id, node));
         current.extend(host_keys::current(state, inventory, *id));
         current.extend(host_keys::locked_out(state, inventory, *id));
+        current.extend(hosts::current(state, inventory, *id));
         current.extend(copied(state, inventory, *id));
         current.extend(certificates::current(state, inventory, *id));
         current.extend(forwarders::current(state, inventory, *id));
@@ -75,7 +78,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         .collect()
 }
 
-/// Incidents about floods, sensors and data get a line for each new fact. All others get only their opening line.
+/// Incidents about floods, sensors, data and hosts get a line for each new fact. All others get only their opening line.
 fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> bool {
     let Some(incident) = state.incidents.open(kind) else { return true };
     match kind {
@@ -84,6 +87,9 @@ fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> 
         | IncidentKind::SensorBlind(_)
         | IncidentKind::Backup(_)
         | IncidentKind::Files(_)
+        | IncidentKind::Firewall(_)
+        | IncidentKind::Integrity(_)
+        | IncidentKind::Access(_)
         | IncidentKind::Database(_) => {
             let line = Line::new(state.version, 0, incident_text.clone());
             incident.lines_dropped == 0 && incident.lines.iter().all(|told| !told.repeats(&line))
@@ -181,6 +187,9 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         | IncidentKind::Neglect(node)
         | IncidentKind::Diverged(node)
         | IncidentKind::Copied(node)
+        | IncidentKind::Firewall(node)
+        | IncidentKind::Integrity(node)
+        | IncidentKind::Access(node)
         | IncidentKind::Isolated(node)
             if !state.members.contains_key(node) =>
         {
@@ -198,6 +207,9 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         | IncidentKind::Neglect(node)
         | IncidentKind::Diverged(node)
         | IncidentKind::Copied(node)
+        | IncidentKind::Firewall(node)
+        | IncidentKind::Integrity(node)
+        | IncidentKind::Access(node)
             if state.is_isolated(*node) =>
         {
             Some(IncidentText::NodeIsolated { node: state.name_of(*node) })
@@ -241,6 +253,10 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         }
         IncidentKind::Database(name) | IncidentKind::DatabaseDown(name) => {
             databases::ending(state, inventory, name)
+        }
+        IncidentKind::Firewall(node) => hosts::firewall_ending(state, inventory, *node),
+        IncidentKind::Integrity(node) | IncidentKind::Access(node) => {
+            hosts::files_ending(state, inventory, *node)
         }
         IncidentKind::Backup(name) => backups::ending(state, inventory, name),
         IncidentKind::Files(name) => files::ending(state, inventory, name),

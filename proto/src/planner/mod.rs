@@ -15,6 +15,7 @@ mod fences;
 mod files;
 mod forwarders;
 mod host_keys;
+mod hosts;
 mod incidents;
 pub mod inventory;
 mod invitations;
@@ -57,6 +58,7 @@ pub fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> 
     commands.extend(probation::plan(state, inventory, unix_ms));
     commands.extend(invitations::plan(state, inventory));
     commands.extend(incidents::plan(state, inventory, unix_ms));
+    commands.extend(hosts::plan(state, inventory));
     commands.truncate(PROPOSALS_MAX);
     commands
 }

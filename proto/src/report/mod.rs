@@ -19,6 +19,8 @@ use crate::fence::Fenced;
 use crate::files::FilesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::forward::ForwarderSeen;
+use crate::host::FirewallSeen;
+use crate::host::baseline::IntegritySeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
 use crate::limits::REPORT_FRAME_BYTES_MAX;
@@ -77,6 +79,10 @@ pub struct Report {
     pub backups: BTreeMap<Name, BackupSeen>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub files: BTreeMap<Name, FilesSeen>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub firewall: Option<Box<FirewallSeen>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub integrity: Option<Box<IntegritySeen>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -246,6 +252,11 @@ impl Report {
         const REASON_BYTES_MAX: usize = 100;
         (self.certificates, self.certificate_claim) = (Vec::new(), None);
         (self.backups, self.files) = Default::default();
+        self.firewall = None;
+        for seen in self.integrity.iter_mut() {
+            seen.updates.clear();
+            seen.changes.truncate(1);
+        }
         for seen in self.databases.iter_mut() {
             seen.relay_problem = None;
             seen.copies.values_mut().for_each(|copy| copy.problem = None);

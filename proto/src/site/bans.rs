@@ -1,5 +1,6 @@
 //! Tools that ban addresses after repeated SSH connections, and so may block a server's peers.
 
+use super::guard::Prefix;
 use core::net::IpAddr;
 
 #[derive(Clone, Copy, Debug)]
@@ -38,15 +39,9 @@ pub fn is_exempt(text: &str, address: IpAddr) -> bool {
 fn contains(network: &str, address: IpAddr) -> bool {
     let (base, length) = network.split_once('/').unwrap_or((network, ""));
     let Ok(base) = base.parse::<IpAddr>() else { return false };
-    let bits = |address| match address {
-        IpAddr::V4(address) => u128::from(u32::from(address)) << 96,
-        IpAddr::V6(address) => u128::from(address),
-    };
-    let width = if base.is_ipv4() { 32 } else { 128 };
-    let length = if length.is_empty() { Some(width) } else { length.parse().ok() };
-    let differs = bits(base) ^ bits(address);
-    base.is_ipv4() == address.is_ipv4()
-        && length.is_some_and(|length: u32| length <= width && differs.leading_zeros() >= length)
+    let width = Prefix::host(base).bits;
+    let bits = if length.is_empty() { Some(width) } else { length.parse().ok() };
+    bits.is_some_and(|bits| bits <= width && Prefix::around(base, bits).contains(address))
 }
 
 #[cfg(test)]

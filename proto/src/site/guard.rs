@@ -11,7 +11,7 @@
 
 use crate::site::SettingError;
 use alloc::{format, string::String, vec::Vec};
-use core::net::IpAddr;
+use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 
 /// Entries of one allow-list.
@@ -147,6 +147,14 @@ impl Rate {
     }
 }
 
+/// Without the length if it is a single address.
+impl fmt::Display for Prefix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { address, bits } = self;
+        if *self == Self::host(*address) { write!(f, "{address}") } else { write!(f, "{address}/{bits}") }
+    }
+}
+
 impl Prefix {
     /// The prefix of a single address.
     #[must_use]
@@ -154,7 +162,32 @@ impl Prefix {
         Self { address, bits: if address.is_ipv4() { 32 } else { 128 } }
     }
 
-    fn check(self, key: &str, report_error: &mut impl FnMut(String, String)) {
+    /// The network of this length that contains `address`.
+    #[must_use]
+    pub fn around(address: IpAddr, bits: u8) -> Self {
+        let host_bits = u32::from(Self::host(address).bits.saturating_sub(bits));
+        let address = match address {
+            IpAddr::V4(it) => {
+                IpAddr::V4((it.to_bits() & u32::MAX.checked_shl(host_bits).unwrap_or(0)).into())
+            }
+            IpAddr::V6(it) => {
+                IpAddr::V6((it.to_bits() & u128::MAX.checked_shl(host_bits).unwrap_or(0)).into())
+            }
+        };
+        Self { address, bits }
+    }
+
+    #[must_use]
+    pub fn contains(self, address: IpAddr) -> bool {
+        Self::around(address, self.bits) == self
+    }
+
+    #[must_use]
+    pub fn overlaps(self, other: Self) -> bool {
+        self.contains(other.address) || other.contains(self.address)
+    }
+
+    pub(super) fn check(self, key: &str, report_error: &mut impl FnMut(String, String)) {
         let (value, width) = match self.address {
             IpAddr::V4(address) => (u128::from(u32::from(address)), 32),
             IpAddr::V6(address) => (u128::from(address), 128),

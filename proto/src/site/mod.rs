@@ -10,9 +10,11 @@ pub mod database;
 pub mod dns;
 pub mod fence;
 pub mod files;
+pub mod firewall;
 pub mod floating_ip;
 pub mod guard;
 pub mod health;
+pub mod integrity;
 pub(crate) mod recipients;
 pub mod service;
 
@@ -58,6 +60,10 @@ pub struct Site {
     pub backups: BTreeMap<Name, backup::BackupSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub files: BTreeMap<Name, files::FilesSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub firewall: Option<firewall::Firewall>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub integrity: integrity::IntegrityPolicy,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -222,6 +228,8 @@ impl Site {
         database::check(&self.databases, &self.endpoints, &mut report_error);
         files::check(&self.files, (&self.databases, &self.endpoints), &mut report_error);
         backup::check(&self.backups, (&self.databases, &self.files), &mut report_error);
+        self.firewall.iter().for_each(|firewall| firewall.check(self, &mut report_error));
+        self.integrity.check(&mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(recipients::check(&self.notify));

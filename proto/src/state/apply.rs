@@ -61,6 +61,7 @@ impl State {
             }
             Command::Delivered(signed) => self.record_delivery(&signed),
             Command::Lapse { ticket, reports } => self.lapse(&ticket, &reports),
+            Command::Baseline(report) => self.update_baseline(index, &report),
             Command::Probe => Ok(Outcome::Done),
             Command::Raise(ready) => self.raise(index, &ready),
             Command::Address { node, address, reports } => self.learn_address(index, node, address, &reports),

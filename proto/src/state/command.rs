@@ -133,6 +133,8 @@ pub enum Command {
         reports: Vec<Signed<Report>>,
         unix_ms: u64,
     },
+    /// Records the updates that a server's report offers for its baseline.
+    Baseline(Signed<Report>),
 }
 
 /// Why a plan may replace its parent.

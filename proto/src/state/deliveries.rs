@@ -67,6 +67,9 @@ impl State {
                 format!("certificate {certificate} needs attention on {}", name(node))
             }
             IncidentKind::ForwardingFailed(node) => format!("{} cannot forward visitors", name(node)),
+            IncidentKind::Firewall(node) => format!("the firewall of {} needs attention", name(node)),
+            IncidentKind::Integrity(node) => format!("system files changed on {}", name(node)),
+            IncidentKind::Access(node) => format!("SSH access to {} changed", name(node)),
             IncidentKind::Copied(node) => format!("another server has the key of {}", name(node)),
             IncidentKind::OrderRefused(key) => match self.operators.get(key) {
                 Some(operator) => format!("command of operator {} refused", operator.name),

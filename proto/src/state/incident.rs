@@ -76,6 +76,12 @@ pub enum IncidentKind {
     Backup(Name),
     /// A directory is not copied, or has two versions of a file.
     Files(Name),
+    /// A node cannot apply its firewall rules, or had to restore them.
+    Firewall(NodeId),
+    /// System files of a node differ from its baseline.
+    Integrity(NodeId),
+    /// The same for SSH keys and the programs that check logins.
+    Access(NodeId),
 }
 
 impl fmt::Display for IncidentKind {
@@ -111,6 +117,9 @@ impl fmt::Display for IncidentKind {
             Self::DatabaseDown(name) => write!(f, "database {name} is down"),
             Self::Backup(name) => write!(f, "backup {name} needs attention"),
             Self::Files(name) => write!(f, "directory {name} needs attention"),
+            Self::Firewall(node) => write!(f, "the firewall of node {node} needs attention"),
+            Self::Integrity(node) => write!(f, "system files changed on node {node}"),
+            Self::Access(node) => write!(f, "SSH access to node {node} changed"),
             Self::Recovery => f.write_str("the mesh was recovered"),
             Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }

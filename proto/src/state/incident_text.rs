@@ -3,6 +3,7 @@
 //! Text from outside stays text, such as an operator's reason or the output of a command.
 
 use crate::detect::Detector;
+use crate::host::baseline::ChangeKind;
 use crate::id::{Name, NodeId};
 use crate::isolation::EvidenceKind;
 use crate::outside::HostKey;
@@ -255,6 +256,20 @@ sentences! {
         BackupRemoved = "the backup is no longer part of the site";
         FilesCopied = "each server has the files of all others";
         FilesRemoved = "the directory is no longer part of the site";
+
+        // Firewall and system files.
+        FirewallFails { node: String, why: String } = "{node} cannot apply its firewall rules, so its ports may be open: {why}";
+        FirewallRestored { node: String }
+            = "a program changed or deleted the firewall rules of {node}, and stead restored them. If you did not reload \
+               nftables there, run `stead inspect {node}`";
+        FirewallWorks = "the firewall is as the site describes it";
+        FileChanged { name: String, kind: ChangeKind } = "{name} {kind}";
+        FilesAdvice { node: String }
+            = "`stead inspect {node}` shows all changes. If they are yours, run `stead accept {node}`. If not, the server is \
+               compromised: run `stead isolate {node}`";
+        FilesAccepted { by: Name } = "{by} accepted the changes";
+        FilesAsBefore = "the changes are gone. If they were not yours, the server may still be compromised";
+        FilesUnwatched = "system files are no longer checked: the site sets `enabled = false` under [integrity]";
     }
 }
 

@@ -15,6 +15,7 @@ mod fences;
 mod files;
 pub mod genesis;
 mod host_keys;
+mod hosts;
 pub mod incident;
 pub mod incident_text;
 mod invitations;
@@ -45,6 +46,8 @@ use crate::config::Config;
 use crate::database::Record;
 use crate::fence::Fencing;
 use crate::genesis::Genesis;
+use crate::host::FirewallTrial;
+use crate::host::comparison::Baselines;
 use crate::id::{ClusterId, Name, NodeId, PublicKey};
 use crate::incident::Incidents;
 use crate::notify::Marks;
@@ -111,6 +114,11 @@ pub struct State {
     /// The last request for each backup.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: BTreeMap<Name, BackupRequest>,
+    /// See [`State::firewall_trial`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trial: Option<(u64, FirewallTrial)>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub baselines: Baselines,
 }
 
 /// One version of the site.
@@ -162,6 +170,8 @@ impl State {
             version: MeshVersion::default(),
             databases: BTreeMap::new(),
             backups: BTreeMap::new(),
+            trial: None,
+            baselines: Baselines::default(),
         }
     }
 

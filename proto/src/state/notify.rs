@@ -123,6 +123,9 @@ impl IncidentKind {
             | Self::Copied(_)
             | Self::RoutingFailed(_)
             | Self::DatabaseDown(_)
+            | Self::Firewall(_)
+            | Self::Integrity(_)
+            | Self::Access(_)
             | Self::Demoted(_) => true,
             Self::Move(_)
             | Self::NodeLost(_)

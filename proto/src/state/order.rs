@@ -3,6 +3,8 @@
 //! **Invariant.** An order cannot be replayed: its serial number must exceed all earlier ones of the same
 //! key, and the signature covers mesh, serial number, base version and action together.
 
+use crate::host::FirewallTrial;
+use crate::host::baseline::{Digest, Update};
 use crate::id::{Name, NodeId, PublicKey};
 use crate::limits::COMMAND_FRAME_BYTES_MAX;
 use crate::outside::HostKey;
@@ -10,7 +12,7 @@ use crate::roster::{Member, OperatorRole, Role};
 use crate::sign::Statement;
 use crate::site::Site;
 use alloc::collections::BTreeSet;
-use alloc::{boxed::Box, string::String};
+use alloc::{boxed::Box, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 /// One command of one operator.
@@ -89,6 +91,12 @@ pub enum Act {
     ForcePrimary { database: Name, node: NodeId },
     /// Make a backup now, and perhaps restore it as a proof.
     RunBackup { backup: Name, prove: bool },
+    /// Begin a trial of firewall rules, or end it.
+    TryFirewall(Option<FirewallTrial>),
+    /// Record changes to a server's system files as the operator's own.
+    AcceptFiles { node: NodeId, updates: Vec<Update> },
+    /// Announce the files that an upgrade is about to install.
+    ExpectFiles(Vec<Digest>),
 }
 
 /// The steps of a drill.
@@ -125,6 +133,9 @@ impl Act {
             | Self::Recover(_)
             | Self::ReplaceCopy { .. }
             | Self::ForcePrimary { .. }
+            | Self::TryFirewall(_)
+            | Self::AcceptFiles { .. }
+            | Self::ExpectFiles(_)
             | Self::Remove(_) => OperatorRole::Admin,
         }
     }
@@ -152,6 +163,9 @@ impl Act {
             Self::ReplaceCopy { .. } => "replace-copy",
             Self::ForcePrimary { .. } => "force-primary",
             Self::RunBackup { .. } => "run-backup",
+            Self::TryFirewall(_) => "try-firewall",
+            Self::AcceptFiles { .. } => "accept-files",
+            Self::ExpectFiles(_) => "expect-files",
         }
     }
 }

@@ -59,8 +59,10 @@ impl State {
         let invited = self.is_invited(&key, &order.act);
         let unix_ms = order.serial / 1_000;
         let outcome = match order.act {
-            Act::Apply { base, site, text } => self.replace_site(base, *site, text, &operator, unix_ms)?,
-            Act::Rollback { base, to } => self.roll_back(base, to, &operator, unix_ms)?,
+            Act::Apply { base, site, text } => {
+                self.replace_site((index, base), *site, text, &operator, unix_ms)?
+            }
+            Act::Rollback { base, to } => self.roll_back((index, base), to, &operator, unix_ms)?,
             Act::Move { endpoint, to } => self.move_to(index, &endpoint, to, &operator, unix_ms)?,
             Act::Drain { node, drained } => self.set_standing(index, node, drained, &operator, unix_ms)?,
             Act::Admit(member) => self.admit(index, *member, &operator, unix_ms)?,
@@ -85,11 +87,17 @@ impl State {
             Act::RunBackup { backup, prove } => {
                 self.request_backup(backup, BackupRequest { index, prove })?
             }
+            Act::TryFirewall(trial) => self.try_firewall(index, trial)?,
+            Act::AcceptFiles { node, updates } => {
+                self.accept_files(index, (node, updates), &operator, unix_ms)?
+            }
+            Act::ExpectFiles(digests) => self.expect_files(index, digests),
             Act::ReplaceCopy { database, node } => self.allow_replacement(&database, node)?,
             Act::ForcePrimary { database, node } => {
                 self.force_primary(index, (&database, node), &operator, unix_ms)?
             }
         };
+        self.baselines.of.retain(|node, _| self.members.contains_key(node));
         if invited {
             self.mark_ticket_used(&key, unix_ms);
         }
@@ -117,7 +125,7 @@ impl State {
 
     fn replace_site(
         &mut self,
-        base: u64,
+        (index, base): (u64, u64),
         site: Site,
         text: String,
         by: &Operator,
@@ -131,6 +139,7 @@ impl State {
         if !errors.is_empty() {
             return Err(self.refuse_site(errors));
         }
+        self.prepare_hosts_for(index, &site)?;
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
         self.backups.retain(|name, _| site.backups.contains_key(name));
@@ -167,11 +176,17 @@ impl State {
         });
     }
 
-    fn roll_back(&mut self, base: u64, to: u64, by: &Operator, unix_ms: u64) -> Result<Outcome, Refusal> {
+    fn roll_back(
+        &mut self,
+        (index, base): (u64, u64),
+        to: u64,
+        by: &Operator,
+        unix_ms: u64,
+    ) -> Result<Outcome, Refusal> {
         let earlier = self.site_history.iter().find(|v| v.version == to);
         let earlier = earlier.ok_or(Reason::NoSuchVersion { version: to })?;
         let (site, text) = (earlier.site.clone(), earlier.text.clone());
-        self.replace_site(base, site, text, by, unix_ms)
+        self.replace_site((index, base), site, text, by, unix_ms)
     }
 
     fn move_to(

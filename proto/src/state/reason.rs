@@ -232,6 +232,11 @@ sentences! {
 
         // Backups.
         NoSuchBackup { backup: Name } = "the site has no backup {backup}: `stead backup list` shows all";
+
+        // Firewall and baselines.
+        FirewallUntried = "these firewall rules are not on trial, perhaps because another operator is trying others: run the command again";
+        BaselineOutdated = "the report does not fit the current baseline";
+        BaselineFull = "there are too many files to remember: add directories to `ignore` under [integrity]";
     }
 }
 

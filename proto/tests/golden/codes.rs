@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 83] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 86] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -108,10 +108,13 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 83] {
         NoCopyThere { database: name("main"), node: text() };
         DatabaseChangeUnjustified { database: name("main") };
         NoSuchBackup { backup: name("main") };
+        FirewallUntried;
+        BaselineOutdated;
+        BaselineFull;
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 105] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 113] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -218,6 +221,14 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 105] {
         BackupRemoved;
         FilesCopied;
         FilesRemoved;
+        FirewallFails { node: text(), why: text() };
+        FirewallRestored { node: text() };
+        FirewallWorks;
+        FileChanged { name: text(), kind: stead_proto::host::baseline::ChangeKind::Changed };
+        FilesAdvice { node: text() };
+        FilesAccepted { by: name("www") };
+        FilesAsBefore;
+        FilesUnwatched;
     )
 }
 

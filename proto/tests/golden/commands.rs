@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 19] {
+fn acts() -> [(&'static str, Act); 22] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -36,6 +36,9 @@ fn acts() -> [(&'static str, Act); 19] {
         ReplaceCopy { database: name("main"), node: NodeId(300) };
         ForcePrimary { database: name("main"), node: NodeId(300) };
         RunBackup { backup: name("main"), prove: true };
+        TryFirewall(Some(crate::hosts::trial()));
+        AcceptFiles { node: NodeId(300), updates: crate::hosts::seen().updates };
+        ExpectFiles(vec![[7; 32]]);
     )
 }
 
@@ -76,7 +79,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 28] {
+fn matters() -> [(&'static str, IncidentKind); 31] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -106,6 +109,9 @@ fn matters() -> [(&'static str, IncidentKind); 28] {
         DatabaseDown(name("main"));
         Backup(name("main"));
         Files(name("uploads"));
+        Firewall(NodeId(300));
+        Integrity(NodeId(300));
+        Access(NodeId(300));
     )
 }
 
@@ -125,7 +131,7 @@ fn note(matter: IncidentKind) -> Command {
     Command::Note { matter, text: "nobody reaches it".into(), closes: true, unix_ms: UNIX_MS, remark: None }
 }
 
-fn commands() -> [(&'static str, Command); 15] {
+fn commands() -> [(&'static str, Command); 16] {
     let [_, _, _, (_, change), ..] = parts::changes();
     every!(Command:
         Order(signed_order());
@@ -161,6 +167,7 @@ fn commands() -> [(&'static str, Command); 15] {
         Raise(vec![parts::signed_readiness()]);
         Address { node: NodeId(300), address: [192, 0, 2, 10].into(), reports: reports::signed() };
         Database { database: name("main"), by: NodeId(300), reports: reports::signed(), unix_ms: UNIX_MS };
+        Baseline(reports::signed().remove(0));
     )
 }
 

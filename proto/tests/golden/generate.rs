@@ -231,6 +231,8 @@ fn report() -> impl Strategy<Value = Report> {
                     databases: None,
                     backups: std::collections::BTreeMap::new(),
                     files: std::collections::BTreeMap::new(),
+                    firewall: None,
+                    integrity: None,
                     routing: Vec::new(),
                     forwarder: None,
                 }

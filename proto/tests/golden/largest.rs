@@ -16,11 +16,14 @@ use stead_proto::flood::monitor::{
     TrafficSeen,
 };
 use stead_proto::forward::{Activity, ForwarderSeen};
+use stead_proto::host::baseline::{Baseline, FileChange, IntegritySeen, Item};
+use stead_proto::host::comparison::Baselines;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::incident::{Incident, IncidentKind, Line};
 use stead_proto::incident_text::IncidentText;
 use stead_proto::isolation::{Accusation, Certificate, EvidenceKind as Found, Place, Sanction, Subject};
 use stead_proto::lease::{Message as Lease, Verdict};
+use stead_proto::limits::{BASELINES_BYTES_MAX, ITEM_NAME_BYTES_MAX, ITEM_VERSION_BYTES_MAX};
 use stead_proto::limits::{
     COMMAND_FRAME_BYTES_MAX, ENDPOINTS_MAX, FENCE_RESULTS_MAX, FORMER_KEYS_MAX, GROUNDS_MAX,
     INCIDENT_LINES_MAX, INCIDENTS_MAX, LEASE_FRAME_BYTES_MAX, NAME_BYTES_MAX, NODES_MAX, NOTIFY_MAX,
@@ -128,6 +131,11 @@ fn databases() -> DatabasesSeen {
     DatabasesSeen { copies, relay_problem: Some(text()), ..seen }
 }
 
+fn item(number: usize) -> (String, Item) {
+    let item = Item { digest: [255; 32], version: "1".repeat(ITEM_VERSION_BYTES_MAX) };
+    (format!("{number:ITEM_NAME_BYTES_MAX$}"), item)
+}
+
 fn report() -> Report {
     let lease = |number| LeaseSeen {
         endpoint: name(number),
@@ -184,6 +192,18 @@ fn report() -> Report {
         files: (0..stead_proto::limits::DIRECTORIES_MAX)
             .map(|number| (name(number), FilesSeen { problem: Some(text()), ..crate::files::seen() }))
             .collect(),
+        integrity: Some(Box::new(IntegritySeen {
+            revision: u64::MAX,
+            changes: vec![
+                FileChange {
+                    name: item(0).0,
+                    now: Some(item(0).1),
+                    ..crate::hosts::seen().changes.remove(0)
+                };
+                6
+            ],
+            ..crate::hosts::seen()
+        })),
         fenced: vec![Fenced { node: NODE, epoch: u64::MAX, failed: Some(text()) }; FENCE_RESULTS_MAX],
         gate: GateSeen { rung: "lifetime".into(), slack_ms: u32::MAX, shortfalls: vec![text(); SHORTFALLS] },
         traffic: traffic(),
@@ -275,6 +295,20 @@ fn the_largest_state_fits_a_snapshot() {
         site_history: (0..SITE_HISTORY_MAX).map(|_| version().into()).collect(),
         plans: (0..ENDPOINTS_MAX).map(|number| (name(number), plan.clone())).collect(),
         incidents: made_of(&incidents),
+        baselines: Baselines {
+            of: [(
+                NODE,
+                Baseline {
+                    items: (0..=BASELINES_BYTES_MAX / (ITEM_NAME_BYTES_MAX + ITEM_VERSION_BYTES_MAX + 34))
+                        .map(item)
+                        .collect(),
+                    ..Baseline::default()
+                }
+                .into(),
+            )]
+            .into(),
+            ..Baselines::default()
+        },
         told: (0..NOTIFY_MAX).map(|number| (name(number), marks())).collect(),
         ..State::begin(CLUSTER, &genesis())
     };

@@ -19,6 +19,7 @@ mod files;
 mod forward;
 mod frames;
 mod generate;
+mod hosts;
 mod identity;
 mod largest;
 mod messages;
@@ -57,6 +58,7 @@ pub(crate) fn all() -> Samples {
     databases::add(&mut samples);
     backups::add(&mut samples);
     files::add(&mut samples);
+    hosts::add(&mut samples);
     samples
 }
 

@@ -20,7 +20,7 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
 /// Codes that the sample lacks because `apply` never reaches them, each with the reason.
-const UNREACHED: [(&str, &str); 9] = [
+const UNREACHED: [(&str, &str); 12] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
     ("NoRecovery", "only said to the operator, see `State::recovery_in`"),
@@ -30,10 +30,13 @@ const UNREACHED: [(&str, &str); 9] = [
     ("NoCopyThere", "databases came later than the sample"),
     ("DatabaseChangeUnjustified", "databases came later than the sample"),
     ("NoSuchBackup", "backups came later than the sample"),
+    ("FirewallUntried", "firewalls came later than the sample"),
+    ("BaselineOutdated", "baselines came later than the sample"),
+    ("BaselineFull", "baselines came later than the sample"),
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 74] = [
+const PROPOSED: [&str; 82] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -108,6 +111,14 @@ const PROPOSED: [&str; 74] = [
     "BackupRemoved",
     "FilesCopied",
     "FilesRemoved",
+    "FirewallFails",
+    "FirewallRestored",
+    "FirewallWorks",
+    "FileChanged",
+    "FilesAdvice",
+    "FilesAccepted",
+    "FilesAsBefore",
+    "FilesUnwatched",
 ];
 
 /// One command and the state that it is applied to.

@@ -120,6 +120,8 @@ fn first() -> Report {
         databases: None,
         backups: std::collections::BTreeMap::new(),
         files: std::collections::BTreeMap::new(),
+        firewall: None,
+        integrity: None,
         routing: Vec::new(),
         forwarder: None,
     }
@@ -148,6 +150,8 @@ pub(crate) fn full() -> Report {
         databases: None,
         backups: std::collections::BTreeMap::new(),
         files: std::collections::BTreeMap::new(),
+        firewall: None,
+        integrity: None,
         routing: Vec::new(),
         forwarder: None,
     }

@@ -159,6 +159,8 @@ pub(crate) fn site() -> Site {
         databases: BTreeMap::new(),
         backups: BTreeMap::new(),
         files: BTreeMap::new(),
+        firewall: None,
+        integrity: Default::default(),
     }
 }
 

@@ -26,7 +26,7 @@ fn probes() -> [(&'static str, Probe); 4] {
     every!(Probe: HostKey; Ports; Content; Certificate;)
 }
 
-fn grounds() -> [(&'static str, EvidenceKind); 7] {
+fn grounds() -> [(&'static str, EvidenceKind); 8] {
     every!(EvidenceKind:
         Contradiction { one: [0x0a; 32], other: [0x0b; 32] };
         Confession { report: [0x0c; 32] };
@@ -35,6 +35,7 @@ fn grounds() -> [(&'static str, EvidenceKind); 7] {
         Flooded { per_second: 70_000 };
         Silence;
         Withholding;
+        AccessChanged;
     )
 }
 
@@ -44,7 +45,7 @@ fn accusation(by: u64) -> Accusation {
         sanction: Sanction::Isolate,
         electorate: 251,
         by: NodeId(by),
-        grounds: grounds().map(|(_, ground)| ground).into(),
+        grounds: grounds().into_iter().take(7).map(|(_, ground)| ground).collect(),
         unix_ms: UNIX_MS,
         heard: Some(Place { incarnation: 3, sequence: 70_000 }),
     }

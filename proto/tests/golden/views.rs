@@ -68,6 +68,8 @@ fn state() -> State {
         version: MeshVersion::default(),
         databases: BTreeMap::new(),
         backups: BTreeMap::new(),
+        trial: None,
+        baselines: Default::default(),
     }
 }
 
@@ -189,12 +191,12 @@ fn history() -> History {
     history
 }
 
-fn requests() -> [(&'static str, Request); 10] {
+fn requests() -> [(&'static str, Request); 11] {
     every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));
-        Survey(stead_proto::site::database::Installation::Container("db".into()));)
+        Survey(stead_proto::site::database::Installation::Container("db".into())); Inspect;)
 }
 
-fn answers() -> [(&'static str, Answer); 10] {
+fn answers() -> [(&'static str, Answer); 11] {
     every!(Answer:
         Status(Box::new(status()));
         Committed { index: 70_001, outcome: Outcome::Site(300) };
@@ -206,6 +208,7 @@ fn answers() -> [(&'static str, Answer); 10] {
         Recovers(Part::Follower);
         Snapshots(vec![crate::backups::snapshot()]);
         Survey(crate::databases::SURVEY);
+        Inspection(crate::hosts::inspection().into());
     )
 }
 

@@ -19,6 +19,7 @@ mod fences;
 mod forged;
 mod forwarding;
 mod fuzz;
+mod hosts;
 mod idle_holder;
 mod invitations;
 mod isolation;

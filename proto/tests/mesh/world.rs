@@ -576,8 +576,9 @@ impl World {
             }
             Effect::Task(Task::SetMembership { .. }) => self.joint = false,
             Effect::ResetDeadManTimer
-            | Effect::Task(Task::Distrust(_) | Task::RememberCertificate { .. } | Task::DatabasePeers(_)) => {
-            }
+            | Effect::Task(
+                Task::Distrust(_) | Task::RememberCertificate { .. } | Task::DatabasePeers(_) | Task::Ban(_),
+            ) => {}
             Effect::Task(Task::Notify(notice)) => {
                 let failed = self.notices_fail.then(|| "connection refused".to_string().into());
                 let to = notice.to.clone();

@@ -125,7 +125,8 @@ impl Server {
     /// Does nothing if it runs.
     pub fn boot(&mut self) -> anyhow::Result<()> {
         if self.running.is_none() {
-            self.running = Some(Process::start(&self.network, &self.argv, &[("PGDATA", DATA)], &self.log)?);
+            let env = [("PGDATA", DATA), (stead_node::host::ROOT_VARIABLE, "/nonexistent")];
+            self.running = Some(Process::start(&self.network, &self.argv, &env, &self.log)?);
         }
         Ok(())
     }

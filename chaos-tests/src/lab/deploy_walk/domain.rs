@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::IpAddr;
+use std::io::Write as _;
+use std::net::{IpAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -39,22 +40,33 @@ impl Workstation<'_> {
         Ok(said)
     }
 
-    /// Waits until the name points to exactly one of these servers, and returns that server.
-    fn until_named(&self, among: &[u8]) -> anyhow::Result<u8> {
+    /// The name of the server whose page a visitor gets at this one.
+    fn visit(&self, node: u8) -> anyhow::Result<String> {
+        let get = || {
+            let mut stream =
+                TcpStream::connect_timeout(&(self.hosts.lab.ip4(LabHost::Node(node)), 80).into(), TIMEOUT)?;
+            stream.set_read_timeout(Some(TIMEOUT))?;
+            stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+            std::io::read_to_string(stream)
+        };
+        let page = self.hosts.lab.namespace(LabHost::Visitor)?.run(get)??;
+        Ok(page.split_once("served by ").with_context(|| page.clone())?.1.trim().into())
+    }
+
+    /// Waits until the name points to exactly these servers.
+    fn until_named(&self, nodes: &[u8]) -> anyhow::Result<()> {
+        let wanted =
+            BTreeSet::from_iter(nodes.iter().map(|node| self.hosts.lab.ip4(LabHost::Node(*node)).into()));
         let begun = Instant::now();
         loop {
-            for node in among {
-                let address: IpAddr = self.hosts.lab.ip4(LabHost::Node(*node)).into();
-                let wanted = BTreeSet::from([address]);
-                let look = || self.authorities.behind(HOST, &wanted);
-                let behind = self.hosts.lab.namespace(LabHost::Visitor)?.run(look)?;
-                if behind.map_err(|why| anyhow!(why))?.is_empty() {
-                    return Ok(*node);
-                }
+            let behind =
+                self.hosts.lab.namespace(LabHost::Visitor)?.run(|| self.authorities.behind(HOST, &wanted))?;
+            if behind.map_err(|why| anyhow!(why))?.is_empty() {
+                return Ok(());
             }
             ensure!(
                 begun.elapsed() < TIMEOUT,
-                "the name does not point to the holder\n{}",
+                "the name does not point to {wanted:?}\n{}",
                 self.hosts.logs()
             );
             std::thread::sleep(Duration::from_millis(5));
@@ -89,6 +101,7 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     fs::copy(&dns.token_file, directory.join("dns.token"))?;
     let deploy = ["deploy", "web1", "web2", "--witness", "tiny", "--site", "site.toml", "--yes"];
     let said = workstation.calls(&[&deploy[..], &["--uplink", "eth0", "--ssh", &hosts.ssh]].concat(), 0)?;
+    ensure!(said.contains("the firewall is on"), "{said}");
     for name in ["web1", "web2"] {
         ensure!(said.contains(&format!("scp dns.token {name}:/etc/stead/dns.token")), "{said}");
     }
@@ -96,8 +109,10 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
     for name in ["web1", "web2"] {
         hosts.on(name, &format!("umask 077; echo '{}' > /etc/stead/dns.token", token.trim()))?;
     }
-    let holder = workstation.until_named(&[0, 1])?;
-    let name = NAMES.get(usize::from(holder)).context("no such server")?;
+    workstation.until_named(&[0, 1])?;
+    let name = &workstation.visit(0)?;
+    ensure!(workstation.visit(1)? == *name, "visitors are not forwarded through the firewall");
+    let holder = u8::from(name == "web2");
     workstation.calls(&["status"], 0)?;
     let why = workstation.calls(&["why", "www"], 0)?;
     ensure!(why.contains(name), "{name} serves: {why}");
@@ -108,7 +123,8 @@ pub fn domain_walk(program: &Path, directory: &Path) -> anyhow::Result<Duration>
 
     let begun = Instant::now();
     hosts.lab.link_down(LabHost::Node(holder))?;
-    let next = workstation.until_named(&[1 - holder])?;
+    let next = 1 - holder;
+    workstation.until_named(&[next])?;
     let took = begun.elapsed();
     let why = workstation.calls(&["why", "www"], 0)?;
     ensure!(NAMES.get(usize::from(next)).is_some_and(|name| why.contains(name)), "{why}");

@@ -309,6 +309,13 @@ pub fn upgrade_walk(program: &Path, directory: &Path) -> anyhow::Result<Upgraded
     ensure!(text(&unknown.stderr).contains("the mesh has no server x"), "{unknown:?}");
     ensure!(witness.status.success(), "{witness:?}");
     ensure!(hosts.on("w", "sha256sum < /usr/local/bin/stead")? == before, "w was not upgraded");
+    for name in NAMES {
+        ensure!(
+            hosts.on(name, "grep file-changed /var/log/stead.log || true")?.is_empty(),
+            "{}",
+            hosts.logs()
+        );
+    }
     Ok(Upgraded { took, outage, broken })
 }
 

@@ -208,6 +208,7 @@ impl World {
                 Task::HoldingPage { .. }
                 | Task::AppendHistory(_)
                 | Task::RememberCertificate { .. }
+                | Task::Ban(_)
                 | Task::DatabasePeers(_),
             )
             | Effect::ResetDeadManTimer

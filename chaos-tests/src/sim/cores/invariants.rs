@@ -81,7 +81,10 @@ impl Checker {
             effect,
             Effect::Report(_)
                 | Effect::Task(
-                    Task::AppendHistory(_) | Task::RememberCertificate { .. } | Task::DatabasePeers(_)
+                    Task::AppendHistory(_)
+                        | Task::RememberCertificate { .. }
+                        | Task::DatabasePeers(_)
+                        | Task::Ban(_)
                 )
                 | Effect::Extend { .. }
                 | Effect::StoreRecords(_)

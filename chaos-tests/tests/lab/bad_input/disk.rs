@@ -120,6 +120,7 @@ fn a_leader_with_a_full_disk_refuses_commands_until_space_is_freed() {
         | Answer::Genesis(_)
         | Answer::History(_)
         | Answer::Snapshots(_)
+        | Answer::Inspection(_)
         | Answer::Survey(_)
         | Answer::Remains(_)
         | Answer::Recovers(_)

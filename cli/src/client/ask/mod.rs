@@ -143,6 +143,7 @@ async fn one(
             | Answer::History(_)
             | Answer::Snapshots(_)
             | Answer::Survey(_)
+            | Answer::Inspection(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
         )) => Err("unexpected answer type".into()),
@@ -249,6 +250,7 @@ mod tests {
             | Request::History(_)
             | Request::Snapshots(_)
             | Request::Survey(_)
+            | Request::Inspect
             | Request::Remains
             | Request::Recover(_) => {
                 panic!("unexpected request")

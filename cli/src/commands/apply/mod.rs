@@ -3,6 +3,7 @@
 mod data;
 
 use super::shared::change::{confirm, done, failure, finish, submit};
+use super::shared::firewall_trial;
 use super::shared::session::{Global, Session, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
@@ -46,7 +47,7 @@ pub(super) struct ApplyArgs {
     /// The version that the file is based on; refused if there is a newer one [default: the newest]
     #[arg(long, value_name = "VERSION")]
     base: Option<u64>,
-    /// Do not ask before an endpoint or a database is removed
+    /// Do not ask before an endpoint or a database is removed, or firewall rules stay untested
     #[arg(long)]
     yes: bool,
 }
@@ -106,6 +107,7 @@ async fn apply(session: &Session, args: &ApplyArgs, file: &SiteFile) -> Result<E
         confirm(&question, args.yes).await?;
     }
     data::notes(state, file).iter().for_each(|text| note(&format!("stead: {text}")));
+    firewall_trial::run(session, &answers, state, &file.site, args.yes).await?;
     let act = Act::Apply { base, site: Box::new(file.site.clone()), text: file.text.clone() };
     match submit(session, act.clone(), &answers).await {
         Ok(timed) => finish(session, &done(&act, format!("{} is applied", args.file.display()), timed)),

@@ -9,6 +9,7 @@
 //! public keys are known; a later run reuses it.
 
 mod args;
+mod firewall;
 mod output;
 mod program;
 mod server;
@@ -17,6 +18,7 @@ mod upgrade;
 
 use super::init::first_site;
 use super::shared::change::confirm;
+use super::shared::session::{Global, Session};
 use crate::agreement::Agreement;
 use crate::ask::{MeshAccess, query_all};
 use crate::exit::{Exit, Failure};
@@ -48,12 +50,12 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 const POLL_EVERY: Duration = Duration::from_millis(200);
 const ASK_WITHIN: Duration = Duration::from_millis(1_500);
 
-pub(super) fn run(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
+pub(super) fn run(args: &DeployArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
     let ended = runtime.block_on(async {
         tokio::select! {
-            ended = deploy(args, output) => ended,
+            ended = deploy(args, global, output) => ended,
             _ = tokio::signal::ctrl_c() => Err(Failure::Failed(
                 "interrupted; run the same command again to continue".into(),
             )),
@@ -63,7 +65,7 @@ pub(super) fn run(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
     ended
 }
 
-async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
+async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<Exit, Failure> {
     let started = Instant::now();
     let ssh = Ssh::new(&args.ssh)
         .map_err(|error| Failure::Failed(format!("cannot create a directory for ssh sockets: {error}")))?;
@@ -113,6 +115,10 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
             }
             Some(_) | None => false,
         };
+        if let Some(existing) = existing.as_ref().filter(|_| well && !args.check) {
+            let session = Session::with(context(existing, &directory)?, *output, global);
+            firewall::turn_on(&session, args.site.as_deref()).await?;
+        }
         let cluster = existing.as_ref().map(|existing| existing.context.cluster.to_string());
         let done = deployed(&servers, &site, cluster, &directory, todo.len(), well, started);
         output.document(&done, output::render)?;
@@ -157,6 +163,7 @@ async fn deploy(args: &DeployArgs, output: &Output) -> Result<Exit, Failure> {
             logs.join("\n")
         )));
     }
+    firewall::turn_on(&Session::with(access, *output, global), args.site.as_deref()).await?;
     look_for_tokens(&site, &mut servers).await?;
     let cluster = Some(existing.context.cluster.to_string());
     output.document(&deployed(&servers, &site, cluster, &directory, 0, true, started), output::render)?;

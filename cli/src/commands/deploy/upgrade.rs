@@ -4,7 +4,7 @@
 //! during a restart. The upgrade continues only when that server is healthy again.
 //! Otherwise the server is rolled back and the upgrade stops.
 
-use super::program::{Program, hash};
+use super::program::{Program, digest, hash};
 use super::server::{Server, context};
 use super::targets::ExistingMesh;
 use crate::agreement::{Agreement, Answers};
@@ -58,6 +58,7 @@ pub(crate) async fn run(
             packaged.target.name
         )));
     }
+    let mut announced = false;
     while !left.is_empty() {
         let answers = query_all(&access, ASK_WITHIN).await;
         let agreement = Agreement::of(&answers);
@@ -71,6 +72,12 @@ pub(crate) async fn run(
                 "the mesh has no server {}: `stead nodes` lists the names; write NAME=DESTINATION",
                 unknown.target.name
             )));
+        }
+        if agreement.state().is_some_and(|state| !state.baselines.of.is_empty())
+            && !std::mem::replace(&mut announced, true)
+        {
+            order(&access, Act::ExpectFiles([&program.bytes, UNIT_TEXT.as_bytes()].map(digest).into()))
+                .await?;
         }
         let idle = left
             .iter()
@@ -150,13 +157,17 @@ fn restarts_in_place(agreement: &Agreement<'_>, node: NodeId) -> bool {
 }
 
 async fn drain(access: &MeshAccess, node: NodeId, drained: bool) -> Result<(), Failure> {
+    order(access, Act::Drain { node, drained }).await
+}
+
+async fn order(access: &MeshAccess, act: Act) -> Result<(), Failure> {
     let MeshAccess::Network { context, operator } = access else {
         return Err(Failure::Usage("changes need an operator key".into()));
     };
     let under_way = AtomicBool::new(false);
     let submitter = Submitter { access, cluster: context.cluster, operator, under_way: &under_way };
     let answers = query_all(access, ASK_WITHIN).await;
-    let ordered = submitter.submit(Act::Drain { node, drained }, &answers, now_unix_ms(), ORDER_WITHIN).await;
+    let ordered = submitter.submit(act, &answers, now_unix_ms(), ORDER_WITHIN).await;
     ordered.map(drop).map_err(|error| Failure::Failed(error.to_string()))
 }
 

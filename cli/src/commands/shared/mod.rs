@@ -1,5 +1,7 @@
 //! Code that several commands use.
 
 pub(super) mod change;
+pub(super) mod firewall_trial;
+pub(super) mod inspections;
 pub(super) mod lookup;
 pub(super) mod session;

@@ -148,7 +148,8 @@ fn write_into(plan: &Plan, directory: &Path) -> Result<Written, InitError> {
         nonce,
         members,
         operators: operators.iter().map(operator).collect(),
-        site: plan.site.clone(),
+        // Firewall rules need a trial, and that needs a running mesh.
+        site: Site { firewall: None, ..plan.site.clone() },
     };
     let invalid = genesis.check();
     if !invalid.is_empty() {

@@ -86,7 +86,11 @@ fn digits(text: &str) -> Option<u64> {
 
 /// Parses `192.0.2.0/24` or a single address.
 fn prefix(value: &Value<'_>, write: &str) -> Option<Prefix> {
-    let text = value.text()?;
+    prefix_in(value, value.text()?, write)
+}
+
+/// The same for a part of the value.
+pub(super) fn prefix_in(value: &Value<'_>, text: &str, write: &str) -> Option<Prefix> {
     let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
     let (Ok(address), Some(bits)) =
         (address.parse::<IpAddr>(), bits.map_or(Some(None), |b| digits(b).map(Some)))
@@ -100,9 +104,9 @@ fn prefix(value: &Value<'_>, write: &str) -> Option<Prefix> {
         value.complain(format!("{text:?} is out of range; write a prefix from /1 to /{}", whole.bits));
         return None;
     };
-    let prefix = Prefix { address: first(address, bits), bits };
+    let prefix = Prefix::around(address, bits);
     if prefix.address != address {
-        let meant = prefix_text(prefix);
+        let meant = prefix.to_string();
         value.complain(format!(
             "{text:?} has host bits set; write {meant:?} for the network, or {:?} for the host",
             address.to_string()
@@ -110,26 +114,6 @@ fn prefix(value: &Value<'_>, write: &str) -> Option<Prefix> {
         return None;
     }
     Some(prefix)
-}
-
-/// The network address of `address`/`bits`.
-fn first(address: IpAddr, bits: u8) -> IpAddr {
-    let mask = |width: u32| u128::MAX.checked_shl(width.saturating_sub(bits.into())).unwrap_or_default();
-    match address {
-        IpAddr::V4(address) => {
-            let kept = u128::from(address.to_bits()) & mask(32);
-            u32::try_from(kept).map_or(address.into(), |bits| IpAddr::V4(bits.into()))
-        }
-        IpAddr::V6(address) => IpAddr::V6((address.to_bits() & mask(128)).into()),
-    }
-}
-
-/// Formats a prefix, omitting the length for a single address.
-pub(super) fn prefix_text(prefix: Prefix) -> String {
-    if prefix == Prefix::host(prefix.address) {
-        return prefix.address.to_string();
-    }
-    format!("{}/{}", prefix.address, prefix.bits)
 }
 
 pub(super) fn rate_text(rate: Rate) -> String {
@@ -197,7 +181,7 @@ mod tests {
 
     #[test]
     fn prefixes_are_read_as_they_are_written() {
-        let read = |text: &str| prefix_text(policy(&format!("friends = [{text:?}]")).friends[0]);
+        let read = |text: &str| policy(&format!("friends = [{text:?}]")).friends[0].to_string();
         for text in ["203.0.113.7", "192.0.2.0/24", "128.0.0.0/1", "2001:db8::/32", "2001:db8::7", "8000::/1"]
         {
             assert_eq!(read(text), text);

@@ -11,6 +11,7 @@ mod fence;
 mod files;
 mod forward;
 mod guard;
+mod host;
 mod notify;
 mod service;
 mod write;
@@ -118,6 +119,12 @@ impl SiteFile {
                 site.watch.ssh_port = port;
             }
             table.finish();
+        }
+        if let Some(table) = root.get("firewall").and_then(|value| value.table()) {
+            site.firewall = host::firewall(&table, &site);
+        }
+        if let Some(table) = root.get("integrity").and_then(|value| value.table()) {
+            site.integrity = host::integrity(&table);
         }
         if let Some(table) = root.get("fence").and_then(|value| value.table()) {
             site.fence = fence::read(&table);
@@ -266,8 +273,8 @@ mod tests {
 
     #[test]
     fn an_older_mesh_takes_a_domain_without_the_default_forwarding() {
-        let file =
-            SiteFile::parse("site.toml", include_str!("../../../../deploy/examples/domain.toml")).unwrap();
+        let example = include_str!("../../../../deploy/examples/domain.toml");
+        let file = SiteFile::parse("site.toml", &example.replace("[firewall]", "")).unwrap();
         let can_read = |file: &SiteFile| {
             MeshVersion(4).has(&stead_proto::codec::encode(&file.site, COMMAND_FRAME_BYTES_MAX).unwrap())
         };

@@ -3,7 +3,7 @@
 //! **Invariant.** The output parses to the same site.
 
 use super::fence::day_text;
-use super::guard::{prefix_text, rate_text};
+use super::guard::rate_text;
 use crate::files::document::ms_text;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -18,6 +18,7 @@ use stead_proto::site::backup::{BackupSpec, Keep, Proof};
 use stead_proto::site::certificate::{CertificateSpec, Reload};
 use stead_proto::site::database::{DatabaseSpec, Installation};
 use stead_proto::site::files::{FilesKind, FilesSpec};
+use stead_proto::site::integrity::IntegrityPolicy;
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
 #[must_use]
@@ -43,6 +44,19 @@ pub fn write(site: &Site) -> String {
     let mut lines = Lines::under("[watch]");
     lines.set("ssh_port", site.watch.ssh_port);
     sections.push(lines.0);
+    if let Some(firewall) = &site.firewall {
+        let mut lines = Lines::under("[firewall]");
+        lines.set("allow", list(&Vec::from_iter(firewall.allow.iter().map(ToString::to_string))));
+        lines.set("ban", firewall.ban);
+        sections.push(lines.0);
+    }
+    if site.integrity != IntegrityPolicy::default() {
+        let mut lines = Lines::under("[integrity]");
+        lines.set("enabled", site.integrity.enabled);
+        lines.set("watch", list(&site.integrity.watch));
+        lines.set("ignore", list(&site.integrity.ignore));
+        sections.push(lines.0);
+    }
     sections.extend(site.fence.as_ref().map(fence));
     sections.extend(site.notify.iter().map(|(name, channel)| notify(name, channel)));
     sections.join("\n")
@@ -298,12 +312,12 @@ fn guard(policy: &GuardPolicy) -> String {
     lines.set("renew", quoted(&ms_text(policy.renew_every_ms)));
     let entry = |allowed: &Allowed| {
         let port = allowed.port.map(|port| format!(", port = {port}")).unwrap_or_default();
-        let to = quoted(&prefix_text(allowed.to));
+        let to = quoted(&allowed.to.to_string());
         format!("\n  {{ to = {to}{port}, rate = {} }},", rate(allowed.rate))
     };
     let entries: String = policy.allowed.iter().map(entry).collect();
     lines.set("allow", if entries.is_empty() { "[]".into() } else { format!("[{entries}\n]") });
-    let friends: Vec<String> = policy.friends.iter().map(|friend| prefix_text(*friend)).collect();
+    let friends: Vec<String> = policy.friends.iter().map(ToString::to_string).collect();
     lines.set("friends", list(&friends));
     lines.0
 }

@@ -13,6 +13,7 @@ mod database;
 mod endpoint;
 mod files;
 mod forwarder;
+mod host;
 mod recipients;
 mod report;
 mod traffic;
@@ -24,6 +25,7 @@ pub use database::{Database, DatabaseServer};
 pub use endpoint::{Endpoint, Routing, Trouble};
 pub use files::Files;
 pub use forwarder::Forwarder;
+pub use host::{FileChange, Host};
 pub use recipients::Recipient;
 pub use report::{
     NodeInterval, Outage, Report, ReportTimeline, ReportedEndpoint, ReportedNode, TimelineInterval, Unserved,
@@ -106,6 +108,8 @@ pub struct Mesh {
     pub files: Vec<Files>,
     /// Each backup on each node that makes it.
     pub backups: Vec<Backup>,
+    /// Each node's firewall and system files.
+    pub hosts: Vec<Host>,
     /// The open incidents, the newest first.
     pub incidents: Vec<Incident>,
     /// The recipients of notifications, by name.

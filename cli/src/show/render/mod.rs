@@ -4,6 +4,7 @@
 
 mod change;
 mod data;
+mod host;
 mod mesh;
 mod paint;
 mod table;
@@ -12,6 +13,7 @@ mod why;
 
 pub(crate) use change::{FEW_VOTERS_WARNING, SYSTEMD_HINT, done, short};
 pub(crate) use data::{backup_step, backups, databases};
+pub(crate) use host::file_changes;
 pub(crate) use mesh::{advice, endpoints, incident, incidents, node_answer, node_role, node_state, status};
 pub(crate) use paint::{Paint, Tone, tone};
 pub(crate) use table::Table;

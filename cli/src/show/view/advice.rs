@@ -38,6 +38,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     let urgent = ["outbound-flood", "inbound-flood", "sensor-blind"];
     let about = |kind| mesh.incidents.iter().filter(move |incident| incident.matter == kind);
     wrong.extend(urgent.into_iter().flat_map(about).filter_map(alarm));
+    wrong.extend(mesh.hosts.iter().flat_map(|host| host.problems.clone()));
     wrong.extend(mesh.nodes.iter().filter_map(answer));
     wrong.extend(mesh.nodes.iter().flat_map(complaints));
     wrong.extend(mesh.services.iter().filter_map(failing));

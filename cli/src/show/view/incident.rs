@@ -57,5 +57,8 @@ const fn word(kind: &IncidentKind) -> &'static str {
         IncidentKind::DatabaseDown(_) => "database-down",
         IncidentKind::Backup(_) => "backup",
         IncidentKind::Files(_) => "files",
+        IncidentKind::Firewall(_) => "firewall",
+        IncidentKind::Integrity(_) => "integrity",
+        IncidentKind::Access(_) => "access-changed",
     }
 }

@@ -11,6 +11,7 @@ mod database;
 mod endpoint;
 mod files;
 mod forwarder;
+mod host;
 mod incident;
 mod node;
 mod rates;
@@ -26,6 +27,7 @@ pub(crate) use cases::cases;
 pub(crate) use database::databases;
 pub(crate) use endpoint::routes_to;
 pub(crate) use files::files;
+pub(crate) use host::{file_change, hosts};
 pub(crate) use incident::{incident, incidents};
 pub(crate) use node::node;
 pub(crate) use rates::{SAMPLES_MAX, Trace, Traces};
@@ -62,6 +64,7 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         databases: databases(agreement),
         files: files(agreement),
         backups: backups(agreement),
+        hosts: hosts(agreement),
         incidents: open.unwrap_or_default(),
         recipients: state.map(|state| recipients(agreement, state)).unwrap_or_default(),
         advice: Vec::new(),

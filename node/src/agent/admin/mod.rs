@@ -55,6 +55,7 @@ pub(super) struct Admin {
     /// Receives this node's role in a recovery, which makes the agent restart.
     pub(super) recoveries: mpsc::Sender<Part>,
     pub(super) snapshots: crate::backup::Catalog,
+    pub(super) host: crate::host::inspection::Findings,
 }
 
 impl Admin {
@@ -81,7 +82,14 @@ impl Admin {
                 let survey = Box::pin(crate::database::survey(&installation, cluster)).await;
                 survey.map_or_else(|error| unavailable(error.to_string()), Answer::Survey)
             }
-            Request::Survey(_) => unavailable("only operators may send this request".into()),
+            Request::Inspect if requester == Requester::Operator => {
+                let host = self.host.clone();
+                let inspection = tokio::task::spawn_blocking(move || Box::new(host.inspect())).await;
+                inspection.map_or_else(|error| unavailable(error.to_string()), Answer::Inspection)
+            }
+            Request::Survey(_) | Request::Inspect => {
+                unavailable("only operators may send this request".into())
+            }
             Request::Remains => self.log_summary(),
             Request::Recover(signed) => self.recover(signed).await,
         }
@@ -104,6 +112,7 @@ impl Admin {
             | Answer::Recovers(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Inspection(_)
             | Answer::Survey(_) => None,
         }
     }

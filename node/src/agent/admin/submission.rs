@@ -181,6 +181,7 @@ impl Admin {
             | Answer::Recovers(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Inspection(_)
             | Answer::Survey(_) => {
                 let why = format!("this node's state does not confirm the answer of leader {leader}");
                 Attempt::Uncertain(Answer::Unavailable { why, unknown: true })
@@ -200,6 +201,7 @@ impl Admin {
             | Answer::Recovers(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Inspection(_)
             | Answer::Survey(_) => return false,
         };
         let mut states = self.state.clone();

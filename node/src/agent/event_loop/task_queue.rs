@@ -64,6 +64,7 @@ impl TaskQueue {
             | Task::Distrust(_)
             | Task::RejectAsLeaders(_)
             | Task::Fence(_)
+            | Task::Ban(_)
             | Task::Notify(_)) => {
                 self.waiting.retain(|older| !replaces(&decisive, older));
                 self.waiting.push_back(decisive);

@@ -8,6 +8,7 @@ use stead_proto::codec;
 use stead_proto::command::{Command, Outcome};
 use stead_proto::dns::Dns;
 use stead_proto::fence::FenceOrder;
+use stead_proto::host::bans::Bans;
 use stead_proto::id::NodeId;
 use stead_proto::lease::tiebreaker::{Swap, Swapped};
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
@@ -45,6 +46,7 @@ pub(crate) struct Worker {
     pub(crate) pages: Pages,
     pub(crate) certificate_claims: Claims,
     pub(crate) database_peers: watch::Sender<Peers>,
+    pub(crate) bans: watch::Sender<Bans>,
     pub(crate) history_file: HistoryFile,
     /// Written to the store by [`persist`](crate::agent::stored::persist).
     pub(crate) memories: watch::Sender<Memories>,
@@ -72,6 +74,7 @@ impl Worker {
                 Task::DatabasePeers(peers) => {
                     self.database_peers.send_if_modified(|all| all.update(peers));
                 }
+                Task::Ban(bans) => drop(self.bans.send_replace(bans)),
                 Task::AppendHistory(sample) => self.history_file.add(&sample),
                 Task::RejectAsLeaders(nodes) => {
                     if !nodes.is_empty() {

@@ -192,10 +192,8 @@ fn blocked_at(sessions: &BTreeSet<IpAddr>, listed: IpAddr) -> Option<Blocked> {
     same_family.any(|at| *at == listed).then_some(Blocked::Wholly)
 }
 
-/// A table name that is stable across restarts and unique per agent on this host.
 fn table(instance: &str) -> String {
-    let name: String = instance.chars().filter(char::is_ascii_alphanumeric).collect();
-    format!("stead_outcasts_{}", name.to_lowercase())
+    nft::table_name("outcasts", instance)
 }
 
 fn put(table: &str, wanted: &Wanted) -> Result<(), String> {

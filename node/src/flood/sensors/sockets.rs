@@ -5,6 +5,7 @@
 //! **Invariant.** The numbers of sockets and descriptors examined are bounded. A socket whose process is
 //! hidden from procfs, or is in another PID namespace, is listed without an owner.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::{fs, io, path::Path};
 
 /// More sockets than this are suspicious enough without a full list.
@@ -60,7 +61,8 @@ pub fn open_sockets() -> io::Result<Vec<OpenSocket>> {
         }
     }
     found.truncate(SOCKETS_MAX);
-    find_owners(&mut found)?;
+    let mut owners = owners(found.iter().map(|socket| socket.inode).collect())?;
+    found.iter_mut().for_each(|socket| socket.owner = owners.remove(&socket.inode));
     Ok(found)
 }
 
@@ -76,9 +78,9 @@ fn parse(kind: SocketKind, line: &str) -> Option<OpenSocket> {
     Some(OpenSocket { kind, protocol, inode: inode.parse().ok()?, owner: None })
 }
 
-fn find_owners(sockets: &mut [OpenSocket]) -> io::Result<()> {
-    let mut descriptors_left = DESCRIPTORS_MAX;
-    let mut missing = sockets.len();
+/// One process for each of these sockets, by inode.
+pub(crate) fn owners(mut missing: BTreeSet<u64>) -> io::Result<BTreeMap<u64, Owner>> {
+    let (mut descriptors_left, mut found) = (DESCRIPTORS_MAX, BTreeMap::new());
     for process in fs::read_dir("/proc")?.flatten() {
         let Some(pid) = process.file_name().to_str().and_then(|name| name.parse::<u32>().ok()) else {
             continue;
@@ -86,19 +88,16 @@ fn find_owners(sockets: &mut [OpenSocket]) -> io::Result<()> {
         // The process may have exited, or access may be denied.
         let Ok(descriptors) = fs::read_dir(process.path().join("fd")) else { continue };
         for descriptor in descriptors.flatten() {
-            if missing == 0 || descriptors_left == 0 {
-                return Ok(());
+            if missing.is_empty() || descriptors_left == 0 {
+                return Ok(found);
             }
             descriptors_left -= 1;
-            let Some(inode) = socket_inode(&descriptor.path()) else { continue };
-            let held = sockets.iter_mut().find(|socket| socket.inode == inode && socket.owner.is_none());
-            if let Some(socket) = held {
-                socket.owner = Some(owner(pid, &process.path()));
-                missing -= 1;
+            if let Some(inode) = socket_inode(&descriptor.path()).filter(|inode| missing.remove(inode)) {
+                found.insert(inode, owner(pid, &process.path()));
             }
         }
     }
-    Ok(())
+    Ok(found)
 }
 
 /// Parses the inode from the link's text. Following the link could block on a dead file server.

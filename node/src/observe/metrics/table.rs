@@ -276,6 +276,20 @@ pub(super) const METRICS: &[Metric] = &[
                 .for_each(|(name, seen)| take(&[("files", name.as_str())], seen.problem.is_some().into()));
         },
     ),
+    // The server itself.
+    gauge(
+        "stead_integrity_changes",
+        "System files, SSH keys and accounts that differ from the node's baseline.",
+        |s, take| {
+            s.own.integrity.iter().for_each(|seen| take(&[], u64::from(seen.count).into()));
+        },
+    ),
+    gauge("stead_firewall_problem", "Whether the node cannot apply its firewall rules.", |s, take| {
+        s.own.firewall.iter().for_each(|seen| take(&[], seen.problem.is_some().into()));
+    }),
+    gauge("stead_firewall_banned", "Sources that the node bans for failed SSH logins.", |s, take| {
+        s.own.firewall.iter().for_each(|seen| take(&[], u64::from(seen.banned).into()));
+    }),
     // Backups.
     gauge(
         "stead_backup_newest_timestamp_seconds",

@@ -7,6 +7,7 @@
 //! | missing reports | lease messages without reports ([`super::missing_reports`]) |
 //! | holder not serving | lease renewals without a working site ([`super::idle_holder`]) |
 //! | host key, content, certificate, ports | [`super::external_checks`] |
+//! | changed access | the peer's reports of its system files |
 //! | flood | SYNs that this node's sensors see from the peer's address |
 //!
 //! Deliberately absent: how evidence is weighed, which is in [`crate::isolation`].
@@ -79,6 +80,7 @@ impl Mesh {
                 .extend(self.findings.missing_reports.is_silent(now, peer).then_some(EvidenceKind::Silence));
             evidence
                 .extend(self.findings.idle_holders.is_idle(now, peer).then_some(EvidenceKind::Withholding));
+            evidence.extend(self.has_changed_access(peer).then_some(EvidenceKind::AccessChanged));
             evidence.extend(self.flood_of(peer));
             evidence.extend(self.external_evidence(now, peer));
             evidence
@@ -100,6 +102,7 @@ impl Mesh {
             || self.peers().any(|peer| {
                 self.findings.missing_reports.is_silent(now, peer)
                     || self.findings.idle_holders.is_idle(now, peer)
+                    || self.has_changed_access(peer)
                     || self.findings.chains.proof(peer).is_some()
             })
     }

@@ -31,8 +31,8 @@ pub(crate) struct LeaderLoop {
     leaderless_since: BTreeMap<NodeId, Instant>,
     /// The earliest time for the next attempt to rebuild the state.
     rebuild_after: Instant,
-    /// The applied index and the time of the last proposal about a database.
-    database_proposed: Option<(u64, Instant)>,
+    /// The applied index and the time of the last proposal about a database or a baseline.
+    change_proposed: Option<(u64, Instant)>,
 }
 
 impl LeaderLoop {
@@ -47,12 +47,13 @@ impl LeaderLoop {
 
     /// A proposal can end before its entry has reached the core. Repeating it would be refused, and that would
     /// delay the next change while writers wait.
-    fn skip_repeated_database_changes(&mut self, now: Instant, applied: u64, commands: &mut Vec<Command>) {
-        let is_change = |command: &Command| matches!(command, Command::Database { .. });
-        if self.database_proposed.is_some_and(|(index, at)| index == applied && now.since(at) < RETRY_AFTER) {
+    fn skip_repeated_changes(&mut self, now: Instant, applied: u64, commands: &mut Vec<Command>) {
+        let is_change =
+            |command: &Command| matches!(command, Command::Database { .. } | Command::Baseline(_));
+        if self.change_proposed.is_some_and(|(index, at)| index == applied && now.since(at) < RETRY_AFTER) {
             commands.retain(|command| !is_change(command));
         } else if commands.iter().any(is_change) {
-            self.database_proposed = Some((applied, now));
+            self.change_proposed = Some((applied, now));
         }
     }
 
@@ -98,7 +99,7 @@ impl Mesh {
         judged.extend(self.unrecorded_deliveries());
         judged.extend(self.raise());
         let mut commands = planner::plan(&self.state, &self.inventory(now.at), now.unix_ms);
-        self.leader_loop.skip_repeated_database_changes(now.at, self.state.applied, &mut commands);
+        self.leader_loop.skip_repeated_changes(now.at, self.state.applied, &mut commands);
         self.limit_refreshes(now.at, &mut commands);
         for command in judged.into_iter().chain(commands) {
             self.leader_loop.next_ticket += 1;

@@ -31,6 +31,9 @@ const SINGLY_MAX: usize = 3;
 /// The most lines of one incident in a notification.
 const LINES_MAX: usize = 8;
 
+/// Changed files do not heal by themselves, so their notification waits only for the incident's lines.
+const BREAK_IN_AFTER: Span = Span::from_ms(500);
+
 /// How long the other of two voters may be silent before a notification. A reboot takes less.
 const ALONE_AFTER: Span = Span::from_ms(120_000);
 
@@ -251,7 +254,9 @@ impl Recipient {
         let ripe = |one: &PendingNotification<'_>| {
             let kind = &one.incident.matter;
             let seen = self.seen.get(&one.key()).copied().unwrap_or(now);
-            let ripe = now.since(seen) >= NOTIFY_AFTER || *kind == IncidentKind::Trial;
+            let is_break_in = matches!(kind, IncidentKind::Integrity(_) | IncidentKind::Access(_));
+            let ripe = now.since(seen) >= if is_break_in { BREAK_IN_AFTER } else { NOTIFY_AFTER }
+                || *kind == IncidentKind::Trial;
             // The end of an incident is not held back if its start was sent.
             let quiet = self.last.contains_key(kind) && !one.begun && *kind != IncidentKind::Trial;
             ripe && !quiet && !self.delivered.contains(&one.key())

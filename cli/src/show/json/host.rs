@@ -1,0 +1,37 @@
+//! A server's firewall and system files, in `status` and `inspect`.
+
+use serde::Serialize;
+
+/// The security of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Host {
+    /// The node's name.
+    pub node: String,
+    /// `on`, `off`, `trial`, `failing`, or `unknown` without a recent report.
+    pub firewall: &'static str,
+    /// How many sources it bans for failed logins.
+    pub banned: u32,
+    /// Its system files: `ok`, `changed`, `off`, or `unknown` without a recent comparison.
+    pub integrity: &'static str,
+    /// How many of them differ from its baseline.
+    pub changes: u32,
+    /// What is wrong and what to do about it.
+    pub problems: Vec<String>,
+}
+
+/// A difference from a node's baseline.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct FileChange {
+    /// A path, `PATH key FINGERPRINT`, `account NAME`, `group NAME member NAME`, `module NAME` or `package NAME`.
+    pub name: String,
+    /// `added`, `changed`, `removed` or `differs-from-peer`.
+    pub change: &'static str,
+    /// Whether it may let somebody log in.
+    pub grants_access: bool,
+    /// By the node's clock; `null` if that is unknown.
+    pub changed_unix_ms: Option<u64>,
+    /// For a file, as `sha256sum` prints it; `null` if it is gone.
+    pub sha256: Option<String>,
+    /// The same in the baseline; `null` if it is not there.
+    pub baseline_sha256: Option<String>,
+}

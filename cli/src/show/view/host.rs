@@ -1,0 +1,66 @@
+//! Each server's firewall and system files.
+
+use crate::agreement::Agreement;
+use crate::json::{FileChange, Host};
+use crate::words::terminal_safe;
+use stead_proto::host::baseline::{self, Item};
+use stead_proto::id::NodeId;
+use stead_proto::report::Report;
+use stead_proto::state::State;
+
+pub(crate) fn hosts(agreement: &Agreement<'_>) -> Vec<Host> {
+    let Some(state) = agreement.state() else { return Vec::new() };
+    let members = state.members.keys().filter(|id| !state.is_isolated(**id));
+    members.map(|id| host(state, *id, agreement.recent_report_of(*id))).collect()
+}
+
+pub(crate) fn file_change(state: &State, node: NodeId, change: &baseline::FileChange) -> FileChange {
+    let hex = |item: &Item| item.digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    FileChange {
+        name: terminal_safe(&change.name),
+        change: change.kind.as_str(),
+        grants_access: change.grants_access,
+        changed_unix_ms: Some(change.unix_ms).filter(|ms| *ms > 0),
+        sha256: change.now.as_ref().map(hex),
+        baseline_sha256: state.baselines.of.get(&node).and_then(|it| it.items.get(&change.name)).map(hex),
+    }
+}
+
+fn host(state: &State, id: NodeId, report: Option<&Report>) -> Host {
+    let (node, mut problems) = (state.name_of(id), Vec::new());
+    let firewall = report.and_then(|report| report.firewall.as_deref());
+    let integrity = report.and_then(|report| state.integrity_in(report));
+    if let Some(why) = firewall.and_then(|seen| seen.problem.as_deref()) {
+        problems.push(format!(
+            "{node} cannot apply its firewall rules, so its ports may be open: {}",
+            terminal_safe(why)
+        ));
+    }
+    if let Some((first, count)) = integrity.and_then(|seen| Some((seen.changes.first()?, seen.count))) {
+        let more = if count > 1 { format!(", and {} more", count - 1) } else { String::new() };
+        problems.push(format!(
+            "On {node}, {} {}{more}. See `stead inspect {node}`. If you did that, run `stead accept {node}`.",
+            terminal_safe(&first.name),
+            first.kind
+        ));
+    }
+    Host {
+        firewall: match firewall {
+            Some(seen) if seen.problem.is_some() => "failing",
+            Some(seen) if seen.trial.is_some() => "trial",
+            Some(_) => "on",
+            None if state.site.firewall.is_none() => "off",
+            None => "unknown",
+        },
+        banned: firewall.map_or(0, |seen| seen.banned),
+        integrity: match integrity {
+            Some(seen) if seen.count > 0 => "changed",
+            Some(_) => "ok",
+            None if state.site.integrity.enabled => "unknown",
+            None => "off",
+        },
+        changes: integrity.map_or(0, |seen| seen.count),
+        node,
+        problems,
+    }
+}

@@ -1,0 +1,132 @@
+//! Trials of firewall rules, and the servers' baselines.
+//!
+//! **Invariant.** Firewall rules become part of the site only after their trial has begun. A report changes only its
+//! author's baseline, only once, and only as [`Baseline::permits`] allows.
+
+use super::State;
+use crate::command::Outcome;
+use crate::evidence;
+use crate::host::FirewallTrial;
+use crate::host::baseline::{Baseline, Digest, IntegritySeen, Update};
+use crate::id::NodeId;
+use crate::incident::IncidentKind;
+use crate::incident_text::IncidentText;
+use crate::limits::{BASELINES_BYTES_MAX, DEPLOYED_MAX, FIREWALL_TRIAL_MS_MAX};
+use crate::reason::{Reason, Refusal};
+use crate::report::Report;
+use crate::roster::Operator;
+use crate::sentences::Listed;
+use crate::sign::Signed;
+use crate::site::Site;
+use alloc::{sync::Arc, vec::Vec};
+
+impl State {
+    /// The latest trial and its log index. It ends when the roster changes, so that no new server repeats it.
+    #[must_use]
+    pub fn firewall_trial(&self) -> Option<&(u64, FirewallTrial)> {
+        self.trial.as_ref().filter(|(index, _)| *index > self.roster_index)
+    }
+
+    /// What a report says about its server's files, if it was compared with the current baseline.
+    #[must_use]
+    pub fn integrity_in<'r>(&self, report: &'r Report) -> Option<&'r IntegritySeen> {
+        let is_current = |seen: &&IntegritySeen| seen.revision == self.baselines.revision(report.from);
+        report.integrity.as_deref().filter(is_current).filter(|_| self.site.integrity.enabled)
+    }
+
+    /// The baseline with the updates in `report`, if that is a different one.
+    #[must_use]
+    pub(crate) fn updated_baseline(&self, report: &Report) -> Option<Baseline> {
+        let (seen, before) = (self.integrity_in(report)?, self.baselines.of.get(&report.from));
+        if seen.updates.is_empty() && before.is_none_or(|baseline| baseline.is_complete) {
+            return None;
+        }
+        let before = before.cloned().unwrap_or_default();
+        let mut baseline = Baseline::clone(&before);
+        let permitted = seen.updates.iter().filter(|update| before.permits(update)).cloned();
+        let is_full = !baseline.record(permitted, self.baseline_room());
+        baseline.is_complete |= is_full || !seen.has_more;
+        (baseline != *before).then_some(baseline)
+    }
+
+    pub(super) fn update_baseline(
+        &mut self,
+        index: u64,
+        signed: &Signed<Report>,
+    ) -> Result<Outcome, Refusal> {
+        let report = evidence::verify(self, signed).ok_or(Reason::BaselineOutdated)?;
+        let baseline = self.updated_baseline(&report).ok_or(Reason::BaselineOutdated)?;
+        self.baselines.of.insert(report.from, Arc::new(Baseline { revision: index, ..baseline }));
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn accept_files(
+        &mut self,
+        index: u64,
+        (node, updates): (NodeId, Vec<Update>),
+        by: &Operator,
+        unix_ms: u64,
+    ) -> Result<Outcome, Refusal> {
+        let before = self.baselines.of.get(&node).ok_or(Reason::NoSuchNode { node })?;
+        let mut baseline = Baseline { revision: index, ..Baseline::clone(before) };
+        if !baseline.record(updates, self.baseline_room()) {
+            return Err(Reason::BaselineFull.into());
+        }
+        self.baselines.of.insert(node, Arc::new(baseline));
+        for kind in [IncidentKind::Integrity(node), IncidentKind::Access(node)] {
+            self.close(&kind, unix_ms, IncidentText::FilesAccepted { by: by.name.clone() });
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn expect_files(&mut self, index: u64, digests: Vec<Digest>) -> Outcome {
+        let deployed = &mut self.baselines.deployed;
+        deployed.retain(|digest| !digests.contains(digest));
+        deployed.extend(digests);
+        deployed.drain(..deployed.len().saturating_sub(DEPLOYED_MAX));
+        self.revise_baselines(index);
+        Outcome::Done
+    }
+
+    pub(super) fn try_firewall(
+        &mut self,
+        index: u64,
+        trial: Option<FirewallTrial>,
+    ) -> Result<Outcome, Refusal> {
+        if let Some(FirewallTrial { firewall, lasts_ms }) = &trial {
+            let mut is_valid = *lasts_ms <= FIREWALL_TRIAL_MS_MAX;
+            firewall.check_rules(&mut |_, _| is_valid = false);
+            if !is_valid {
+                return Err(Reason::SiteUnsound { keys: Listed(["firewall".into()].into()) }.into());
+            }
+        }
+        self.trial = trial.map(|trial| (index, trial));
+        Ok(Outcome::Done)
+    }
+
+    /// The part of a change of the site that concerns the servers' security. Changes nothing if it is refused.
+    pub(super) fn prepare_hosts_for(&mut self, index: u64, next: &Site) -> Result<(), Refusal> {
+        if next.firewall != self.site.firewall {
+            let tried = self.firewall_trial().map(|(_, trial)| &trial.firewall);
+            if next.firewall.is_some() && next.firewall.as_ref() != tried {
+                return Err(Reason::FirewallUntried.into());
+            }
+            self.trial = None;
+        }
+        if !next.integrity.enabled {
+            self.baselines.of.clear();
+        } else if next.integrity != self.site.integrity {
+            self.revise_baselines(index);
+        }
+        Ok(())
+    }
+
+    /// Voids all earlier comparisons.
+    fn revise_baselines(&mut self, index: u64) {
+        self.baselines.of.values_mut().for_each(|baseline| Arc::make_mut(baseline).revision = index);
+    }
+
+    fn baseline_room(&self) -> usize {
+        BASELINES_BYTES_MAX.saturating_sub(self.baselines.of.values().map(|it| it.bytes()).sum())
+    }
+}
