@@ -94,13 +94,15 @@ pub(super) fn keys(text: &str) -> BTreeMap<String, Digest> {
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
         // The key is the first word outside of quotes that decodes to a length and the word before it.
+        let mut is_quoted = false;
         let key = words.windows(2).enumerate().find_map(|(place, pair)| {
-            let ([kind, key], before) = (pair, words.get(..place)?.concat()) else { return None };
+            let [kind, key] = pair else { return None };
+            let is_outside = !is_quoted;
+            is_quoted ^= kind.replace("\\\"", "").matches('"').count() % 2 == 1;
             let blob = Base64::decode_vec(key)
                 .ok()
                 .filter(|blob| blob.get(4..).is_some_and(|it| it.starts_with(kind.as_bytes())))?;
-            let is_quoted = before.replace("\\\"", "").matches('"').count() % 2 == 1;
-            (!is_quoted).then(|| (blob, words.get(..place + 2).unwrap_or_default().join(" ")))
+            is_outside.then(|| (blob, words.get(..place + 2).unwrap_or_default().join(" ")))
         });
         // A line that is not understood here may still be understood by sshd.
         let (blob, without_comment) = key.unwrap_or_else(|| (line.into(), line.into()));

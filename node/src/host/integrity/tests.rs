@@ -193,3 +193,11 @@ async fn replacing_the_target_of_a_link_wakes_the_check_while_the_old_file_is_in
     fs::remove_file(server.root.join("/srv/profile")).unwrap();
     assert!(server.is_woken(5_000).await);
 }
+
+#[tokio::test]
+async fn a_line_of_very_many_words_does_not_block_a_scan() {
+    let (mut server, begun) = (Server::new(), std::time::Instant::now());
+    server.write(KEYS, &format!("{KEY}\n{}{OTHER_KEY}", "a ".repeat(400_000)));
+    assert_eq!(server.changes(), [format!("!{KEYS} key added")]);
+    assert!(begun.elapsed() < Duration::from_secs(30));
+}
