@@ -161,7 +161,7 @@ pub fn guessed_passwords(lab: &mut HostLab) -> anyhow::Result<()> {
         let [first, second] = [lab.ssh("/dev/null", "admin", 0)?, lab.ssh("/dev/null", "oracle", 1)?];
         lab.at(place, &format!("for n in 1 2 3 4 5 6; do {first} true & {second} true & done; wait"))?;
     }
-    lab.until("every server bans somebody", |status| {
+    lab.until("every server has banned an address", |status| {
         status.own.firewall.as_ref().is_some_and(|it| it.banned > 0)
     })?;
     let (ssh, site) = (lab.address(2, 22)?, SocketAddr::new(lab.mesh.stage.address, 80));

@@ -1,4 +1,4 @@
-//! The operator's telephone: a webhook that the caller polls.
+//! A webhook that receives the operator's notifications. The caller polls it.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -42,7 +42,7 @@ impl Program {
 
 /// SHA-256, formatted like `sha256sum`.
 pub(crate) fn hash(bytes: &[u8]) -> String {
-    digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+    crate::words::hex(&digest(bytes))
 }
 
 pub(crate) fn digest(bytes: &[u8]) -> [u8; 32] {

@@ -88,7 +88,7 @@ fn survivor(answers: &Answers, state: &State, one: &LogSummary, recovery_node: &
         last_index: one.last.1,
         last_term: one.last.0,
         committed: one.committed(),
-        digest: one.digest().iter().map(|byte| format!("{byte:02x}")).collect(),
+        digest: crate::words::hex(&one.digest()),
         quorum_ms_ago: status(answers, one.node).and_then(|status| quorum_ms_ago(status, state)),
         dropped: one.beyond(recovery_node),
     }

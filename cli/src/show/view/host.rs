@@ -15,7 +15,7 @@ pub(crate) fn hosts(agreement: &Agreement<'_>) -> Vec<Host> {
 }
 
 pub(crate) fn file_change(state: &State, node: NodeId, change: &baseline::FileChange) -> FileChange {
-    let hex = |item: &Item| item.digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = |item: &Item| crate::words::hex(&item.digest);
     FileChange {
         name: terminal_safe(&change.name),
         change: change.kind.as_str(),

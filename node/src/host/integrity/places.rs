@@ -80,7 +80,7 @@ impl Places {
 pub(super) fn is_skipped(path: &Path) -> bool {
     let (name, directory) =
         (path.file_name().unwrap_or_default().to_string_lossy(), path.parent().unwrap_or(path));
-    // Shells and the dynamic loader read no such file either, but the scripts of packages leave them behind.
+    // The scripts of packages leave these behind.
     let is_leftover = [".dpkg-", ".ucf-", ".pam-"].iter().any(|tool| {
         let endings = ["bak", "backup", "dist", "new", "old", "remove", "tmp"];
         name.rsplit_once(tool).is_some_and(|(_, ending)| endings.contains(&ending))

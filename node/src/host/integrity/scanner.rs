@@ -1,4 +1,4 @@
-//! One scan of the server: accounts and keys first, then the files that packages may own.
+//! One scan of the server: the files that packages may own, then accounts, keys and profiles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
