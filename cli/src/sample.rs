@@ -241,7 +241,7 @@ fn state() -> State {
     let unix_ms = NOW_UNIX_MS - 7_200_000;
     state.site_history.push(SiteVersion { version: 2, by: "ann".into(), unix_ms, text, site }.into());
     let seats = [1, 2].map(|id| Successor { node: NodeId(id), slack_ms: 0 }).to_vec();
-    state.plans.insert(name("www"), Plan { index: 97, lease_ms: 350, seats });
+    state.plans.insert(name("www"), Plan { index: 97, lease_ms: 350, seats, renews: None });
     state.incidents = incidents();
     state
 }

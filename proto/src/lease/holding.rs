@@ -89,19 +89,30 @@ impl Lease {
         send_all(&recipients(view, None), Message::Ask { epoch, config_index, seq: now.as_ns() }, out);
     }
 
-    /// If a newer plan names the same holder, requests its epoch in addition to the renewals.
+    /// If a newer plan names the same holder, or has missed its takeover, requests an epoch of that plan in addition to the
+    /// renewals.
     fn refresh(&mut self, now: Instant, view: &View<'_>) {
+        let repeated = self.repeated_takeover(view);
         let (Some(held_lease), None, Some(plan)) = (&mut self.held_lease, &self.request, view.valid_plan())
         else {
             return;
         };
-        let epoch = plan.epoch(0);
+        let epoch = repeated.unwrap_or(plan.epoch(0));
         let newer = epoch > held_lease.request.epoch && epoch.plan > held_lease.request.epoch.plan;
         let unused = self.voter.floor().is_none_or(|floor| epoch > floor);
-        if newer && unused && plan.successor(0).is_some_and(|successor| successor.node == view.me) {
+        if newer && unused && plan.successor_of(epoch).is_some_and(|successor| successor.node == view.me) {
             held_lease.asked = held_lease.asked.max(epoch);
             self.request = Some(LeaseRequest::new(epoch, plan.lease(), now, false));
         }
+    }
+
+    /// A plan that was proposed before a takeover may be committed after it. Then the new holder takes over again under
+    /// that plan, with this epoch, so that the takeover can be recorded.
+    fn repeated_takeover(&self, view: &View<'_>) -> Option<Epoch> {
+        let (held, plan) = (self.held_lease.as_ref()?.request.epoch, view.valid_plan()?);
+        let is_missed = held.rank > 0 && (plan.renews?..plan.index).contains(&held.plan);
+        let epoch = plan.epoch(plan.rank_from(view.me, 0)?);
+        (is_missed && self.voter.floor().is_none_or(|floor| epoch > floor)).then_some(epoch)
     }
 
     /// Extends the lease as far as the agreements allow.
@@ -124,7 +135,7 @@ impl Lease {
     /// Whether a newer plan replaces this node with `asker`.
     pub(super) fn is_replaced_by(&self, view: &View<'_>, asker: NodeId, epoch: Epoch) -> bool {
         let (Some(held_lease), Some(plan)) = (&self.held_lease, view.valid_plan()) else { return false };
-        let newer = plan.index > held_lease.request.epoch.plan;
+        let newer = plan.index > held_lease.request.epoch.plan && self.repeated_takeover(view).is_none();
         newer && epoch == plan.epoch(0) && plan.successor(0).is_some_and(|successor| successor.node == asker)
     }
 

@@ -5,6 +5,7 @@
 //!
 //! Deliberately absent: how a plan is chosen (the planner), and which node holds now (the lease).
 
+use crate::codec::versions::is_default;
 use crate::id::NodeId;
 use crate::limits::{GATE_SLACK_MAX, LEASE_MAX, LEASE_MIN, NODES_MAX};
 use crate::time::Span;
@@ -60,6 +61,9 @@ pub struct Plan {
     pub lease_ms: u32,
     /// The intended holder, then its successors, without duplicates.
     pub seats: Vec<Successor>,
+    /// If this plan only renews earlier ones with the same intended holder: the index of the first of them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub renews: Option<u64>,
 }
 
 /// Why a plan is refused. A mesh of version 1 stores these texts, so they never change.
@@ -146,7 +150,7 @@ mod tests {
 
     fn plan(nodes: &[u64]) -> Plan {
         let seats = nodes.iter().map(|&node| Successor { node: NodeId(node), slack_ms: 0 }).collect();
-        Plan { index: 7, lease_ms: 1_000, seats }
+        Plan { index: 7, lease_ms: 1_000, seats, renews: None }
     }
 
     #[test]

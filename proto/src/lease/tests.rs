@@ -29,7 +29,7 @@ fn config(voters: u64) -> Config {
 
 fn plan(index: u64, nodes: &[u64]) -> Plan {
     let seats = nodes.iter().map(|&id| Successor { node: node(id), slack_ms: 0 }).collect();
-    Plan { index, lease_ms: 400, seats }
+    Plan { index, lease_ms: 400, seats, renews: None }
 }
 
 fn epoch(plan: u64, rank: u32) -> Epoch {

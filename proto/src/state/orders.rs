@@ -221,7 +221,7 @@ impl State {
             return Err(Reason::MayNotHold { node: self.name_of(to), endpoint: endpoint.clone() }.into());
         }
         first.extend(rest);
-        let plan = Plan { index, lease_ms: plan.lease_ms, seats: first };
+        let plan = Plan { index, lease_ms: plan.lease_ms, seats: first, renews: None };
         self.plans.insert(endpoint.clone(), plan);
         Ok(())
     }

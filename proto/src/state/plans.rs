@@ -1,6 +1,7 @@
 //! Applies plan changes. Each needs a justification that every node can verify.
 
 use super::State;
+use crate::codec::versions::MeshVersion;
 use crate::command::{Outcome, PlanReason};
 use crate::evidence;
 use crate::id::Name;
@@ -10,6 +11,9 @@ use crate::limits::GATE_SLACK_MAX;
 use crate::plan::{Plan, Successor};
 use crate::reason::{Reason, Refusal};
 use alloc::{collections::BTreeSet, vec::Vec};
+
+/// The first version that stores [`Plan::renews`].
+const RENEWS_SINCE: MeshVersion = MeshVersion(8);
 
 impl State {
     pub(super) fn plan(
@@ -33,7 +37,13 @@ impl State {
         }
         self.check_successors(&seats)?;
         let first = seats.first().map(|successor| self.name_of(successor.node)).unwrap_or_default();
-        let plan = Plan { index, lease_ms, seats };
+        let keeps_holder = |parent: &&Plan| {
+            *reason == PlanReason::Refresh
+                && parent.successor(0).map(|it| it.node) == seats.first().map(|it| it.node)
+        };
+        let renewed = self.plans.get(endpoint).filter(keeps_holder).filter(|_| self.version >= RENEWS_SINCE);
+        let renews = renewed.map(|parent| parent.renews.unwrap_or(parent.index));
+        let plan = Plan { index, lease_ms, seats, renews };
         plan.check().map_err(|why| Reason::PlanUnsound { why })?;
         let moved = self.check_reason(endpoint, &plan.seats, reason)?;
         self.plans.insert(endpoint.clone(), plan);

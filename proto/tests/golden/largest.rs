@@ -287,7 +287,7 @@ fn the_largest_state_fits_a_snapshot() {
     };
     let mark = Mark { phase: Phase::Over, by: Some(NODE) };
     let marks = || incidents.keys().map(|id| (*id, mark)).collect();
-    let plan = Plan { index: u64::MAX, lease_ms: u32::MAX, seats: seats() };
+    let plan = Plan { index: u64::MAX, lease_ms: u32::MAX, seats: seats(), renews: Some(u64::MAX) };
     let ids = || (0..u64::try_from(NODES_MAX).unwrap()).map(|id| NodeId(u64::MAX - id));
     let state = State {
         former_keys: vec![member().key; FORMER_KEYS_MAX],

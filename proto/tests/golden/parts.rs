@@ -86,7 +86,7 @@ pub(crate) fn seats() -> Vec<Successor> {
 }
 
 pub(crate) fn plan() -> Plan {
-    Plan { index: 70_000, lease_ms: 350, seats: seats() }
+    Plan { index: 70_000, lease_ms: 350, seats: seats(), renews: None }
 }
 
 pub(crate) fn config() -> Config {
@@ -140,6 +140,7 @@ pub(crate) fn add(samples: &mut Samples) {
     let command = COMMAND_FRAME_BYTES_MAX;
     samples.add("plan::Seat", seats()[1], command);
     samples.add("plan::Plan", plan(), command);
+    samples.add("plan::Plan::renews", Plan { renews: Some(300), ..plan() }, command);
     samples.add("config::Config", config(), command);
     samples.add("config::Config::later", Config { tiebreaker: Some(70_000), ..config() }, command);
     samples.add_all("config::Change", changes(), command);

@@ -4,10 +4,12 @@ use crate::codes::raise;
 use crate::notifications::{name_recipient, titles};
 use crate::world::{World, settled, www};
 use stead_proto::codec::versions::MeshVersion;
+use stead_proto::command::{Command, PlanReason};
 use stead_proto::config::Config;
 use stead_proto::dns::{self, Dns};
 use stead_proto::id::NodeId;
 use stead_proto::order::Act;
+use stead_proto::plan::Plan;
 use stead_proto::roster::Role;
 use stead_proto::site::{Driver, Site};
 
@@ -77,6 +79,24 @@ fn the_other_voter_takes_over_and_keeps_the_site_when_the_holder_returns() {
         world.crash(other);
         world.until_served(Some(other), 7_000);
     }
+}
+
+#[test]
+fn a_plan_from_before_a_takeover_does_not_bring_the_site_back() {
+    let (mut world, holder, other) = two();
+    let Plan { index: parent, seats, .. } = world.state_at(world.log.len()).plans[&www()].clone();
+    world.crash(holder);
+    world.until_served(Some(holder), 7_000);
+    world.commit(&Command::Plan { endpoint: www(), parent, seats, ground: PlanReason::Refresh, unix_ms: 0 });
+    world.boot(holder);
+    serves_throughout(&mut world, other, 30_000);
+    assert_eq!(
+        world.state_at(world.log.len()).plans[&www()].seats[0].node,
+        other,
+        "the takeover is recorded"
+    );
+    world.order(Act::Move { endpoint: www(), to: holder });
+    assert_eq!(world.until_served(Some(other), 1_000).0, holder);
 }
 
 #[test]

@@ -163,6 +163,7 @@ pub const ADDED: &[Added] = &[
     Added { version: 8, to: "BackupSpec", name: "point_in_time_ms" },
     Added { version: 8, to: "BackupSeen", name: "restorable_unix_ms" },
     Added { version: 8, to: "Read", name: "fetch" },
+    Added { version: 8, to: "Plan", name: "renews" },
     Added { version: 8, to: "Site", name: "firewall" },
     Added { version: 8, to: "Site", name: "integrity" },
     Added { version: 8, to: "State", name: "trial" },

@@ -296,7 +296,7 @@ impl World {
         if self.calm_since.is_none() && self.rng.chance(300_000) {
             seats.truncate(1 + self.rng.place(seats.len()));
         }
-        Plan { index, lease_ms, seats }
+        Plan { index, lease_ms, seats, renews: None }
     }
 
     fn commit_plan(&mut self, above: u64) {
@@ -308,6 +308,9 @@ impl World {
             // A refresh: the plan prefers the current holder.
             plan.seats.sort_by_key(|successor| successor.node != holder);
         }
+        let first = |plan: &Plan| plan.successor(0).map(|successor| successor.node);
+        let renewed = self.plans.last().filter(|parent| first(parent) == first(&plan));
+        plan.renews = renewed.map(|parent| parent.renews.unwrap_or(parent.index));
         self.log_step(|| format!("commit {plan:?}"));
         self.plans.push(plan);
         self.commit(index, last.config, self.plans.len() - 1);
