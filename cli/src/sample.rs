@@ -313,6 +313,7 @@ fn report(id: u64) -> Report {
         files: BTreeMap::new(),
         firewall: None,
         integrity: None,
+        access: None,
         routing: Vec::new(),
         forwarder: None,
     }

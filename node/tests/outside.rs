@@ -2,15 +2,19 @@
 #![allow(missing_docs, clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::time::Duration;
 
-use stead_node::outside::run_check;
+use stead_node::identity::Identity;
+use stead_node::outside::{check_access, run_check};
+use stead_proto::host::access::{LoginResult, authorized_key};
 use stead_proto::id::NodeId;
-use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
+use stead_proto::outside::{
+    AccessCheck, AccessResult, ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh,
+};
 use stead_proto::plan::Epoch;
 use stead_proto::service::StatusRange;
-use stead_test_needs::go_on;
+use stead_test_needs::{ROOT, go_on};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const SSHD: &str = "/usr/sbin/sshd";
@@ -29,7 +33,8 @@ struct Sshd {
     process: Child,
     at: SocketAddr,
     fingerprint: String,
-    _files: tempfile::TempDir,
+    /// Has its `log`.
+    files: tempfile::TempDir,
 }
 
 impl Drop for Sshd {
@@ -65,8 +70,8 @@ fn sshd(kind: &str, options: &[&str]) -> Option<Sshd> {
     for option in options {
         command.arg("-o").arg(option);
     }
-    let process = command.stderr(Stdio::null()).spawn().unwrap();
-    let sshd = Sshd { process, at, fingerprint, _files: files };
+    let process = command.stderr(std::fs::File::create(files.path().join("log")).unwrap()).spawn().unwrap();
+    let sshd = Sshd { process, at, fingerprint, files };
     let deadline = std::time::Instant::now() + Duration::from_secs(10);
     while std::net::TcpStream::connect(at).is_err() {
         assert!(std::time::Instant::now() < deadline, "sshd does not listen");
@@ -101,6 +106,59 @@ async fn the_host_key_of_a_real_sshd_is_what_ssh_keygen_says() {
     assert_eq!(host_key(&[nobody, sshd.at]).await.unwrap().to_string(), sshd.fingerprint);
     assert_eq!(ssh(&[nobody]).await, Some(Ssh::Closed));
     assert_eq!(ssh(&[]).await, None);
+}
+
+/// Logs in as the current user to an sshd that has the key of `installed`. Returns the result and what sshd has logged.
+async fn login(installed: &Identity, own: &Identity, option: &str) -> (Option<LoginResult>, String) {
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&keys, authorized_key(&installed.public())).unwrap();
+    let file = format!("AuthorizedKeysFile={}", keys.path().display());
+    let user = String::from_utf8(Command::new("id").arg("-un").output().unwrap().stdout).unwrap();
+    let as_user = format!("AuthorizedKeysCommandUser={}", user.trim());
+    let sshd = sshd("ed25519", &[&file, &as_user, "StrictModes=no", option]).unwrap();
+    let (_socket, nobody) = closed_port();
+    let (at, host_key) = (vec![nobody, sshd.at], sshd.fingerprint.parse().unwrap());
+    let check = AccessCheck::Login { node: NODE, at, host_key, user: user.trim().into() };
+    let AccessResult::Login { result, .. } = check_access(check, own.key()).await else { panic!() };
+    (result, std::fs::read_to_string(sshd.files.path().join("log")).unwrap())
+}
+
+#[tokio::test]
+async fn a_login_tells_how_a_real_sshd_treats_the_right_key_and_a_wrong_one() {
+    if !go_on(&[ROOT, "sshd", "ssh-keygen"]) {
+        return;
+    }
+    let [own, other] = [(); 2].map(|()| Identity::generate().unwrap());
+    let (result, log) = login(&own, &own, "Banner=/etc/passwd").await;
+    assert_eq!(result, Some(LoginResult::Works), "{log}");
+    assert!(
+        log.contains("Accepted publickey") && !log.contains("Failed") && !log.contains("[preauth]"),
+        "{log}"
+    );
+    for (installed, option, expected) in [
+        (&own, "AuthenticationMethods=publickey,password", Some(LoginResult::Works)),
+        (&other, "PrintMotd=no", Some(LoginResult::KeyRefused)),
+        (&own, "AllowUsers=somebody", Some(LoginResult::KeyRefused)),
+        (&own, "ForceCommand=/usr/sbin/nologin", Some(LoginResult::NoShell)),
+        (&own, "ForceCommand=yes", Some(LoginResult::NoShell)),
+        (&own, "MaxSessions=0", Some(LoginResult::NoShell)),
+        (&own, "AuthorizedKeysCommand=/bin/echo %t %k", Some(LoginResult::WrongKeyAccepted)),
+        (&own, "MaxAuthTries=1", None),
+        (&own, "Ciphers=aes128-ctr", None),
+    ] {
+        let (result, log) = login(installed, &own, option).await;
+        assert_eq!(result, expected, "{option}: {log}");
+    }
+}
+
+#[tokio::test]
+async fn no_key_is_offered_to_a_server_with_another_host_key() {
+    let Some(sshd) = sshd("ed25519", &["LogLevel=DEBUG"]) else { return };
+    let check =
+        AccessCheck::Login { node: NODE, at: vec![sshd.at], host_key: HostKey([0; 32]), user: "root".into() };
+    let result = check_access(check, Identity::generate().unwrap().key()).await;
+    assert_eq!(result, AccessResult::Login { node: NODE, result: None });
+    assert!(!std::fs::read_to_string(sshd.files.path().join("log")).unwrap().contains("userauth"));
 }
 
 #[tokio::test]

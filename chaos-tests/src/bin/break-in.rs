@@ -97,7 +97,9 @@ fn break_in(lab: &mut HostLab, rounds: usize, rivals: &[(&str, &str, &str)]) -> 
 
 fn count_alarms(lab: &mut HostLab) -> anyhow::Result<()> {
     ordinary::edit_a_unit(lab, 1)?;
-    println!("an edited unit: reported once, and closed by `stead accept`");
+    println!("an edited unit, unannounced: reported once, and closed by `stead accept`");
+    ordinary::announced_changes(lab, 1)?;
+    println!("an edited unit and a new administrator, after `stead accept --later`: no alarm");
     let mut count = 0;
     for (name, script) in ordinary::WITHOUT_NETWORK.iter().chain(&ordinary::WITH_NETWORK) {
         let alarms = ordinary::alarms(lab, 0, script)?;

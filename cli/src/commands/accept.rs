@@ -3,14 +3,17 @@
 use super::shared::change::{confirm, finish, order};
 use super::shared::inspections;
 use super::shared::lookup::no_such_node;
-use super::shared::session::{Session, settled_state};
+use super::shared::session::{Session, ms, settled_state};
 use crate::agreement::{Agreement, Answers};
+use crate::arg_values::probation;
 use crate::exit::{Exit, Failure};
 use crate::json::Done;
 use crate::output::note;
+use crate::words::{now_unix_ms, span};
 use crate::{render, view};
 use clap::Args;
 use stead_proto::id::{Name, NodeId};
+use stead_proto::limits::ANNOUNCED_MS_MAX;
 use stead_proto::order::Act;
 use stead_proto::outside::HostKey;
 use stead_proto::state::State;
@@ -23,12 +26,16 @@ use stead_proto::state::State;
 Shows how the server's system files, SSH keys and accounts differ from its baseline, and asks. Exactly what is shown becomes the
 new baseline.
 
+To avoid the incident, announce your changes with --later, make them, and run `stead accept` within that time. A new SSH key or a changed
+sshd is reported all the same.
+
 The servers also check each other's SSH host keys and remember the first one that they see. A different key may mean that an attacker
 controls the server. Until you accept it, that server cannot lead, and serves only if no other server can. Compare the key first, on
 the server's console: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub
 
 Examples:
   stead accept b                          # shows what has changed, and asks
+  stead accept b --later 15m              # before you edit a unit
   stead accept b --host-key SHA256:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU")]
 pub(super) struct AcceptArgs {
     /// The server
@@ -36,18 +43,34 @@ pub(super) struct AcceptArgs {
     /// Accept only this host key [default: the one that the other servers see]
     #[arg(long, value_name = "FINGERPRINT")]
     host_key: Option<HostKey>,
+    /// Accept nothing yet, but report no changed files for this long, at most 2h
+    #[arg(long, value_name = "TIME", value_parser = delay_ms, conflicts_with = "host_key")]
+    later: Option<u64>,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
+fn delay_ms(text: &str) -> Result<u64, String> {
+    let delay_ms = probation(text).ok().map(ms).filter(|ms| *ms <= ANNOUNCED_MS_MAX);
+    delay_ms.ok_or_else(|| "write a time from 1m to 2h, such as 15m".into())
+}
+
 pub(super) async fn run(session: &Session, args: &AcceptArgs) -> Result<Exit, Failure> {
-    let AcceptArgs { ref node, host_key: given, yes } = *args;
+    let AcceptArgs { ref node, host_key: given, later, yes } = *args;
     session.submitter()?;
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
     let state = settled_state(&agreement)?;
     let id = state.member_named(node.as_str()).ok_or_else(|| no_such_node(state, node))?.id;
+    if let Some(ms) = later {
+        let act = Act::AnnounceChanges {
+            node: id,
+            until_unix_ms: agreement.unix_ms(now_unix_ms()).saturating_add(ms),
+        };
+        let text = format!("make your changes on {node}, and run `stead accept {node}` within {}", span(ms));
+        return finish(session, &order(session, act, &answers, text).await?);
+    }
     let known = state.host_keys.get(&id).copied();
     let key = given.map_or_else(|| observed_key(&agreement, node, id), Ok);
     let has_changes =

@@ -129,7 +129,7 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::HostKey(args) => host_key::run(args),
         Command::Init(args) => init::run(args, output),
         Command::Status(_) => on_runtime(session()?, status::run),
-        Command::Nodes(_) => on_runtime(session()?, nodes::run),
+        Command::Nodes(args) => on_runtime(session()?, async |s| nodes::run(s, args).await),
         Command::Endpoints(_) => on_runtime(session()?, endpoints::run),
         Command::Services(_) => on_runtime(session()?, services::run),
         Command::Incidents(args) => incidents::run(args, global, output),

@@ -9,6 +9,8 @@ use crate::view;
 use crate::words::span;
 use clap::Args;
 use serde::Serialize;
+use stead_proto::host::access::authorized_key;
+use stead_proto::state::State;
 
 /// List the servers
 #[derive(Debug, Args)]
@@ -21,8 +23,13 @@ serving an address when the lease expires.
 
 Examples:
   stead nodes
-  stead nodes --json | jq '.nodes[] | select(.opinion != \"agrees\")'")]
-pub(super) struct NodesArgs;
+  stead nodes --json | jq '.nodes[] | select(.opinion != \"agrees\")'
+  stead nodes --login-keys | ssh root@192.0.2.1 'cat >> .ssh/authorized_keys'")]
+pub(super) struct NodesArgs {
+    /// Print the lines of `authorized_keys` that the login checks need
+    #[arg(long)]
+    login_keys: bool,
+}
 
 /// `nodes`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -35,13 +42,36 @@ impl Document for Nodes {
     const KIND: &'static str = "nodes";
 }
 
-pub(super) async fn run(session: &Session) -> Result<Exit, Failure> {
+/// `nodes --login-keys`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct LoginKeys {
+    /// One line of `authorized_keys` for each node.
+    pub(super) lines: Vec<String>,
+}
+
+impl Document for LoginKeys {
+    const KIND: &'static str = "login-keys";
+}
+
+pub(super) async fn run(session: &Session, args: &NodesArgs) -> Result<Exit, Failure> {
     let answers = session.ask().await;
     let agreement = Agreement::of(&answers);
-    let (_, exit) = state(&agreement)?;
+    let (state, exit) = state(&agreement)?;
+    if args.login_keys {
+        // The empty line protects the last key of a file that has no final line end.
+        let text = |keys: &LoginKeys| format!("\n{}\n", keys.lines.join("\n"));
+        session.output.document(&LoginKeys { lines: login_keys(state) }, text)?;
+        return Ok(exit);
+    }
     let nodes = Nodes { nodes: view::nodes(&agreement) };
     session.output.document(&nodes, |all| render(&all.nodes, session.output.paint))?;
     Ok(exit)
+}
+
+/// The lines of `authorized_keys` for all nodes that are not isolated.
+pub(super) fn login_keys(state: &State) -> Vec<String> {
+    let members = state.members.values().filter(|member| !state.is_isolated(member.id));
+    members.map(|member| format!("{} stead-{}", authorized_key(&member.key), member.name)).collect()
 }
 
 pub(super) fn render(nodes: &[Node], paint: Paint) -> String {

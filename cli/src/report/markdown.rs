@@ -1,12 +1,14 @@
 //! Renders a report as Markdown that is also readable as plain text.
 
-use crate::json::{Incident, IsolatedNode, NodeInterval, Report, ReportTimeline};
+use crate::json::{Host, Incident, IsolatedNode, NodeInterval, Report, ReportTimeline};
 use crate::words::{date, list, span, terminal_safe};
 use std::fmt::Write as _;
 
 /// The width of a sparkline.
 const COLUMNS: usize = 48;
 const BLOCKS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+/// The headings of [`security`].
+pub(super) const SECURITY: [&str; 4] = ["firewall", "system files", "SSH login", "unexpected ports"];
 
 pub(crate) fn markdown(report: &Report) -> String {
     let mut text = format!(
@@ -27,6 +29,10 @@ pub(crate) fn markdown(report: &Report) -> String {
     }
     report.incidents.iter().for_each(|one| text.push_str(&incident(one)));
     report.cut_off.iter().for_each(|one| text.push_str(&evidence(one)));
+    let _ = writeln!(text, "\n## Security\n\n| server | {} |\n|---|---|---|---|---|", SECURITY.join(" | "));
+    for host in &report.hosts {
+        let _ = writeln!(text, "| {} | {} |", host.node, security(host).join(" | "));
+    }
     text.push_str(&figures(report));
     text
 }
@@ -64,6 +70,26 @@ pub(super) fn state_label(state: &str) -> String {
         "unwell" => "unhealthy".into(),
         other => other.strip_prefix("well").map_or_else(|| other.into(), |rest| format!("healthy{rest}")),
     }
+}
+
+/// The cells of one server in the table about security.
+pub(super) fn security(host: &Host) -> [String; 4] {
+    [
+        match host.banned {
+            0 => host.firewall.into(),
+            banned => format!("{}, {banned} banned", host.firewall),
+        },
+        match host.changes {
+            0 => host.integrity.into(),
+            changes => format!("{changes} changed"),
+        },
+        host.login.replace('-', " "),
+        match host.open_ports.as_deref() {
+            None => "unknown".into(),
+            Some([]) => "none".into(),
+            Some(ports) => Vec::from_iter(ports.iter().map(u16::to_string)).join(", "),
+        },
+    ]
 }
 
 fn evidence(one: &IsolatedNode) -> String {

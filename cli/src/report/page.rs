@@ -1,9 +1,9 @@
 //! Renders a report as one printable HTML page, without scripts or external resources.
 
 use super::Period;
-use super::markdown::{ending, state_label};
+use super::markdown::{SECURITY, ending, security, state_label};
 use super::plot::{self, COLOURS};
-use crate::json::{Health, Incident, IsolatedNode, NodeInterval, Report, TimelineInterval};
+use crate::json::{Health, Host, Incident, IsolatedNode, NodeInterval, Report, TimelineInterval};
 use crate::words::{date, list, span, terminal_safe};
 use std::fmt::Write as _;
 
@@ -30,6 +30,7 @@ pub(crate) fn page(report: &Report) -> String {
         timeline(report),
         report.cut_off.iter().map(evidence).collect(),
         nodes(report),
+        hosts(report),
         foot(report),
     ];
     format!(
@@ -254,6 +255,17 @@ fn nodes(report: &Report) -> String {
         "<section>\n<h2>Servers</h2>\n<div \
          class=\"wide\"><table>\n<tr><th></th><th>state</th><th>unreachable</th><th>peak SYNs/s \
          sent</th><th>peak SYNs/s received</th></tr>\n{rows}</table></div>\n</section>\n"
+    )
+}
+
+fn hosts(report: &Report) -> String {
+    let row = |host: &Host| {
+        format!("<tr><th>{}</th><td>{}</td></tr>\n", escape(&host.node), security(host).join("</td><td>"))
+    };
+    format!(
+        "<section>\n<h2>Security</h2>\n<div class=\"wide\"><table>\n<tr><th></th><th>{}</th></tr>\n{}</table></div>\n</section>\n",
+        SECURITY.join("</th><th>"),
+        String::from_iter(report.hosts.iter().map(row))
     )
 }
 

@@ -51,6 +51,7 @@ pub(crate) fn account(
         to_do: mesh.advice.clone(),
         endpoints: endpoints.collect(),
         nodes: mesh.nodes.iter().map(|node| reported(node, &course)).collect(),
+        hosts: mesh.hosts.clone(),
         cut_off: isolated,
         incidents,
         observers,

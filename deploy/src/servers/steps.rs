@@ -19,6 +19,7 @@ const UPLOAD: Duration = Duration::from_secs(600);
 const START: Duration = Duration::from_secs(100);
 /// The cleanup script of the Debian package.
 const CLEANUP_SCRIPT: &str = include_str!("../../package/scripts/postrm");
+const AUTHORIZE_SCRIPT: &str = include_str!("authorize.sh");
 
 /// Whether a step changed anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +97,21 @@ pub async fn place_once(host: &Host, file: &File<'_>) -> Result<Change, RemoteEr
     let script = format!("if [ -s {} ]; then echo there; fi", quoted(file.path));
     let said = host.run(&format!("check for {}", file.path), &script, &[], SHORT).await?;
     if said.trim() == "there" { Ok(Change::None) } else { place(host, file).await }
+}
+
+/// Makes `lines` the only lines with `options` in a user's `authorized_keys`. Keeps all other lines.
+pub async fn authorize(host: &Host, user: &str, options: &str, lines: &str) -> Result<Change, RemoteError> {
+    let (name, edit) = (quoted(user), quoted(AUTHORIZE_SCRIPT));
+    // As that user, who could otherwise lead root to another file by a link.
+    let script = format!(
+        "set -eu; uid=$(id -u {name}); home=$(getent passwd {name} | cut -d : -f 6)\n\
+         setpriv --reuid \"$uid\" --regid \"$(id -g {name})\" --clear-groups sh -euc {edit} sh \"$home\" {}",
+        quoted(options)
+    );
+    let said = host
+        .run(&format!("add keys to the authorized_keys of {user}"), &script, lines.as_bytes(), SHORT)
+        .await?;
+    Ok(if said.trim() == "same" { Change::None } else { Change::Made })
 }
 
 /// Returns the paths that are missing or empty.

@@ -249,6 +249,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         certificate_claims: crate::certificates::Claims::default(),
         database_peers: watch::Sender::default(),
         bans: watch::Sender::default(),
+        identity: None,
         history_file,
         memories,
         stored_isolations,

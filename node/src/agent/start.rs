@@ -44,7 +44,7 @@ use crate::config::Config;
 use crate::consensus::{Compaction, Consensus, Settings, Timing};
 use crate::database::Databases;
 use crate::forwarder::leases::MirroredGate;
-use crate::host::{firewall, integrity};
+use crate::host::{firewall, integrity, listening};
 use crate::identity::Identity;
 use crate::kernel::gate::{FallbackLevel, Gate, GateConfig, PacketGate};
 use crate::kernel::host_addresses::HostAddresses;
@@ -226,6 +226,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         catalog: agent.admin.snapshots.clone(),
         turn: Arc::default(),
     };
+    agent.worker.identity = Some(identity.clone());
     let notifier = RecoveryNotifier {
         me,
         cluster,
@@ -243,6 +244,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     let tasks = &mut agent.tasks;
     tasks.spawn(firewall::Keeper::new(firewall, config, &instance(config, cluster)).run());
     tasks.spawn(checker.run());
+    tasks.spawn(listening::run(event_sender.clone()));
     if let Some(listen) = config.metrics {
         let admin = agent.admin.clone();
         tasks.spawn(metrics::serve(listen, move || {

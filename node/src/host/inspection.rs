@@ -44,7 +44,7 @@ impl Findings {
     }
 }
 
-fn listeners() -> Vec<Listener> {
+pub(super) fn listeners() -> Vec<Listener> {
     let mut sockets: BTreeMap<u64, Listener> = BTreeMap::new();
     for (table, state) in TABLES {
         let text = std::fs::read_to_string(format!("/proc/thread-self/net/{table}")).unwrap_or_default();

@@ -1,8 +1,9 @@
-//! The security of this server: its firewall, the checks of its system files, and `stead inspect`.
+//! The security of this server: its firewall, the checks of its system files, its ports, and `stead inspect`.
 
 pub(crate) mod firewall;
 pub(crate) mod inspection;
 pub(crate) mod integrity;
+pub(crate) mod listening;
 mod logins;
 mod root;
 

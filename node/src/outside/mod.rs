@@ -2,20 +2,26 @@
 //!
 //! **Invariant.** The target cannot make a check last more than five seconds or use more than a few
 //! kilobytes. An SSH check may take ten seconds per address: five to connect and five to get the host key.
+//! A login may take 45.
 //!
 //! Deliberately absent: scheduling the checks and interpreting the results (`stead_proto::mesh`).
 
 mod certificate;
 mod ssh;
+mod ssh_login;
 mod ssh_packet;
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use stead_proto::health::Probed;
+use stead_proto::outside::{AccessCheck, AccessResult};
 use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Question, Ssh};
 use stead_proto::service::StatusRange;
+use stead_proto::sign::SecretKey;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -37,6 +43,31 @@ pub async fn run_check(check: ExternalCheck) -> ExternalCheckResult {
         ExternalCheck::Peer { endpoint, node, at, question } => {
             let shown = timeout(CHECK_TIMEOUT, front(at, &question)).await.unwrap_or(Front::Nothing);
             ExternalCheckResult::Peer { endpoint, port: at.port(), node, shown }
+        }
+    }
+}
+
+/// Runs one access check. `key` is the node's own.
+pub async fn check_access(check: AccessCheck, key: &SecretKey) -> AccessResult {
+    match check {
+        AccessCheck::Login { node, at, host_key, user } => {
+            for at in at {
+                let Ok(Ok(stream)) = timeout(CHECK_TIMEOUT, TcpStream::connect(at)).await else { continue };
+                match ssh_login::log_in(stream, host_key, &user, key).await {
+                    Ok(result) => return AccessResult::Login { node, result: Some(result) },
+                    Err(error) => tracing::debug!(%at, %error, "cannot try a login"),
+                }
+            }
+            AccessResult::Login { node, result: None }
+        }
+        AccessCheck::Ports { node, at, ports } => {
+            let connect = |at: SocketAddr| async move {
+                timeout(CHECK_TIMEOUT, dial::connect_half_open(at, None)).await.ok()?.ok().map(|()| at.port())
+            };
+            let all = at.iter().flat_map(|address| ports.iter().map(|port| SocketAddr::new(*address, *port)));
+            let open: BTreeSet<u16> =
+                join_all(Vec::from_iter(all.map(connect))).await.into_iter().flatten().collect();
+            AccessResult::Ports { node, open: open.into_iter().collect() }
         }
     }
 }

@@ -3,15 +3,15 @@
 //! Uses curve25519-sha256 (RFC 8731) over RFC 4253, for Ed25519 host keys (RFC 8709), which OpenSSH has
 //! generated since 6.5. The server must sign the exchange, which proves that it has the private key.
 //!
-//! Deliberately absent: ciphers, users and channels. stead never logs in, and a full SSH client would add a
-//! second set of ciphers and a hundred crates.
+//! A full SSH client would add a second set of ciphers and a hundred crates. The program `ssh` would need the node's key in
+//! a file, and would parse a hostile server's packets in C, as root.
 
 use std::io;
 
 use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
-use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::signature::{self, ED25519};
+use sha2::{Digest as _, Sha256};
 use stead_proto::outside::HostKey;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _,
@@ -39,10 +39,22 @@ const ECDH_REPLY: u8 = 31;
 
 const HOST_KEY: &str = "ssh-ed25519";
 const EXCHANGES: [&str; 2] = ["curve25519-sha256", "curve25519-sha256@libssh.org"];
-/// Never used, but a server rejects a client with no cipher in common.
+/// The cipher of a login. It is the first of [`CIPHERS`], so a server that has it chooses it.
+const CIPHER: &str = "aes256-gcm@openssh.com";
+/// The others are never used, but a server rejects a client with no cipher in common.
 const CIPHERS: &str =
-    "chacha20-poly1305@openssh.com,aes256-gcm@openssh.com,aes128-gcm@openssh.com,aes256-ctr,aes128-ctr";
+    "aes256-gcm@openssh.com,chacha20-poly1305@openssh.com,aes128-gcm@openssh.com,aes256-ctr,aes128-ctr";
 const MACS: &str = "hmac-sha2-256-etm@openssh.com,hmac-sha2-512-etm@openssh.com,hmac-sha2-256,hmac-sha2-512";
+
+/// The result of a key exchange (RFC 4253 §7.2).
+#[derive(Debug)]
+pub(super) struct Exchanged {
+    pub(super) host_key: HostKey,
+    /// The exchange hash, which is also the session's ID.
+    pub(super) hash: [u8; 32],
+    /// The shared secret, as an `mpint`. `None` if the server does not have [`CIPHER`].
+    pub(super) secret: Option<Vec<u8>>,
+}
 
 /// The server's host key. The caller sets the deadline.
 ///
@@ -51,17 +63,17 @@ const MACS: &str = "hmac-sha2-256-etm@openssh.com,hmac-sha2-512-etm@openssh.com,
 pub(super) async fn host_key(stream: TcpStream) -> io::Result<HostKey> {
     let mut stream = BufReader::new(stream);
     // Close without DISCONNECT, which intrusion blockers count as an attack.
-    exchange(&mut stream).await
+    Ok(exchange(&mut stream).await?.host_key)
 }
 
-async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::Result<HostKey> {
+pub(super) async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::Result<Exchanged> {
     stream.write_all(format!("{CLIENT}\r\n").as_bytes()).await?;
     let server = identification(stream).await?;
     let random = SystemRandom::new();
     let ours = offer(&random)?;
     send(stream, &ours).await?;
     let theirs = read(stream).await?;
-    let guesses = accepts(&theirs)
+    let Offer { guesses, has_cipher } = accepts(&theirs)
         .ok_or_else(|| malformed("the server does not offer an Ed25519 host key with curve25519-sha256"))?;
 
     let secret = EphemeralPrivateKey::generate(&X25519, &random)
@@ -82,20 +94,23 @@ async fn exchange(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> io::
     for part in [CLIENT.as_bytes(), &server, &ours, &theirs, key, public.as_ref(), their_public] {
         put(&mut covered, part);
     }
+    let mut shared = Vec::new();
     let agreed = agree_ephemeral(secret, &UnparsedPublicKey::new(&X25519, their_public), |agreed| {
-        put_number(&mut covered, agreed);
+        put_number(&mut shared, agreed);
     });
     agreed.map_err(|_| malformed("key agreement failed"))?;
-    let exchange = digest(&SHA256, &covered);
+    let hash: [u8; 32] = Sha256::new().chain_update(covered).chain_update(&shared).finalize().into();
     let verified = ed25519(key, 32).zip(ed25519(signature, 64)).is_some_and(|(key, signature)| {
-        signature::UnparsedPublicKey::new(&ED25519, key).verify(exchange.as_ref(), signature).is_ok()
+        signature::UnparsedPublicKey::new(&ED25519, key).verify(&hash, signature).is_ok()
     });
     if !verified {
         return Err(malformed("the server does not have the private key for its host key"));
     }
-    let mut fingerprint = [0; 32];
-    fingerprint.copy_from_slice(digest(&SHA256, key).as_ref());
-    Ok(HostKey(fingerprint))
+    Ok(Exchanged {
+        host_key: HostKey(Sha256::digest(key).into()),
+        hash,
+        secret: has_cipher.then_some(shared),
+    })
 }
 
 /// Skips banner lines and returns the server's identification string, without CRLF.
@@ -125,22 +140,29 @@ fn offer(random: &SystemRandom) -> io::Result<Vec<u8>> {
     Ok(offer)
 }
 
-/// Whether a wrongly guessed packet follows the server's `KEXINIT`. `None` if there are no algorithms in
-/// common.
-fn accepts(offer: &[u8]) -> Option<bool> {
+/// What matters in the server's `KEXINIT`.
+struct Offer {
+    /// Whether a wrongly guessed packet follows.
+    guesses: bool,
+    has_cipher: bool,
+}
+
+/// `None` if there are no algorithms in common.
+fn accepts(offer: &[u8]) -> Option<Offer> {
     let mut fields = Fields(offer);
     if fields.byte()? != KEXINIT {
         return None;
     }
     fields.skip(16)?;
     let (exchanges, host_keys) = (fields.names()?, fields.names()?);
-    for _ in 0..8 {
+    let has_cipher = [fields.names()?, fields.names()?].iter().all(|ciphers| ciphers.contains(&CIPHER));
+    for _ in 0..6 {
         fields.string()?;
     }
     let guesses = fields.byte()? != 0;
     let common = EXCHANGES.iter().any(|ours| exchanges.contains(ours)) && host_keys.contains(&HOST_KEY);
     let right = exchanges.first() == EXCHANGES.first() && host_keys.first() == Some(&HOST_KEY);
-    common.then_some(guesses && !right)
+    common.then_some(Offer { guesses: guesses && !right, has_cipher })
 }
 
 async fn reply(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
@@ -215,7 +237,7 @@ mod tests {
             put_number(&mut covered, agreed);
         })
         .unwrap();
-        let signature = signer.sign(digest(&SHA256, &covered).as_ref());
+        let signature = signer.sign(&Sha256::digest(&covered));
         send(&mut wire, &[IGNORE, 0, 0, 0, 0]).await?;
         let mut reply = vec![ECDH_REPLY];
         for part in [&key[..], public.as_ref(), &blob(signature.as_ref())] {
@@ -233,7 +255,7 @@ mod tests {
         let server = tokio::spawn(async move { serve(there, &pair(shown), &pair(signer)).await });
         let seen = exchange(&mut BufReader::new(here)).await;
         server.await.unwrap().unwrap();
-        seen
+        Ok(seen?.host_key)
     }
 
     #[tokio::test]

@@ -1,40 +1,98 @@
-//! The binary packets of SSH before any key is agreed on (RFC 4253 §6), and the fields in them (RFC 4251 §5).
+//! The binary packets of SSH (RFC 4253 §6), plain or with AES-GCM (RFC 5647), and the fields in them (RFC 4251 §5).
 //!
 //! **Invariant.** Nothing is allocated for a length that was only claimed: a packet has at most [`PACKET_MAX`] bytes.
 
 use std::io;
 
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The largest packet that every implementation has to take (RFC 4253 §6.1); no first message comes near it.
 const PACKET_MAX: u32 = 35_000;
 /// Packets are padded to a multiple of this, without a cipher.
 const BLOCK: usize = 8;
+const AES_BLOCK: usize = 16;
 const PADDING_MIN: usize = 4;
 
 /// Sends one payload.
 pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), payload: &[u8]) -> io::Result<()> {
-    let unpadded = 4 + 1 + payload.len() + PADDING_MIN;
-    let padding = PADDING_MIN + (BLOCK - unpadded % BLOCK) % BLOCK;
-    let length = u32::try_from(1 + payload.len() + padding).map_err(io::Error::other)?;
-    let mut packet = length.to_be_bytes().to_vec();
-    packet.push(u8::try_from(padding).map_err(io::Error::other)?);
-    packet.extend(payload);
-    packet.resize(packet.len() + padding, 0);
-    stream.write_all(&packet).await
+    let (length, body) = pad(payload, BLOCK, size_of::<u32>())?;
+    stream.write_all(&[&length[..], &body].concat()).await
 }
 
 /// Reads the payload of one packet.
 pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    unpad(&read_packet(stream, 0).await?.1)
+}
+
+/// One direction of an encrypted connection.
+pub(super) struct Cipher {
+    key: LessSafeKey,
+    /// The nonce: a fixed part, and a counter of packets.
+    nonce: ([u8; 4], u64),
+}
+
+impl Cipher {
+    /// Uses the first 12 bytes of `nonce`.
+    pub(super) fn new(key: &[u8; 32], nonce: &[u8; 32]) -> Self {
+        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).expect("the key has 256 bits"));
+        let (fixed, rest) = nonce.split_first_chunk().expect("it has 32 bytes");
+        Self { key, nonce: (*fixed, u64::from_be_bytes(*rest.first_chunk().expect("it has 32 bytes"))) }
+    }
+
+    pub(super) async fn send(
+        &mut self,
+        stream: &mut (impl AsyncWrite + Unpin),
+        payload: &[u8],
+    ) -> io::Result<()> {
+        let (length, mut body) = pad(payload, AES_BLOCK, 0)?;
+        let nonce = self.next_nonce();
+        let sealed = self.key.seal_in_place_append_tag(nonce, Aad::from(length), &mut body);
+        sealed.map_err(|_| io::Error::other("cannot encrypt an SSH packet"))?;
+        stream.write_all(&[&length[..], &body].concat()).await
+    }
+
+    pub(super) async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+        let (length, mut body) = read_packet(stream, AES_256_GCM.tag_len()).await?;
+        let nonce = self.next_nonce();
+        let opened = self.key.open_in_place(nonce, Aad::from(length), &mut body);
+        unpad(opened.map_err(|_| malformed("an SSH packet was altered"))?)
+    }
+
+    fn next_nonce(&mut self) -> Nonce {
+        let (fixed, counter) = self.nonce;
+        self.nonce.1 = counter.wrapping_add(1);
+        Nonce::try_assume_unique_for_key(&[&fixed[..], &counter.to_be_bytes()].concat())
+            .expect("it has 12 bytes")
+    }
+}
+
+/// The length field and the rest of a packet. With `before` further bytes, the rest fills whole blocks.
+fn pad(payload: &[u8], block: usize, before: usize) -> io::Result<([u8; 4], Vec<u8>)> {
+    let unpadded = before + 1 + payload.len() + PADDING_MIN;
+    let padding = PADDING_MIN + (block - unpadded % block) % block;
+    let body = [&[u8::try_from(padding).map_err(io::Error::other)?], payload, &vec![0; padding]].concat();
+    Ok((u32::try_from(body.len()).map_err(io::Error::other)?.to_be_bytes(), body))
+}
+
+/// The length field, and the rest of a packet with its tag.
+async fn read_packet(
+    stream: &mut (impl AsyncRead + Unpin),
+    tag_bytes: usize,
+) -> io::Result<([u8; 4], Vec<u8>)> {
     let length = stream.read_u32().await?;
     if !(12..=PACKET_MAX).contains(&length) {
         return Err(malformed("invalid SSH packet length"));
     }
-    let mut packet = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-    stream.read_exact(&mut packet).await?;
-    let padding = packet.first().copied().map_or(0, usize::from);
-    let end = packet.len().checked_sub(padding).filter(|end| padding >= PADDING_MIN && *end > 1);
-    let payload = end.and_then(|end| packet.get(1..end));
+    let mut body = vec![0; usize::try_from(length).map_err(io::Error::other)? + tag_bytes];
+    stream.read_exact(&mut body).await?;
+    Ok((length.to_be_bytes(), body))
+}
+
+fn unpad(body: &[u8]) -> io::Result<Vec<u8>> {
+    let padding = body.first().copied().map_or(0, usize::from);
+    let end = body.len().checked_sub(padding).filter(|end| padding >= PADDING_MIN && *end > 1);
+    let payload = end.and_then(|end| body.get(1..end));
     payload.map(<[u8]>::to_vec).ok_or_else(|| malformed("invalid SSH packet padding"))
 }
 
@@ -101,6 +159,21 @@ mod tests {
             assert_eq!(wire.len() % BLOCK, 0);
             assert!(wire.len() >= 16);
             assert_eq!(read(&mut &wire[..]).await.unwrap(), payload);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_encrypted_packet_that_is_altered_or_repeated_is_refused() {
+        let cipher = || Cipher::new(&[1; 32], &[0xff; 32]);
+        let mut wire = Vec::new();
+        cipher().send(&mut wire, b"answer").await.unwrap();
+        let mut reader = cipher();
+        assert_eq!(reader.read(&mut &wire[..]).await.unwrap(), b"answer");
+        assert!(reader.read(&mut &wire[..]).await.is_err());
+        for place in 0..wire.len() {
+            let mut altered = wire.clone();
+            altered[place] ^= 1;
+            assert!(cipher().read(&mut &altered[..]).await.is_err(), "{place}");
         }
     }
 

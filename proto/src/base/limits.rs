@@ -149,6 +149,8 @@ pub const FIREWALL_TRIAL_MS_MAX: u32 = 120_000;
 pub const FAILED_LOGINS_REPORTED_MAX: usize = 16;
 /// Networks that are banned at once.
 pub const BANS_MAX: usize = 1_024;
+/// Ports of one server that its peers connect to at once. CrowdSec takes 15 closed ones for a port scan.
+pub const PORTS_CHECKED_MAX: usize = 8;
 /// Paths in each list of `[integrity]`.
 pub const INTEGRITY_PATHS_MAX: usize = 64;
 /// The baseline of one server, about 1,200 items. That of a fresh Debian has a twentieth of this.
@@ -167,6 +169,8 @@ pub const CHANGES_REPORTED_MAX: usize = 6;
 pub const UPDATES_REPORTED_MAX: usize = 40;
 /// Digests of deployed files that are remembered: the program and the unit of four upgrades.
 pub const DEPLOYED_MAX: usize = 8;
+/// For how long an operator may announce changes to system files.
+pub const ANNOUNCED_MS_MAX: u64 = 7_200_000;
 /// The shortest time between two restarts of a service.
 pub const BACKOFF_MS_MIN: u32 = 100;
 /// The longest time between two restarts of a service.

@@ -83,6 +83,8 @@ pub struct IntegritySeen {
     pub updates: Vec<Update>,
     /// Whether more updates follow.
     pub has_more: bool,
+    /// How many keys of the access checks it has found. They are not part of a baseline.
+    pub login_keys: u16,
 }
 
 impl IntegritySeen {

@@ -8,13 +8,14 @@
 //! | a package's script has just written one of a few known files | recorded |
 //! | a new account has the profiles of `/etc/skel` | recorded |
 //! | a file has the digest that an operator has deployed | nothing |
+//! | a server's own key may run the one command of the access checks | nothing |
 //! | anything else | a change |
 
 use super::baseline::{
     Baseline, ChangeKind, Digest, FileChange, IntegritySeen, Item, PACKAGE, Update, is_generated, is_profile,
 };
 use crate::id::NodeId;
-use crate::limits::{CHANGES_REPORTED_MAX, UPDATES_REPORTED_MAX};
+use crate::limits::{ANNOUNCED_MS_MAX, CHANGES_REPORTED_MAX, UPDATES_REPORTED_MAX};
 use crate::site::integrity::IntegrityPolicy;
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -30,6 +31,8 @@ pub struct Baselines {
     pub of: BTreeMap<NodeId, Arc<Baseline>>,
     /// The program and the unit of recent upgrades, the newest last.
     pub deployed: Vec<Digest>,
+    /// Until when an operator has announced changes on a node, in Unix milliseconds.
+    pub announced: BTreeMap<NodeId, u64>,
 }
 
 /// What a server has now.
@@ -59,6 +62,7 @@ pub struct Comparison {
     /// Those that grant access first, then the newest.
     pub changes: Vec<FileChange>,
     updates: Vec<Update>,
+    login_keys: u16,
 }
 
 impl Scan {
@@ -81,11 +85,32 @@ impl Baselines {
         self.of.get(&node).map_or(0, |baseline| baseline.revision)
     }
 
+    /// Whether an announcement covers this time. A clock that is set far back ends it too.
     #[must_use]
-    pub fn compare(&self, node: NodeId, scan: &Scan, policy: &IntegrityPolicy) -> Comparison {
+    pub fn is_announced(&self, node: NodeId, unix_ms: u64) -> bool {
+        let left_ms = self.announced.get(&node).map(|until| until.saturating_sub(unix_ms));
+        left_ms.is_some_and(|left_ms| (1..=2 * ANNOUNCED_MS_MAX).contains(&left_ms))
+    }
+
+    /// `logins` are the digests of the keys of the access checks.
+    #[must_use]
+    pub fn compare(
+        &self,
+        node: NodeId,
+        scan: &Scan,
+        policy: &IntegrityPolicy,
+        logins: &BTreeSet<Digest>,
+    ) -> Comparison {
         let baseline = self.of.get(&node).cloned().unwrap_or_default();
         let mut result = Comparison { revision: baseline.revision, ..Comparison::default() };
         for (name, found) in scan.found.iter().filter(|(name, _)| !policy.ignores(name)) {
+            if logins.contains(&found.item.digest)
+                && !baseline.items.contains_key(name)
+                && name.contains(" key SHA256:")
+            {
+                result.login_keys = result.login_keys.saturating_add(1);
+                continue;
+            }
             let known = baseline.items.get(name);
             if known == Some(&found.item)
                 || (baseline.is_complete && self.deployed.contains(&found.item.digest))
@@ -150,6 +175,7 @@ impl Comparison {
             count: u32::try_from(self.changes.len()).unwrap_or(u32::MAX),
             updates: self.updates.iter().take(UPDATES_REPORTED_MAX).cloned().collect(),
             has_more: self.updates.len() > UPDATES_REPORTED_MAX,
+            login_keys: self.login_keys,
         }
     }
 }
@@ -175,11 +201,12 @@ mod tests {
             let items = scan.found.iter().map(|(name, found)| (name.clone(), found.item.clone())).collect();
             Arc::new(Baseline { revision: 1, is_complete: true, items })
         };
-        Baselines { of: (1..).map(NodeId).zip(scans.iter().map(baseline)).collect(), deployed: Vec::new() }
+        Baselines { of: (1..).map(NodeId).zip(scans.iter().map(baseline)).collect(), ..Baselines::default() }
     }
 
     fn changes(baselines: &Baselines, now: &Scan) -> Vec<(ChangeKind, bool)> {
-        let changes = baselines.compare(NodeId(1), now, &IntegrityPolicy::default()).changes;
+        let changes =
+            baselines.compare(NodeId(1), now, &IntegrityPolicy::default(), &[[7; 32]].into()).changes;
         changes.iter().map(|change| (change.kind, change.grants_access)).collect()
     }
 
@@ -207,6 +234,13 @@ mod tests {
         let by_hand = after(&first, &edited, false);
         assert_eq!(changes(&all, &after(&by_hand, &edited, true)).len(), 1);
         assert_eq!(changes(&all, &after(&first, &[(CONFIG, 1, ""), ("/etc/crontab", 2, "")], true)).len(), 1);
+    }
+
+    #[test]
+    fn the_keys_of_the_access_checks_are_no_change_but_a_file_with_their_digest_is() {
+        let all = baselines(&[&scan(&[])]);
+        assert_eq!(changes(&all, &scan(&[("/keys key SHA256:a", 7, "")])), []);
+        assert_eq!(changes(&all, &scan(&[("/keys key SHA256:a", 8, ""), ("/etc/crontab", 7, "")])).len(), 2);
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! The security of a server itself: its firewall, failed logins, and changes to its system files.
+//! The security of a server itself: its firewall, failed logins, changes to its system files, and access checks.
 
+pub mod access;
 pub mod bans;
 pub mod baseline;
 pub mod comparison;
@@ -115,14 +116,7 @@ impl Listener {
     /// Whether it is bound to all addresses, or to one that the internet can reach.
     #[must_use]
     pub const fn is_public(&self) -> bool {
-        match self.at.ip().to_canonical() {
-            IpAddr::V4(address) => {
-                // 100.64.0.0/10, which VPNs use.
-                let is_shared = matches!(address.octets(), [100, 64..128, ..]);
-                !address.is_private() && !address.is_link_local() && !is_shared
-            }
-            IpAddr::V6(address) => !address.is_unique_local() && !address.is_unicast_link_local(),
-        }
+        !is_private(self.at.ip())
     }
 
     /// What it is, if it is a database or an admin page.
@@ -132,5 +126,17 @@ impl Listener {
         by_port
             .map(|(_, name)| *name)
             .or_else(|| PRIVATE_PROGRAMS.contains(&self.command()).then(|| self.command()))
+    }
+}
+
+/// Whether an address belongs to a network that the internet cannot reach.
+pub(crate) const fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(address) => {
+            // 100.64.0.0/10, which VPNs use.
+            let is_shared = matches!(address.octets(), [100, 64..128, ..]);
+            address.is_private() || address.is_link_local() || is_shared
+        }
+        IpAddr::V6(address) => address.is_unique_local() || address.is_unicast_link_local(),
     }
 }

@@ -185,7 +185,9 @@ impl EvidenceKind {
             Self::Probed(Probe::Certificate) => {
                 f.write_str("it shows visitors a certificate that browsers refuse")
             }
-            Self::AccessChanged => f.write_str("it reports a new SSH key, or a changed login program"),
+            Self::AccessChanged => {
+                f.write_str("it has a new SSH key or a changed login program, or accepts a wrong key")
+            }
             Self::Flooded { per_second } => write!(f, "it sent up to {per_second} SYNs a second here"),
             Self::Silence => {
                 f.write_str("its reports stopped while its host answers, and it did not say why")

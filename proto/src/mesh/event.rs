@@ -16,7 +16,7 @@ use crate::lease::tiebreaker::{Swap, Swapped};
 use crate::memory::{Memories, Memory};
 use crate::notify::{Notification, Undelivered};
 use crate::order::Order;
-use crate::outside::{ExternalCheck, ExternalCheckResult};
+use crate::outside::{AccessCheck, AccessResult, ExternalCheck, ExternalCheckResult};
 use crate::plan::Epoch;
 use crate::report::certificates::{CertificateClaim, CertificateSeen};
 use crate::report::{NodeFault, ServiceSeen};
@@ -119,6 +119,10 @@ pub enum Event {
     Firewall(Option<Box<FirewallSeen>>),
     /// How this server's system files differ from its baseline; `None` if they are not checked.
     Integrity(Option<Box<IntegritySeen>>),
+    /// The public TCP ports of this server's other programs, with the names of those.
+    Listening(Vec<(u16, String)>),
+    /// A [`Task::CheckAccess`] has finished.
+    AccessChecked(AccessResult),
     /// A [`Task::Swap`] has finished.
     Swapped {
         swap: Swap,
@@ -237,6 +241,8 @@ pub enum Task {
     DatabasePeers(BTreeMap<NodeId, Peer>),
     /// Close the SSH port for these sources, instead of the earlier ones.
     Ban(Bans),
+    /// Log in to another server, or connect to its ports. The result is [`Event::AccessChecked`].
+    CheckAccess(AccessCheck),
     /// Deliver a notification. The result is [`Event::Notified`].
     Notify(Box<Notification>),
     /// Compare and swap the tiebreaker's ticket in the DNS record for `host`. The result is [`Event::Swapped`].

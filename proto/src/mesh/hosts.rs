@@ -37,9 +37,9 @@ impl Mesh {
         }
     }
 
-    /// Whether a peer's last report shows a change that may let somebody log in.
+    /// Whether a peer's last report shows a change that may let somebody log in, or it has accepted a wrong key.
     pub(super) fn has_changed_access(&self, peer: NodeId) -> bool {
         let seen = self.rows.get(&peer).and_then(|row| self.state.integrity_in(&row.report));
-        seen.is_some_and(IntegritySeen::grants_access)
+        seen.is_some_and(IntegritySeen::grants_access) || self.access_checks.accepts_wrong_key(peer)
     }
 }

@@ -76,6 +76,7 @@ impl Mesh {
         self.remember_row(now.at, report, signed);
         self.publish_database_peers(now.at, out);
         self.ban_attackers(now.at, out);
+        self.start_access_checks(now.at, out);
     }
 
     pub(super) fn compose_report(&self, now: Now) -> Report {
@@ -102,6 +103,7 @@ impl Mesh {
             files: self.files_seen(),
             firewall: self.host.firewall.clone(),
             integrity: self.host.integrity.clone(),
+            access: self.access_seen(),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),
@@ -261,5 +263,6 @@ fn differs_for_planner(old: &Report, new: &Report) -> bool {
         || old.fenced != new.fenced
         || old.routing != new.routing
         || old.integrity != new.integrity
+        || old.access != new.access
         || new.databases.as_ref().is_some_and(|seen| seen.is_news(old.databases.as_deref()))
 }

@@ -114,6 +114,8 @@ pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<Incid
         | IncidentKind::Firewall(_)
         | IncidentKind::Integrity(_)
         | IncidentKind::Access(_)
+        | IncidentKind::LoginFails(_)
+        | IncidentKind::OpenPorts(_)
         | IncidentKind::Isolated(_) => None,
     }
 }

@@ -1,6 +1,7 @@
-//! Baseline updates, and incidents about firewalls and changed system files.
+//! Baseline updates, and incidents about firewalls, changed system files and access checks.
 
 use crate::command::Command;
+use crate::host::access::LoginResult;
 use crate::host::baseline::FileChange;
 use crate::id::NodeId;
 use crate::incident::IncidentKind;
@@ -17,7 +18,12 @@ pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
     inventory.evidence(&offering.collect()).into_iter().map(Command::Baseline).collect()
 }
 
-pub(super) fn current(state: &State, inventory: &Inventory, id: NodeId) -> Vec<(IncidentKind, IncidentText)> {
+pub(super) fn current(
+    state: &State,
+    inventory: &Inventory,
+    id: NodeId,
+    unix_ms: u64,
+) -> Vec<(IncidentKind, IncidentText)> {
     let Some(report) = inventory.live_report(id) else { return Vec::new() };
     let (node, mut lines) = (|| state.name_of(id), Vec::new());
     if let Some(seen) = &report.firewall {
@@ -31,6 +37,12 @@ pub(super) fn current(state: &State, inventory: &Inventory, id: NodeId) -> Vec<(
     let changes = state.integrity_in(report).map(|seen| seen.changes.as_slice()).unwrap_or_default();
     // A separate incident, so that an open one about other files does not hide a new key.
     for (kind, grants_access) in [(IncidentKind::Access(id), true), (IncidentKind::Integrity(id), false)] {
+        if !grants_access
+            && state.baselines.is_announced(id, unix_ms)
+            && state.incidents.open(&kind).is_none()
+        {
+            continue;
+        }
         let line = |change: &FileChange| IncidentText::FileChanged {
             name: bounded_text(&change.name),
             kind: change.kind,
@@ -59,4 +71,18 @@ pub(super) fn files_ending(state: &State, inventory: &Inventory, node: NodeId) -
     }
     let seen = state.integrity_in(inventory.live_report(node)?)?;
     (usize::try_from(seen.count) == Ok(seen.changes.len())).then_some(IncidentText::FilesAsBefore)
+}
+
+/// The same for an incident about logins.
+pub(super) fn login_ending(state: &State, inventory: &Inventory, node: NodeId) -> Option<IncidentText> {
+    if state.site.watch.login.is_none() {
+        return Some(IncidentText::LoginUnchecked);
+    }
+    let login = state.judge_access(node, inventory.live_reports()).login;
+    (login == Some(LoginResult::Works)).then_some(IncidentText::LoginWorks)
+}
+
+/// The same for an incident about ports.
+pub(super) fn ports_ending(state: &State, inventory: &Inventory, node: NodeId) -> Option<IncidentText> {
+    state.judge_access(node, inventory.live_reports()).open.map(|_| IncidentText::PortsNamed)
 }

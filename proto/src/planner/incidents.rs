@@ -28,7 +28,8 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
         current.extend(alarms::current(state, *id, node));
         current.extend(host_keys::current(state, inventory, *id));
         current.extend(host_keys::locked_out(state, inventory, *id));
-        current.extend(hosts::current(state, inventory, *id));
+        current.extend(state.access_lines(*id, &state.judge_access(*id, inventory.live_reports())));
+        current.extend(hosts::current(state, inventory, *id, unix_ms));
         current.extend(copied(state, inventory, *id));
         current.extend(certificates::current(state, inventory, *id));
         current.extend(forwarders::current(state, inventory, *id));
@@ -90,6 +91,7 @@ fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> 
         | IncidentKind::Firewall(_)
         | IncidentKind::Integrity(_)
         | IncidentKind::Access(_)
+        | IncidentKind::OpenPorts(_)
         | IncidentKind::Database(_) => {
             let line = Line::new(state.version, 0, incident_text.clone());
             incident.lines_dropped == 0 && incident.lines.iter().all(|told| !told.repeats(&line))
@@ -107,6 +109,7 @@ fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> 
         | IncidentKind::Neglect(_)
         | IncidentKind::Trial
         | IncidentKind::LockedOut(_)
+        | IncidentKind::LoginFails(_)
         | IncidentKind::Recovery
         | IncidentKind::Drill(_)
         | IncidentKind::Diverged(_)
@@ -190,6 +193,8 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         | IncidentKind::Firewall(node)
         | IncidentKind::Integrity(node)
         | IncidentKind::Access(node)
+        | IncidentKind::LoginFails(node)
+        | IncidentKind::OpenPorts(node)
         | IncidentKind::Isolated(node)
             if !state.members.contains_key(node) =>
         {
@@ -210,6 +215,8 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         | IncidentKind::Firewall(node)
         | IncidentKind::Integrity(node)
         | IncidentKind::Access(node)
+        | IncidentKind::LoginFails(node)
+        | IncidentKind::OpenPorts(node)
             if state.is_isolated(*node) =>
         {
             Some(IncidentText::NodeIsolated { node: state.name_of(*node) })
@@ -258,6 +265,8 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         IncidentKind::Integrity(node) | IncidentKind::Access(node) => {
             hosts::files_ending(state, inventory, *node)
         }
+        IncidentKind::LoginFails(node) => hosts::login_ending(state, inventory, *node),
+        IncidentKind::OpenPorts(node) => hosts::ports_ending(state, inventory, *node),
         IncidentKind::Backup(name) => backups::ending(state, inventory, name),
         IncidentKind::Files(name) => files::ending(state, inventory, name),
         IncidentKind::ForwardingFailed(node) => forwarders::ending(state, inventory, *node),

@@ -20,6 +20,7 @@ use crate::files::FilesSeen;
 use crate::flood::monitor::TrafficSeen;
 use crate::forward::ForwarderSeen;
 use crate::host::FirewallSeen;
+use crate::host::access::AccessSeen;
 use crate::host::baseline::IntegritySeen;
 use crate::id::{Name, NodeId};
 use crate::isolation::Place;
@@ -83,6 +84,8 @@ pub struct Report {
     pub firewall: Option<Box<FirewallSeen>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub integrity: Option<Box<IntegritySeen>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub access: Option<Box<AccessSeen>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -252,7 +255,7 @@ impl Report {
         const REASON_BYTES_MAX: usize = 100;
         (self.certificates, self.certificate_claim) = (Vec::new(), None);
         (self.backups, self.files) = Default::default();
-        self.firewall = None;
+        (self.firewall, self.access) = (None, None);
         for seen in self.integrity.iter_mut() {
             seen.updates.clear();
             seen.changes.truncate(1);

@@ -5,6 +5,7 @@
 //! behaviour unchanged. These checks are cheap, need no access to the other host, and can be repeated by any
 //! node.
 
+use crate::host::access::LoginResult;
 use crate::id::{Name, NodeId};
 use crate::plan::Epoch;
 use crate::service::StatusRange;
@@ -136,6 +137,29 @@ pub enum Front {
     Closed,
     /// No answer, which may be a network fault.
     Nothing,
+}
+
+/// An access check to run once: see [`crate::host::access`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AccessCheck {
+    /// Offers a random key, then this node's own, at the first address that shows `host_key`.
+    Login { node: NodeId, at: Vec<SocketAddr>, host_key: HostKey, user: String },
+    /// Connects to each port at each address.
+    Ports { node: NodeId, at: Vec<IpAddr>, ports: Vec<u16> },
+}
+
+/// The result of an [`AccessCheck`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AccessResult {
+    /// `None` if the check did not get as far as this node's key.
+    Login {
+        node: NodeId,
+        result: Option<LoginResult>,
+    },
+    Ports {
+        node: NodeId,
+        open: Vec<u16>,
+    },
 }
 
 #[cfg(test)]

@@ -15,6 +15,9 @@ pub mod floating_ip;
 pub mod guard;
 pub mod health;
 pub mod integrity;
+mod watch;
+
+pub use watch::Watch;
 pub(crate) mod recipients;
 pub mod service;
 
@@ -230,6 +233,7 @@ impl Site {
         backup::check(&self.backups, (&self.databases, &self.files), &mut report_error);
         self.firewall.iter().for_each(|firewall| firewall.check(self, &mut report_error));
         self.integrity.check(&mut report_error);
+        self.watch.check(&mut report_error);
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(recipients::check(&self.notify));
@@ -473,19 +477,6 @@ fn check_token_file(of: &str, path: &str, report_error: &mut impl FnMut(&str, St
 /// Whether `text` is valid between two slashes of a URL.
 fn is_part(text: &str) -> bool {
     text.is_empty() || is_host(text)
-}
-
-/// The settings of the external checks. Signed as part of the site.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Watch {
-    /// The servers' SSH port; 0 turns the SSH check off.
-    pub ssh_port: u16,
-}
-
-impl Default for Watch {
-    fn default() -> Self {
-        Self { ssh_port: 22 }
-    }
 }
 
 #[cfg(test)]

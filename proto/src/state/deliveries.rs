@@ -70,6 +70,8 @@ impl State {
             IncidentKind::Firewall(node) => format!("the firewall of {} needs attention", name(node)),
             IncidentKind::Integrity(node) => format!("system files changed on {}", name(node)),
             IncidentKind::Access(node) => format!("SSH access to {} changed", name(node)),
+            IncidentKind::LoginFails(node) => format!("SSH logins to {} fail", name(node)),
+            IncidentKind::OpenPorts(node) => format!("{} has unexpected open ports", name(node)),
             IncidentKind::Copied(node) => format!("another server has the key of {}", name(node)),
             IncidentKind::OrderRefused(key) => match self.operators.get(key) {
                 Some(operator) => format!("command of operator {} refused", operator.name),

@@ -73,9 +73,17 @@ impl State {
             return Err(Reason::BaselineFull.into());
         }
         self.baselines.of.insert(node, Arc::new(baseline));
+        self.baselines.announced.remove(&node);
         for kind in [IncidentKind::Integrity(node), IncidentKind::Access(node)] {
             self.close(&kind, unix_ms, IncidentText::FilesAccepted { by: by.name.clone() });
         }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn announce_changes(&mut self, node: NodeId, until_unix_ms: u64) -> Result<Outcome, Refusal> {
+        self.members.get(&node).ok_or(Reason::NoSuchNode { node })?;
+        self.baselines.announced.retain(|node, _| self.members.contains_key(node));
+        self.baselines.announced.insert(node, until_unix_ms);
         Ok(Outcome::Done)
     }
 

@@ -82,6 +82,10 @@ pub enum IncidentKind {
     Integrity(NodeId),
     /// The same for SSH keys and the programs that check logins.
     Access(NodeId),
+    /// The other nodes cannot log in to a node over SSH.
+    LoginFails(NodeId),
+    /// A node has open ports that the site does not name.
+    OpenPorts(NodeId),
 }
 
 impl fmt::Display for IncidentKind {
@@ -120,6 +124,8 @@ impl fmt::Display for IncidentKind {
             Self::Firewall(node) => write!(f, "the firewall of node {node} needs attention"),
             Self::Integrity(node) => write!(f, "system files changed on node {node}"),
             Self::Access(node) => write!(f, "SSH access to node {node} changed"),
+            Self::LoginFails(node) => write!(f, "SSH logins to node {node} fail"),
+            Self::OpenPorts(node) => write!(f, "node {node} has unexpected open ports"),
             Self::Recovery => f.write_str("the mesh was recovered"),
             Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }

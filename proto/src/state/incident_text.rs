@@ -270,6 +270,24 @@ sentences! {
         FilesAccepted { by: Name } = "{by} accepted the changes";
         FilesAsBefore = "the changes are gone. If they were not yours, the server may still be compromised";
         FilesUnwatched = "system files are no longer checked: the site sets `enabled = false` under [integrity]";
+
+        // Access checks.
+        LoginRefused { node: String, user: String }
+            = "{node} refuses the other servers' keys for {user}, so you may be locked out too. Try to log in. If you can, run \
+               `stead deploy` again to install those keys. If not, see `stead inspect {node}`";
+        LoginWithoutShell { node: String, user: String }
+            = "the other servers get no shell as {user} on {node}, so you may be locked out too. Try to log in, and see \
+               `stead inspect {node}`";
+        WrongKeyAccepted { node: String, user: String }
+            = "{node} lets a random key log in as {user}, so anybody can. The server is compromised: run `stead isolate {node}`";
+        LoginWorks = "the other servers can log in again";
+        LoginUnchecked = "logins are no longer checked: the site has no `login` under [watch]";
+        PortOpen { node: String, port: u16, program: String }
+            = "port {port} of {node} ({program}) is open, but the site does not name it";
+        PortsAdvice { node: String }
+            = "add the ports that you need to `ports` under [watch]. Close the others: see `stead firewall suggest`. If you do not \
+               know a program, see `stead inspect {node}`";
+        PortsNamed = "the site names all open ports";
     }
 }
 

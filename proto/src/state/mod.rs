@@ -3,6 +3,7 @@
 //! **Invariant.** A pure function of genesis and the log: integers, ordered maps, no clock. Each applied
 //! entry folds into [`State::digest`], so that two nodes can tell by 32 bytes whether they agree.
 
+mod access;
 mod addresses;
 mod apply;
 mod backups;

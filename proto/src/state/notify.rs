@@ -126,6 +126,7 @@ impl IncidentKind {
             | Self::Firewall(_)
             | Self::Integrity(_)
             | Self::Access(_)
+            | Self::LoginFails(_)
             | Self::Demoted(_) => true,
             Self::Move(_)
             | Self::NodeLost(_)
@@ -143,6 +144,7 @@ impl IncidentKind {
             | Self::Database(_)
             | Self::Backup(_)
             | Self::Files(_)
+            | Self::OpenPorts(_)
             | Self::Trial => false,
         }
     }

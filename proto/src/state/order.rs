@@ -97,6 +97,8 @@ pub enum Act {
     AcceptFiles { node: NodeId, updates: Vec<Update> },
     /// Announce the files that an upgrade is about to install.
     ExpectFiles(Vec<Digest>),
+    /// Hold back the incident about a node's system files, until that time or the next [`Act::AcceptFiles`].
+    AnnounceChanges { node: NodeId, until_unix_ms: u64 },
 }
 
 /// The steps of a drill.
@@ -136,6 +138,7 @@ impl Act {
             | Self::TryFirewall(_)
             | Self::AcceptFiles { .. }
             | Self::ExpectFiles(_)
+            | Self::AnnounceChanges { .. }
             | Self::Remove(_) => OperatorRole::Admin,
         }
     }
@@ -166,6 +169,7 @@ impl Act {
             Self::TryFirewall(_) => "try-firewall",
             Self::AcceptFiles { .. } => "accept-files",
             Self::ExpectFiles(_) => "expect-files",
+            Self::AnnounceChanges { .. } => "announce-changes",
         }
     }
 }

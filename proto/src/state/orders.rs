@@ -92,6 +92,7 @@ impl State {
                 self.accept_files(index, (node, updates), &operator, unix_ms)?
             }
             Act::ExpectFiles(digests) => self.expect_files(index, digests),
+            Act::AnnounceChanges { node, until_unix_ms } => self.announce_changes(node, until_unix_ms)?,
             Act::ReplaceCopy { database, node } => self.allow_replacement(&database, node)?,
             Act::ForcePrimary { database, node } => {
                 self.force_primary(index, (&database, node), &operator, unix_ms)?

@@ -114,7 +114,7 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 86] {
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 113] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 121] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -229,6 +229,14 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 113] {
         FilesAccepted { by: name("www") };
         FilesAsBefore;
         FilesUnwatched;
+        LoginRefused { node: text(), user: text() };
+        LoginWithoutShell { node: text(), user: text() };
+        WrongKeyAccepted { node: text(), user: text() };
+        LoginWorks;
+        LoginUnchecked;
+        PortOpen { node: text(), port: 300, program: text() };
+        PortsAdvice { node: text() };
+        PortsNamed;
     )
 }
 

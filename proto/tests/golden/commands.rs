@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 22] {
+fn acts() -> [(&'static str, Act); 23] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -39,6 +39,7 @@ fn acts() -> [(&'static str, Act); 22] {
         TryFirewall(Some(crate::hosts::trial()));
         AcceptFiles { node: NodeId(300), updates: crate::hosts::seen().updates };
         ExpectFiles(vec![[7; 32]]);
+        AnnounceChanges { node: NodeId(300), until_unix_ms: UNIX_MS };
     )
 }
 
@@ -79,7 +80,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 31] {
+fn matters() -> [(&'static str, IncidentKind); 33] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -112,6 +113,8 @@ fn matters() -> [(&'static str, IncidentKind); 31] {
         Firewall(NodeId(300));
         Integrity(NodeId(300));
         Access(NodeId(300));
+        LoginFails(NodeId(300));
+        OpenPorts(NodeId(300));
     )
 }
 

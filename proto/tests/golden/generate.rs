@@ -233,6 +233,7 @@ fn report() -> impl Strategy<Value = Report> {
                     files: std::collections::BTreeMap::new(),
                     firewall: None,
                     integrity: None,
+                    access: None,
                     routing: Vec::new(),
                     forwarder: None,
                 }

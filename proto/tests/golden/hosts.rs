@@ -1,15 +1,16 @@
-//! Samples of firewalls, baselines and inspections.
+//! Samples of firewalls, baselines, inspections and access checks.
 
+use stead_proto::host::access::{AccessSeen, LoginResult};
 use stead_proto::host::baseline::{Baseline, ChangeKind, FileChange, IntegritySeen, Item};
 use stead_proto::host::comparison::Baselines;
 use stead_proto::host::{FirewallSeen, FirewallTrial, Inspection, Listener, Login};
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX as LIMIT;
 use stead_proto::report::Report;
-use stead_proto::site::Site;
 use stead_proto::site::firewall::{Firewall, FirewallRule, Ports};
 use stead_proto::site::guard::Prefix;
 use stead_proto::site::integrity::IntegrityPolicy;
+use stead_proto::site::{Site, Watch};
 use stead_proto::state::State;
 
 use crate::parts::{CLUSTER, UNIX_MS, genesis};
@@ -38,7 +39,14 @@ pub(crate) fn seen() -> IntegritySeen {
         grants_access: true,
     };
     let updates = vec![("package b".into(), Some(item())), ("/etc/c".into(), None)];
-    IntegritySeen { revision: 70_000, changes: vec![change], count: 300, updates, has_more: true }
+    IntegritySeen {
+        revision: 70_000,
+        changes: vec![change],
+        count: 300,
+        updates,
+        has_more: true,
+        login_keys: 300,
+    }
 }
 
 pub(crate) fn inspection() -> Inspection {
@@ -60,8 +68,11 @@ pub(crate) fn add(samples: &mut Samples) {
     let policy = IntegrityPolicy { enabled: false, watch: vec!["/a".into()], ignore: vec!["/b".into()] };
     let baseline =
         Baseline { revision: 70_000, is_complete: true, items: [("/etc/a".into(), item())].into() };
-    let baselines =
-        Baselines { of: [(NodeId(300), baseline.clone().into())].into(), deployed: vec![[8; 32]] };
+    let baselines = Baselines {
+        of: [(NodeId(300), baseline.clone().into())].into(),
+        deployed: vec![[8; 32]],
+        announced: [(NodeId(300), UNIX_MS)].into(),
+    };
     let firewall = FirewallSeen {
         trial: Some(70_000),
         problem: Some("no nft".into()),
@@ -95,4 +106,18 @@ pub(crate) fn add(samples: &mut Samples) {
     let report =
         Report { firewall: Some(firewall.into()), integrity: Some(seen().into()), ..reports::full() };
     samples.add("report::Report::integrity", report, LIMIT);
+    let access = AccessSeen {
+        listening: Some(vec![(300, "a".into())]),
+        open: [(NodeId(300), vec![301])].into(),
+        logins: [(NodeId(300), LoginResult::NoShell)].into(),
+    };
+    samples.add("access::AccessSeen", access.clone(), LIMIT);
+    samples.add_all(
+        "access::LoginResult",
+        every!(LoginResult: Works; KeyRefused; NoShell; WrongKeyAccepted;),
+        LIMIT,
+    );
+    samples.add("report::Report::access", Report { access: Some(access.into()), ..reports::full() }, LIMIT);
+    let watch = Watch { ssh_port: 300, login: Some("me".into()), ports: vec![Ports::tcp(301)] };
+    samples.add("site::Watch::login", watch, LIMIT);
 }

@@ -36,7 +36,7 @@ const UNREACHED: [(&str, &str); 12] = [
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 82] = [
+const PROPOSED: [&str; 90] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -119,6 +119,14 @@ const PROPOSED: [&str; 82] = [
     "FilesAccepted",
     "FilesAsBefore",
     "FilesUnwatched",
+    "LoginRefused",
+    "LoginWithoutShell",
+    "WrongKeyAccepted",
+    "LoginWorks",
+    "LoginUnchecked",
+    "PortOpen",
+    "PortsAdvice",
+    "PortsNamed",
 ];
 
 /// One command and the state that it is applied to.

@@ -122,6 +122,7 @@ fn first() -> Report {
         files: std::collections::BTreeMap::new(),
         firewall: None,
         integrity: None,
+        access: None,
         routing: Vec::new(),
         forwarder: None,
     }
@@ -152,6 +153,7 @@ pub(crate) fn full() -> Report {
         files: std::collections::BTreeMap::new(),
         firewall: None,
         integrity: None,
+        access: None,
         routing: Vec::new(),
         forwarder: None,
     }

@@ -142,7 +142,7 @@ pub(crate) fn fencing() -> Fencing {
 }
 
 const fn watch() -> Watch {
-    Watch { ssh_port: 2_222 }
+    Watch { ssh_port: 2_222, login: None, ports: Vec::new() }
 }
 
 /// A valid site.

@@ -44,6 +44,24 @@ fn a_new_key_moves_the_site_and_is_told_even_while_another_change_is_open() {
 }
 
 #[test]
+fn an_announcement_delays_the_incident_about_files_but_not_that_about_a_key() {
+    let (mut world, node) = newest();
+    scan(&mut world, node, &[]);
+    world.order(Act::AnnounceChanges { node, until_unix_ms: unix_ms(&world) + 60_000 });
+    world.run_ms(100);
+    scan(&mut world, node, &[JOB, KEY]);
+    assert!(told(&world, &IncidentKind::Access(node)).is_some());
+    assert_eq!(told(&world, &IncidentKind::Integrity(node)), None);
+    world.run_ms(60_000);
+    assert!(told(&world, &IncidentKind::Integrity(node)).is_some());
+    world.order(Act::AnnounceChanges { node, until_unix_ms: unix_ms(&world) + 60_000 });
+    world.run_ms(5_000);
+    assert!(told(&world, &IncidentKind::Integrity(node)).is_some(), "an open incident stays open");
+    world.order(Act::AnnounceChanges { node, until_unix_ms: u64::MAX });
+    assert!(!state(&world).baselines.is_announced(node, unix_ms(&world)), "it is too far away");
+}
+
+#[test]
 fn a_new_key_on_every_server_leaves_the_site_served() {
     let (mut world, _) = newest();
     for names in [&[][..], &[KEY]] {
@@ -121,10 +139,14 @@ fn scan(world: &mut World, node: NodeId, names: &[&str]) {
     let scan = Scan { found: all.map(found).collect(), ..Scan::default() };
     for _ in 0..10 {
         let state = state(world);
-        let seen = state.baselines.compare(node, &scan, &state.site.integrity).seen();
+        let seen = state.baselines.compare(node, &scan, &state.site.integrity, &state.login_digests()).seen();
         world.handle(node, Event::Integrity(Some(seen.into())));
         world.run_ms(500);
     }
+}
+
+const fn unix_ms(world: &World) -> u64 {
+    world.now.as_ns() / 1_000_000
 }
 
 fn item() -> Item {

@@ -2,6 +2,7 @@
 //! and a shared log in place of Raft.
 #![allow(missing_docs, clippy::as_conversions, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
+mod access;
 mod accusations;
 mod address_conflicts;
 mod addresses;

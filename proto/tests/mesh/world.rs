@@ -151,6 +151,8 @@ pub(crate) struct World {
     pub(crate) host_keys: BTreeMap<NodeId, HostKey>,
     /// Nodes whose SSH port is closed.
     pub(crate) shut: BTreeSet<NodeId>,
+    /// What a server's sshd and ports show to the access checks.
+    pub(crate) access: crate::access::Servers,
     /// The wrong answer that a holder gives visitors, by node and port.
     pub(crate) fronts: BTreeMap<(NodeId, u16), Front>,
     /// Whether the servers show the same at their own addresses.
@@ -222,6 +224,7 @@ impl World {
             forwarded: 0,
             host_keys: BTreeMap::new(),
             shut: BTreeSet::new(),
+            access: Default::default(),
             fronts: BTreeMap::new(),
             closed_to_others: false,
             looks: 0,
@@ -537,6 +540,10 @@ impl World {
                 self.looks += 1;
                 let seen = self.seen(look);
                 self.push(arrival, id, Event::Checked(seen));
+            }
+            Effect::Task(Task::CheckAccess(check)) => {
+                let result = self.access.answer(self.now, id, check);
+                self.push(arrival, id, Event::AccessChecked(result));
             }
             Effect::Task(Task::Fence(order)) => {
                 let (node, epoch) = (order.node, order.epoch);

@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use stead::demo::lab_mesh::{LabMesh, LabMeshSpec, scratch};
 use stead::demo::socket;
-use stead_deploy::lab::Family;
 use stead_deploy::lab::process::Process;
 use stead_deploy::lab::user_namespace::{Privilege, privilege};
+use stead_deploy::lab::{Family, Topology};
 use stead_node::agent::SOCKET_NAME;
 use stead_node::identity::Identity;
 use stead_proto::admin::{Answer, Request, Status};
@@ -56,6 +56,19 @@ impl TestMesh {
         hosts: u8,
         lacks: &[(&str, &[Restriction])],
     ) -> anyhow::Result<Self> {
+        Self::launch_in(Topology::of(nodes.saturating_add(hosts)), program, nodes, lacks)
+    }
+
+    /// Like [`TestMesh::raise`], in a given topology.
+    ///
+    /// # Errors
+    /// As [`TestMesh::raise`].
+    pub fn launch_in(
+        topology: Topology,
+        program: &str,
+        nodes: u8,
+        lacks: &[(&str, &[Restriction])],
+    ) -> anyhow::Result<Self> {
         if privilege()? != Some(Privilege::Root) {
             bail!("these tests make network namespaces and mounts: run them as root");
         }
@@ -72,8 +85,7 @@ impl TestMesh {
             family: Family::Ip4,
             judges: true,
         };
-        let mut scene =
-            Self { stage: LabMesh::launch_with_spare_hosts(&cast, hosts)?, program: program.into(), files };
+        let mut scene = Self { stage: LabMesh::launch_in(topology, &cast)?, program: program.into(), files };
         scene.stage.until_served()?;
         let all: Vec<usize> = (0..scene.stage.players.len()).collect();
         scene.until_joined(&all)?;

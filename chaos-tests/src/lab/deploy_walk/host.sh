@@ -14,5 +14,5 @@ mount -t tmpfs -o mode=700 tmpfs /root
 mkdir -p /run/sshd /run/systemd/system /etc/systemd/system /usr/local/bin
 cp "$1/../systemctl" /usr/local/bin/systemctl
 exec /usr/sbin/sshd -D -e -f /dev/null -h "$1/../host_key" -o "ListenAddress=$2" -o PidFile=none -o UsePAM=no \
-    -o "AuthorizedKeysFile=$1/../key.pub" -o StrictModes=no -o PermitRootLogin=yes -o PasswordAuthentication=no \
+    -o "AuthorizedKeysFile=$1/../key.pub .ssh/authorized_keys" -o StrictModes=no -o PermitRootLogin=yes -o PasswordAuthentication=no \
     -o MaxStartups=100 -o MaxSessions=100

@@ -15,6 +15,7 @@ pub use hosts::Hosts;
 use serde_json::Value;
 use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{LabHost, outage};
+use stead_proto::host::access::authorized_key_options;
 use stead_proto::time::Span;
 use stead_test_needs::write_program;
 
@@ -104,6 +105,13 @@ impl<'a> Operator<'a> {
 pub fn first_walk(program: &Path, directory: &Path) -> anyhow::Result<(Duration, Duration)> {
     let hosts = Hosts::start(program, directory, &NAMES)?;
     let operator = Operator::of(&hosts)?;
+    fs::write(hosts.directory.join("site.toml"), format!("{SITE}[watch]\nlogin = 'root'\n"))?;
+    // The operator's key, without a line end, and that of a server that has gone.
+    let keys = format!("{} ssh-ed25519 gone\nssh-ed25519 mine", authorized_key_options());
+    hosts.on(
+        "a",
+        &format!("mkdir ~/.ssh; printf %s '{keys}' > ~/.ssh/keys; ln -s keys ~/.ssh/authorized_keys"),
+    )?;
     let looked = operator.deploy(&hosts.ssh, &["--check"])?;
     ensure!(looked.status.code() == Some(3), "--check: {} {}", looked.status, text(&looked.stdout));
     ensure!(
@@ -115,6 +123,9 @@ pub fn first_walk(program: &Path, directory: &Path) -> anyhow::Result<(Duration,
     let first = begun.elapsed();
     ensure!(deployed.get("well") == Some(&Value::Bool(true)), "{deployed:#}");
     ensure!(operator.is_served()?, "the mesh is healthy, but visitors are not served\n{}", hosts.logs());
+    let keys = hosts.on("a", "cat ~/.ssh/keys")?;
+    let comments = Vec::from_iter(keys.lines().filter_map(|line| line.rsplit(' ').next()));
+    ensure!(comments == ["mine", "stead-a", "stead-b", "stead-c", "stead-w"], "{keys}");
     let begun = Instant::now();
     let again = operator.deploys(&[])?;
     let took = begun.elapsed();

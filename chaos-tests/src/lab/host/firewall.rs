@@ -11,6 +11,7 @@ use stead_proto::order::Act;
 use stead_proto::site::firewall::Firewall;
 
 use super::{ATTACKER, HostLab, WITHIN, succeeded};
+use crate::lab::bad_input::restrictions::Restriction;
 
 const OPERATOR: LabHost = LabHost::Visitor;
 /// A port on which something listens, and that no rule opens.
@@ -90,6 +91,21 @@ pub fn abandoned_trial(lab: &mut HostLab, lasts: Duration) -> anyhow::Result<Dur
     Ok(closed_for)
 }
 
+/// A server without `nft` fails the trial, and the message names it. The lab must run `bad_input_node`.
+pub fn missing_nft(lab: &mut HostLab) -> anyhow::Result<()> {
+    lab.mesh.handicap(1, &[Restriction::NoNft])?;
+    lab.mesh.stage.kill_agent(1)?;
+    lab.mesh.stage.start_agent(1)?;
+    lab.mesh.until_joined(&[0, 1, 2])?;
+    let said = lab.apply("[firewall]")?;
+    ensure!(said.code != Some(0) && said.text.contains("b cannot apply the rules"), "{said:?}");
+    ensure!(
+        said.text.contains("nftables") && lab.mesh.stage.status(0)?.state.site.firewall.is_none(),
+        "{said:?}"
+    );
+    Ok(())
+}
+
 /// Applies the suggested rules, and checks what passes.
 pub fn suggested_rules(lab: &HostLab) -> anyhow::Result<()> {
     let _listener = listen(lab)?;
@@ -97,6 +113,11 @@ pub fn suggested_rules(lab: &HostLab) -> anyhow::Result<()> {
     let other =
         "add table inet mine; add chain inet mine in { type filter hook input priority 0; policy drop; }";
     lab.at(LabHost::Node(0), &format!("nft '{other}; add rule inet mine in accept'"))?;
+    // Docker publishes a port in this way. This one leads to a port that the rules open.
+    let chain = "add table ip docker; add chain ip docker in { type nat hook prerouting priority -100; }";
+    let (published, ssh) = (lab.address(0, 8_080)?, lab.address(0, 22)?);
+    lab.at(LabHost::Node(0), &format!("nft '{chain}; add rule ip docker in tcp dport 8080 dnat to {ssh}'"))?;
+    ensure!(lab.connects(OPERATOR, published)?);
     let suggested = succeeded(lab.stead("firewall suggest")?)?;
     let applied = succeeded(lab.apply(&suggested)?)?;
     ensure!(applied.contains("a also has the nftables table inet mine"), "{applied}");
@@ -105,6 +126,7 @@ pub fn suggested_rules(lab: &HostLab) -> anyhow::Result<()> {
     let site = SocketAddr::new(lab.mesh.stage.address, 80);
     for (to, is_open) in [
         (site, true),
+        (published, false),
         (lab.address(0, 22)?, true),
         ((ip6, 22).into(), false),
         (lab.address(0, PRIVATE)?, false),
@@ -112,6 +134,7 @@ pub fn suggested_rules(lab: &HostLab) -> anyhow::Result<()> {
     ] {
         ensure!(lab.connects(OPERATOR, to)? == is_open, "{to}\n{suggested}");
     }
+    lab.at(LabHost::Node(0), "nft delete table ip docker")?;
     // A large answer over UDP arrives, but only after a question.
     let bind = || UdpSocket::bind("0.0.0.0:5300");
     let (asker, answerer) = (server.run(bind)??, lab.mesh.stage.lab.namespace(ATTACKER)?.run(bind)??);

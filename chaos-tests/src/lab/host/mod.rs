@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** A server's changes go to an overlay in memory, and end with it.
 
+pub mod access;
 pub mod break_in;
 pub mod firewall;
 mod inbox;
@@ -14,8 +15,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use stead_deploy::lab::LabHost;
 use stead_deploy::lab::process::Process;
+use stead_deploy::lab::{LabHost, Topology};
 use stead_proto::admin::Status;
 
 use super::bad_input::TestMesh;
@@ -38,7 +39,16 @@ pub struct HostLab {
 impl HostLab {
     /// Returns once every server has a baseline. `debian` is the root directory of a Debian with sshd.
     pub fn begin(program: &str, debian: &Path) -> anyhow::Result<Self> {
-        let mesh = TestMesh::launch_with_spare_hosts(program, 3, 1, &[])?;
+        Self::begin_in(Topology::of(4), program, debian)
+    }
+
+    /// The same with addresses that are not private, so that the servers check each other's ports.
+    pub fn begin_in_public(program: &str, debian: &Path) -> anyhow::Result<Self> {
+        Self::begin_in(Topology { subnet_ip4: [198, 51, 100, 0].into(), ..Topology::of(4) }, program, debian)
+    }
+
+    fn begin_in(topology: Topology, program: &str, debian: &Path) -> anyhow::Result<Self> {
+        let mesh = TestMesh::launch_in(topology, program, 3, &[])?;
         let site = stead::site_file::write(&mesh.stage.status(0)?.state.site);
         let mut lab = Self { running: Vec::new(), mesh, site };
         let key = lab.mesh.stage.directory.join("key");

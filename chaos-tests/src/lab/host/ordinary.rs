@@ -76,7 +76,26 @@ pub fn alarms(lab: &mut HostLab, i: usize, script: &str) -> anyhow::Result<Vec<S
     Ok(alarms)
 }
 
-/// An edited unit looks like malware's, so it is reported. It demotes nobody, and one `stead accept` ends it.
+/// An edited unit and a new administrator cause no incident if they are announced.
+pub fn announced_changes(lab: &mut HostLab, i: usize) -> anyhow::Result<()> {
+    let edit = "mkdir -p /etc/systemd/system/cron.service.d; echo '[Service]' > /etc/systemd/system/cron.service.d/override.conf
+        useradd --create-home --groups sudo colleague; echo colleague:secret | chpasswd";
+    let (name, before) = (lab.mesh.stage.player(i)?.name.clone(), lab.mesh.stage.status(i)?.state.applied);
+    succeeded(lab.stead(&format!("accept {name} --later 10m"))?)?;
+    lab.on(i, edit)?;
+    lab.mesh.until_status(i, "the three changes are found", |it| {
+        it.own.integrity.as_ref().filter(|it| it.count == 3).map(drop)
+    })?;
+    succeeded(lab.stead(&format!("accept {name} --yes"))?)?;
+    lab.until("nothing differs", |it| it.state.integrity_in(&it.own).is_some_and(|seen| seen.count == 0))?;
+    let state = lab.mesh.stage.status(i)?.state;
+    let opened =
+        state.incidents.iter().find(|it| it.id > before && matches!(it.matter, IncidentKind::Integrity(_)));
+    ensure!(opened.is_none(), "{opened:?}");
+    Ok(())
+}
+
+/// Otherwise an edited unit looks like malware's, so it is reported. It demotes nobody, and one `stead accept` ends it.
 pub fn edit_a_unit(lab: &mut HostLab, i: usize) -> anyhow::Result<()> {
     let edit = "mkdir -p /etc/systemd/system/ssh.service.d; echo '[Service]' > /etc/systemd/system/ssh.service.d/override.conf";
     let alarms = alarms(lab, i, edit)?;

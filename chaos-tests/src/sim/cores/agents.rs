@@ -209,6 +209,7 @@ impl World {
                 | Task::AppendHistory(_)
                 | Task::RememberCertificate { .. }
                 | Task::Ban(_)
+                | Task::CheckAccess(_)
                 | Task::DatabasePeers(_),
             )
             | Effect::ResetDeadManTimer

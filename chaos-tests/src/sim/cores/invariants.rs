@@ -85,6 +85,7 @@ impl Checker {
                         | Task::RememberCertificate { .. }
                         | Task::DatabasePeers(_)
                         | Task::Ban(_)
+                        | Task::CheckAccess(_)
                 )
                 | Effect::Extend { .. }
                 | Effect::StoreRecords(_)

@@ -10,6 +10,7 @@
 
 mod args;
 mod firewall;
+mod logins;
 mod output;
 mod program;
 mod server;
@@ -109,15 +110,16 @@ async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<E
             note(line);
         }
         look_for_tokens(&site, &mut servers).await?;
-        let well = match &existing {
-            Some(existing) if todo.is_empty() => {
-                wait(&context(existing, &directory)?, &servers, ASK_WITHIN).await.is_ok()
+        let mut well = false;
+        if let Some(existing) = existing.as_ref().filter(|_| todo.is_empty()) {
+            let access = context(existing, &directory)?;
+            if !args.check {
+                all(logins::install(&mut servers, existing, &access).await)?;
             }
-            Some(_) | None => false,
-        };
-        if let Some(existing) = existing.as_ref().filter(|_| well && !args.check) {
-            let session = Session::with(context(existing, &directory)?, *output, global);
-            firewall::turn_on(&session, args.site.as_deref()).await?;
+            well = wait(&access, &servers, ASK_WITHIN).await.is_ok();
+            if well && !args.check {
+                firewall::turn_on(&Session::with(access, *output, global), args.site.as_deref()).await?;
+            }
         }
         let cluster = existing.as_ref().map(|existing| existing.context.cluster.to_string());
         let done = deployed(&servers, &site, cluster, &directory, todo.len(), well, started);
@@ -145,9 +147,10 @@ async fn deploy(args: &DeployArgs, global: &Global, output: &Output) -> Result<E
             )));
         }
     }
+    let access = context(&existing, &directory)?;
+    all(logins::install(&mut servers, &existing, &access).await)?;
     let results = join_all(servers.iter_mut().map(|server| start(server, &existing.bytes, &directory))).await;
     all(results)?;
-    let access = context(&existing, &directory)?;
     let waited = wait(&access, &servers, HEALTHY_WITHIN);
     let waited = progress::during("waiting until the mesh is healthy", waited).await;
     if let Err(why) = waited {

@@ -1,4 +1,4 @@
-//! Parses `[firewall]` and `[integrity]`.
+//! Parses `[watch]`, `[firewall]` and `[integrity]`.
 
 use super::guard::prefix_in;
 use crate::files::document::{Table, Value};
@@ -7,6 +7,27 @@ use stead_proto::site::firewall::{Firewall, FirewallRule, Ports};
 use stead_proto::site::integrity::IntegrityPolicy;
 
 const RULE_EXAMPLES: &str = "\"443\", \"51820/udp\", \"6000-6010\" or \"ssh from 203.0.113.0/24\"";
+
+pub(super) fn watch(table: &Table<'_>, site: &mut Site) {
+    if let Some(port) = table.get("ssh_port").and_then(|value| value.number(0..=u16::MAX)) {
+        site.watch.ssh_port = port;
+    }
+    site.watch.login = table.get("login").and_then(|value| Some(value.text()?.trim().into()));
+    let of_value = |value: &Value<'_>| {
+        if value.is_number() {
+            return value.number(1..=u16::MAX).map(Ports::tcp);
+        }
+        let text = value.text()?;
+        let ports = ports(&text.trim().to_ascii_lowercase(), site);
+        if ports.is_none() {
+            value.complain(format!("{text:?} is not a port; write for example 25, \"6000-6010\" or \"any\""));
+        }
+        ports
+    };
+    let listed = table.get("ports").and_then(|value| value.list("[25, \"6000-6010\"]")).unwrap_or_default();
+    site.watch.ports = listed.iter().filter_map(of_value).collect();
+    table.finish();
+}
 
 /// `None` if a rule is invalid. That is reported.
 pub(super) fn firewall(table: &Table<'_>, site: &Site) -> Option<Firewall> {
@@ -96,6 +117,27 @@ mod tests {
             ),
             "2222 from 2001:db8::/32, 80, 443, 5-9/udp, any from 10.0.0.1"
         );
+    }
+
+    #[test]
+    fn a_watched_account_and_ports_are_read_as_people_type_them_or_refused_by_key() {
+        let parse = |keys: &str| SiteFile::parse("site.toml", &format!("[watch]\n{keys}"));
+        let site = parse("login = ' www-data '\nports = [25, '993/TCP', ' 6000-6010']").unwrap().site;
+        assert_eq!(SiteFile::parse("again.toml", &write(&site)).unwrap().site, site);
+        assert_eq!(site.watch.login.as_deref(), Some("www-data"));
+        assert_eq!(
+            [22, 25, 26, 993, 6_005].map(|port| site.names_port(port)),
+            [true, true, false, true, true]
+        );
+        for (keys, expected) in [
+            ("login = 'root@a'", "the name of an account"),
+            ("login = 'root'\nssh_port = 0", "remove one of them"),
+            ("ports = ['53/udp']", "write TCP ports"),
+            ("ports = ['smtp']", "is not a port"),
+        ] {
+            let problem = parse(keys).unwrap_err()[0].to_string();
+            assert!(problem.contains(expected), "{problem}");
+        }
     }
 
     #[test]

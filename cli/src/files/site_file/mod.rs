@@ -115,10 +115,7 @@ impl SiteFile {
             site.guard = guard::read(&table);
         }
         if let Some(table) = root.get("watch").and_then(|value| value.table()) {
-            if let Some(port) = table.get("ssh_port").and_then(|value| value.number(0..=u16::MAX)) {
-                site.watch.ssh_port = port;
-            }
-            table.finish();
+            host::watch(&table, &mut site);
         }
         if let Some(table) = root.get("firewall").and_then(|value| value.table()) {
             site.firewall = host::firewall(&table, &site);

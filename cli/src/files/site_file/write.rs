@@ -43,6 +43,12 @@ pub fn write(site: &Site) -> String {
     sections.push(guard(&site.guard));
     let mut lines = Lines::under("[watch]");
     lines.set("ssh_port", site.watch.ssh_port);
+    if let Some(user) = &site.watch.login {
+        lines.set("login", quoted(user));
+    }
+    if !site.watch.ports.is_empty() {
+        lines.set("ports", list(&Vec::from_iter(site.watch.ports.iter().map(ToString::to_string))));
+    }
     sections.push(lines.0);
     if let Some(firewall) = &site.firewall {
         let mut lines = Lines::under("[firewall]");

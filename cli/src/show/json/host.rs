@@ -1,4 +1,4 @@
-//! A server's firewall and system files, in `status` and `inspect`.
+//! A server's firewall, system files and access checks, in `status`, `report` and `inspect`.
 
 use serde::Serialize;
 
@@ -15,6 +15,10 @@ pub struct Host {
     pub integrity: &'static str,
     /// How many of them differ from its baseline.
     pub changes: u32,
+    /// The other nodes' SSH logins: `ok`, `refused`, `no-shell`, `wrong-key-accepted`, `off`, or `unknown`.
+    pub login: &'static str,
+    /// Its open TCP ports that the site does not name; `null` if they are unknown.
+    pub open_ports: Option<Vec<u16>>,
     /// What is wrong and what to do about it.
     pub problems: Vec<String>,
 }

@@ -286,7 +286,8 @@ pub struct Incident {
     /// Its kind: `move`, `vacant`, `node-lost`, `service-down`, `node-unwell`, `voters`, `roster`,
     /// `outbound-flood`, `inbound-flood`, `sensor-blind`, `isolated`, `host-key`, `locked-out`, `demoted`,
     /// `neglect`, `order-refused`, `trial`, `recovery`, `drill`, `diverged`, `copied`, `routing-failed`,
-    /// `forwarding-failed`, `certificate`, `database`, `database-down`, `files` or `backup`.
+    /// `forwarding-failed`, `certificate`, `database`, `database-down`, `files`, `backup`, `firewall`, `integrity`,
+    /// `access-changed`, `login-fails` or `open-ports`.
     pub matter: &'static str,
     /// A one-line description.
     pub title: String,

@@ -22,6 +22,8 @@ pub struct Report {
     pub endpoints: Vec<ReportedEndpoint>,
     /// The nodes, by ID.
     pub nodes: Vec<ReportedNode>,
+    /// The security of each node, now.
+    pub hosts: Vec<super::Host>,
     /// The isolations in the period.
     pub cut_off: Vec<IsolatedNode>,
     /// The incidents in the period, the oldest first.

@@ -1,17 +1,20 @@
-//! Each server's firewall and system files.
+//! Each server's firewall, system files and access checks.
 
 use crate::agreement::Agreement;
 use crate::json::{FileChange, Host};
 use crate::words::terminal_safe;
 use stead_proto::host::baseline::{self, Item};
 use stead_proto::id::NodeId;
+use stead_proto::incident::IncidentKind;
+use stead_proto::incident_text::IncidentText;
 use stead_proto::report::Report;
 use stead_proto::state::State;
 
 pub(crate) fn hosts(agreement: &Agreement<'_>) -> Vec<Host> {
     let Some(state) = agreement.state() else { return Vec::new() };
     let members = state.members.keys().filter(|id| !state.is_isolated(**id));
-    members.map(|id| host(state, *id, agreement.recent_report_of(*id))).collect()
+    let reports = Vec::from_iter(members.clone().filter_map(|id| agreement.recent_report_of(*id)));
+    members.map(|id| host(state, *id, &reports)).collect()
 }
 
 pub(crate) fn file_change(state: &State, node: NodeId, change: &baseline::FileChange) -> FileChange {
@@ -26,8 +29,14 @@ pub(crate) fn file_change(state: &State, node: NodeId, change: &baseline::FileCh
     }
 }
 
-fn host(state: &State, id: NodeId, report: Option<&Report>) -> Host {
-    let (node, mut problems) = (state.name_of(id), Vec::new());
+fn host(state: &State, id: NodeId, reports: &[&Report]) -> Host {
+    let (node, report) = (state.name_of(id), reports.iter().find(|report| report.from == id));
+    let access = state.judge_access(id, reports.iter().copied());
+    let lines = state.access_lines(id, &access);
+    let sentence = |lines: &[(IncidentKind, IncidentText)]| {
+        terminal_safe(&Vec::from_iter(lines.iter().map(|(_, text)| text.to_string())).join("; ")) + "."
+    };
+    let mut problems = Vec::from_iter(lines.chunk_by(|(one, _), (next, _)| one == next).map(sentence));
     let firewall = report.and_then(|report| report.firewall.as_deref());
     let integrity = report.and_then(|report| state.integrity_in(report));
     if let Some(why) = firewall.and_then(|seen| seen.problem.as_deref()) {
@@ -60,6 +69,12 @@ fn host(state: &State, id: NodeId, report: Option<&Report>) -> Host {
             None => "off",
         },
         changes: integrity.map_or(0, |seen| seen.count),
+        login: match access.login {
+            Some(result) => result.as_str(),
+            None if state.site.watch.login.is_some() => "unknown",
+            None => "off",
+        },
+        open_ports: access.open.map(|open| open.into_iter().map(|(port, _)| port).collect()),
         node,
         problems,
     }

@@ -60,5 +60,7 @@ const fn word(kind: &IncidentKind) -> &'static str {
         IncidentKind::Firewall(_) => "firewall",
         IncidentKind::Integrity(_) => "integrity",
         IncidentKind::Access(_) => "access-changed",
+        IncidentKind::LoginFails(_) => "login-fails",
+        IncidentKind::OpenPorts(_) => "open-ports",
     }
 }

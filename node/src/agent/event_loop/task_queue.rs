@@ -47,6 +47,7 @@ impl TaskQueue {
             Task::Propose { ticket, .. } => return Some(ticket),
             // Safe to drop: the core issues these repeatedly.
             Task::Check(_)
+            | Task::CheckAccess(_)
             | Task::Swap { .. }
             | Task::AppendHistory(_)
             | Task::RememberCertificate { .. }

@@ -15,7 +15,7 @@ use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::memory::{Memories, Memory};
 use stead_proto::mesh::{Event, StoredIsolation, Task};
 use stead_proto::notify::{Notification, Undelivered};
-use stead_proto::outside::ExternalCheck;
+use stead_proto::outside::{AccessCheck, ExternalCheck};
 use stead_proto::state::State;
 use stead_proto::time::Instant;
 use tokio::sync::{mpsc, watch};
@@ -27,6 +27,7 @@ use crate::certificates::Claims;
 use crate::clock;
 use crate::consensus::Consensus;
 use crate::database::Peers;
+use crate::identity::Identity;
 use crate::log_events;
 use crate::{dns, fence, notify, outside, service};
 
@@ -47,6 +48,8 @@ pub(crate) struct Worker {
     pub(crate) certificate_claims: Claims,
     pub(crate) database_peers: watch::Sender<Peers>,
     pub(crate) bans: watch::Sender<Bans>,
+    /// For logins to the other servers. `None` in simulations, which have no sshd.
+    pub(crate) identity: Option<Identity>,
     pub(crate) history_file: HistoryFile,
     /// Written to the store by [`persist`](crate::agent::stored::persist).
     pub(crate) memories: watch::Sender<Memories>,
@@ -69,6 +72,7 @@ impl Worker {
                 Task::Campaign { highest_term } => self.campaign(highest_term),
                 Task::Rebuild => self.rebuild(),
                 Task::Check(check) => self.run_check(check),
+                Task::CheckAccess(check) => self.check_access(check),
                 Task::Notify(notification) => self.notify(*notification),
                 Task::RememberCertificate { node, claim } => self.certificate_claims.offer(node, *claim),
                 Task::DatabasePeers(peers) => {
@@ -180,6 +184,14 @@ impl Worker {
         let events = self.events.clone();
         tokio::spawn(async move {
             let _ = events.send(Event::Checked(outside::run_check(check).await)).await;
+        });
+    }
+
+    fn check_access(&self, check: AccessCheck) {
+        let (Some(identity), events) = (self.identity.clone(), self.events.clone()) else { return };
+        tokio::spawn(async move {
+            let _ =
+                events.send(Event::AccessChecked(outside::check_access(check, identity.key()).await)).await;
         });
     }
 

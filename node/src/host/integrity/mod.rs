@@ -73,9 +73,9 @@ impl Checker {
                 if scan == before {
                     break;
                 }
-                sys::give_back_memory();
                 sleep(SETTLE).await;
             }
+            sys::give_back_memory();
             let next = Instant::now()
                 + if scanner.busy_since.is_some() { SCAN_WHILE_BUSY_EVERY } else { SCAN_EVERY };
             loop {
@@ -94,7 +94,8 @@ impl Checker {
     }
 
     async fn report(&self, state: &State, scan: &Scan, reported: &mut Option<IntegritySeen>) {
-        let mut comparison = state.baselines.compare(self.me, scan, &state.site.integrity);
+        let mut comparison =
+            state.baselines.compare(self.me, scan, &state.site.integrity, &state.login_digests());
         let seen = comparison.seen();
         comparison.changes.truncate(CHANGES_LISTED_MAX);
         self.findings.changes.send_replace(Some(comparison.changes));

@@ -6,10 +6,12 @@ use std::os::unix::fs::symlink;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proptest::{prelude::*, sample::Index, test_runner::TestRunner};
 use sha2::Digest as _;
 use stead_proto::host::baseline::Baseline;
 use stead_proto::host::comparison::Baselines;
 use stead_proto::id::NodeId;
+use stead_proto::limits::ITEM_NAME_BYTES_MAX;
 use stead_proto::site::integrity::IntegrityPolicy;
 
 use super::scanner::Scanner;
@@ -74,10 +76,11 @@ impl Server {
     fn changes(&mut self) -> Vec<String> {
         let policy = IntegrityPolicy::default();
         let scan = self.scanner.scan(&policy, clock::now()).unwrap();
-        let changes = self.baselines.compare(NodeId(1), &scan, &policy).changes.into_iter().map(|change| {
-            let name = change.name.split(" SHA256:").next().unwrap();
-            format!("{}{name} {}", if change.grants_access { "!" } else { "" }, change.kind.as_str())
-        });
+        let changes =
+            self.baselines.compare(NodeId(1), &scan, &policy, &[].into()).changes.into_iter().map(|change| {
+                let name = change.name.split(" SHA256:").next().unwrap();
+                format!("{}{name} {}", if change.grants_access { "!" } else { "" }, change.kind.as_str())
+            });
         changes.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
@@ -200,4 +203,31 @@ async fn a_line_of_very_many_words_does_not_block_a_scan() {
     server.write(KEYS, &format!("{KEY}\n{}{OTHER_KEY}", "a ".repeat(400_000)));
     assert_eq!(server.changes(), [format!("!{KEYS} key added")]);
     assert!(begun.elapsed() < Duration::from_secs(30));
+}
+
+#[tokio::test]
+async fn no_damage_to_a_parsed_file_stops_a_scan() {
+    let server = std::cell::RefCell::new(Server::new());
+    let files = [
+        (KEYS, format!("from=\"a \\\" b\",restrict {KEY} me\n")),
+        ("/etc/passwd", PASSWD.into()),
+        ("/etc/shadow", "me:$y$hash:1:0:9:7:::\n".into()),
+        ("/etc/group", "sudo:x:27:me,other\n".into()),
+        ("/etc/ssh/sshd_config", "AuthorizedKeysFile \"%h/../keys\" /etc/ssh/%u # note\n".into()),
+        ("/var/lib/dpkg/info/ssh.md5sums", format!("{:032x}  usr/sbin/sshd\n", 7)),
+        (
+            "/var/lib/dpkg/status",
+            format!("Package: ssh\nVersion: 1\nConffiles:\n /etc/crontab {:032x} obsolete\n", 7),
+        ),
+    ];
+    let damage = (any::<Index>(), any::<Index>(), 0..40_usize, "[ :/\"=%\\\\\n\\x00é€a-f0-9]{0,60}");
+    let outcome = TestRunner::deterministic().run(&damage, |(file, place, lost, added)| {
+        let ((path, text), mut server) = (file.get(&files), server.borrow_mut());
+        let (start, rest) = text.split_at(place.index(text.len()));
+        server.write(path, &[start, &added, rest.get(lost..).unwrap_or_default()].concat());
+        let scan = server.scanner.scan(&IntegrityPolicy::default(), clock::now()).unwrap();
+        prop_assert!(scan.found.keys().all(|name| name.len() <= ITEM_NAME_BYTES_MAX && name.is_ascii()));
+        Ok(())
+    });
+    outcome.unwrap();
 }

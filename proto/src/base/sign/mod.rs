@@ -86,6 +86,13 @@ impl SecretKey {
         Ok(Signed { by: self.public(), statement, signature, kind: PhantomData })
     }
 
+    /// Signs a login request of the SSH session `session` (RFC 4252 §7). The signed bytes begin with a zero, and those of a
+    /// statement or of a TLS handshake never do.
+    #[must_use]
+    pub fn sign_ssh_login(&self, session: &[u8; 32], request: &[u8]) -> [u8; 64] {
+        self.0.sign(&[&32_u32.to_be_bytes()[..], session, request].concat()).to_bytes()
+    }
+
     fn signature(&self, covered: &[u8]) -> [u8; 64] {
         #[cfg(feature = "weaken")]
         if mock::is_on() {

@@ -265,7 +265,7 @@ impl Mesh {
     }
 
     /// The non-loopback addresses of a server: those in the roster, and the one that it last reported from.
-    fn host_addresses(&self, node: NodeId, port: u16) -> Vec<SocketAddr> {
+    pub(super) fn host_addresses(&self, node: NodeId, port: u16) -> Vec<SocketAddr> {
         let member = self.state.members.get(&node);
         let host_addresses = member.into_iter().flat_map(|member| &member.addresses);
         let host_addresses =

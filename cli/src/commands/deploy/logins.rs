@@ -1,0 +1,39 @@
+//! Installs the keys with which the servers log in to each other, if the site has `login` under `[watch]`.
+
+use super::ASK_WITHIN;
+use super::server::Server;
+use super::targets::ExistingMesh;
+use crate::agreement::Agreement;
+use crate::ask::{MeshAccess, query_all};
+use crate::commands::nodes::login_keys;
+use crate::output::note;
+use futures_util::future::join_all;
+use stead_deploy::servers::RemoteError;
+use stead_deploy::servers::steps::{self, Change};
+use stead_proto::host::access::authorized_key_options;
+use stead_proto::state::State;
+
+/// Goes by the genesis until the agents run, so that no login is tried before its key is there.
+pub(super) async fn install(
+    servers: &mut [Server],
+    mesh: &ExistingMesh,
+    access: &MeshAccess,
+) -> Vec<Result<(), RemoteError>> {
+    let state = if servers.iter().any(|server| server.survey.runs_stead()) {
+        Agreement::of(&query_all(access, ASK_WITHIN).await).state().cloned()
+    } else {
+        Some(State::begin(mesh.context.cluster, &mesh.genesis))
+    };
+    let Some(state) = state else { return Vec::new() };
+    join_all(servers.iter_mut().map(|server| install_on(server, &state))).await
+}
+
+async fn install_on(server: &mut Server, state: &State) -> Result<(), RemoteError> {
+    let Some(user) = &state.site.watch.login else { return Ok(()) };
+    let lines = login_keys(state).join("\n") + "\n";
+    if steps::authorize(&server.host, user, &authorized_key_options(), &lines).await? == Change::Made {
+        server.changed.push("login keys");
+        note(&format!("{}: installed the keys of the login checks for {user}", server.target.name));
+    }
+    Ok(())
+}
