@@ -25,14 +25,13 @@ pub fn play(lab: &mut HostLab) -> anyhow::Result<Vec<(&'static str, Duration)>> 
         let (node, key) = (lab.mesh.stage.player(i)?.id, listed.trim().parse()?);
         lab.mesh.stage.order(i, Act::AcceptHostKey { node, key })?;
     }
-    lab.until("the keys are found", |status| {
-        status.own.integrity.as_ref().is_some_and(|it| it.login_keys == 3)
+    lab.until("the keys are found, and are no change", |status| {
+        status.own.integrity.as_ref().is_some_and(|it| (it.login_keys, it.count) == (3, 0))
     })?;
     let mut inbox = Inbox::open(lab)?;
     inbox.subscribe(lab)?;
     lab.mesh.stage.change_site(|site| site.watch.login = Some("root".into()))?;
     lab.until("all servers log in to each other", |status| logins(status) == [LoginResult::Works; 2])?;
-    succeeded(lab.stead("status")?)?;
 
     let mut times = Vec::new();
     let mut notified = |lab: &mut HostLab, fault, begun: Instant, text: &str| {

@@ -6,7 +6,7 @@
 //! | ports | 3 min | the server listens on other ports, or the site has changed |
 //!
 //! **Invariant.** At most three logins to one server fail within 30 minutes. fail2ban bans after five in ten minutes, and
-//! CrowdSec after ten. SSHGuard bans at 30 points in 30 minutes: a refused key is 2, and the host key checks are up to 22.
+//! CrowdSec after six at once. SSHGuard bans at 30 points in 30 minutes: a refused key is 2, and the host key checks are up to 22.
 
 use crate::host::access::{AccessSeen, LoginResult};
 use crate::host::is_private;
