@@ -543,6 +543,8 @@ async fn a_candidate_deposes_no_fresh_leader_and_comes_back_once_it_is_admitted(
     let cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
     cluster.write(1, "before").await;
+    // The write needs only two nodes. One that has not heard the leader yet would vote for the candidate.
+    cluster.agree().await;
     let (leader, candidate) = (cluster.node(1), cluster.node(3));
     let term = leader.status().term;
     candidate.campaign(0).await.unwrap();
@@ -550,7 +552,7 @@ async fn a_candidate_deposes_no_fresh_leader_and_comes_back_once_it_is_admitted(
     cluster.write(1, "meanwhile").await;
     assert!(leader.is_fresh_leader(FRESH));
     assert_eq!(leader.status().term, term);
-    assert_eq!(candidate.status().leader, None);
+    until("it follows nobody", || candidate.status().leader.is_none()).await;
     leader.admit(candidate.status().vote_term, 3);
     until("the leader steps down", || leader.status().role != Role::Leader).await;
     cluster.elect(1).await;
