@@ -2,18 +2,18 @@
 //!
 //! A higher site version proves little, because a lost version number can be reused. So each command has a
 //! number and a predecessor, and each acknowledged one must be an ancestor of the current version. Moves are
-//! found by their signed timestamp.
+//! found in the incident that was open at their log index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use stead::demo::lab_mesh::LabOperator;
 use stead_proto::admin::Answer;
 use stead_proto::command::Outcome;
 use stead_proto::id::{Name, NodeId};
-use stead_proto::incident::IncidentKind;
+use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::order::Act;
 use stead_proto::state::State;
 
@@ -31,8 +31,8 @@ pub enum Pace {
 /// A move that was acknowledged.
 #[derive(Clone, Debug)]
 pub struct Moved {
-    /// Bounds of the signed timestamp, in Unix ms.
-    pub between: (u64, u64),
+    /// Its log index.
+    pub index: u64,
     pub to: Name,
 }
 
@@ -88,17 +88,15 @@ fn number(state: &State) -> u64 {
     text.strip_prefix("# order ").and_then(|rest| rest.trim().parse().ok()).unwrap_or(0)
 }
 
+/// Goes by log order, not by the times of the lines: those come from the clocks of operator and leader, and
+/// are taken before the entry gets its place in the log. A repeat of a pending move adds no line of its own.
 fn recorded(state: &State, moved: &Moved) -> bool {
     let text = format!("director requested a move to {}", moved.to);
-    let (from, until) = moved.between;
-    let about_moves =
-        state.incidents.iter().filter(|incident| matches!(incident.matter, IncidentKind::Move(_)));
-    let lines = about_moves.flat_map(|incident| &incident.lines).filter(|line| line.unix_ms <= until);
-    let mut orders: Vec<_> = lines.collect();
-    orders.sort_by_key(|line| line.unix_ms);
-    // Repeating a pending move adds no second line.
-    let is_last = orders.last().is_some_and(|line| line.to_string() == text);
-    is_last || orders.iter().any(|line| line.to_string() == text && line.unix_ms >= from)
+    let is_move = |incident: &&Incident| matches!(incident.matter, IncidentKind::Move(_));
+    let open_then = state.incidents.iter().filter(is_move).rfind(|incident| incident.id <= moved.index);
+    open_then.is_some_and(|incident| {
+        incident.lines_dropped > 0 || incident.lines.iter().any(|line| line.to_string() == text)
+    })
 }
 
 /// Submits commands through each node in turn until `stop` is set.
@@ -133,12 +131,11 @@ pub fn keep_submitting(
 
 fn order_move(director: &LabOperator, through: usize, to: (NodeId, &Name), ledger: &Mutex<Ledger>) {
     let Ok(endpoint) = "www".parse() else { return };
-    let from = unix_ms();
     let answer = director.order(through, Act::Move { endpoint, to: to.0 });
     if let Ok(Answer::Committed { index, outcome: Outcome::Done }) = answer {
         let mut ledger = lock(ledger);
         ledger.acknowledge(index);
-        ledger.moves.push(Moved { between: (from, unix_ms()), to: to.1.clone() });
+        ledger.moves.push(Moved { index, to: to.1.clone() });
     }
 }
 
@@ -164,11 +161,6 @@ fn nth(number: u64, of: usize) -> usize {
     usize::try_from(number).unwrap_or(0).checked_rem(of).unwrap_or(0)
 }
 
-fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 mod tests {
@@ -190,7 +182,7 @@ mod tests {
         ledger.acknowledge(5);
         state.applied = 4;
         assert_eq!(ledger.missing(&state, &[]).len(), 2);
-        let moved = Moved { between: (10, 20), to: "a".parse().unwrap() };
+        let moved = Moved { index: 3, to: "a".parse().unwrap() };
         assert_eq!(ledger.missing(&state, &[moved]).len(), 3);
         ledger.acknowledge(5);
         assert_eq!(ledger.missing(&state, &[]).len(), 3, "two commands at one log index");
