@@ -7,6 +7,8 @@ mod challenges;
 mod fences;
 #[path = "services/lexicon.rs"]
 mod lexicon;
+#[path = "services/machines.rs"]
+mod machines;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -41,6 +41,14 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
     ms.map(Duration::from_millis).ok_or_else(|| "write a time from 50ms to 1h, such as 3s".into())
 }
 
+/// Reads a duration as milliseconds, also in weeks: `3w`.
+pub(crate) fn weeks_or_ms(text: &str) -> Option<u64> {
+    match text.strip_suffix('w').and_then(|weeks| weeks.trim().parse::<u64>().ok()) {
+        Some(weeks) => weeks.checked_mul(7 * stead_proto::limits::DAY_MS),
+        None => crate::document::parse_ms(text),
+    }
+}
+
 pub(crate) fn probation(text: &str) -> Result<Duration, String> {
     let days = text.strip_suffix('d').and_then(|days| days.parse::<u64>().ok()).filter(|days| *days <= 90);
     let ms = match days {

@@ -314,6 +314,7 @@ fn report(id: u64) -> Report {
         firewall: None,
         integrity: None,
         access: None,
+        upkeep: None,
         routing: Vec::new(),
         forwarder: None,
     }

@@ -58,6 +58,11 @@ pub(crate) fn date(unix_ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}Z")
 }
 
+/// The date in UTC: `2027-01-15`.
+pub(crate) fn day(unix_ms: u64) -> String {
+    date(unix_ms).split(' ').next().unwrap_or_default().into()
+}
+
 /// The first millisecond of a day such as `2027-01-15` in UTC, from 1970 to 2999 (dates to days after Hinnant, as above).
 pub(crate) fn midnight(day: &str) -> Option<u64> {
     let parts: Vec<u64> = day.split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;

@@ -28,9 +28,11 @@ mod process_group;
 mod providers;
 mod seccomp;
 pub mod service;
+pub mod status_page;
 pub mod storage;
 pub mod sys;
 pub mod transport;
+mod upkeep;
 pub mod vip;
 pub mod web;
 
@@ -38,7 +40,8 @@ pub mod web;
 use kernel::{instance_lock, nfnetlink, nft, sock_diag};
 pub use observe::{log_events, metrics};
 use providers::{api, aws, hetzner, vultr};
-pub use providers::{dns, fence, floating};
+pub use providers::{dns, fence, floating, rdap, servers};
+pub use upkeep::disks::FILE as DISKS_FILE;
 
 // The paths of earlier releases.
 #[doc(hidden)]

@@ -26,7 +26,8 @@ pub fn now() -> Instant {
 }
 
 /// A number that differs from node to node and from start to start.
-pub(crate) fn random() -> u64 {
+#[must_use]
+pub fn random() -> u64 {
     let mut bytes = [0; 8];
     match rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) {
         Ok(_) => u64::from_ne_bytes(bytes),

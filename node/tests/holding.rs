@@ -147,7 +147,12 @@ fn a_visitor_gets_exactly_these_bytes() {
 #[test]
 fn every_request_is_answered_and_head_gets_no_page() {
     in_own_network(|| async {
-        let page = Page { title: "<Closed>".into(), message: "Back at 8.".into(), retry_after_s: 900 };
+        let page = Page {
+            title: "<Closed>".into(),
+            message: "Back at 8.".into(),
+            retry_after_s: 900,
+            ..Page::default()
+        };
         let holding = holding::serve(VIP.parse().unwrap(), &[80], &page).await.unwrap();
         let get = ask(VIP, 80, GET).await.unwrap();
         assert!(is_page(&get) && get.contains("Retry-After: 900\r\n"));

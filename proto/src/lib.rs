@@ -44,7 +44,7 @@ use site::recipients;
 pub use site::{bans, dns, fence, floating_ip, guard, health, service};
 pub use state::{
     command, evidence, genesis, incident, incident_text, memory, notify, order, readiness, reason, recovery,
-    roster, seed,
+    roster, seed, upkeep,
 };
 
 // The paths of earlier releases.

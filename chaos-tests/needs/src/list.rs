@@ -8,10 +8,11 @@ use std::sync::Once;
 use std::{env, fs};
 
 /// What has to be installed on Debian 12 for the programs that tests start.
-const PACKAGES: [(&str, &str); 23] = [
+const PACKAGES: [(&str, &str); 25] = [
     ("aiosmtpd", "python3-aiosmtpd"),
     ("clang-14", "clang-14 llvm-14 libbpf-dev"),
     ("dockerd", "docker.io"),
+    ("git", "git"),
     ("ip", "iproute2"),
     ("iptables", "iptables"),
     ("knotd", "knot"),
@@ -32,6 +33,8 @@ const PACKAGES: [(&str, &str); 23] = [
     ("sshd", "openssh-server"),
     ("systemd-analyze", "systemd"),
     ("xz", "xz-utils"),
+    // A Python with the package `xarf` from PyPI, as `.ci/run` makes it.
+    ("xarf-python", "python3-venv"),
 ];
 const PREFIX: &str = "tests-not-run-";
 

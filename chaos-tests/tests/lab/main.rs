@@ -3,6 +3,7 @@
 //!
 //! Needs root: `cargo test -p chaos-tests --test lab`; `… --test lab hostile::` runs the tests of one file.
 
+mod absence;
 mod address;
 mod bad_input;
 mod by_name;

@@ -54,7 +54,7 @@ fn address(scene: &TestMesh, i: usize) -> String {
 }
 
 /// Configures the agent of host `i` to keep its data in `directory`.
-fn use_directory(scene: &mut TestMesh, i: usize, name: &str, id: NodeId, directory: PathBuf) {
+pub(crate) fn use_directory(scene: &mut TestMesh, i: usize, name: &str, id: NodeId, directory: PathBuf) {
     let place = |setting: &str, usual: &str| {
         let (path, wanted) = (directory.join("agent.toml"), directory.join(setting));
         let text = fs::read_to_string(&path).unwrap();

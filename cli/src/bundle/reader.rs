@@ -29,6 +29,7 @@ pub(super) enum EvidenceItem {
     Silence,
     Withholding,
     AccessChanged,
+    FilesChanged,
 }
 
 const GROUNDS_MAX: u64 = 10;
@@ -99,6 +100,7 @@ impl Reader<'_> {
             5 => EvidenceItem::Silence,
             6 => EvidenceItem::Withholding,
             7 => EvidenceItem::AccessChanged,
+            8 => EvidenceItem::FilesChanged,
             _ => return None,
         })
     }

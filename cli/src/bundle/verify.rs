@@ -284,6 +284,7 @@ fn check_reports(
             | EvidenceItem::Flooded
             | EvidenceItem::Silence
             | EvidenceItem::AccessChanged
+            | EvidenceItem::FilesChanged
             | EvidenceItem::Withholding => {}
         }
     }
@@ -348,6 +349,7 @@ fn describe(item: &EvidenceItem) -> String {
         EvidenceItem::Flooded => "a flood received from its address".into(),
         EvidenceItem::Silence => "reports missing without explanation".into(),
         EvidenceItem::AccessChanged => "a new SSH key, or a changed login program".into(),
+        EvidenceItem::FilesChanged => "changed system files".into(),
         EvidenceItem::Withholding => "an endpoint that it holds but does not serve".into(),
     }
 }

@@ -258,6 +258,8 @@ fn classify(answer: Result<Answer, ask::LinkError>) -> Attempt {
             | Answer::History(_)
             | Answer::Snapshots(_)
             | Answer::Survey(_)
+            | Answer::Forecast(_)
+            | Answer::Secrets(_)
             | Answer::Inspection(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
@@ -357,6 +359,8 @@ mod tests {
                 | Request::Snapshots(_)
                 | Request::Survey(_)
                 | Request::Inspect
+                | Request::Forecast
+                | Request::Secrets
                 | Request::Remains
                 | Request::Recover(_) => {
                     panic!("unexpected request")

@@ -1,92 +1,37 @@
-//! A one-time ticket: everything that a new server needs to join, encoded as one word.
-//!
-//! It contains the mesh id, some nodes with their keys, and a single-use secret key
-//! (`stead_proto::state::Invitation`). Anyone who obtains an unused ticket can use it.
+//! Converts between a [`Ticket`] and the CLI's contacts and keys.
 
 use crate::context::{Contact, Context};
-use base64ct::{Base64UrlUnpadded, Encoding as _};
-use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
 use stead_node::identity::Identity;
-use stead_proto::codec;
-use stead_proto::id::{ClusterId, Name, NodeId, PublicKey};
+use stead_proto::id::{ClusterId, Name};
 use stead_proto::roster::Role;
-use zeroize::{Zeroize as _, Zeroizing};
+pub(crate) use stead_proto::state::ticket::Ticket;
 
-/// The digit is the format version.
-const PREFIX: &str = "stead1-";
-const BYTES_MAX: usize = 2_048;
-/// The maximum number of nodes in a ticket. One reachable node is enough.
-const NODES_MAX: usize = 4;
-const ADDRESSES_MAX: usize = 2;
-
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ticket {
+/// `identity` is the ticket's single-use key.
+pub(crate) fn new(
     cluster: ClusterId,
-    secret: [u8; 32],
-    /// The new server's name.
-    pub(crate) name: Name,
-    pub(crate) role: Role,
-    nodes: Vec<(NodeId, Name, PublicKey, Vec<String>)>,
+    identity: &Identity,
+    whom: (Name, Role),
+    contacts: Vec<Contact>,
+) -> Ticket {
+    let contacts = contacts.into_iter().map(|one| (one.id, one.name, one.key, one.addresses));
+    Ticket::new(cluster, identity.seed(), whom, contacts)
 }
 
-impl Drop for Ticket {
-    fn drop(&mut self) {
-        self.secret.zeroize();
-    }
-}
-
-impl Ticket {
-    /// `identity` is the ticket's single-use key.
-    pub(crate) fn new(
-        cluster: ClusterId,
-        identity: &Identity,
-        (name, role): (Name, Role),
-        contacts: &[Contact],
-    ) -> Self {
-        let addresses = |contact: &Contact| contact.addresses.iter().take(ADDRESSES_MAX).cloned().collect();
-        let reachable = contacts.iter().filter(|contact| !contact.addresses.is_empty()).take(NODES_MAX);
-        let nodes = reachable.map(|one| (one.id, one.name.clone(), one.key, addresses(one)));
-        Self { cluster, secret: **identity.seed(), name, role, nodes: nodes.collect() }
-    }
-
-    /// Encodes the ticket for copying and pasting.
-    pub(crate) fn text(&self) -> Result<Zeroizing<String>, codec::CodecError> {
-        let bytes = Zeroizing::new(codec::encode(self, BYTES_MAX)?);
-        let digits = Zeroizing::new(Base64UrlUnpadded::encode_string(&bytes));
-        Ok(Zeroizing::new(format!("{PREFIX}{}", *digits)))
-    }
-
-    pub(crate) fn read(text: &str) -> Result<Self, &'static str> {
-        let digits = text.trim().strip_prefix(PREFIX);
-        let digits = digits
-            .ok_or("this is not a ticket: a ticket begins with stead1-, and `stead invite` prints one")?;
-        let damaged = "this ticket is incomplete: copy all of it again";
-        if digits.len() > 2 * BYTES_MAX {
-            return Err(damaged);
-        }
-        let bytes = Base64UrlUnpadded::decode_vec(digits).map(Zeroizing::new).map_err(|_| damaged)?;
-        codec::decode(&bytes, BYTES_MAX).map_err(|_| damaged)
-    }
-
-    /// The context and key with which the ticket connects to the mesh.
-    pub(crate) fn access(&self) -> (Context, Arc<Identity>) {
-        let contact = |(id, name, key, addresses): &(NodeId, Name, PublicKey, Vec<String>)| Contact {
-            name: name.clone(),
-            id: *id,
-            key: *key,
-            addresses: addresses.clone(),
-        };
-        let nodes = self.nodes.iter().map(contact).collect();
-        let context = Context { cluster: self.cluster, operator_key: PathBuf::new(), nodes };
-        (context, Arc::new(Identity::from_seed(Zeroizing::new(self.secret))))
-    }
+/// The context and key with which the ticket connects to the mesh.
+pub(crate) fn access(ticket: &Ticket) -> (Context, Arc<Identity>) {
+    let nodes =
+        ticket.nodes.iter().cloned().map(|(id, name, key, addresses)| Contact { name, id, key, addresses });
+    let context = Context { cluster: ticket.cluster, operator_key: PathBuf::new(), nodes: nodes.collect() };
+    (context, Arc::new(Identity::from_seed(ticket.secret())))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use stead_proto::id::{NodeId, PublicKey};
+    use zeroize::Zeroizing;
 
     fn ticket() -> (Ticket, Identity) {
         let identity = Identity::from_seed(Zeroizing::new([7; 32]));
@@ -98,7 +43,7 @@ mod tests {
         };
         let contacts: Vec<Contact> = (1..=9).map(|id| contact("a", id)).collect();
         let whom = ("d".parse().unwrap(), Role::Witness);
-        (Ticket::new(ClusterId([3; 32]), &identity, whom, &contacts), identity)
+        (new(ClusterId([3; 32]), &identity, whom, contacts), identity)
     }
 
     #[test]
@@ -114,7 +59,7 @@ mod tests {
         assert!(text.len() < 700, "{} characters: {}", text.len(), *text);
         let read = Ticket::read(&format!("  {}\n", *text)).unwrap();
         assert_eq!(read, ticket);
-        let (context, key) = read.access();
+        let (context, key) = access(&read);
         assert_eq!((key.public(), context.nodes.len()), (identity.public(), 4));
     }
 

@@ -2,7 +2,7 @@
 //!
 //! **Invariant.** A server that does not answer is never reported as healthy.
 
-use super::shared::inspections;
+use super::shared::inspections::{self, exposed};
 use super::shared::lookup::unknown;
 use super::shared::session::Session;
 use crate::agreement::{Agreement, NodeAnswer, node_name};
@@ -13,15 +13,14 @@ use crate::view;
 use crate::words::{span, terminal_safe};
 use clap::Args;
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use stead_proto::admin::{FallbackSeen, Status};
 use stead_proto::flood::monitor::TrafficSeen;
 use stead_proto::forward::ForwarderSeen;
-use stead_proto::host::{Inspection, Listener};
+use stead_proto::host::Inspection;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::limits::PATIENCE;
-use stead_proto::state::State;
 
 const LEASE_GATE: &str = "lease gate";
 /// The fallback level of a part that does not work at all.
@@ -297,23 +296,6 @@ fn wrong(
     }
     wrong.sort_by_key(|(urgency, _)| *urgency);
     wrong
-}
-
-/// Databases and admin pages that the internet can reach. Another firewall may close them, but rarely Docker's ports.
-fn exposed(state: &State, inspection: &Inspection) -> BTreeSet<String> {
-    let is_open = |it: &&Listener| {
-        let may_be_closed = !inspection.other_firewalls.is_empty() && it.command() != "docker-proxy";
-        let is_meant = state.site.public_ports().contains(&it.at.port());
-        it.is_public() && inspections::open_to(state, it) == "everybody" && !may_be_closed && !is_meant
-    };
-    let advice = |it: &Listener| {
-        Some(format!(
-            "lets everybody connect to port {} ({}): make that program listen on 127.0.0.1, or see `stead firewall suggest`",
-            it.ports(),
-            it.private_service()?
-        ))
-    };
-    inspection.listeners.iter().filter(is_open).filter_map(advice).collect()
 }
 
 fn forwarder(agreement: &Agreement<'_>, seen: &ForwarderSeen) -> Option<String> {

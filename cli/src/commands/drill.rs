@@ -309,6 +309,11 @@ fn plan(agreement: &Agreement<'_>, endpoint: &Name) -> Result<DrillPlan, Failure
 }
 
 /// This text is also stored in the incident.
+/// Whether a stored result of [`render`] is that of a drill in which the endpoint and its databases moved both ways.
+pub(super) fn has_worked(result: &str) -> bool {
+    result.contains(", and back in ") && !result.contains("did not follow")
+}
+
 fn render(drill: &Drill) -> String {
     let Drill { endpoint, from, to, there_ms, back_ms, visitors_waited_ms, unserved_ms, .. } = drill;
     let mut text = match (there_ms, back_ms) {

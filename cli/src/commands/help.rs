@@ -8,12 +8,12 @@ use clap::{Command, CommandFactory as _};
 /// The groups, in the order of the help.
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Start", &["demo", "deploy", "init"]),
-    ("Inspect", &["status", "watch", "why", "doctor", "nodes", "endpoints", "services", "syn"]),
+    ("Inspect", &["status", "watch", "why", "doctor", "away", "nodes", "endpoints", "services", "syn"]),
     ("Past events", &["report", "incidents", "cases"]),
     ("Configure", &["apply", "site", "notify", "firewall", "database", "backup"]),
     ("Move the site", &["move", "drill", "drain", "undrain"]),
     ("Servers", &["invite", "join", "admit", "role", "remove", "agent"]),
-    ("Hostile servers", &["inspect", "accept", "isolate", "readmit"]),
+    ("Hostile servers", &["inspect", "accept", "isolate", "readmit", "abuse-report"]),
     ("Lost servers", &["what-if", "recover"]),
     ("Operators and monitoring", &["operator", "metrics"]),
 ];

@@ -6,7 +6,7 @@ use crate::agreement::Agreement;
 use crate::arg_values::{NodeRole, probation};
 use crate::exit::{Exit, Failure};
 use crate::json::Document;
-use crate::ticket::Ticket;
+use crate::ticket;
 use crate::words::{date, now_unix_ms};
 use clap::Args;
 use serde::Serialize;
@@ -71,7 +71,7 @@ pub(super) async fn run(session: &Session, args: &InviteArgs) -> Result<Exit, Fa
     let (name, role) = (args.name.clone(), Role::from(args.role));
     let identity = Identity::generate().map_err(|error| Failure::Failed(error.to_string()))?;
     let until_unix_ms = agreement.unix_ms(now_unix_ms()).saturating_add(ms(args.lasts));
-    let ticket = Ticket::new(state.cluster, &identity, (name.clone(), role), &session.contacts(state));
+    let ticket = ticket::new(state.cluster, &identity, (name.clone(), role), session.contacts(state));
     let text = ticket.text().map_err(|error| Failure::Failed(error.to_string()))?;
     let act = Act::Invite { ticket: identity.public(), name: name.clone(), role, until_unix_ms };
     order(session, act, &answers, String::new()).await?;

@@ -73,7 +73,7 @@ fn session(output: Output, global: &Global, args: &JoinArgs) -> Result<(Session,
         text => text,
     };
     let ticket = Ticket::read(text).map_err(|why| Failure::Usage(why.into()))?;
-    let (context, operator) = ticket.access();
+    let (context, operator) = crate::ticket::access(&ticket);
     Ok((Session::with(ask::MeshAccess::Network { context, operator }, output, global), ticket))
 }
 

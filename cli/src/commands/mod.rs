@@ -2,10 +2,12 @@
 //!
 //! What several commands need is in [`shared`]; what several commands print is in [`crate::show`].
 
+mod abuse_report;
 mod accept;
 mod admit;
 mod agent;
 mod apply;
+mod away;
 mod backup;
 mod cases;
 mod companions;
@@ -112,6 +114,8 @@ enum Command {
     Metrics(metrics::MetricsArgs),
     Notify(notify::NotifyArgs),
     Report(report::ReportArgs),
+    Away(away::AwayArgs),
+    AbuseReport(abuse_report::AbuseReportArgs),
     Completions(completions::CompletionsArgs),
     Man(man::ManArgs),
 }
@@ -164,6 +168,8 @@ pub(crate) fn run(cli: &Cli, output: &Output) -> Result<Exit, Failure> {
         Command::Metrics(args) => on_runtime(session()?, async |s| metrics::run(s, args).await),
         Command::Notify(args) => on_runtime(session()?, async |s| notify::run(s, args).await),
         Command::Report(args) => on_runtime(session()?, async |s| report::run(s, args).await),
+        Command::Away(args) => on_runtime(session()?, async |s| away::run(s, args).await),
+        Command::AbuseReport(args) => on_runtime(session()?, async |s| abuse_report::run(s, args).await),
         Command::Completions(args) => completions::run(args),
         Command::Man(args) => man::run(args),
     }

@@ -9,8 +9,6 @@ use crate::view;
 use crate::words::span;
 use clap::Args;
 use serde::Serialize;
-use stead_proto::host::access::authorized_key;
-use stead_proto::state::State;
 
 /// List the servers
 #[derive(Debug, Args)]
@@ -60,18 +58,12 @@ pub(super) async fn run(session: &Session, args: &NodesArgs) -> Result<Exit, Fai
     if args.login_keys {
         // The empty line protects the last key of a file that has no final line end.
         let text = |keys: &LoginKeys| format!("\n{}\n", keys.lines.join("\n"));
-        session.output.document(&LoginKeys { lines: login_keys(state) }, text)?;
+        session.output.document(&LoginKeys { lines: state.login_keys() }, text)?;
         return Ok(exit);
     }
     let nodes = Nodes { nodes: view::nodes(&agreement) };
     session.output.document(&nodes, |all| render(&all.nodes, session.output.paint))?;
     Ok(exit)
-}
-
-/// The lines of `authorized_keys` for all nodes that are not isolated.
-pub(super) fn login_keys(state: &State) -> Vec<String> {
-    let members = state.members.values().filter(|member| !state.is_isolated(member.id));
-    members.map(|member| format!("{} stead-{}", authorized_key(&member.key), member.name)).collect()
 }
 
 pub(super) fn render(nodes: &[Node], paint: Paint) -> String {

@@ -60,12 +60,7 @@ fn since(text: &str) -> Result<Since, String> {
     if let Some(unix_ms) = midnight(text) {
         return Ok(Since::Day(unix_ms));
     }
-    let weeks = text.strip_suffix('w').and_then(|weeks| weeks.parse::<u64>().ok());
-    let ms = match weeks {
-        Some(weeks) => weeks.checked_mul(7 * 86_400_000),
-        None => crate::document::parse_ms(text),
-    };
-    let ms = ms.filter(|ms| (60_000..=366 * 86_400_000).contains(ms));
+    let ms = crate::arg_values::weeks_or_ms(text).filter(|ms| (60_000..=366 * 86_400_000).contains(ms));
     ms.map(Since::Ago).ok_or_else(|| {
         "write a time from 1m to 366d, such as 12h, 7d or 3w, or a day, such as 2026-11-01".into()
     })

@@ -17,6 +17,10 @@ pub(crate) fn markdown(report: &Report) -> String {
         date(report.until_unix_ms),
         report.summary.join("\n")
     );
+    if !report.highlights.is_empty() {
+        text.push_str("\n## What happened\n\n");
+        text.extend(report.highlights.iter().map(|what| format!("- {}\n", line(what))));
+    }
     if !report.to_do.is_empty() {
         text.push_str("\n## To do\n\n");
         for what in &report.to_do {

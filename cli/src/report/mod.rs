@@ -5,6 +5,7 @@
 //! merged histories ─┴─▶ json::Report ─▶ HTML page with plots, or Markdown
 //! ```
 
+mod highlights;
 mod history;
 mod markdown;
 mod page;

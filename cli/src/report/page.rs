@@ -4,7 +4,7 @@ use super::Period;
 use super::markdown::{SECURITY, ending, security, state_label};
 use super::plot::{self, COLOURS};
 use crate::json::{Health, Host, Incident, IsolatedNode, NodeInterval, Report, TimelineInterval};
-use crate::words::{date, list, span, terminal_safe};
+use crate::words::{date, day, list, span, terminal_safe};
 use std::fmt::Write as _;
 
 const STYLE: &str = include_str!("page.css");
@@ -25,7 +25,8 @@ pub(crate) fn page(report: &Report) -> String {
         COLOURS.iter().enumerate().map(|(i, c)| format!(".n{i}{{stroke:{c};background:{c}}}")).collect();
     let body = [
         head(report, mood),
-        to_do(report),
+        section("What happened", "ul", &report.highlights),
+        section("To do", "ol", &report.to_do),
         course(report, period),
         timeline(report),
         report.cut_off.iter().map(evidence).collect(),
@@ -53,12 +54,13 @@ fn head(report: &Report, mood: &str) -> String {
     )
 }
 
-fn to_do(report: &Report) -> String {
-    if report.to_do.is_empty() {
+/// A list with a heading, or nothing.
+fn section(heading: &str, tag: &str, items: &[String]) -> String {
+    if items.is_empty() {
         return String::new();
     }
-    let items: String = report.to_do.iter().map(|what| format!("<li>{}</li>\n", marked(what))).collect();
-    format!("<section>\n<h2>To do</h2>\n<ol class=\"todo\">\n{items}</ol>\n</section>\n")
+    let items: String = items.iter().map(|what| format!("<li>{}</li>\n", marked(what))).collect();
+    format!("<section>\n<h2>{heading}</h2>\n<{tag} class=\"todo\">\n{items}</{tag}>\n</section>\n")
 }
 
 fn course(report: &Report, period: Period) -> String {
@@ -284,10 +286,6 @@ fn foot(report: &Report) -> String {
         env!("CARGO_PKG_VERSION"),
         span(report.course.span_ms)
     )
-}
-
-fn day(unix_ms: u64) -> String {
-    date(unix_ms).get(..10).unwrap_or_default().into()
 }
 
 fn time(unix_ms: u64) -> String {

@@ -1,6 +1,7 @@
 //! Builds a report from the agreed state and the nodes' histories. No I/O.
 
 use super::Period;
+use super::highlights::{highlights, impaired, leftovers};
 use crate::agreement::Agreement;
 use crate::json::{
     Health, Incident, IsolatedNode, Mesh, Node, Outage, Report, ReportTimeline, ReportedEndpoint,
@@ -48,7 +49,8 @@ pub(crate) fn account(
         until_unix_ms: period.until,
         health: mesh.health,
         summary: Vec::new(),
-        to_do: mesh.advice.clone(),
+        highlights: highlights(state, period),
+        to_do: mesh.advice.iter().cloned().chain(leftovers(state, period)).collect(),
         endpoints: endpoints.collect(),
         nodes: mesh.nodes.iter().map(|node| reported(node, &course)).collect(),
         hosts: mesh.hosts.clone(),
@@ -137,6 +139,7 @@ fn state_of(node: &Node) -> String {
 fn summary(report: &Report, mesh: &Mesh, period: Period) -> Vec<String> {
     let mut told = vec![now(report, mesh)];
     told.extend(report.endpoints.iter().filter_map(|endpoint| served(endpoint, report, period)));
+    told.extend(impaired(report, period));
     told.extend(report.cut_off.iter().map(|one| {
         format!("Server {} was isolated by {} on {}.", one.node, list(&one.by), date(one.unix_ms))
     }));

@@ -70,6 +70,7 @@ pub(super) struct Parts<P> {
     /// The store's position before this start, from [`begin_incarnation`].
     pub(super) own: Memory,
     pub(super) run_dir: PathBuf,
+    pub(super) data_dir: PathBuf,
     pub(super) boot: BootId,
     pub(super) election_timeout: Span,
     pub(super) seed: u64,
@@ -208,6 +209,7 @@ pub(super) fn assemble<P: Prober>(parts: Parts<P>) -> Result<Assembled, AgentErr
         recoveries: recovery_sender,
         snapshots: watch::Sender::default(),
         host: crate::host::inspection::Findings::default(),
+        data_dir: parts.data_dir,
     };
     let inbox = Inbox {
         consensus: consensus.clone(),

@@ -104,7 +104,7 @@ impl Inbox {
                 }
             }
             Ok(PeerRequest::Admin(reader, request)) => {
-                send(reply, reader, self.admin.answer(Requester::Peer, *request).await);
+                send(reply, reader, self.admin.answer(Requester::Peer(from), *request).await);
             }
             // The peer sees a dropped request, and tries again.
             Ok(PeerRequest::Dump(frame)) => drop(self.dump_reads.try_send((from, frame.into(), reply))),
@@ -116,7 +116,7 @@ impl Inbox {
     async fn operator(&self, from: Who, remote: SocketAddr, bytes: &[u8], reply: Reply) {
         let requester = match from {
             Who::Operator => Requester::Operator,
-            Who::Node(_) => Requester::Peer,
+            Who::Node(node) => Requester::Peer(node),
         };
         let mut answer = match codec::decode::<Request>(bytes, COMMAND_FRAME_BYTES_MAX) {
             Ok(request) => self.admin.answer(requester, request).await,

@@ -165,6 +165,7 @@ impl Agent {
             states: states.clone(),
             consensus: consensus.clone(),
             own,
+            data_dir: host.run_dir.clone(),
             history_file: HistoryFile::open(host.run_dir.join("history")),
             run_dir: host.run_dir,
             boot: host.boot,

@@ -170,6 +170,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         consensus: consensus.clone(),
         own,
         run_dir: config.run_dir.clone(),
+        data_dir: config.data_dir.clone(),
         boot: boot_id()?,
         election_timeout: span(config.election_timeout),
         seed: sys::random(),
@@ -227,6 +228,15 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         turn: Arc::default(),
     };
     agent.worker.identity = Some(identity.clone());
+    let upkeep = crate::upkeep::Context {
+        me,
+        identity: identity.clone(),
+        home: config.key_file.with_file_name(""),
+        run_dir: config.run_dir.clone(),
+        states: states.clone(),
+        events: event_sender.clone(),
+        ask: agent.admin.asker(),
+    };
     let notifier = RecoveryNotifier {
         me,
         cluster,
@@ -287,6 +297,9 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
         keys: agent.worker.pages.keys.clone(),
     }));
     tasks.spawn(databases.run());
+    tasks.spawn(crate::status_page::run(upkeep.clone(), agent.worker.pages.keys.clone()));
+    tasks.spawn(crate::upkeep::run(upkeep));
+    tasks.spawn(crate::upkeep::disks::run(config.data_dir.clone(), states.clone()));
     tasks.spawn(crate::files::run(files, agent.file_reads));
     tasks.spawn(crate::backup::run(backups, agent.dump_reads));
     tasks.spawn(history_file.clone().keep());

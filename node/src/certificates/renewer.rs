@@ -287,14 +287,7 @@ impl<'a> Renewer<'a> {
     }
 
     fn reload(&self) -> Result<(), String> {
-        let command = match &self.job.spec.reload {
-            None => return Ok(()),
-            // A stopped unit stays stopped, and reads the files when it starts.
-            Some(Reload::Unit(unit)) => {
-                ["systemctl", "try-reload-or-restart", "--", unit].map(String::from).into()
-            }
-            Some(Reload::Command(command)) => command.clone(),
-        };
+        let Some(command) = self.job.spec.reload.as_ref().map(Reload::command) else { return Ok(()) };
         let (sender, result) = std::sync::mpsc::sync_channel(1);
         let task = self.job.runtime.spawn(async move { sender.send(exec::run(&command).await) });
         let result = result.recv_timeout(RELOAD_TIMEOUT);

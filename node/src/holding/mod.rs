@@ -23,17 +23,19 @@
 
 mod dnat_override;
 mod page;
+mod request;
 mod server;
 mod steer;
 mod tls;
 
 pub use page::{Page, RETRY_AFTER_S};
-pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX, HEAD_BYTES_MAX};
+pub(crate) use page::{Responder, Response, document, escape};
+pub use request::HEAD_BYTES_MAX;
+pub use server::{CLIENT_TIME_MAX, CLIENTS_MAX};
 pub use tls::TlsKeys;
 
 use crate::log_events;
 use dnat_override::DnatOverride;
-use page::Response;
 use server::Listener;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeSet;
@@ -139,7 +141,7 @@ pub async fn serve_with_tls(
         served: Arc::default(),
         has_tls: tls.is_some(),
     };
-    let answer = Arc::new(Response::new(page));
+    let answer = page.responder();
     for listener in listeners {
         let (answer, served) = (answer.clone(), holding.served.clone());
         holding.servers.spawn(server::serve(listener, tls.clone(), answer, served));
@@ -154,6 +156,15 @@ pub async fn serve_with_tls(
         %address, ?ports, means = ?holding.means(), "the error page is shown"
     );
     Ok(holding)
+}
+
+/// A server for other prepared responses, on a port of its own. It stops when it is dropped.
+pub(crate) fn serve_at(
+    at: SocketAddr,
+    keys: &TlsKeys,
+    answer: Responder,
+) -> io::Result<impl Future<Output = ()> + use<>> {
+    Ok(server::serve(listen(at).and_then(Listener::new)?, keys.acceptor(), answer, Arc::default()))
 }
 
 impl HoldingPage {

@@ -3,7 +3,13 @@
 //! **Invariant.** The page is self-contained: no scripts, fonts, images or other hosts. The operator's text
 //! is always escaped.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use stead_proto::limits::TEXT_BYTES_MAX;
+use stead_proto::site::public::Translation;
+
+use super::request::Head;
 
 /// The default for `Retry-After`.
 pub const RETRY_AFTER_S: u32 = 120;
@@ -16,6 +22,10 @@ pub struct Page {
     pub message: String,
     /// For the `Retry-After` header, in seconds.
     pub retry_after_s: u32,
+    /// The language tag of `title` and `message`.
+    pub language: String,
+    /// By lower-case language tag.
+    pub translations: BTreeMap<String, Translation>,
 }
 
 impl Default for Page {
@@ -27,33 +37,59 @@ impl Default for Page {
                       the site is being brought back. Please try again in a few minutes."
                     .into(),
             retry_after_s: RETRY_AFTER_S,
+            language: "en".into(),
+            translations: BTreeMap::new(),
         }
     }
 }
 
-/// The page as it goes over the wire.
+impl Page {
+    /// Answers every request with the page, in the visitor's language if there is a translation.
+    pub(super) fn responder(&self) -> Responder {
+        let vary = if self.translations.is_empty() { "" } else { "Vary: Accept-Language\r\n" };
+        let headers = format!("Retry-After: {}\r\nCache-Control: no-store\r\n{vary}", self.retry_after_s);
+        let response = |page: &Self| {
+            Arc::new(Response::new("503 Service Unavailable", &headers, "text/html", &html(page)))
+        };
+        let default = response(self);
+        let mut all = BTreeMap::from([(self.language.clone(), default.clone())]);
+        for (language, Translation { title, message }) in self.translations.clone() {
+            all.insert(language.clone(), response(&Self { title, message, language, ..Self::default() }));
+        }
+        Arc::new(move |request| {
+            request
+                .language(all.keys().map(String::as_str))
+                .and_then(|it| all.get(it))
+                .unwrap_or(&default)
+                .clone()
+        })
+    }
+}
+
+/// Chooses the response to a request.
+pub(crate) type Responder = Arc<dyn Fn(&Head) -> Arc<Response> + Send + Sync>;
+
+/// A response as it goes over the wire.
 #[derive(Debug)]
-pub(super) struct Response {
+pub(crate) struct Response {
     head: Vec<u8>,
     whole: Vec<u8>,
 }
 
 impl Response {
-    pub(super) fn new(page: &Page) -> Self {
-        let html = html(page);
+    /// Each of the `headers` ends in CRLF.
+    pub(crate) fn new(status: &str, headers: &str, media_type: &str, body: &str) -> Self {
         let head = format!(
-            "HTTP/1.1 503 Service Unavailable\r\n\
-             Retry-After: {}\r\n\
-             Cache-Control: no-store\r\n\
-             Content-Type: text/html; charset=utf-8\r\n\
+            "HTTP/1.1 {status}\r\n\
+             {headers}\
+             Content-Type: {media_type}; charset=utf-8\r\n\
              Content-Length: {}\r\n\
              Connection: close\r\n\
              \r\n",
-            page.retry_after_s,
-            html.len(),
+            body.len(),
         )
         .into_bytes();
-        let whole = [head.as_slice(), html.as_bytes()].concat();
+        let whole = [head.as_slice(), body.as_bytes()].concat();
         Self { head, whole }
     }
 
@@ -69,10 +105,15 @@ impl Response {
 }
 
 fn html(page: &Page) -> String {
-    let (title, message) = (escape(&page.title), escape(&page.message));
+    document(&page.language, &page.title, "", &format!("<p>{}</p>", escape(&page.message)))
+}
+
+/// A page with a heading. `head` and `body` are HTML.
+pub(crate) fn document(language: &str, title: &str, head: &str, body: &str) -> String {
+    let (language, title) = (escape(language), escape(title));
     format!(
         r#"<!doctype html>
-<html lang="en">
+<html lang="{language}">
 <head>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
@@ -86,11 +127,11 @@ main {{ max-width: 34rem; padding: 2rem; overflow-wrap: anywhere; }}
 h1 {{ font-size: 1.75rem; line-height: 1.25; }}
 @media (prefers-color-scheme: dark) {{ body {{ background: #16181b; color: #e6e6e3; }} }}
 </style>
-</head>
+{head}</head>
 <body>
-<main>
+<main dir="auto">
 <h1>{title}</h1>
-<p>{message}</p>
+{body}
 </main>
 </body>
 </html>
@@ -98,7 +139,8 @@ h1 {{ font-size: 1.75rem; line-height: 1.25; }}
     )
 }
 
-fn escape(text: &str) -> String {
+/// For HTML and XML.
+pub(crate) fn escape(text: &str) -> String {
     let text = text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default();
     text.chars().fold(String::new(), |mut escaped, c| {
         match c {

@@ -1,12 +1,13 @@
-//! Answers every HTTP request on one listening socket with the same bytes.
+//! Answers every HTTP request on one listening socket with prepared bytes.
 //!
-//! **Invariant.** A client costs at most one task, 1 KiB, the buffers of TLS and [`CLIENT_TIME_MAX`]. At
+//! **Invariant.** A client costs at most one task, 10 KiB, the buffers of TLS and [`CLIENT_TIME_MAX`]. At
 //! [`CLIENTS_MAX`] the oldest client is evicted: real visitors send their request at once, so the oldest is the
 //! most likely attacker.
 //!
-//! Deliberately absent: keep-alive, and parsing of the request beyond its method.
+//! Deliberately absent: keep-alive, and request bodies.
 
-use super::page::Response;
+use super::page::Responder;
+use super::request::Head;
 use socket2::SockRef;
 use std::collections::VecDeque;
 use std::io;
@@ -22,8 +23,6 @@ use tokio_rustls::TlsAcceptor;
 
 /// Clients that are connected at the same time.
 pub const CLIENTS_MAX: usize = 256;
-/// Bytes of a request's head that are read before it is answered anyway.
-pub const HEAD_BYTES_MAX: usize = 8 * 1024;
 /// How long one client may take altogether.
 pub const CLIENT_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -61,7 +60,7 @@ impl Drop for Listener {
 pub(super) async fn serve(
     listener: Listener,
     tls: Option<TlsAcceptor>,
-    answer: Arc<Response>,
+    answer: Responder,
     served: Arc<AtomicU64>,
 ) {
     let mut clients = JoinSet::new();
@@ -90,7 +89,7 @@ pub(super) async fn serve(
 }
 
 /// Whether the answer was sent.
-async fn visit(stream: TcpStream, tls: Option<TlsAcceptor>, answer: &Response) -> io::Result<bool> {
+async fn visit(stream: TcpStream, tls: Option<TlsAcceptor>, answer: &Responder) -> io::Result<bool> {
     let mut first = [0];
     match tls {
         Some(tls) if stream.peek(&mut first).await? == 1 && first == [HANDSHAKE] => {
@@ -101,7 +100,7 @@ async fn visit(stream: TcpStream, tls: Option<TlsAcceptor>, answer: &Response) -
     }
 }
 
-async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &Response) -> io::Result<bool> {
+async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &Responder) -> io::Result<bool> {
     let mut chunk = [0; CHUNK_BYTES];
     let mut head = Head::default();
     while !head.complete {
@@ -111,6 +110,7 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &Respo
             return Ok(false);
         }
     }
+    let answer = answer(&head);
     stream.write_all(if head.is_head() { answer.head() } else { answer.whole() }).await?;
     stream.shutdown().await?;
     let _ = timeout(DRAIN_TIME_MAX, drain(&mut stream, &mut chunk)).await;
@@ -126,75 +126,4 @@ async fn drain(stream: &mut (impl AsyncRead + Unpin), chunk: &mut [u8]) -> io::R
         }
     }
     Ok(())
-}
-
-/// Tracks a request's method and the end of its headers.
-#[derive(Debug, Default)]
-struct Head {
-    start: Vec<u8>,
-    bytes: usize,
-    newlines: u8,
-    complete: bool,
-}
-
-impl Head {
-    const START_BYTES: usize = 5;
-
-    fn take(&mut self, bytes: &[u8]) {
-        let wanted = Self::START_BYTES.saturating_sub(self.start.len());
-        self.start.extend(bytes.iter().take(wanted));
-        self.bytes += bytes.len();
-        for byte in bytes {
-            self.newlines = match byte {
-                b'\n' => self.newlines + 1,
-                b'\r' => self.newlines,
-                _ => 0,
-            };
-            if self.newlines == 2 {
-                self.complete = true;
-                return;
-            }
-        }
-        self.complete = self.bytes >= HEAD_BYTES_MAX;
-    }
-
-    fn is_head(&self) -> bool {
-        self.start == b"HEAD "
-    }
-
-    /// A method is a word of letters; a TLS handshake, for one, begins with 0x16.
-    fn not_http(&self) -> bool {
-        self.start.first().is_some_and(|byte| !byte.is_ascii_alphabetic())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn head(chunks: &[&[u8]]) -> Head {
-        let mut head = Head::default();
-        for chunk in chunks {
-            assert!(!head.complete);
-            head.take(chunk);
-        }
-        head
-    }
-
-    #[test]
-    fn a_head_ends_with_an_empty_line_however_it_is_cut() {
-        assert!(head(&[b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"]).complete);
-        assert!(head(&[b"GET / HTTP/1.1\r\nHost: a\r", b"\n\r", b"\n"]).complete);
-        assert!(head(&[b"GET /\n\n"]).complete);
-        assert!(!head(&[b"GET / HTTP/1.1\r\nHost: a\r\n"]).complete);
-        assert!(head(&[b"GET /", &[b'x'; HEAD_BYTES_MAX]]).complete);
-    }
-
-    #[test]
-    fn methods_are_told_apart_however_they_are_cut() {
-        assert!(head(&[b"HE", b"AD", b" / HTTP/1.1\r\n\r\n"]).is_head());
-        assert!(!head(&[b"GET / HTTP/1.1\r\n\r\n"]).is_head());
-        assert!(head(&[b"\x16\x03\x01"]).not_http());
-        assert!(!head(&[b"P"]).not_http());
-    }
 }

@@ -21,7 +21,10 @@ pub(super) struct SmtpSettings<'a> {
 }
 
 pub(super) fn send(settings: &SmtpSettings<'_>, notification: &Notification) -> Result<(), String> {
-    let message = message(settings, notification)?;
+    submit(settings, &message(settings, notification)?)
+}
+
+pub(super) fn submit(settings: &SmtpSettings<'_>, message: &Message) -> Result<(), String> {
     let (host, port) = settings.server.rsplit_once(':').ok_or("the mail server's address has no port")?;
     let port: u16 = port.parse().map_err(|_| "the mail server's port is not a number")?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -89,11 +92,6 @@ fn causes(error: &dyn std::error::Error) -> String {
 }
 
 fn message(settings: &SmtpSettings<'_>, notification: &Notification) -> Result<Message, String> {
-    let mailbox = |address: &str| {
-        address
-            .parse::<Mailbox>()
-            .map_err(|error| format!("{address:?} is not a valid email address: {error}"))
-    };
     let domain = settings.from.rsplit_once('@').map_or("stead", |(_, domain)| domain);
     // Most mail clients merge duplicates that have the same ID.
     let id = format!("<{}.{}@{domain}>", notification.key, notification.to);
@@ -112,7 +110,11 @@ fn message(settings: &SmtpSettings<'_>, notification: &Notification) -> Result<M
     Ok(message)
 }
 
-fn one_line(text: &str) -> String {
+pub(super) fn mailbox(address: &str) -> Result<Mailbox, String> {
+    address.parse().map_err(|error| format!("{address:?} is not a valid email address: {error}"))
+}
+
+pub(super) fn one_line(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(200).collect()
 }
 

@@ -3,9 +3,12 @@
 //! **Invariant.** A notification counts as delivered only once the server accepts it (2xx, 250). Logs and
 //! errors contain no address or password: their readers must not learn the destination.
 
+mod abuse;
 mod mail;
 mod secret;
 mod webhook;
+
+pub use abuse::{AbuseMail, send_abuse_report};
 
 use std::time::Duration;
 

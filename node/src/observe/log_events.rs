@@ -77,6 +77,10 @@ log_events! {
     NOTICE_FAILED = "notice-failed": "a notification could not be delivered",
     CONFIG_READ = "config-read": "agent.toml was read again",
     CONFIG_REFUSED = "config-refused": "agent.toml has errors and was not loaded",
+    CONFIGURATION_LOADED = "configuration-loaded": "this server installed configuration files of the site, and reloaded the application",
+    ROLLOUT_FAILED = "rollout-failed": "new configuration files failed on this server, which returns to the earlier ones",
+    MACHINE_CREATED = "machine-created": "this server had a provider create the machine that replaces another server",
+    REBUILD_DELAYED = "rebuild-delayed": "this server cannot create a machine, or cannot get its secrets; it tries again",
 }
 
 /// The fields whose values are equal on all nodes involved in one takeover, operator command or isolation.

@@ -219,6 +219,11 @@ pub(crate) fn setting<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(key)).map(|(_, value)| value.trim())
 }
 
+/// Reads a time of RFC 3339.
+pub(crate) fn unix_ms(time: &str) -> Option<u64> {
+    time.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()
+}
+
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -8,7 +8,7 @@ use ureq::http::{Method, StatusCode};
 
 use crate::api::{Answer, Api, Failure};
 
-const URL: &str = "https://api.hetzner.cloud/v1";
+pub(crate) const URL: &str = "https://api.hetzner.cloud/v1";
 /// The delay before the first poll of an action, and between later polls.
 const POLL: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 const POLLS_MAX: usize = 10;

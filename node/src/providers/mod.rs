@@ -6,4 +6,6 @@ pub mod dns;
 pub mod fence;
 pub mod floating;
 pub(crate) mod hetzner;
+pub mod rdap;
+pub mod servers;
 pub(crate) mod vultr;

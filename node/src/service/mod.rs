@@ -21,7 +21,7 @@ mod process;
 mod restart;
 mod runner;
 mod systemd;
-mod tls;
+pub(crate) mod tls;
 
 pub use find_listener::EndpointPorts;
 

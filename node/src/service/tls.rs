@@ -25,7 +25,7 @@ static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
 });
 
 /// Runs the handshake with `host` as the server name.
-pub(super) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
+pub(crate) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     host: Option<&str>,
 ) -> io::Result<TlsStream<S>> {

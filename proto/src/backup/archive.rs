@@ -3,8 +3,8 @@
 //! **Invariant.** A restore uses one base and only log that follows it without a gap. A base counts from its first log
 //! on, because it is not consistent without that.
 
-use super::ledger::DAY_MS;
 use crate::database::Position;
+use crate::limits::DAY_MS;
 use crate::site::backup::BackupSpec;
 use alloc::{string::String, vec::Vec};
 use serde::{Deserialize, Serialize};

@@ -3,13 +3,13 @@
 use super::{BackupRequest, BackupSeen, Snapshot};
 use crate::id::Name;
 use crate::limits::BACKUP_GRACE_MS;
+use crate::limits::DAY_MS;
 use crate::site::backup::BackupSpec;
 use crate::text::bounded_text;
 use alloc::{format, string::String};
 use serde::{Deserialize, Serialize};
 
 const MINUTE_MS: u64 = 60_000;
-pub(super) const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 /// The pause after a failed dump. It doubles with each further one.
 const RETRY_MS: u64 = MINUTE_MS;
 /// Failed dumps in a row that open an incident.

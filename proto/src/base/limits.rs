@@ -263,3 +263,19 @@ pub const RETRY_AFTER: Span = Span::from_ms(300);
 pub const STALL_MIN: Span = Span::from_ms(200);
 /// How many entries a node may lack and still count as caught up.
 pub const CAUGHT_UP_ENTRIES: u64 = 1_000;
+
+pub const DAY_MS: u64 = 86_400_000;
+pub const ABSENCE_MS_MAX: u64 = 90 * DAY_MS;
+/// The rebuilds of one absence, and those that the state remembers.
+pub const REBUILDS_MAX: usize = 8;
+pub const REBUILD_AFTER_MS: core::ops::RangeInclusive<u32> = 60_000..=7 * 86_400_000;
+/// How long a new machine may take from its creation until it joins.
+pub const BOOT_MS_MAX: u64 = 3_600_000;
+/// Hetzner takes 32 KiB of user data.
+pub const SETUP_BYTES_MAX: usize = 16 * 1024;
+pub const CONFIGURATIONS_MAX: usize = 4;
+pub const CONFIGURATION_FILES_MAX: usize = 128;
+/// Of all configuration files together. Each stored version of the site has them.
+pub const CONFIGURATION_BYTES_MAX: usize = 64 * 1024;
+/// The translations of one error page.
+pub const LANGUAGES_MAX: usize = 16;

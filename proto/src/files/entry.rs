@@ -1,10 +1,10 @@
 //! One version of a file, and what a server does when it learns of another.
 
 use crate::id::NodeId;
+use crate::limits::DAY_MS;
 use alloc::{collections::BTreeMap, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-const DAY_MS: u64 = 86_400_000;
 /// A server that is away for longer brings back the files that were deleted meanwhile.
 const DELETION_KEPT_MS: u64 = 60 * DAY_MS;
 /// Servers that have ever changed one file.

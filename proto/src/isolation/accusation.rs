@@ -67,6 +67,8 @@ pub enum EvidenceKind {
     Withholding,
     /// Its own report shows a new SSH key, or a change to a program that checks logins.
     AccessChanged,
+    /// Its own report, and no other, shows changed system files during an absence.
+    FilesChanged,
 }
 
 impl EvidenceKind {
@@ -77,7 +79,11 @@ impl EvidenceKind {
     pub const fn is_unforgeable(self) -> bool {
         match self {
             Self::Contradiction { .. } | Self::Confession { .. } | Self::AtHome | Self::Withholding => true,
-            Self::Probed(_) | Self::Flooded { .. } | Self::Silence | Self::AccessChanged => false,
+            Self::Probed(_)
+            | Self::Flooded { .. }
+            | Self::Silence
+            | Self::AccessChanged
+            | Self::FilesChanged => false,
         }
     }
 }
@@ -132,19 +138,19 @@ impl Accusation {
 #[must_use]
 pub fn suffices(sanction: Sanction, evidence: &[EvidenceKind]) -> bool {
     let (mut proven, mut self_reported, mut charged, mut at_home) = (false, false, false, false);
+    let mut changed = false;
     for kind in evidence {
         match kind {
             EvidenceKind::Contradiction { .. } => proven = true,
             EvidenceKind::Confession { .. } => self_reported = true,
             EvidenceKind::Probed(_) | EvidenceKind::Silence | EvidenceKind::Withholding => charged = true,
             EvidenceKind::AtHome => at_home = true,
-            EvidenceKind::Flooded { .. } | EvidenceKind::AccessChanged => {}
+            EvidenceKind::AccessChanged | EvidenceKind::FilesChanged => changed = true,
+            EvidenceKind::Flooded { .. } => {}
         }
     }
     match sanction {
-        Sanction::Demote => {
-            proven || self_reported || charged || evidence.contains(&EvidenceKind::AccessChanged)
-        }
+        Sanction::Demote => proven || self_reported || charged || changed,
         Sanction::Isolate => proven || (self_reported && (charged || at_home)),
     }
 }
@@ -162,7 +168,10 @@ impl fmt::Display for EvidenceKind {
             Self::Probed(Probe::HostKey) => "its SSH host key changed",
             Self::Probed(Probe::Ports) => "a port of the site is closed on it, or does not answer",
             Self::Probed(Probe::Content) => "it serves different content than the other servers",
-            Self::Probed(Probe::Certificate) | Self::Flooded { .. } | Self::AccessChanged => {
+            Self::Probed(Probe::Certificate)
+            | Self::Flooded { .. }
+            | Self::AccessChanged
+            | Self::FilesChanged => {
                 return self.first_wording(f);
             }
             Self::Silence => "it stopped sending reports, although it is reachable",
@@ -188,6 +197,7 @@ impl EvidenceKind {
             Self::AccessChanged => {
                 f.write_str("it has a new SSH key or a changed login program, or accepts a wrong key")
             }
+            Self::FilesChanged => f.write_str("its system files changed while the operator was away"),
             Self::Flooded { per_second } => write!(f, "it sent up to {per_second} SYNs a second here"),
             Self::Silence => {
                 f.write_str("its reports stopped while its host answers, and it did not say why")
@@ -262,6 +272,7 @@ mod tests {
             Just(EvidenceKind::Silence),
             Just(EvidenceKind::Withholding),
             Just(EvidenceKind::AccessChanged),
+            Just(EvidenceKind::FilesChanged),
         ]
     }
 

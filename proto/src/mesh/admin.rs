@@ -14,12 +14,13 @@ use crate::id::{Name, NodeId};
 use crate::isolation::Accusation;
 use crate::limits::ADMIN_FRAME_BYTES_MAX;
 use crate::liveness::Liveness;
-use crate::notify::RecipientSeen;
+use crate::notify::{RecipientSeen, Secret};
 use crate::order::Order;
 use crate::plan::Epoch;
 use crate::reason::Refusal;
 use crate::recovery::{LogSummary, Part};
 use crate::report::Report;
+use crate::report::forecast::Forecast;
 use crate::sentences::has_codes;
 use crate::sign::Signed;
 use crate::site::database::Installation;
@@ -51,6 +52,10 @@ pub enum Request {
     Survey(Installation),
     /// Get this server's listeners, logins and changed files.
     Inspect,
+    /// Get what may run out or expire on this server.
+    Forecast,
+    /// Get the files of `secrets` under `[rebuild]`. Only the new server of a rebuild may send it.
+    Secrets,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +85,9 @@ pub enum Answer {
     Snapshots(Vec<Snapshot>),
     Survey(Survey),
     Inspection(Box<Inspection>),
+    Forecast(Box<Forecast>),
+    /// By file name. Each is a [`Secret::Here`].
+    Secrets(BTreeMap<String, Secret>),
 }
 
 impl Request {
@@ -136,6 +144,8 @@ impl Answer {
             | Self::Snapshots(_)
             | Self::Survey(_)
             | Self::Inspection(_)
+            | Self::Forecast(_)
+            | Self::Secrets(_)
             | Self::Remains(_)
             | Self::Recovers(_) => {}
         }

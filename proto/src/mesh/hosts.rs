@@ -37,6 +37,17 @@ impl Mesh {
         }
     }
 
+    /// Whether the operator is away, and only this peer has changed system files. An upgrade changes them everywhere.
+    pub(super) fn has_changed_alone(&self, peer: NodeId) -> bool {
+        let has_changes = |seen: Option<&IntegritySeen>| seen.is_some_and(|seen| seen.count > 0);
+        let changed = |node: &NodeId| {
+            has_changes(self.rows.get(node).and_then(|row| self.state.integrity_in(&row.report)))
+        };
+        self.state.absence.is_some()
+            && !has_changes(self.host.integrity.as_deref())
+            && self.peers().filter(changed).eq([peer])
+    }
+
     /// Whether a peer's last report shows a change that may let somebody log in, or it has accepted a wrong key.
     pub(super) fn has_changed_access(&self, peer: NodeId) -> bool {
         let seen = self.rows.get(&peer).and_then(|row| self.state.integrity_in(&row.report));

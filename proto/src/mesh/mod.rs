@@ -22,8 +22,9 @@ mod sanctions;
 mod serving;
 mod status;
 mod upgrading;
+mod upkeep;
 
-pub use event::{Effect, Event, Now, RaftFacts, Serving, Task, Uplink};
+pub use event::{Effect, Event, Now, RaftFacts, Serving, Task, UpkeepEvent, Uplink};
 pub use sanctions::StoredIsolation;
 pub use serving::records::Records;
 pub use serving::shutdown::survives_restart;
@@ -41,6 +42,7 @@ use crate::memory::{Memories, Memory, RecentStates, RollbackCheck};
 use crate::message::Message;
 use crate::readiness::ReadyWhen;
 use crate::report::certificates::{CertificateClaim, CertificateSeen};
+use crate::report::upkeep::UpkeepSeen;
 use crate::report::{GateSeen, NodeFault, Report, ServiceSeen};
 use crate::routing::RoutingSeen;
 use crate::rules::Rule;
@@ -128,6 +130,7 @@ pub struct Mesh {
     backups: BTreeMap<Name, BackupSeen>,
     files: BTreeMap<Name, FilesSeen>,
     host: hosts::Host,
+    upkeep: UpkeepSeen,
     access_checks: evidence::access_checks::AccessChecks,
     gate: GateSeen,
     faults: BTreeSet<NodeFault>,
@@ -190,6 +193,7 @@ impl Mesh {
             backups: BTreeMap::new(),
             files: BTreeMap::new(),
             host: hosts::Host::default(),
+            upkeep: UpkeepSeen::default(),
             access_checks: evidence::access_checks::AccessChecks::default(),
             gate: start.gate,
             faults: BTreeSet::new(),
@@ -301,6 +305,7 @@ impl Mesh {
             Event::Forwarder(seen) => self.take_forwarder(seen),
             Event::Backup { name, seen } => self.take_backup(name, *seen),
             Event::Files { name, seen } => self.take_files(name, *seen),
+            Event::Upkeep(event) => self.take_upkeep(*event),
             Event::Firewall(seen) => self.take_firewall(seen),
             Event::Integrity(seen) => self.take_integrity(seen),
             Event::Listening(ports) => self.take_listening(ports),

@@ -116,6 +116,10 @@ pub(super) fn ending(inventory: &Inventory, kind: &IncidentKind) -> Option<Incid
         | IncidentKind::Access(_)
         | IncidentKind::LoginFails(_)
         | IncidentKind::OpenPorts(_)
+        | IncidentKind::Rebuild(_)
+        | IncidentKind::Locked(_)
+        | IncidentKind::Configuration(_)
+        | IncidentKind::ErrorPage(_)
         | IncidentKind::Isolated(_) => None,
     }
 }

@@ -1,7 +1,8 @@
 //! Proposes incident lines: opens an incident when a problem persists, and closes it when the problem ends.
 
 use super::{
-    alarms, backups, certificates, databases, digests, files, forwarders, host_keys, hosts, routing,
+    alarms, backups, certificates, databases, digests, error_pages, files, forwarders, host_keys, hosts,
+    routing, upkeep,
 };
 use crate::codec;
 use crate::command::Command;
@@ -47,6 +48,8 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     current.extend(databases::current(state, inventory));
     current.extend(backups::current(state, inventory));
     current.extend(files::current(state, inventory));
+    current.extend(upkeep::current(state, inventory));
+    current.extend(error_pages::current(state, inventory));
     // A new mesh has its first site a moment before it has the version for that site's incidents.
     current.retain(|(kind, _)| {
         codec::encode(kind, COMMAND_FRAME_BYTES_MAX).is_ok_and(|frame| state.version.has(&frame))
@@ -92,6 +95,8 @@ fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> 
         | IncidentKind::Integrity(_)
         | IncidentKind::Access(_)
         | IncidentKind::OpenPorts(_)
+        | IncidentKind::Rebuild(_)
+        | IncidentKind::Configuration(_)
         | IncidentKind::Database(_) => {
             let line = Line::new(state.version, 0, incident_text.clone());
             incident.lines_dropped == 0 && incident.lines.iter().all(|told| !told.repeats(&line))
@@ -118,6 +123,8 @@ fn is_news(state: &State, kind: &IncidentKind, incident_text: &IncidentText) -> 
         | IncidentKind::Certificate(..)
         | IncidentKind::ForwardingFailed(_)
         | IncidentKind::DatabaseDown(_)
+        | IncidentKind::Locked(_)
+        | IncidentKind::ErrorPage(_)
         | IncidentKind::Isolated(_) => false,
     }
 }
@@ -195,6 +202,7 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         | IncidentKind::Access(node)
         | IncidentKind::LoginFails(node)
         | IncidentKind::OpenPorts(node)
+        | IncidentKind::Locked(node)
         | IncidentKind::Isolated(node)
             if !state.members.contains_key(node) =>
         {
@@ -267,6 +275,12 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         }
         IncidentKind::LoginFails(node) => hosts::login_ending(state, inventory, *node),
         IncidentKind::OpenPorts(node) => hosts::ports_ending(state, inventory, *node),
+        // The last step closes it. A line that is committed after that step opens another one.
+        IncidentKind::Rebuild(old) => state.rebuild_of(*old).is_none().then_some(IncidentText::RebuildEnded),
+        // The node that asks the provider may be silent, so the locked server must be back, too.
+        IncidentKind::Locked(node) => inventory.is_up(*node).then_some(IncidentText::Unlocked),
+        IncidentKind::Configuration(name) => upkeep::configuration_ending(state, name),
+        IncidentKind::ErrorPage(name) => error_pages::ending(state, inventory, name),
         IncidentKind::Backup(name) => backups::ending(state, inventory, name),
         IncidentKind::Files(name) => files::ending(state, inventory, name),
         IncidentKind::ForwardingFailed(node) => forwarders::ending(state, inventory, *node),

@@ -4,6 +4,7 @@
 
 use crate::id::{Name, NodeId};
 use crate::liveness::Liveness;
+pub use crate::report::serves;
 use crate::report::{Report, ServiceSeen};
 use crate::sign::Signed;
 use crate::site::{EndpointSpec, Site};
@@ -87,12 +88,4 @@ impl Inventory {
             }
         })
     }
-}
-
-/// Whether a report shows all services of an endpoint as healthy.
-#[must_use]
-pub fn serves(report: &Report, spec: &EndpointSpec) -> bool {
-    spec.services.iter().all(|wanted| {
-        report.services.iter().any(|(name, seen)| name == wanted && *seen == ServiceSeen::Healthy)
-    })
 }

@@ -11,6 +11,7 @@ mod backups;
 mod certificates;
 mod databases;
 mod digests;
+mod error_pages;
 mod fences;
 mod files;
 mod forwarders;
@@ -24,6 +25,7 @@ mod membership;
 mod plans;
 mod probation;
 mod routing;
+mod upkeep;
 pub mod what_if;
 
 pub(crate) use digests::differs;
@@ -57,6 +59,7 @@ pub fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Command> 
     commands.extend(addresses::plan(state, inventory));
     commands.extend(probation::plan(state, inventory, unix_ms));
     commands.extend(invitations::plan(state, inventory));
+    commands.extend(upkeep::plan(state, inventory, unix_ms));
     commands.extend(incidents::plan(state, inventory, unix_ms));
     commands.extend(hosts::plan(state, inventory));
     commands.truncate(PROPOSALS_MAX);

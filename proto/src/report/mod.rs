@@ -7,9 +7,11 @@
 //! before it in the same incarnation.
 
 pub mod certificates;
+pub mod forecast;
 pub mod history;
 pub mod outside;
 pub mod routing;
+pub mod upkeep;
 
 use crate::backup::BackupSeen;
 use crate::codec::versions::is_default;
@@ -29,10 +31,12 @@ use crate::outside::{HostKey, HostKeyCheck, Ssh};
 use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
 use crate::sign::{Signed, Statement};
+use crate::site::EndpointSpec;
 use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use upkeep::{ConfigurationSeen, UpkeepSeen};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
@@ -86,6 +90,8 @@ pub struct Report {
     pub integrity: Option<Box<IntegritySeen>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub access: Option<Box<AccessSeen>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub upkeep: Option<Box<UpkeepSeen>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -255,7 +261,7 @@ impl Report {
         const REASON_BYTES_MAX: usize = 100;
         (self.certificates, self.certificate_claim) = (Vec::new(), None);
         (self.backups, self.files) = Default::default();
-        (self.firewall, self.access) = (None, None);
+        (self.firewall, self.access, self.upkeep) = (None, None, None);
         for seen in self.integrity.iter_mut() {
             seen.updates.clear();
             seen.changes.truncate(1);
@@ -279,6 +285,11 @@ impl Report {
     #[must_use]
     pub fn database(&self, name: &Name) -> Option<&DatabaseSeen> {
         self.databases.as_ref()?.copies.get(name)
+    }
+
+    #[must_use]
+    pub fn configuration(&self, name: &Name) -> Option<&ConfigurationSeen> {
+        self.upkeep.as_ref()?.configuration.get(name)
     }
 
     /// What is wrong with a database or the relay on this server, whose name is `node`, and what to do.
@@ -312,6 +323,14 @@ impl Report {
 impl Statement for Report {
     const CONTEXT: &'static str = "stead report v1";
     const BYTES_MAX: usize = REPORT_FRAME_BYTES_MAX - 256;
+}
+
+/// Whether a report shows all services of an endpoint as healthy.
+#[must_use]
+pub fn serves(report: &Report, spec: &EndpointSpec) -> bool {
+    spec.services.iter().all(|wanted| {
+        report.services.iter().any(|(name, seen)| name == wanted && *seen == ServiceSeen::Healthy)
+    })
 }
 
 /// The hash by which the next report refers to this one.

@@ -118,15 +118,30 @@ impl CertificateSpec {
         } else if self.group.is_some() && self.directory.is_none() {
             report_error("group", "only root can enter /etc/stead; add for example directory = \"/var/lib/stead-certificates/www\"".into());
         }
-        match &self.reload {
-            Some(Reload::Unit(unit)) if !is_word(unit) => {
+        self.reload.iter().for_each(|reload| reload.check(report_error));
+    }
+}
+
+impl Reload {
+    /// The command that carries it out. A stopped unit stays stopped, and reads the files when it starts.
+    #[must_use]
+    pub fn command(&self) -> Vec<String> {
+        match self {
+            Self::Unit(unit) => ["systemctl", "try-reload-or-restart", "--", unit].map(String::from).into(),
+            Self::Command(command) => command.clone(),
+        }
+    }
+
+    pub(super) fn check(&self, report_error: &mut impl FnMut(&str, String)) {
+        match self {
+            Self::Unit(unit) if !is_word(unit) => {
                 report_error("reload.unit", "write a unit's name, such as \"nginx.service\"".into());
             }
-            Some(Reload::Command(command)) if !is_command(command) => report_error(
+            Self::Command(command) if !is_command(command) => report_error(
                 "reload.command",
                 format!("begin with an absolute path, and keep the command below {COMMAND_BYTES_MAX} bytes"),
             ),
-            Some(Reload::Unit(_) | Reload::Command(_)) | None => {}
+            Self::Unit(_) | Self::Command(_) => {}
         }
     }
 }
@@ -146,7 +161,7 @@ fn is_word(text: &str) -> bool {
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte))
 }
 
-fn is_command(words: &[String]) -> bool {
+pub(super) fn is_command(words: &[String]) -> bool {
     words.first().is_some_and(|program| program.starts_with('/'))
         && words.iter().map(|word| word.len() + 1).sum::<usize>() <= COMMAND_BYTES_MAX
         && words.iter().all(|word| !word.contains('\0'))

@@ -6,6 +6,7 @@
 pub mod backup;
 pub mod bans;
 pub mod certificate;
+pub mod configuration;
 pub mod database;
 pub mod dns;
 pub mod fence;
@@ -15,8 +16,11 @@ pub mod floating_ip;
 pub mod guard;
 pub mod health;
 pub mod integrity;
+pub mod public;
+pub mod rebuild;
 mod watch;
 
+pub use public::HoldingText;
 pub use watch::Watch;
 pub(crate) mod recipients;
 pub mod service;
@@ -32,6 +36,7 @@ use crate::limits::{COMMAND_BYTES_MAX, ENDPOINTS_MAX, LEASE_MAX, LEASE_MIN, SERV
 use crate::recipients::Channel;
 use crate::service::{Service, is_host};
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, BTreeSet},
     format,
     string::String,
@@ -67,6 +72,14 @@ pub struct Site {
     pub firewall: Option<firewall::Firewall>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub integrity: integrity::IntegrityPolicy,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub configuration: BTreeMap<Name, configuration::ConfigurationSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rebuild: Option<Box<rebuild::RebuildPolicy>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub status: Option<Box<public::StatusPageSpec>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub abuse: Option<Box<public::AbuseSpec>>,
     /// A field of a simulated later release.
     #[cfg(feature = "next")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -123,26 +136,6 @@ impl Driver {
         match (self, next) {
             (Self::Dns(_), Self::Dns(_)) => true,
             (Self::Vip | Self::Exec(_) | Self::Dns(_) | Self::FloatingIp(_), _) => self == next,
-        }
-    }
-}
-
-/// The content of the holding page.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HoldingText {
-    pub title: String,
-    pub message: String,
-    /// The value of the `Retry-After` header.
-    pub retry_after_s: u32,
-}
-
-impl Default for HoldingText {
-    fn default() -> Self {
-        Self {
-            title: "Back in a moment".into(),
-            message: "This site is being repaired. Nothing is lost; please try again in a few minutes."
-                .into(),
-            retry_after_s: 120,
         }
     }
 }
@@ -234,6 +227,10 @@ impl Site {
         self.firewall.iter().for_each(|firewall| firewall.check(self, &mut report_error));
         self.integrity.check(&mut report_error);
         self.watch.check(&mut report_error);
+        configuration::check(self, &mut report_error);
+        self.rebuild.iter().for_each(|policy| policy.check(self, &mut report_error));
+        self.status.iter().for_each(|spec| spec.check(self, &mut report_error));
+        self.abuse.iter().for_each(|spec| spec.check(self, &mut report_error));
         errors.extend(self.guard.check());
         errors.extend(self.fence.iter().flat_map(FencePolicy::check));
         errors.extend(recipients::check(&self.notify));
@@ -399,13 +396,7 @@ impl EndpointSpec {
             }
         }
         self.forward.iter().for_each(|forward| self.check_forward(forward, report_error));
-        for (key, text) in
-            [("holding.title", &self.holding.title), ("holding.message", &self.holding.message)]
-        {
-            if text.len() > TEXT_BYTES_MAX {
-                report_error(key, format!("keep it below {TEXT_BYTES_MAX} bytes"));
-            }
-        }
+        self.holding.check(report_error);
     }
 }
 

@@ -67,6 +67,7 @@ impl Site {
     pub fn names_port(&self, port: u16) -> bool {
         let allowed = self.firewall.iter().flat_map(|firewall| &firewall.allow).map(|rule| &rule.ports);
         port == self.ssh_port()
+            || self.status.as_ref().is_some_and(|page| page.port == port)
             || self.endpoints.values().any(|spec| spec.ports.contains(&port))
             || allowed.chain(&self.watch.ports).any(|ports| ports.contains(Ports::tcp(port)))
     }

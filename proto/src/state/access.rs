@@ -11,10 +11,17 @@ use crate::incident_text::IncidentText;
 use crate::limits::PORTS_CHECKED_MAX;
 use crate::report::Report;
 use crate::text::bounded_text;
-use alloc::{collections::BTreeSet, string::String, vec::Vec};
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use sha2::{Digest as _, Sha256};
 
 impl State {
+    /// The lines of `authorized_keys` for all nodes that are not isolated.
+    #[must_use]
+    pub fn login_keys(&self) -> Vec<String> {
+        let members = self.members.values().filter(|member| !self.is_isolated(member.id));
+        members.map(|it| format!("{} stead-{}", authorized_key(&it.key), it.name)).collect()
+    }
+
     /// The verdict on `node`, from one recent report of each server.
     #[must_use]
     pub fn judge_access<'r>(&self, node: NodeId, reports: impl Iterator<Item = &'r Report>) -> AccessVerdict {

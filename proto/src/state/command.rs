@@ -135,6 +135,21 @@ pub enum Command {
     },
     /// Records the updates that a server's report offers for its baseline.
     Baseline(Signed<Report>),
+    /// Ends an absence that has run out, by the clocks in these reports.
+    EndAbsence { reports: Vec<Signed<Report>>, unix_ms: u64 },
+    /// Takes the next step in replacing a server.
+    Rebuild {
+        old: NodeId,
+        /// Of the voters, the builder and the new server.
+        reports: Vec<Signed<Report>>,
+        unix_ms: u64,
+    },
+    /// Takes the next step in the rollout of configuration files.
+    Rollout {
+        name: Name,
+        /// Of the servers that are up.
+        reports: Vec<Signed<Report>>,
+    },
 }
 
 /// Why a plan may replace its parent.

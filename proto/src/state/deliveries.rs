@@ -46,6 +46,8 @@ impl State {
             | IncidentKind::DatabaseDown(_)
             | IncidentKind::Backup(_)
             | IncidentKind::Files(_)
+            | IncidentKind::Configuration(_)
+            | IncidentKind::ErrorPage(_)
             | IncidentKind::Trial => format!("{kind}"),
             IncidentKind::NodeLost(node) => format!("node {} lost", name(node)),
             IncidentKind::ServiceDown(node, service) => format!("service {service} fails on {}", name(node)),
@@ -72,6 +74,8 @@ impl State {
             IncidentKind::Access(node) => format!("SSH access to {} changed", name(node)),
             IncidentKind::LoginFails(node) => format!("SSH logins to {} fail", name(node)),
             IncidentKind::OpenPorts(node) => format!("{} has unexpected open ports", name(node)),
+            IncidentKind::Rebuild(node) => format!("rebuild of {}", name(node)),
+            IncidentKind::Locked(node) => format!("{} is locked by its provider", name(node)),
             IncidentKind::Copied(node) => format!("another server has the key of {}", name(node)),
             IncidentKind::OrderRefused(key) => match self.operators.get(key) {
                 Some(operator) => format!("command of operator {} refused", operator.name),

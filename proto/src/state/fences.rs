@@ -54,7 +54,7 @@ impl State {
         let agrees = |report: &&Report| {
             self.config.voters.contains(&report.from)
                 && report.isolated.contains(&node)
-                && (not_before..policy.until_unix_ms).contains(&report.unix_ms)
+                && (not_before..self.fence_until_unix_ms(policy)).contains(&report.unix_ms)
         };
         let mut clocks: Vec<u64> = reports.into_iter().filter(agrees).map(|report| report.unix_ms).collect();
         if clocks.len() < self.config.majority() {

@@ -86,6 +86,14 @@ pub enum IncidentKind {
     LoginFails(NodeId),
     /// A node has open ports that the site does not name.
     OpenPorts(NodeId),
+    /// A node is being replaced by a new machine.
+    Rebuild(NodeId),
+    /// Its provider has locked a node's machine.
+    Locked(NodeId),
+    /// Configuration files failed on a node.
+    Configuration(Name),
+    /// The visitors of an endpoint see the error page.
+    ErrorPage(Name),
 }
 
 impl fmt::Display for IncidentKind {
@@ -126,6 +134,10 @@ impl fmt::Display for IncidentKind {
             Self::Access(node) => write!(f, "SSH access to node {node} changed"),
             Self::LoginFails(node) => write!(f, "SSH logins to node {node} fail"),
             Self::OpenPorts(node) => write!(f, "node {node} has unexpected open ports"),
+            Self::Rebuild(node) => write!(f, "rebuild of node {node}"),
+            Self::Locked(node) => write!(f, "node {node} is locked by its provider"),
+            Self::Configuration(name) => write!(f, "the configuration files {name} need attention"),
+            Self::ErrorPage(endpoint) => write!(f, "visitors of {endpoint} see the error page"),
             Self::Recovery => f.write_str("the mesh was recovered"),
             Self::OrderRefused(key) => write!(f, "operator command refused (key {key:?})"),
         }

@@ -288,6 +288,31 @@ sentences! {
             = "add the ports that you need to `ports` under [watch]. Close the others: see `stead firewall suggest`. If you do not \
                know a program, see `stead inspect {node}`";
         PortsNamed = "the site names all open ports";
+
+        // Absences, rebuilds and rollouts.
+        AbsenceBegun { by: Name, days: u64 } = "{by} is away for {days} days. Until then the mesh may do more by itself";
+        AbsenceEnded = "the absence has ended";
+        RebuildBegun { name: Name, by: String } = "{by} creates a new server to replace {name}";
+        RebuildDelayed { node: String, why: String } = "{node} keeps trying: {why}";
+        RebuildCreated { machine: String } = "the machine {machine} was created";
+        RebuildJoined { name: Name } = "the new server has joined as {name}, and the old one is removed";
+        RebuildWaits { node: String, what: String } = "{node} may not take over until it has {what}";
+        RebuildDone { name: Name } = "the new {name} is ready. The old machine still exists: delete it at its provider";
+        RebuildUnneeded { name: Name, machine: String }
+            = "{name} is back, and stays. If your provider has a machine {machine}, delete it";
+        RebuildNeverJoined { machine: String }
+            = "the machine {machine} has not joined within an hour. See /var/log/cloud-init-output.log on it, then delete it";
+        RebuildCancelled { machine: String } = "the rebuild was cancelled. If your provider has a machine {machine}, delete it";
+        RebuildEnded = "the rebuild has ended";
+        Locked { provider: String, node: String }
+            = "{provider} has locked {node}. Read its message about abuse or payment, and answer soon. `stead abuse-report` \
+               writes a statement";
+        Unlocked = "no provider reports the server as locked any more";
+        RolloutFailed { node: String, why: String }
+            = "the new files failed on {node}, so all servers keep the earlier ones. Correct them, and run `stead apply` again: {why}";
+        ConfigurationFails { node: String, why: String } = "{node} cannot use the files: {why}";
+        ConfigurationWorks = "the site's version of the files is in use";
+        ErrorPage = "visitors see the error page, because no server has healthy services. See `stead services`";
     }
 }
 

@@ -48,9 +48,7 @@ impl State {
         if until_unix_ms.saturating_sub(unix_ms) > TICKET_VALID_MS_MAX {
             return Err(Reason::TicketTooLong.into());
         }
-        let is_nodes =
-            self.members.values().any(|member| member.key == key) || self.former_keys.contains(&key);
-        if is_nodes || self.operators.contains_key(&key) || !sign::is_key(&key) {
+        if !self.may_be_ticket(&key) {
             return Err(Reason::NoTicketKey.into());
         }
         self.check_votes(None, *role)?;
@@ -64,11 +62,28 @@ impl State {
         }
         let invited =
             IncidentText::Invited { by: by.name.clone(), name: name.clone(), role: role.as_str().into() };
+        self.add_ticket(index, key, invitation, serial)?;
+        self.note(index, &IncidentKind::Roster, unix_ms, invited);
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn may_be_ticket(&self, key: &PublicKey) -> bool {
+        let is_nodes =
+            self.members.values().any(|member| member.key == *key) || self.former_keys.contains(key);
+        !is_nodes && !self.operators.contains_key(key) && sign::is_key(key)
+    }
+
+    pub(super) fn add_ticket(
+        &mut self,
+        index: u64,
+        key: PublicKey,
+        invitation: Invitation,
+        serial: u64,
+    ) -> Result<(), Refusal> {
         let guest = format!("ticket-{index}").parse().map_err(|_| Refusal::Unreadable)?;
         self.operators.insert(key, Operator { name: guest, role: OperatorRole::Viewer, serial });
         self.invitations.insert(key, Invitation { used: false, ..invitation });
-        self.note(index, &IncidentKind::Roster, unix_ms, invited);
-        Ok(Outcome::Done)
+        Ok(())
     }
 
     /// Whether `act` is the one admission that the ticket `key` allows.
@@ -128,7 +143,7 @@ impl State {
         unused.iter().for_each(|key| self.withdraw(key));
     }
 
-    fn withdraw(&mut self, key: &PublicKey) {
+    pub(super) fn withdraw(&mut self, key: &PublicKey) {
         self.invitations.remove(key);
         self.operators.remove(key);
     }

@@ -3,6 +3,7 @@
 //! **Invariant.** A pure function of genesis and the log: integers, ordered maps, no clock. Each applied
 //! entry folds into [`State::digest`], so that two nodes can tell by 32 bytes whether they agree.
 
+mod absence;
 mod access;
 mod addresses;
 mod apply;
@@ -31,10 +32,14 @@ mod plans;
 mod probation;
 pub mod readiness;
 pub mod reason;
+mod rebuilds;
 mod recover;
 pub mod recovery;
+mod rollouts;
 pub mod roster;
 pub mod seed;
+pub mod ticket;
+pub mod upkeep;
 mod version;
 mod voters;
 
@@ -57,6 +62,7 @@ use crate::plan::Plan;
 use crate::recovery::Recovered;
 use crate::roster::{Member, Operator, Standing};
 use crate::site::{EndpointSpec, Site};
+use crate::upkeep::{Absence, Rebuild, Rollout};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     string::String,
@@ -120,6 +126,14 @@ pub struct State {
     pub trial: Option<(u64, FirewallTrial)>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub baselines: Baselines,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub absence: Option<Absence>,
+    /// The most recent rebuilds, oldest first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rebuilds: Vec<Rebuild>,
+    /// See [`State::rollout`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rollouts: BTreeMap<Name, Rollout>,
 }
 
 /// One version of the site.
@@ -173,6 +187,9 @@ impl State {
             backups: BTreeMap::new(),
             trial: None,
             baselines: Baselines::default(),
+            absence: None,
+            rebuilds: Vec::new(),
+            rollouts: BTreeMap::new(),
         }
     }
 
@@ -195,7 +212,7 @@ impl State {
     /// A node's name, or its ID if it is not in the roster.
     #[must_use]
     pub fn name_of(&self, node: NodeId) -> String {
-        self.members.get(&node).map_or_else(|| alloc::format!("{node}"), |m| m.name.as_str().into())
+        self.member_or_replaced(node).map_or_else(|| alloc::format!("{node}"), |m| m.name.as_str().into())
     }
 
     #[must_use]

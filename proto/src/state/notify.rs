@@ -127,6 +127,8 @@ impl IncidentKind {
             | Self::Integrity(_)
             | Self::Access(_)
             | Self::LoginFails(_)
+            | Self::Locked(_)
+            | Self::ErrorPage(_)
             | Self::Demoted(_) => true,
             Self::Move(_)
             | Self::NodeLost(_)
@@ -145,6 +147,8 @@ impl IncidentKind {
             | Self::Backup(_)
             | Self::Files(_)
             | Self::OpenPorts(_)
+            | Self::Rebuild(_)
+            | Self::Configuration(_)
             | Self::Trial => false,
         }
     }

@@ -99,6 +99,8 @@ pub enum Act {
     ExpectFiles(Vec<Digest>),
     /// Hold back the incident about a node's system files, until that time or the next [`Act::AcceptFiles`].
     AnnounceChanges { node: NodeId, until_unix_ms: u64 },
+    /// Begin an absence that lasts until this Unix time in milliseconds, or end it.
+    Away(Option<u64>),
 }
 
 /// The steps of a drill.
@@ -139,6 +141,7 @@ impl Act {
             | Self::AcceptFiles { .. }
             | Self::ExpectFiles(_)
             | Self::AnnounceChanges { .. }
+            | Self::Away(_)
             | Self::Remove(_) => OperatorRole::Admin,
         }
     }
@@ -170,6 +173,7 @@ impl Act {
             Self::AcceptFiles { .. } => "accept-files",
             Self::ExpectFiles(_) => "expect-files",
             Self::AnnounceChanges { .. } => "announce-changes",
+            Self::Away(_) => "away",
         }
     }
 }

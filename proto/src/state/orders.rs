@@ -15,6 +15,7 @@ use crate::sentences::{Listed, has_codes};
 use crate::sign::Signed;
 use crate::site::{SettingError, Site};
 use crate::text::bounded_text;
+use crate::upkeep::Rollout;
 use alloc::{
     format,
     string::{String, ToString},
@@ -65,7 +66,11 @@ impl State {
             Act::Rollback { base, to } => self.roll_back((index, base), to, &operator, unix_ms)?,
             Act::Move { endpoint, to } => self.move_to(index, &endpoint, to, &operator, unix_ms)?,
             Act::Drain { node, drained } => self.set_standing(index, node, drained, &operator, unix_ms)?,
-            Act::Admit(member) => self.admit(index, *member, &operator, unix_ms)?,
+            Act::Admit(member) => match self.replaced_by_ticket(&key) {
+                Some(old) => self.admit_replacement(index, old, *member, unix_ms)?,
+                None => self.admit(index, *member, &operator, unix_ms)?,
+            },
+            Act::Away(until_unix_ms) => self.set_absence(index, until_unix_ms, &operator, unix_ms)?,
             Act::Readmit { old, member } => self.readmit(index, old, *member, &operator, unix_ms)?,
             Act::SetRole { node, role } => self.set_role(index, node, role, &operator, unix_ms)?,
             Act::Remove(node) => self.remove(index, node, &operator, unix_ms)?,
@@ -144,6 +149,13 @@ impl State {
         self.drop_plans_that_do_not_fit(&site);
         self.databases.retain(|name, _| site.databases.contains_key(name));
         self.backups.retain(|name, _| site.backups.contains_key(name));
+        // A version that failed gets another try if it is applied again after a different one.
+        self.rollouts.retain(|name, _| site.configuration.contains_key(name));
+        for (name, rollout) in &mut self.rollouts {
+            if site.configuration.get(name).is_some_and(|spec| spec.tree.digest != rollout.digest) {
+                *rollout = Rollout { stable: rollout.stable.clone(), ..Rollout::default() };
+            }
+        }
         if site.fence != self.site.fence {
             self.fences_spent = 0;
         }

@@ -237,6 +237,10 @@ sentences! {
         FirewallUntried = "these firewall rules are not on trial, perhaps because another operator is trying others: run the command again";
         BaselineOutdated = "the report does not fit the current baseline";
         BaselineFull = "there are too many files to remember: add directories to `ignore` under [integrity]";
+
+        // Absences.
+        AbsenceTooLong = "an absence lasts 90 days at most";
+        NotDue = "the servers' reports do not justify this step";
     }
 }
 

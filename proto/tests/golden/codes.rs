@@ -23,7 +23,7 @@ fn text() -> String {
     "b".into()
 }
 
-pub(crate) fn reasons() -> [(&'static str, Reason); 86] {
+pub(crate) fn reasons() -> [(&'static str, Reason); 88] {
     every!(Reason:
         NoSuchNode { node: NodeId(300) };
         NoSuchEndpoint { endpoint: name("www") };
@@ -111,10 +111,12 @@ pub(crate) fn reasons() -> [(&'static str, Reason); 86] {
         FirewallUntried;
         BaselineOutdated;
         BaselineFull;
+        AbsenceTooLong;
+        NotDue;
     )
 }
 
-pub(crate) fn remarks() -> [(&'static str, IncidentText); 121] {
+pub(crate) fn remarks() -> [(&'static str, IncidentText); 139] {
     every!(IncidentText:
         TooLong;
         Moved { from: text(), to: text(), cause: Cause::TwoVoters };
@@ -237,6 +239,24 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 121] {
         PortOpen { node: text(), port: 300, program: text() };
         PortsAdvice { node: text() };
         PortsNamed;
+        AbsenceBegun { by: name("www"), days: 300 };
+        AbsenceEnded;
+        RebuildBegun { name: name("www"), by: text() };
+        RebuildDelayed { node: text(), why: text() };
+        RebuildCreated { machine: text() };
+        RebuildJoined { name: name("www") };
+        RebuildWaits { node: text(), what: text() };
+        RebuildDone { name: name("www") };
+        RebuildUnneeded { name: name("www"), machine: text() };
+        RebuildNeverJoined { machine: text() };
+        RebuildCancelled { machine: text() };
+        RebuildEnded;
+        Locked { provider: text(), node: text() };
+        Unlocked;
+        RolloutFailed { node: text(), why: text() };
+        ConfigurationFails { node: text(), why: text() };
+        ConfigurationWorks;
+        ErrorPage;
     )
 }
 

@@ -15,7 +15,7 @@ use crate::parts::{self, CLUSTER, UNIX_MS, key, made_of, member, name, public, s
 use crate::sample::{Samples, every};
 use crate::{notify, reports, sites, tribunal};
 
-fn acts() -> [(&'static str, Act); 23] {
+fn acts() -> [(&'static str, Act); 24] {
     every!(Act:
         Apply { base: 1, site: Box::new(sites::site()), text: "[service.http]\nport = 8080\n".into() };
         Rollback { base: 300, to: 2 };
@@ -40,6 +40,7 @@ fn acts() -> [(&'static str, Act); 23] {
         AcceptFiles { node: NodeId(300), updates: crate::hosts::seen().updates };
         ExpectFiles(vec![[7; 32]]);
         AnnounceChanges { node: NodeId(300), until_unix_ms: UNIX_MS };
+        Away(Some(UNIX_MS));
     )
 }
 
@@ -80,7 +81,7 @@ pub(crate) fn signed_order() -> Signed<Order> {
     signed(Act::Remove(NodeId(300)))
 }
 
-fn matters() -> [(&'static str, IncidentKind); 33] {
+fn matters() -> [(&'static str, IncidentKind); 37] {
     every!(IncidentKind:
         Move(name("www"));
         Vacant(name("www"));
@@ -115,6 +116,10 @@ fn matters() -> [(&'static str, IncidentKind); 33] {
         Access(NodeId(300));
         LoginFails(NodeId(300));
         OpenPorts(NodeId(300));
+        Rebuild(NodeId(300));
+        Locked(NodeId(300));
+        Configuration(name("web"));
+        ErrorPage(name("www"));
     )
 }
 
@@ -134,7 +139,7 @@ fn note(matter: IncidentKind) -> Command {
     Command::Note { matter, text: "nobody reaches it".into(), closes: true, unix_ms: UNIX_MS, remark: None }
 }
 
-fn commands() -> [(&'static str, Command); 16] {
+fn commands() -> [(&'static str, Command); 19] {
     let [_, _, _, (_, change), ..] = parts::changes();
     every!(Command:
         Order(signed_order());
@@ -171,6 +176,9 @@ fn commands() -> [(&'static str, Command); 16] {
         Address { node: NodeId(300), address: [192, 0, 2, 10].into(), reports: reports::signed() };
         Database { database: name("main"), by: NodeId(300), reports: reports::signed(), unix_ms: UNIX_MS };
         Baseline(reports::signed().remove(0));
+        EndAbsence { reports: Vec::new(), unix_ms: UNIX_MS };
+        Rebuild { old: NodeId(300), reports: Vec::new(), unix_ms: UNIX_MS };
+        Rollout { name: name("web"), reports: Vec::new() };
     )
 }
 

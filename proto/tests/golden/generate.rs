@@ -234,6 +234,7 @@ fn report() -> impl Strategy<Value = Report> {
                     firewall: None,
                     integrity: None,
                     access: None,
+                    upkeep: None,
                     routing: Vec::new(),
                     forwarder: None,
                 }

@@ -31,6 +31,7 @@ mod sample;
 mod sites;
 mod traffic;
 mod tribunal;
+mod upkeep;
 mod views;
 
 use sample::{Sample, Samples};
@@ -59,6 +60,7 @@ pub(crate) fn all() -> Samples {
     backups::add(&mut samples);
     files::add(&mut samples);
     hosts::add(&mut samples);
+    upkeep::add(&mut samples);
     samples
 }
 

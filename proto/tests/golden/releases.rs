@@ -20,7 +20,7 @@ const APPLIED: &str = include_str!("../samples/0.1.0/applied.txt");
 const UNREADABLE: &str = include_str!("../samples/0.1.0/unreadable.txt");
 
 /// Codes that the sample lacks because `apply` never reaches them, each with the reason.
-const UNREACHED: [(&str, &str); 12] = [
+const UNREACHED: [(&str, &str); 14] = [
     ("NotOnProbation", "whoever ends a probation has found one before"),
     ("FenceByNobody", "most voters have to ask for a fence, and each of them could run it"),
     ("NoRecovery", "only said to the operator, see `State::recovery_in`"),
@@ -33,10 +33,12 @@ const UNREACHED: [(&str, &str); 12] = [
     ("FirewallUntried", "firewalls came later than the sample"),
     ("BaselineOutdated", "baselines came later than the sample"),
     ("BaselineFull", "baselines came later than the sample"),
+    ("AbsenceTooLong", "absences came later than the sample"),
+    ("NotDue", "absences came later than the sample"),
 ];
 
 /// Lines that a leader proposes in its own wording, and that other nodes store unchanged.
-const PROPOSED: [&str; 90] = [
+const PROPOSED: [&str; 108] = [
     "TooLong",
     "Vacant",
     "EndpointRemoved",
@@ -127,6 +129,24 @@ const PROPOSED: [&str; 90] = [
     "PortOpen",
     "PortsAdvice",
     "PortsNamed",
+    "AbsenceBegun",
+    "AbsenceEnded",
+    "RebuildBegun",
+    "RebuildDelayed",
+    "RebuildCreated",
+    "RebuildJoined",
+    "RebuildWaits",
+    "RebuildDone",
+    "RebuildUnneeded",
+    "RebuildNeverJoined",
+    "RebuildCancelled",
+    "RebuildEnded",
+    "Locked",
+    "Unlocked",
+    "RolloutFailed",
+    "ConfigurationFails",
+    "ConfigurationWorks",
+    "ErrorPage",
 ];
 
 /// One command and the state that it is applied to.

@@ -123,6 +123,7 @@ fn first() -> Report {
         firewall: None,
         integrity: None,
         access: None,
+        upkeep: None,
         routing: Vec::new(),
         forwarder: None,
     }
@@ -154,6 +155,7 @@ pub(crate) fn full() -> Report {
         firewall: None,
         integrity: None,
         access: None,
+        upkeep: None,
         routing: Vec::new(),
         forwarder: None,
     }

@@ -106,6 +106,7 @@ pub(crate) fn endpoints() -> Vec<EndpointSpec> {
             title: "Gleich zurück".into(),
             message: "Nothing is lost.".into(),
             retry_after_s: 120,
+            ..HoldingText::default()
         },
     };
     drivers().into_iter().enumerate().map(spec).collect()
@@ -161,6 +162,10 @@ pub(crate) fn site() -> Site {
         files: BTreeMap::new(),
         firewall: None,
         integrity: Default::default(),
+        configuration: Default::default(),
+        rebuild: None,
+        status: None,
+        abuse: None,
     }
 }
 

@@ -26,7 +26,7 @@ fn probes() -> [(&'static str, Probe); 4] {
     every!(Probe: HostKey; Ports; Content; Certificate;)
 }
 
-fn grounds() -> [(&'static str, EvidenceKind); 8] {
+fn grounds() -> [(&'static str, EvidenceKind); 9] {
     every!(EvidenceKind:
         Contradiction { one: [0x0a; 32], other: [0x0b; 32] };
         Confession { report: [0x0c; 32] };
@@ -36,6 +36,7 @@ fn grounds() -> [(&'static str, EvidenceKind); 8] {
         Silence;
         Withholding;
         AccessChanged;
+        FilesChanged;
     )
 }
 

@@ -70,6 +70,9 @@ fn state() -> State {
         backups: BTreeMap::new(),
         trial: None,
         baselines: Default::default(),
+        absence: None,
+        rebuilds: Vec::new(),
+        rollouts: BTreeMap::new(),
     }
 }
 
@@ -191,12 +194,12 @@ fn history() -> History {
     history
 }
 
-fn requests() -> [(&'static str, Request); 11] {
+fn requests() -> [(&'static str, Request); 13] {
     every!(Request: Status; StatusOf(NodeId(300)); Submit(signed_order()); Genesis; Witness(signed_order()); History(UNIX_MS); Remains; Recover(signed_order()); Snapshots(name("main"));
-        Survey(stead_proto::site::database::Installation::Container("db".into())); Inspect;)
+        Survey(stead_proto::site::database::Installation::Container("db".into())); Inspect; Forecast; Secrets;)
 }
 
-fn answers() -> [(&'static str, Answer); 11] {
+fn answers() -> [(&'static str, Answer); 13] {
     every!(Answer:
         Status(Box::new(status()));
         Committed { index: 70_001, outcome: Outcome::Site(300) };
@@ -209,6 +212,8 @@ fn answers() -> [(&'static str, Answer); 11] {
         Snapshots(vec![crate::backups::snapshot()]);
         Survey(crate::databases::SURVEY);
         Inspection(crate::hosts::inspection().into());
+        Forecast(crate::upkeep::forecast().into());
+        Secrets([("a".into(), stead_proto::notify::Secret::Here("b".into()))].into());
     )
 }
 

@@ -44,6 +44,19 @@ fn a_new_key_moves_the_site_and_is_told_even_while_another_change_is_open() {
 }
 
 #[test]
+fn during_an_absence_changed_files_demote_a_server_unless_another_has_some_too() {
+    for (changed, is_demoted) in [(1, true), (2, false)] {
+        let (mut world, _) = newest();
+        (1..=3).for_each(|node| scan(&mut world, NodeId(node), &[]));
+        (1..=changed).for_each(|node| scan(&mut world, NodeId(4 - node), &[JOB]));
+        assert!(!demoted(&world, NodeId(3)));
+        world.order(Act::Away(Some(unix_ms(&world) + 600_000)));
+        world.run_ms(5_000);
+        assert_eq!(demoted(&world, NodeId(3)), is_demoted, "{changed}");
+    }
+}
+
+#[test]
 fn an_announcement_delays_the_incident_about_files_but_not_that_about_a_key() {
     let (mut world, node) = newest();
     scan(&mut world, node, &[]);
@@ -123,7 +136,7 @@ fn only_the_rules_on_trial_can_be_applied_and_any_can_be_removed() {
     }
 }
 
-fn newest() -> (World, NodeId) {
+pub(crate) fn newest() -> (World, NodeId) {
     let (mut world, _) = settled(3);
     let holder = raise_version(&mut world);
     (world, holder)
@@ -145,7 +158,7 @@ fn scan(world: &mut World, node: NodeId, names: &[&str]) {
     }
 }
 
-const fn unix_ms(world: &World) -> u64 {
+pub(crate) const fn unix_ms(world: &World) -> u64 {
     world.now.as_ns() / 1_000_000
 }
 
@@ -153,6 +166,6 @@ fn item() -> Item {
     Item { digest: [1; 32], version: String::new() }
 }
 
-fn state(world: &World) -> State {
+pub(crate) fn state(world: &World) -> State {
     world.state_at(world.log.len())
 }

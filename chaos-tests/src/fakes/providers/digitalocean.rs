@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::machines::{self, Fenced};
+use super::machines::{self, Fenced, Rentals};
 use super::records::Numbered;
 use super::specification::OpenApi;
 use super::{Call, ProviderApi, Reply, Specified};
@@ -15,6 +15,7 @@ pub struct DigitalOcean {
     pub zone: Numbered,
     droplets: Vec<IpAddr>,
     pub fenced: Fenced,
+    pub rentals: Rentals,
     reserved: Vec<(IpAddr, Option<usize>)>,
     /// Makes action lookups return 404, as the real API does for some addresses.
     pub hides_actions: bool,
@@ -43,6 +44,8 @@ impl DigitalOcean {
         let mut shown = specified().sample("droplet");
         let network = json!({ "ip_address": self.droplets[place], "netmask": "255.255.255.0", "gateway": "192.0.2.254", "type": "public" });
         shown["id"] = json!(place);
+        (shown["name"], shown["locked"]) =
+            (json!(self.rentals.name(place)), json!(self.rentals.locked.contains(&place)));
         shown["status"] = json!(self.fenced.power(place, "active", "off"));
         shown["networks"] = json!({ "v4": [network], "v6": [] });
         shown
@@ -70,6 +73,14 @@ impl ProviderApi for DigitalOcean {
                 let all: Vec<Value> = (0..self.droplets.len()).map(|place| self.droplet(place)).collect();
                 let total = all.len();
                 done(200, json!({ "droplets": all, "links": {}, "meta": { "total": total } }))
+            }
+            ("POST", ["v2", "droplets"], _) => {
+                let id = self.rentals.create(
+                    &mut self.droplets,
+                    call.body["name"].as_str(),
+                    call.body["user_data"].as_str(),
+                );
+                done(202, json!({ "droplet": self.droplet(id), "links": { "actions": [] } }))
             }
             ("GET", ["v2", "droplets", id], _) => {
                 done(200, json!({ "droplet": self.droplet(machines::id(id)) }))

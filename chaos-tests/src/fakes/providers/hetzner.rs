@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::machines::{self, Fenced};
+use super::machines::{self, Fenced, Rentals};
 use super::specification::OpenApi;
 use super::{Call, ProviderApi, Reply, Specified};
 use crate::name_servers::ZONE;
@@ -27,6 +27,7 @@ pub struct Hetzner {
     floating: Vec<(IpAddr, Option<usize>)>,
     servers: Vec<IpAddr>,
     pub fenced: Fenced,
+    pub rentals: Rentals,
 }
 
 impl Hetzner {
@@ -76,6 +77,10 @@ impl Hetzner {
     fn shown_server(&self, place: usize) -> Value {
         let mut shown = specified().sample("server");
         shown["id"] = json!(place);
+        shown["name"] = json!(self.rentals.name(place));
+        shown["locked"] = json!(false);
+        shown["public_net"]["ipv6"]["blocked"] = json!(false);
+        shown["public_net"]["ipv4"]["blocked"] = json!(self.rentals.locked.contains(&place));
         shown["public_net"]["ipv4"]["ip"] = json!(self.servers[place]);
         shown["status"] = json!(self.fenced.power(place, "running", "off"));
         shown["public_net"]["firewalls"] =
@@ -139,6 +144,18 @@ impl ProviderApi for Hetzner {
             ("GET", ["servers"]) => {
                 let all: Vec<Value> = (0..self.servers.len()).map(|place| self.shown_server(place)).collect();
                 done(200, json!({ "servers": all, "meta": one_page(all.len()) }))
+            }
+            ("POST", ["servers"]) => {
+                let id = self.rentals.create(
+                    &mut self.servers,
+                    call.body["name"].as_str(),
+                    call.body["user_data"].as_str(),
+                );
+                let (server, action) = (self.shown_server(id), self.act(|_| ()));
+                done(
+                    201,
+                    json!({ "server": server, "action": action, "next_actions": [], "root_password": null }),
+                )
             }
             ("GET", ["servers", id]) => done(200, json!({ "server": self.shown_server(machines::id(id)) })),
             ("POST", ["servers", id, "actions", "poweroff"]) => {

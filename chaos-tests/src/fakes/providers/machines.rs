@@ -1,6 +1,6 @@
 //! Server state shared by the fake providers. A server's ID is its index.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// Power and firewalls of all servers.
@@ -25,6 +25,39 @@ impl Fenced {
     /// The provider's word for the state of a server.
     pub(super) fn power(&self, server: usize, on: &'static str, off: &'static str) -> &'static str {
         if self.off.contains(&server) { off } else { on }
+    }
+}
+
+/// The servers that were created through the API, and those that the provider has locked.
+#[derive(Clone, Debug, Default)]
+pub struct Rentals {
+    /// The name and the user data of each.
+    pub created: BTreeMap<usize, (String, String)>,
+    pub locked: BTreeSet<usize>,
+}
+
+impl Rentals {
+    /// The address of a created server.
+    #[must_use]
+    pub fn address(server: usize) -> IpAddr {
+        [203, 0, 113, u8::try_from(server).expect("a test creates few servers")].into()
+    }
+
+    /// Adds a server to `addresses`, and returns its ID.
+    pub(super) fn create(
+        &mut self,
+        addresses: &mut Vec<IpAddr>,
+        name: Option<&str>,
+        user_data: Option<&str>,
+    ) -> usize {
+        let server = addresses.len();
+        addresses.push(Self::address(server));
+        self.created.insert(server, (name.unwrap_or_default().into(), user_data.unwrap_or_default().into()));
+        server
+    }
+
+    pub(super) fn name(&self, server: usize) -> &str {
+        self.created.get(&server).map_or("older", |(name, _)| name)
     }
 }
 

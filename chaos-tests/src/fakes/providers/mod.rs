@@ -36,7 +36,7 @@ pub use hetzner::Hetzner;
 pub use http::{Call, Reply};
 pub use issuer::Issuer;
 pub use linode::Linode;
-pub use machines::{Fenced, Fleet};
+pub use machines::{Fenced, Fleet, Rentals};
 pub use ovh::Ovh;
 pub use records::Numbered;
 pub use robot::Robot;

@@ -2,9 +2,10 @@
 
 use std::net::IpAddr;
 
+use base64ct::{Base64, Encoding as _};
 use serde_json::{Value, json};
 
-use super::machines::{self, Fenced};
+use super::machines::{self, Fenced, Rentals};
 use super::records::Numbered;
 use super::specification::OpenApi;
 use super::{Call, ProviderApi, Reply, Specified};
@@ -15,6 +16,7 @@ pub struct Vultr {
     pub zone: Numbered,
     instances: Vec<IpAddr>,
     pub fenced: Fenced,
+    pub rentals: Rentals,
     reserved: Vec<(IpAddr, Option<usize>)>,
     /// The number of attach requests that fail after a detach.
     pub slowness: u32,
@@ -50,6 +52,8 @@ impl Vultr {
     fn instance(&self, place: usize) -> Value {
         let mut shown = specified().sample("instance");
         (shown["id"], shown["main_ip"]) = (json!(place.to_string()), json!(self.instances[place]));
+        shown["label"] = json!(self.rentals.name(place));
+        shown["status"] = json!(if self.rentals.locked.contains(&place) { "suspended" } else { "active" });
         shown["power_status"] = json!(self.fenced.power(place, "running", "stopped"));
         shown["firewall_group_id"] =
             self.fenced.firewalls_of(place).map(|id| id.to_string()).collect::<String>().into();
@@ -110,6 +114,16 @@ impl ProviderApi for Vultr {
             ("GET", ["instances"], _) => {
                 let all: Vec<Value> = (0..self.instances.len()).map(|place| self.instance(place)).collect();
                 Reply { status: 200, body: json!({ "instances": all, "meta": whole(all.len()) }) }
+            }
+            ("POST", ["instances"], _) => {
+                let user_data = Base64::decode_vec(call.body["user_data"].as_str().unwrap_or_default())
+                    .unwrap_or_default();
+                let id = self.rentals.create(
+                    &mut self.instances,
+                    call.body["label"].as_str(),
+                    str::from_utf8(&user_data).ok(),
+                );
+                Reply { status: 202, body: json!({ "instance": self.instance(id) }) }
             }
             ("GET", ["instances", id], _) => {
                 Reply { status: 200, body: json!({ "instance": self.instance(machines::id(id)) }) }

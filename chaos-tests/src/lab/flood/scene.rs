@@ -44,7 +44,7 @@ const VISIT_TIMEOUT: Span = Span::from_ms(900);
 /// A mesh, a victim and visitors.
 #[derive(Debug)]
 pub struct FloodLab {
-    pub(super) stage: LabMesh,
+    pub stage: LabMesh,
     pub(super) victim: Victim,
     program: PathBuf,
     floods: u32,

@@ -143,6 +143,8 @@ async fn one(
             | Answer::History(_)
             | Answer::Snapshots(_)
             | Answer::Survey(_)
+            | Answer::Forecast(_)
+            | Answer::Secrets(_)
             | Answer::Inspection(_)
             | Answer::Remains(_)
             | Answer::Recovers(_),
@@ -251,6 +253,8 @@ mod tests {
             | Request::Snapshots(_)
             | Request::Survey(_)
             | Request::Inspect
+            | Request::Forecast
+            | Request::Secrets
             | Request::Remains
             | Request::Recover(_) => {
                 panic!("unexpected request")

@@ -178,6 +178,8 @@ fn is_member(state: &State, args: &AdmitArgs, key: Option<PublicKey>) -> Result<
              a new key",
             one.name
         ))),
+        // The ticket of a rebuild takes the name over.
+        (None, Some(other)) if state.rebuild_of(other.id).is_some() => Ok(false),
         (None, Some(other)) => Err(Failure::Usage(format!(
             "there is already a server {name} ({}). To replace it, run `stead remove {name}`, then \
              `stead admit {name}={address} --out DIR`. To add a server, choose another name",

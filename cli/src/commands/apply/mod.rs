@@ -15,6 +15,7 @@ use crate::submit::SubmitError;
 use clap::Args;
 use serde::Serialize;
 use similar::TextDiff;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -22,6 +23,7 @@ use stead_node::dns::Findings;
 use stead_proto::command::Refusal;
 use stead_proto::id::Name;
 use stead_proto::order::Act;
+use stead_proto::site::Site;
 use stead_proto::state::State;
 
 /// Apply a site file: endpoints, services, notifications
@@ -215,7 +217,27 @@ fn difference(state: &State, args: &ApplyArgs, file: &SiteFile) -> String {
         (kept.to_string(), file.text.clone())
     };
     let (from, to) = (format!("version {}", state.site_version), args.file.display().to_string());
-    TextDiff::from_lines(&old, &new).unified_diff().header(&from, &to).to_string()
+    let mut text = TextDiff::from_lines(&old, &new).unified_diff().header(&from, &to).to_string();
+    let [old, new] = [&state.site, &file.site].map(configuration_files);
+    for path in BTreeSet::from_iter(old.keys().chain(new.keys())) {
+        let [old, new] = [&old, &new].map(|files| files.get(path).map_or("", String::as_str));
+        text += &TextDiff::from_lines(old, new)
+            .unified_diff()
+            .header(&format!("{from}: {path}"), path)
+            .to_string();
+    }
+    text
+}
+
+/// By `SECTION/PATH`.
+fn configuration_files(site: &Site) -> BTreeMap<String, String> {
+    let files = site
+        .configuration
+        .iter()
+        .flat_map(|(name, spec)| spec.tree.files.iter().map(move |file| (name, file)));
+    files
+        .map(|(name, (path, file))| (format!("{name}/{path}"), String::from_utf8_lossy(&file.bytes).into()))
+        .collect()
 }
 
 fn render(checked: &Checked) -> String {

@@ -5,7 +5,6 @@ use super::server::Server;
 use super::targets::ExistingMesh;
 use crate::agreement::Agreement;
 use crate::ask::{MeshAccess, query_all};
-use crate::commands::nodes::login_keys;
 use crate::output::note;
 use futures_util::future::join_all;
 use stead_deploy::servers::RemoteError;
@@ -30,7 +29,7 @@ pub(super) async fn install(
 
 async fn install_on(server: &mut Server, state: &State) -> Result<(), RemoteError> {
     let Some(user) = &state.site.watch.login else { return Ok(()) };
-    let lines = login_keys(state).join("\n") + "\n";
+    let lines = state.login_keys().join("\n") + "\n";
     if steps::authorize(&server.host, user, &authorized_key_options(), &lines).await? == Change::Made {
         server.changed.push("login keys");
         note(&format!("{}: installed the keys of the login checks for {user}", server.target.name));

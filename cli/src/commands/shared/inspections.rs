@@ -5,7 +5,7 @@ use crate::agreement::Answers;
 use crate::ask::ask_each;
 use crate::exit::Failure;
 use crate::progress;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use stead_proto::admin::{Answer, Request};
 use stead_proto::host::{Inspection, Listener};
@@ -45,6 +45,23 @@ pub(crate) fn open_to(state: &State, listener: &Listener) -> &'static str {
 pub(crate) fn is_of_mesh(state: &State, listener: &Listener) -> bool {
     let mut ports = state.members.values().flat_map(|member| &member.addresses).map(SocketAddr::port);
     ports.any(|port| Ports::of_mesh(port).contains(listener.ports()))
+}
+
+/// Databases and admin pages that the internet can reach. Another firewall may close them, but rarely Docker's ports.
+pub(crate) fn exposed(state: &State, inspection: &Inspection) -> BTreeSet<String> {
+    let is_open = |it: &&Listener| {
+        let may_be_closed = !inspection.other_firewalls.is_empty() && it.command() != "docker-proxy";
+        let is_meant = state.site.public_ports().contains(&it.at.port());
+        it.is_public() && open_to(state, it) == "everybody" && !may_be_closed && !is_meant
+    };
+    let advice = |it: &Listener| {
+        Some(format!(
+            "lets everybody connect to port {} ({}): make that program listen on 127.0.0.1, or see `stead firewall suggest`",
+            it.ports(),
+            it.private_service()?
+        ))
+    };
+    inspection.listeners.iter().filter(is_open).filter_map(advice).collect()
 }
 
 async fn ask(

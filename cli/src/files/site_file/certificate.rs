@@ -57,7 +57,7 @@ fn placeholder() -> (BTreeSet<String>, Dns) {
     (names, Dns { service: String::new(), zone, ttl_s: TTL_S_DEFAULT, token_file: "/".into(), server: None })
 }
 
-fn reload(table: &Table<'_>) -> Option<Reload> {
+pub(super) fn reload(table: &Table<'_>) -> Option<Reload> {
     let reload = match (table.get("unit"), table.get("command")) {
         (Some(unit), None) => unit.text().map(|unit| Reload::Unit(unit.into())),
         (None, Some(command)) => command.texts("[\"/usr/local/bin/reload\"]").map(Reload::Command),

@@ -9,7 +9,7 @@ use stead_proto::dns::{self, Dns};
 use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::Name;
 use stead_proto::limits::{LEASE_MAX, LEASE_MIN};
-use stead_proto::site::{Driver, EndpointSpec, HoldingText};
+use stead_proto::site::{Driver, EndpointSpec};
 
 /// The lease duration of each profile, in milliseconds.
 pub(super) const PROFILES: [(&str, u32); 2] = [("default", 350), ("lan", 80)];
@@ -48,7 +48,7 @@ pub(super) fn read(place: usize, table: Table<'_>) -> EndpointSpec {
     // An invalid `dns` is reported already.
     let forward = forward.filter(|_| driver.is_some());
     let lease_ms = lease(&table);
-    let holding = table.get("holding").and_then(|value| value.table()).map(holding);
+    let holding = table.get("holding").and_then(|value| value.table()).map(super::public::holding);
     table.finish();
     EndpointSpec {
         address: address.unwrap_or_else(|| placeholder_address(place)),
@@ -258,24 +258,4 @@ fn profile(value: &Value<'_>) -> Option<u32> {
         ));
     }
     known
-}
-
-fn holding(table: Table<'_>) -> HoldingText {
-    let mut holding = HoldingText::default();
-    if let Some(title) = table.get("title").and_then(|value| value.text()) {
-        holding.title = title.into();
-    }
-    if let Some(message) = table.get("message").and_then(|value| value.text()) {
-        holding.message = message.into();
-    }
-    if let Some(value) = table.get("retry_after")
-        && let Some(ms) = value.ms(1_000..=86_400_000, "2m")
-    {
-        holding.retry_after_s = ms / 1_000;
-        if ms % 1_000 != 0 {
-            value.complain("must be a whole number of seconds; write for example \"2m\"");
-        }
-    }
-    table.finish();
-    holding
 }

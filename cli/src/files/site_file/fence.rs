@@ -2,7 +2,7 @@
 
 use super::endpoint::{region, url};
 use crate::files::document::{Table, Value};
-use crate::words::{date, midnight};
+use crate::words::midnight;
 use stead_node::fence::services;
 use stead_node::floating::is_identifier;
 use stead_proto::fence::{FenceAction, FencePolicy, FenceStep};
@@ -80,9 +80,4 @@ fn until(value: &Value<'_>) -> Option<u64> {
         ));
     }
     unix_ms
-}
-
-/// Formats a date as `YYYY-MM-DD`.
-pub(super) fn day_text(unix_ms: u64) -> String {
-    date(unix_ms).split(' ').next().unwrap_or_default().into()
 }

@@ -3,10 +3,24 @@
 use crate::files::document::Table;
 use stead_proto::limits::FILES_EVERY_MS;
 use stead_proto::site::Site;
+use stead_proto::site::configuration::{ConfigurationSpec, Origin};
 use stead_proto::site::files::{FilesKind, FilesSpec};
 
 const ON_EXAMPLE: &str = "[\"a\", \"b\"]";
 const EVERY_MS_DEFAULT: u32 = 5_000;
+
+/// The section, without its files yet, if it has `from` or `git`.
+pub(super) fn configuration(table: &Table<'_>) -> Option<ConfigurationSpec> {
+    let (from, git) = (table.get("from"), table.get("git"));
+    from.as_ref().or(git.as_ref())?;
+    let text = |key| table.get(key).and_then(|value| value.text());
+    let git = git.and_then(|value| Some((value.text()?.into(), text("revision").unwrap_or("HEAD").into())));
+    let directory = from.and_then(|value| value.text()).unwrap_or(".").into();
+    let path = text("path").map(|path| path.trim_end_matches('/').into());
+    let reload = table.get("reload").and_then(|value| super::certificate::reload(&value.table()?));
+    table.finish();
+    Some(ConfigurationSpec { origin: Origin { directory, git }, path, reload, tree: Default::default() })
+}
 
 /// `None` if a key is missing or invalid. That is reported.
 pub(super) fn read(table: &Table<'_>, site: &Site) -> Option<FilesSpec> {

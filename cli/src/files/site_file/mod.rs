@@ -13,6 +13,8 @@ mod forward;
 mod guard;
 mod host;
 mod notify;
+mod public;
+mod rebuild;
 mod service;
 mod write;
 
@@ -63,10 +65,22 @@ impl SiteFile {
                     .into();
             return Err(vec![Problem { file, line: 1, key: String::new(), text }]);
         }
-        Self::parse(&file, &text)
+        Self::parse(&file, &text)?.with_configuration(path.parent().unwrap_or(Path::new(".")))
     }
 
-    /// Parses `text`. Problems refer to `file`.
+    fn with_configuration(mut self, base: &Path) -> Result<Self, Vec<Problem>> {
+        let mut problems = Vec::new();
+        for (name, spec) in &mut self.site.configuration {
+            match super::configuration::read(&spec.origin, base) {
+                Ok(tree) => spec.tree = tree.into(),
+                Err(why) => problems.push(self.lines.problem(&format!("files.{name}.from"), why)),
+            }
+        }
+        problems.extend(self.site.check().into_iter().map(|error| to_problem(&self.lines, error)));
+        if problems.is_empty() { Ok(self) } else { Err(problems) }
+    }
+
+    /// Parses `text`, and reads no other file. Problems refer to `file`.
     ///
     /// # Errors
     /// All problems in the text.
@@ -97,9 +111,17 @@ impl SiteFile {
             }
         }
         for (name, value) in root.named_tables("files") {
-            site.files.extend(
-                named(name, &value).and_then(|(name, table)| Some((name, files::read(&table, &site)?))),
-            );
+            let Some((name, table)) = named(name, &value) else { continue };
+            match files::configuration(&table) {
+                Some(spec) => drop(site.configuration.insert(name, spec)),
+                None => site.files.extend(files::read(&table, &site).map(|spec| (name, spec))),
+            }
+        }
+        if let Some(table) = root.get("rebuild").and_then(|value| value.table()) {
+            site.rebuild = rebuild::read(&table).map(Box::new);
+        }
+        if let Some(table) = root.get("status").and_then(|value| value.table()) {
+            site.status = Some(Box::new(public::status(&table)));
         }
         for (name, value) in root.named_tables("backup") {
             if let Some((name, table)) = named(name, &value)
@@ -133,6 +155,9 @@ impl SiteFile {
                 site.notify.insert(name, means);
             }
         }
+        if let Some(table) = root.get("abuse").and_then(|value| value.table()) {
+            site.abuse = public::abuse(&table, &site).map(Box::new);
+        }
         if text.len() > TEXT_BYTES_MAX {
             root.complain(
                 "",
@@ -164,6 +189,7 @@ impl SiteFile {
         let data = databases.chain(files).chain(backups);
         preferred
             .chain(fencing)
+            .chain(self.site.rebuild.iter().map(|policy| ("rebuild.by".into(), &policy.by)))
             .chain(data.flat_map(|(key, nodes)| nodes.iter().map(move |node| (key.clone(), node))))
             .filter(|(_, node)| !nodes.contains(node))
             .map(|(key, node)| {

@@ -2,9 +2,9 @@
 //!
 //! **Invariant.** The output parses to the same site.
 
-use super::fence::day_text;
 use super::guard::rate_text;
 use crate::files::document::ms_text;
+use crate::words::day;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use stead_proto::dns::Dns;
@@ -16,9 +16,12 @@ use stead_proto::notify::{Channel, Secret, Security, Style};
 use stead_proto::service::{Check, Restart, RestartHow, Service};
 use stead_proto::site::backup::{BackupSpec, Keep, Proof};
 use stead_proto::site::certificate::{CertificateSpec, Reload};
+use stead_proto::site::configuration::ConfigurationSpec;
 use stead_proto::site::database::{DatabaseSpec, Installation};
 use stead_proto::site::files::{FilesKind, FilesSpec};
 use stead_proto::site::integrity::IntegrityPolicy;
+use stead_proto::site::public::{AbuseSpec, StatusPageSpec};
+use stead_proto::site::rebuild::{RebuildPolicy, ServerSource, ServerTemplate};
 use stead_proto::site::{Driver, EndpointSpec, Site};
 
 #[must_use]
@@ -65,6 +68,10 @@ pub fn write(site: &Site) -> String {
     }
     sections.extend(site.fence.as_ref().map(fence));
     sections.extend(site.notify.iter().map(|(name, channel)| notify(name, channel)));
+    sections.extend(site.configuration.iter().map(|(name, spec)| configuration(name, spec)));
+    sections.extend(site.rebuild.as_deref().map(rebuild));
+    sections.extend(site.status.as_deref().map(status));
+    sections.extend(site.abuse.as_deref().map(abuse));
     sections.join("\n")
 }
 
@@ -78,6 +85,13 @@ impl Lines {
     fn set(&mut self, key: &str, value: impl std::fmt::Display) {
         // Writing to a string cannot fail.
         let _ = writeln!(self.0, "{key} = {value}");
+    }
+
+    /// Sets the keys that have a text.
+    fn set_texts<const N: usize>(&mut self, all: [(&str, Option<&String>); N]) {
+        for (key, text) in all {
+            text.iter().for_each(|text| self.set(key, quoted(text)));
+        }
     }
 }
 
@@ -152,6 +166,11 @@ fn endpoint(name: &Name, spec: &EndpointSpec) -> String {
     lines.set("title", quoted(&spec.holding.title));
     lines.set("message", quoted(&spec.holding.message));
     lines.set("retry_after", quoted(&format!("{}s", spec.holding.retry_after_s)));
+    lines.set_texts([("language", spec.holding.language.as_ref())]);
+    for (language, text) in &spec.holding.translations {
+        let (title, message) = (quoted(&text.title), quoted(&text.message));
+        lines.set(&format!("in.{language}"), format!("{{ title = {title}, message = {message} }}"));
+    }
     lines.0
 }
 
@@ -160,16 +179,78 @@ fn certificate(name: &Name, spec: &CertificateSpec) -> String {
     lines.set("names", list(&Vec::from_iter(spec.names.iter().cloned())));
     lines.set("dns", dns(&spec.dns));
     lines.set("ca", quoted(&spec.ca));
-    for (key, text) in
-        [("ca_root_file", &spec.ca_root_file), ("directory", &spec.directory), ("group", &spec.group)]
-    {
-        text.iter().for_each(|text| lines.set(key, quoted(text)));
+    let CertificateSpec { ca_root_file, directory, group, .. } = spec;
+    lines.set_texts([
+        ("ca_root_file", ca_root_file.as_ref()),
+        ("directory", directory.as_ref()),
+        ("group", group.as_ref()),
+    ]);
+    spec.reload.iter().for_each(|how| lines.set("reload", reload(how)));
+    lines.0
+}
+
+fn reload(reload: &Reload) -> String {
+    match reload {
+        Reload::Unit(unit) => format!("{{ unit = {} }}", quoted(unit)),
+        Reload::Command(command) => format!("{{ command = {} }}", list(command)),
     }
-    match &spec.reload {
-        Some(Reload::Unit(unit)) => lines.set("reload", format!("{{ unit = {} }}", quoted(unit))),
-        Some(Reload::Command(command)) => lines.set("reload", format!("{{ command = {} }}", list(command))),
-        None => {}
+}
+
+fn configuration(name: &Name, spec: &ConfigurationSpec) -> String {
+    let mut lines = Lines::under(&format!("[files.{}]", key(name)));
+    let (git, revision) = spec.origin.git.as_ref().map(|(url, revision)| (url, revision)).unzip();
+    lines.set_texts([
+        ("from", Some(&spec.origin.directory)),
+        ("git", git),
+        ("revision", revision),
+        ("path", spec.path.as_ref()),
+    ]);
+    spec.reload.iter().for_each(|how| lines.set("reload", reload(how)));
+    lines.0
+}
+
+fn rebuild(policy: &RebuildPolicy) -> String {
+    let mut lines = Lines::under("[rebuild]");
+    lines.set("by", quoted(policy.by.as_str()));
+    lines.set("after", quoted(&ms_text(policy.after_ms)));
+    lines.set("servers", policy.servers_max);
+    match &policy.source {
+        ServerSource::Exec(command) => lines.set("exec", list(command)),
+        ServerSource::Provider(ServerTemplate { account, region, size, image, ssh_keys }) => {
+            lines.set_texts([
+                ("create.service", Some(&account.service)),
+                ("create.token_file", Some(&account.token_file)),
+                ("create.server", account.server.as_ref()),
+                ("create.region", Some(region)),
+                ("create.size", Some(size)),
+                ("create.image", Some(image)),
+            ]);
+            lines.set("create.ssh_keys", list(ssh_keys));
+        }
     }
+    let (url, sha256) = policy.package.as_ref().map(|it| (&it.url, &it.sha256)).unzip();
+    lines.set_texts([("package.url", url), ("package.sha256", sha256), ("secrets", policy.secrets.as_ref())]);
+    lines.set("setup", quoted(&policy.setup));
+    lines.0
+}
+
+fn status(spec: &StatusPageSpec) -> String {
+    let mut lines = Lines::under("[status]");
+    lines.set("port", spec.port);
+    lines.set_texts([("title", Some(&spec.title)), ("message", Some(&spec.message))]);
+    lines.set("publish", list(&spec.publish));
+    lines.0
+}
+
+fn abuse(spec: &AbuseSpec) -> String {
+    let mut lines = Lines::under("[abuse]");
+    let (to, via) = spec.mail.as_ref().map(|(to, via)| (to, via.to_string())).unzip();
+    lines.set_texts([
+        ("name", Some(&spec.name)),
+        ("contact", Some(&spec.contact)),
+        ("to", to),
+        ("via", via.as_ref()),
+    ]);
     lines.0
 }
 
@@ -265,7 +346,7 @@ fn fence(policy: &FencePolicy) -> String {
         lines.set(action, format!("[{}]", accounts.join(", ")));
     }
     lines.set("nodes", policy.nodes_max);
-    lines.set("until", quoted(&day_text(policy.until_unix_ms)));
+    lines.set("until", quoted(&day(policy.until_unix_ms)));
     lines.0
 }
 

@@ -16,6 +16,8 @@ pub struct Report {
     pub health: Health,
     /// The main findings, in sentences.
     pub summary: Vec<String>,
+    /// The most serious events of the period, at most five, in the order of time.
+    pub highlights: Vec<String>,
     /// What is left to do, the most urgent first.
     pub to_do: Vec<String>,
     /// The endpoints.

@@ -3,8 +3,8 @@
 use crate::json::{Endpoint, Health, Incident, IsolatedNode, Mesh, Node, Service};
 use crate::words::{list, span};
 
-/// The health of the mesh and the advice, the most urgent first.
-pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
+/// The health of the mesh and the problems that lower it, the most urgent first.
+pub(crate) fn problems(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     if mesh.nodes.iter().all(|node| node.opinion == "silent") {
         let mut advice = vec![
             "No server answered. Check this machine's network, that UDP port 7832 is open, and that the agents run \
@@ -38,6 +38,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
     let urgent = ["outbound-flood", "inbound-flood", "sensor-blind"];
     let about = |kind| mesh.incidents.iter().filter(move |incident| incident.matter == kind);
     wrong.extend(urgent.into_iter().flat_map(about).filter_map(alarm));
+    wrong.extend(["locked", "configuration"].into_iter().flat_map(about).filter_map(last_line));
     wrong.extend(mesh.hosts.iter().flat_map(|host| host.problems.clone()));
     wrong.extend(mesh.nodes.iter().filter_map(answer));
     wrong.extend(mesh.nodes.iter().flat_map(complaints));
@@ -57,7 +58,13 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
         (true, false) => Health::Degraded,
         (true, true) => Health::Ok,
     };
-    // The remaining advice is not urgent, and does not affect the health.
+    (health, wrong)
+}
+
+/// The same, followed by advice that is not urgent, and does not affect the health.
+pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
+    let (health, mut wrong) = problems(mesh, quorum);
+    let about = |kind| mesh.incidents.iter().filter(move |incident| incident.matter == kind);
     let refused = mesh.nodes.iter().filter_map(|node| Some((node, node.refused.as_ref()?)));
     wrong.extend(refused.map(|(node, why)| format!("{}: {why}", node.name)));
     let shortfalls = mesh.nodes.iter().flat_map(|node| node.shortfalls.iter().map(move |what| (node, what)));
@@ -71,11 +78,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
         )
     }));
     // A drill takes only seconds. If one was aborted, its last line tells how to finish it.
-    let drilled = about("drill").filter_map(|incident| Some((incident, incident.lines.last()?)));
-    wrong.extend(
-        drilled
-            .map(|(incident, line)| format!("{} (incident {}): {}", incident.title, incident.id, line.text)),
-    );
+    wrong.extend(["drill", "rebuild"].into_iter().flat_map(about).filter_map(last_line));
     let unheard = mesh.recipients.iter().filter_map(|one| Some((one, one.failing.as_ref()?)));
     wrong.extend(unheard.map(|(one, why)| {
         let ms = one.failing_ms.unwrap_or_default();
@@ -93,6 +96,10 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
         }),
     );
     (health, wrong)
+}
+
+fn last_line(incident: &Incident) -> Option<String> {
+    Some(format!("{} (incident {}): {}", incident.title, incident.id, incident.lines.last()?.text))
 }
 
 fn served(endpoint: &Endpoint, services: &[Service]) -> Option<String> {

@@ -62,5 +62,9 @@ const fn word(kind: &IncidentKind) -> &'static str {
         IncidentKind::Access(_) => "access-changed",
         IncidentKind::LoginFails(_) => "login-fails",
         IncidentKind::OpenPorts(_) => "open-ports",
+        IncidentKind::Rebuild(_) => "rebuild",
+        IncidentKind::Locked(_) => "locked",
+        IncidentKind::Configuration(_) => "configuration",
+        IncidentKind::ErrorPage(_) => "error-page",
     }
 }

@@ -24,7 +24,7 @@ use super::peers::carrier::Carrier;
 use super::peers::rpc;
 use super::stored::history::HistoryFile;
 use crate::consensus::Consensus;
-use crate::metrics;
+use crate::{metrics, upkeep};
 
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 
@@ -34,7 +34,7 @@ pub(super) enum Requester {
     /// An operator, or root on this machine.
     Operator,
     /// A peer forwarded the request, so it is not forwarded again.
-    Peer,
+    Peer(NodeId),
 }
 
 /// The handler for admin requests.
@@ -56,6 +56,7 @@ pub(super) struct Admin {
     pub(super) recoveries: mpsc::Sender<Part>,
     pub(super) snapshots: crate::backup::Catalog,
     pub(super) host: crate::host::inspection::Findings,
+    pub(super) data_dir: std::path::PathBuf,
 }
 
 impl Admin {
@@ -72,7 +73,9 @@ impl Admin {
             Request::Genesis => Answer::Genesis(self.genesis.to_vec()),
             Request::History(since_unix_ms) => Answer::History(self.history_file.since(since_unix_ms)),
             Request::Submit(signed) => self.submit(requester, signed).await,
-            Request::Witness(signed) if requester == Requester::Peer => self.track_and_submit(signed).await,
+            Request::Witness(signed) if requester != Requester::Operator => {
+                self.track_and_submit(signed).await
+            }
             Request::Witness(_) => unavailable("only nodes may send this request".into()),
             Request::Snapshots(backup) => {
                 Answer::Snapshots(self.snapshots.borrow().get(&backup).cloned().unwrap_or_default())
@@ -87,12 +90,41 @@ impl Admin {
                 let inspection = tokio::task::spawn_blocking(move || Box::new(host.inspect())).await;
                 inspection.map_or_else(|error| unavailable(error.to_string()), Answer::Inspection)
             }
-            Request::Survey(_) | Request::Inspect => {
+            Request::Forecast if requester == Requester::Operator => {
+                let state = self.state.borrow().clone();
+                let forecast = Box::pin(upkeep::forecast::of(self.me, self.data_dir.clone(), state)).await;
+                forecast.map_or_else(unavailable, |forecast| Answer::Forecast(Box::new(forecast)))
+            }
+            Request::Secrets => {
+                let Requester::Peer(peer) = requester else {
+                    return unavailable("only nodes may send this request".into());
+                };
+                let (me, state) = (self.me, self.state.borrow().clone());
+                let files = upkeep::blocking(move || upkeep::secrets::hand_over(&state, me, peer)).await;
+                files.map_or_else(unavailable, Answer::Secrets)
+            }
+            Request::Survey(_) | Request::Inspect | Request::Forecast => {
                 unavailable("only operators may send this request".into())
             }
             Request::Remains => self.log_summary(),
             Request::Recover(signed) => self.recover(signed).await,
         }
+    }
+
+    /// For tasks that ask this node for its status, or a peer for anything.
+    pub(super) fn asker(&self) -> upkeep::Ask {
+        let admin = self.clone();
+        Arc::new(move |node, request| {
+            let admin = admin.clone();
+            Box::pin(async move {
+                if node == admin.me {
+                    return admin.status().await;
+                }
+                let passed =
+                    rpc::forward(&*admin.carrier, node, (&request, admin.version()), STATUS_DEADLINE);
+                passed.await.unwrap_or_else(|error| unavailable(error.to_string()))
+            })
+        })
     }
 
     /// The version that all members can read.
@@ -113,6 +145,8 @@ impl Admin {
             | Answer::History(_)
             | Answer::Snapshots(_)
             | Answer::Inspection(_)
+            | Answer::Forecast(_)
+            | Answer::Secrets(_)
             | Answer::Survey(_) => None,
         }
     }

@@ -79,7 +79,7 @@ impl Admin {
                 (Attempt::Ended(Answer::Unavailable { unknown: false, .. }), Some(answer)) => Some(answer),
                 (Attempt::Ended(answer), _) => return answer,
             };
-            if requester == Requester::Peer || Instant::now() >= end {
+            if requester != Requester::Operator || Instant::now() >= end {
                 return uncertain.unwrap_or_else(|| unavailable("not tried".into()));
             }
             sleep(PAUSE).await;
@@ -100,7 +100,7 @@ impl Admin {
                 let passed = rpc::forward(&*self.carrier, leader, request, FORWARD_DEADLINE);
                 passed.await.unwrap_or_else(|error| unavailable(error.to_string()))
             }
-            Some(_) | None => self.submit(Requester::Peer, signed).await,
+            Some(_) | None => self.submit(Requester::Peer(self.me), signed).await,
         }
     }
 
@@ -181,6 +181,8 @@ impl Admin {
             | Answer::Recovers(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Forecast(_)
+            | Answer::Secrets(_)
             | Answer::Inspection(_)
             | Answer::Survey(_) => {
                 let why = format!("this node's state does not confirm the answer of leader {leader}");
@@ -201,6 +203,8 @@ impl Admin {
             | Answer::Recovers(_)
             | Answer::History(_)
             | Answer::Snapshots(_)
+            | Answer::Forecast(_)
+            | Answer::Secrets(_)
             | Answer::Inspection(_)
             | Answer::Survey(_) => return false,
         };

@@ -68,6 +68,8 @@ impl Pages {
                 title: spec.holding.title.clone(),
                 message: spec.holding.message.clone(),
                 retry_after_s: spec.holding.retry_after_s,
+                language: spec.holding.language.clone().unwrap_or_else(|| "en".into()),
+                translations: spec.holding.translations.clone(),
             };
             match serve_everywhere(spec, &page, &self.keys).await {
                 Ok(pages) => drop(self.active.insert(endpoint.clone(), pages)),

@@ -15,7 +15,7 @@ use ureq::http::{Method, StatusCode};
 use super::{Account, Failure, Machine, Provider};
 use crate::api::{Answer, Api, items, text};
 
-const URL: &str = "https://api.digitalocean.com";
+pub(crate) const URL: &str = "https://api.digitalocean.com";
 const PAGES_MAX: u32 = 20;
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const POLLS_MAX: usize = 20;

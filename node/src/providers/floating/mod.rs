@@ -21,6 +21,7 @@ use stead_proto::floating_ip::FloatingIp;
 use stead_proto::id::Name;
 
 pub use crate::api::Failure;
+pub(crate) use digitalocean::URL as DIGITALOCEAN_URL;
 
 /// The provider names that site.toml accepts.
 pub const PROVIDERS: [&str; 7] =

@@ -93,6 +93,13 @@ impl SecretKey {
         self.0.sign(&[&32_u32.to_be_bytes()[..], session, request].concat()).to_bytes()
     }
 
+    /// Signs the fields of an SSH file signature (OpenSSH's PROTOCOL.sshsig). The signed bytes begin with `SSHSIG`, and those
+    /// of a statement or of a TLS handshake never do.
+    #[must_use]
+    pub fn sign_ssh_file(&self, fields: &[u8]) -> [u8; 64] {
+        self.0.sign(&[b"SSHSIG", fields].concat()).to_bytes()
+    }
+
     fn signature(&self, covered: &[u8]) -> [u8; 64] {
         #[cfg(feature = "weaken")]
         if mock::is_on() {

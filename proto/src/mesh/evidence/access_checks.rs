@@ -163,6 +163,10 @@ impl Mesh {
     }
 
     fn due_login(&mut self, now: Instant, node: NodeId) -> Option<AccessCheck> {
+        // The older servers do not have the key of one that came while nobody could install it.
+        if node < self.me && self.state.is_rebuilt(self.me) {
+            return None;
+        }
         let (user, host_key) = (self.access_checks.user.as_ref()?, *self.state.host_keys.get(&node)?);
         let files = self.rows.get(&node).and_then(|row| row.report.integrity.as_ref());
         let others = self.rows.iter().filter(|(peer, _)| ![self.me, node].contains(peer));

@@ -81,6 +81,7 @@ impl Mesh {
             evidence
                 .extend(self.findings.idle_holders.is_idle(now, peer).then_some(EvidenceKind::Withholding));
             evidence.extend(self.has_changed_access(peer).then_some(EvidenceKind::AccessChanged));
+            evidence.extend(self.has_changed_alone(peer).then_some(EvidenceKind::FilesChanged));
             evidence.extend(self.flood_of(peer));
             evidence.extend(self.external_evidence(now, peer));
             evidence
@@ -103,6 +104,7 @@ impl Mesh {
                 self.findings.missing_reports.is_silent(now, peer)
                     || self.findings.idle_holders.is_idle(now, peer)
                     || self.has_changed_access(peer)
+                    || self.has_changed_alone(peer)
                     || self.findings.chains.proof(peer).is_some()
             })
     }

@@ -1,0 +1,235 @@
+//! `stead away`: what could need the operator during an absence, and the command that begins one.
+//!
+//! **Invariant.** The answer is yes only if every server was checked.
+
+mod expiries;
+mod preparation;
+#[cfg(test)]
+mod tests;
+
+use super::shared::change::{finish, order};
+use super::shared::inspections;
+use super::shared::session::{Session, state};
+use crate::agreement::Agreement;
+use crate::ask::ask_each;
+use crate::exit::{Exit, Failure};
+use crate::json::Document;
+use crate::progress;
+use crate::render::{Paint, tone};
+use crate::words::{day, now_unix_ms, terminal_safe};
+use clap::Args;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::time::Duration;
+use stead_node::rdap::{self, Registration};
+use stead_proto::admin::{Answer, Request};
+use stead_proto::host::Inspection;
+use stead_proto::id::NodeId;
+use stead_proto::limits::{ABSENCE_MS_MAX, DAY_MS};
+use stead_proto::order::Act;
+use stead_proto::report::forecast::Forecast;
+use stead_proto::state::State;
+
+/// Servers ask their providers.
+const FORECAST_WITHIN: Duration = Duration::from_secs(20);
+/// Nobody repairs a server on the day of his return.
+const MARGIN_MS: u64 = 2 * DAY_MS;
+
+/// Check whether the site can run without you for some time
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+It lists what could need you in that time, the most urgent first, each with its fix, and ends with yes or no. The exit code is 0
+for yes and 3 for no. By itself it changes nothing.
+
+With --start, which needs the admin role, the mesh may do more until you are back: rebuild servers as [rebuild] allows, fence
+as [fence] allows even after its `until`, and demote a server if only its system files change.
+
+Examples:
+  stead away 3w
+  stead away 3w --start
+  stead away --end                        # if you are back early
+  stead away 2027-03-01 --json | jq -r '.findings[] | select(.blocks) | .fix'")]
+pub(super) struct AwayArgs {
+    /// How long, up to 90 days, such as 3w or 10d; or the day of your return, such as 2027-03-01 (UTC)
+    #[arg(value_parser = until, required_unless_present = "end")]
+    time: Option<Until>,
+    /// Also begin the absence
+    #[arg(long)]
+    start: bool,
+    /// End the absence now
+    #[arg(long, conflicts_with_all = ["time", "start"])]
+    end: bool,
+    /// The list of registries that tell when a domain expires; `off` asks none
+    #[arg(long, value_name = "URL", default_value = rdap::REGISTRIES_URL)]
+    rdap: String,
+}
+
+#[derive(Clone, Debug)]
+struct Until {
+    unix_ms: u64,
+    typed: String,
+}
+
+fn until(text: &str) -> Result<Until, String> {
+    let (now, typed) = (now_unix_ms(), text.trim().to_ascii_lowercase());
+    let end_of_day = crate::words::midnight(&typed).map(|midnight| midnight + DAY_MS - 1);
+    let unix_ms = end_of_day.or_else(|| now.checked_add(crate::arg_values::weeks_or_ms(&typed)?));
+    let unix_ms = unix_ms.filter(|unix_ms| (now + 60_000..=now + ABSENCE_MS_MAX).contains(unix_ms));
+    let advice =
+        "write a time from 1m to 90d, such as 3w or 10d, or a day within 90 days, such as 2027-03-01";
+    unix_ms.map(|unix_ms| Until { unix_ms, typed: typed.replace(' ', "") }).ok_or_else(|| advice.into())
+}
+
+/// `away`: whether the site can be left alone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Away {
+    /// Whether no finding blocks.
+    ready: bool,
+    /// The end of the absence.
+    until_unix_ms: u64,
+    /// Whether an absence has begun that lasts at least so long.
+    started: bool,
+    /// The most urgent first.
+    findings: Vec<Finding>,
+}
+
+impl Document for Away {
+    const KIND: &'static str = "away";
+}
+
+/// One thing that could need the operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Finding {
+    /// The kind of check, such as `disk` or `certificate`.
+    check: &'static str,
+    /// Whether it makes the answer no.
+    blocks: bool,
+    /// When it happens; `null` for a risk without a date.
+    due_unix_ms: Option<u64>,
+    text: String,
+    /// What to do.
+    fix: String,
+}
+
+/// Everything that the checks read.
+struct Facts<'a> {
+    agreement: &'a Agreement<'a>,
+    state: &'a State,
+    forecasts: BTreeMap<NodeId, Forecast>,
+    inspections: BTreeMap<NodeId, Inspection>,
+    /// By host name.
+    registrations: BTreeMap<String, Result<Registration, String>>,
+    now_unix_ms: u64,
+    until: &'a Until,
+    is_started: bool,
+}
+
+impl Finding {
+    fn blocking(check: &'static str, text: impl AsRef<str>, fix: impl AsRef<str>) -> Self {
+        let [text, fix] = [text.as_ref(), fix.as_ref()].map(terminal_safe);
+        Self { check, blocks: true, due_unix_ms: None, text, fix }
+    }
+
+    fn advice(check: &'static str, text: impl AsRef<str>, fix: impl AsRef<str>) -> Self {
+        Self { blocks: false, ..Self::blocking(check, text, fix) }
+    }
+
+    fn due(self, unix_ms: u64) -> Self {
+        Self { due_unix_ms: Some(unix_ms), ..self }
+    }
+}
+
+impl Facts<'_> {
+    /// Whether something at this time needs the operator before he can act.
+    fn is_too_soon(&self, unix_ms: u64) -> bool {
+        unix_ms <= self.until.unix_ms + MARGIN_MS
+    }
+}
+
+pub(super) async fn run(session: &Session, args: &AwayArgs) -> Result<Exit, Failure> {
+    if args.start || args.end {
+        session.submitter()?;
+    }
+    let answers = session.ask().await;
+    let agreement = Agreement::of(&answers);
+    let (state, _) = state(&agreement)?;
+    let Some(until) = &args.time else {
+        if state.absence.is_none() {
+            return Err(Failure::Failed("nothing to do: no absence has begun".into()));
+        }
+        return finish(
+            session,
+            &order(session, Act::Away(None), &answers, "the absence has ended".into()).await?,
+        );
+    };
+    let answering = state.trusted().filter(|node| agreement.status_of(*node).is_some());
+    let asked = ask_each(&session.access, &answers, answering, &Request::Forecast, FORECAST_WITHIN);
+    let asked = async { tokio::join!(asked, registrations(state, &args.rdap)) };
+    let (forecasts, registrations) =
+        progress::during("checking disks, tokens, certificates and domains", asked).await;
+    let forecast = |(node, answer)| if let Answer::Forecast(it) = answer { Some((node, *it)) } else { None };
+    let inspections = inspections::of_all(session, &answers).await;
+    if args.start {
+        order(session, Act::Away(Some(until.unix_ms)), &answers, String::new()).await?;
+    }
+    let away = judge(&Facts {
+        agreement: &agreement,
+        state,
+        forecasts: forecasts.into_iter().filter_map(forecast).collect(),
+        inspections,
+        registrations,
+        now_unix_ms: now_unix_ms(),
+        until,
+        // `3w` ends a little later each time that it is typed.
+        is_started: args.start
+            || state
+                .absence
+                .as_ref()
+                .is_some_and(|it| it.until_unix_ms.saturating_add(DAY_MS / 2) >= until.unix_ms),
+    });
+    session.output.document(&away, |away| render(away, session.output.paint))?;
+    Ok(if away.ready { Exit::Ok } else { Exit::Degraded })
+}
+
+async fn registrations(state: &State, registries: &str) -> BTreeMap<String, Result<Registration, String>> {
+    let hosts = state.site.endpoints.values().filter_map(|spec| spec.host.clone());
+    let names: BTreeSet<String> =
+        hosts.chain(state.site.certificates.values().map(|it| it.dns.zone.clone())).collect();
+    let asked =
+        names.into_iter().filter(|name| registries != "off" && name.parse::<std::net::IpAddr>().is_err());
+    let ask = |name: String| {
+        let registries = registries.to_owned();
+        tokio::task::spawn_blocking(move || (name.clone(), rdap::registration(&registries, &name)))
+    };
+    futures_util::future::join_all(asked.map(ask)).await.into_iter().flatten().collect()
+}
+
+fn judge(facts: &Facts<'_>) -> Away {
+    let mut findings = [preparation::findings(facts), expiries::findings(facts)].concat();
+    findings.sort_by_key(|it| (!it.blocks, it.due_unix_ms.unwrap_or(u64::MAX)));
+    findings.dedup();
+    let ready = findings.iter().all(|it| !it.blocks);
+    Away { ready, until_unix_ms: facts.until.unix_ms, started: facts.is_started, findings }
+}
+
+fn render(away: &Away, paint: Paint) -> String {
+    let (blocking, advice): (Vec<_>, Vec<_>) = away.findings.iter().partition(|it| it.blocks);
+    let mut text = String::new();
+    for (heading, findings) in [("Fix before you leave", &blocking), ("Worth doing", &advice)] {
+        if !findings.is_empty() {
+            let line = |it: &&Finding| format!("- {}\n    {}\n", it.text, it.fix);
+            let _ = writeln!(text, "{heading}:\n{}", String::from_iter(findings.iter().map(line)));
+        }
+    }
+    let until = day(away.until_unix_ms);
+    if away.started {
+        text.push_str("Your absence has begun. If you are back early, run `stead away --end`.\n");
+    }
+    let (word, rest) = match blocking.len() {
+        0 => (paint.word(tone("ok"), "Yes"), format!("no check found anything that needs you until {until}")),
+        1 => (paint.word(tone("down"), "No"), format!("1 problem could need you by {until}")),
+        count => (paint.word(tone("down"), "No"), format!("{count} problems could need you by {until}")),
+    };
+    format!("{text}{word}: {rest}.\n")
+}

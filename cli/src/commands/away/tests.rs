@@ -1,0 +1,73 @@
+//! Judges the sample mesh with made-up forecasts.
+
+use super::*;
+use crate::sample::{self, NOW_UNIX_MS};
+use stead_proto::report::forecast::{Disk, Reserve, SecretFile, ServedCertificate};
+
+fn in_days(days: u64) -> u64 {
+    NOW_UNIX_MS + days * DAY_MS
+}
+
+/// Three weeks away from a healthy mesh, in which everything runs out after so many days.
+fn with_everything_due_in(days: u64) -> Away {
+    let answers = sample::healthy();
+    let agreement = Agreement::of(&answers);
+    let bytes = Reserve { free: (1 << 30) + (days + 1) * 2_000_000_000, used_per_day: Some(2_000_000_000) };
+    let forecast = Forecast {
+        disks: vec![Disk { path: "/var/log".into(), bytes, inodes: None }],
+        secrets: vec![SecretFile {
+            path: "/etc/stead/dns.token".into(),
+            problem: None,
+            expires_unix_ms: Some(in_days(days + 2)),
+        }],
+        certificates: vec![ServedCertificate {
+            host: "www.example.org".into(),
+            expires_unix_ms: in_days(days),
+        }],
+    };
+    let registration = Registration { domain: "example.org".into(), expires_unix_ms: in_days(days + 3) };
+    judge(&Facts {
+        agreement: &agreement,
+        state: agreement.state().unwrap(),
+        forecasts: [
+            (NodeId(1), Forecast::default()),
+            (NodeId(2), forecast),
+            (NodeId(3), Forecast::default()),
+        ]
+        .into(),
+        inspections: BTreeMap::new(),
+        registrations: [("www.example.org".into(), Ok(registration))].into(),
+        now_unix_ms: NOW_UNIX_MS,
+        until: &Until { unix_ms: in_days(21), typed: "3w".into() },
+        is_started: false,
+    })
+}
+
+#[test]
+fn the_page_begins_with_what_happens_first_and_ends_with_the_answer() {
+    insta::assert_snapshot!(render(&with_everything_due_in(9), Paint::Plain));
+}
+
+#[test]
+fn the_json_of_away_keeps_its_shape() {
+    let mut away = with_everything_due_in(9);
+    away.findings.truncate(1);
+    insta::assert_snapshot!(format!("{:#}", away.to_json()));
+}
+
+#[test]
+fn what_runs_out_more_than_two_days_after_the_return_is_no_finding() {
+    let dated =
+        |days| with_everything_due_in(days).findings.iter().filter(|it| it.due_unix_ms.is_some()).count();
+    assert_eq!([dated(20), dated(23), dated(24)], [4, 1, 0]);
+}
+
+#[test]
+fn a_time_is_read_as_people_type_it() {
+    for text in ["3w", "3W", " 21d", "21 d", "504h"] {
+        assert!(until(text).unwrap().unix_ms.abs_diff(now_unix_ms() + 21 * DAY_MS) < DAY_MS / 24, "{text}");
+    }
+    for text in ["3", "13w", "2020-01-01", "99999999999999999w", "0d"] {
+        assert!(until(text).is_err(), "{text}");
+    }
+}

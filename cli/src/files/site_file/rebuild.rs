@@ -1,0 +1,68 @@
+//! Parses `[rebuild]`.
+
+use super::endpoint::url;
+use crate::files::document::{Table, Value};
+use stead_proto::limits::REBUILD_AFTER_MS;
+use stead_proto::site::rebuild::{Account, Package, RebuildPolicy, ServerSource, ServerTemplate};
+
+/// Longer than a reboot or most maintenance of a provider.
+const AFTER_MS_DEFAULT: u32 = 3_600_000;
+const SERVERS_DEFAULT: u8 = 2;
+
+/// `None` if a key is missing or invalid. That is reported.
+pub(super) fn read(table: &Table<'_>) -> Option<RebuildPolicy> {
+    let by = table.require("by", "\"tiny\"").and_then(|value| value.parse("server name", "\"tiny\""));
+    let source = match (table.get("create"), table.get("exec")) {
+        (Some(create), None) => create.table().and_then(|it| template(&it)).map(ServerSource::Provider),
+        (None, Some(exec)) => exec.texts("[\"/usr/local/bin/rent\"]").map(ServerSource::Exec),
+        (Some(_), Some(_)) | (None, None) => {
+            table.complain("", "needs either `create`, for Hetzner, DigitalOcean or Vultr, or `exec`");
+            None
+        }
+    };
+    let after_ms = table.get("after").and_then(|value| value.ms(REBUILD_AFTER_MS, "1h"));
+    let servers_max = table.get("servers").and_then(|value| value.number(0..=u8::MAX));
+    let package = table.get("package").and_then(|value| package(&value.table()?));
+    let setup = table.get("setup").and_then(|value| value.text()).unwrap_or_default().replace("\r\n", "\n");
+    let secrets =
+        table.get("secrets").and_then(|value| value.text()).map(|it| it.trim_end_matches('/').into());
+    table.finish();
+    Some(RebuildPolicy {
+        by: by?,
+        after_ms: after_ms.unwrap_or(AFTER_MS_DEFAULT),
+        servers_max: servers_max.unwrap_or(SERVERS_DEFAULT),
+        source: source?,
+        package,
+        setup,
+        secrets,
+    })
+}
+
+fn template(table: &Table<'_>) -> Option<ServerTemplate> {
+    let required = |key, example| table.require(key, example).and_then(|value| name_or_id(&value));
+    let (service, token_file) =
+        (required("service", "\"hetzner\""), required("token_file", "\"/etc/stead/rebuild.token\""));
+    let (region, size) = (required("region", "\"fsn1\""), required("size", "\"cx23\""));
+    let image = required("image", "\"debian-12\"");
+    let server = table.get("server").and_then(|value| url(&value));
+    let ssh_keys = table.get("ssh_keys").and_then(|value| value.list("[\"laptop\"]")).unwrap_or_default();
+    let ssh_keys = ssh_keys.iter().filter_map(name_or_id).collect();
+    table.finish();
+    let account = Account { service: service?.to_ascii_lowercase(), token_file: token_file?, server };
+    Some(ServerTemplate { account, region: region?, size: size?, image: image?, ssh_keys })
+}
+
+fn package(table: &Table<'_>) -> Option<Package> {
+    let url = table.require("url", "\"https://example.org/stead_amd64.deb\"").and_then(|value| value.text());
+    let sha256 = table.require("sha256", "\"9f86…\"").and_then(|value| value.text());
+    table.finish();
+    Some(Package { url: url?.into(), sha256: sha256?.trim().to_ascii_lowercase() })
+}
+
+fn name_or_id(value: &Value<'_>) -> Option<String> {
+    if value.is_number() {
+        value.number(0..=i64::MAX).map(|id| id.to_string())
+    } else {
+        value.text().map(Into::into)
+    }
+}

@@ -1,0 +1,76 @@
+//! The parts of a report's first screen that come from incidents: what happened, and what it has left to do.
+
+use super::Period;
+use super::markdown::ending;
+use crate::json::Report;
+use crate::view;
+use crate::words::{date, day, span};
+use std::collections::BTreeMap;
+use stead_proto::incident::{Incident, IncidentKind};
+use stead_proto::incident_text::IncidentText;
+use stead_proto::state::State;
+
+const HIGHLIGHTS_MAX: usize = 5;
+
+/// Urgent matters come before others, and those that recur are one line.
+pub(super) fn highlights(state: &State, period: Period) -> Vec<String> {
+    let mut by_matter: BTreeMap<&IncidentKind, Vec<&Incident>> = BTreeMap::new();
+    for incident in during(state, period).filter(|it| it.matter.is_notified()) {
+        if !matches!(incident.matter, IncidentKind::Roster | IncidentKind::Trial) {
+            by_matter.entry(&incident.matter).or_default().push(incident);
+        }
+    }
+    let mut matters =
+        Vec::from_iter(by_matter.into_values().filter_map(|all| Some((*all.last()?, all.len()))));
+    matters.sort_by_key(|(last, _)| {
+        let changes_servers = matches!(last.matter, IncidentKind::NodeLost(_) | IncidentKind::Rebuild(_));
+        std::cmp::Reverse((last.closed_unix_ms.is_none(), last.matter.is_urgent(), changes_servers, last.id))
+    });
+    matters.truncate(HIGHLIGHTS_MAX);
+    matters.sort_by_key(|(last, _)| last.id);
+    let line = |(last, count): (&Incident, usize)| {
+        let (shown, times) = (
+            view::incident(state, last),
+            if count > 1 { format!(" ({count} times)") } else { String::new() },
+        );
+        let minute = date(last.opened_unix_ms);
+        format!("{}: {}{times}, {}.", minute.get(..16).unwrap_or_default(), shown.title, ending(&shown))
+    };
+    matters.into_iter().map(line).collect()
+}
+
+/// The times in which an endpoint had a server, and visitors still got errors.
+pub(super) fn impaired(report: &Report, period: Period) -> Vec<String> {
+    let kinds = [("error-page", "Visitors saw the error page"), ("database-down", "A database was down")];
+    let sentence = |(matter, what): (&str, &str)| {
+        let lasted = |it: &crate::json::Incident| {
+            it.closed_unix_ms.unwrap_or(period.until).saturating_sub(it.opened_unix_ms.max(period.since))
+        };
+        let ms: u64 = report.incidents.iter().filter(|it| it.matter == matter).map(lasted).sum();
+        (ms > 0).then(|| format!("{what} for {}.", span(ms)))
+    };
+    kinds.into_iter().filter_map(sentence).collect()
+}
+
+/// stead deletes no machine, and each one costs money.
+pub(super) fn leftovers(state: &State, period: Period) -> impl Iterator<Item = String> {
+    during(state, period).filter_map(|incident| {
+        let (IncidentKind::Rebuild(old), Some(closed)) = (&incident.matter, incident.closed_unix_ms) else {
+            return None;
+        };
+        let (last, when) = (incident.lines.last()?, day(closed));
+        if !matches!(last.remark.as_ref()?, IncidentText::RebuildDone { .. }) {
+            return (last.remark != Some(IncidentText::RebuildEnded)).then(|| format!("On {when}, {last}."));
+        }
+        let old = state.member_or_replaced(*old)?;
+        let at = old.addresses.first().map(|it| format!(" ({})", it.ip())).unwrap_or_default();
+        Some(format!(
+            "{} was replaced on {when}. If its old machine{at} still exists, delete it at its provider.",
+            old.name
+        ))
+    })
+}
+
+fn during(state: &State, period: Period) -> impl Iterator<Item = &Incident> {
+    state.incidents.iter().filter(move |it| it.closed_unix_ms.is_none_or(|closed| closed >= period.since))
+}

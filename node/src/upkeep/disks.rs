@@ -1,0 +1,93 @@
+//! Records the free space of this server's disks each hour, for a week.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use stead_proto::limits::DAY_MS;
+use stead_proto::report::forecast::{Disk, Reserve};
+use stead_proto::site::Site;
+use stead_proto::site::database::Installation;
+use stead_proto::state::State;
+use tokio::sync::watch;
+
+use crate::clock;
+
+/// In the data directory. For each path, a list of [Unix ms, free bytes, free inodes], as JSON.
+pub const FILE: &str = "disks.json";
+const SAMPLE_EVERY: Duration = Duration::from_secs(3_600);
+const KEPT_MS: u64 = 7 * DAY_MS;
+/// More than a week of hours, in case the clock stands still.
+const SAMPLES_MAX: usize = 200;
+const USUAL_PATHS: [&str; 8] =
+    ["/", "/var", "/var/log", "/var/lib/postgresql", "/var/lib/mysql", "/var/lib/docker", "/srv", "/home"];
+
+type Samples = BTreeMap<String, Vec<(u64, u64, Option<u64>)>>;
+
+pub(crate) async fn run(data_dir: PathBuf, states: watch::Receiver<Arc<State>>) {
+    loop {
+        tokio::time::sleep(SAMPLE_EVERY).await;
+        let (data_dir, state) = (data_dir.clone(), states.borrow().clone());
+        let stored = super::blocking(move || {
+            let text =
+                serde_json::to_vec(&until_now(&data_dir, &state.site)).map_err(|error| error.to_string())?;
+            let partial = data_dir.join(FILE).with_extension("new");
+            let written =
+                std::fs::write(&partial, text).and_then(|()| std::fs::rename(&partial, data_dir.join(FILE)));
+            written.map_err(|error| error.to_string())
+        });
+        if let Err(why) = stored.await {
+            tracing::debug!(why, "cannot record the free space of the disks");
+        }
+    }
+}
+
+/// Blocks.
+pub(super) fn forecast(data_dir: &Path, site: &Site) -> Vec<Disk> {
+    let disk = |(path, samples): (String, Vec<(u64, u64, Option<u64>)>)| {
+        let bytes = Vec::from_iter(samples.iter().map(|(at, bytes, _)| (*at, *bytes)));
+        let inodes: Option<Vec<_>> = samples.iter().map(|(at, _, inodes)| Some((*at, (*inodes)?))).collect();
+        Disk { path, bytes: Reserve::of(&bytes), inodes: inodes.as_deref().map(Reserve::of) }
+    };
+    until_now(data_dir, site).into_iter().map(disk).collect()
+}
+
+/// The stored samples and a new one, for one path on each file system.
+fn until_now(data_dir: &Path, site: &Site) -> Samples {
+    let stored = std::fs::read(data_dir.join(FILE)).unwrap_or_default();
+    let mut stored: Samples = serde_json::from_slice(&stored).unwrap_or_default();
+    let (now, mut devices, mut all) = (clock::unix_ms(), BTreeSet::new(), Samples::new());
+    for path in paths(data_dir, site) {
+        let (Ok(metadata), Ok(disk)) = (std::fs::metadata(&path), rustix::fs::statvfs(&path)) else {
+            continue;
+        };
+        if !devices.insert(metadata.dev()) {
+            continue;
+        }
+        let mut samples = stored.remove(&path).unwrap_or_default();
+        samples.retain(|(at, ..)| (now.saturating_sub(KEPT_MS)..now).contains(at));
+        samples.drain(..samples.len().saturating_sub(SAMPLES_MAX));
+        samples.push((
+            now,
+            disk.f_bavail.saturating_mul(disk.f_frsize),
+            (disk.f_files > 0).then_some(disk.f_favail),
+        ));
+        all.insert(path, samples);
+    }
+    all
+}
+
+fn paths(data_dir: &Path, site: &Site) -> Vec<String> {
+    let mut paths = Vec::from(USUAL_PATHS.map(String::from));
+    paths.push(data_dir.display().to_string());
+    paths.extend(site.files.values().map(|spec| spec.path.clone()));
+    paths.extend(site.backups.values().map(|spec| spec.directory.clone()));
+    for spec in site.databases.values() {
+        if let Installation::Directory { data, .. } = &spec.installation {
+            paths.push(data.clone());
+        }
+    }
+    paths
+}

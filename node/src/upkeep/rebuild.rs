@@ -1,0 +1,118 @@
+//! This node's part in a rebuild: as the builder it creates the machine, and as the new server it fetches its secrets.
+//!
+//! **Invariant.** The ticket's key follows from the builder's key and the rebuild, so a restart changes nothing.
+
+use std::time::Duration;
+
+use stead_proto::admin::{Answer, Request};
+use stead_proto::mesh::UpkeepEvent;
+use stead_proto::report::upkeep::RebuildSeen;
+use stead_proto::roster::{Member, bounded_text};
+use stead_proto::site::rebuild::ServerSource;
+use stead_proto::state::State;
+use stead_proto::state::ticket::Ticket;
+use stead_proto::upkeep::{Rebuild, RebuildStage};
+
+use super::{Context, blocking, secrets, user_data};
+use crate::identity::Identity;
+use crate::{log_events, servers, service};
+
+/// The first and the longest pause after a failure.
+const PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(300)];
+const EXEC_WITHIN: Duration = Duration::from_secs(600);
+
+pub(super) async fn run(mut context: Context) {
+    let (me, [shortest, longest]) = (context.me, PAUSES);
+    let is_mine = move |state: &State, rebuild: &Rebuild| {
+        rebuild.stage == RebuildStage::Joined(me)
+            || rebuild.stage.awaits_server() && state.builder() == Some(me)
+    };
+    let (mut seen, mut pause): (Option<RebuildSeen>, _) = (None, shortest);
+    loop {
+        let is_active = seen.is_some();
+        context.state_where(|state| is_active || state.rebuilds.iter().any(|it| is_mine(state, it))).await;
+        let state = context.fresh_status().await.state;
+        let rebuild = state.rebuilds.iter().find(|it| is_mine(&state, it));
+        let next = match rebuild {
+            Some(rebuild) if seen.as_ref().is_some_and(|it| it.epoch == rebuild.epoch && it.is_done) => {
+                seen.clone()
+            }
+            Some(rebuild) => Some(advance(&context, &state, rebuild).await),
+            None => None,
+        };
+        if next != seen {
+            context.report(UpkeepEvent::Rebuild(next.clone())).await;
+            seen = next;
+        }
+        if let Some(why) = seen.as_ref().and_then(|it| it.problem.as_ref()) {
+            tracing::warn!(event = %log_events::REBUILD_DELAYED, why, "cannot continue the rebuild; trying again");
+            tokio::time::sleep(pause).await;
+            pause = longest.min(2 * pause);
+        } else {
+            // The status may be older than the state that ended the last pause.
+            context.pause(Some(Duration::from_secs(1))).await;
+            pause = shortest;
+        }
+    }
+}
+
+async fn advance(context: &Context, state: &State, rebuild: &Rebuild) -> RebuildSeen {
+    let key =
+        Identity::from_seed(context.identity.derive(&format!("ticket {} {}", state.cluster, rebuild.epoch)));
+    let done = match rebuild.stage {
+        RebuildStage::Ordered | RebuildStage::Abandoned => Ok(false),
+        RebuildStage::Invited(_) => create(context, state, rebuild, &key).await.map(|()| true),
+        RebuildStage::Joined(_) => fetch_secrets(context, state).await.map(|()| true),
+        RebuildStage::Created { .. } | RebuildStage::Done(_) => Ok(true),
+    };
+    RebuildSeen {
+        epoch: rebuild.epoch,
+        ticket: (rebuild.stage == RebuildStage::Ordered).then(|| key.public()),
+        is_done: done == Ok(true),
+        problem: done.err().map(|why| bounded_text(&why)),
+    }
+}
+
+async fn create(context: &Context, state: &State, rebuild: &Rebuild, key: &Identity) -> Result<(), String> {
+    let policy = state.site.rebuild.as_ref().ok_or("the site has no [rebuild]")?;
+    let Member { id: old, name, role, .. } = &rebuild.old;
+    let contact = |it: &Member| {
+        (it.id, it.name.clone(), it.key, it.addresses.iter().map(ToString::to_string).collect())
+    };
+    let others = state.members.values().filter(|it| it.id != *old && !state.is_isolated(it.id));
+    let ticket = Ticket::new(state.cluster, key.seed(), (name.clone(), *role), others.map(contact));
+    let script = user_data::script(state, policy, &ticket.text().map_err(|error| error.to_string())?);
+    let machine = state.machine_name(rebuild);
+    match &policy.source {
+        ServerSource::Provider(template) => {
+            let (template, machine) = (template.clone(), machine.clone());
+            blocking(move || servers::create(&template, &machine, &script).map_err(|it| it.to_string()))
+                .await?;
+        }
+        ServerSource::Exec(command) => {
+            let file = context.run_dir.join("user-data");
+            secrets::write_private(&file, &script).map_err(|error| format!("{}: {error}", file.display()))?;
+            let words = ["create".into(), name.to_string(), machine.clone(), file.display().to_string()];
+            let ran = service::run_to_end(&[command.as_slice(), &words].concat(), EXEC_WITHIN).await;
+            let _ = std::fs::remove_file(&file);
+            ran?;
+        }
+    }
+    tracing::warn!(event = %log_events::MACHINE_CREATED, machine, replaces = %name, "created a new server");
+    Ok(())
+}
+
+async fn fetch_secrets(context: &Context, state: &State) -> Result<(), String> {
+    if state.site.rebuild.as_ref().is_none_or(|policy| policy.secrets.is_none()) {
+        return Ok(());
+    }
+    let builder = state.builder().ok_or("the server that has the secrets is gone")?;
+    let answer = (context.ask)(builder, Request::Secrets).await;
+    if let Answer::Unavailable { why, .. } = answer {
+        return Err(format!("cannot get the secrets from {}: {why}", state.name_of(builder)));
+    }
+    let (Answer::Secrets(files), home) = (answer, context.home.clone()) else {
+        return Err("unexpected answer to the request for secrets".into());
+    };
+    blocking(move || secrets::install(&home, &files)).await
+}
