@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
+use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -32,7 +33,7 @@ impl Checkout {
         let checkout = Self(path);
         let url =
             base.join(url).canonicalize().map_or_else(|_| url.into(), |local| local.display().to_string());
-        crate::output::note(&format!("stead: fetching {revision} of {url}"));
+        let _ = writeln!(std::io::stderr(), "stead: fetching {revision} of {url}");
         checkout.git(&["init", "--quiet"])?;
         checkout.git(&["fetch", "--quiet", "--depth", "1", "--", &url, revision])?;
         checkout.git(&["-c", "core.autocrlf=false", "checkout", "--quiet", "FETCH_HEAD"])?;
