@@ -74,7 +74,7 @@ pub(super) fn read(stream: &TcpStream) -> io::Result<Call> {
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let query = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let (mut token, mut length) = (String::new(), 0);
+    let (mut token, mut length, mut is_chunked) = (String::new(), 0, false);
     loop {
         let mut line = String::new();
         reader.read_line(&mut line)?;
@@ -82,8 +82,13 @@ pub(super) fn read(stream: &TcpStream) -> io::Result<Call> {
         match name.to_ascii_lowercase().as_str() {
             "authorization" | "x-auth-token" | "x-ovh-consumer" => token = secret(value.trim()),
             "content-length" => length = value.trim().parse().map_err(io::Error::other)?,
+            "transfer-encoding" => is_chunked = true,
             _ => {}
         }
+    }
+    // The client sends a POST without a body as one empty chunk. Closing with it unread would reset the connection.
+    if is_chunked {
+        reader.read_exact(&mut [0; b"0\r\n\r\n".len()])?;
     }
     let mut body = vec![0; BODY_BYTES_MAX.min(length)];
     reader.read_exact(&mut body)?;
