@@ -5,9 +5,11 @@ use std::fs::File;
 use std::io;
 use std::process::Command;
 
+use stead_proto::limits;
+
 /// Unit tests also run on small disks.
-const FREE_BYTES_MIN: u64 = if cfg!(test) { 0 } else { 1 << 30 };
-const FREE_INODES_MIN: u64 = if cfg!(test) { 0 } else { 10_000 };
+const FREE_BYTES_MIN: u64 = if cfg!(test) { 0 } else { limits::FREE_BYTES_MIN };
+const FREE_INODES_MIN: u64 = if cfg!(test) { 0 } else { limits::FREE_INODES_MIN };
 
 /// Fails unless so many bytes can be added to the disk of `file`.
 pub(crate) fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {

@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 
 use super::error::Error;
 use super::program::Program;
-use crate::api::setting;
+use crate::api::{setting, unix_ms};
 
 const COMPLETE: &str = "complete";
 const PARTIAL: &str = "partial";
@@ -264,7 +264,7 @@ impl Listed {
         self.tag(COMPLETE).filter(|rest| rest.is_empty())?;
         Some(Snapshot {
             id: self.short_id.clone(),
-            unix_ms: self.time.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()?,
+            unix_ms: unix_ms(&self.time)?,
             bytes: self.tag("bytes=")?.parse().ok()?,
             from: self.tag("from=")?.into(),
         })

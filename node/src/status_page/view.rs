@@ -78,11 +78,8 @@ fn condition(status: &Status, events: &[Event]) -> Condition {
     let fresh = of_peers.filter(|(age_ms, _)| *age_ms < PATIENCE.as_ms()).map(|(_, report)| report);
     let reports: Vec<&Report> = fresh.chain([&status.own]).collect();
     let endpoints = &status.state.site.endpoints;
-    let served = endpoints.iter().filter(|(name, spec)| {
-        reports
-            .iter()
-            .any(|it| it.lease(name).is_some_and(|lease| lease.holding.is_some()) && serves(it, spec))
-    });
+    let served =
+        endpoints.iter().filter(|(name, spec)| reports.iter().any(|it| it.holds(name) && serves(it, spec)));
     let is_impaired =
         events.iter().any(|event| event.until_unix_ms.is_none() && event.impact == Impact::Partial);
     match served.count() {

@@ -279,3 +279,6 @@ pub const CONFIGURATION_FILES_MAX: usize = 128;
 pub const CONFIGURATION_BYTES_MAX: usize = 64 * 1024;
 /// The translations of one error page.
 pub const LANGUAGES_MAX: usize = 16;
+/// Backups and copies of files leave this much of a disk free.
+pub const FREE_BYTES_MIN: u64 = 1 << 30;
+pub const FREE_INODES_MIN: u64 = 10_000;

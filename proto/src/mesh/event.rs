@@ -51,10 +51,7 @@ pub enum Event {
     /// The core's deadline has passed.
     Timer,
     /// A datagram from an authenticated node.
-    Datagram {
-        from: NodeId,
-        bytes: Vec<u8>,
-    },
+    Datagram { from: NodeId, bytes: Vec<u8> },
     /// A report that has not been verified yet.
     Report {
         /// The peer whose connection delivered it.
@@ -69,10 +66,7 @@ pub enum Event {
     /// A peer refused this machine, because it is connected to another one with this node's key.
     Refused,
     /// A second machine with a peer's key connected from `at`, and was refused.
-    Copied {
-        node: NodeId,
-        at: IpAddr,
-    },
+    Copied { node: NodeId, at: IpAddr },
     /// The round-trip time to a peer changed.
     RoundTrip {
         peer: NodeId,
@@ -92,10 +86,7 @@ pub enum Event {
         seen: Option<ServiceSeen>,
     },
     /// A health problem of this node began or ended.
-    Unwell {
-        what: NodeFault,
-        on: bool,
-    },
+    Unwell { what: NodeFault, on: bool },
     /// An update from the flood monitor.
     Traffic {
         seen: Box<TrafficSeen>,
@@ -122,15 +113,10 @@ pub enum Event {
     /// The state of this server's databases and of its relay.
     Databases(Box<DatabasesSeen>),
     /// The state of a directory that this server shares.
-    Files {
-        name: Name,
-        seen: Box<FilesSeen>,
-    },
+    Files { name: Name, seen: Box<FilesSeen> },
     /// The state of a backup that this server makes.
-    Backup {
-        name: Name,
-        seen: Box<BackupSeen>,
-    },
+    Backup { name: Name, seen: Box<BackupSeen> },
+    /// The progress of a rebuild or a rollout here, or the locks that a provider shows.
     Upkeep(Box<UpkeepEvent>),
     /// The state of this server's firewall; `None` if it has none.
     Firewall(Option<Box<FirewallSeen>>),
@@ -147,21 +133,11 @@ pub enum Event {
         result: Swapped,
     },
     /// A [`Task::Fence`] has finished.
-    Fenced {
-        node: NodeId,
-        epoch: u64,
-        failed: Option<String>,
-    },
+    Fenced { node: NodeId, epoch: u64, failed: Option<String> },
     /// A [`Task::Notify`] has finished.
-    Notified {
-        to: Name,
-        failed: Option<Undelivered>,
-    },
+    Notified { to: Name, failed: Option<Undelivered> },
     /// The state of one of this node's TLS certificates changed.
-    Certificate {
-        seen: Box<CertificateSeen>,
-        claim: Option<Box<CertificateClaim>>,
-    },
+    Certificate { seen: Box<CertificateSeen>, claim: Option<Box<CertificateClaim>> },
     /// The result of a [`Task::Check`].
     Checked(ExternalCheckResult),
     /// The leader was given this order and has not committed it.

@@ -4,7 +4,6 @@ use crate::id::Name;
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, serves};
-use crate::report::Report;
 use crate::state::State;
 
 pub(super) fn current<'a>(
@@ -12,7 +11,7 @@ pub(super) fn current<'a>(
     inventory: &'a Inventory,
 ) -> impl Iterator<Item = (IncidentKind, IncidentText)> + 'a {
     state.site.endpoints.iter().filter_map(|(name, spec)| {
-        let mut failing = inventory.down(holder(inventory, name)?.from, &state.site);
+        let mut failing = inventory.down(inventory.holder(name)?.from, &state.site);
         let fails = failing.any(|(service, _)| spec.services.contains(service))
             && !state.candidates().iter().any(|node| inventory.is_ready(*node, spec));
         fails.then(|| (IncidentKind::ErrorPage(name.clone()), IncidentText::ErrorPage))
@@ -22,10 +21,6 @@ pub(super) fn current<'a>(
 /// The closing line, or `None` until a healthy server serves.
 pub(super) fn ending(state: &State, inventory: &Inventory, name: &Name) -> Option<IncidentText> {
     let Some(spec) = state.site.endpoints.get(name) else { return Some(IncidentText::EndpointRemoved) };
-    let holder = holder(inventory, name).filter(|report| serves(report, spec))?;
+    let holder = inventory.holder(name).filter(|report| serves(report, spec))?;
     Some(IncidentText::Serves { node: state.name_of(holder.from) })
-}
-
-fn holder<'a>(inventory: &'a Inventory, name: &Name) -> Option<&'a Report> {
-    inventory.live_reports().find(|report| report.lease(name).is_some_and(|lease| lease.holding.is_some()))
 }

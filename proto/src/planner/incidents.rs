@@ -12,7 +12,6 @@ use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, NodeNow};
 use crate::limits::{COMMAND_FRAME_BYTES_MAX, INCIDENT_AFTER};
 use crate::liveness::Liveness;
-use crate::report::Report;
 use crate::sentences::{Listed, has_codes};
 use crate::state::State;
 use crate::text::bounded_text;
@@ -287,10 +286,7 @@ fn last_line(state: &State, inventory: &Inventory, kind: &IncidentKind) -> Optio
         IncidentKind::Certificate(node, name) => certificates::ending(state, inventory, *node, name),
         IncidentKind::RoutingFailed(endpoint) => routing::ending(state, inventory, endpoint),
         IncidentKind::Vacant(endpoint) => {
-            let holds = |report: &&Report| {
-                report.leases.iter().any(|l| l.endpoint == *endpoint && l.holding.is_some())
-            };
-            let holder = inventory.live_reports().find(holds)?.from;
+            let holder = inventory.holder(endpoint)?.from;
             Some(IncidentText::Serves { node: state.name_of(holder) })
         }
         IncidentKind::Move(endpoint) => {

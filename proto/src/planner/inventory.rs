@@ -73,6 +73,12 @@ impl Inventory {
         self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &n.report)
     }
 
+    /// The report of a node that is up and holds the endpoint.
+    #[must_use]
+    pub fn holder(&self, endpoint: &Name) -> Option<&Report> {
+        self.live_reports().find(|report| report.holds(endpoint))
+    }
+
     /// The reports of those of `nodes` that are up.
     pub fn reports_of_live<'a>(&'a self, nodes: &'a BTreeSet<NodeId>) -> impl Iterator<Item = &'a Report> {
         self.live_reports().filter(|r| nodes.contains(&r.from))

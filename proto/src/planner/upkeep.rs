@@ -8,7 +8,7 @@ use crate::inventory::Inventory;
 use crate::report::Report;
 use crate::state::State;
 use crate::text::bounded_text;
-use crate::upkeep::RebuildStage;
+use crate::upkeep::{RebuildStage, Rollout};
 use alloc::{collections::BTreeSet, vec::Vec};
 
 type Lines = Vec<(IncidentKind, IncidentText)>;
@@ -47,11 +47,11 @@ pub(super) fn current(state: &State, inventory: &Inventory) -> Lines {
         }
     }
     for name in state.site.configuration.keys() {
-        let failure = state.rollout(name).and_then(|rollout| rollout.failure);
+        let Some(Rollout { failure, stable, .. }) = state.rollout(name) else { continue };
         let failed = failure.map(|(node, why)| IncidentText::RolloutFailed { node, why });
         let problems = inventory.live_reports().filter_map(|report| {
-            let stable = state.rollout(name)?.stable.digest;
-            let why = report.configuration(name).filter(|seen| seen.digest == stable)?.problem.as_ref()?;
+            let why =
+                report.configuration(name).filter(|seen| seen.digest == stable.digest)?.problem.as_ref()?;
             Some(IncidentText::ConfigurationFails {
                 node: state.name_of(report.from),
                 why: bounded_text(why),

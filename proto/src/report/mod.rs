@@ -282,6 +282,12 @@ impl Report {
         self.leases.iter().find(|lease| lease.endpoint == *endpoint)
     }
 
+    /// Whether it holds the lease of this endpoint.
+    #[must_use]
+    pub fn holds(&self, endpoint: &Name) -> bool {
+        self.leases.iter().any(|lease| lease.endpoint == *endpoint && lease.holding.is_some())
+    }
+
     #[must_use]
     pub fn database(&self, name: &Name) -> Option<&DatabaseSeen> {
         self.databases.as_ref()?.copies.get(name)

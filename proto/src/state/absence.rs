@@ -26,8 +26,9 @@ impl State {
 
     /// Whether these reports show that the absence has run out.
     pub(crate) fn is_absence_over(&self, reports: &[&Report]) -> bool {
-        let both = self.absence.as_ref().zip(self.time_of_majority(reports));
-        both.is_some_and(|(absence, unix_ms)| unix_ms >= absence.until_unix_ms)
+        self.absence
+            .as_ref()
+            .is_some_and(|absence| self.time_of_majority(reports) >= Some(absence.until_unix_ms))
     }
 
     /// The latest time that the clocks of a majority of voters have reached.

@@ -45,9 +45,8 @@ impl State {
     pub(crate) fn next_rollout(&self, name: &Name, reports: &[&Report]) -> Option<Rollout> {
         let before = self.rollout(name).filter(|it| it.failure.is_none() && it.stable.digest != it.digest)?;
         let mut next = Rollout { trying: None, ..before.clone() };
-        let is_trusted_server = |it: &&&Report| self.is_server(it.from) && !self.is_isolated(it.from);
-        let servers = || reports.iter().filter(is_trusted_server);
         let is_trusted = |node: &NodeId| self.is_server(*node) && !self.is_isolated(*node);
+        let servers = || reports.iter().filter(|it| is_trusted(&it.from));
         if let Some(node) = before.trying.filter(is_trusted) {
             let is_silent = |reach: &Reach| reach.heard_ms_ago >= TRIAL_SILENCE_MS_MAX;
             let problem = match servers().find(|it| it.from == node) {

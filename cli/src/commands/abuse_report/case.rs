@@ -3,6 +3,7 @@
 //! **Invariant.** A figure that was not measured is missing, never zero.
 
 use crate::agreement::Agreement;
+use crate::commands::shared::lookup;
 use crate::exit::Failure;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -45,10 +46,7 @@ pub(super) struct Volume {
 
 impl Case {
     pub(super) fn of(agreement: &Agreement<'_>, state: &State, id: u64) -> Result<Self, Failure> {
-        let named = state.incidents.get(id);
-        let named = named.ok_or_else(|| {
-            Failure::Failed(format!("there is no incident {id}; `stead incidents` lists all"))
-        })?;
+        let named = lookup::incident(state, id)?;
         let (IncidentKind::OutboundFlood(node) | IncidentKind::Isolated(node) | IncidentKind::Locked(node)) =
             named.matter
         else {

@@ -3,12 +3,9 @@
 use super::{Facts, Finding};
 use crate::words::{day, list, size};
 use std::collections::BTreeMap;
+use stead_proto::limits::{FREE_BYTES_MIN, FREE_INODES_MIN};
 use stead_proto::report::forecast::{Disk, Reserve};
 use stead_proto::site::certificate::covers;
-
-/// Below these, backups and copies of files stop.
-const FREE_BYTES_MIN: u64 = 1 << 30;
-const FREE_INODES_MIN: u64 = 10_000;
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     [unchecked(facts), disks(facts), secrets(facts), certificates(facts), domains(facts), fence(facts)]
@@ -17,7 +14,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// A server that does not answer at all is a current problem.
 fn unchecked(facts: &Facts<'_>) -> Vec<Finding> {
-    let answering = facts.state.trusted().filter(|node| facts.agreement.status_of(*node).is_some());
+    let answering = facts.statuses().map(|(node, _)| node);
     let finding = |node| {
         let text = format!(
             "The disks, tokens and certificates of {} could not be checked.",
@@ -124,7 +121,7 @@ fn certificates(facts: &Facts<'_>) -> Vec<Finding> {
             .into_iter()
             .map(finding)
             .collect();
-    for status in facts.state.trusted().filter_map(|node| facts.agreement.status_of(node)) {
+    for (_, status) in facts.statuses() {
         // One with a `problem` is already a current problem.
         for seen in status.own.certificates.iter().filter(|seen| seen.problem().is_none()) {
             let at = seen.expires_unix_s.unwrap_or_default().saturating_mul(1_000);

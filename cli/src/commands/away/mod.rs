@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 use stead_node::rdap::{self, Registration};
-use stead_proto::admin::{Answer, Request};
+use stead_proto::admin::{Answer, Request, Status};
 use stead_proto::host::Inspection;
 use stead_proto::id::NodeId;
 use stead_proto::limits::{ABSENCE_MS_MAX, DAY_MS};
@@ -141,6 +141,11 @@ impl Finding {
 }
 
 impl Facts<'_> {
+    /// The answers of the nodes that are not isolated.
+    fn statuses(&self) -> impl Iterator<Item = (NodeId, &Status)> {
+        self.state.trusted().filter_map(|node| Some((node, self.agreement.status_of(node)?)))
+    }
+
     /// Whether something at this time needs the operator before he can act.
     fn is_too_soon(&self, unix_ms: u64) -> bool {
         unix_ms <= self.until.unix_ms + MARGIN_MS

@@ -33,9 +33,8 @@ fn current(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn servers(facts: &Facts<'_>) -> Vec<Finding> {
-    let Facts { state, agreement, .. } = facts;
-    let up: BTreeMap<_, _> =
-        state.trusted().filter_map(|node| Some((node, agreement.status_of(node)?.own.clone()))).collect();
+    let Facts { state, .. } = facts;
+    let up: BTreeMap<_, _> = facts.statuses().map(|(node, status)| (node, status.own.clone())).collect();
     let is_needed = |node: &&_| {
         let mut mesh = SimulatedMesh::of(state, up.clone());
         mesh.lose(&[**node].into());
@@ -96,7 +95,7 @@ fn backups(facts: &Facts<'_>) -> Vec<Finding> {
         Finding::blocking("backup", text, format!("Add [backup.{name}] {APPLY}."))
     });
     let unproven = site.backups.keys().filter_map(|name| {
-        let reports = facts.state.trusted().filter_map(|node| facts.agreement.status_of(node));
+        let reports = facts.statuses().map(|(_, status)| status);
         let text = match reports.filter_map(|status| status.own.backups.get(name)?.proven_unix_ms).max() {
             None => format!("The backup {name} was never restored."),
             Some(at) if at.saturating_add(PROOF_AGE_MS_MAX) < facts.now_unix_ms => {
@@ -160,7 +159,7 @@ fn people(facts: &Facts<'_>) -> Vec<Finding> {
         found.push(Finding::advice(
             "operator",
             text,
-            "Give somebody whom you trust a key: `stead operator add NAME --role caretaker --out DIR`.",
+            "Add a second operator: `stead operator add NAME --role caretaker --out DIR`.",
         ));
     }
     let is_reached = state.told.values().flat_map(BTreeMap::values).any(|mark| mark.by.is_some());

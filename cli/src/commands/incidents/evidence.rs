@@ -7,6 +7,7 @@ use crate::agreement::Agreement;
 use crate::bundle::verify::{Verdict, verify as verify_bundle};
 use crate::bundle::{BYTES_MAX, Bundle};
 use crate::commands::admit::genesis;
+use crate::commands::shared::lookup;
 use crate::commands::shared::session::{Session, state};
 use crate::exit::{Exit, Failure};
 use crate::json::Document;
@@ -92,10 +93,7 @@ pub(super) fn verify(output: &Output, file: &Path, genesis: Option<&Path>) -> Re
 
 /// The node that an incident is about. Fails unless its peers isolated it.
 fn subject(state: &State, id: u64) -> Result<NodeId, Failure> {
-    let incident = state
-        .incidents
-        .get(id)
-        .ok_or_else(|| Failure::Failed(format!("there is no incident {id}; `stead incidents` lists all")))?;
+    let incident = lookup::incident(state, id)?;
     let IncidentKind::Isolated(node) = incident.matter else {
         return Err(Failure::Usage(format!(
             "incident {id} is not an isolation; `stead cases` lists isolated servers"

@@ -2,6 +2,7 @@
 
 mod evidence;
 
+use super::shared::lookup;
 use super::shared::session::{Global, Session, on_runtime, state};
 use crate::agreement::Agreement;
 use crate::exit::{Exit, Failure};
@@ -81,10 +82,7 @@ async fn list(session: &Session, only_open: bool) -> Result<Exit, Failure> {
 async fn show(session: &Session, id: u64) -> Result<Exit, Failure> {
     let answers = session.ask().await;
     let (state, exit) = state(&Agreement::of(&answers))?;
-    let found = state
-        .incidents
-        .get(id)
-        .ok_or_else(|| Failure::Failed(format!("there is no incident {id}; `stead incidents` lists all")))?;
+    let found = lookup::incident(state, id)?;
     let incident = view::incident(state, found);
     let paint = session.output.paint;
     session.output.document(&incident, |incident| render::incident(incident, paint, now_unix_ms()))?;

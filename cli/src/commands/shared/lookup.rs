@@ -1,15 +1,22 @@
-//! Errors for a name that the mesh does not know.
+//! Errors for a name or an ID that the mesh does not know.
 
 use crate::exit::Failure;
 use stead_proto::id::Name;
+use stead_proto::incident::Incident;
 use stead_proto::site::backup::BackupSpec;
+use stead_proto::state::State;
 
-pub(crate) fn no_such_endpoint(state: &stead_proto::state::State, endpoint: &Name) -> Failure {
+pub(crate) fn incident(state: &State, id: u64) -> Result<&Incident, Failure> {
+    let missing = || Failure::Failed(format!("there is no incident {id}; `stead incidents` lists all"));
+    state.incidents.get(id).ok_or_else(missing)
+}
+
+pub(crate) fn no_such_endpoint(state: &State, endpoint: &Name) -> Failure {
     let known: Vec<&str> = state.site.endpoints.keys().map(Name::as_str).collect();
     Failure::Usage(unknown("endpoint", endpoint.as_str(), &known))
 }
 
-pub(crate) fn no_such_node(state: &stead_proto::state::State, node: &Name) -> Failure {
+pub(crate) fn no_such_node(state: &State, node: &Name) -> Failure {
     let known: Vec<&str> = state.members.values().map(|member| member.name.as_str()).collect();
     Failure::Usage(unknown("server", node.as_str(), &known))
 }

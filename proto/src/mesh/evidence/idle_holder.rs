@@ -110,11 +110,7 @@ impl Mesh {
     }
 
     fn holds_and_serves(&self, endpoint: &Name, spec: &EndpointSpec, node: NodeId) -> bool {
-        self.rows.get(&node).is_some_and(|row| {
-            let mut leases = row.report.leases.iter();
-            serves(&row.report, spec)
-                && leases.any(|lease| lease.endpoint == *endpoint && lease.holding.is_some())
-        })
+        self.rows.get(&node).is_some_and(|row| serves(&row.report, spec) && row.report.holds(endpoint))
     }
 
     /// The grace period: the longest that health checks and restarts can take, plus [`IDLE_MAX`].

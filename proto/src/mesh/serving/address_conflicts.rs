@@ -97,7 +97,7 @@ impl Mesh {
         let held = |row: &Row| {
             now.since(row.received) < PATIENCE
                 && row.report.log.applied >= since
-                && row.report.leases.iter().any(|l| l.endpoint == *endpoint && l.holding.is_some())
+                && row.report.holds(endpoint)
         };
         // Reports name no address, and a probe result may arrive before the site that introduces its address.
         let is_current = self.state.site.endpoints.get(endpoint).is_some_and(|spec| spec.address == address);
