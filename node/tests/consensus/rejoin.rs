@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Commits an entry on only #1 and #3, then rolls #3 back.
+/// Commits an entry on only #1 and #3, then rolls #3 back. The leader #1 stays cut off, as an agent ignores it until
+/// the rollback check has ended.
 async fn set_back(goes_beyond: bool) -> Cluster {
     let mut cluster = Cluster::of(3, Compaction::default()).await;
     cluster.elect(1).await;
@@ -12,6 +13,7 @@ async fn set_back(goes_beyond: bool) -> Cluster {
     cluster.partition(2);
     cluster.write(1, "acknowledged by #3").await;
     let known = cluster.node(1).status();
+    cluster.partition(1);
     cluster.kill(3);
     cluster.disks[&3].restore(image);
     cluster.start(3).await;
@@ -23,7 +25,7 @@ async fn set_back(goes_beyond: bool) -> Cluster {
         assert_eq!(cluster.node(3).known_log(), end);
         assert!(cluster.node(3).status().durable_log < Some(end));
     }
-    cluster.heal();
+    cluster.reconnect(2);
     cluster
 }
 
@@ -44,11 +46,9 @@ async fn can_lead(cluster: &Cluster, node: u64) -> bool {
 async fn a_rolled_back_node_elects_no_leader_that_lacks_acknowledged_entries() {
     // Control: #3 is unaware of the rollback.
     let cluster = set_back(false).await;
-    cluster.partition(1);
     assert!(can_lead(&cluster, 2).await, "without the protection, #2 must be electable");
 
     let cluster = set_back(true).await;
-    cluster.partition(1);
     for node in [2, 3] {
         assert!(!can_lead(&cluster, node).await, "#{node} leads without an entry that was acknowledged");
     }
@@ -65,6 +65,19 @@ async fn a_rolled_back_node_elects_no_leader_that_lacks_acknowledged_entries() {
     // #3 has caught up and can lead.
     cluster.succeed(1, 3).await;
     cluster.write(3, "led by #3").await;
+}
+
+/// A hostile follower can claim the same.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_outlives_a_follower_that_lacks_what_it_acknowledged() {
+    let cluster = set_back(false).await;
+    cluster.heal();
+    until("#1 hears its followers", || cluster.node(1).is_fresh_leader(FRESH)).await;
+    cluster.write(1, "after").await;
+    cluster.agree().await;
+    assert_eq!(cluster.ledgers[&3].commands().len(), 3);
+    cluster.partition(2);
+    cluster.write(1, "acknowledged by #3 again").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
