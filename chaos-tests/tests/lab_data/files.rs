@@ -117,14 +117,16 @@ fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
     });
 }
 
-/// Moves the endpoint.
+/// Drains all other servers. A mere move could be undone by a late lease, and writes here would then be stray.
 fn hold(lab: &mut DatabaseLab, server: usize) -> anyhow::Result<()> {
     let (endpoint, to): (Name, _) = ("www".parse()?, lab.mesh.player(server)?.id);
-    lab.until("the server holds the endpoint", |lab| {
-        // A mesh without a leader takes no command.
-        let _refused = lab.mesh.order(server, Act::Move { endpoint: endpoint.clone(), to });
+    let others = lab.mesh.players.iter().map(|player| player.id).filter(|node| *node != to);
+    for node in Vec::from_iter([to].into_iter().chain(others)) {
+        lab.order(&Act::Drain { node, drained: node != to })?;
+    }
+    lab.until("only this server may hold the endpoint", |lab| {
         let plan = lab.mesh.status(server)?.state.plans.remove(&endpoint);
-        Ok(plan.filter(|plan| plan.seats.first().is_some_and(|seat| seat.node == to)).map(drop))
+        Ok(plan.filter(|plan| plan.seats.iter().map(|seat| seat.node).eq([to])).map(drop))
     })
 }
 

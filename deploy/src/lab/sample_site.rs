@@ -39,12 +39,15 @@ pub fn serve(site: &SampleSite) -> io::Result<Infallible> {
 /// Binds a dual-stack socket, or IPv4 only if the kernel lacks IPv6.
 fn listen(port: u16) -> io::Result<TcpListener> {
     let both = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), port);
-    match TcpListener::bind(both) {
+    let listener = match TcpListener::bind(both) {
         Err(error) if error.raw_os_error() == Some(libc::EAFNOSUPPORT) => {
             TcpListener::bind(SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port))
         }
         result => result,
-    }
+    }?;
+    // The usual backlog of 128 drops SYNs after a pause of a third of a second, which tests would take for an outage.
+    rustix::net::listen(&listener, 4_096)?;
+    Ok(listener)
 }
 
 fn page(name: &Name) -> String {

@@ -104,6 +104,7 @@ fn an_isolated_server_is_replaced_by_a_new_machine_that_then_serves() {
     until(&mut mesh, "the new server has replaced the old one", |state| {
         stage(state) == Some(RebuildStage::Done(new))
             && state.config.voters.contains(&new)
+            && state.plans.values().any(|plan| plan.seats.iter().any(|seat| seat.node == new))
             && is_rolled_out(state)
     });
     let read = |name: &str| fs::read_to_string(directory.join(name)).unwrap();
