@@ -10,7 +10,6 @@ use stead_proto::id::NodeId;
 use stead_proto::notify::{Channel, Secret};
 use stead_proto::report::forecast::{Forecast, SecretFile, ServedCertificate};
 use stead_proto::roster::bounded_text;
-use stead_proto::site::rebuild::ServerSource;
 use stead_proto::site::{Site, TLS_PORTS};
 use stead_proto::state::State;
 use tokio::net::TcpStream;
@@ -92,8 +91,8 @@ fn needed(state: &State, node: NodeId) -> BTreeSet<&str> {
     for spec in site.backups.values().filter(|spec| is_named(&spec.servers)) {
         paths.extend([&spec.password_file].into_iter().chain(&spec.credentials_file).map(String::as_str));
     }
-    if let Some(ServerSource::Provider(template)) = site.rebuild.as_ref().map(|policy| &policy.source) {
-        paths.extend((state.builder() == Some(node)).then_some(template.account.token_file.as_str()));
+    if let Some(policy) = site.rebuild.as_ref().filter(|_| state.builder() == Some(node)) {
+        paths.extend(policy.accounts().map(|account| account.token_file.as_str()));
     }
     for channel in site.notify.values() {
         if let Channel::Webhook { url: Secret::File(path), .. }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use stead_proto::id::NodeId;
 use stead_proto::mesh::UpkeepEvent;
 use stead_proto::site::Driver;
-use stead_proto::site::rebuild::{Account, PROVIDERS, ServerSource};
+use stead_proto::site::rebuild::{Account, PROVIDERS};
 use stead_proto::state::State;
 
 use super::{Context, blocking};
@@ -62,8 +62,8 @@ pub(super) fn accounts(state: &State, node: NodeId) -> BTreeSet<Account> {
             all.insert(account(&it.service, &it.token_file, &it.server));
         }
     }
-    if let Some(ServerSource::Provider(template)) = site.rebuild.as_ref().map(|policy| &policy.source) {
-        all.extend((state.builder() == Some(node)).then(|| template.account.clone()));
+    if let Some(policy) = site.rebuild.as_ref().filter(|_| state.builder() == Some(node)) {
+        all.extend(policy.accounts().cloned());
     }
     all.retain(|account| PROVIDERS.contains(&account.service.as_str()));
     all

@@ -7,6 +7,7 @@ mod configuration;
 mod directory;
 pub(crate) mod disks;
 pub(crate) mod forecast;
+mod full_disk;
 mod locks;
 mod rebuild;
 pub(crate) mod secrets;
@@ -45,7 +46,8 @@ pub(crate) struct Context {
 /// Runs until the agent ends.
 pub(crate) async fn run(context: Context) {
     let rebuild = Box::pin(rebuild::run(context.clone()));
-    tokio::join!(rebuild, Box::pin(configuration::run(context.clone())), locks::run(context));
+    let configuration = Box::pin(configuration::run(context.clone()));
+    tokio::join!(rebuild, configuration, full_disk::run(context.clone()), locks::run(context));
 }
 
 impl Context {

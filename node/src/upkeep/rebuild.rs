@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use stead_proto::admin::{Answer, Request};
+use stead_proto::id::NodeId;
 use stead_proto::mesh::UpkeepEvent;
 use stead_proto::report::upkeep::RebuildSeen;
 use stead_proto::roster::{Member, bounded_text};
@@ -23,17 +24,12 @@ const EXEC_WITHIN: Duration = Duration::from_secs(600);
 
 pub(super) async fn run(mut context: Context) {
     let (me, [shortest, longest]) = (context.me, PAUSES);
-    let is_mine = move |state: &State, rebuild: &Rebuild| {
-        rebuild.stage == RebuildStage::Joined(me)
-            || rebuild.stage.awaits_server() && state.builder() == Some(me)
-    };
     let (mut seen, mut pause): (Option<RebuildSeen>, _) = (None, shortest);
     loop {
         let is_active = seen.is_some();
-        context.state_where(|state| is_active || state.rebuilds.iter().any(|it| is_mine(state, it))).await;
+        context.state_where(|state| is_active || task_of(me, state).is_some()).await;
         let state = context.fresh_status().await.state;
-        let rebuild = state.rebuilds.iter().find(|it| is_mine(&state, it));
-        let next = match rebuild {
+        let next = match task_of(me, &state) {
             Some(rebuild) if seen.as_ref().is_some_and(|it| it.epoch == rebuild.epoch && it.is_done) => {
                 seen.clone()
             }
@@ -54,6 +50,11 @@ pub(super) async fn run(mut context: Context) {
             pause = shortest;
         }
     }
+}
+
+fn task_of(me: NodeId, state: &State) -> Option<&Rebuild> {
+    let as_new_server = state.rebuilds.iter().find(|it| it.stage == RebuildStage::Joined(me));
+    as_new_server.or_else(|| state.awaited_rebuild().filter(|_| state.builder() == Some(me)))
 }
 
 async fn advance(context: &Context, state: &State, rebuild: &Rebuild) -> RebuildSeen {
@@ -83,7 +84,7 @@ async fn create(context: &Context, state: &State, rebuild: &Rebuild, key: &Ident
     let ticket = Ticket::new(state.cluster, key.seed(), (name.clone(), *role), others.map(contact));
     let script = user_data::script(state, policy, &ticket.text().map_err(|error| error.to_string())?);
     let machine = state.machine_name(rebuild);
-    match &policy.source {
+    match policy.source_for(name) {
         ServerSource::Provider(template) => {
             let (template, machine) = (template.clone(), machine.clone());
             blocking(move || servers::create(&template, &machine, &script).map_err(|it| it.to_string()))

@@ -112,6 +112,7 @@ mod tests {
             after_ms: 0,
             servers_max: 1,
             source: ServerSource::Exec(Vec::new()),
+            sources: [].into(),
             package: None,
             setup: String::new(),
             secrets: Some(directory.path().display().to_string()),

@@ -116,7 +116,7 @@ pub enum Event {
     Files { name: Name, seen: Box<FilesSeen> },
     /// The state of a backup that this server makes.
     Backup { name: Name, seen: Box<BackupSeen> },
-    /// The progress of a rebuild or a rollout here, or the locks that a provider shows.
+    /// The progress of a rebuild or a rollout here, a full disk, or the locks that a provider shows.
     Upkeep(Box<UpkeepEvent>),
     /// The state of this server's firewall; `None` if it has none.
     Firewall(Option<Box<FirewallSeen>>),
@@ -160,6 +160,8 @@ pub enum UpkeepEvent {
     Locked(BTreeMap<NodeId, String>),
     Rebuild(Option<RebuildSeen>),
     Configuration(BTreeMap<Name, ConfigurationSeen>),
+    /// Whether the disk of a database or of the site's files is full.
+    Full(bool),
 }
 
 /// Whether this node can claim an address on its uplink.

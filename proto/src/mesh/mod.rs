@@ -42,7 +42,6 @@ use crate::memory::{Memories, Memory, RecentStates, RollbackCheck};
 use crate::message::Message;
 use crate::readiness::ReadyWhen;
 use crate::report::certificates::{CertificateClaim, CertificateSeen};
-use crate::report::upkeep::UpkeepSeen;
 use crate::report::{GateSeen, NodeFault, Report, ServiceSeen};
 use crate::routing::RoutingSeen;
 use crate::rules::Rule;
@@ -130,7 +129,7 @@ pub struct Mesh {
     backups: BTreeMap<Name, BackupSeen>,
     files: BTreeMap<Name, FilesSeen>,
     host: hosts::Host,
-    upkeep: UpkeepSeen,
+    upkeep: upkeep::Upkeep,
     access_checks: evidence::access_checks::AccessChecks,
     gate: GateSeen,
     faults: BTreeSet<NodeFault>,
@@ -193,7 +192,7 @@ impl Mesh {
             backups: BTreeMap::new(),
             files: BTreeMap::new(),
             host: hosts::Host::default(),
-            upkeep: UpkeepSeen::default(),
+            upkeep: upkeep::Upkeep::default(),
             access_checks: evidence::access_checks::AccessChecks::default(),
             gate: start.gate,
             faults: BTreeSet::new(),
@@ -287,6 +286,7 @@ impl Mesh {
             }
             Event::Unwell { what, on } => {
                 self.set_fault(what, on);
+                self.track_full_disk(now.at);
                 self.publish_rejected_leaders(now.at, out);
                 self.reconsider_all(now.at, out);
             }
@@ -305,7 +305,10 @@ impl Mesh {
             Event::Forwarder(seen) => self.take_forwarder(seen),
             Event::Backup { name, seen } => self.take_backup(name, *seen),
             Event::Files { name, seen } => self.take_files(name, *seen),
-            Event::Upkeep(event) => self.take_upkeep(*event),
+            Event::Upkeep(event) => {
+                self.take_upkeep(now.at, *event);
+                self.reconsider_all(now.at, out);
+            }
             Event::Firewall(seen) => self.take_firewall(seen),
             Event::Integrity(seen) => self.take_integrity(seen),
             Event::Listening(ports) => self.take_listening(ports),

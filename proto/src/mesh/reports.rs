@@ -104,7 +104,7 @@ impl Mesh {
             firewall: self.host.firewall.clone(),
             integrity: self.host.integrity.clone(),
             access: self.access_seen(),
-            upkeep: self.upkeep_seen(),
+            upkeep: self.upkeep_seen(now.at),
             leases: self.leases_seen(now.at),
             reach: self.reach(now.at),
             isolated: self.sanctions.isolated().iter().copied().collect(),

@@ -23,7 +23,8 @@ pub(super) fn takeovers(state: &State, inventory: &Inventory, unix_ms: u64) -> V
             inventory.live_reports().filter(|report| report.from != primary).collect();
         copies.sort_by_key(|report| {
             let position = report.database(name).and_then(|seen| seen.position);
-            (candidates.contains(&report.from), Some(report.from) == holder, position)
+            let has_room = !report.stores_nothing() && report.full_ms().is_none();
+            (has_room, candidates.contains(&report.from), Some(report.from) == holder, position)
         });
         copies.iter().rev().find_map(|report| {
             let nodes = inventory.nodes.keys().copied().filter(witnesses).chain([report.from]).collect();

@@ -12,6 +12,7 @@ use crate::incident_text::IncidentText;
 use crate::inventory::{Inventory, NodeNow};
 use crate::limits::{COMMAND_FRAME_BYTES_MAX, INCIDENT_AFTER};
 use crate::liveness::Liveness;
+use crate::report::NodeFault;
 use crate::sentences::{Listed, has_codes};
 use crate::state::State;
 use crate::text::bounded_text;
@@ -139,10 +140,12 @@ fn lost(state: &State, id: NodeId, node: &NodeNow) -> Option<(IncidentKind, Inci
 }
 
 fn fault_incident(id: NodeId, node: &NodeNow) -> Option<(IncidentKind, IncidentText)> {
-    let reasons = &node.report.unwell;
+    let mut reasons = node.report.unwell.clone();
+    if node.report.full_ms().is_some() && !reasons.contains(&NodeFault::DiskFull) {
+        reasons.push(NodeFault::DiskFull);
+    }
     let worth = node.liveness == Liveness::Up && !reasons.is_empty();
-    worth
-        .then(|| (IncidentKind::NodeUnwell(id), IncidentText::Unhealthy { reasons: Listed(reasons.clone()) }))
+    worth.then_some((IncidentKind::NodeUnwell(id), IncidentText::Unhealthy { reasons: Listed(reasons) }))
 }
 
 /// The incident line for a second machine with a node's key. One peer's report is enough.

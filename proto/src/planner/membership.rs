@@ -1,4 +1,4 @@
-//! Proposes voter changes: an unreachable voter loses its vote, and regains it when it returns.
+//! Proposes voter changes: a voter that is unreachable, or has a full disk during an absence, loses its vote until that ends.
 
 use crate::command::Command;
 use crate::config::{Change, Confirmation};
@@ -65,6 +65,9 @@ fn wanted(state: &State, inventory: &Inventory) -> Vec<(Change, Cause)> {
     changes.extend(mode(state, !missing.is_empty()));
     let gone = config.voters.iter().filter(|node| !inventory.is_up(**node));
     changes.extend(gone.map(|node| (Change::Remove(*node), Cause::Unreached)));
+    let full = inventory.reports_of_live(&config.voters).filter(|report| report.full_ms().is_some());
+    changes
+        .extend(full.map(|it| (Change::Remove(it.from), Cause::DiskFull { node: state.name_of(it.from) })));
     changes
 }
 

@@ -78,6 +78,9 @@ fn cause(state: &State, inventory: &Inventory, spec: &EndpointSpec, plan: &Plan)
         Some((service, output)) => {
             Cause::ServiceFailed { service: service.clone(), node, output: bounded_text(output) }
         }
+        None if inventory.live_report(old).is_some_and(|it| it.full_ms().is_some()) => {
+            Cause::DiskFull { node }
+        }
         None => Cause::LeaseEnded { node },
     })
 }

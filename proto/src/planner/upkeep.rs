@@ -25,7 +25,8 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     let mut subjects = unfinished.chain(state.members.keys().copied());
     if let Some(old) = subjects.find(|old| state.next_rebuild_step(*old, &live).is_some()) {
         let new = state.rebuild_of(old).and_then(|it| it.stage.server());
-        let nodes = state.config.voters.iter().copied().chain(state.builder()).chain(new).collect();
+        let nodes =
+            state.config.voters.iter().copied().chain(state.builder()).chain(new).chain([old]).collect();
         commands.push(Command::Rebuild { old, reports: inventory.evidence(&nodes), unix_ms });
     }
     for name in state.site.configuration.keys().filter(|name| state.next_rollout(name, &live).is_some()) {

@@ -298,6 +298,18 @@ impl Report {
         self.upkeep.as_ref()?.configuration.get(name)
     }
 
+    /// See [`upkeep::UpkeepSeen::full_ms`].
+    #[must_use]
+    pub fn full_ms(&self) -> Option<u32> {
+        self.upkeep.as_ref()?.full_ms
+    }
+
+    /// Whether the node can append nothing to its log, and so learns of no change.
+    #[must_use]
+    pub fn stores_nothing(&self) -> bool {
+        self.unwell.iter().any(|fault| fault.stores_nothing())
+    }
+
     /// What is wrong with a database or the relay on this server, whose name is `node`, and what to do.
     #[must_use]
     pub fn database_problems(&self, name: &Name, node: &str) -> Vec<String> {

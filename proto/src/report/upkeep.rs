@@ -1,5 +1,6 @@
-//! What a node reports about rebuilds, configuration files and locks at providers.
+//! What a node reports about rebuilds, configuration files, a full disk and locks at providers.
 
+use crate::codec::versions::is_default;
 use crate::host::baseline::Digest;
 use crate::id::{Name, NodeId, PublicKey};
 use alloc::{collections::BTreeMap, string::String};
@@ -11,6 +12,9 @@ pub struct UpkeepSeen {
     pub locked: BTreeMap<NodeId, String>,
     pub rebuild: Option<RebuildSeen>,
     pub configuration: BTreeMap<Name, ConfigurationSeen>,
+    /// During an absence: for how long the disk of the agent, of a database or of the site's files has been full.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub full_ms: Option<u32>,
 }
 
 /// The part of the builder or of the new server in a rebuild.

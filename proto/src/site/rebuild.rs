@@ -3,9 +3,10 @@
 use super::Site;
 use super::certificate::is_command;
 use super::database::is_plain_path;
+use crate::codec::versions::is_default;
 use crate::id::Name;
-use crate::limits::{REBUILD_AFTER_MS, REBUILDS_MAX, SETUP_BYTES_MAX, TEXT_BYTES_MAX};
-use alloc::{format, string::String, vec::Vec};
+use crate::limits::{NODES_MAX, REBUILD_AFTER_MS, REBUILDS_MAX, SETUP_BYTES_MAX, TEXT_BYTES_MAX};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 /// The providers that can create servers, and tell whether one is locked.
@@ -28,6 +29,9 @@ pub struct RebuildPolicy {
     pub setup: String,
     /// A directory on the builder. A new server gets its files, beside its key.
     pub secrets: Option<String>,
+    /// The servers with another source. If all new machines came from one provider, its outage would take them all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sources: BTreeMap<Name, ServerSource>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +70,20 @@ pub struct Package {
 }
 
 impl RebuildPolicy {
+    /// Where the replacement of this server comes from.
+    #[must_use]
+    pub fn source_for(&self, server: &Name) -> &ServerSource {
+        self.sources.get(server).unwrap_or(&self.source)
+    }
+
+    /// The accounts for which the builder needs a token. One may occur several times.
+    pub fn accounts(&self) -> impl Iterator<Item = &Account> {
+        [&self.source].into_iter().chain(self.sources.values()).filter_map(|source| match source {
+            ServerSource::Provider(template) => Some(&template.account),
+            ServerSource::Exec(_) => None,
+        })
+    }
+
     pub(super) fn check(&self, site: &Site, report_error: &mut impl FnMut(String, String)) {
         let mut report_error = |key: &str, text: &str| report_error(format!("rebuild.{key}"), text.into());
         if !REBUILD_AFTER_MS.contains(&self.after_ms) {
@@ -74,15 +92,12 @@ impl RebuildPolicy {
         if !(1..=REBUILDS_MAX).contains(&self.servers_max.into()) {
             report_error("servers", &format!("write a number from 1 to {REBUILDS_MAX}"));
         }
-        match &self.source {
-            ServerSource::Provider(template) => template.check(site, &mut report_error),
-            ServerSource::Exec(command) if !is_command(command) => {
-                report_error(
-                    "exec",
-                    "begin the command with an absolute path, such as [\"/usr/local/bin/rent\"]",
-                );
-            }
-            ServerSource::Exec(_) => {}
+        self.source.check(site, &mut report_error);
+        for (server, source) in &self.sources {
+            source.check(site, &mut |key, text| report_error(&format!("for.{server}.{key}"), text));
+        }
+        if self.sources.len() > NODES_MAX {
+            report_error("for", &format!("name at most {NODES_MAX} servers"));
         }
         self.package.iter().for_each(|package| package.check(&mut report_error));
         if self.setup.len() > SETUP_BYTES_MAX || self.setup.contains('\0') {
@@ -90,6 +105,21 @@ impl RebuildPolicy {
         }
         if self.secrets.as_ref().is_some_and(|path| !is_plain_path(path) || path == "/etc/stead") {
             report_error("secrets", "write a directory of their own, such as \"/etc/stead/for-new-servers\"");
+        }
+    }
+}
+
+impl ServerSource {
+    fn check(&self, site: &Site, report_error: &mut impl FnMut(&str, &str)) {
+        match self {
+            Self::Provider(template) => template.check(site, report_error),
+            Self::Exec(command) if !is_command(command) => {
+                report_error(
+                    "exec",
+                    "begin the command with an absolute path, such as [\"/usr/local/bin/rent\"]",
+                );
+            }
+            Self::Exec(_) => {}
         }
     }
 }

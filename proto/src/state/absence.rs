@@ -6,6 +6,7 @@
 use super::State;
 use crate::command::Outcome;
 use crate::evidence;
+use crate::id::NodeId;
 use crate::incident::IncidentKind;
 use crate::incident_text::IncidentText;
 use crate::limits::{ABSENCE_MS_MAX, DAY_MS};
@@ -16,6 +17,9 @@ use crate::sign::Signed;
 use crate::site::fence::FencePolicy;
 use crate::upkeep::Absence;
 use alloc::vec::Vec;
+
+/// A report that is further behind the clocks of a majority may be from a problem that has ended.
+const REPORT_AGE_MS_MAX: u64 = 60_000;
 
 impl State {
     /// When the fence policy expires. An absence prolongs it.
@@ -29,6 +33,19 @@ impl State {
         self.absence
             .as_ref()
             .is_some_and(|absence| self.time_of_majority(reports) >= Some(absence.until_unix_ms))
+    }
+
+    /// Whether a node's own report shows a disk that has been full for `ms`. During an absence nobody will free it, so the
+    /// node then counts as lost.
+    pub(crate) fn is_full_for(&self, node: NodeId, ms: u32, reports: &[&Report]) -> bool {
+        let shows = |report: &&Report| {
+            report.from == node
+                && report.full_ms() >= Some(ms)
+                && self
+                    .time_of_majority(reports)
+                    .is_some_and(|now| now <= report.unix_ms.saturating_add(REPORT_AGE_MS_MAX))
+        };
+        self.absence.is_some() && reports.iter().any(shows)
     }
 
     /// The latest time that the clocks of a majority of voters have reached.

@@ -1,7 +1,8 @@
 //! Applies changes of the databases' records.
 //!
 //! **Invariant.** A change is a request in the signed report of the server that it concerns. A copy replaces a
-//! primary that has not asked for it only if a majority of the voters sign that the primary is silent.
+//! primary that has not asked for it only if a majority of the voters sign that the primary is silent, or if the
+//! primary signs during an absence that its disk is full.
 
 use super::State;
 use crate::command::Outcome;
@@ -80,6 +81,8 @@ impl State {
             .filter(|report| voters.contains(&report.from) && self.misses(report, spec, record));
         let takeover = Takeover {
             is_due: hands_over
+                || self.is_full_for(record.primary, spec.patience_ms, reports)
+                    && !self.is_full_for(by, 0, reports)
                 || !self.database_servers(name).contains(&record.primary)
                 || 2 * missing.count() > voters.len(),
             position: seen.position.unwrap_or_default(),

@@ -347,6 +347,9 @@ sentences! {
         EndpointMoves = "the endpoint moves";
         TwoVoters = "there are two voters";
         TiebreakerChanged = "an operator changed the tiebreaker";
+
+        // Both.
+        DiskFull { node: String } = "the disk of {node} is full";
     }
 }
 

@@ -1,4 +1,4 @@
-//! Replaces a lost or isolated server, one log entry for each step.
+//! Replaces a lost or isolated server, or one with a full disk, one log entry for each step.
 //!
 //! **Invariant.** A rebuild begins only during an absence, within its budget, and on the signed reports of a majority of
 //! voters. The old server loses nothing until the new one joins, so a provider that is down for hours costs no server. A
@@ -18,7 +18,7 @@ use crate::limits::{BOOT_MS_MAX, OPERATORS_MAX, PATIENCE, REBUILDS_MAX};
 use crate::reason::{Reason, Refusal};
 use crate::report::certificates::Condition;
 use crate::report::upkeep::RebuildSeen;
-use crate::report::{Reach, Report, serves};
+use crate::report::{Report, serves};
 use crate::roster::{Member, Role, Standing};
 use crate::routing::Progress;
 use crate::sign::Signed;
@@ -52,6 +52,12 @@ impl State {
     #[must_use]
     pub fn rebuild_of(&self, old: NodeId) -> Option<&Rebuild> {
         self.rebuilds.iter().find(|it| it.old.id == old && !it.stage.has_ended())
+    }
+
+    /// The rebuild that the builder works on. Earlier ones wait for a provider that fails.
+    #[must_use]
+    pub fn awaited_rebuild(&self) -> Option<&Rebuild> {
+        self.rebuilds.iter().rfind(|it| it.stage.awaits_server())
     }
 
     /// A member, or a server that a recent rebuild has replaced.
@@ -248,15 +254,21 @@ impl State {
         let recent = Vec::from_iter(reports.iter().copied().filter(|it| it.log.applied >= absence.index));
         let is_gone = self.is_isolated(old)
             || member.standing == Standing::Active
-                && self.most_see(old, &recent, |it| it.heard_ms_ago >= policy.after_ms);
+                && (self.most_see(old, recent.iter().copied(), |it| it.heard_ms_ago >= policy.after_ms)
+                    || self.is_full_for(old, policy.after_ms, reports));
         let was_replaced = self.rebuilds.iter().any(|it| it.old.id == old && it.old.name != member.name);
+        let is_stuck_elsewhere = |other: &Rebuild| {
+            let mut of_builder = reports.iter().filter(|it| Some(it.from) == self.builder());
+            of_builder.any(|it| other.seen_in(it).is_some_and(|seen| seen.problem.is_some()))
+                && policy.source_for(&other.old.name) != policy.source_for(&member.name)
+        };
         is_gone
             && !was_replaced
             && !self.is_primary(old)
             && absence.rebuilds < policy.servers_max
             && self.time_of_majority(&recent).is_some_and(|unix_ms| unix_ms < absence.until_unix_ms)
             && self.builder().is_some_and(|builder| builder != old)
-            && !self.rebuilds.iter().any(|it| it.stage.awaits_server())
+            && self.awaited_rebuild().is_none_or(is_stuck_elsewhere)
     }
 
     fn reason_to_abandon(&self, rebuild: &Rebuild, reports: &[&Report]) -> Option<IncidentText> {
@@ -265,9 +277,10 @@ impl State {
             let is_gone = !self.members.contains_key(&new) || self.is_isolated(new);
             return is_gone.then(|| IncidentText::RebuildCancelled { machine: machine() });
         }
-        let recent = Vec::from_iter(reports.iter().copied().filter(|it| it.log.applied >= rebuild.epoch));
+        let recent = reports.iter().copied().filter(|it| it.log.applied >= rebuild.epoch);
         if !self.is_isolated(old)
-            && self.most_see(old, &recent, |it| u64::from(it.heard_ms_ago) < PATIENCE.as_ms())
+            && reports.iter().any(|it| it.from == old && it.full_ms().is_none())
+            && self.most_see(old, recent, |it| u64::from(it.heard_ms_ago) < PATIENCE.as_ms())
         {
             return Some(IncidentText::RebuildUnneeded {
                 name: rebuild.old.name.clone(),
@@ -284,11 +297,6 @@ impl State {
             && self.members.contains_key(&old)
             && rebuild.stage.ticket().is_none_or(|ticket| self.invitations.contains_key(&ticket));
         (!is_allowed).then(|| IncidentText::RebuildCancelled { machine: machine() })
-    }
-
-    fn most_see(&self, node: NodeId, reports: &[&Report], sees: impl Fn(&Reach) -> bool) -> bool {
-        let voters = reports.iter().filter(|it| self.config.voters.contains(&it.from));
-        voters.filter(|it| it.reach_of(node).is_some_and(&sees)).count() >= self.config.majority()
     }
 
     fn is_primary(&self, node: NodeId) -> bool {

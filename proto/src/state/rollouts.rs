@@ -40,7 +40,7 @@ impl State {
         self.is_server(node).then(|| if has_turn { spec.tree.clone() } else { rollout.stable })
     }
 
-    /// The progress after these reports, if they change it. A server that is down gets no turn, and gets the files when it
+    /// The progress after these reports, if they change it. A server that is down or stores nothing gets no turn, and gets the files when it
     /// is back.
     pub(crate) fn next_rollout(&self, name: &Name, reports: &[&Report]) -> Option<Rollout> {
         let before = self.rollout(name).filter(|it| it.failure.is_none() && it.stable.digest != it.digest)?;
@@ -65,7 +65,7 @@ impl State {
             }
             next.accepted.insert(node);
         }
-        let waiting = servers().filter(|it| !next.accepted.contains(&it.from));
+        let waiting = servers().filter(|it| !next.accepted.contains(&it.from) && !it.stores_nothing());
         let holds = |report: &Report| report.leases.iter().any(|lease| lease.holding.is_some());
         next.trying = waiting.min_by_key(|it| (holds(it), it.from)).map(|it| it.from);
         if next.trying.is_none() && !next.accepted.is_empty() {

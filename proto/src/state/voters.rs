@@ -60,9 +60,12 @@ impl State {
             Change::Remove(node) => {
                 let silent =
                     |r: &Reach| charter.demote_after_ms > 0 && r.heard_ms_ago >= charter.demote_after_ms;
+                let is_full = charter.demote_after_ms > 0
+                    && reports.get(&node).is_some_and(Report::stores_nothing)
+                    && self.is_full_for(node, charter.demote_after_ms, &Vec::from_iter(reports.values()));
                 if self.config.voters.len() <= usize::from(charter.voters_min) {
                     Err(Reason::RemovalBelowCharter { node: self.name_of(node) })
-                } else if self.observers(node, reports, silent) < self.config.majority() {
+                } else if !is_full && !self.most_see(node, reports.values(), silent) {
                     Err(Reason::RemovalTooEarly { node: self.name_of(node) })
                 } else {
                     Ok(())
@@ -78,13 +81,10 @@ impl State {
                     r.log.applied >= self.roster_index
                         && r.log.applied.saturating_add(CAUGHT_UP_ENTRIES) >= self.applied
                 };
-                let stores_nothing = |r: &Report| r.unwell.iter().any(|it| it.stores_nothing());
                 let said = reports.get(&node);
-                if said.is_some_and(stores_nothing) {
+                if said.is_some_and(Report::stores_nothing) {
                     Err(Reason::VoteWithoutDisk { node: self.name_of(node) })
-                } else if said.is_some_and(caught_up)
-                    && self.observers(node, reports, present) >= self.config.majority()
-                {
+                } else if said.is_some_and(caught_up) && self.most_see(node, reports.values(), present) {
                     Ok(())
                 } else {
                     Err(Reason::VoteTooEarly { node: self.name_of(node) })
@@ -120,13 +120,15 @@ impl State {
         answering > staying().count() / 2
     }
 
-    fn observers(
+    /// Whether the reports of a majority of voters show this about `node`. Its own does not count.
+    pub(super) fn most_see<'a>(
         &self,
         node: NodeId,
-        reports: &BTreeMap<NodeId, Report>,
+        reports: impl IntoIterator<Item = &'a Report>,
         sees: impl Fn(&Reach) -> bool,
-    ) -> usize {
-        let others = reports.values().filter(|r| r.from != node && self.config.voters.contains(&r.from));
-        others.filter(|r| r.reach.iter().any(|(to, reach)| *to == node && sees(reach))).count()
+    ) -> bool {
+        let others = reports.into_iter().filter(|r| r.from != node && self.config.voters.contains(&r.from));
+        let agreeing = others.filter(|r| r.reach.iter().any(|(to, reach)| *to == node && sees(reach)));
+        agreeing.count() >= self.config.majority()
     }
 }

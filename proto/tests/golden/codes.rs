@@ -260,7 +260,7 @@ pub(crate) fn remarks() -> [(&'static str, IncidentText); 139] {
     )
 }
 
-fn causes() -> [(&'static str, Cause); 15] {
+fn causes() -> [(&'static str, Cause); 16] {
     every!(Cause:
         Said { text: text() };
         Isolated { node: text() };
@@ -277,6 +277,7 @@ fn causes() -> [(&'static str, Cause); 15] {
         EndpointMoves;
         TwoVoters;
         TiebreakerChanged;
+        DiskFull { node: text() };
     )
 }
 

@@ -63,6 +63,7 @@ fn site(samples: &mut Samples) {
         after_ms: 70_000,
         servers_max: 2,
         source: ServerSource::Provider(template.clone()),
+        sources: [].into(),
         package: Some(package.clone()),
         setup: "true".into(),
         secrets: Some("/s".into()),
@@ -85,6 +86,8 @@ fn site(samples: &mut Samples) {
         LIMIT,
     );
     samples.add("rebuild::RebuildPolicy", rebuild.clone(), LIMIT);
+    let sources = [(name("b"), ServerSource::Exec(vec!["/e".into()]))].into();
+    samples.add("rebuild::RebuildPolicy with sources", RebuildPolicy { sources, ..rebuild.clone() }, LIMIT);
     samples.add("configuration::Origin", origin, LIMIT);
     samples.add("configuration::File", tree().files["a/b"].clone(), LIMIT);
     samples.add("configuration::Tree", tree(), LIMIT);
@@ -121,6 +124,7 @@ fn records(samples: &mut Samples) {
         locked: [(NodeId(300), "vultr".into())].into(),
         rebuild: Some(progress.clone()),
         configuration: [(name("web"), installed.clone())].into(),
+        full_ms: None,
     };
     let stages = every!(RebuildStage:
         Ordered; Invited(KEY); Created { ticket: KEY, unix_ms: UNIX_MS }; Joined(NodeId(300)); Done(NodeId(300)); Abandoned;
@@ -132,6 +136,11 @@ fn records(samples: &mut Samples) {
     samples.add("upkeep::RebuildSeen", progress, LIMIT);
     samples.add("upkeep::ConfigurationSeen", installed, LIMIT);
     samples.add("upkeep::UpkeepSeen", seen.clone(), LIMIT);
+    samples.add(
+        "upkeep::UpkeepSeen with a full disk",
+        UpkeepSeen { full_ms: Some(70_000), ..seen.clone() },
+        LIMIT,
+    );
     samples.add("report::Report::upkeep", Report { upkeep: Some(seen.into()), ..reports::full() }, LIMIT);
     let (absence, rebuilds, rollouts) = (Some(absence), vec![rebuild], [(name("web"), rollout)].into());
     samples.add(

@@ -164,7 +164,7 @@ fn report(world: &mut World, node: NodeId, seen: DatabaseSeen) {
     world.run_ms(200);
 }
 
-fn record(world: &World) -> Record {
+pub(crate) fn record(world: &World) -> Record {
     world.state_at(world.log.len()).databases[&name()].clone()
 }
 

@@ -11,7 +11,7 @@ use stead_proto::mesh::Event;
 use stead_proto::order::Act;
 
 /// A mesh whose forwarders are all connected. The holder comes first.
-fn forwarding(serve: Serve) -> (World, [NodeId; 3]) {
+pub(crate) fn forwarding(serve: Serve) -> (World, [NodeId; 3]) {
     let mut world = found_by_name();
     let mut state = world.state_at(world.log.len());
     state

@@ -19,6 +19,7 @@ mod faults;
 mod fences;
 mod forged;
 mod forwarding;
+mod full_disks;
 mod fuzz;
 mod hosts;
 mod idle_holder;

@@ -47,6 +47,7 @@ fn prepared() -> World {
         after_ms: AFTER_MS as u32,
         servers_max: 1,
         source: ServerSource::Exec(vec!["/bin/rent".into()]),
+        sources: [].into(),
         package: None,
         setup: String::new(),
         secrets: None,
@@ -57,7 +58,7 @@ fn prepared() -> World {
     world
 }
 
-fn leave(world: &mut World, ms: u64) {
+pub(crate) fn leave(world: &mut World, ms: u64) {
     world.order(Act::Away(Some(unix_ms(world) + ms)));
     world.run_ms(2_000);
 }
@@ -93,11 +94,15 @@ fn join(world: &mut World, name_of: NodeId) -> bool {
     state(world).members.contains_key(&NEW)
 }
 
+fn own_report(world: &World, node: NodeId) -> Report {
+    let now = Now { at: world.now, unix_ms: unix_ms(world) };
+    world.nodes[&node].mesh.as_ref().unwrap().status(now, "test").own
+}
+
 /// The reports of the two other voters, after a change.
 fn signed(world: &World, change: impl Fn(&mut Report)) -> Vec<Signed<Report>> {
-    let now = Now { at: world.now, unix_ms: unix_ms(world) };
     let one = |node: NodeId| {
-        let mut report = world.nodes[&node].mesh.as_ref().unwrap().status(now, "test").own;
+        let mut report = own_report(world, node);
         change(&mut report);
         key(node.0 as u8).sign(world.cluster, &report).unwrap()
     };
@@ -151,6 +156,78 @@ fn a_server_that_returns_in_time_stays_and_the_ticket_is_void() {
     world.run_ms(10_000);
     assert_eq!(stage(&world), Some(RebuildStage::Abandoned));
     assert!(last_line(&world).contains("n2 is back") && !join(&mut world, OLD));
+}
+
+#[test]
+fn a_server_whose_disk_stays_full_is_replaced_unless_it_gets_room_in_time() {
+    let mut world = prepared();
+    leave(&mut world, DAY_MS);
+    report(&mut world, OLD, UpkeepEvent::Full(true));
+    world.run_ms(AFTER_MS - 5_000);
+    assert_eq!(stage(&world), None);
+    world.run_ms(10_000);
+    assert_eq!(stage(&world), Some(RebuildStage::Ordered));
+    report(&mut world, OLD, UpkeepEvent::Full(false));
+    assert_eq!(stage(&world), Some(RebuildStage::Abandoned));
+}
+
+#[test]
+fn a_missing_report_does_not_show_that_a_disk_has_room_again() {
+    let mut world = prepared();
+    leave(&mut world, DAY_MS);
+    report(&mut world, OLD, UpkeepEvent::Full(true));
+    world.run_ms(AFTER_MS + 5_000);
+    assert_eq!(stage(&world), Some(RebuildStage::Ordered));
+    let abandon = Command::Rebuild { old: OLD, reports: signed(&world, |_| ()), unix_ms: 0 };
+    assert!(!is_accepted(state(&world), &abandon));
+}
+
+#[test]
+fn a_provider_that_fails_does_not_hold_up_a_rebuild_at_another() {
+    let (mut world, other) = (prepared(), NodeId(3));
+    let change = |world: &mut World, program: &str| {
+        change_site(world, |site| {
+            let policy = site.rebuild.as_mut().unwrap();
+            policy.servers_max = 2;
+            policy.sources = [(member(other.0).name, ServerSource::Exec(vec![program.into()]))].into();
+        });
+        world.run_ms(2_000);
+    };
+    change(&mut world, "/bin/rent-elsewhere");
+    leave(&mut world, DAY_MS);
+    for node in [OLD, other] {
+        report(&mut world, node, UpkeepEvent::Full(true));
+    }
+    world.run_ms(AFTER_MS + 5_000);
+    progress(&mut world, BUILDER, false);
+    let awaited = |world: &World| state(world).awaited_rebuild().unwrap().old.id;
+    assert_eq!(awaited(&world), OLD);
+
+    change(&mut world, "/bin/rent");
+    let (epoch, problem) = (state(&world).rebuilds[0].epoch, Some("no answer".into()));
+    let stuck = RebuildSeen { epoch, ticket: None, is_done: false, problem };
+    report(&mut world, BUILDER, UpkeepEvent::Rebuild(Some(stuck)));
+    assert_eq!(awaited(&world), OLD);
+    change(&mut world, "/bin/rent-elsewhere");
+    assert_eq!(awaited(&world), other);
+
+    report(&mut world, other, UpkeepEvent::Full(false));
+    assert_eq!(awaited(&world), OLD);
+}
+
+#[test]
+fn only_a_servers_own_recent_report_shows_that_its_disk_is_full() {
+    let mut world = prepared();
+    leave(&mut world, DAY_MS);
+    let full = |report: &mut Report| report.upkeep.get_or_insert_default().full_ms = Some(u32::MAX);
+    let own = |age_ms: u64| {
+        let mut report = own_report(&world, OLD);
+        full(&mut report);
+        report.unix_ms -= age_ms;
+        [signed(&world, |_| ()), vec![key(OLD.0 as u8).sign(world.cluster, &report).unwrap()]].concat()
+    };
+    let begins = |reports| is_accepted(state(&world), &Command::Rebuild { old: OLD, reports, unix_ms: 0 });
+    assert_eq!([own(0), own(120_000), signed(&world, full)].map(begins), [true, false, false]);
 }
 
 #[test]

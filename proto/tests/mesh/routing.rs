@@ -21,14 +21,14 @@ fn settled(nodes: u64) -> (World, NodeId) {
 }
 
 /// Sets the routing progress of `node`.
-fn tell(world: &mut World, node: NodeId, progress: Progress) {
+pub(crate) fn tell(world: &mut World, node: NodeId, progress: Progress) {
     let mesh = world.nodes[&node].mesh.as_ref().unwrap();
     let epoch = mesh.serving().get(&www()).map(|serving| serving.epoch);
     world.handle(node, Event::Routing(RoutingSeen { endpoint: www(), epoch, progress }));
     world.run_ms(1_000);
 }
 
-fn unable() -> Progress {
+pub(crate) fn unable() -> Progress {
     Progress::Unable("the token in /etc/stead/dns.token has expired".into())
 }
 
@@ -54,7 +54,8 @@ fn a_node_that_cannot_route_visitors_takes_over_last() {
 
 #[test]
 fn a_holder_that_cannot_route_visitors_hands_over_to_a_node_that_can() {
-    let (mut world, holder) = settled(3);
+    let mut world = found_by_name();
+    let holder = world.holders()[0];
     let [one, other] = [1, 2, 3].map(NodeId).into_iter().filter(|id| *id != holder).collect::<Vec<_>>()[..]
     else {
         panic!("two others");

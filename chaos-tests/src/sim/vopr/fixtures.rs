@@ -21,6 +21,11 @@ pub fn www() -> Name {
     "www".parse().expect("the name is valid")
 }
 
+/// Its service.
+pub(crate) fn web() -> Name {
+    "web".parse().expect("the name is valid")
+}
+
 /// The operator's key.
 #[must_use]
 pub fn operator() -> &'static SecretKey {
@@ -51,7 +56,7 @@ pub(super) fn key_seed(number: u64) -> [u8; 32] {
 }
 
 pub(crate) fn genesis(plan: &Plan) -> Genesis {
-    let web: Name = "web".parse().expect("the name is valid");
+    let web = web();
     let mut site = Site::default();
     let check = Check::http(80, "/");
     site.services.insert(web.clone(), Service::new(web.clone(), check));

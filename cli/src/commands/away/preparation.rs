@@ -214,6 +214,17 @@ fn automation(facts: &Facts<'_>) -> Vec<Finding> {
         }
         Some(_) => {}
     }
+    let may_be_apart = state.site.endpoints.values().any(|spec| spec.domain().is_some());
+    if may_be_apart
+        && policy.sources.is_empty()
+        && let Some(account) = policy.accounts().next()
+    {
+        let text = format!(
+            "All new servers would be at {}, so its outage could take the whole site.",
+            account.service
+        );
+        found.push(Finding::advice("rebuild", text, format!("Add a section [rebuild.for.SERVER] {APPLY}.")));
+    }
     if policy.secrets.is_none() && !state.site.token_files().is_empty() {
         let text = "A new server would lack the site's tokens, unless its image has them.";
         found.push(Finding::advice("rebuild", text, format!("Add `secrets` under [rebuild] {APPLY}.")));

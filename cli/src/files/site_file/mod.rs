@@ -186,10 +186,12 @@ impl SiteFile {
         let files = self.site.files.iter().map(|(name, spec)| (format!("files.{name}.on"), &spec.on));
         let backups =
             self.site.backups.iter().map(|(name, spec)| (format!("backup.{name}.to"), &spec.servers));
+        let rebuilt = self.site.rebuild.iter().flat_map(|policy| policy.sources.keys());
         let data = databases.chain(files).chain(backups);
         preferred
             .chain(fencing)
             .chain(self.site.rebuild.iter().map(|policy| ("rebuild.by".into(), &policy.by)))
+            .chain(rebuilt.map(|node| (format!("rebuild.for.{node}"), node)))
             .chain(data.flat_map(|(key, nodes)| nodes.iter().map(move |node| (key.clone(), node))))
             .filter(|(_, node)| !nodes.contains(node))
             .map(|(key, node)| {

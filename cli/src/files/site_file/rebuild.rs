@@ -12,14 +12,14 @@ const SERVERS_DEFAULT: u8 = 2;
 /// `None` if a key is missing or invalid. That is reported.
 pub(super) fn read(table: &Table<'_>) -> Option<RebuildPolicy> {
     let by = table.require("by", "\"tiny\"").and_then(|value| value.parse("server name", "\"tiny\""));
-    let source = match (table.get("create"), table.get("exec")) {
-        (Some(create), None) => create.table().and_then(|it| template(&it)).map(ServerSource::Provider),
-        (None, Some(exec)) => exec.texts("[\"/usr/local/bin/rent\"]").map(ServerSource::Exec),
-        (Some(_), Some(_)) | (None, None) => {
-            table.complain("", "needs either `create`, for Hetzner, DigitalOcean or Vultr, or `exec`");
-            None
-        }
+    let own_source = |(name, value): (&str, Value<'_>)| {
+        let (name, table) = super::named(name, &value)?;
+        let source = source(&table);
+        table.finish();
+        Some((name, source?))
     };
+    let sources = table.named_tables("for").into_iter().filter_map(own_source).collect();
+    let source = source(table);
     let after_ms = table.get("after").and_then(|value| value.ms(REBUILD_AFTER_MS, "1h"));
     let servers_max = table.get("servers").and_then(|value| value.number(0..=u8::MAX));
     let package = table.get("package").and_then(|value| package(&value.table()?));
@@ -35,7 +35,19 @@ pub(super) fn read(table: &Table<'_>) -> Option<RebuildPolicy> {
         package,
         setup,
         secrets,
+        sources,
     })
+}
+
+fn source(table: &Table<'_>) -> Option<ServerSource> {
+    match (table.get("create"), table.get("exec")) {
+        (Some(create), None) => create.table().and_then(|it| template(&it)).map(ServerSource::Provider),
+        (None, Some(exec)) => exec.texts("[\"/usr/local/bin/rent\"]").map(ServerSource::Exec),
+        (Some(_), Some(_)) | (None, None) => {
+            table.complain("", "needs either `create`, for Hetzner, DigitalOcean or Vultr, or `exec`");
+            None
+        }
+    }
 }
 
 fn template(table: &Table<'_>) -> Option<ServerTemplate> {

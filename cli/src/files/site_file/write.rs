@@ -214,7 +214,20 @@ fn rebuild(policy: &RebuildPolicy) -> String {
     lines.set("by", quoted(policy.by.as_str()));
     lines.set("after", quoted(&ms_text(policy.after_ms)));
     lines.set("servers", policy.servers_max);
-    match &policy.source {
+    server_source(&mut lines, &policy.source);
+    let (url, sha256) = policy.package.as_ref().map(|it| (&it.url, &it.sha256)).unzip();
+    lines.set_texts([("package.url", url), ("package.sha256", sha256), ("secrets", policy.secrets.as_ref())]);
+    lines.set("setup", quoted(&policy.setup));
+    for (server, source) in &policy.sources {
+        let mut own = Lines::under(&format!("[rebuild.for.{}]", quoted(server.as_str())));
+        server_source(&mut own, source);
+        lines.0 += &own.0;
+    }
+    lines.0
+}
+
+fn server_source(lines: &mut Lines, source: &ServerSource) {
+    match source {
         ServerSource::Exec(command) => lines.set("exec", list(command)),
         ServerSource::Provider(ServerTemplate { account, region, size, image, ssh_keys }) => {
             lines.set_texts([
@@ -228,10 +241,6 @@ fn rebuild(policy: &RebuildPolicy) -> String {
             lines.set("create.ssh_keys", list(ssh_keys));
         }
     }
-    let (url, sha256) = policy.package.as_ref().map(|it| (&it.url, &it.sha256)).unzip();
-    lines.set_texts([("package.url", url), ("package.sha256", sha256), ("secrets", policy.secrets.as_ref())]);
-    lines.set("setup", quoted(&policy.setup));
-    lines.0
 }
 
 fn status(spec: &StatusPageSpec) -> String {

@@ -248,6 +248,9 @@ pub const ADDED: &[Added] = &[
     Added { version: 8, to: "IncidentText", name: "ConfigurationFails" },
     Added { version: 8, to: "IncidentText", name: "ConfigurationWorks" },
     Added { version: 8, to: "IncidentText", name: "ErrorPage" },
+    Added { version: 8, to: "RebuildPolicy", name: "sources" },
+    Added { version: 8, to: "UpkeepSeen", name: "full_ms" },
+    Added { version: 8, to: "Cause", name: "DiskFull" },
     #[cfg(feature = "next")]
     Added { version: VERSION, to: "Site", name: "next" },
     #[cfg(feature = "next")]
@@ -266,40 +269,31 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub(super) struct Place {
     of: &'static str,
     variant: Option<&'static str>,
-    /// Whether anything was added here. Most types have no additions.
-    grew: bool,
+    hash: usize,
 }
 
 impl Place {
-    pub(super) fn new(of: &'static str) -> Self {
-        Self::find(of, None)
+    pub(super) const fn new(of: &'static str) -> Self {
+        Self { of, variant: None, hash: hash(of.len(), of, of) }
     }
 
-    pub(super) fn variant(of: &'static str, variant: &'static str) -> Self {
-        Self::find(of, Some(variant))
-    }
-
-    fn find(of: &'static str, variant: Option<&'static str>) -> Self {
-        let place = Self { of, variant, grew: true };
-        let length = of.len() + variant.map_or(0, |variant| "::".len() + variant.len());
-        let may_have_grown = may_be_added(length, of, variant.unwrap_or(of));
-        Self { grew: may_have_grown && rows().any(|row| place.is(row.to)), ..place }
+    pub(super) const fn variant(of: &'static str, variant: &'static str) -> Self {
+        Self { of, variant: Some(variant), hash: hash(of.len() + "::".len() + variant.len(), of, variant) }
     }
 
     fn is(&self, to: &str) -> bool {
         match self.variant {
             None => to == self.of,
-            // This runs for each row and each value, so it must fail at the first byte for most.
             Some(variant) => to.strip_prefix(self.of).and_then(|to| to.strip_prefix("::")) == Some(variant),
         }
     }
 
     /// The version that added this field or variant.
     pub(super) fn since(&self, name: &str) -> u8 {
-        if !self.grew || !may_be_added(name.len(), name, name) {
-            return FIRST;
-        }
-        rows().find(|row| row.name == name && self.is(row.to)).map_or(FIRST, |row| row.version)
+        let rows = TABLE.get(slot(self.hash, name)..).unwrap_or_default().iter().map_while(|row| *row);
+        #[cfg(test)]
+        let rows = rows.chain(&super::tests::ADDED);
+        rows.filter(|row| row.name == name).find(|row| self.is(row.to)).map_or(FIRST, |row| row.version)
     }
 
     /// How a field is written in a frame of `version`.
@@ -325,34 +319,28 @@ pub(super) enum Field {
     },
 }
 
-/// A Bloom filter of the places and the names in [`ADDED`]. It spares most values the search through all rows.
+/// [`ADDED`] as a hash table with linear probing, because each field of each message is looked up.
 #[expect(clippy::indexing_slicing, reason = "`get_mut` is not available in a constant")]
-static MAY_BE_ADDED: [bool; SLOTS] = {
-    let (mut slots, mut rest) = ([false; SLOTS], ADDED);
+static TABLE: [Option<&Added>; SLOTS + ADDED.len()] = {
+    let (mut table, mut rest) = ([None; SLOTS + ADDED.len()], ADDED);
     while let [row, others @ ..] = rest {
-        slots[slot(row.to.len(), row.to, row.to)] = true;
-        slots[slot(row.name.len(), row.name, row.name)] = true;
-        rest = others;
+        let mut at = slot(Place::new(row.to).hash, row.name);
+        while table[at].is_some() {
+            at += 1;
+        }
+        (table[at], rest) = (Some(row), others);
     }
-    slots
+    table
 };
-const SLOTS: usize = 4_096;
+const SLOTS: usize = 2_048;
 
-fn may_be_added(length: usize, start: &str, end: &str) -> bool {
-    MAY_BE_ADDED.get(slot(length, start, end)) == Some(&true) || cfg!(test)
+const fn slot(place: usize, name: &str) -> usize {
+    place.wrapping_mul(31).wrapping_add(hash(name.len(), name, name)) % SLOTS
 }
 
-/// Hashes a name of `length` bytes that begins like `start` and ends like `end`.
+/// Of a name of `length` bytes that begins like `start` and ends like `end`.
 #[expect(clippy::as_conversions, reason = "`From` is not available in a constant")]
-const fn slot(length: usize, start: &str, end: &str) -> usize {
+const fn hash(length: usize, start: &str, end: &str) -> usize {
     let (&[first, ..], &[.., last]) = (start.as_bytes(), end.as_bytes()) else { return 0 };
-    (length * 733 + first as usize * 27 + last as usize) % SLOTS
-}
-
-fn rows() -> impl Iterator<Item = &'static Added> {
-    #[cfg(test)]
-    let more = super::tests::ADDED.iter();
-    #[cfg(not(test))]
-    let more = core::iter::empty();
-    ADDED.iter().chain(more)
+    length * 733 + first as usize * 27 + last as usize
 }

@@ -207,7 +207,7 @@ impl Mesh {
             && self.passed_conflict_probe(name, spec);
         if !may || !gate_fits || !able {
             Readiness::Never
-        } else if self.is_ready(spec) && !self.is_unable_to_route(name) {
+        } else if self.is_ready(spec) && !self.is_unable_to_route(name) && !self.is_full() {
             Readiness::Ready
         } else {
             Readiness::Reluctant
@@ -281,19 +281,26 @@ impl Mesh {
             || plan.into_iter().flat_map(|p| &p.seats).map(|s| s.node).filter(|node| *node != self.me);
         let ready =
             |node: &NodeId| self.reports_healthy(now, *node, spec) && !self.has_to_yield(now, name, *node);
+        let is_routed = matches!(spec.driver, Driver::Dns(_) | Driver::FloatingIp(_));
+        let has_room = |node: &NodeId| ready(node) && !self.reports_full(now, *node);
+        let fit = |node: &NodeId| has_room(node) && (!is_routed || self.reports_routable(now, *node, name));
         let must_go = match self.readiness(name) {
             Readiness::Ready => false,
             Readiness::Reluctant => self.has_failed(spec),
             Readiness::Never => true,
         };
         if !must_go {
-            // The service is healthy here, but visitors do not arrive: a node that can route them to itself takes over.
-            let could_route = |node: &NodeId| ready(node) && self.reports_routable(now, *node, name);
-            return others().find(could_route).filter(|_| self.is_unable_to_route(name));
+            // The service is healthy here, but visitors do not arrive or cannot write: a node without either problem takes over.
+            let is_impaired = self.is_unable_to_route(name) || self.is_full();
+            // If this server forwards, the next holder gets visitors even without a working token.
+            let forwards_to =
+                || others().take_while(|_| self.is_full() && spec.forward.is_some()).find(has_room);
+            return others().take_while(|_| is_impaired).find(fit).or_else(forwards_to);
         }
         let leaving = self.readiness(name) == Readiness::Never;
         others()
-            .find(ready)
+            .find(fit)
+            .or_else(|| others().find(ready))
             .or_else(|| others().find(|node| leaving && self.reports_at(now, *node).is_some()))
     }
 
