@@ -52,6 +52,15 @@ pub(super) fn impaired(report: &Report, period: Period) -> Vec<String> {
     kinds.into_iter().filter_map(sentence).collect()
 }
 
+pub(super) fn rebuilt(state: &State, period: Period) -> Option<String> {
+    let last_remarks = during(state, period).filter_map(|it| it.lines.last()?.remark.as_ref());
+    match last_remarks.filter(|it| matches!(it, IncidentText::RebuildDone { .. })).count() {
+        0 => None,
+        1 => Some("1 server was rebuilt.".into()),
+        count => Some(format!("{count} servers were rebuilt.")),
+    }
+}
+
 /// stead deletes no machine, and each one costs money.
 pub(super) fn leftovers(state: &State, period: Period) -> impl Iterator<Item = String> {
     during(state, period).filter_map(|incident| {
@@ -60,7 +69,7 @@ pub(super) fn leftovers(state: &State, period: Period) -> impl Iterator<Item = S
         };
         let (last, when) = (incident.lines.last()?, day(closed));
         if !matches!(last.remark.as_ref()?, IncidentText::RebuildDone { .. }) {
-            return (last.remark != Some(IncidentText::RebuildEnded)).then(|| format!("On {when}, {last}."));
+            return (last.remark != Some(IncidentText::RebuildEnded)).then(|| format!("{when}: {last}."));
         }
         let old = state.member_or_replaced(*old)?;
         let at = old.addresses.first().map(|it| format!(" ({})", it.ip())).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Builds a report from the agreed state and the nodes' histories. No I/O.
 
 use super::Period;
-use super::highlights::{highlights, impaired, leftovers};
+use super::highlights::{highlights, impaired, leftovers, rebuilt};
 use crate::agreement::Agreement;
 use crate::json::{
     Health, Incident, IsolatedNode, Mesh, Node, Outage, Report, ReportTimeline, ReportedEndpoint,
@@ -59,7 +59,7 @@ pub(crate) fn account(
         observers,
         course,
     };
-    report.summary = summary(&report, &mesh, period);
+    report.summary = summary(&report, &mesh, state, period);
     report
 }
 
@@ -136,13 +136,14 @@ fn state_of(node: &Node) -> String {
 }
 
 /// The key facts in a few sentences. The first is the headline.
-fn summary(report: &Report, mesh: &Mesh, period: Period) -> Vec<String> {
+fn summary(report: &Report, mesh: &Mesh, state: &State, period: Period) -> Vec<String> {
     let mut told = vec![now(report, mesh)];
     told.extend(report.endpoints.iter().filter_map(|endpoint| served(endpoint, report, period)));
     told.extend(impaired(report, period));
     told.extend(report.cut_off.iter().map(|one| {
         format!("Server {} was isolated by {} on {}.", one.node, list(&one.by), date(one.unix_ms))
     }));
+    told.extend(rebuilt(state, period));
     let events = report.incidents.iter().filter(|one| !ROUTINE_KINDS.contains(&one.matter)).count();
     let open = report.incidents.iter().filter(|one| one.open && !ROUTINE_KINDS.contains(&one.matter)).count();
     told.push(match (events, open) {

@@ -74,7 +74,9 @@ impl Job<'_> {
             }
             tried
         };
-        Some(ConfigurationSeen { digest: wanted.digest, problem: result.err().map(|why| bounded_text(&why)) })
+        let seen =
+            ConfigurationSeen { digest: wanted.digest, problem: result.err().map(|why| bounded_text(&why)) };
+        Some(before.filter(|before| repeats(before, &seen)).cloned().unwrap_or(seen))
     }
 
     /// Fails if a service that was healthy before is not so afterwards.
@@ -131,10 +133,31 @@ impl Job<'_> {
     }
 }
 
+/// Error messages contain times and process IDs. Each new wording would become a log entry, and that causes the next attempt.
+fn repeats(before: &ConfigurationSeen, now: &ConfigurationSeen) -> bool {
+    let words = |seen: &ConfigurationSeen| seen.problem.as_ref().map(|why| why.replace(char::is_numeric, ""));
+    before.digest == now.digest && words(before) == words(now)
+}
+
 fn trial(site: &Site) -> Duration {
     let verdicts = site
         .services
         .values()
         .map(|it| (u64::from(it.every_ms) + u64::from(it.timeout_ms)) * u64::from(it.fall));
     TRIAL_MIN + Duration::from_millis(verdicts.max().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_at_another_time_is_no_news() {
+        let seen = |why: Option<&str>| ConfigurationSeen { digest: [0; 32], problem: why.map(Into::into) };
+        let first = seen(Some("05:18:54 [emerg] 99#99: no certificate"));
+        assert!(repeats(&first, &seen(Some("05:18:55 [emerg] 151#151: no certificate"))));
+        assert!(!repeats(&first, &seen(Some("05:18:55 [emerg] 151#151: unknown directive"))));
+        assert!(!repeats(&first, &seen(None)));
+        assert!(!repeats(&first, &ConfigurationSeen { digest: [1; 32], ..first.clone() }));
+    }
 }

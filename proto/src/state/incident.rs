@@ -118,9 +118,7 @@ impl fmt::Display for IncidentKind {
             Self::Drill(endpoint) => write!(f, "drill of endpoint {endpoint}"),
             Self::Diverged(node) => write!(f, "the state of node {node} differs from the majority's"),
             Self::Copied(node) => write!(f, "two servers have the key of {node}"),
-            Self::RoutingFailed(endpoint) => {
-                write!(f, "visitors of endpoint {endpoint} are not routed to its server")
-            }
+            Self::RoutingFailed(endpoint) => write!(f, "the routing of endpoint {endpoint} needs attention"),
             Self::Certificate(node, name) => write!(f, "certificate {name} needs attention on node {node}"),
             Self::ForwardingFailed(node) => write!(f, "node {node} cannot forward visitors"),
             Self::Database(name) => {

@@ -117,8 +117,8 @@ fn an_isolated_server_is_replaced_by_a_new_machine_that_then_serves() {
         .until("the new server serves", WITHIN, |stage| (stage.holder() == Some(3)).then_some(()))
         .unwrap();
     let report = mesh.ask(&["report", "--html"]).unwrap().told().unwrap().text;
-    assert!(report.contains("rebuild of b") && report.contains("b was replaced on"), "{report}");
-    println!("{report}");
+    let says = ["rebuild of b", "1 server was rebuilt", "b was replaced on"];
+    assert!(says.iter().all(|words| report.contains(words)), "{report}");
     mesh.done(&["away", "--end"]).unwrap();
 }
 

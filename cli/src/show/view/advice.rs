@@ -78,7 +78,7 @@ pub(super) fn mesh(mesh: &Mesh, quorum: bool) -> (Health, Vec<String>) {
         )
     }));
     // A drill takes only seconds. If one was aborted, its last line tells how to finish it.
-    wrong.extend(["drill", "rebuild"].into_iter().flat_map(about).filter_map(last_line));
+    wrong.extend(["routing-failed", "drill", "rebuild"].into_iter().flat_map(about).filter_map(last_line));
     let unheard = mesh.recipients.iter().filter_map(|one| Some((one, one.failing.as_ref()?)));
     wrong.extend(unheard.map(|(one, why)| {
         let ms = one.failing_ms.unwrap_or_default();
