@@ -1,5 +1,6 @@
 //! Simulation, fault-injecting lab scenarios, oracles and benchmarks of stead.
 
+pub mod absence;
 pub mod bench;
 pub mod documents;
 pub mod fakes;

@@ -10,5 +10,6 @@ pub mod failover;
 pub mod flood;
 pub mod forwarding;
 pub mod host;
+pub mod one_hour;
 pub mod soak;
 pub mod upgrade_walk;

@@ -5,5 +5,6 @@ pub mod database;
 pub mod known_bugs;
 pub mod lease_search;
 pub mod tally;
+pub mod three_weeks;
 pub mod trials;
 pub mod vopr;

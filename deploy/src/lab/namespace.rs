@@ -51,7 +51,7 @@ impl Namespace {
     }
 
     /// Starts a background thread in the namespace.
-    pub(crate) fn start_thread<T: Send + 'static>(
+    pub fn start_thread<T: Send + 'static>(
         &self,
         name: &str,
         work: impl FnOnce() -> T + Send + 'static,

@@ -131,7 +131,7 @@ pub(super) fn dialect(installation: &Installation) -> &'static Dialect {
 }
 
 /// `STEAD_TEST_POSTGRES` may name the directory with PostgreSQL's programs.
-pub(super) fn programs(engine: Engine) -> anyhow::Result<String> {
+pub(crate) fn programs(engine: Engine) -> anyhow::Result<String> {
     if engine == Engine::MariaDb {
         ensure!(
             std::path::Path::new("/usr/sbin/mariadbd").exists(),

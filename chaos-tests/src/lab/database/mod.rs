@@ -27,6 +27,7 @@ use stead_proto::id::Name;
 use stead_proto::order::Act;
 use stead_proto::site::database::{Alone, DatabaseSpec, Engine, Installation};
 
+pub(crate) use engine::programs;
 pub use engine::{APPLICATION, MARIADB_APPLICATION};
 pub use server::{DATA, Disks, Part, Server};
 

@@ -5,7 +5,6 @@ use std::fs;
 use std::io::Write as _;
 use std::net::{IpAddr, TcpStream};
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -29,11 +28,7 @@ struct Workstation<'a> {
 impl Workstation<'_> {
     /// Runs `stead`, expects the exit code `code`, and prints and returns the output.
     fn calls(&self, arguments: &[&str], code: i32) -> anyhow::Result<String> {
-        let mut command = Command::new(&self.hosts.program);
-        // `HOME` keeps the context and the keys in the test directory.
-        command.args(arguments).current_dir(&self.hosts.directory).env("HOME", &self.hosts.directory);
-        command.env_remove("XDG_CONFIG_HOME").stdin(Stdio::null());
-        let output = self.hosts.lab.namespace(LabHost::Visitor)?.run(|| command.output())??;
+        let output = self.hosts.stead(arguments)?;
         let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
         println!("$ stead {}\n{said}", arguments.join(" "));
         ensure!(output.status.code() == Some(code), "{}: {said}\n{}", output.status, self.hosts.logs());

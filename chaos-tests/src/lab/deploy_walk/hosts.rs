@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -29,7 +29,9 @@ pub struct Hosts {
     /// What an operator gives as `--ssh`.
     pub ssh: String,
     names: Vec<&'static str>,
+    /// The first process of each host, and its sample site.
     running: Vec<Process>,
+    sites: Vec<Process>,
 }
 
 impl Hosts {
@@ -67,6 +69,7 @@ impl Hosts {
             program: program.into(),
             names: names.to_vec(),
             running: Vec::new(),
+            sites: Vec::new(),
         };
         hosts.write_config()?;
         for i in 0..names.len() {
@@ -101,7 +104,7 @@ impl Hosts {
         let namespace = self.lab.namespace(place(i)?)?;
         let address = self.lab.ip4(place(i)?).to_string();
         let unshare =
-            ["unshare", "-m", "-p", "--fork", "--kill-child=KILL", "--mount-proc", "sh", "-c", HOST, "host"];
+            ["unshare", "-mpi", "--fork", "--kill-child=KILL", "--mount-proc", "sh", "-c", HOST, "host"];
         let mut argv: Vec<&str> = unshare.to_vec();
         let own_text = own.display().to_string();
         argv.extend([own_text.as_str(), &address]);
@@ -112,8 +115,28 @@ impl Hosts {
             (*name).into(),
             own.join("hang").display().to_string(),
         ];
-        self.running.push(Process::start(namespace, &site, &[], &own.join("site.log"))?);
+        self.sites.push(Process::start(namespace, &site, &[], &own.join("site.log"))?);
         Ok(())
+    }
+
+    /// Frees port 80 on all hosts.
+    pub fn end_sample_sites(&mut self) {
+        self.sites.clear();
+    }
+
+    /// For good.
+    pub fn power_off(&mut self, i: usize) -> anyhow::Result<()> {
+        self.lab.link_down(place(i)?)?;
+        self.running.get_mut(i).context("no such host")?.kill_9()?;
+        Ok(())
+    }
+
+    /// Runs `stead` on the operator's machine. `HOME` keeps the context and the keys in the test directory.
+    pub fn stead(&self, arguments: &[&str]) -> anyhow::Result<Output> {
+        let mut command = Command::new(&self.program);
+        command.args(arguments).current_dir(&self.directory).env("HOME", &self.directory);
+        command.env_remove("XDG_CONFIG_HOME").stdin(Stdio::null());
+        Ok(self.lab.namespace(LabHost::Visitor)?.run(|| command.output())??)
     }
 
     fn until_up(&self, name: &str) -> anyhow::Result<()> {
@@ -152,13 +175,13 @@ impl Hosts {
                 tail.into_iter().rev().collect::<Vec<_>>().join("\n")
             ));
         }
-        for process in &self.running {
+        for process in self.running.iter().chain(&self.sites) {
             text.push_str(&process.log_tail());
         }
         text
     }
 }
 
-fn place(i: usize) -> anyhow::Result<LabHost> {
+pub(crate) fn place(i: usize) -> anyhow::Result<LabHost> {
     Ok(LabHost::Node(u8::try_from(i)?))
 }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 pub use domain::domain_walk;
 pub use hosts::Hosts;
+pub(crate) use hosts::place;
 use serde_json::Value;
 use stead_deploy::lab::visitor::{Route, Visitor};
 use stead_deploy::lab::{LabHost, outage};

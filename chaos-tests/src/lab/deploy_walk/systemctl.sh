@@ -26,7 +26,8 @@ restart() {
     while kill -0 "$old" 2> /dev/null; do sleep 0.02; done
 }
 case $1 in
-    daemon-reload | enable) ;;
+    daemon-reload) ;;
+    enable) if [ "$2" = --now ] && [ ! -e "$wanted" ]; then start; fi ;;
     disable) if [ "$2" = --now ]; then stop; fi ;;
     is-active) if [ -e "$wanted" ]; then echo active; else echo inactive; exit 3; fi ;;
     start) [ -e "$wanted" ] || start ;;

@@ -4,10 +4,10 @@ use super::host::{Agent, Host};
 use super::recovery::shop;
 use super::world::{Leadership, SimEvent, World};
 use crate::vopr::attacks;
-use crate::vopr::fixtures::{key, www};
+use crate::vopr::fixtures::{key, web, www};
 use crate::vopr::swarm::Attack;
 use std::sync::Arc;
-use stead_proto::id::{Name, NodeId};
+use stead_proto::id::NodeId;
 use stead_proto::mesh::{Effect, Event, Task};
 use stead_proto::outside::{ExternalCheck, ExternalCheckResult, Front, HostKey, Ssh};
 use stead_proto::report::{NodeFault, ServiceSeen};
@@ -31,7 +31,7 @@ impl World {
     }
 
     /// Starts an agent, unless one is running.
-    pub(super) fn start(&mut self, node: NodeId) {
+    pub(crate) fn start(&mut self, node: NodeId) {
         let (now, seed) = (self.now, self.rng.bits());
         let timeout = Span::from_ns(self.election_ns());
         let Some(host) = self.hosts.get_mut(&node).filter(|host| host.agent.is_none()) else { return };
@@ -71,7 +71,7 @@ impl World {
     }
 
     /// Delivers an event and executes its effects. Events for a paused agent are queued.
-    pub(super) fn handle(&mut self, node: NodeId, event: Event) {
+    pub(crate) fn handle(&mut self, node: NodeId, event: Event) {
         let Some(host) = self.hosts.get_mut(&node) else { return };
         let (now, clock) = (host.now(self.now), host.clock);
         let Some(agent) = host.agent.as_mut() else { return };
@@ -190,6 +190,8 @@ impl World {
             Effect::Task(Task::StoreIsolations(stored_isolations)) => {
                 disk.stored_isolations = stored_isolations
             }
+            Effect::Task(Task::DatabasePeers(peers)) => agent.database_peers = peers,
+            Effect::Forward(forwarding) => agent.forwarding = forwarding,
             Effect::Isolate(member) => drop(agent.refused.insert(member.id)),
             Effect::Task(Task::Join) => {
                 (agent.joined, host.moved) = (true, false);
@@ -209,12 +211,10 @@ impl World {
                 | Task::AppendHistory(_)
                 | Task::RememberCertificate { .. }
                 | Task::Ban(_)
-                | Task::CheckAccess(_)
-                | Task::DatabasePeers(_),
+                | Task::CheckAccess(_),
             )
             | Effect::ResetDeadManTimer
             | Effect::Task(Task::Distrust(_))
-            | Effect::Forward(_)
             | Effect::IsolateSelf => {}
         }
     }
@@ -241,8 +241,10 @@ impl World {
                 ExternalCheckResult::Peer { endpoint, port: at.port(), node, shown }
             }
             ExternalCheck::Front { endpoint, holder, at, .. } => {
-                let there =
-                    self.checker.holder(at.ip()) == Some(holder.0) && !self.cut.contains(&(from, holder.0));
+                // A domain points to the server itself, and its lease has an address that no machine has.
+                let spec = self.state.site.endpoints.get(&endpoint).filter(|spec| spec.host.is_some());
+                let there = self.checker.is_open(holder.0, spec.map_or(at.ip(), |spec| spec.address))
+                    && !self.cut.contains(&(from, holder.0));
                 let shown = match self.hosts.get(&holder.0) {
                     Some(host) if there && host.faults.shut => Front::Closed,
                     Some(_) if there => Front::AsExpected,
@@ -252,8 +254,4 @@ impl World {
             }
         }
     }
-}
-
-fn web() -> Name {
-    "web".parse().expect("the name is valid")
 }

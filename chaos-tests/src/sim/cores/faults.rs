@@ -117,7 +117,7 @@ impl World {
         runs && (up > self.hosts.len() / 2 + 1 || self.rng.chance(100_000))
     }
 
-    fn stop(&mut self, node: NodeId, how: Stop) {
+    pub(crate) fn stop(&mut self, node: NodeId, how: Stop) {
         let (now, rate) = (self.now, draw_rate(&mut self.rng, false));
         if how == Stop::Restart {
             let life = self.hosts.get(&node).and_then(Host::awake).map(|agent| agent.life);
@@ -176,7 +176,7 @@ impl World {
         self.liars.contains(&node) || self.liars.len() < (self.hosts.len() - 1) / 2
     }
 
-    fn compromise(&mut self, node: NodeId, attack: Attack) {
+    pub(crate) fn compromise(&mut self, node: NodeId, attack: Attack) {
         self.liars.insert(node);
         self.checker.compromised(node);
         let now = self.now;
@@ -189,7 +189,7 @@ impl World {
     }
 
     /// Starts or ends a host fault.
-    pub(super) fn inject_host_fault(&mut self, how: HostFault, node: NodeId, on: bool) {
+    pub(crate) fn inject_host_fault(&mut self, how: HostFault, node: NodeId, on: bool) {
         let off_ms = self.rng.pick(&[-3_600_000, -60_000, 60_000, 3_600_000]);
         let Some(host) = self.hosts.get_mut(&node) else { return };
         match how {

@@ -6,6 +6,8 @@ use crate::vopr::swarm::Attack;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use stead_proto::database::Peer;
+use stead_proto::forward::Forwarding;
 use stead_proto::id::{Name, NodeId};
 use stead_proto::lease::BootId;
 use stead_proto::memory::{Memories, Memory};
@@ -20,7 +22,7 @@ use stead_proto::time::Span;
 use crate::releases::ready_when;
 
 /// The wall clock time at the start of a run.
-const BEGAN_UNIX_MS: u64 = 1_800_000_000_000;
+pub(crate) const BEGAN_UNIX_MS: u64 = 1_800_000_000_000;
 
 #[derive(Debug)]
 pub struct Host {
@@ -115,6 +117,9 @@ pub struct Agent {
     pub serves: BTreeMap<Name, (IpAddr, Epoch)>,
     /// The last Raft status sent to the core.
     pub told: RaftFacts,
+    /// What the core has last decided for the forwarder, and has told the keepers of databases.
+    pub forwarding: Box<Forwarding>,
+    pub database_peers: BTreeMap<NodeId, Peer>,
 }
 
 impl Host {
@@ -243,6 +248,8 @@ impl Host {
             heard_ns: at_ns,
             serves: BTreeMap::new(),
             told: RaftFacts::default(),
+            forwarding: Box::default(),
+            database_peers: BTreeMap::new(),
         });
     }
 }

@@ -135,7 +135,7 @@ impl Checker {
         (1..).map(NodeId).take(IDS_MAX).find(|node| self.is_open(*node, address))
     }
 
-    fn is_open(&self, node: NodeId, address: IpAddr) -> bool {
+    pub(crate) fn is_open(&self, node: NodeId, address: IpAddr) -> bool {
         self.gates.get(&address).is_some_and(|gates| gates.is_open(place(node), self.now_ns))
     }
 

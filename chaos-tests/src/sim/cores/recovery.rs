@@ -12,6 +12,7 @@ use stead_proto::mesh::Event;
 use stead_proto::order::{Act, Order};
 use stead_proto::plan::Plan;
 use stead_proto::roster::Standing;
+use stead_proto::sign::{SecretKey, Signed};
 use stead_proto::site::EndpointSpec;
 
 const MS: u64 = 1_000_000;
@@ -224,8 +225,7 @@ impl World {
         let followers: Vec<(NodeId, NodeId)> =
             self.hosts.values().filter_map(|host| Some((host.id, host.elector()?.leader?))).collect();
         let (asked, leader) = self.rng.pick(&followers);
-        let order = Order { serial: 1_800_000_000_000_000 + self.now / 1_000, act };
-        let signed = operator().sign(self.state.cluster, &order).expect("the command fits into a frame");
+        let signed = self.sign(operator(), act);
         let done = self
             .leader()
             .filter(|leadership| {
@@ -238,6 +238,17 @@ impl World {
             self.handle(asked, Event::OrderWaits(Box::new(signed)));
         }
         done
+    }
+
+    /// Gives a command to the leader. Returns whether it was committed; the state may still refuse it.
+    pub(crate) fn commit_order(&mut self, key: &SecretKey, act: Act) -> bool {
+        let command = encoded(&Command::Order(self.sign(key, act)));
+        self.leader().is_some_and(|leadership| self.commit(leadership, &command))
+    }
+
+    fn sign(&self, key: &SecretKey, act: Act) -> Signed<Order> {
+        let order = Order { serial: 1_800_000_000_000_000 + self.now / 1_000, act };
+        key.sign(self.state.cluster, &order).expect("the command fits into a frame")
     }
 }
 

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stead_proto::codec;
 use stead_proto::command::Command;
+use stead_proto::genesis::Genesis;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
 use stead_proto::mesh::Event;
@@ -130,15 +131,23 @@ impl World {
     #[must_use]
     pub fn new(rng: &mut Rng, step_log: StepLog) -> Self {
         let plan = Plan::draw(rng, Fault::applies_to_cores);
-        let genesis = genesis(&plan);
+        let mut world = Self::found(&genesis(&plan), plan, rng, step_log);
+        for id in world.hosts.keys().copied().collect::<Vec<_>>() {
+            world.start(id);
+        }
+        world
+    }
+
+    /// The servers of a new mesh. No agent runs yet.
+    pub(crate) fn found(genesis: &Genesis, plan: Plan, rng: &mut Rng, step_log: StepLog) -> Self {
         let state =
-            Arc::new(State::begin(genesis.cluster().expect("the value is within its size limit"), &genesis));
+            Arc::new(State::begin(genesis.cluster().expect("the value is within its size limit"), genesis));
         let host = |(id, rate): (NodeId, &u64)| {
             let clock = Clock { rate: *rate, since: 0, base: (7_200 + id.0 * 7) * 1_000 * MS };
             (id, Host::new(id, clock, state.clone()))
         };
         let hosts = (1..).map(NodeId).zip(&plan.rates).map(host).collect();
-        let mut world = Self {
+        let world = Self {
             now: 0,
             hosts,
             spares: BTreeMap::new(),
@@ -158,9 +167,6 @@ impl World {
             plan,
         };
         world.checker.log_step(|| format!("{:?}", world.plan));
-        for id in world.hosts.keys().copied().collect::<Vec<_>>() {
-            world.start(id);
-        }
         world
     }
 
