@@ -1,9 +1,9 @@
 //! Identities of nodes, operators and meshes. Addresses are only hints and are kept elsewhere.
 
 use crate::limits::NAME_BYTES_MAX;
-use alloc::{string::String, vec::Vec};
-use core::{fmt, str::FromStr};
-use serde::{Deserialize, Serialize};
+use alloc::{string::String, sync::Arc, vec::Vec};
+use core::{cmp::Ordering, fmt, str::FromStr};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// A node's number in the roster. Never reused in a mesh, not even for the same machine: a node that lost its
 /// store rejoins with a new id.
@@ -74,15 +74,29 @@ pub fn parse_hex(text: &str) -> Option<[u8; 32]> {
     bytes.try_into().ok()
 }
 
-/// A short lowercase name of a node, service or endpoint.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct Name(String);
+/// A short lowercase name of a node, service or endpoint. Its clones share the text.
+#[derive(Clone, PartialEq, Eq, Hash, Serialize)]
+#[serde(transparent)]
+pub struct Name(Arc<str>);
 
 impl Name {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+}
+
+impl Ord for Name {
+    /// Names are short, so a loop is faster than a call of `memcmp`.
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.bytes().cmp(other.0.bytes())
+    }
+}
+
+impl PartialOrd for Name {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -106,7 +120,27 @@ impl TryFrom<String> for Name {
 
 impl From<Name> for String {
     fn from(name: Name) -> Self {
-        name.0
+        name.as_str().into()
+    }
+}
+
+impl<'de> Deserialize<'de> for Name {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_str(NameVisitor)
+    }
+}
+
+struct NameVisitor;
+
+impl de::Visitor<'_> for NameVisitor {
+    type Value = Name;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Name, E> {
+        text.parse().map_err(E::custom)
     }
 }
 

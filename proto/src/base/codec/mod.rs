@@ -5,8 +5,8 @@
 //! is written in the lowest version that can represent it, so an older node can read every value that uses
 //! nothing new.
 //!
-//! **Invariant.** Limits are checked before allocation, for writing and for reading. Trailing bytes and newer
-//! versions are refused.
+//! **Invariant.** A frame's length is checked before it is read, and a string is copied only if the frame has all of it.
+//! Trailing bytes and newer versions are refused.
 
 mod read;
 pub mod versions;
@@ -15,7 +15,8 @@ mod write;
 pub use versions::VERSION;
 
 use alloc::vec::Vec;
-use bincode::config::{Configuration, Limit, LittleEndian, Varint};
+use bincode::config::Configuration;
+use core::fmt::Display;
 use serde::{Serialize, de::DeserializeOwned};
 use versions::FIRST;
 use write::Written;
@@ -32,19 +33,30 @@ pub enum CodecError {
     Malformed,
 }
 
-/// The hard limit for any frame. Each kind of frame also has its own, lower limit.
-const ANY_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The only error of serializer and deserializer. It is empty, because every field's result has room for it.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("malformed")]
+struct Malformed;
 
-type Config = Configuration<LittleEndian, Varint, Limit<ANY_BYTES_MAX>>;
-const CONFIG: Config = bincode::config::standard().with_limit::<ANY_BYTES_MAX>();
+impl From<Malformed> for CodecError {
+    fn from(_: Malformed) -> Self {
+        Self::Malformed
+    }
+}
 
-/// Bodies up to this size are read with [`SMALL`]: datagrams, reports and most commands.
-const SMALL_BYTES_MAX: usize = 32 * 1024;
+impl serde::de::Error for Malformed {
+    fn custom<T: Display>(_: T) -> Self {
+        Self
+    }
+}
 
-/// A string allocates its declared length before it is read, so a datagram needs a lower limit than a
-/// snapshot. A number counts with its size in memory, at most eight times its encoded size.
-const SMALL: Configuration<LittleEndian, Varint, Limit<{ 8 * SMALL_BYTES_MAX }>> =
-    bincode::config::standard().with_limit::<{ 8 * SMALL_BYTES_MAX }>();
+impl serde::ser::Error for Malformed {
+    fn custom<T: Display>(_: T) -> Self {
+        Self
+    }
+}
+
+const CONFIG: Configuration = bincode::config::standard();
 
 /// Writes `value` as a frame of at most `bytes_max` bytes. The same value has the same bytes in every release.
 ///
@@ -59,15 +71,13 @@ pub fn encode<T: Serialize>(value: &T, bytes_max: usize) -> Result<Vec<u8>, Code
 /// # Errors
 /// [`CodecError::TooLong`] if it does not fit, [`CodecError::Version`] if a variant in it is newer.
 pub fn encode_for<T: Serialize>(version_max: u8, value: &T, bytes_max: usize) -> Result<Vec<u8>, CodecError> {
-    let mut version = FIRST;
-    loop {
-        let written = write::frame(value, version).map_err(|_| CodecError::Malformed)?;
-        let needed = written.needed.min(version_max);
-        if needed <= version {
-            return finish(written, version, bytes_max);
-        }
-        version = needed;
+    let mut written = write::frame(value, version_max)?;
+    let version = written.needed.min(version_max).max(FIRST);
+    // An earlier version has the same body, unless it lacks a field that was marked as left out.
+    if written.markers_need > version {
+        written = write::frame(value, version)?;
     }
+    finish(written, version, bytes_max)
 }
 
 /// Encodes in exactly `version`, even if an earlier one would do. This shows the peer which version this node
@@ -76,15 +86,15 @@ pub fn encode_for<T: Serialize>(version_max: u8, value: &T, bytes_max: usize) ->
 /// # Errors
 /// As [`encode_for`].
 pub fn encode_at<T: Serialize>(version: u8, value: &T, bytes_max: usize) -> Result<Vec<u8>, CodecError> {
-    let written = write::frame(value, version).map_err(|_| CodecError::Malformed)?;
-    finish(written, version, bytes_max)
+    finish(write::frame(value, version)?, version, bytes_max)
 }
 
-fn finish(written: Written, version: u8, bytes_max: usize) -> Result<Vec<u8>, CodecError> {
+fn finish(mut written: Written, version: u8, bytes_max: usize) -> Result<Vec<u8>, CodecError> {
     if written.variants_need > version {
         return Err(CodecError::Version(written.variants_need));
     }
     check_length(written.frame.len(), bytes_max)?;
+    written.frame.iter_mut().take(1).for_each(|first| *first = version);
     Ok(written.frame)
 }
 
@@ -98,16 +108,7 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8], bytes_max: usize) -> Result<T, 
     if !(FIRST..=VERSION).contains(&version) {
         return Err(CodecError::Version(version));
     }
-    read_body(version, body)
-}
-
-fn read_body<T: DeserializeOwned>(version: u8, body: &[u8]) -> Result<T, CodecError> {
-    let value = if body.len() <= SMALL_BYTES_MAX {
-        read::body(body, version, SMALL)
-    } else {
-        read::body(body, version, CONFIG)
-    };
-    value.map_err(|_| CodecError::Malformed)
+    Ok(read::body(body, version)?)
 }
 
 fn check_length(bytes: usize, bytes_max: usize) -> Result<(), CodecError> {
@@ -117,8 +118,7 @@ fn check_length(bytes: usize, bytes_max: usize) -> Result<(), CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::string::{String, ToString};
-    use bincode::error::DecodeError;
+    use alloc::string::String;
     use proptest::prelude::*;
     use serde::Deserialize;
     use versions::{Added, is_default};
@@ -155,6 +155,10 @@ mod tests {
     /// Encodes like a build whose newest version is `version`.
     fn written<T: Serialize>(value: &T, version: u8) -> Vec<u8> {
         encode_for(version, value, 100).unwrap()
+    }
+
+    fn read_body<T: DeserializeOwned>(version: u8, body: &[u8]) -> Result<T, CodecError> {
+        decode(&[&[version], body].concat(), 100)
     }
 
     #[test]
@@ -219,26 +223,8 @@ mod tests {
         let mut frame = alloc::vec![1, 253];
         frame.extend(u64::MAX.to_le_bytes());
         assert_eq!(decode::<Vec<u64>>(&frame, 100), Err(CodecError::Malformed));
-    }
-
-    #[test]
-    fn a_small_frame_cannot_cause_a_large_allocation() {
-        let text = |length: u32| [&[252][..], &length.to_le_bytes()].concat();
-        for length in [60 << 20, 1 << 20, 1 << 18] {
-            let refused =
-                read::body::<String, _>(&text(length), FIRST, SMALL).map_err(|error| error.to_string());
-            assert_eq!(refused, Err(DecodeError::LimitExceeded.to_string()), "{length} bytes");
-        }
-    }
-
-    #[test]
-    fn the_densest_frames_on_both_sides_of_small_are_read() {
-        for numbers in [SMALL_BYTES_MAX - 3, SMALL_BYTES_MAX - 2] {
-            let dense = alloc::vec![7_u64; numbers];
-            let frame = encode(&dense, usize::MAX).unwrap();
-            assert_eq!(frame.len(), 1 + 3 + numbers);
-            assert_eq!(decode(&frame, usize::MAX), Ok(dense));
-        }
+        assert_eq!(decode::<String>(&frame, 100), Err(CodecError::Malformed));
+        assert_eq!(decode::<serde_bytes::ByteBuf>(&frame, 100), Err(CodecError::Malformed));
     }
 
     proptest! {

@@ -270,15 +270,24 @@ pub(super) struct Place {
     of: &'static str,
     variant: Option<&'static str>,
     hash: usize,
+    /// See [`LENGTHS`].
+    lengths: u64,
 }
 
 impl Place {
-    pub(super) const fn new(of: &'static str) -> Self {
-        Self { of, variant: None, hash: hash(of.len(), of, of) }
+    #[inline]
+    pub(super) fn new(of: &'static str) -> Self {
+        Self::with_hash(of, None, hash(of.len(), of, of))
     }
 
-    pub(super) const fn variant(of: &'static str, variant: &'static str) -> Self {
-        Self { of, variant: Some(variant), hash: hash(of.len() + "::".len() + variant.len(), of, variant) }
+    pub(super) fn variant(of: &'static str, variant: &'static str) -> Self {
+        Self::with_hash(of, Some(variant), hash(of.len() + "::".len() + variant.len(), of, variant))
+    }
+
+    #[inline]
+    fn with_hash(of: &'static str, variant: Option<&'static str>, hash: usize) -> Self {
+        let lengths = LENGTHS.get(hash % SLOTS).copied().filter(|_| cfg!(not(test)));
+        Self { of, variant, hash, lengths: lengths.unwrap_or(u64::MAX) }
     }
 
     fn is(&self, to: &str) -> bool {
@@ -289,7 +298,12 @@ impl Place {
     }
 
     /// The version that added this field or variant.
+    #[inline]
     pub(super) fn since(&self, name: &str) -> u8 {
+        if self.lengths & length_bit(name) == 0 { FIRST } else { self.search(name) }
+    }
+
+    fn search(&self, name: &str) -> u8 {
         let rows = TABLE.get(slot(self.hash, name)..).unwrap_or_default().iter().map_while(|row| *row);
         #[cfg(test)]
         let rows = rows.chain(&super::tests::ADDED);
@@ -297,26 +311,24 @@ impl Place {
     }
 
     /// How a field is written in a frame of `version`.
+    #[inline]
     pub(super) fn field(&self, name: &str, version: u8) -> Field {
         match self.since(name) {
             FIRST => Field::Always,
-            since if since <= version => Field::Marked,
+            since if since <= version => Field::Marked { since },
             since => Field::Absent { since },
         }
     }
 }
 
-/// How a field is written in a frame.
+/// How a field is written in a frame. `since` is the version that added it.
 pub(super) enum Field {
     /// Without a marker, as in the first version.
     Always,
     /// After a presence byte.
-    Marked,
+    Marked { since: u8 },
     /// Omitted.
-    Absent {
-        /// The version that added the field.
-        since: u8,
-    },
+    Absent { since: u8 },
 }
 
 /// [`ADDED`] as a hash table with linear probing, because each field of each message is looked up.
@@ -324,7 +336,7 @@ pub(super) enum Field {
 static TABLE: [Option<&Added>; SLOTS + ADDED.len()] = {
     let (mut table, mut rest) = ([None; SLOTS + ADDED.len()], ADDED);
     while let [row, others @ ..] = rest {
-        let mut at = slot(Place::new(row.to).hash, row.name);
+        let mut at = slot(hash(row.to.len(), row.to, row.to), row.name);
         while table[at].is_some() {
             at += 1;
         }
@@ -333,6 +345,21 @@ static TABLE: [Option<&Added>; SLOTS + ADDED.len()] = {
     table
 };
 const SLOTS: usize = 2_048;
+
+/// By the hash of a place, a bit for the length of each name that was added to it. Most places have none.
+#[expect(clippy::indexing_slicing, reason = "`get_mut` is not available in a constant")]
+static LENGTHS: [u64; SLOTS] = {
+    let (mut lengths, mut rest) = ([0; SLOTS], ADDED);
+    while let [row, others @ ..] = rest {
+        lengths[hash(row.to.len(), row.to, row.to) % SLOTS] |= length_bit(row.name);
+        rest = others;
+    }
+    lengths
+};
+
+const fn length_bit(name: &str) -> u64 {
+    1 << (name.len() % 64)
+}
 
 const fn slot(place: usize, name: &str) -> usize {
     place.wrapping_mul(31).wrapping_add(hash(name.len(), name, name)) % SLOTS

@@ -3,8 +3,9 @@
 //! **Invariant.** Everything in the first version is written exactly as bincode's serializer writes it.
 
 use super::versions::{FIRST, Field, Place};
-use super::{CONFIG, Config};
+use super::{CONFIG, Malformed};
 use alloc::vec::Vec;
+use bincode::config::Configuration;
 use bincode::enc::{Encode, EncoderImpl, write::Writer};
 use bincode::error::EncodeError;
 use serde::ser::{self, Serialize, Serializer};
@@ -16,18 +17,22 @@ pub(super) struct Written {
     pub(super) needed: u8,
     /// The lowest version that has all of its variants.
     pub(super) variants_need: u8,
+    /// The lowest version that has all fields with a presence byte in this frame.
+    pub(super) markers_need: u8,
 }
 
 pub(super) struct Writing {
-    to: EncoderImpl<Bytes, Config>,
+    to: EncoderImpl<Bytes, Configuration>,
     version: u8,
     needed: u8,
     variants_need: u8,
+    markers_need: u8,
 }
 
 struct Bytes(Vec<u8>);
 
 impl Writer for Bytes {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
         self.0.extend_from_slice(bytes);
         Ok(())
@@ -38,38 +43,47 @@ impl Writer for Bytes {
 ///
 /// # Errors
 /// Only for a sequence of unknown length.
-pub(super) fn frame<T: Serialize + ?Sized>(value: &T, version: u8) -> Result<Written, EncodeError> {
-    let to = EncoderImpl::new(Bytes(alloc::vec![version]), CONFIG);
-    let mut writing = Writing { to, version, needed: FIRST, variants_need: FIRST };
+pub(super) fn frame<T: Serialize + ?Sized>(value: &T, version: u8) -> Result<Written, Malformed> {
+    // A guess that saves most reallocations.
+    let mut frame = Vec::with_capacity(size_of_val(value));
+    frame.push(version);
+    let to = EncoderImpl::new(Bytes(frame), CONFIG);
+    let mut writing = Writing { to, version, needed: FIRST, variants_need: FIRST, markers_need: FIRST };
     value.serialize(&mut writing)?;
-    let Writing { to, needed, variants_need, .. } = writing;
-    Ok(Written { frame: to.into_writer().0, needed: needed.max(variants_need), variants_need })
+    let Writing { to, needed, variants_need, markers_need, .. } = writing;
+    Ok(Written { frame: to.into_writer().0, needed: needed.max(variants_need), variants_need, markers_need })
 }
 
 impl Writing {
-    fn put(&mut self, value: impl Encode) -> Result<(), EncodeError> {
-        value.encode(&mut self.to)
+    #[inline]
+    fn put(&mut self, value: impl Encode) -> Result<(), Malformed> {
+        value.encode(&mut self.to).map_err(|_| Malformed)
     }
 
-    fn variant(&mut self, of: &'static str, index: u32, name: &'static str) -> Result<(), EncodeError> {
+    fn mark(&mut self, since: u8, is_present: bool) -> Result<(), Malformed> {
+        self.markers_need = self.markers_need.max(since);
+        self.put(is_present)
+    }
+
+    fn variant(&mut self, of: &'static str, index: u32, name: &'static str) -> Result<(), Malformed> {
         self.variants_need = self.variants_need.max(Place::new(of).since(name));
         self.put(index)
     }
 
-    fn length(&mut self, length: Option<usize>) -> Result<(), EncodeError> {
-        self.put(length.ok_or(EncodeError::Other("a sequence without a length"))?)
+    fn length(&mut self, length: Option<usize>) -> Result<(), Malformed> {
+        self.put(length.ok_or(Malformed)?)
     }
 }
 
 macro_rules! put {
     ($($method:ident: $type:ty),+) => {
-        $(fn $method(self, value: $type) -> Result<(), EncodeError> { self.put(value) })+
+        $(#[inline] fn $method(self, value: $type) -> Result<(), Malformed> { self.put(value) })+
     };
 }
 
 impl<'a> Serializer for &'a mut Writing {
     type Ok = ();
-    type Error = EncodeError;
+    type Error = Malformed;
     type SerializeSeq = Self;
     type SerializeTuple = Self;
     type SerializeTupleStruct = Self;
@@ -84,20 +98,20 @@ impl<'a> Serializer for &'a mut Writing {
         serialize_u8: u8, serialize_u16: u16, serialize_u32: u32, serialize_u64: u64, serialize_f64: f64
     );
 
-    fn serialize_none(self) -> Result<(), EncodeError> {
+    fn serialize_none(self) -> Result<(), Malformed> {
         self.put(false)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), EncodeError> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Malformed> {
         self.put(true)?;
         value.serialize(self)
     }
 
-    fn serialize_unit(self) -> Result<(), EncodeError> {
+    fn serialize_unit(self) -> Result<(), Malformed> {
         Ok(())
     }
 
-    fn serialize_unit_struct(self, _: &'static str) -> Result<(), EncodeError> {
+    fn serialize_unit_struct(self, _: &'static str) -> Result<(), Malformed> {
         Ok(())
     }
 
@@ -106,7 +120,7 @@ impl<'a> Serializer for &'a mut Writing {
         of: &'static str,
         index: u32,
         name: &'static str,
-    ) -> Result<(), EncodeError> {
+    ) -> Result<(), Malformed> {
         self.variant(of, index, name)
     }
 
@@ -114,7 +128,7 @@ impl<'a> Serializer for &'a mut Writing {
         self,
         _: &'static str,
         value: &T,
-    ) -> Result<(), EncodeError> {
+    ) -> Result<(), Malformed> {
         value.serialize(self)
     }
 
@@ -124,21 +138,21 @@ impl<'a> Serializer for &'a mut Writing {
         index: u32,
         name: &'static str,
         value: &T,
-    ) -> Result<(), EncodeError> {
+    ) -> Result<(), Malformed> {
         self.variant(of, index, name)?;
         value.serialize(self)
     }
 
-    fn serialize_seq(self, length: Option<usize>) -> Result<Self, EncodeError> {
+    fn serialize_seq(self, length: Option<usize>) -> Result<Self, Malformed> {
         self.length(length)?;
         Ok(self)
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Self, EncodeError> {
+    fn serialize_tuple(self, _: usize) -> Result<Self, Malformed> {
         Ok(self)
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self, EncodeError> {
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self, Malformed> {
         Ok(self)
     }
 
@@ -148,17 +162,18 @@ impl<'a> Serializer for &'a mut Writing {
         index: u32,
         name: &'static str,
         _: usize,
-    ) -> Result<Self, EncodeError> {
+    ) -> Result<Self, Malformed> {
         self.variant(of, index, name)?;
         Ok(self)
     }
 
-    fn serialize_map(self, length: Option<usize>) -> Result<Self, EncodeError> {
+    fn serialize_map(self, length: Option<usize>) -> Result<Self, Malformed> {
         self.length(length)?;
         Ok(self)
     }
 
-    fn serialize_struct(self, of: &'static str, _: usize) -> Result<Fields<'a>, EncodeError> {
+    #[inline]
+    fn serialize_struct(self, of: &'static str, _: usize) -> Result<Fields<'a>, Malformed> {
         Ok(Fields { place: Place::new(of), writing: self })
     }
 
@@ -168,7 +183,7 @@ impl<'a> Serializer for &'a mut Writing {
         index: u32,
         name: &'static str,
         _: usize,
-    ) -> Result<Fields<'a>, EncodeError> {
+    ) -> Result<Fields<'a>, Malformed> {
         self.variant(of, index, name)?;
         Ok(Fields { place: Place::variant(of, name), writing: self })
     }
@@ -185,11 +200,13 @@ pub(super) struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    fn write<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), EncodeError> {
+    #[inline]
+    fn write<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Malformed> {
         match self.place.field(name, self.writing.version) {
             Field::Always => value.serialize(&mut *self.writing),
-            Field::Marked => {
-                self.writing.put(true)?;
+            Field::Marked { since } => {
+                self.writing.needed = self.writing.needed.max(since);
+                self.writing.mark(since, true)?;
                 value.serialize(&mut *self.writing)
             }
             Field::Absent { since } => {
@@ -199,10 +216,10 @@ impl Fields<'_> {
         }
     }
 
-    fn skip(&mut self, name: &'static str) -> Result<(), EncodeError> {
+    fn skip(&mut self, name: &'static str) -> Result<(), Malformed> {
         match self.place.field(name, self.writing.version) {
-            Field::Always => Err(EncodeError::Other("a field of the first version was left out")),
-            Field::Marked => self.writing.put(false),
+            Field::Always => Err(Malformed),
+            Field::Marked { since } => self.writing.mark(since, false),
             Field::Absent { .. } => Ok(()),
         }
     }
@@ -212,13 +229,14 @@ macro_rules! elements {
     ($($kind:ident::$method:ident),+) => {
         $(impl ser::$kind for &mut Writing {
             type Ok = ();
-            type Error = EncodeError;
+            type Error = Malformed;
 
-            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), EncodeError> {
+            #[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Malformed> {
                 value.serialize(&mut **self)
             }
 
-            fn end(self) -> Result<(), EncodeError> {
+            fn end(self) -> Result<(), Malformed> {
                 Ok(())
             }
         })+
@@ -233,17 +251,17 @@ elements!(
 
 impl ser::SerializeMap for &mut Writing {
     type Ok = ();
-    type Error = EncodeError;
+    type Error = Malformed;
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), EncodeError> {
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Malformed> {
         key.serialize(&mut **self)
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), EncodeError> {
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Malformed> {
         value.serialize(&mut **self)
     }
 
-    fn end(self) -> Result<(), EncodeError> {
+    fn end(self) -> Result<(), Malformed> {
         Ok(())
     }
 }
@@ -252,21 +270,22 @@ macro_rules! fields {
     ($($kind:ident),+) => {
         $(impl ser::$kind for Fields<'_> {
             type Ok = ();
-            type Error = EncodeError;
+            type Error = Malformed;
 
+            #[inline]
             fn serialize_field<T: Serialize + ?Sized>(
                 &mut self,
                 name: &'static str,
                 value: &T,
-            ) -> Result<(), EncodeError> {
+            ) -> Result<(), Malformed> {
                 self.write(name, value)
             }
 
-            fn skip_field(&mut self, name: &'static str) -> Result<(), EncodeError> {
+            fn skip_field(&mut self, name: &'static str) -> Result<(), Malformed> {
                 self.skip(name)
             }
 
-            fn end(self) -> Result<(), EncodeError> {
+            fn end(self) -> Result<(), Malformed> {
                 Ok(())
             }
         })+

@@ -18,11 +18,10 @@ pub(super) fn is_on() -> bool {
 }
 
 pub(super) fn signature(by: &PublicKey, covered: &[u8]) -> [u8; 64] {
-    let words = by.0.chunks(8).chain(covered.chunks(8)).map(|bytes| {
-        let mut word = [0; 8];
-        word.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
-        u64::from_le_bytes(word)
-    });
+    let (whole, rest) = covered.as_chunks();
+    let last = rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
+    let words = by.0.as_chunks().0.iter().chain(whole).copied().map(u64::from_le_bytes);
+    let words = words.chain((!rest.is_empty()).then_some(last));
     // FxHash, as in Firefox. It starts from the length so that trailing zeros change the hash.
     let length = u64::try_from(covered.len()).unwrap_or(u64::MAX);
     let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);

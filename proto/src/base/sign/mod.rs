@@ -191,11 +191,7 @@ impl<T> fmt::Debug for Signed<T> {
 fn covered<T: Statement>(cluster: ClusterId, statement: &[u8]) -> Vec<u8> {
     let context = T::CONTEXT.as_bytes();
     let context_length = u8::try_from(context.len()).expect("contexts are short literals");
-    let mut bytes = alloc::vec![context_length];
-    bytes.extend(context);
-    bytes.extend(cluster.0);
-    bytes.extend(statement);
-    bytes
+    [&[context_length], context, &cluster.0, statement].concat()
 }
 
 #[cfg(test)]
