@@ -108,7 +108,7 @@ mod tests {
         });
         let copy = DatabaseSeen { stage: Stage::Primary, ..DatabaseSeen::default() };
         a.state.databases.insert(sample::name("main"), Record::begin(9, NodeId(1), 7));
-        a.own.databases = Some(Box::new(DatabasesSeen {
+        a.own.databases = Some(std::sync::Arc::new(DatabasesSeen {
             relay_key: a.state.members[&NodeId(1)].key,
             relay_port: 7834,
             relay_problem: None,

@@ -18,7 +18,7 @@ impl Peers {
     pub(crate) fn update(&mut self, all: BTreeMap<NodeId, Peer>) -> bool {
         let is_news = |(node, peer): (&NodeId, &Peer)| {
             self.all.get(node).is_none_or(|before| match &peer.seen {
-                Some(seen) => peer.contact != before.contact || seen.is_news(before.seen.as_ref()),
+                Some(seen) => peer.contact != before.contact || seen.is_news(before.seen.as_deref()),
                 None => before.seen.is_some(),
             })
         };

@@ -4,7 +4,7 @@ use super::record::{Change, Position, Record, Request};
 use crate::forward::Contact;
 use crate::id::{Name, NodeId, PublicKey};
 use crate::text::bounded_text;
-use alloc::{collections::BTreeMap, format, string::String};
+use alloc::{collections::BTreeMap, format, string::String, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 /// One server's relay, and its copies of the databases.
@@ -98,21 +98,24 @@ pub struct Survey {
 pub struct Peer {
     pub contact: Option<Contact>,
     /// `None` without a recent report.
-    pub seen: Option<DatabasesSeen>,
+    pub seen: Option<Arc<DatabasesSeen>>,
 }
 
 impl DatabasesSeen {
     /// Whether anything has changed besides positions, which change all the time.
     #[must_use]
     pub fn is_news(&self, before: Option<&Self>) -> bool {
-        let rest = |seen: &Self| {
-            let mut rest = seen.clone();
-            for copy in rest.copies.values_mut() {
-                (copy.position, copy.confirmed) = (None, Position::default());
-            }
-            rest
+        let Some(Self { relay_key, relay_port, relay_problem, verifier, copies }) = before else {
+            return true;
         };
-        before.map(rest) != Some(rest(self))
+        let is_same = |((name, copy), (old_name, old)): ((&Name, &DatabaseSeen), (&Name, &DatabaseSeen))| {
+            name == old_name
+                && *old == DatabaseSeen { position: old.position, confirmed: old.confirmed, ..copy.clone() }
+        };
+        (relay_key, relay_port, relay_problem, verifier)
+            != (&self.relay_key, &self.relay_port, &self.relay_problem, &self.verifier)
+            || copies.len() != self.copies.len()
+            || !self.copies.iter().zip(copies).all(is_same)
     }
 }
 

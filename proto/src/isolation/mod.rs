@@ -143,6 +143,11 @@ impl IsolationQuorum {
         self.isolated.keys().map(|subject| subject.node).chain(self.recorded.iter().copied()).collect()
     }
 
+    /// Whether [`Self::isolated`] has any node.
+    pub(crate) fn has_isolations(&self) -> bool {
+        !self.isolated.is_empty() || !self.recorded.is_empty()
+    }
+
     #[must_use]
     pub fn certificate(&self, node: NodeId) -> Option<&Certificate> {
         self.isolated.iter().find(|(subject, _)| subject.node == node).map(|(_, certificate)| certificate)

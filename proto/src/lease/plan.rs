@@ -9,7 +9,7 @@ use crate::codec::versions::is_default;
 use crate::id::NodeId;
 use crate::limits::{GATE_SLACK_MAX, LEASE_MAX, LEASE_MIN, NODES_MAX};
 use crate::time::Span;
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
@@ -131,9 +131,8 @@ impl Plan {
         if self.lease() < LEASE_MIN || self.lease() > LEASE_MAX {
             return Err(PlanError::Lease(self.lease_ms));
         }
-        let mut seen = BTreeSet::new();
-        for successor in &self.seats {
-            if !seen.insert(successor.node) {
+        for (place, successor) in self.seats.iter().enumerate() {
+            if self.seats.iter().take(place).any(|earlier| earlier.node == successor.node) {
                 return Err(PlanError::SeatTwice(successor.node));
             }
             if successor.slack() > GATE_SLACK_MAX {

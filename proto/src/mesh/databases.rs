@@ -2,21 +2,24 @@
 
 use super::{Effect, Mesh, Task};
 use crate::database::{DatabasesSeen, Peer};
-use crate::id::NodeId;
+use crate::id::{Name, NodeId};
 use crate::time::Instant;
-use alloc::{boxed::Box, vec::Vec};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 impl Mesh {
     pub(super) fn take_databases(&mut self, seen: Box<DatabasesSeen>) {
         if seen.is_news(self.databases.as_deref()) {
             self.reporter.expedite();
         }
-        self.databases = Some(seen);
+        self.databases = Some(seen.into());
     }
 
-    pub(super) fn databases_seen(&self) -> Option<Box<DatabasesSeen>> {
+    pub(super) fn databases_seen(&self) -> Option<Arc<DatabasesSeen>> {
         let mut seen = self.databases.clone().filter(|_| !self.state.site.databases.is_empty())?;
-        seen.copies.retain(|name, _| self.state.site.databases.contains_key(name));
+        let is_named = |name: &Name| self.state.site.databases.contains_key(name);
+        if !seen.copies.keys().all(is_named) {
+            Arc::make_mut(&mut seen).copies.retain(|name, _| is_named(name));
+        }
         Some(seen)
     }
 
@@ -26,7 +29,7 @@ impl Mesh {
             return;
         }
         let peer = |node: NodeId| {
-            let seen = self.reports_at(now, node).and_then(|report| report.databases.as_deref()).cloned();
+            let seen = self.reports_at(now, node).and_then(|report| report.databases.clone());
             let contact =
                 seen.as_ref().and_then(|seen| self.companion_of(node, seen.relay_key, seen.relay_port));
             (node, Peer { contact, seen })

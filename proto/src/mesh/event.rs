@@ -20,7 +20,7 @@ use crate::outside::{AccessCheck, AccessResult, ExternalCheck, ExternalCheckResu
 use crate::plan::Epoch;
 use crate::report::certificates::{CertificateClaim, CertificateSeen};
 use crate::report::upkeep::{ConfigurationSeen, RebuildSeen};
-use crate::report::{NodeFault, ServiceSeen};
+use crate::report::{NodeFault, ServiceSeen, VerifiedReport};
 use crate::roster::Member;
 use crate::routing::RoutingSeen;
 use crate::sign::Signed;
@@ -61,6 +61,8 @@ pub enum Event {
         /// The signed report, encoded.
         bytes: Vec<u8>,
     },
+    /// A peer's own report that is already verified, so that a simulation can do that once for all receivers.
+    VerifiedReport { from: NodeId, at: Option<IpAddr>, report: Arc<VerifiedReport> },
     /// A peer has connected.
     Reached,
     /// A peer refused this machine, because it is connected to another one with this node's key.
@@ -152,6 +154,22 @@ pub enum Event {
     Stop,
     /// The same, but the next agent is about to start, so this node keeps the endpoints that it can.
     Restart,
+}
+
+impl Event {
+    /// Whether it comes many times a second, and seldom changes anything.
+    pub(super) const fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Self::Timer
+                | Self::Datagram { .. }
+                | Self::Report { .. }
+                | Self::VerifiedReport { .. }
+                | Self::LeaderHeard
+                | Self::Databases(_)
+                | Self::Traffic { .. }
+        )
+    }
 }
 
 /// A new value for one field of [`crate::report::upkeep::UpkeepSeen`].

@@ -56,13 +56,14 @@ impl Mesh {
             }
         }
         self.history_sampler.sampled = Some(now);
-        let names: Vec<Name> = self.state.plans.keys().cloned().collect();
-        self.history_sampler.served.retain(|name, _| names.contains(name));
-        for name in names {
-            let holder = self.seen_holder(now, &name);
-            let missed = self.history_sampler.sample(now, &name, holder);
-            let sum = self.history_sampler.unserved.entry(name).or_default();
-            *sum = sum.plus(missed);
+        self.history_sampler.served.retain(|name, _| self.state.plans.contains_key(name));
+        for name in self.state.plans.keys() {
+            let holder = self.seen_holder(now, name);
+            let missed = self.history_sampler.sample(now, name, holder);
+            if missed > Span::ZERO {
+                let sum = self.history_sampler.unserved.entry(name.clone()).or_default();
+                *sum = sum.plus(missed);
+            }
         }
         self.see_rates(now);
         let recorded = self.history_sampler.recorded.unwrap_or(now);

@@ -42,10 +42,10 @@ use crate::memory::{Memories, Memory, RecentStates, RollbackCheck};
 use crate::message::Message;
 use crate::readiness::ReadyWhen;
 use crate::report::certificates::{CertificateClaim, CertificateSeen};
-use crate::report::{GateSeen, NodeFault, Report, ServiceSeen};
+use crate::report::{GateSeen, NodeFault, ServiceSeen};
 use crate::routing::RoutingSeen;
 use crate::rules::Rule;
-use crate::sign::{SecretKey, Signed};
+use crate::sign::SecretKey;
 use crate::state::State;
 use crate::time::{Instant, Span};
 use alloc::{
@@ -125,7 +125,7 @@ pub struct Mesh {
     uplink: Uplink,
     services: BTreeMap<Name, ServiceSeen>,
     certificates: BTreeMap<Name, (CertificateSeen, Option<Box<CertificateClaim>>)>,
-    databases: Option<Box<DatabasesSeen>>,
+    databases: Option<Arc<DatabasesSeen>>,
     backups: BTreeMap<Name, BackupSeen>,
     files: BTreeMap<Name, FilesSeen>,
     host: hosts::Host,
@@ -137,7 +137,6 @@ pub struct Mesh {
     routing: BTreeMap<Name, RoutingSeen>,
     stalled_until: Instant,
     rows: BTreeMap<NodeId, Row>,
-    signed: BTreeMap<NodeId, Signed<Report>>,
     heard: BTreeMap<NodeId, Instant>,
     rtt_us: BTreeMap<NodeId, u32>,
     liveness: BTreeMap<NodeId, (Liveness, Instant)>,
@@ -200,7 +199,6 @@ impl Mesh {
             routing: BTreeMap::new(),
             stalled_until: Instant::ZERO,
             rows: BTreeMap::new(),
-            signed: BTreeMap::new(),
             heard: BTreeMap::new(),
             rtt_us: BTreeMap::new(),
             liveness: BTreeMap::new(),
@@ -256,10 +254,16 @@ impl Mesh {
         self.detect_stall(now.at);
         // Enforce isolations first: the event may come from an isolated node, or this node may be isolated.
         self.enforce_isolations(now.at, out);
+        if !event.is_routine() {
+            self.forwarding.expedite();
+        }
         match event {
             Event::Timer => {}
             Event::Datagram { from, bytes } => self.datagram(now, from, &bytes, out),
             Event::Report { from, at, bytes } => self.take_report(now.at, (from, at), &bytes, out),
+            Event::VerifiedReport { from, at, report } => {
+                self.take_verified_report(now.at, (from, at), &report, out);
+            }
             Event::RoundTrip { peer, rtt_us } => drop(self.rtt_us.insert(peer, rtt_us)),
             Event::State(state) => self.take_state(now.at, state, out),
             Event::Raft(facts) => self.take_raft(now.at, facts),
@@ -419,7 +423,6 @@ impl Mesh {
         self.heard.retain(|node, _| trusted.contains(node));
         self.rtt_us.retain(|node, _| trusted.contains(node));
         self.rows.retain(|node, _| trusted.contains(node));
-        self.signed.retain(|node, _| trusted.contains(node));
         self.liveness.retain(|node, _| trusted.contains(node));
         self.findings.retain(|node| trusted.contains(&node));
         self.upgrading.retain(|node| trusted.contains(node));
@@ -482,6 +485,9 @@ impl Mesh {
     }
 
     fn tick_election(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if now < self.election.deadline() {
+            return;
+        }
         let mut wanted = Vec::new();
         let facts =
             election_facts(self.me, &self.state, &self.raft, !self.is_rejected_as_leader(now, self.me));

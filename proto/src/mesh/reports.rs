@@ -2,12 +2,12 @@
 
 use super::{Effect, Mesh, Now, Task};
 use crate::codec;
-use crate::id::{Name, NodeId};
+use crate::id::{Name, NodeId, PublicKey};
 use crate::lease::Lease;
 use crate::limits::{PATIENCE, REPORT_EVERY, REPORT_FRAME_BYTES_MAX, REPORT_GAP_MIN};
 use crate::liveness::Row;
 use crate::plan::Epoch;
-use crate::report::{self, LeaseSeen, LogSeen, NodeFault, Reach, Report, ServiceSeen};
+use crate::report::{self, LeaseSeen, LogSeen, NodeFault, Reach, Report, ServiceSeen, VerifiedReport};
 use crate::routing::RoutingSeen;
 use crate::sign::{SecretKey, Signed};
 use crate::time::Instant;
@@ -73,7 +73,7 @@ impl Mesh {
         }
         let bytes = codec::encode(&signed, REPORT_FRAME_BYTES_MAX);
         out.push(Effect::Report(bytes.expect("a signed report fits its frame")));
-        self.remember_row(now.at, report, signed);
+        self.remember_row(Row { received: now.at, report: report.into(), signed: signed.into() });
         self.publish_database_peers(now.at, out);
         self.ban_attackers(now.at, out);
         self.start_access_checks(now.at, out);
@@ -164,7 +164,7 @@ impl Mesh {
         self.faults.iter().copied().chain(stalled).collect()
     }
 
-    /// Accepts a report only if the sending peer signed it and it is newer than the last one.
+    /// Verifies a peer's own report, or handles one that it has forwarded.
     pub(super) fn take_report(
         &mut self,
         now: Instant,
@@ -172,40 +172,64 @@ impl Mesh {
         bytes: &[u8],
         out: &mut Vec<Effect>,
     ) {
-        if !self.trusts(from) || from == self.me {
+        let Some(key) = self.key_of_peer(from) else { return };
+        let verified = match codec::decode::<Signed<Report>>(bytes, REPORT_FRAME_BYTES_MAX) {
+            Ok(signed) if signed.claimed_signer() != key => {
+                return self.take_forwarded_report(now, from, signed);
+            }
+            Ok(signed) => VerifiedReport::new(self.state.cluster, signed).ok(),
+            Err(_) => None,
+        };
+        match verified {
+            Some(verified) => self.take_verified_report(now, (from, at), &verified, out),
+            None => self.findings.missing_reports.reports(now, from),
+        }
+    }
+
+    fn key_of_peer(&self, node: NodeId) -> Option<PublicKey> {
+        Some(self.state.members.get(&node).filter(|_| node != self.me && self.trusts(node))?.key)
+    }
+
+    /// Accepts a report only if the sending peer signed it and it is newer than the last one.
+    pub(super) fn take_verified_report(
+        &mut self,
+        now: Instant,
+        (from, at): (NodeId, Option<IpAddr>),
+        verified: &VerifiedReport,
+        out: &mut Vec<Effect>,
+    ) {
+        let VerifiedReport { report, signed, .. } = verified;
+        if self.key_of_peer(from) != Some(signed.claimed_signer()) {
             return;
         }
-        let Ok(signed) = codec::decode::<Signed<Report>>(bytes, REPORT_FRAME_BYTES_MAX) else {
+        if report.from != from || !self.may_read(verified) {
             return self.findings.missing_reports.reports(now, from);
-        };
-        if self.state.members.get(&from).is_some_and(|member| member.key != signed.claimed_signer()) {
-            return self.take_forwarded_report(now, from, &signed);
         }
-        let Some(report) = self.read(&signed).filter(|r| r.from == from) else {
-            return self.findings.missing_reports.reports(now, from);
-        };
-        if self.findings.chains.hear(&report, &signed) {
+        if self.findings.chains.hear(verified) {
             self.sanctions.expedite(now);
         }
         if self.rows.get(&from).is_some_and(|row| report.place() <= row.report.place()) {
             return;
         }
         self.hear(now, from, out);
+        if self.peer_addresses.of(from) != at {
+            self.forwarding.expedite();
+        }
         if self.peer_addresses.see(from, at) {
             self.external_checks.check_soon(now, from);
         }
-        if self.memories.saw(&report, &self.trail) {
+        if self.memories.saw(report, &self.trail) {
             out.push(Effect::Task(Task::StoreMemories(self.memories.clone())));
         }
         self.sanctions.challenge_answered(from);
-        if self.findings.hear(now, &report, at, &signed) {
+        if self.findings.hear(now, report, at, signed) {
             self.sanctions.expedite(now);
         }
         if let Some(claim) = report.certificate_claim.clone() {
             out.push(Effect::Task(Task::RememberCertificate { node: from, claim }));
         }
-        self.compare_heads(now, &report, out);
-        self.remember_row(now, report, signed);
+        self.compare_heads(now, report, out);
+        self.remember_row(Row { received: now, report: report.clone(), signed: signed.clone() });
         self.publish_database_peers(now, out);
         self.check_idle_holder(now, from);
         self.resend_if_peer_lags(now, from);
@@ -213,18 +237,17 @@ impl Mesh {
         self.improve_placement(now, out);
     }
 
-    fn remember_row(&mut self, now: Instant, report: Report, signed: Signed<Report>) {
-        let told_news =
-            self.rows.get(&report.from).is_none_or(|row| differs_for_planner(&row.report, &report));
-        if told_news {
+    fn remember_row(&mut self, row: Row) {
+        let (now, before) = (row.received, self.rows.get(&row.report.from));
+        self.forwarding.take_row(before, &row);
+        if before.is_none_or(|before| differs_for_planner(&before.report, &row.report)) {
             self.leader_loop.expedite(now);
             if !self.sanctions.demoted().is_empty() {
                 // A demoted node may have to serve if no other node can.
                 self.sanctions.expedite(now);
             }
         }
-        self.signed.insert(report.from, signed);
-        self.rows.insert(report.from, Row { received: now, report });
+        self.rows.insert(row.report.from, row);
     }
 
     pub(super) fn take_service(

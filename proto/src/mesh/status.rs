@@ -47,7 +47,7 @@ impl Mesh {
                     liveness,
                     since_ms: now.at.since(since).as_ms(),
                     heard_ms_ago: heard.map(|at| now.at.since(at).as_ms()),
-                    report: report.map(|row| (now.at.since(row.received).as_ms(), row.report.clone())),
+                    report: report.map(|row| (now.at.since(row.received).as_ms(), (*row.report).clone())),
                 }
             })
             .collect()

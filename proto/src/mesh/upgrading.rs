@@ -85,6 +85,7 @@ impl Mesh {
 
     /// The command that raises the version, once all members can read a newer one.
     pub(super) fn raise(&self) -> Option<Command> {
+        self.upgrading.declared.values().find(|(version, _)| *version > self.state.version)?;
         let ready: Vec<_> = self.upgrading.declared.values().map(|(_, signed)| signed.clone()).collect();
         let version = self.state.readable_by_all(self.state.applied.saturating_add(1), &ready)?;
         (version > self.state.version).then_some(Command::Raise(ready))

@@ -12,8 +12,9 @@ pub(super) fn plan(state: &State, inventory: &Inventory) -> Vec<Command> {
         return Vec::new();
     }
     let moved = |node: &NodeId| {
-        let seen: BTreeSet<IpAddr> =
-            inventory.live_reports().filter_map(|report| report.reach_of(*node)?.at).collect();
+        let seen = inventory.live_reports().filter_map(|report| report.reach_of(*node)?.at);
+        let member = state.members.get(node)?;
+        let seen: BTreeSet<IpAddr> = seen.filter(|at| !member.has_address(*at)).collect();
         let is_new = |at: &IpAddr| {
             state.count_new_address(inventory.live_reports(), *node, *at) >= state.confirmations_needed()
         };

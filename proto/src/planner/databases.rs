@@ -8,6 +8,7 @@ use crate::incident_text::IncidentText;
 use crate::inventory::Inventory;
 use crate::limits::INCIDENT_AFTER;
 use crate::report::Report;
+use crate::sign::Signed;
 use crate::state::State;
 use crate::text::bounded_text;
 use alloc::{collections::BTreeSet, vec::Vec};
@@ -51,9 +52,9 @@ fn command(
     unix_ms: u64,
 ) -> Option<Command> {
     let nodes = || witnesses.iter().filter_map(|node| inventory.nodes.get(node));
-    let reports: Vec<&Report> = nodes().map(|node| &node.report).collect();
+    let reports: Vec<&Report> = nodes().map(|node| &*node.report).collect();
     state.database_after(state.applied.saturating_add(1), name, by, &reports)?;
-    let reports = nodes().map(|node| node.signed.clone()).collect();
+    let reports = nodes().map(|node| Signed::clone(&node.signed)).collect();
     Some(Command::Database { database: name.clone(), by, reports, unix_ms })
 }
 

@@ -11,7 +11,7 @@ pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Vec<Co
     let told = state.fences.iter().filter_map(|(node, fencing)| {
         let by = inventory.nodes.get(&fencing.by)?;
         state.new_fencing_result(*node, &by.report)?;
-        Some(Command::Fenced { node: *node, report: by.signed.clone(), unix_ms })
+        Some(Command::Fenced { node: *node, report: (*by.signed).clone(), unix_ms })
     });
     let index = state.applied.saturating_add(1);
     let due = |node: &&NodeId| state.next_fencing(index, **node, inventory.live_reports()).is_ok();

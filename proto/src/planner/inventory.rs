@@ -10,6 +10,7 @@ use crate::sign::Signed;
 use crate::site::{EndpointSpec, Site};
 use crate::time::Span;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 
 /// The observed condition of one node.
 #[derive(Clone, Debug)]
@@ -18,9 +19,9 @@ pub struct NodeNow {
     /// How long `liveness` has had this value.
     pub since: Span,
     /// Its latest report, verified.
-    pub report: Report,
+    pub report: Arc<Report>,
     /// The same report with its signature, for use as evidence.
-    pub signed: Signed<Report>,
+    pub signed: Arc<Signed<Report>>,
 }
 
 /// The observed condition of all nodes. A node that never reported is missing.
@@ -58,19 +59,19 @@ impl Inventory {
         self.nodes
             .iter()
             .filter(|(id, node)| of.contains(id) && node.liveness == Liveness::Up)
-            .map(|(_, node)| node.signed.clone())
+            .map(|(_, node)| Signed::clone(&node.signed))
             .collect()
     }
 
     /// The reports of all nodes that are up.
     pub fn live_reports(&self) -> impl Iterator<Item = &Report> {
-        self.nodes.values().filter(|n| n.liveness == Liveness::Up).map(|n| &n.report)
+        self.nodes.values().filter(|n| n.liveness == Liveness::Up).map(|n| &*n.report)
     }
 
     /// The report of `node`, if it is up.
     #[must_use]
     pub fn live_report(&self, node: NodeId) -> Option<&Report> {
-        self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &n.report)
+        self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &*n.report)
     }
 
     /// The report of a node that is up and holds the endpoint.
@@ -86,7 +87,7 @@ impl Inventory {
 
     /// The services that a node reports as down, each with the reason.
     pub fn down<'a>(&'a self, node: NodeId, site: &'a Site) -> impl Iterator<Item = (&'a Name, &'a str)> {
-        let report = self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &n.report);
+        let report = self.nodes.get(&node).filter(|n| n.liveness == Liveness::Up).map(|n| &*n.report);
         report.into_iter().flat_map(|r| &r.services).filter_map(|(name, seen)| match seen {
             ServiceSeen::Down(reason) if site.services.contains_key(name) => Some((name, reason.as_str())),
             ServiceSeen::Down(_) | ServiceSeen::Unknown | ServiceSeen::Healthy | ServiceSeen::Ailing(_) => {

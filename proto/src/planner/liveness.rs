@@ -6,15 +6,18 @@
 
 use crate::id::NodeId;
 use crate::report::Report;
+use crate::sign::Signed;
 use crate::time::{Instant, Span};
-use alloc::collections::BTreeMap;
+use alloc::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 /// The latest report of a node and its arrival time.
 #[derive(Clone, Debug)]
 pub struct Row {
     pub received: Instant,
-    pub report: Report,
+    pub report: Arc<Report>,
+    /// The same report with its signature.
+    pub signed: Arc<Signed<Report>>,
 }
 
 /// A node's reachability, combined over all observers.

@@ -16,6 +16,10 @@ use alloc::{
 
 /// At most one change, with its cause, and only one that `apply` will accept.
 pub(super) fn next(state: &State, inventory: &Inventory) -> Option<(Change, Cause)> {
+    let wanted = wanted(state, inventory);
+    if wanted.is_empty() {
+        return None;
+    }
     let reports: BTreeMap<NodeId, Report> =
         inventory.live_reports().map(|report| (report.from, report.clone())).collect();
     let confirmations: Vec<Confirmation> = reports.values().map(Report::confirmation).collect();
@@ -24,7 +28,7 @@ pub(super) fn next(state: &State, inventory: &Inventory) -> Option<(Change, Caus
         state.check_change(*change, &reports).is_ok()
             && state.config.next(index, *change, &confirmations).is_ok()
     };
-    wanted(state, inventory).into_iter().find(|(change, _)| acceptable(change))
+    wanted.into_iter().find(|(change, _)| acceptable(change))
 }
 
 pub(super) fn plan(state: &State, inventory: &Inventory, unix_ms: u64) -> Option<Command> {

@@ -230,7 +230,10 @@ impl SimulatedMesh {
             let report = self.as_reported(*id, report);
             // Any key will do: the planner forwards signatures without verifying them.
             let signed: Signed<Report> = key.sign(self.state.cluster, &report).ok()?;
-            Some((*id, NodeNow { liveness: Liveness::Up, since, report, signed }))
+            Some((
+                *id,
+                NodeNow { liveness: Liveness::Up, since, report: report.into(), signed: signed.into() },
+            ))
         };
         Inventory { nodes: self.up.iter().filter_map(node).collect() }
     }

@@ -12,6 +12,9 @@ pub mod history;
 pub mod outside;
 pub mod routing;
 pub mod upkeep;
+mod verified;
+
+pub use verified::VerifiedReport;
 
 use crate::backup::BackupSeen;
 use crate::codec::versions::is_default;
@@ -32,7 +35,7 @@ use crate::plan::Epoch;
 use crate::routing::RoutingSeen;
 use crate::sign::{Signed, Statement};
 use crate::site::EndpointSpec;
-use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, string::String, sync::Arc, vec::Vec};
 use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -79,7 +82,7 @@ pub struct Report {
     #[serde(default, skip_serializing_if = "is_default")]
     pub certificate_claim: Option<Box<certificates::CertificateClaim>>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub databases: Option<Box<DatabasesSeen>>,
+    pub databases: Option<Arc<DatabasesSeen>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: BTreeMap<Name, BackupSeen>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -266,7 +269,7 @@ impl Report {
             seen.updates.clear();
             seen.changes.truncate(1);
         }
-        for seen in self.databases.iter_mut() {
+        for seen in self.databases.iter_mut().map(Arc::make_mut) {
             seen.relay_problem = None;
             seen.copies.values_mut().for_each(|copy| copy.problem = None);
         }

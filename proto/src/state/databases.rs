@@ -64,10 +64,10 @@ impl State {
         by: NodeId,
         reports: &[&Report],
     ) -> Option<Record> {
-        let spec = self.site.databases.get(name).filter(|_| self.database_servers(name).contains(&by))?;
         let seen_by = |node| reports.iter().find(|report| report.from == node)?.database(name);
         let seen = seen_by(by)?;
-        let request = seen.request.as_ref()?;
+        let (request, servers) = (seen.request.as_ref()?, self.database_servers(name));
+        let spec = self.site.databases.get(name).filter(|_| servers.contains(&by))?;
         let Some(record) = self.databases.get(name) else {
             let Change::Adopt { system_id } = request.change else { return None };
             return (self.database_origin(name) == Some(by)).then(|| Record::begin(index, by, system_id));
@@ -83,14 +83,14 @@ impl State {
             is_due: hands_over
                 || self.is_full_for(record.primary, spec.patience_ms, reports)
                     && !self.is_full_for(by, 0, reports)
-                || !self.database_servers(name).contains(&record.primary)
+                || !servers.contains(&record.primary)
                 || 2 * missing.count() > voters.len(),
             position: seen.position.unwrap_or_default(),
             confirmed: primary.map(|seen| seen.confirmed).unwrap_or_default(),
         };
         let next = record.after(index, by, request, takeover, Rules::SOUND)?;
         let mut added = next.synced.difference(&record.synced);
-        added.all(|node| self.database_servers(name).contains(node)).then_some(next)
+        added.all(|node| servers.contains(node)).then_some(next)
     }
 
     pub(super) fn change_database(

@@ -39,7 +39,7 @@ impl Memory {
             incarnation: report.incarnation,
             term: report.log.term,
             durable: report.log.durable,
-            shared: if trail.0.contains(&state) { report.log.applied } else { 0 },
+            shared: if trail.0.iter().rev().any(|known| *known == state) { report.log.applied } else { 0 },
         }
     }
 

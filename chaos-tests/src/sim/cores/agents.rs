@@ -78,14 +78,15 @@ impl World {
         if let Some((_, waiting)) = &mut agent.still {
             return waiting.push(event);
         }
-        let mut wanted = Vec::new();
+        let mut wanted = std::mem::take(&mut self.effects);
         agent.mesh.handle(now, event, &mut wanted);
         // Timers fire late. This also keeps a timer that is always due from stalling virtual time.
         let due = clock.to_true_time(agent.mesh.deadline()).max(self.now);
         agent.wakes_ns = due.saturating_add(self.rng.between(50_000, MS));
-        for effect in wanted {
+        for effect in wanted.drain(..) {
             self.carry_out(node, effect);
         }
+        self.effects = wanted;
         self.end_agent(node, |agent| agent.mesh.has_stopped());
     }
 
@@ -109,7 +110,11 @@ impl World {
         for event in waiting {
             let came_from_others = matches!(
                 event,
-                Event::Datagram { .. } | Event::Report { .. } | Event::LeaderHeard | Event::Reached
+                Event::Datagram { .. }
+                    | Event::Report { .. }
+                    | Event::VerifiedReport { .. }
+                    | Event::LeaderHeard
+                    | Event::Reached
             );
             if !came_from_others || now - since < SECOND {
                 self.handle(node, event);

@@ -6,8 +6,13 @@ use crate::vopr::fixtures::key;
 use crate::vopr::swarm::Attack;
 use bytes::Bytes;
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use stead_proto::codec;
 use stead_proto::id::NodeId;
+use stead_proto::limits::REPORT_FRAME_BYTES_MAX;
 use stead_proto::mesh::Event;
+use stead_proto::report::{Report, VerifiedReport};
+use stead_proto::sign::Signed;
 
 const MS: u64 = 1_000_000;
 /// The retransmission delay, in addition to a round trip.
@@ -62,6 +67,7 @@ impl World {
         let (mute, attack) =
             self.hosts.get(&from).map_or((true, None), |host| (host.faults.mute, host.faults.attack));
         let deceived = peers.iter().copied().find(|peer| !self.state.is_isolated(*peer));
+        let verified = self.verify_own(from, bytes);
         for to in peers {
             if mute || !self.carries(from, to) {
                 continue;
@@ -76,11 +82,21 @@ impl World {
             while self.rng.chance(self.link_quality.loss_ppm) {
                 delay += 2 * self.delay() + RETRANSMIT_MS * MS;
             }
-            let bytes = shown.map_or_else(|| bytes.to_vec(), Vec::from);
             let at = self.hosts.get(&from).map(|host| host.home);
-            let event = Event::Report { from, at, bytes };
+            let event = match (shown, verified.clone()) {
+                (Some(shown), _) => Event::Report { from, at, bytes: shown.into() },
+                (None, Some(report)) => Event::VerifiedReport { from, at, report },
+                (None, None) => Event::Report { from, at, bytes: bytes.to_vec() },
+            };
             self.after(delay, SimEvent::Message { to, event });
         }
+    }
+
+    /// Decodes a report once for all receivers, unless it is a forwarded one.
+    fn verify_own(&self, from: NodeId, bytes: &[u8]) -> Option<Arc<VerifiedReport>> {
+        let signed: Signed<Report> = codec::decode(bytes, REPORT_FRAME_BYTES_MAX).ok()?;
+        self.state.members.get(&from).filter(|member| member.key == signed.claimed_signer())?;
+        VerifiedReport::new(self.state.cluster, signed).ok().map(Arc::new)
     }
 
     /// Replaces the set of cut links. Returns how many changed.

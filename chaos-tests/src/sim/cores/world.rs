@@ -19,7 +19,7 @@ use stead_proto::command::Command;
 use stead_proto::genesis::Genesis;
 use stead_proto::id::NodeId;
 use stead_proto::limits::COMMAND_FRAME_BYTES_MAX;
-use stead_proto::mesh::Event;
+use stead_proto::mesh::{Effect, Event};
 use stead_proto::state::State;
 
 const MS: u64 = 1_000_000;
@@ -49,7 +49,9 @@ pub struct World {
     /// Active faults and their end times.
     pub(super) troubles: BTreeMap<Trouble, u64>,
     pub(super) rng: Rng,
-    queue: BTreeMap<(u64, u64), SimEvent>,
+    /// Empty, and kept for its capacity.
+    pub(super) effects: Vec<Effect>,
+    queue: BTreeMap<(u64, u64), Box<SimEvent>>,
     number: u64,
 }
 
@@ -162,6 +164,7 @@ impl World {
             injected: FaultCounts::default(),
             troubles: BTreeMap::new(),
             rng: Rng::new(rng.bits()),
+            effects: Vec::new(),
             queue: BTreeMap::new(),
             number: 0,
             plan,
@@ -186,7 +189,7 @@ impl World {
             if timer < next {
                 self.handle(node, Event::Timer);
             } else if let Some((_, what)) = self.queue.pop_first() {
-                self.happen(what);
+                self.happen(*what);
             }
         }
     }
@@ -211,7 +214,7 @@ impl World {
 
     pub(super) fn after(&mut self, span: u64, what: SimEvent) {
         self.number += 1;
-        self.queue.insert((self.now + span, self.number), what);
+        self.queue.insert((self.now + span, self.number), what.into());
     }
 
     fn happen(&mut self, what: SimEvent) {

@@ -37,7 +37,8 @@ impl Clock {
 }
 
 fn scale(span: u64, by: u64, of: u64) -> u64 {
-    u64::try_from(u128::from(span) * u128::from(by) / u128::from(of.max(1))).unwrap_or(u64::MAX)
+    let of = of.max(1);
+    (span / of).saturating_mul(by).saturating_add(span % of * by / of)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

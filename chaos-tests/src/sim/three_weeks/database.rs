@@ -60,6 +60,18 @@ pub(super) struct Postgres {
     /// The last commit, while it waits for the copies.
     waiting: Option<Position>,
     told: Told<DatabaseSeen>,
+    roles: Roles,
+    peers: BTreeMap<NodeId, DatabaseSeen>,
+}
+
+/// What the keeper needs of one state, which lasts for many steps.
+#[derive(Debug, Default)]
+struct Roles {
+    applied: u64,
+    servers: BTreeSet<NodeId>,
+    in_service: BTreeSet<NodeId>,
+    first: Option<NodeId>,
+    holder: Option<NodeId>,
 }
 
 impl Log {
@@ -98,6 +110,8 @@ impl Postgres {
             busy: None,
             waiting: None,
             told: Told::nothing(),
+            roles: Roles::default(),
+            peers: BTreeMap::new(),
         }
     }
 
@@ -161,7 +175,7 @@ impl Postgres {
             self.process = Process::Stopped;
             return None;
         }
-        disk.log.clone_from(from?);
+        disk.log.0.extend(&from?.0);
         Some(disk.log.end().lsn)
     }
 
@@ -200,13 +214,25 @@ impl Postgres {
 
     fn decide(&mut self, view: &View<'_>, is_up: impl Fn(NodeId) -> bool) -> Option<DatabaseSeen> {
         let View { me, now, state, name, agent, .. } = *view;
-        let (spec, record, servers) =
-            (state.site.databases.get(name)?, state.databases.get(name), state.database_servers(name));
-        if !servers.contains(&me) {
+        let (spec, record) = (state.site.databases.get(name)?, state.databases.get(name));
+        if self.roles.applied != state.applied {
+            self.roles = Roles {
+                applied: state.applied,
+                servers: state.database_servers(name),
+                in_service: state.database_candidates(name),
+                first: state.database_origin(name),
+                holder: state.database_holder(name),
+            };
+        }
+        if !self.roles.servers.contains(&me) {
             self.open = Default::default();
             return None;
         }
-        let peers = agent.database_peers.iter().filter(|(node, _)| is_up(**node));
+        let seen = |node: NodeId| {
+            agent.database_peers.get(&node)?.seen.as_ref()?.copies.get(name).filter(|_| is_up(node))
+        };
+        self.peers.retain(|node, _| seen(*node).is_some());
+        self.peers.extend(agent.database_peers.keys().filter_map(|node| Some((*node, seen(*node)?.clone()))));
         let step = self.keeper.step(&Facts {
             me,
             now: now.at,
@@ -214,14 +240,12 @@ impl Postgres {
             alone: spec.alone,
             patience: Span::from_ms(spec.patience_ms.into()),
             record,
-            servers: &servers,
-            in_service: &state.database_candidates(name),
-            first: state.database_origin(name),
+            servers: &self.roles.servers,
+            in_service: &self.roles.in_service,
+            first: self.roles.first,
             voters: state.config.voters.len(),
-            holder: state.database_holder(name),
-            peers: &peers
-                .filter_map(|(node, peer)| Some((*node, peer.seen.as_ref()?.copies.get(name)?.clone())))
-                .collect(),
+            holder: self.roles.holder,
+            peers: &self.peers,
             local: &self.observe(),
         });
         self.open = (step.access, record.map_or(0, |record| record.epoch));

@@ -62,6 +62,9 @@ impl Server {
         self.certificate.step(view, events);
         self.router.step(view, zone, events);
         let reached = view.agent.forwarding.table.peers.keys().copied().filter(|peer| up.contains(peer));
+        if self.connected.last().is_some_and(|last| last.iter().copied().eq(reached.clone())) {
+            return;
+        }
         if let Some(connected) = self.connected.news(reached.collect()) {
             events.push(Event::Forwarder(Some(Box::new(ForwarderSeen {
                 key: PublicKey([2; 32]),

@@ -14,11 +14,12 @@
 use crate::id::NodeId;
 use crate::isolation::{EvidenceKind, Place};
 use crate::marks::Mark;
-use crate::report::{self, Head, Report};
+use crate::report::{self, Head, Report, VerifiedReport};
 use crate::rules::Rule;
 use crate::sign::Signed;
 use crate::time::{Instant, Span};
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 
 /// Reports kept per author: enough to cover the delay until peers name them as heads.
 const KEPT: usize = 16;
@@ -47,14 +48,14 @@ struct Link {
     at: Place,
     link: [u8; 32],
     previous: [u8; 32],
-    signed: Signed<Report>,
+    signed: Arc<Signed<Report>>,
 }
 
 impl Chains {
     /// Records a verified report from its author. Returns whether it completes a proof.
-    pub(crate) fn hear(&mut self, report: &Report, signed: &Signed<Report>) -> bool {
-        let chain = self.0.entry(report.from).or_default();
-        let link = Link::of(report, signed);
+    pub(crate) fn hear(&mut self, verified: &VerifiedReport) -> bool {
+        let chain = self.0.entry(verified.report.from).or_default();
+        let link = Link::of(verified);
         let proves = chain.compare(&link);
         if !chain.knows(&link) {
             keep(&mut chain.heard, link, KEPT);
@@ -63,9 +64,9 @@ impl Chains {
     }
 
     /// Records a verified report that a peer forwarded. Returns whether it completes a proof.
-    pub(crate) fn see(&mut self, report: &Report, signed: &Signed<Report>) -> bool {
-        let chain = self.0.entry(report.from).or_default();
-        let link = Link::of(report, signed);
+    pub(crate) fn see(&mut self, verified: &VerifiedReport) -> bool {
+        let chain = self.0.entry(verified.report.from).or_default();
+        let link = Link::of(verified);
         let proves = chain.compare(&link);
         if !chain.knows(&link) {
             keep(&mut chain.shown, link, FORWARDED_KEPT);
@@ -75,7 +76,7 @@ impl Chains {
 
     /// Whether this exact report is already stored, and so needs no verification.
     pub(crate) fn knows(&self, author: NodeId, signed: &Signed<Report>) -> bool {
-        self.0.get(&author).is_some_and(|chain| chain.all().any(|known| known.signed == *signed))
+        self.0.get(&author).is_some_and(|chain| chain.all().any(|known| *known.signed == *signed))
     }
 
     /// The newest report received from `author`.
@@ -100,7 +101,7 @@ impl Chains {
                 || (follows(head.at, link.at) && link.previous != head.link)
         })?;
         chain.showed = Some(now);
-        Some(other.signed.clone())
+        Some(Signed::clone(&other.signed))
     }
 
     /// The proof against `author`, as evidence for an accusation.
@@ -137,9 +138,8 @@ impl Chain {
         if self.proof.is_some() || !Rule::Equivocation.holds() {
             return false;
         }
-        let other = self.all().find(|known| contradict(known, link)).map(|known| known.signed.clone());
-        let Some(other) = other else { return false };
-        let mut both = [other, link.signed.clone()];
+        let Some(other) = self.all().find(|known| contradict(known, link)) else { return false };
+        let mut both = [other, link].map(|link| Signed::clone(&link.signed));
         Mark::Contradicted.hit();
         // Sort, so that the proof does not depend on arrival order.
         both.sort_by_key(report::link);
@@ -149,9 +149,8 @@ impl Chain {
 }
 
 impl Link {
-    fn of(report: &Report, signed: &Signed<Report>) -> Self {
-        let (at, previous) = (report.place(), report.previous);
-        Self { at, previous, link: report::link(signed), signed: signed.clone() }
+    fn of(VerifiedReport { report, signed, link, .. }: &VerifiedReport) -> Self {
+        Self { at: report.place(), previous: report.previous, link: *link, signed: signed.clone() }
     }
 }
 

@@ -21,7 +21,7 @@ use crate::id::NodeId;
 use crate::isolation::EvidenceKind;
 use crate::limits::{PATIENCE, REPORT_FRAME_BYTES_MAX};
 use crate::mesh::{Effect, Mesh};
-use crate::report::{Head, Report};
+use crate::report::{Head, Report, VerifiedReport};
 use crate::sign::Signed;
 use crate::time::Instant;
 use alloc::vec::Vec;
@@ -137,15 +137,16 @@ impl Mesh {
     }
 
     /// Handles a forwarded report, which matters only if it conflicts with a stored one.
-    pub(crate) fn take_forwarded_report(&mut self, now: Instant, from: NodeId, signed: &Signed<Report>) {
+    pub(crate) fn take_forwarded_report(&mut self, now: Instant, from: NodeId, signed: Signed<Report>) {
         let key = signed.claimed_signer();
         let author = self.state.members.values().find(|member| member.key == key).map(|member| member.id);
         let Some(author) = author.filter(|author| *author != self.me && self.trusts(*author)) else { return };
-        if self.findings.chains.knows(author, signed) || !self.sanctions.within_rate_limit(now, from) {
+        if self.findings.chains.knows(author, &signed) || !self.sanctions.within_rate_limit(now, from) {
             return;
         }
-        let report = crate::evidence::verify(&self.state, signed).filter(|report| report.from == author);
-        if report.is_some_and(|report| self.findings.chains.see(&report, signed)) {
+        let Ok(verified) = VerifiedReport::new(self.state.cluster, signed) else { return };
+        let is_valid = verified.report.from == author && self.state.version.has(verified.signed.bytes());
+        if is_valid && self.findings.chains.see(&verified) {
             self.sanctions.expedite(now);
         }
     }

@@ -96,8 +96,8 @@ impl Mesh {
         for (name, spec) in &self.state.site.endpoints {
             let promise = self.leases.get(name).and_then(|lease| lease.promise());
             let promise = promise.filter(|promise: &&Promise| promise.to == by && promise.runs(now));
-            let keeps = !self.holds_and_serves(name, spec, by) && self.another_is_ready(now, name, by);
-            let kept = promise.filter(|_| keeps).map(|_| self.grace_period(spec));
+            let keeps = || !self.holds_and_serves(name, spec, by) && self.another_is_ready(now, name, by);
+            let kept = promise.filter(|_| keeps()).map(|_| self.grace_period(spec));
             self.findings.idle_holders.note(now, name, by, kept);
         }
     }

@@ -9,7 +9,7 @@ use crate::inventory::{Inventory, NodeNow};
 use crate::limits::{
     LEADER_LOOP_EVERY, LEADER_LOOP_GAP_MIN, PATIENCE, REBUILD_EVERY, RETRY_AFTER, TERM_JUMP_MAX,
 };
-use crate::liveness::{self, Liveness};
+use crate::liveness::{self, Liveness, Row};
 use crate::mesh::{Effect, Mesh, Now, Task};
 use crate::planner;
 use crate::time::Instant;
@@ -112,7 +112,7 @@ impl Mesh {
     /// Rebuilds this node's state if it differs from the majority's.
     fn rebuild_if_diverged(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let fresh = self.rows.values().filter(|row| now.since(row.received) < PATIENCE);
-        let reports = fresh.map(|row| &row.report);
+        let reports = fresh.map(|row| &*row.report);
         if now >= self.leader_loop.rebuild_after
             && planner::differs(&self.state, reports, self.me) == Some(true)
         {
@@ -167,8 +167,7 @@ impl Mesh {
     pub(crate) fn inventory(&self, now: Instant) -> Inventory {
         let node = |id: NodeId| {
             let (liveness, since) = self.liveness.get(&id).copied().unwrap_or((Liveness::Lost, now));
-            let report = self.rows.get(&id)?.report.clone();
-            let signed = self.signed.get(&id)?.clone();
+            let Row { report, signed, .. } = self.rows.get(&id)?.clone();
             Some((id, NodeNow { liveness, since: now.since(since), report, signed }))
         };
         let nodes: BTreeMap<NodeId, NodeNow> = self.peers().chain([self.me]).filter_map(node).collect();

@@ -47,6 +47,8 @@ pub(super) struct Sanctions {
     quorum: IsolationQuorum,
     /// The nodes whose isolation is already enforced.
     isolated: BTreeSet<NodeId>,
+    /// The members that are isolated neither here nor in the log, in the order of their IDs.
+    trusted: Vec<NodeId>,
     /// This node's evidence against isolated nodes.
     kept: BTreeMap<NodeId, Vec<Signed<Report>>>,
     /// Per peer: the start of the rate limit window, and the accusations and forwarded reports received in
@@ -91,6 +93,7 @@ impl Sanctions {
         Self {
             quorum,
             isolated: BTreeSet::new(),
+            trusted: state.trusted().collect(),
             kept,
             received: BTreeMap::new(),
             demoted: BTreeSet::new(),
@@ -123,6 +126,7 @@ impl Sanctions {
         self.quorum.elect(state.electorate());
         self.quorum.recorded(state.isolations.keys().copied().collect());
         self.isolated.retain(|node| state.members.contains_key(node));
+        self.trusted = state.trusted().filter(|node| !self.isolated.contains(node)).collect();
         self.received.retain(|node, _| state.members.contains_key(node));
         self.kept.retain(|node, _| state.members.contains_key(node));
     }
@@ -178,14 +182,12 @@ impl Sanctions {
 impl Mesh {
     /// Whether a node is in the roster and not isolated.
     pub(super) fn trusts(&self, node: NodeId) -> bool {
-        self.state.members.contains_key(&node)
-            && !self.state.is_isolated(node)
-            && !self.sanctions.isolated.contains(&node)
+        self.sanctions.trusted.contains(&node)
     }
 
     /// The others that this node trusts.
     pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> {
-        self.state.members.keys().copied().filter(|node| *node != self.me && self.trusts(*node))
+        self.sanctions.trusted.iter().copied().filter(|node| *node != self.me)
     }
 
     pub(super) fn is_demoted(&self, now: Instant, node: NodeId) -> bool {

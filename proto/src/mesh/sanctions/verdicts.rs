@@ -18,6 +18,9 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 impl Mesh {
     /// Enforces each new isolation, whether it comes from a certificate or from the log.
     pub(in crate::mesh) fn enforce_isolations(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        if !self.sanctions.quorum.has_isolations() {
+            return;
+        }
         let isolated = self.sanctions.quorum.isolated();
         let new =
             isolated.difference(&self.sanctions.isolated).filter_map(|node| self.state.members.get(node));
@@ -26,6 +29,7 @@ impl Mesh {
         for member in new {
             let node = member.id;
             self.sanctions.isolated.insert(node);
+            self.sanctions.trusted.retain(|trusted| *trusted != node);
             let evidence = self.findings.evidence(node);
             if !evidence.is_empty() {
                 self.sanctions.kept.insert(node, evidence);
@@ -46,6 +50,7 @@ impl Mesh {
         if any {
             self.publish_rejected_leaders(now, out);
             self.forget_untrusted();
+            self.forwarding.expedite();
             self.sync_check_targets(now);
             self.reporter.expedite();
             self.leader_loop.expedite(now);
@@ -111,6 +116,7 @@ impl Mesh {
         let yielded: BTreeSet<Name> = yielded.cloned().collect();
         self.stalled_leaders.reject_demoted(now, self.led_by(now), &self.sanctions.demoted);
         if before != self.sanctions.demoted {
+            self.forwarding.expedite();
             if self.raft.leader.is_some_and(|leader| self.sanctions.demoted.contains(&leader)) {
                 Mark::DemotedLeader.hit();
                 self.election.forget_rejected_leader(now);

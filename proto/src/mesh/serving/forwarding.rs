@@ -2,12 +2,17 @@
 //!
 //! **Invariant.** Nothing is decided before the node has joined: the forwarder keeps the table of the
 //! previous agent, so a restart changes no route.
+//!
+//! Routine events lead to a new decision only if they change one of its inputs. Debug builds decide after every event, and
+//! assert that nothing was missed.
 
 use crate::forward::{Admission, Contact, Forward, ForwarderSeen, Forwarding, Route, Serve, WEIGHT_MAX};
 use crate::id::{Name, NodeId, PublicKey};
 use crate::limits::{ADDRESSES_MAX, PATIENCE};
+use crate::liveness::Row;
 use crate::mesh::reports::promised;
 use crate::mesh::{Effect, Mesh, Phase};
+use crate::report::Report;
 use crate::roster::Standing;
 use crate::site::EndpointSpec;
 use crate::time::{Instant, Span};
@@ -37,9 +42,29 @@ pub(crate) struct ForwardingState {
     unreachable_since: BTreeMap<NodeId, Instant>,
     /// Until when a name keeps the peers that the previous agent listed.
     keeps_listing_until: Instant,
+    /// `None` if an input has changed since.
+    decided_at: Option<Instant>,
+    /// No timeout comes before this.
+    due: Instant,
 }
 
 impl ForwardingState {
+    /// An input has changed, so the decision is made again after this event.
+    pub(crate) const fn expedite(&mut self) {
+        self.decided_at = None;
+    }
+
+    /// Takes note of a node's new report.
+    pub(crate) fn take_row(&mut self, before: Option<&Row>, row: &Row) {
+        let fresh = before.filter(|before| row.received.since(before.received) < PATIENCE);
+        let is_same = |old: &Report, new: &Report| {
+            (&old.services, &old.leases, &old.forwarder) == (&new.services, &new.leases, &new.forwarder)
+        };
+        if !fresh.is_some_and(|before| is_same(&before.report, &row.report)) {
+            self.expedite();
+        }
+    }
+
     /// A restarted holder has not watched its peers for long enough to list any.
     pub(super) const fn keep_listing(&mut self, now: Instant) {
         self.keeps_listing_until = now.after(PATIENCE).after(LISTED_AFTER);
@@ -64,6 +89,14 @@ impl Mesh {
     /// Emits [`Effect::Forward`] if the decision has changed.
     pub(crate) fn settle_forwarding(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::Running | Phase::Isolated) {
+            return self.forwarding.expedite();
+        }
+        if let Some(decided_at) = self.forwarding.decided_at.filter(|_| now >= self.forwarding.due) {
+            // Reports and renewals have usually put it off.
+            self.forwarding.due = self.next_forwarding_timeout(decided_at);
+        }
+        let is_due = self.forwarding.decided_at.is_none() || now >= self.forwarding.due;
+        if !is_due && !cfg!(debug_assertions) {
             return;
         }
         self.track_unreachable(now);
@@ -73,9 +106,24 @@ impl Mesh {
             next = self.decide_forwarding(now);
         }
         if self.forwarding.decided.as_ref() != Some(&next) {
+            assert!(is_due, "an input of the forwarding changed unnoticed: {next:?}");
             self.forwarding.decided = Some(next.clone());
             out.push(Effect::Forward(Box::new(next)));
         }
+        if is_due {
+            (self.forwarding.decided_at, self.forwarding.due) = (Some(now), now);
+        }
+    }
+
+    /// The first instant after `after` at which a report becomes stale, a promise ends, a weight rises or a server is listed.
+    fn next_forwarding_timeout(&self, after: Instant) -> Instant {
+        let ForwardingState { ready_since, connected_since, keeps_listing_until, .. } = &self.forwarding;
+        let stale = self.rows.values().map(|row| row.received.after(PATIENCE));
+        let ended = self.leases.values().filter_map(|lease| Some(lease.promise()?.end()));
+        let heavier = ready_since.values().flat_map(|since| slow_start_steps(*since));
+        let listed = connected_since.values().map(|since| since.after(LISTED_AFTER));
+        let all = stale.chain(ended).chain(heavier).chain(listed).chain([*keeps_listing_until]);
+        all.filter(|at| *at > after).min().unwrap_or(Instant::NEVER)
     }
 
     fn forwarded_endpoints(&self) -> impl Iterator<Item = (&Name, &EndpointSpec, &Forward)> {
@@ -177,7 +225,7 @@ impl Mesh {
         let weight = |node: NodeId| {
             let since =
                 self.forwarding.ready_since.get(&(endpoint.clone(), node)).filter(|_| serve == Serve::All)?;
-            let steps = (1..4).filter(|step| now.since(*since) >= SLOW_START_STEP.times(*step));
+            let steps = slow_start_steps(*since).filter(|at| now >= *at);
             Some(steps.fold(WEIGHT_MAX / 4, |weight, _| weight + WEIGHT_MAX / 4))
         };
         let in_service = self.servers().filter(|node| self.is_in_service(*node));
@@ -220,4 +268,8 @@ impl Mesh {
         let forwarders = steady.filter_map(|(node, _)| self.forwarder_of(*node));
         forwarders.flat_map(|seen| seen.public.iter().copied().take(ADDRESSES_MAX)).collect()
     }
+}
+
+fn slow_start_steps(ready_since: Instant) -> impl Iterator<Item = Instant> {
+    (1..4).map(move |step| ready_since.after(SLOW_START_STEP.times(step)))
 }

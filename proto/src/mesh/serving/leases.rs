@@ -5,6 +5,7 @@ use crate::id::{Name, NodeId};
 use crate::inventory;
 use crate::lease::{self, Lease, Output, Readiness, View};
 use crate::limits::PATIENCE;
+use crate::mesh::reports::promised;
 use crate::mesh::{Effect, Mesh, Phase, Serving, Task, Uplink, send};
 use crate::message::Message;
 use crate::plan::Epoch;
@@ -68,22 +69,20 @@ impl Mesh {
     }
 
     pub(crate) fn tick_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let due: Vec<Name> =
-            self.leases.iter().filter(|(_, l)| l.deadline() <= now).map(|(name, _)| name.clone()).collect();
-        for name in due {
+        self.tick_leases_if(now, out, |lease| lease.deadline() <= now);
+    }
+
+    fn tick_leases_if(&mut self, now: Instant, out: &mut Vec<Effect>, is_due: impl Fn(&Lease) -> bool) {
+        let due = self.leases.iter().filter(|(_, lease)| is_due(lease));
+        for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.with_lease(now, &name, out, |lease, view, outputs| lease.tick(now, view, outputs));
         }
     }
 
     /// Wakes the leases that were waiting to hear from a peer.
     pub(crate) fn wake_waiting_leases(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if !matches!(self.phase, Phase::Running) {
-            return;
-        }
-        let waiting = self.leases.iter().filter(|(_, lease)| lease.awaits_contact());
-        let waiting: Vec<Name> = waiting.map(|(name, _)| name.clone()).collect();
-        for name in waiting {
-            self.with_lease(now, &name, out, |lease, view, outputs| lease.tick(now, view, outputs));
+        if matches!(self.phase, Phase::Running) {
+            self.tick_leases_if(now, out, Lease::awaits_contact);
         }
     }
 
@@ -138,7 +137,12 @@ impl Mesh {
         let Some(lease) = self.leases.get_mut(name) else { return };
         let mut outputs = Vec::new();
         let before = (lease.highest(), lease.holding().is_some());
+        let epochs = |lease: &Lease| (promised(lease, now), lease.holding().map(|(epoch, _)| epoch));
+        let epochs_before = epochs(lease);
         act(lease, &view, &mut outputs);
+        if epochs_before != epochs(lease) {
+            self.forwarding.expedite();
+        }
         if before != (lease.highest(), lease.holding().is_some()) {
             self.reporter.expedite();
         }
@@ -255,10 +259,7 @@ impl Mesh {
             return;
         }
         self.improve_placement(now, out);
-        let names: Vec<Name> = self.leases.keys().cloned().collect();
-        for name in names {
-            self.with_lease(now, &name, out, |lease, view, outputs| lease.tick(now, view, outputs));
-        }
+        self.tick_leases_if(now, out, |_| true);
     }
 
     /// Hands over endpoints that another node could serve better, and updates the holding page.
@@ -292,10 +293,10 @@ impl Mesh {
         if !must_go {
             // The service is healthy here, but visitors do not arrive or cannot write: a node without either problem takes over.
             let is_impaired = self.is_unable_to_route(name) || self.is_full();
+            let better = if is_impaired { others().find(fit) } else { None };
             // If this server forwards, the next holder gets visitors even without a working token.
-            let forwards_to =
-                || others().take_while(|_| self.is_full() && spec.forward.is_some()).find(has_room);
-            return others().take_while(|_| is_impaired).find(fit).or_else(forwards_to);
+            let needs_no_token = self.is_full() && spec.forward.is_some();
+            return if needs_no_token { better.or_else(|| others().find(has_room)) } else { better };
         }
         let leaving = self.readiness(name) == Readiness::Never;
         others()
@@ -306,7 +307,7 @@ impl Mesh {
 
     /// A node's latest report, if it is fresh.
     pub(crate) fn reports_at(&self, now: Instant, node: NodeId) -> Option<&Report> {
-        self.rows.get(&node).filter(|row| now.since(row.received) < PATIENCE).map(|row| &row.report)
+        self.rows.get(&node).filter(|row| now.since(row.received) < PATIENCE).map(|row| &*row.report)
     }
 
     /// Whether a node's fresh report shows all services of an endpoint as healthy.
@@ -320,11 +321,11 @@ impl Mesh {
     }
 
     fn settle_holding_page(&mut self, name: &Name, out: &mut Vec<Effect>) {
-        let Some(spec) = self.serving.get(name).map(|s| s.spec.clone()) else { return };
-        let on = self.has_failed(&spec);
+        let on = self.serving.get(name).is_some_and(|serving| self.has_failed(&serving.spec));
         let Some(serving) = self.serving.get_mut(name).filter(|s| s.holding_page != on) else { return };
         serving.holding_page = on;
-        out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec: Box::new(spec), on }));
+        let spec = Box::new(serving.spec.clone());
+        out.push(Effect::Task(Task::HoldingPage { endpoint: name.clone(), spec, on }));
     }
 
     /// Releases the lease of an endpoint that was removed, or whose address or driver changed.

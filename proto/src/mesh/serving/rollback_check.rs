@@ -30,9 +30,8 @@ use crate::marks::Mark;
 use crate::memory::{Memory, RollbackCheck, RollbackStatus, one_of_each_majority};
 use crate::mesh::{Effect, Mesh, Now, Task, send};
 use crate::message::Message;
-use crate::report::Report;
+use crate::report::{Report, VerifiedReport};
 use crate::rules::Rule;
-use crate::sign::Signed;
 use crate::time::{Instant, Span};
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -173,14 +172,11 @@ impl Mesh {
         }
     }
 
-    /// Verifies a report. An old image may also date from before the mesh version that reports are signed for now.
-    pub(crate) fn read(&self, signed: &Signed<Report>) -> Option<Report> {
-        if !self.is_outdated() {
-            return crate::evidence::verify(&self.state, signed);
-        }
-        let report = signed.verify(self.state.cluster).ok()?;
-        let member = self.state.members.get(&report.from)?;
-        (member.key == signed.claimed_signer()).then_some(report)
+    /// Whether a report is for this mesh and its version. An old image may date from before the version that reports are signed
+    /// for now.
+    pub(crate) fn may_read(&self, verified: &VerifiedReport) -> bool {
+        verified.cluster == self.state.cluster
+            && (self.state.version.has(verified.signed.bytes()) || self.is_outdated())
     }
 
     /// Whether this node knows that its store is an old image.
@@ -195,7 +191,7 @@ impl Mesh {
         let others: BTreeSet<NodeId> =
             self.peers().filter(|peer| voters.contains(peer) || self.state.wants_vote(*peer)).collect();
         let is_fresh = |row: &&Row| others.contains(&row.report.from) && now.since(row.received) < PATIENCE;
-        let reports: Vec<&Report> = self.rows.values().filter(is_fresh).map(|row| &row.report).collect();
+        let reports: Vec<&Report> = self.rows.values().filter(is_fresh).map(|row| &*row.report).collect();
         let own = self.own_progress();
         let terms = reports.iter().map(|report| report.log.term);
         let term = terms.fold(seen.term.max(own.term), u64::max).saturating_add(1);
