@@ -7,10 +7,12 @@ use stead_proto::incident::{Incident, IncidentKind};
 use stead_proto::mesh::{Event, Now};
 use stead_proto::order::Act;
 use stead_proto::outside::{Front, HostKey, Ssh};
+use stead_proto::readiness::ReadyWhen;
 use stead_proto::report::{Reach, Report};
 use stead_proto::service::Check;
 use stead_proto::sign::Signed;
 use stead_proto::state::State;
+use stead_proto::time::Span;
 
 use crate::isolation::{others, refused_by, until_refused};
 use crate::world::{World, home, key, settled};
@@ -45,6 +47,23 @@ pub(crate) fn demoted(world: &World, node: NodeId) -> bool {
 
 pub(crate) fn told(world: &World, matter: &IncidentKind) -> Option<Incident> {
     state(world).incidents.open(matter).cloned()
+}
+
+#[test]
+fn a_new_mesh_records_all_host_keys_although_its_nodes_take_turns() {
+    for nodes in [3, 4, 5] {
+        let mut world = World::start(nodes);
+        let all: Vec<NodeId> = world.nodes.keys().copied().collect();
+        world.host_keys = all.iter().map(|node| (*node, OLD)).collect();
+        for node in &all {
+            world.crash(*node);
+            // As an agent does at its first start.
+            world.node(*node).ready_when = ReadyWhen { up_for: Span::ZERO, ..ReadyWhen::default() };
+            world.boot(*node);
+        }
+        world.run_ms(200_000 * (nodes - 2));
+        assert_eq!(state(&world).host_keys, world.host_keys, "{nodes} nodes");
+    }
 }
 
 #[test]

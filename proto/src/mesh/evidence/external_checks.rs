@@ -7,7 +7,7 @@
 //!
 //! Brute-force protection for SSH bans hosts that connect without logging in, so the nodes take turns. A node
 //! skips its check for three minutes after a peer's, unless that check failed or the target's agent has gone
-//! silent since.
+//! silent since. A first host key needs a majority, so each node checks once while none is recorded.
 //!
 //! A failure counts after three consecutive results. A failed check is repeated after 2 s, and every 10 s
 //! once it counts. A timeout may be a network fault, so it counts only where the path used to work
@@ -147,9 +147,16 @@ impl Mesh {
         known.is_some() && self.seen_by_others(now, node).any(|(age, reach)| age < PATIENCE && differs(reach))
     }
 
+    /// Whether a peer sees a first host key that this node has not confirmed.
+    fn must_confirm_key(&self, now: Instant, node: NodeId) -> bool {
+        !self.state.host_keys.contains_key(&node)
+            && self.external_checks.ssh(now, node).is_none()
+            && self.seen_by_others(now, node).any(|(_, reach)| reach.host_key().is_some())
+    }
+
     /// How long this node can skip its check because a peer has checked recently.
     fn covered_by_peers_for(&self, now: Instant, node: NodeId) -> Option<Span> {
-        if self.is_doubted(now, node) {
+        if self.is_doubted(now, node) || self.must_confirm_key(now, node) {
             return None;
         }
         let ssh_checks =
