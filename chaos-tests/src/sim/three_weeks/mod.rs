@@ -9,13 +9,16 @@ mod application;
 mod certificate;
 mod database;
 mod dns;
+mod faults;
 mod outcome;
 mod provider;
+mod rebuilds;
 mod run;
 mod server;
 mod site;
 mod view;
 mod visitors;
+mod writes;
 
 pub use outcome::{Cause, Outcome, Summary};
 
