@@ -299,7 +299,7 @@ pub(super) async fn run(config: &Config, reload: Reload) -> Result<(), AgentErro
     tasks.spawn(databases.run());
     tasks.spawn(crate::status_page::run(upkeep.clone(), agent.worker.pages.keys.clone()));
     tasks.spawn(crate::upkeep::run(upkeep));
-    tasks.spawn(crate::upkeep::disks::run(config.data_dir.clone(), states.clone()));
+    tasks.spawn(crate::upkeep::disks::run(me, config.data_dir.clone(), states.clone()));
     tasks.spawn(crate::files::run(files, agent.file_reads));
     tasks.spawn(crate::backup::run(backups, agent.dump_reads));
     tasks.spawn(history_file.clone().keep());

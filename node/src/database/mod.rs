@@ -20,7 +20,7 @@ mod program;
 pub mod relay;
 mod session;
 
-pub(crate) use engine::{dump_command, survey};
+pub(crate) use engine::{data_directories, dump_command, survey};
 pub(crate) use peers::Peers;
 pub(crate) use postgres::programs_of;
 pub use session::Session;

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use stead_proto::id::NodeId;
 use stead_proto::limits::DAY_MS;
 use stead_proto::report::forecast::{Disk, Reserve};
-use stead_proto::site::Site;
-use stead_proto::site::database::Installation;
 use stead_proto::state::State;
 use tokio::sync::watch;
 
 use crate::clock;
+use crate::database::data_directories;
 
 /// In the data directory. For each path, a list of [Unix ms, free bytes, free inodes], as JSON.
 pub const FILE: &str = "disks.json";
@@ -26,13 +26,13 @@ const USUAL_PATHS: [&str; 8] =
 
 type Samples = BTreeMap<String, Vec<(u64, u64, Option<u64>)>>;
 
-pub(crate) async fn run(data_dir: PathBuf, states: watch::Receiver<Arc<State>>) {
+pub(crate) async fn run(me: NodeId, data_dir: PathBuf, states: watch::Receiver<Arc<State>>) {
     loop {
         tokio::time::sleep(SAMPLE_EVERY).await;
         let (data_dir, state) = (data_dir.clone(), states.borrow().clone());
+        let paths = paths(&data_dir, &state, me).await;
         let stored = super::blocking(move || {
-            let text =
-                serde_json::to_vec(&until_now(&data_dir, &state.site)).map_err(|error| error.to_string())?;
+            let text = serde_json::to_vec(&until_now(&data_dir, paths)).map_err(|error| error.to_string())?;
             let partial = data_dir.join(FILE).with_extension("new");
             let written =
                 std::fs::write(&partial, text).and_then(|()| std::fs::rename(&partial, data_dir.join(FILE)));
@@ -45,21 +45,21 @@ pub(crate) async fn run(data_dir: PathBuf, states: watch::Receiver<Arc<State>>) 
 }
 
 /// Blocks.
-pub(super) fn forecast(data_dir: &Path, site: &Site) -> Vec<Disk> {
+pub(super) fn forecast(data_dir: &Path, paths: Vec<String>) -> Vec<Disk> {
     let disk = |(path, samples): (String, Vec<(u64, u64, Option<u64>)>)| {
         let bytes = Vec::from_iter(samples.iter().map(|(at, bytes, _)| (*at, *bytes)));
         let inodes: Option<Vec<_>> = samples.iter().map(|(at, _, inodes)| Some((*at, (*inodes)?))).collect();
         Disk { path, bytes: Reserve::of(&bytes), inodes: inodes.as_deref().map(Reserve::of) }
     };
-    until_now(data_dir, site).into_iter().map(disk).collect()
+    until_now(data_dir, paths).into_iter().map(disk).collect()
 }
 
 /// The stored samples and a new one, for one path on each file system.
-fn until_now(data_dir: &Path, site: &Site) -> Samples {
+fn until_now(data_dir: &Path, paths: Vec<String>) -> Samples {
     let stored = std::fs::read(data_dir.join(FILE)).unwrap_or_default();
     let mut stored: Samples = serde_json::from_slice(&stored).unwrap_or_default();
     let (now, mut devices, mut all) = (clock::unix_ms(), BTreeSet::new(), Samples::new());
-    for path in paths(data_dir, site) {
+    for path in paths {
         let (Ok(metadata), Ok(disk)) = (std::fs::metadata(&path), rustix::fs::statvfs(&path)) else {
             continue;
         };
@@ -79,15 +79,12 @@ fn until_now(data_dir: &Path, site: &Site) -> Samples {
     all
 }
 
-fn paths(data_dir: &Path, site: &Site) -> Vec<String> {
+/// The directories whose disks matter on this server.
+pub(super) async fn paths(data_dir: &Path, state: &State, me: NodeId) -> Vec<String> {
     let mut paths = Vec::from(USUAL_PATHS.map(String::from));
     paths.push(data_dir.display().to_string());
-    paths.extend(site.files.values().map(|spec| spec.path.clone()));
-    paths.extend(site.backups.values().map(|spec| spec.directory.clone()));
-    for spec in site.databases.values() {
-        if let Installation::Directory { data, .. } = &spec.installation {
-            paths.push(data.clone());
-        }
-    }
+    paths.extend(state.site.files.values().map(|spec| spec.path.clone()));
+    paths.extend(state.site.backups.values().map(|spec| spec.directory.clone()));
+    paths.extend(data_directories(state, me).await.iter().map(|path| path.display().to_string()));
     paths
 }

@@ -24,9 +24,10 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(2);
 
 pub(crate) async fn of(me: NodeId, data_dir: PathBuf, state: Arc<State>) -> Result<Forecast, String> {
     let certificates = if state.is_server(me) { certificates(&state.site).await } else { Vec::new() };
+    let paths = disks::paths(&data_dir, &state, me).await;
     blocking(move || {
         Ok(Forecast {
-            disks: disks::forecast(&data_dir, &state.site),
+            disks: disks::forecast(&data_dir, paths),
             secrets: secret_files(&state, me),
             certificates,
         })
@@ -91,9 +92,7 @@ fn needed(state: &State, node: NodeId) -> BTreeSet<&str> {
     for spec in site.backups.values().filter(|spec| is_named(&spec.servers)) {
         paths.extend([&spec.password_file].into_iter().chain(&spec.credentials_file).map(String::as_str));
     }
-    if let Some(policy) = site.rebuild.as_ref().filter(|_| state.builder() == Some(node)) {
-        paths.extend(policy.accounts().map(|account| account.token_file.as_str()));
-    }
+    paths.extend(locks::builder_accounts(state, node).map(|account| account.token_file.as_str()));
     for channel in site.notify.values() {
         if let Channel::Webhook { url: Secret::File(path), .. }
         | Channel::Mail { login: Some((_, Secret::File(path))), .. } = channel

@@ -62,11 +62,15 @@ pub(super) fn accounts(state: &State, node: NodeId) -> BTreeSet<Account> {
             all.insert(account(&it.service, &it.token_file, &it.server));
         }
     }
-    if let Some(policy) = site.rebuild.as_ref().filter(|_| state.builder() == Some(node)) {
-        all.extend(policy.accounts().cloned());
-    }
+    all.extend(builder_accounts(state, node).cloned());
     all.retain(|account| PROVIDERS.contains(&account.service.as_str()));
     all
+}
+
+/// The accounts at which `node` creates servers. None, unless it is the builder.
+pub(super) fn builder_accounts(state: &State, node: NodeId) -> impl Iterator<Item = &Account> {
+    let policy = state.site.rebuild.as_ref().filter(|_| state.builder() == Some(node));
+    policy.into_iter().flat_map(|policy| policy.accounts())
 }
 
 fn locked(state: &State, machines: &[Machine]) -> BTreeSet<NodeId> {

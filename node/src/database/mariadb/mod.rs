@@ -11,6 +11,7 @@ mod mysql;
 mod scripts;
 mod sql;
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
@@ -232,6 +233,13 @@ pub(super) async fn dump_command(installation: &Installation, cluster: ClusterId
     let mut command = Directory::find(dialect, cluster).await?.local_client(words.next().unwrap_or_default());
     command.args(words).args(dialect.dump_for_backup);
     Ok(command)
+}
+
+pub(super) async fn data_directory(
+    installation: &Installation,
+    cluster: ClusterId,
+) -> Result<PathBuf, Error> {
+    Ok(Directory::find(dialect_of(installation), cluster).await?.data)
 }
 
 pub(super) async fn survey(installation: &Installation, cluster: ClusterId) -> Result<Survey, Error> {

@@ -199,6 +199,13 @@ impl Postgres {
     }
 }
 
+pub(super) async fn data_directory(
+    installation: &Installation,
+    cluster: ClusterId,
+) -> Result<PathBuf, Error> {
+    Ok(Directory::find(installation, cluster).await?.data)
+}
+
 pub(super) async fn survey(installation: &Installation, cluster: ClusterId) -> Result<Survey, Error> {
     let directory = Directory::find(installation, cluster).await?;
     let (shell, [data, _]) = (directory.command("/bin/sh", Path::new("/usr/bin")), directory.inner_paths());
