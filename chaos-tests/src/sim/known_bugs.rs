@@ -47,9 +47,7 @@ pub fn all() -> Vec<Bug> {
     let lease = [P1, P2, P7, P8, P8Record, P14Expiry, P14Mode, P14Release, P14Wait, P15].map(Bug::Lease);
     let tribunal = [Threshold, Conclusive, Void, Spread, Look, Abstain, Rebuttal, Group, Strikes, One]
         .map(Bug::Tribunal);
-    // No invariant of `vopr` notices within these runs that the rollback check is off. docs/testing.md says so.
-    let flaws = Flaw::ALL.into_iter().filter(|(flaw, _)| *flaw != Flaw::Without(Rule::RollbackCheck));
-    let mesh = flaws.map(|(_, name)| Bug::Mesh(name));
+    let mesh = Flaw::ALL.map(|(_, name)| Bug::Mesh(name));
     lease
         .into_iter()
         .chain(tribunal)

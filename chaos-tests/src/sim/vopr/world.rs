@@ -256,6 +256,7 @@ impl World {
             .get(&id)
             .map_or((false, false), |it| (it.disk.is_corrupt_or_outdated(), it.disk.is_rejoining()));
         let took_part = second.stop(&self.net) && is_old;
+        self.checker.copy_ended(id);
         if is_rejoining {
             second.machine.disk.mark_outdated();
         }
@@ -290,6 +291,7 @@ impl World {
         self.lose_power(id, rng)?;
         self.checker.log_step(|| format!("{id} is restored from an image; empty: {is_lost}"));
         self.machines.entry(id).and_modify(|machine| machine.disk.restore(image));
+        self.checker.restored(id, self.machines.keys().copied().filter(|peer| *peer != id).collect());
         Ok(true)
     }
 
@@ -375,6 +377,7 @@ async fn live(
         inboxes: agent.inboxes.clone(),
         directory: agent.directory.clone(),
     };
+    checker.started(id, agent.consensus.status().vote_term);
     net.plug(id, port);
     views.begin(id, agent.consensus.clone(), agent.states.clone());
     let mut changes = agent.consensus.changes();

@@ -7,6 +7,7 @@ mod acked_never_lost;
 mod calm_incidents;
 mod election_safety;
 mod honest_stay;
+mod no_rollback;
 mod one_history;
 mod single_holder;
 
@@ -17,8 +18,10 @@ use acked_never_lost::AckedNeverLost;
 pub(crate) use calm_incidents::CalmIncidents;
 use election_safety::ElectionSafety;
 pub(crate) use honest_stay::HonestStay;
+use no_rollback::NoRollback;
 use one_history::OneHistory;
 use single_holder::SingleHolder;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_node::agent::simulated::Witness;
@@ -58,6 +61,7 @@ struct Invariants {
     election_safety: ElectionSafety,
     one_history: OneHistory,
     acked_never_lost: AckedNeverLost,
+    no_rollback: NoRollback,
     honest_stay: HonestStay,
     calm_incidents: CalmIncidents,
     violation: Option<Violation>,
@@ -119,6 +123,21 @@ impl Checker {
     /// Marks `node` as compromised.
     pub fn compromised(&self, node: NodeId) {
         self.lock().honest_stay.compromised(node);
+    }
+
+    /// The disk of `node` is an old image now.
+    pub fn restored(&self, node: NodeId, peers: BTreeSet<NodeId>) {
+        self.lock().no_rollback.restored(node, peers);
+    }
+
+    /// An agent has found a vote of `term` in its store, and is about to connect.
+    pub fn started(&self, node: NodeId, term: u64) {
+        self.lock().no_rollback.started(node, term);
+    }
+
+    /// The second machine of `node` is gone, and the first may know less.
+    pub fn copy_ended(&self, node: NodeId) {
+        self.lock().no_rollback.forget(node);
     }
 
     /// Whether some node serves the endpoint now.
@@ -213,6 +232,11 @@ impl Witness for Checker {
         let is_routine = matches!(task, Task::AppendHistory(_) | Task::Check(_) | Task::StoreMemories(_));
         if !is_routine {
             self.log_step(|| format!("{node}: {task:?}"));
+        }
+        if let Task::StoreMemories(memories) = task {
+            self.lock().no_rollback.remembers(node, memories);
+        } else if matches!(task, Task::Join) {
+            self.check("no_rollback", |invariants| invariants.no_rollback.joins(node));
         }
     }
 
