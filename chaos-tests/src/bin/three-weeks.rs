@@ -3,13 +3,13 @@
 use anyhow::ensure;
 use chaos_tests::flood;
 use chaos_tests::lab::one_hour;
-use chaos_tests::sim::three_weeks::{HOUR_MS, MINUTE_MS, Outcome, Pace, Summary, play};
+use chaos_tests::sim::three_weeks::{HOUR_MS, MINUTE_MS, Outcome, Pace, Record, Summary, play};
 use chaos_tests::vopr::step_log::StepLog;
 use clap::Parser;
 use std::io::{self, Write, stderr, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -30,6 +30,9 @@ struct Arguments {
     /// Run only the coarse model, which skips quiet hours.
     #[arg(long)]
     coarse: bool,
+    /// Keep finished whole runs in this file, and do not repeat those that it has.
+    #[arg(long, value_name = "FILE", conflicts_with = "coarse")]
+    record: Option<PathBuf>,
     /// Show the faults of this many of the worst seeds.
     #[arg(long, default_value_t = 3)]
     worst: usize,
@@ -40,7 +43,7 @@ struct Arguments {
     #[arg(long)]
     json: bool,
     /// Run the same faults in real time instead, with real servers, and write the mesh's report to this file. Needs root.
-    #[arg(long, value_name = "REPORT.html", conflicts_with_all = ["seeds", "first", "coarse", "worst", "json"])]
+    #[arg(long, value_name = "REPORT.html", conflicts_with_all = ["seeds", "first", "coarse", "record", "worst", "json"])]
     lab: Option<PathBuf>,
     /// How long the faults in the lab go on.
     #[arg(long, default_value_t = 60, requires = "lab", value_parser = clap::value_parser!(u64).range(20..=600))]
@@ -63,8 +66,10 @@ fn main() -> anyhow::Result<ExitCode> {
 
 fn simulate(arguments: &Arguments) -> anyhow::Result<()> {
     stead_proto::sign::mock::switch_on();
-    let coarse = play_all(arguments, Pace::Coarse)?;
-    let whole = if arguments.coarse { Vec::new() } else { play_all(arguments, Pace::Whole)? };
+    let record = arguments.record.as_deref().map(Record::open).transpose()?;
+    let seeds = Vec::from_iter((0..arguments.seeds).map(|number| arguments.first.wrapping_add(number)));
+    let coarse = play_all(arguments, Pace::Coarse, &seeds, |_| Ok(()))?;
+    let whole = if arguments.coarse { Vec::new() } else { play_whole(arguments, &coarse, record)? };
     if !arguments.json {
         print("coarse", &coarse, arguments.worst)?;
         print("whole", &whole, arguments.worst)?;
@@ -77,41 +82,72 @@ fn simulate(arguments: &Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the outcomes in the order of their seeds.
-fn play_all(arguments: &Arguments, pace: Pace) -> anyhow::Result<Vec<Outcome>> {
-    let &Arguments { seeds, first, trace, json, .. } = arguments;
-    let (next, mut shown, mut outcomes) = (AtomicU64::new(0), Instant::now(), Vec::new());
+/// The whole run for each coarse one, in the order of their seeds.
+fn play_whole(
+    arguments: &Arguments,
+    coarse: &[Outcome],
+    mut record: Option<Record>,
+) -> anyhow::Result<Vec<Outcome>> {
+    let mut whole = Vec::from_iter(coarse.iter().filter_map(|it| record.as_ref()?.whole(it)));
+    let seeds = Vec::from_iter(
+        coarse.iter().map(|it| it.seed).filter(|seed| whole.iter().all(|it| it.seed != *seed)),
+    );
+    whole.iter().try_for_each(|outcome| print_json(arguments, outcome))?;
+    if !seeds.is_empty() {
+        writeln!(
+            stderr(),
+            "running {} of {} whole seeds; each takes one CPU for about ten minutes",
+            seeds.len(),
+            coarse.len()
+        )?;
+    }
+    whole.extend(play_all(arguments, Pace::Whole, &seeds, |outcome| {
+        let both = record.as_mut().zip(coarse.iter().find(|it| it.seed == outcome.seed));
+        both.map_or(Ok(()), |(record, coarse)| record.add(outcome.clone(), coarse.clone()))
+    })?);
+    whole.sort_by_key(|outcome| outcome.seed);
+    Ok(whole)
+}
+
+/// Calls `keep` as soon as a run ends. Returns the outcomes in the order of their seeds.
+fn play_all(
+    arguments: &Arguments,
+    pace: Pace,
+    seeds: &[u64],
+    mut keep: impl FnMut(&Outcome) -> anyhow::Result<()>,
+) -> anyhow::Result<Vec<Outcome>> {
+    let (next, mut shown, mut outcomes) = (AtomicUsize::new(0), Instant::now(), Vec::new());
     thread::scope(|all| {
         let (sender, finished) = mpsc::channel();
         for _ in 0..thread::available_parallelism()?.get() {
             let (sender, next) = (sender.clone(), &next);
             all.spawn(move || {
-                let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-                let step_log = if trace { StepLog::of(0, u64::MAX) } else { StepLog::default() };
-                let mut numbers = numbers.take_while(|number| *number < seeds);
-                numbers.try_for_each(|number| {
-                    sender.send(play(first.wrapping_add(number), pace, step_log.clone())).ok()
-                })
+                let step_log = if arguments.trace { StepLog::of(0, u64::MAX) } else { StepLog::default() };
+                let mut seeds = std::iter::from_fn(|| seeds.get(next.fetch_add(1, Ordering::Relaxed)));
+                seeds.try_for_each(|seed| sender.send(play(*seed, pace, step_log.clone())).ok())
             });
         }
         drop(sender);
-        if pace == Pace::Whole {
-            writeln!(stderr(), "running {seeds} whole seeds; each takes minutes")?;
-        }
         for outcome in finished {
-            if json {
-                writeln!(stdout(), "{}", serde_json::to_string(&outcome)?)?;
-            }
+            keep(&outcome)?;
+            print_json(arguments, &outcome)?;
             outcomes.push(outcome);
             if shown.elapsed() >= PROGRESS_EVERY {
                 shown = Instant::now();
-                writeln!(stderr(), "{} of {seeds} seeds", outcomes.len())?;
+                writeln!(stderr(), "{} of {} seeds", outcomes.len(), seeds.len())?;
             }
         }
         anyhow::Ok(())
     })?;
     outcomes.sort_by_key(|outcome| outcome.seed);
     Ok(outcomes)
+}
+
+fn print_json(arguments: &Arguments, outcome: &Outcome) -> anyhow::Result<()> {
+    if arguments.json {
+        writeln!(stdout(), "{}", serde_json::to_string(outcome)?)?;
+    }
+    Ok(())
 }
 
 fn print(pace: &str, outcomes: &[Outcome], worst: usize) -> io::Result<()> {
@@ -156,16 +192,21 @@ fn print(pace: &str, outcomes: &[Outcome], worst: usize) -> io::Result<()> {
 }
 
 fn compare(whole: &[Outcome], coarse: &[Outcome]) -> io::Result<()> {
-    let mut differences = Vec::from_iter(
-        whole.iter().zip(coarse).map(|(one, other)| (one.down().abs_diff(other.down()), one.seed)),
-    );
-    differences.sort_unstable();
-    let Some(((median, _), (largest, seed))) = differences.get(differences.len() / 2).zip(differences.last())
-    else {
-        return Ok(());
-    };
-    writeln!(
-        stdout(),
-        "the outage of a seed differs between whole and coarse by {median:.1?} at the median, and by {largest:.1?} for seed {seed}"
-    )
+    for (is_same, victims) in [(true, "the same victims"), (false, "other victims")] {
+        let pairs = whole.iter().zip(coarse).filter(|(one, other)| one.has_same_victims(other) == is_same);
+        let mut differences =
+            Vec::from_iter(pairs.map(|(one, other)| (one.down().abs_diff(other.down()), one.seed)));
+        differences.sort_unstable();
+        if let Some(((median, _), (largest, seed))) =
+            differences.get(differences.len() / 2).zip(differences.last())
+        {
+            writeln!(
+                stdout(),
+                "{} seeds have {victims} whole and coarse: the time without service differs by {median:.1?} at the median, \
+                 and by {largest:.1?} for seed {seed}",
+                differences.len()
+            )?;
+        }
+    }
+    Ok(())
 }

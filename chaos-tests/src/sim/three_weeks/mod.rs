@@ -13,6 +13,7 @@ mod faults;
 mod outcome;
 mod provider;
 mod rebuilds;
+mod record;
 mod run;
 mod server;
 mod site;
@@ -21,6 +22,7 @@ mod visitors;
 mod writes;
 
 pub use outcome::{Cause, Outcome, Summary};
+pub use record::Record;
 
 pub use crate::absence::{ABSENCE_MS, Fault, HOUR_MS, MINUTE_MS};
 

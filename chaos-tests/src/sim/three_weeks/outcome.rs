@@ -62,6 +62,26 @@ impl Cause {
 }
 
 impl Outcome {
+    pub(super) const fn begin(seed: u64, pace: Pace) -> Self {
+        Self {
+            seed,
+            pace,
+            down_us: BTreeMap::new(),
+            faults: Vec::new(),
+            writes: 0,
+            writes_lost: 0,
+            rebuilds: 0,
+            simulated_ms: 0,
+            violation: None,
+        }
+    }
+
+    /// Whether each fault has struck the same victim in both runs. That depends on who holds the endpoint.
+    #[must_use]
+    pub fn has_same_victims(&self, other: &Self) -> bool {
+        self.faults.iter().map(|(.., victim, _)| victim).eq(other.faults.iter().map(|(.., victim, _)| victim))
+    }
+
     #[must_use]
     pub fn down(&self) -> Duration {
         Duration::from_micros(self.down_us.values().sum())

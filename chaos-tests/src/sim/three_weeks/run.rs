@@ -78,17 +78,7 @@ impl Run {
             last: (0, None),
             busy_until_ms: 0,
             left_at_ms: u64::MAX,
-            outcome: Outcome {
-                seed,
-                pace,
-                down_us: BTreeMap::new(),
-                faults: Vec::new(),
-                writes: 0,
-                writes_lost: 0,
-                rebuilds: 0,
-                simulated_ms: 0,
-                violation: None,
-            },
+            outcome: Outcome::begin(seed, pace),
             story_rng: Rng::new(rng.bits()),
             rng,
         }
