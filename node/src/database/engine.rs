@@ -1,13 +1,11 @@
 //! The local database server, of whichever engine.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use stead_proto::backup::Fetch;
 use stead_proto::database::{Action, Local, Survey};
 use stead_proto::id::{ClusterId, NodeId};
 use stead_proto::site::database::{DatabaseSpec, Engine, Installation};
-use stead_proto::state::State;
 use tokio::process::Command;
 
 use super::error::Error;
@@ -83,21 +81,6 @@ pub(crate) async fn dump_command(
         Engine::Postgres => postgres::dump_command(&spec.installation, cluster, fetch).await,
         Engine::MariaDb => mariadb::dump_command(&spec.installation, cluster).await,
     }
-}
-
-/// For each copy on this server, its data directory, or the closest one above it that exists. A copy whose installation is not
-/// found is left out. This runs programs.
-pub(crate) async fn data_directories(state: &State, me: NodeId) -> Vec<PathBuf> {
-    let mut all = Vec::new();
-    for (name, spec) in &state.site.databases {
-        let found = match spec.engine() {
-            _ if !state.database_servers(name).contains(&me) => continue,
-            Engine::Postgres => postgres::data_directory(&spec.installation, state.cluster).await,
-            Engine::MariaDb => mariadb::data_directory(&spec.installation, state.cluster).await,
-        };
-        all.extend(found.ok().and_then(|data| Some(data.ancestors().find(|it| it.exists())?.to_owned())));
-    }
-    all
 }
 
 /// Every operator may ask for this, so it runs no program that `installation` names.

@@ -6,6 +6,7 @@
 //! agent, the relay keeps its old table until every keeper has decided, so no session is cut.
 
 mod confirmed;
+mod directories;
 mod disk;
 mod drain;
 mod engine;
@@ -20,7 +21,8 @@ mod program;
 pub mod relay;
 mod session;
 
-pub(crate) use engine::{data_directories, dump_command, survey};
+pub(crate) use directories::DataDirectories;
+pub(crate) use engine::{dump_command, survey};
 pub(crate) use peers::Peers;
 pub(crate) use postgres::programs_of;
 pub use session::Session;

@@ -13,7 +13,7 @@ use stead_proto::state::State;
 use tokio::sync::watch;
 
 use crate::clock;
-use crate::database::data_directories;
+use crate::database::DataDirectories;
 
 /// In the data directory. For each path, a list of [Unix ms, free bytes, free inodes], as JSON.
 pub const FILE: &str = "disks.json";
@@ -85,6 +85,8 @@ pub(super) async fn paths(data_dir: &Path, state: &State, me: NodeId) -> Vec<Str
     paths.push(data_dir.display().to_string());
     paths.extend(state.site.files.values().map(|spec| spec.path.clone()));
     paths.extend(state.site.backups.values().map(|spec| spec.directory.clone()));
-    paths.extend(data_directories(state, me).await.iter().map(|path| path.display().to_string()));
+    let mut databases = DataDirectories::default();
+    databases.look_up(state, me).await;
+    paths.extend(databases.existing().map(|path| path.display().to_string()));
     paths
 }
