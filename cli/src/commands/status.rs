@@ -39,6 +39,9 @@ mod tests {
     use crate::json::Document;
     use crate::render::Paint;
     use crate::sample;
+    use serde_json::json;
+    use stead_proto::limits::DAY_MS;
+    use stead_proto::upkeep::Absence;
 
     fn shown(answers: &Answers) -> String {
         render::status(&view::mesh(&Agreement::of(answers)), Paint::Plain, sample::NOW_UNIX_MS)
@@ -97,6 +100,25 @@ mod tests {
     #[test]
     fn status_with_two_holders() {
         insta::assert_snapshot!(shown(&sample::contested()));
+    }
+
+    #[test]
+    fn an_absence_is_shown_and_is_no_problem() {
+        let mut answers = sample::healthy();
+        let until_unix_ms = sample::NOW_UNIX_MS + 21 * DAY_MS;
+        for node in 1..=3 {
+            let absence = Absence { index: 100, by: sample::name("ann"), until_unix_ms, rebuilds: 2 };
+            sample::status(&mut answers, node).state.absence = Some(absence);
+        }
+        assert_eq!(
+            shown(&answers).lines().nth(1),
+            Some(
+                "ann is away until 2027-02-05 08:00:00Z; run `stead away --end` before you work on a server"
+            )
+        );
+        let json = view::mesh(&Agreement::of(&answers)).to_json();
+        assert_eq!(json["absence"], json!({"by": "ann", "until_unix_ms": until_unix_ms, "rebuilds": 2}));
+        assert_eq!(json["health"], "ok");
     }
 
     #[test]

@@ -92,6 +92,8 @@ pub struct Mesh {
     pub mesh_version: Option<u8>,
     /// If some members support a newer version: why each of the others blocks it.
     pub mesh_version_waits_for: Vec<String>,
+    /// The absence that `stead away --start` began, until it ends.
+    pub absence: Option<Absence>,
     /// The nodes.
     pub nodes: Vec<Node>,
     /// The forwarders of the servers that are up, if an endpoint is forwarded.
@@ -116,6 +118,17 @@ pub struct Mesh {
     pub recipients: Vec<Recipient>,
     /// What is wrong and what to do about it, the most urgent first.
     pub advice: Vec<String>,
+}
+
+/// A time in which the mesh may do more without an operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Absence {
+    /// The operator who began it.
+    pub by: String,
+    /// When it ends by itself.
+    pub until_unix_ms: u64,
+    /// How many rebuilds have begun in it.
+    pub rebuilds: u8,
 }
 
 /// The overall health of the mesh.

@@ -3,7 +3,7 @@
 use super::data;
 use super::paint::{Paint, tone};
 use super::table::Table;
-use crate::json::{Certificate, Endpoint, Forwarder, Incident, Mesh, Node, health_word};
+use crate::json::{Absence, Certificate, Endpoint, Forwarder, Incident, Mesh, Node, health_word};
 use crate::words::{ago, date, span};
 use std::fmt::Write;
 
@@ -28,6 +28,11 @@ pub(crate) fn status(mesh: &Mesh, paint: Paint, now_unix_ms: u64) -> String {
             text,
             "mesh version {version}; it rises when all servers support a newer one: {waits_for}"
         );
+    }
+    if let Some(Absence { by, until_unix_ms, .. }) = &mesh.absence {
+        let until = date(*until_unix_ms);
+        let _ =
+            writeln!(text, "{by} is away until {until}; run `stead away --end` before you work on a server");
     }
     text.push('\n');
     text.push_str(&short_nodes(&mesh.nodes, paint));

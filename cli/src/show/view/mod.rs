@@ -36,7 +36,7 @@ pub(crate) use traffic::syn;
 pub(crate) use why::why;
 
 use crate::agreement::{Agreement, node_name};
-use crate::json::{Endpoint, Health, Mesh, Node, Service};
+use crate::json::{Absence, Endpoint, Health, Mesh, Node, Service};
 
 pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
     let state = agreement.state();
@@ -56,6 +56,11 @@ pub(crate) fn mesh(agreement: &Agreement<'_>) -> Mesh {
         applied: state.map(|state| state.applied),
         mesh_version: state.map(|state| state.version.0),
         mesh_version_waits_for: crate::releases::waits_for(agreement),
+        absence: state.and_then(|state| state.absence.as_ref()).map(|absence| Absence {
+            by: absence.by.to_string(),
+            until_unix_ms: absence.until_unix_ms,
+            rebuilds: absence.rebuilds,
+        }),
         nodes,
         forwarders: forwarder::forwarders(agreement),
         endpoints,
