@@ -1,5 +1,6 @@
 //! Renders a report as Markdown that is also readable as plain text.
 
+use super::DOWNTIME_MEANS;
 use crate::json::{Host, Incident, IsolatedNode, NodeInterval, Report, ReportTimeline};
 use crate::words::{date, list, span, terminal_safe};
 use std::fmt::Write as _;
@@ -132,6 +133,7 @@ fn figures(report: &Report) -> String {
             let _ = writeln!(text, "  - {}: {}", date(outage.from_unix_ms), span(outage.unserved_ms));
         }
     }
+    let _ = writeln!(text, "\n{DOWNTIME_MEANS}");
     text.push_str(
         "\n| server | state | unreachable | peak SYNs/s sent | peak SYNs/s received \
          |\n|---|---|---|---|---|\n",

@@ -1,8 +1,8 @@
 //! Renders a report as one printable HTML page, without scripts or external resources.
 
-use super::Period;
 use super::markdown::{SECURITY, ending, security, state_label};
 use super::plot::{self, COLOURS};
+use super::{DOWNTIME_MEANS, Period};
 use crate::json::{Health, Host, Incident, IsolatedNode, NodeInterval, Report, TimelineInterval};
 use crate::words::{date, day, list, span, terminal_safe};
 use std::fmt::Write as _;
@@ -94,7 +94,7 @@ fn course(report: &Report, period: Period) -> String {
         };
         let _ = write!(text, "{}", row(&node.name, &plot::band(&report.course, period, bad), &told));
     }
-    let _ = writeln!(text, "{}</div>", axis(period));
+    let _ = writeln!(text, "{}</div>\n<p class=\"legend\">{DOWNTIME_MEANS}</p>", axis(period));
     let _ = write!(text, "{}", rates(report, period, "sent", |seen| seen.out));
     let _ = write!(text, "{}", rates(report, period, "received", |seen| seen.inbound));
     text + "</section>\n"

@@ -2,7 +2,7 @@
 //!
 //! An endpoint counts as served while a node that reports serving it is heard. If the holder goes silent, the
 //! outage starts when it was last heard, however long detection takes. A recorded outage is therefore never
-//! shorter than the real one. It is up to half a second longer if the observer hears only the holder's
+//! shorter than the time without a holder. It is up to half a second longer if the observer hears only the holder's
 //! reports. Among several observers, the shortest figure is the most accurate.
 //!
 //! **Invariant.** The only output is [`Task::AppendHistory`]. No decision depends on this module.
