@@ -76,7 +76,7 @@ fn unserved(course: &ReportTimeline, endpoint: &str) -> u64 {
     course.stretches.iter().map(|stretch| unserved_in(stretch, endpoint)).sum()
 }
 
-/// Merges consecutive intervals into one outage.
+/// Merges consecutive intervals into one outage. The history has only sums, so this may merge separate outages.
 fn outages(course: &ReportTimeline, endpoint: &str) -> Vec<Outage> {
     let mut outages: Vec<Outage> = Vec::new();
     for stretch in &course.stretches {
@@ -202,7 +202,7 @@ fn served(endpoint: &ReportedEndpoint, report: &Report, period: Period) -> Optio
     let told = match (unserved_ms, endpoint.outages.len()) {
         (0, _) => format!("{name} had no outage in {} of monitoring", span(seen_ms)),
         (ms, n) => {
-            let times = if n == 1 { String::new() } else { format!(" in {n} outages") };
+            let times = if n == 1 { String::new() } else { format!(" in at least {n} outages") };
             let (share, seen) = (percent(ms, seen_ms), span(seen_ms));
             format!("{name} was down for {}{times} ({share} of {seen})", span(ms))
         }

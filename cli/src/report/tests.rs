@@ -6,6 +6,11 @@ use crate::json::{Document, NodeInterval, TimelineInterval, Unserved};
 use crate::sample;
 
 fn told() -> crate::json::Report {
+    with_outages_in(&[41])
+}
+
+/// A report with a short outage in each of these intervals of 10 s.
+fn with_outages_in(intervals: &[u64]) -> crate::json::Report {
     let answers = sample::healthy();
     let agreement = Agreement::of(&answers);
     let period = Period { since: sample::NOW_UNIX_MS - 3_600_000, until: sample::NOW_UNIX_MS };
@@ -26,7 +31,9 @@ fn told() -> crate::json::Report {
                 silent_ms: if i > 300 { 10_000 } else { 0 },
             },
         ],
-        unserved: if i == 41 { vec![Unserved { endpoint: "www".into(), ms: 380 }] } else { vec![] },
+        unserved: Vec::from_iter(
+            intervals.contains(&i).then(|| Unserved { endpoint: "www".into(), ms: 380 }),
+        ),
     };
     let course = crate::json::ReportTimeline {
         span_ms: 10_000,
@@ -38,6 +45,12 @@ fn told() -> crate::json::Report {
 #[test]
 fn the_markdown_of_a_report() {
     insta::assert_snapshot!(markdown(&told()));
+}
+
+#[test]
+fn the_number_of_outages_is_given_as_a_lower_bound() {
+    let summary = with_outages_in(&[41, 42, 50]).summary.join("\n");
+    assert!(summary.contains(" in at least 2 outages "), "{summary}");
 }
 
 #[test]
