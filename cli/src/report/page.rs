@@ -2,6 +2,7 @@
 
 use super::markdown::{SECURITY, ending, security, state_label};
 use super::plot::{self, COLOURS};
+use super::summary::unserved_in;
 use super::{DOWNTIME_MEANS, Period};
 use crate::json::{Health, Host, Incident, IsolatedNode, NodeInterval, Report, TimelineInterval};
 use crate::words::{date, day, list, span, terminal_safe};
@@ -71,9 +72,7 @@ fn course(report: &Report, period: Period) -> String {
     let mut text =
         String::from("<section>\n<h2>History</h2>\n<h3>Availability</h3>\n<div class=\"bands\">\n");
     for endpoint in &report.endpoints {
-        let bad = |stretch: &TimelineInterval| {
-            stretch.unserved.iter().filter(|one| one.endpoint == endpoint.name).map(|one| one.ms).sum()
-        };
+        let bad = |stretch: &TimelineInterval| unserved_in(stretch, &endpoint.name);
         let told = match endpoint.unserved_ms {
             None => "no data".into(),
             Some(0) => "no outage".into(),

@@ -68,7 +68,8 @@ fn moves(state: &State, endpoint: &str, period: Period) -> usize {
     state.incidents.iter().filter(of_it).filter(|incident| incident.opened_unix_ms >= period.since).count()
 }
 
-fn unserved_in(stretch: &crate::json::TimelineInterval, endpoint: &str) -> u64 {
+/// How long the endpoint was not served in the interval, in milliseconds.
+pub(super) fn unserved_in(stretch: &crate::json::TimelineInterval, endpoint: &str) -> u64 {
     stretch.unserved.iter().filter(|one| one.endpoint == endpoint).map(|one| one.ms).sum()
 }
 
