@@ -66,9 +66,13 @@ pub fn missing(needed: &[&str]) -> String {
     missing.join(", ")
 }
 
-/// Whether simulations have their full length.
+/// Whether searches have their full length, as in `.ci/release`.
 #[must_use]
-pub fn all_wanted() -> bool {
+pub fn is_long_run() -> bool {
+    env::var_os("STEAD_TEST_LONG").is_some()
+}
+
+fn all_wanted() -> bool {
     env::var_os(ALL).is_some()
 }
 

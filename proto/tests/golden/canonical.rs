@@ -10,7 +10,7 @@ use stead_proto::id::NodeId;
 use stead_proto::order::{Act, Order};
 use stead_proto::report::{Report, link};
 use stead_proto::sign::{SignError, Signed, Statement};
-use stead_test_needs::all_wanted;
+use stead_test_needs::is_long_run;
 
 use crate::identity::signature;
 use crate::parts::{CLUSTER, key, made_of, public};
@@ -29,7 +29,7 @@ fn no_flipped_bit_panics_and_what_is_read_has_one_written_form() {
 
 /// In a long sample, flips only some bits unless the full test suite is requested.
 fn flip_each_bit(sample: &Sample) {
-    let every = if all_wanted() { 1 } else { 1 + sample.frame.len() / 250 };
+    let every = if is_long_run() { 1 } else { 1 + sample.frame.len() / 250 };
     for bit in (0..sample.frame.len() * 8).step_by(every) {
         let mut frame = sample.frame.clone();
         frame[bit / 8] ^= 1 << (bit % 8);

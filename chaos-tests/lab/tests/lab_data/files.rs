@@ -1,0 +1,140 @@
+//! A directory and a SQLite database on a and b, with real agents. The unit tests of `node/src/files` cover the rules.
+
+use anyhow::ensure;
+use stead_lab::lab::database::DatabaseLab;
+use stead_proto::id::Name;
+use stead_proto::order::Act;
+use stead_proto::site::files::{FilesKind, FilesSpec};
+use stead_test_needs::{ROOT, needs};
+
+use crate::databases::run;
+
+const UPLOADS: &str = "/run/database/uploads";
+
+#[test]
+fn uploads_survive_the_loss_of_a_server_and_none_is_merged_silently() {
+    needs!(ROOT, "pg_lsclusters", "restic");
+    run(|lab| {
+        let name: Name = "uploads".parse()?;
+        let spec = FilesSpec {
+            on: vec!["a".parse()?, "b".parse()?],
+            path: UPLOADS.into(),
+            every_ms: 1_000,
+            kind: FilesKind::Directory,
+        };
+        lab.server(0)?.shell(&format!("mkdir -p {UPLOADS}/2027"))?;
+        inside(lab, 0, "seq 400000 > 2027/large; echo old > both.txt; echo old > deleted")?;
+        lab.until("the site has the directory", |lab| {
+            lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)
+        })?;
+        lab.until_status_says(&format!("b cannot copy uploads: {UPLOADS} does not exist"))?;
+        lab.server(1)?.shell(&format!("mkdir {UPLOADS}"))?;
+        until(lab, 1, "seq 400000 | cmp - 2027/large; test -f both.txt; test -f deleted")?;
+
+        lab.mesh.set_partitioned(0, true)?;
+        inside(lab, 0, "echo a > both.txt; echo a > last-upload")?;
+        lab.server(0)?.kill()?;
+        inside(lab, 1, "echo b > both.txt; rm deleted")?;
+        lab.mesh.set_partitioned(0, false)?;
+        lab.server(0)?.boot()?;
+        for server in [0, 1] {
+            until(
+                lab,
+                server,
+                "test -f last-upload; test ! -e deleted; test \"$(sort both* | xargs)\" = 'a b'",
+            )?;
+        }
+        lab.until_status_says("has two versions of a file in uploads")?;
+        lab.until_status_says("directory uploads needs attention")?;
+
+        lab.write_password(2)?;
+        lab.back_up(|spec| (spec.of, spec.proof.query, spec.proof.least) = (name.clone(), None, 4))?;
+        lab.until("c makes the backup", |lab| lab.stead("backup run uploads --prove").map(Some))?;
+        let restore =
+            "restic --repo /run/backups/stead/uploads/repository dump --tag complete latest dump.tar";
+        ensure!(lab.with_restic(&format!("{restore} | tar -xO ./2027/large | tail -n 1"))? == "400000");
+
+        let node = lab.mesh.player(0)?.id;
+        lab.until("b takes nothing more from a", |lab| {
+            // A leader that isolates itself may not answer.
+            let _unknown = lab.mesh.order(1, Act::Isolate { node, reason: "hostile".into() });
+            Ok(lab.mesh.status(1)?.own.files.remove(&name).filter(|seen| seen.behind_ms.is_empty()))
+        })
+        .map(drop)
+    });
+}
+
+#[test]
+fn sqlite_follows_the_endpoint_and_unsent_changes_are_set_aside() {
+    needs!(ROOT, "pg_lsclusters", "restic", "sqlite3");
+    run(|lab| {
+        let (name, kind): (Name, _) = ("shop".parse()?, FilesKind::Sqlite { endpoint: "www".parse()? });
+        let spec = FilesSpec {
+            on: vec!["a".parse()?, "b".parse()?],
+            path: format!("{UPLOADS}/shop.db"),
+            every_ms: 1_000,
+            kind,
+        };
+        let sql = |text: &str| format!("sqlite3 -cmd '.timeout 30000' shop.db \"{text}\"");
+        let has =
+            |notes: &str| format!("test \"$({})\" = {notes}", sql("select group_concat(note) from entries"));
+        let write = |note: &str| sql(&format!("insert into entries values ('{note}')"));
+        (0..2).try_for_each(|i| lab.server(i)?.shell(&format!("mkdir {UPLOADS}")).map(drop))?;
+        inside(
+            lab,
+            0,
+            &sql(
+                "pragma journal_mode = wal; create table entries (note); create table large as select randomblob(3000000)",
+            ),
+        )?;
+        hold(lab, 0)?;
+        lab.until("the site has the database", |lab| {
+            lab.mesh.change_site(|site| drop(site.files.insert(name.clone(), spec.clone()))).map(Some)
+        })?;
+        for (note, all) in [("first", "first"), ("second", "first,second")] {
+            inside(lab, 0, &write(note))?;
+            until(lab, 1, &format!("test -s shop.db; {}", has(all)))?;
+        }
+
+        lab.mesh.set_partitioned(0, true)?;
+        inside(lab, 0, &write("unsent"))?;
+        lab.server(0)?.kill()?;
+        hold(lab, 1)?;
+        inside(lab, 1, &format!("cp .stead-shop.db.snapshot ../before; {}", write("next")))?;
+        until(lab, 1, "! cmp -s .stead-shop.db.snapshot ../before")?;
+        lab.mesh.set_partitioned(0, false)?;
+        lab.server(0)?.boot()?;
+        until(lab, 0, &has("first,second,next"))?;
+        ensure!(
+            inside(lab, 0, "sqlite3 shop.db.lost-* 'select group_concat(note) from entries'")?
+                == "first,second,unsent"
+        );
+        lab.until_status_says("a had changes of shop that the other servers lack")?;
+
+        lab.write_password(2)?;
+        lab.back_up(|spec| (spec.of, spec.proof.least) = (name.clone(), 3))?;
+        lab.until("c makes the backup", |lab| lab.stead("backup run shop --prove").map(Some)).map(drop)
+    });
+}
+
+/// Drains all other servers. A mere move could be undone by a late lease, and writes here would then be stray.
+fn hold(lab: &mut DatabaseLab, server: usize) -> anyhow::Result<()> {
+    let (endpoint, to): (Name, _) = ("www".parse()?, lab.mesh.player(server)?.id);
+    let others = lab.mesh.players.iter().map(|player| player.id).filter(|node| *node != to);
+    for node in Vec::from_iter([to].into_iter().chain(others)) {
+        lab.order(&Act::Drain { node, drained: node != to })?;
+    }
+    lab.until("only this server may hold the endpoint", |lab| {
+        let plan = lab.mesh.status(server)?.state.plans.remove(&endpoint);
+        Ok(plan.filter(|plan| plan.seats.iter().map(|seat| seat.node).eq([to])).map(drop))
+    })
+}
+
+/// Runs a script in the directory, as its owner.
+fn inside(lab: &mut DatabaseLab, server: usize, script: &str) -> anyhow::Result<String> {
+    lab.server(server)?.shell(&format!("cd {UPLOADS}; {script}"))
+}
+
+fn until(lab: &mut DatabaseLab, server: usize, script: &str) -> anyhow::Result<()> {
+    lab.until(script, |lab| inside(lab, server, script).map(|_| Some(())))
+}

@@ -1,0 +1,90 @@
+//! Static checks of the package: unit, metadata and scripts. `deploy/package/walk` tests installation, start,
+//! supervision and removal on a fresh Debian.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use serde_json::Value;
+use stead_deploy::servers::{Glibc, PROGRAM, UNIT_TEXT};
+use stead_test_needs::needs;
+
+/// The highest allowed score of `systemd-analyze security`, times ten. Without most of its sandbox the unit
+/// scores 72.
+const EXPOSURE_MAX: &str = "45";
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_owned()
+}
+
+fn said(output: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+}
+
+fn run(program: &str, arguments: &[&str]) -> Output {
+    let ran = Command::new(program).args(arguments).current_dir(root()).output();
+    ran.unwrap_or_else(|error| panic!("{program}: {error}"))
+}
+
+#[test]
+fn the_systemd_unit_is_valid_and_sandboxed() {
+    needs!("systemd-analyze");
+    let here = tempfile::tempdir().unwrap();
+    let unit = here.path().join("stead.service");
+    // `systemd-analyze verify` requires that the program exists.
+    fs::write(&unit, UNIT_TEXT.replace(PROGRAM, "/bin/true")).unwrap();
+    let unit = unit.to_str().unwrap();
+    let verified = run("systemd-analyze", &["verify", "--man=no", unit]);
+    assert!(verified.status.success() && said(&verified).is_empty(), "{}", said(&verified));
+    let threshold = format!("--threshold={EXPOSURE_MAX}");
+    let judged = run("systemd-analyze", &["security", "--offline=yes", "--no-pager", &threshold, unit]);
+    assert!(judged.status.success(), "{}", said(&judged));
+}
+
+#[test]
+fn all_package_assets_exist() {
+    let told = run("cargo", &["metadata", "--format-version", "1", "--no-deps", "--offline"]);
+    let metadata: Value = serde_json::from_slice(&told.stdout).unwrap_or_else(|_| panic!("{}", said(&told)));
+    let packages = metadata["packages"].as_array().unwrap();
+    let deb = &packages.iter().find(|package| package["name"] == "stead").unwrap()["metadata"]["deb"];
+    let built = fs::read_to_string(root().join("deploy/package/build")).unwrap();
+    for asset in deb["assets"].as_array().unwrap() {
+        let source = asset[0].as_str().unwrap();
+        let there = match source.strip_prefix("target/release/") {
+            Some(made) => {
+                built.contains(&format!("$parts/{}", made.trim_end_matches("/*")))
+                    || made.starts_with("stead.")
+            }
+            None => root().join("cli").join(source.trim_end_matches("/*")).exists(),
+        };
+        assert!(there, "{source} is neither in the repository nor built");
+    }
+    for key in ["license-file", "maintainer-scripts"] {
+        let path = deb[key].as_str().or(deb[key][0].as_str()).unwrap();
+        assert!(root().join("cli").join(path).exists(), "{key}: there is no {path}");
+    }
+}
+
+#[test]
+fn a_released_program_asks_for_no_newer_c_library_than_was_promised() {
+    let promised = Glibc::RELEASED_FOR;
+    assert!(
+        promised <= "2.28".parse().unwrap(),
+        "glibc {promised} is too new: releases must run on every Linux since 2018"
+    );
+    for (file, line) in [
+        ("deploy/package/build", format!("readonly glibc={promised} ")),
+        ("cli/Cargo.toml", format!("depends = \"libc6 (>= {promised})\"\n")),
+    ] {
+        assert!(fs::read_to_string(root().join(file)).unwrap().contains(&line), "{file}: there is no {line}");
+    }
+}
+
+#[test]
+fn scripts_are_understood_by_their_shells() {
+    for (shell, script) in [("bash", "build"), ("bash", "walk"), ("sh", "scripts/postrm")] {
+        let read = run(shell, &["-n", &format!("deploy/package/{script}")]);
+        assert!(read.status.success(), "{script}: {}", said(&read));
+    }
+}

@@ -1,0 +1,258 @@
+//! Liveness checks: after the faults the mesh must recover in time and then stay stable.
+
+use super::host::Host;
+use super::world::{SimEvent, Trouble, World, encoded};
+use crate::mesh::fixtures::{operator, www};
+use crate::mesh::swarm::{Fault, HostFault, Stop};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use stead_proto::command::Command;
+use stead_proto::id::{Name, NodeId};
+use stead_proto::mesh::Event;
+use stead_proto::order::{Act, Order};
+use stead_proto::plan::Plan;
+use stead_proto::roster::Standing;
+use stead_proto::sign::{SecretKey, Signed};
+use stead_proto::site::EndpointSpec;
+
+const MS: u64 = 1_000_000;
+/// The recovery timeout, as in `vopr`.
+const RECOVERY: u64 = 120_000 * MS;
+/// Time for the last moves after recovery, as demoted nodes and rejected leaders return.
+const SETTLES: u64 = 60_000 * MS;
+/// The mesh must then be stable for this long.
+const RESTS: u64 = 60_000 * MS;
+const POLL_EVERY: u64 = 500 * MS;
+/// The possible endpoint addresses.
+const ADDRESSES: [Ipv4Addr; 2] = [Ipv4Addr::new(192, 0, 2, 10), Ipv4Addr::new(192, 0, 2, 11)];
+/// The number of commands that must commit after recovery.
+const FRESH_ORDERS: u32 = 3;
+
+impl World {
+    /// Repairs all faults and checks in turn: hostile servers are isolated, a majority works alone, all nodes
+    /// work, and nothing moves.
+    pub fn heal(&mut self) {
+        self.repair_all();
+        self.until("convicts", |world| match world.hostile() {
+            Some(hostile) if !world.is_lost_without(hostile) => {
+                Err(format!("hostile node {hostile} is not isolated"))
+            }
+            _ => Ok(()),
+        });
+        if self.hostile().is_some() {
+            self.checker.log_step(|| "one of two voters is isolated: the mesh needs `stead recover`".into());
+            return;
+        }
+        self.remove_isolated();
+        self.until("obeys", |world| world.repair_as_operator());
+        self.until("votes_again", |world| {
+            let missing: Vec<_> = world.hosts.keys().filter(|node| !world.voters.contains(node)).collect();
+            missing.is_empty().then_some(()).ok_or_else(|| format!("{missing:?} do not vote"))
+        });
+        if self.injected.faults.contains_key(&Fault::Stop(Stop::Restore)) {
+            self.until("comes_back", |world| {
+                let lacks = |host: &&Host| {
+                    host.disk.last < host.disk.known() || host.awake().is_none_or(|agent| !agent.joined)
+                };
+                let lacking: Vec<_> = world.hosts.values().filter(lacks).map(|host| host.id).collect();
+                lacking.is_empty().then_some(()).ok_or_else(|| format!("{lacking:?} do not rejoin"))
+            });
+        }
+        let nodes: BTreeSet<NodeId> = self.hosts.keys().copied().collect();
+        let mut voters: Vec<NodeId> = nodes.intersection(&self.voters).copied().collect();
+        self.rng.shuffle(&mut voters);
+        let core: BTreeSet<NodeId> = voters.into_iter().take(self.voters.len() / 2 + 1).collect();
+        for node in nodes.difference(&core) {
+            let how =
+                self.rng.pick(&[HostFault::Halt, HostFault::FullDisk, HostFault::Mute, HostFault::Censor]);
+            self.inject_host_fault(how, *node, true);
+            self.troubles.insert(Trouble::Host(how, *node), u64::MAX);
+            self.checker.log_step(|| format!("{how:?} ({node})"));
+        }
+        self.recover(&core);
+        self.repair_all();
+        self.recover(&nodes);
+        self.rest();
+    }
+
+    /// Removes isolated servers permanently.
+    fn remove_isolated(&mut self) {
+        for node in self.state.isolations.keys().copied().collect::<Vec<_>>() {
+            self.hosts.remove(&node);
+            self.checker.down(node);
+        }
+    }
+
+    /// A hostile server that is not isolated yet.
+    fn hostile(&self) -> Option<NodeId> {
+        let is_there = |id: &NodeId| !self.state.is_isolated(*id);
+        self.hosts.values().filter(|host| host.faults.attack.is_some()).map(|host| host.id).find(is_there)
+    }
+
+    /// Whether the peers have isolated it but lack the majority to commit that. While a third voter rejoins
+    /// two, both are needed.
+    fn is_lost_without(&self, hostile: NodeId) -> bool {
+        let cut_off = |host: &Host| host.agent.as_ref().is_some_and(|agent| agent.refused.contains(&hostile));
+        let others = self.voters.iter().filter(|voter| **voter != hostile);
+        let others: Vec<&Host> = others.filter_map(|voter| self.hosts.get(voter)).collect();
+        2 * others.len() <= self.voters.len() && others.into_iter().all(cut_off)
+    }
+
+    /// These nodes must elect a leader, serve, commit commands and agree.
+    fn recover(&mut self, nodes: &BTreeSet<NodeId>) {
+        self.checker.log_step(|| format!("{nodes:?} are healthy"));
+        let mut committed = 0;
+        self.until("works_again", |world| {
+            if committed < FRESH_ORDERS {
+                let to = nodes.iter().nth(world.rng.place(nodes.len())).copied().unwrap_or_default();
+                committed += u32::from(world.order(Act::Move { endpoint: www(), to }));
+            }
+            let hosts: Vec<&Host> = nodes.iter().filter_map(|id| world.hosts.get(id)).collect();
+            let (leader, holders) = (world.leader(), world.holders());
+            let agree = hosts.iter().all(|host| host.disk.state.applied == world.state.applied);
+            if leader.is_some() && holders.iter().all(Option::is_some) && committed == FRESH_ORDERS && agree {
+                return Ok(());
+            }
+            let views: Vec<_> = hosts
+                .iter()
+                .map(|host| (host.id, host.disk.state.applied, host.disk.vote, world.follows(host.id)))
+                .collect();
+            Err(format!(
+                "{leader:?}, holders {holders:?}, {committed} commands committed, (node, applied, vote, \
+                 follows): {views:?}"
+            ))
+        });
+    }
+
+    /// Without faults or commands, holders and leader must not change.
+    fn rest(&mut self) {
+        self.run(self.now + SETTLES);
+        let first = |plan: &Plan| plan.seats.first().map(|successor| successor.node);
+        let wanted: Vec<_> =
+            self.state.site.endpoints.keys().map(|name| first(self.state.plans.get(name)?)).collect();
+        if self.holders() != wanted {
+            // The preferred node may stay demoted for a few more minutes.
+            return;
+        }
+        let before = (self.holders(), self.checker.takeovers(), self.checker.leaders);
+        self.run(self.now + RESTS);
+        let after = (self.holders(), self.checker.takeovers(), self.checker.leaders);
+        if before != after {
+            let what = format!(
+                "holders, takeovers and leaders changed without a cause, from {before:?} to {after:?}"
+            );
+            self.checker.fail("rests", what);
+        }
+    }
+
+    /// The holder of each endpoint.
+    fn holders(&self) -> Vec<Option<NodeId>> {
+        self.state.site.endpoints.values().map(|spec| self.checker.holder(spec.address)).collect()
+    }
+
+    /// Runs until the condition holds. A timeout violates `rule`.
+    fn until(&mut self, rule: &'static str, mut is_so: impl FnMut(&mut Self) -> Result<(), String>) {
+        let end = self.now + RECOVERY;
+        loop {
+            self.run(self.now + POLL_EVERY);
+            match is_so(self) {
+                _ if self.checker.violation.is_some() => return,
+                Ok(()) => return,
+                Err(why) if self.now >= end => {
+                    return self
+                        .checker
+                        .fail(rule, format!("{} ms after the last fault: {why}", RECOVERY / MS));
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Makes the repairs that need an operator: undrains servers so that they can serve, and accepts changed
+    /// host keys so that they can lead.
+    fn repair_as_operator(&mut self) -> Result<(), String> {
+        let drained = self.state.members.values().find(|member| member.standing == Standing::Drained);
+        let undrains = drained.map(|member| Act::Drain { node: member.id, drained: false });
+        let keys = self.hosts.values().map(|host| (host.id, host.host_key()));
+        let changed = keys
+            .into_iter()
+            .find(|(node, key)| self.state.host_keys.get(node).is_some_and(|known| known != key));
+        let accepts = changed.map(|(node, key)| Act::AcceptHostKey { node, key });
+        let Some(act) = undrains.or(accepts) else { return Ok(()) };
+        let why = format!("{act:?} is not applied yet");
+        self.order(act);
+        Err(why)
+    }
+
+    /// Submits a random command and schedules the next, while faults are on.
+    pub(super) fn submit_random_command(&mut self) {
+        if self.plan.faults.is_empty() {
+            return;
+        }
+        let pause = self.rng.between(1, self.plan.orders_ms);
+        self.after(pause * MS, SimEvent::Order);
+        let members: Vec<NodeId> = self.state.members.keys().copied().collect();
+        let node = self.rng.pick(&members);
+        let act = match self.rng.below(5) {
+            0 => Act::Drain { node, drained: self.rng.chance(300_000) },
+            1 => Act::TryNotices,
+            2 => self.another_site(),
+            _ => Act::Move { endpoint: www(), to: node },
+        };
+        self.order(act);
+    }
+
+    /// Changes lease and policy, and reassigns the two addresses, possibly from one endpoint to the other.
+    fn another_site(&mut self) -> Act {
+        let (mut site, mut addresses) = (self.state.site.clone(), ADDRESSES);
+        self.rng.shuffle(&mut addresses);
+        let [address, other] = addresses.map(IpAddr::from);
+        let lease_ms = self.rng.pick(&[self.plan.lease_ms, 3_000]);
+        site.charter.demote_after_ms = self.rng.pick(&[600_000, 10_000]);
+        site.charter.voters_min = self.rng.pick(&[3, 2]);
+        if let Some(spec) = site.endpoints.remove(&www()) {
+            site.endpoints.clear();
+            if self.rng.chance(300_000) {
+                site.endpoints.insert(shop(), EndpointSpec { address: other, lease_ms, ..spec.clone() });
+            }
+            site.endpoints.insert(www(), EndpointSpec { address, lease_ms, ..spec });
+        }
+        Act::Apply { base: self.state.site_version, site: Box::new(site), text: String::new() }
+    }
+
+    /// Submits a command through a random node. Returns whether it was committed.
+    fn order(&mut self, act: Act) -> bool {
+        let followers: Vec<(NodeId, NodeId)> =
+            self.hosts.values().filter_map(|host| Some((host.id, host.elector()?.leader?))).collect();
+        let (asked, leader) = self.rng.pick(&followers);
+        let signed = self.sign(operator(), act);
+        let done = self
+            .leader()
+            .filter(|leadership| {
+                leadership.node == leader && self.hosts.get(&leader).is_some_and(|host| !host.faults.censors)
+            })
+            .is_some_and(|leadership| self.commit(leadership, &encoded(&Command::Order(signed.clone()))));
+        if done {
+            self.checker.acked += 1;
+        } else {
+            self.handle(asked, Event::OrderWaits(Box::new(signed)));
+        }
+        done
+    }
+
+    /// Gives a command to the leader. Returns whether it was committed; the state may still refuse it.
+    pub(crate) fn commit_order(&mut self, key: &SecretKey, act: Act) -> bool {
+        let command = encoded(&Command::Order(self.sign(key, act)));
+        self.leader().is_some_and(|leadership| self.commit(leadership, &command))
+    }
+
+    fn sign(&self, key: &SecretKey, act: Act) -> Signed<Order> {
+        let order = Order { serial: 1_800_000_000_000_000 + self.now / 1_000, act };
+        key.sign(self.state.cluster, &order).expect("the command fits into a frame")
+    }
+}
+
+/// The optional second endpoint.
+pub(super) fn shop() -> Name {
+    "shop".parse().expect("the name is valid")
+}

@@ -1,0 +1,104 @@
+//! Simulates the protocol cores for 2 virtual hours, or 100 with `STEAD_TEST_LONG=1`. For more, run
+//! `cargo sim cores --seeds 10000`.
+
+#![allow(clippy::panic, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+use stead_proto::marks::Mark;
+use stead_sim::cores::state_growth::live;
+use stead_sim::cores::{Search, play, run_with_restarts, run_with_rollbacks, search};
+use stead_sim::mesh::step_log::StepLog;
+use stead_sim::mesh::swarm::Fault;
+use stead_sim::three_weeks::{self, Pace, Summary};
+use stead_test_needs::is_long_run;
+
+const LASTS: Duration = Duration::from_secs(600);
+
+#[test]
+fn hours_of_faults_violate_no_invariant_and_every_mesh_recovers() {
+    stead_proto::sign::mock::switch_on();
+    // A time limit that is reached would make the result depend on the machine.
+    let within = Duration::from_secs(3_600);
+    let seeds = if is_long_run() { 500 } else { 12 };
+    let found =
+        search(&Search { seed: 1, seeds, lasts: LASTS, within }, |_| ()).expect("the search can start");
+    println!("{found:#?}");
+    assert!(found.failures.is_empty(), "{:?}", found.failures);
+    if !is_long_run() {
+        return;
+    }
+
+    // Check that the runs covered the hard cases.
+    let sum = &found.sum;
+    let never = found.never_injected(Fault::applies_to_cores);
+    assert!(never.is_empty(), "{never:?}");
+    // trials.rs covers `BlamedNetwork`, and the next tests cover the others.
+    let elsewhere = [Mark::BlamedNetwork, Mark::Rejoined, Mark::KeptForRestart];
+    let turns = Mark::ALL.iter().filter(|mark| !elsewhere.contains(mark));
+    let never: Vec<_> = turns.filter(|mark| mark.hits() == 0).collect();
+    assert!(never.is_empty(), "coverage marks never hit: {never:?}");
+    let figures = [
+        ("cluster-hours", sum.simulated_ms / 3_600_000, 100),
+        ("link faults", sum.link_faults, 30_000),
+        ("losses of power", sum.faults.get("power lost").copied().unwrap_or_default(), 1_500),
+        ("leaders", sum.leaders, 1_000),
+        ("takeovers", sum.takeovers, 300),
+        ("hostile servers isolated", sum.isolated, 100),
+    ];
+    for (what, count, least) in figures {
+        assert!(count >= least, "{count} {what}");
+    }
+}
+
+#[test]
+fn servers_that_are_set_back_to_old_images_rejoin_and_never_make_two_holders() {
+    stead_proto::sign::mock::switch_on();
+    let seeds = if is_long_run() { 60 } else { 6 };
+    let mut set_back = 0;
+    for seed in 1..=seeds {
+        let outcome = run_with_rollbacks(seed, LASTS).outcome;
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        set_back += outcome.faults.get("server set back").copied().unwrap_or_default();
+    }
+    println!("{set_back} servers were rolled back, {} rejoined", Mark::Rejoined.hits());
+    assert!(set_back >= seeds && Mark::Rejoined.hits() >= seeds / 2, "{set_back}");
+}
+
+#[test]
+fn restarts_that_keep_their_leases_never_make_two_holders() {
+    stead_proto::sign::mock::switch_on();
+    let seeds = if is_long_run() { 24 } else { 6 };
+    for seed in 1..=seeds {
+        assert_eq!(run_with_restarts(seed, LASTS).outcome.violation, None, "seed {seed}");
+    }
+    println!("{} leases were kept", Mark::KeptForRestart.hits());
+    assert!(Mark::KeptForRestart.hits() >= seeds);
+}
+
+#[test]
+fn a_run_follows_from_its_seed_alone() {
+    stead_proto::sign::mock::switch_on();
+    let [once, again, other] = [7, 7, 8].map(|seed| play(seed, LASTS, StepLog::default()).outcome);
+    assert_eq!(once, again);
+    assert_ne!(once.trace, other.trace);
+}
+
+/// These hours contain as many faults as two normal days.
+#[test]
+fn agent_state_is_bounded() {
+    stead_proto::sign::mock::switch_on();
+    let life = live(1, Duration::from_secs(4 * 3_600), Duration::from_secs(45), |_| ());
+    println!("{life:#?}");
+    assert_eq!(life.violation, None);
+    assert!(life.takeovers > 100, "{} takeovers", life.takeovers);
+    assert_eq!(life.growing().collect::<Vec<_>>(), []);
+}
+
+/// In the first seed the primary's disk fills up. In the second, a server is compromised while another has a full disk.
+#[test]
+fn three_weeks_of_faults_need_no_operator() {
+    stead_proto::sign::mock::switch_on();
+    let outcomes = [1, 3].map(|seed| three_weeks::play(seed, Pace::Coarse, StepLog::default()));
+    assert!(Summary::of(&outcomes).is_some_and(|summary| summary.meets_goal()), "{outcomes:#?}");
+    assert!(outcomes.iter().all(|it| it.rebuilds >= 3 && it.writes > 1_000), "{outcomes:#?}");
+}

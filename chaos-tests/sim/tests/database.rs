@@ -1,0 +1,63 @@
+//! The rules of database failover, on a model of each engine. `--test lab_data` uses the real ones.
+
+use stead_proto::rules::{Rule, Rules};
+use stead_proto::site::database::Engine;
+use stead_sim::database::{Defect, provoke, search};
+
+/// `STEAD_SEEDS=N` searches longer.
+#[test]
+fn no_acknowledged_commit_is_lost_and_every_copy_returns() {
+    let seeds = std::env::var("STEAD_SEEDS").map_or(150, |seeds| seeds.parse().unwrap());
+    for engine in [Engine::Postgres, Engine::MariaDb] {
+        let totals = search(0..seeds, engine, Rules::SOUND).unwrap();
+        println!("{engine:?}, {seeds} runs: {totals:?}");
+        assert!(
+            totals.promotions > seeds && totals.rewinds > seeds && totals.acknowledged > 100 * seeds,
+            "{totals:?}"
+        );
+    }
+}
+
+#[test]
+fn every_rule_is_needed() {
+    use Rule::*;
+    for rule in [
+        D1Order,
+        D1Proof,
+        D1CatchUp,
+        D2Order,
+        D2Fresh,
+        D3Revision,
+        D3Synced,
+        D4Entry,
+        D4Emptied,
+        D4Closed,
+        D5Floor,
+        D5Complete,
+        D5Checkpoint,
+        D6Forgotten,
+    ] {
+        let engine = if rule == D6Forgotten { Engine::MariaDb } else { Engine::Postgres };
+        // This one needs a takeover within a moment, and 621 is the first seed that has it.
+        let seeds = if rule == D4Emptied { 621..3_000 } else { 0..300 };
+        let mut failures = seeds.filter_map(|seed| search([seed], engine, Rules::SOUND.without(rule)).err());
+        let unsafe_run = failures.find(|(_, why)| !why.starts_with("no recovery"));
+        assert!(unsafe_run.is_some(), "{rule:?} is disabled, but no run lost data");
+        println!("{rule:?}: {unsafe_run:?}");
+    }
+}
+
+#[test]
+fn every_defect_of_a_driver_is_found() {
+    for (defect, engine) in [
+        (Defect::StartsWritable, Engine::Postgres),
+        (Defect::CopiesInPlace, Engine::Postgres),
+        (Defect::StartsWritable, Engine::MariaDb),
+        (Defect::WaitTimesOut, Engine::MariaDb),
+    ] {
+        let mut failures = (0..2_000).filter_map(|seed| Some((seed, provoke(seed, engine, defect)?)));
+        let unsafe_run = failures.find(|(_, why)| !why.starts_with("no recovery"));
+        assert!(unsafe_run.is_some(), "{engine:?} has the defect {defect:?}, but no run lost data");
+        println!("{engine:?}, {defect:?}: {unsafe_run:?}");
+    }
+}

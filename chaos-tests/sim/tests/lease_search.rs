@@ -1,0 +1,91 @@
+//! A short search for two holders. The full one is `cargo sim lease_search --
+//! --schedules 1000000`.
+
+use stead_proto::lease::{Rule, Rules};
+use stead_sim::lease_search::oracle::Checks;
+use stead_sim::lease_search::world::{self, Tracing};
+use stead_sim::lease_search::{Found, Search, schedule_seed, search};
+
+const SEED: u64 = 1;
+
+fn run(schedules: u64, rules: Rules, checks: Checks) -> Found {
+    search(&Search { schedules, seed: SEED, rules, checks }, |_| ())
+}
+
+fn two_holders_without(rule: Rule) {
+    let found = run(20_000, Rules::SOUND.without(rule), Checks::TwoHolders);
+    assert!(found.failure.is_some(), "{rule:?} is disabled, but no violation was found: {found:?}");
+}
+
+#[test]
+fn no_schedule_makes_two_holders_an_older_epoch_or_an_unserved_mesh() {
+    let found = run(4_000, Rules::SOUND, Checks::Everything);
+    assert!(found.failure.is_none(), "{found:?}");
+    assert_eq!(found.schedules, 4_000);
+    // Check that the schedules covered the hard cases.
+    let seen = found.seen;
+    let sometimes = [seen.changes, seen.alone, seen.third_votes, seen.releases, seen.refreshes, seen.configs];
+    assert!(sometimes.iter().all(|&times| times > 100), "{seen:?}");
+    assert!(seen.gap_ns_min.is_some_and(|gap| gap >= 19_800_000), "the guard of 20 ms, on a clock 1 % fast");
+}
+
+#[test]
+fn two_voter_mode_without_its_rule_makes_two_holders() {
+    two_holders_without(Rule::P1);
+}
+
+#[test]
+fn membership_without_its_rule_makes_two_holders() {
+    two_holders_without(Rule::P2);
+}
+
+#[test]
+fn a_forgetful_restart_without_silence_makes_two_holders() {
+    two_holders_without(Rule::P7);
+}
+
+#[test]
+fn reused_epochs_make_two_holders() {
+    two_holders_without(Rule::P8);
+}
+
+#[test]
+fn promises_that_are_not_recorded_make_two_holders() {
+    two_holders_without(Rule::P8Record);
+}
+
+#[test]
+fn voters_that_change_beside_a_tiebreaker_make_two_holders() {
+    two_holders_without(Rule::P14Mode);
+}
+
+#[test]
+fn a_third_vote_that_counts_from_its_answer_makes_two_holders() {
+    two_holders_without(Rule::P14Expiry);
+}
+
+#[test]
+fn replacing_a_fresh_ticket_makes_two_holders() {
+    two_holders_without(Rule::P14Wait);
+}
+
+#[test]
+fn emptying_the_record_before_the_last_lease_ends_makes_two_holders() {
+    two_holders_without(Rule::P14Release);
+}
+
+#[test]
+fn a_lease_that_is_prolonged_without_its_promises_makes_two_holders() {
+    two_holders_without(Rule::P15);
+}
+
+#[test]
+fn the_same_seed_gives_the_same_schedule_step_by_step() {
+    for number in 0..50 {
+        let seed = schedule_seed(SEED, number);
+        let first = world::run(seed, Rules::SOUND, Checks::Everything, Tracing::Quiet);
+        let told = world::run(seed, Rules::SOUND, Checks::Everything, Tracing::Steps);
+        assert_eq!((first.digest, first.seen), (told.digest, told.seen));
+        assert!(told.trace.len() > 10);
+    }
+}

@@ -1,0 +1,44 @@
+//! Whole meshes in virtual time, and the planted bugs. For more, run `cargo sim vopr --seeds 400`.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::path::Path;
+use std::time::Duration;
+
+use stead_sim::mesh::fleet::Fleet;
+use stead_sim::mesh::swarm::Fault;
+use stead_test_needs::is_long_run;
+use stead_vopr::known_bugs::{Bug, all};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_vopr");
+/// Long enough never to apply: a run that ends by timeout would differ between machines.
+const WITHIN: Duration = Duration::from_secs(3_600);
+
+fn fleet(seed: u64, seeds: u64, minutes: u64) -> Fleet {
+    Fleet { program: PROGRAM.into(), simulation: "vopr", seed, seeds, minutes, flaw: None, within: WITHIN }
+}
+
+#[test]
+fn a_run_follows_from_its_seed_alone() {
+    let [once, again, other] = [1, 1, 2].map(|seed| fleet(seed, 1, 5).play(|_| ()).unwrap().sum);
+    assert_eq!(once, again);
+    assert_ne!(once.trace, other.trace);
+}
+
+#[test]
+fn a_mesh_keeps_its_promises_whatever_goes_wrong_and_works_again_afterwards() {
+    let found = fleet(5, if is_long_run() { 24 } else { 4 }, 10).play(|_| ()).unwrap();
+    println!("{found:#?}");
+    assert!(found.failures.is_empty(), "{:?}", found.failures);
+    let never = found.never_injected(Fault::applies_to_vopr);
+    assert!(never.is_empty() || !is_long_run(), "{never:?}");
+}
+
+/// The lease rules and the isolation rules have their own tests.
+#[test]
+fn known_bugs_are_found() {
+    let wanted = |bug: &Bug| matches!(bug, Bug::Core(..)) || is_long_run() && matches!(bug, Bug::Mesh(..));
+    let is_missed = |bug: &Bug| !bug.hunt(Path::new(PROGRAM)).unwrap().found;
+    let missed: Vec<Bug> = all().into_iter().filter(wanted).filter(is_missed).collect();
+    assert_eq!(missed, []);
+}
